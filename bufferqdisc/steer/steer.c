@@ -192,7 +192,7 @@ enum { ECHO_REPLY = 0, UNREACHABLE = 3, ECHO = 8, TIME_EXCEEDED = 11, BAD_HEADER
 // read_icmp reads pings and errors. The identifier of a ping is the port of who asks.
 inline bool read_icmp(struct packet *p, int from, bool outer, bool to_guest)
 {
-	struct icmp6hdr icmp; // the other one is the same
+	struct icmp6hdr icmp = {}; // the other one is the same
 	bool v6 = p->flow.proto == IPPROTO_ICMPV6;
 	if (bpf_skb_load_bytes(p->skb, p->at, &icmp, sizeof(icmp)))
 		return false;
@@ -223,7 +223,7 @@ inline bool read_ip(struct packet *p, const struct frame *f, bool v6, int from, 
 		flow->proto = f->ip6.nexthdr;
 		p->at += sizeof(f->ip6);
 		if (flow->proto == IPPROTO_FRAGMENT) {
-			struct { __u8 next, reserved; __be16 offset; __u32 id; } header;
+			struct { __u8 next, reserved; __be16 offset; __u32 id; } header = {};
 			if (bpf_skb_load_bytes(p->skb, p->at, &header, sizeof(header)))
 				return false;
 			flow->proto = header.next;
@@ -526,7 +526,7 @@ inline int steer(struct __sk_buff *skb, bool to_guest)
 		return drop();
 	bool v6 = f.eth.h_proto == bpf_htons(ETH_P_IPV6);
 	if (v6) {
-		__u8 type;
+		__u8 type = 0;
 		if (bpf_skb_load_bytes(skb, ETH_HLEN, &f.ip6, sizeof(f.ip6)))
 			return PASS;
 		if (f.ip6.nexthdr == IPPROTO_ICMPV6) {

@@ -10,7 +10,7 @@ import (
 )
 
 // TestOlderKernels: Linux before 6.3 takes no program that may read what it has not written to its stack. Newer ones are as strict with a process
-// that may not look into the kernel (CAP_PERFMON).
+// that may not look into the kernel (CAP_PERFMON). For Linux 7.3, what a helper has written does not count there.
 func TestOlderKernels(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: BPF programs")
