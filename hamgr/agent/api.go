@@ -276,7 +276,9 @@ func (a *Agent) Check(ctx context.Context) []CheckResult {
 		r, err = a.probes.probe(ctx, emulator, kvm)
 	}
 	if err == nil && !r.OK {
-		err = errors.New(r.Missing)
+		if err = errors.New(r.Missing); r.Version != "" { // it starts, and lacks only checkpoints
+			r.Advice += "; or protect guests with --mode restart"
+		}
 	}
 	add("qemu", err, r.Version+" runs COLO checkpoints "+how, r.Advice)
 	buffer := "plug: this kernel has sch_plug and ifb"
