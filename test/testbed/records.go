@@ -30,15 +30,26 @@ func (b *Bed) Record(addr string) *Records {
 	go func() {
 		defer close(done)
 		for known := true; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
-			if !known {
-				known = r.compare(ctx) == nil
-				continue
-			}
-			s, err := r.disk(ctx, fmt.Sprint("/disk/record?n=", r.written()+1))
-			known = err == nil && r.add(s) // else it may have other disks when it answers again
+			known = r.next(ctx, known)
 		}
 	}()
 	return r
+}
+
+// answerTime is for one request. A guest that is booted again knows nothing of a request that it had received before, and
+// the client's connection would wait in silence.
+const answerTime = 5 * time.Second
+
+// next asks for one more record, or, unless known, for what the disks have. It reports whether that is known afterwards.
+func (r *Records) next(ctx context.Context, known bool) bool {
+	quick, cancel := context.WithTimeout(ctx, r.bed.patience*answerTime)
+	defer cancel()
+	if !known {
+		_, err := r.disk(quick, "/disk") // the comparison may take long, so it is asked only of a guest that answers
+		return err == nil && r.compare(ctx) == nil
+	}
+	s, err := r.disk(quick, fmt.Sprint("/disk/record?n=", r.written()+1))
+	return err == nil && r.add(s) // else it may have other disks when it answers again
 }
 
 // add notes a record, unless the guest has booted since the one before.

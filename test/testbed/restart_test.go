@@ -72,9 +72,6 @@ type told struct {
 	records int
 }
 
-// answerTime is for one question: a guest that is booted again knows nothing of one that it was asked before.
-const answerTime = 5 * time.Second
-
 func (r *told) ask(t *testing.T, path string) (s server.DiskState) {
 	t.Helper()
 	r.askAgain(t, path, &s)
