@@ -80,6 +80,11 @@ test-install: deps ## packages and Ansible on stock hosts: install, upgrade the 
 	@$(OUT)/bin/install -new $(OUT)/hamgr_0.1.2_amd64.deb -witness $(OUT)/hamgr-witness_0.1.2_amd64.deb
 	@$(OUT)/bin/install $(if $(FROM),-old $(FROM)) -new $(OUT)/hamgr_0.1.2_amd64.deb
 
+test-versions: deps ## before a release: install, protect and fail over on Debian 12, 13, its backports and testing, and upgrade QEMU and libvirt (ONLY=13: one target), into out/versions
+	@$(MAKE) package VERSION=0.1.2
+	@$(GO) build -o $(OUT)/bin/versions ./test/versions
+	@$(OUT)/bin/versions -package $(OUT)/hamgr_0.1.2_amd64.deb -only "$(ONLY)"
+
 # -count=1: Go remembers results by what a test's own process reads, and the end-to-end tests
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.
 # LIMIT ends a package that hangs, and is far more than any needs, also on a busy machine: tests limit their own waits.
@@ -120,4 +125,4 @@ deps: ## what this machine needs to build: a C compiler for libvirt's binding
 clean: ## remove what was built and written here
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos soak test lint deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos soak test test-install test-versions lint deps clean

@@ -43,16 +43,12 @@ var machineRecipe string
 //go:embed slowclock/slowclock.c
 var slowclock string
 
-// PrepareKVM makes the disk and the memory that hosts of kind KVM with this root file system begin with, unless the cache has them: some
-// minutes and 3 GB. Hosts see them by the bind. With stockQEMU they have Debian 13's own QEMU, and not the newest.
-func PrepareKVM(ctx context.Context, p Paths, stockQEMU bool, progress io.Writer) (Bind, error) {
-	qemu := "qemu=newest\n"
-	if stockQEMU {
-		qemu = "qemu=stock\n"
-	}
-	recipe := qemu + machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" + slowclock + "SOURCE\n"
-	t := tree{name: "machine", what: "a host with KVM, which boots once (some minutes, 3 GB)", recipe: recipe, below: p.Root, finish: func(ctx context.Context, dir, logs string) error {
-		return bootOnce(ctx, p.Root, dir, logs)
+// PrepareKVM makes the disk and the memory that hosts of kind KVM begin with, unless the cache has them: some minutes and 3 GB. Hosts
+// see them by the bind. The disk is a copy of the root file system inside; the QEMU of outside emulates the machine.
+func PrepareKVM(ctx context.Context, outside, inside Paths, progress io.Writer) (Bind, error) {
+	recipe := machineRecipe + "gcc -shared -fPIC -O2 -Wall -Werror -o \"$out/slowclock.so\" -x c - <<'SOURCE'\n" + slowclock + "SOURCE\n"
+	t := tree{name: "machine", what: "a host with KVM, which boots once (some minutes, 3 GB)", recipe: recipe, below: inside.Root, finish: func(ctx context.Context, dir, logs string) error {
+		return bootOnce(ctx, outside.Root, dir, logs)
 	}}
 	dir, err := t.get(ctx, progress)
 	return Bind{From: dir, To: machineDir}, err

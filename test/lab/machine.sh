@@ -1,5 +1,5 @@
 # Makes the disk of a host that is a whole machine: the hosts' root file system with Debian's own kernel, and what boots it.
-# $1 is a Debian mirror, $2 where to build, $3 the hosts' root file system; $qemu is "stock" for Debian 13's own QEMU. Packages are unpacked in memory:
+# $1 is a Debian mirror, $2 where to build, $3 the hosts' root file system. Packages are unpacked in memory:
 # dpkg syncs each file, which takes minutes on a disk that is in use.
 set -eu
 out=$2 root=$3 ram=$2/ram
@@ -14,12 +14,11 @@ mkdir -p "$host/etc/initramfs-tools/conf.d"
 echo MODULES=list > "$host/etc/initramfs-tools/conf.d/few"
 printf 'virtio_pci\nvirtio_blk\next4\n' > "$host/etc/initramfs-tools/modules"
 rm -f "$host"/usr/lib/modules/*
+printf '#!/bin/sh\nexit 101\n' > "$host/usr/sbin/policy-rc.d"
+chmod +x "$host/usr/sbin/policy-rc.d"
 chroot "$host" apt-get install -y --no-install-recommends initramfs-tools zstd
 chroot "$host" apt-get install -y --no-install-recommends linux-image-amd64 apparmor udev dbus libpam-systemd nftables
-case $qemu in
-stock) chroot "$host" apt-get install -y --no-install-recommends --allow-downgrades $(printf '%s/trixie ' qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu) ;;
-*) chroot "$host" apt-get install -y --no-install-recommends -t trixie-backports qemu-utils ;;
-esac
+test -x "$host/usr/bin/qemu-img" || chroot "$host" apt-get install -y --no-install-recommends -t trixie-backports qemu-utils
 chroot "$host" qemu-img create -q -u -f qcow2 -b /opt/machine/disk -F raw /tmp/empty.qcow2 12G
 mv "$host/tmp/empty.qcow2" "$out/"
 umount "$host/proc"

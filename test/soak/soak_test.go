@@ -23,7 +23,7 @@ func TestJobs(t *testing.T) {
 			t.Errorf("%s is of kind %q, which has no share of the time", j.name, j.kind)
 		}
 	}
-	for _, name := range []string{"make chaos RUNS=10 FAILURES=1", "FuzzStream ./qmp/colo", "race ./qmp/colo", "TestStockQEMU ./test/testbed"} {
+	for _, name := range []string{"make chaos RUNS=10 FAILURES=1", "FuzzStream ./qmp/colo", "race ./qmp/colo", "TestHostWithKVMLosesPower ./test/testbed"} {
 		if count[name] != 1 {
 			t.Errorf("%s: found %d times", name, count[name])
 		}

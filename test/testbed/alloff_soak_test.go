@@ -60,6 +60,6 @@ func (b *Bed) outlastAllOff(t *testing.T, off func(*lab.Host) error) {
 	if !now.Autostart {
 		t.Errorf("%+v", now.Protection)
 	}
-	must(t, b.waitPing(t.Context(), guestAddr))
+	must(t, b.WaitPing(t.Context(), guestAddr))
 	r.check(t)
 }

@@ -51,7 +51,7 @@ func TestBadInput(t *testing.T) {
 	r.refused(4, "already protected", "protect", "g1")
 	tell(t, b, "h2", "unprotect", "g1")
 	r.managersOutOfReach()
-	must(t, b.waitPing(ctx, guestAddr))
+	must(t, b.WaitPing(ctx, guestAddr))
 	nothingLeft(t, b, "h1")
 }
 

@@ -55,7 +55,7 @@ func TestDisk(t *testing.T) {
 
 	r.Stop()
 	onHost(t, b, owner, "virsh -q destroy g1; virsh -q start g1")
-	must(t, b.waitPing(ctx, guestAddr))
+	must(t, b.WaitPing(ctx, guestAddr))
 	r.check(t)
 	b.endDisks(t)
 }

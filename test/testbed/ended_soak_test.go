@@ -57,7 +57,7 @@ func TestGuestIsMigrated(t *testing.T) {
 	defer onHost(t, b, to, "pkill -x perl; rm /opt/hamgr/guest/libvirt.sock")
 	onHost(t, b, at, "virsh -q migrate --live --persistent g1 'qemu+unix:///system?socket=/opt/hamgr/guest/libvirt.sock' tcp://10.77.0."+to[1:])
 	endedWith(t, b, "migrated")
-	if err := b.waitPing(t.Context(), guestAddr); err != nil {
+	if err := b.WaitPing(t.Context(), guestAddr); err != nil {
 		t.Error(err)
 	}
 	for _, e := range b.since(t) {

@@ -52,7 +52,7 @@ func survivesReset(t *testing.T, b *Bed) {
 		host := protectedNow(t, b).Primary
 		before, _ := b.Host(host).Exec(t.Context(), "pgrep", "-f", qemuG1)
 		out, err := b.Host(host).Exec(t.Context(), "virsh", "-q", "reset", "g1")
-		must(t, b.waitPing(t.Context(), guestAddr))
+		must(t, b.WaitPing(t.Context(), guestAddr))
 		after, _ := b.Host(host).Exec(t.Context(), "pgrep", "-f", qemuG1)
 		if err == nil && after == before && protectedNow(t, b).Primary == host {
 			return

@@ -4,7 +4,6 @@ package testbed
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/test/lab"
@@ -15,14 +14,6 @@ func TestHostWithKVMLosesPower(t *testing.T) {
 	r := losesPower(t, own(t, Options{Hosts: 3, Kind: lab.KVM}, 3))
 	if r.Accel != "kvm" || !r.VHost || r.Backend != "plug" || r.AppArmor != "enforce" {
 		t.Errorf("the guest ran with %s, vhost %v, output buffer %s, AppArmor %q", r.Accel, r.VHost, r.Backend, r.AppArmor)
-	}
-}
-
-// TestStockQEMU is the same with the QEMU that Debian 13 has, whose checkpoints work with KVM only.
-func TestStockQEMU(t *testing.T) {
-	r := losesPower(t, own(t, Options{Hosts: 3, Kind: lab.KVM, StockQEMU: true}, 3))
-	if !strings.HasPrefix(r.QEMU, "10.0.") {
-		t.Errorf("the hosts have QEMU %s", r.QEMU)
 	}
 }
 

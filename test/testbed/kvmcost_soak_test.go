@@ -44,7 +44,7 @@ func TestGracePeriods(t *testing.T) {
 	count := func(change string) cost {
 		t.Helper()
 		t.Log(saidOn(t, b, "h1", change+" && virsh -q start g1"))
-		must(t, b.waitPing(t.Context(), guestAddr))
+		must(t, b.WaitPing(t.Context(), guestAddr))
 		tell(t, b, "h1", "protect", "g1")
 		return checkpointCost(t, b, "h1")
 	}
@@ -64,7 +64,7 @@ func rebootsAndMoves(t *testing.T, b *Bed) {
 	t.Helper()
 	answers := func() {
 		t.Helper()
-		must(t, b.waitPing(t.Context(), guestAddr))
+		must(t, b.WaitPing(t.Context(), guestAddr))
 	}
 	now := protectedNow(t, b)
 	saidOn(t, b, now.Primary, "virsh -q reset g1")

@@ -35,7 +35,7 @@ func (b *Bed) Disk(ctx context.Context, path string) (s server.DiskState, err er
 }
 
 func (b *Bed) ask(ctx context.Context, addr, path string, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, b.patience*askTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%d%s", addr, ledgerPort, path), nil)
 	if err != nil {
@@ -43,7 +43,7 @@ func (b *Bed) ask(ctx context.Context, addr, path string, out any) error {
 	}
 	web := http.Client{Transport: &http.Transport{DialContext: b.dialFromClient, DisableKeepAlives: true}}
 	resp, err := web.Do(req)
-	for end := time.Now().Add(startTimeout); errors.Is(err, unix.ECONNREFUSED) && time.Now().Before(end); {
+	for end := time.Now().Add(b.patience * startTimeout); errors.Is(err, unix.ECONNREFUSED) && time.Now().Before(end); {
 		time.Sleep(50 * time.Millisecond) // its kernel answers before it does
 		resp, err = web.Do(req)
 	}

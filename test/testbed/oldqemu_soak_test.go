@@ -36,7 +36,7 @@ func (r refusals) oldQEMU(q lab.OldQEMU, says ...string) {
 		r.Errorf("%s: QEMUs before: %s, after: %s", q, before, after)
 	}
 	r.untouched("h2", "old")
-	must(r.T, r.waitPing(r.Context(), addr))
+	must(r.T, r.WaitPing(r.Context(), addr))
 	r.script("h2", "virsh -q destroy old && virsh -q undefine old")
 }
 

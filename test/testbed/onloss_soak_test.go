@@ -28,12 +28,12 @@ func TestLostGuestIsStartedAnew(t *testing.T) {
 	generation := alone(0, "h4")
 	kill(t, b, "h4", qemuG1)
 	generation = alone(generation, "h4")
-	must(t, b.waitPing(ctx, guestAddr))
+	must(t, b.WaitPing(ctx, guestAddr))
 	powerOff(t, b, "h4")
 	s := await(t, b, "g1 on another host, protected", func(_ api.Status, g *api.ProtectionStatus) bool {
 		return g != nil && g.Primary != "h4" && g.Generation > generation && g.Phase == core.Solo
 	})
-	must(t, b.waitPing(ctx, guestAddr))
+	must(t, b.WaitPing(ctx, guestAddr))
 	t.Logf("started anew on %s", s.Protections[0].Primary)
 	var kinds []core.Kind
 	events, err := b.Events(ctx, "h1")
@@ -74,5 +74,5 @@ func TestACutOffGuestGoesOn(t *testing.T) {
 	}
 	alone("g1 alone on h4 again", func(g *api.ProtectionStatus) bool { return g.Phase == core.Solo && g.Primary == "h4" })
 	stays(t, b, "h4", pid)
-	must(t, b.waitPing(ctx, guestAddr))
+	must(t, b.WaitPing(ctx, guestAddr))
 }

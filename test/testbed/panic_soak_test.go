@@ -50,7 +50,7 @@ func TestGuestPanics(t *testing.T) {
 				t.Errorf("the cause of the loss: %q", lost)
 			}
 			if phase == core.Protected {
-				must(t, b.waitPing(ctx, guestAddr))
+				must(t, b.WaitPing(ctx, guestAddr))
 			}
 		})
 	}

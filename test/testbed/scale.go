@@ -52,7 +52,7 @@ func (b *Bed) StartFirewall(ctx context.Context, say func(what string)) error {
 			return err
 		}
 	}
-	return b.waitPing(ctx, lab.ServerIP)
+	return b.WaitPing(ctx, lab.ServerIP)
 }
 
 // outside are the firewalls' addresses at the server's side when they hide their clients.
@@ -67,7 +67,7 @@ func (b *Bed) HideClients(ctx context.Context) error {
 	if err := b.masquerade(ctx, "h1", Firewall); err != nil {
 		return err
 	}
-	return b.waitPing(ctx, lab.ServerIP)
+	return b.WaitPing(ctx, lab.ServerIP)
 }
 
 // masquerade does in a guest what its administrator does on the console: the copy of a disk has the other one's outside address.

@@ -50,7 +50,7 @@ func TestSharedDisk(t *testing.T) {
 	verdict(t, c)
 	r.Stop()
 	onHost(t, b, p.Primary, "virsh -q destroy g1; virsh -q start g1")
-	must(t, b.waitPing(t.Context(), guestAddr))
+	must(t, b.WaitPing(t.Context(), guestAddr))
 	r.check(t)
 	b.endDisks(t)
 	onHost(t, b, "h1", "rm "+sharedImage)

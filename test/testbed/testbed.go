@@ -24,17 +24,18 @@ import (
 
 // Options of a testbed.
 type Options struct {
-	Hosts     int
-	Kind      lab.Kind // of the hosts; a container by default
-	Debian    bool     // they have virt-install, and the disk of a Debian guest
-	StockQEMU bool     // hosts of kind KVM have Debian 13's own QEMU, and not the newest
-	Outside   bool     // guests have a second network, with a server on it
-	Empty     bool     // they have what Ansible needs, and no hamgr
-	Out       string   // directory for binaries, logs and results
-	Programs  []string // packages of this module to have in the hosts' /opt/hamgr/bin, too
-	Progress  io.Writer
-	Binds     []lab.Bind // more of them
-	Config    string     // lines of hamgr.yaml
+	Hosts    int
+	Kind     lab.Kind // of the hosts; a container by default
+	Debian   bool     // they have virt-install, and the disk of a Debian guest
+	Outside  bool     // guests have a second network, with a server on it
+	Empty    bool     // they have what Ansible needs, and no hamgr
+	Out      string   // directory for binaries, logs and results
+	Programs []string // packages of this module to have in the hosts' /opt/hamgr/bin, too
+	Progress io.Writer
+	Binds    []lab.Bind // more of them
+	Config   string     // lines of hamgr.yaml
+
+	Distribution *lab.Distribution // of the hosts, if they are not the lab's usual ones
 
 	Program string // the hamgr that hosts begin with, if it is not this source's
 
@@ -64,23 +65,9 @@ const guestAddr = "10.78.0.201"
 
 // Up builds what is needed and starts the lab.
 func Up(ctx context.Context, o Options) (*Bed, error) {
-	prepare := lab.Prepare
-	if o.Debian {
-		prepare = lab.PrepareDebian
-	}
-	if o.Empty {
-		prepare = lab.PrepareManaged
-	}
-	p, err := prepare(ctx, o.Progress)
+	p, err := o.prepare(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if o.Kind == lab.KVM {
-		machine, err := lab.PrepareKVM(ctx, p, o.StockQEMU, o.Progress)
-		if err != nil {
-			return nil, err
-		}
-		o.Binds = append(o.Binds, machine)
 	}
 	out, err := filepath.Abs(o.Out)
 	if err != nil {
@@ -107,7 +94,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		binds = append(binds, lab.Bind{From: filepath.Join(out, "bin"), To: "/usr/local/bin"}, lab.Bind{From: filepath.Join(out, "etc"), To: "/etc/hamgr"},
 			lab.Bind{From: filepath.Join(out, "identity"), To: identityDir})
 	}
-	if o.Kind == lab.KVM { // its hosts enforce AppArmor
+	if o.Kind == lab.KVM && !o.Empty { // its hosts enforce AppArmor
 		rules, err := packaged(ctx, "apparmor")
 		dir := filepath.Join(out, "apparmor")
 		if err == nil {
@@ -158,6 +145,32 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		return nil, err
 	}
 	return b, nil
+}
+
+// prepare returns the root file system of the lab's containers. Hosts of kind KVM get the bind of their machine.
+func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
+	prepare := lab.Prepare
+	switch {
+	case o.Distribution != nil:
+		prepare = o.Distribution.Prepare
+	case o.Empty:
+		prepare = lab.PrepareManaged
+	case o.Debian:
+		prepare = lab.PrepareDebian
+	}
+	hosts, err := prepare(ctx, o.Progress)
+	if err != nil || o.Kind != lab.KVM {
+		return hosts, err
+	}
+	containers := hosts
+	if o.Distribution != nil { // its QEMU may be too old to save a machine
+		if containers, err = lab.Prepare(ctx, o.Progress); err != nil {
+			return containers, err
+		}
+	}
+	machine, err := lab.PrepareKVM(ctx, containers, hosts, o.Progress)
+	o.Binds = append(o.Binds, machine)
+	return containers, err
 }
 
 // slowHosts is the configuration on hosts with kernels of their own, all on the few cores
@@ -270,7 +283,7 @@ func (b *Bed) Start(ctx context.Context, host string, g image.Guest) error {
 		return err
 	}
 	addr, _, _ := strings.Cut(g.IP, "/")
-	return b.waitPing(ctx, addr)
+	return b.WaitPing(ctx, addr)
 }
 
 // makeDisks gives a host the guest's disks, which are empty.
@@ -287,7 +300,8 @@ func (b *Bed) makeDisks(ctx context.Context, host string, g image.Guest) error {
 	return nil
 }
 
-func (b *Bed) waitPing(ctx context.Context, addr string) error {
+// WaitPing waits until a guest answers the client.
+func (b *Bed) WaitPing(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, b.patience*5*time.Minute)
 	defer cancel()
 	for {

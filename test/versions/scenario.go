@@ -1,0 +1,283 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+var guestIP, _, _ = strings.Cut(testbed.G1(0).IP, "/")
+
+// scenario is what an operator does on three new hosts of one target.
+type scenario struct {
+	target
+	*testbed.Bed
+	began      time.Time
+	transcript *os.File // every command with its output
+
+	at      string           // the host that runs the guest
+	records *testbed.Records // what the guest has acknowledged as written
+	clients uint64           // how many there were; each needs a name of its own
+	passed  []row
+}
+
+// test returns the combinations of versions that have passed, also if a later one fails.
+func test(ctx context.Context, t target, from sources, out string) ([]row, error) {
+	s := &scenario{target: t, began: time.Now(), at: "h1"}
+	s.say("three hosts of " + t.title + ", kind " + string(t.kind))
+	var err error
+	if s.Bed, err = testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: t.kind, Distribution: &t.Distribution, Empty: true, Out: out, Progress: os.Stdout}); err != nil {
+		return nil, err
+	}
+	defer s.Down()
+	if s.transcript, err = os.Create(filepath.Join(out, "transcript")); err != nil {
+		return nil, err
+	}
+	defer s.transcript.Close()
+	if err := s.provide(ctx, from); err != nil {
+		return nil, err
+	}
+	steps := []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.defineGuest, s.tune, s.emulatedModes}
+	if t.kind == lab.KVM {
+		steps = []func(context.Context) error{s.installByHand, s.awaitManagers, s.defineGuest, s.tune, s.kvmMode}
+	} else if t.Backports == lab.Downloaded {
+		steps = append(steps, s.upgrade)
+	}
+	for _, step := range steps {
+		if err = step(ctx); err != nil {
+			s.keepJournals(ctx)
+			break
+		}
+	}
+	if s.records != nil {
+		s.records.Stop()
+	}
+	return s.passed, err
+}
+
+func (s *scenario) say(what string) {
+	fmt.Printf("%s [%4.0f s] %s\n", s.name, time.Since(s.began).Seconds(), what)
+}
+
+// run runs a command as an operator would type it.
+func (s *scenario) run(ctx context.Context, host, command string) (string, error) {
+	s.say(host + " # " + command)
+	text, err := s.Host(host).Exec(ctx, "sh", "-c", "PATH=/usr/sbin:/usr/bin; "+command)
+	fmt.Fprintf(s.transcript, "%s # %s\n%s\n", host, command, text)
+	return text, err
+}
+
+// keepJournals saves what explains a failure. A host that is off has nothing to say.
+func (s *scenario) keepJournals(ctx context.Context) {
+	for _, h := range s.Nodes() {
+		_, _ = s.Host(h).Exec(ctx, "sh", "-c", "{ hamgr status g1; hamgr events; journalctl -o short-precise; tail -n 40 /var/log/libvirt/qemu/*.log; } >/var/log/lab/journal 2>&1")
+	}
+}
+
+// awaitManagers waits until the cluster survives the loss of any host.
+func (s *scenario) awaitManagers(ctx context.Context) error {
+	_, err := s.WaitStatus(ctx, "h1", 3*time.Minute, "three managers are alive", func(st api.Status, _ *api.ProtectionStatus) bool {
+		alive := 0
+		for _, n := range st.Nodes {
+			if n.Manager && n.State == "alive" {
+				alive++
+			}
+		}
+		return alive == 3
+	})
+	return err
+}
+
+// defineGuest has the release's virt-install define the guest, with all of its default devices. The system in it is the lab's small
+// one, whose answers can be checked. Its balloon has an option, so that hamgr tune keeps it.
+func (s *scenario) defineGuest(ctx context.Context) error {
+	g := testbed.G1(256)
+	cmdline := image.CommandLine(image.NIC{IP: g.IP}) + " ledger.disks=vda"
+	_, err := s.run(ctx, s.at, fmt.Sprintf("virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
+		"--boot 'kernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon virtio,stats.period=10 --import --noautoconsole --noreboot", g.MemoryMiB, g.MAC, shared, cmdline))
+	return err
+}
+
+// tune boots the guest from the tuned definition.
+func (s *scenario) tune(ctx context.Context) error {
+	text, err := s.run(ctx, s.at, "hamgr tune g1 --yes && virsh start g1")
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(text, "serial controller") {
+		return fmt.Errorf("hamgr tune has changed nothing: %s", text)
+	}
+	if err := s.awaitGuest(ctx); err != nil {
+		return err
+	}
+	s.records = s.Record(guestIP)
+	return s.written(ctx)
+}
+
+// awaitGuest waits until the guest has booted, and ends its random writes: records are load enough.
+func (s *scenario) awaitGuest(ctx context.Context) error {
+	if err := s.WaitPing(ctx, guestIP); err != nil {
+		return err
+	}
+	_, err := s.Disk(ctx, "/disk?writes_per_s=0")
+	return err
+}
+
+// emulatedModes tests mode restart, and mode buffer if this QEMU takes checkpoints without KVM.
+func (s *scenario) emulatedModes(ctx context.Context) error {
+	r, err := s.row(ctx)
+	if err != nil {
+		return err
+	}
+	var major, minor int
+	if _, err := fmt.Sscanf(r.qemu, "%d.%d", &major, &minor); err != nil {
+		return fmt.Errorf("version %q of QEMU: %w", r.qemu, err)
+	}
+	modes := []core.Mode{core.Boot}
+	hasCheckpoints := major > 11 || major == 11 && minor >= 1
+	if hasCheckpoints {
+		modes = append(modes, core.Buffer)
+	}
+	if err := s.check(ctx, hasCheckpoints); err != nil {
+		return err
+	}
+	for _, mode := range modes {
+		if err := s.protected(ctx, mode, s.powerOff); err != nil {
+			return err
+		}
+		r.modes = append(r.modes, "`"+string(mode)+"`")
+	}
+	s.passed = append(s.passed, r)
+	return nil
+}
+
+func (s *scenario) kvmMode(ctx context.Context) error {
+	r, err := s.row(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := s.run(ctx, s.at, `virsh dumpxml g1 | grep "<domain type='kvm'"`); err != nil {
+		return err
+	}
+	if err := s.check(ctx, true); err != nil {
+		return err
+	}
+	if err := s.protected(ctx, core.Buffer, s.powerOff); err != nil {
+		return err
+	}
+	r.hosts, r.ansible, r.modes = r.hosts+", with KVM", "-", []string{"`buffer`"}
+	s.passed = append(s.passed, r)
+	return nil
+}
+
+// check expects hamgr check to find nothing wrong. Where QEMU has no checkpoints, it must name mode restart instead.
+func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
+	if hasCheckpoints {
+		s.say("hamgr check, on each host")
+		return s.Check(ctx)
+	}
+	text, _ := s.run(ctx, s.at, "hamgr check")
+	if !strings.Contains(text, "--mode restart") {
+		return fmt.Errorf("hamgr check does not name mode restart: %s", text)
+	}
+	return nil
+}
+
+// protected runs events while the guest is protected in a mode. No acknowledged write may be lost. In mode buffer a client keeps its one
+// TCP connection, too, and the guest never boots.
+func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func(context.Context) error) error {
+	if _, err := s.run(ctx, s.at, "hamgr protect g1 --mode "+string(mode)); err != nil {
+		return err
+	}
+	if mode == core.Buffer {
+		events = s.withClient(events)
+	}
+	for _, event := range events {
+		if err := s.written(ctx); err != nil {
+			return err
+		}
+		if err := event(ctx); err != nil {
+			return err
+		}
+	}
+	if _, err := s.run(ctx, s.at, "hamgr unprotect g1"); err != nil {
+		return err
+	}
+	return s.written(ctx)
+}
+
+// withClient wraps events in the life of one TCP connection.
+func (s *scenario) withClient(events []func(context.Context) error) []func(context.Context) error {
+	var client *testbed.Client
+	connect := func(ctx context.Context) error {
+		s.clients++
+		client = s.StartClient(ctx, 50*time.Millisecond, s.clients)
+		return client.More(ctx, 5)
+	}
+	judge := func(ctx context.Context) error {
+		err := client.More(ctx, 5)
+		if r := client.Stop(); r.TCPReset || r.Error != "" || r.Lost+r.RolledBack > 0 {
+			err = errors.Join(err, fmt.Errorf("the client has noticed: %+v", r))
+		}
+		return err
+	}
+	return append(append([]func(context.Context) error{connect}, events...), judge)
+}
+
+// written waits for new records, and compares the guest's disk with all that it has acknowledged.
+func (s *scenario) written(ctx context.Context) error {
+	if err := s.records.More(ctx, 5); err != nil {
+		return err
+	}
+	_, err := s.records.Check(ctx)
+	return err
+}
+
+// awaitProtected waits until the guest is protected with a later generation than the given one. It asks the host that is named.
+func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64) (api.ProtectionStatus, error) {
+	st, err := s.WaitStatus(ctx, ask, 5*time.Minute, "g1 is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && g.Phase == core.Protected && g.Generation > after
+	})
+	if err != nil {
+		return api.ProtectionStatus{}, err
+	}
+	s.at = st.Protections[0].Primary
+	return st.Protections[0], nil
+}
+
+// powerOff takes the guest's host away. The host comes back when the guest is protected without it, unless its boot takes minutes.
+func (s *scenario) powerOff(ctx context.Context) error {
+	before, err := s.awaitProtected(ctx, s.at, 0)
+	if err != nil {
+		return err
+	}
+	s.say(before.Primary + " loses power")
+	if _, err := s.Host(before.Primary).PowerOff(); err != nil {
+		return err
+	}
+	after, err := s.awaitProtected(ctx, before.Backup, before.Generation)
+	if err != nil {
+		return err
+	}
+	s.say("protected again: " + after.Primary + " -> " + after.Backup)
+	if err := s.awaitGuest(ctx); err != nil { // in mode restart it boots
+		return err
+	}
+	if err := s.written(ctx); err != nil || s.kind == lab.KVM {
+		return err
+	}
+	if err := s.Host(before.Primary).Start(); err != nil {
+		return err
+	}
+	return s.awaitManagers(ctx)
+}

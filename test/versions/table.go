@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// row is a combination of versions on which the scenario has passed.
+type row struct {
+	hosts, qemu, libvirt, ansible string
+	modes                         []string
+}
+
+func table(rows []row, day time.Time) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Tested on %s with `make test-versions`:\n\n| hosts | QEMU | libvirt | ansible-core | modes |\n|---|---|---|---|---|\n", day.Format(time.DateOnly))
+	for _, r := range rows {
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", r.hosts, r.qemu, r.libvirt, r.ansible, strings.Join(r.modes, ", "))
+	}
+	return b.String()
+}
+
+// version is the upstream version of a package on h1.
+func (s *scenario) version(ctx context.Context, pack string) (string, error) {
+	text, err := s.Host("h1").Exec(ctx, "dpkg-query", "-W", "-f", "${source:Upstream-Version}", pack)
+	version, _, _ := strings.Cut(text, "+") // as in 10.0.7+ds
+	return version, err
+}
+
+// row describes the hosts as they are now.
+func (s *scenario) row(ctx context.Context) (r row, err error) {
+	r.hosts = s.title
+	for pack, version := range map[string]*string{"qemu-system-x86": &r.qemu, "libvirt0": &r.libvirt, "ansible-core": &r.ansible} {
+		if *version, err = s.version(ctx, pack); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}
