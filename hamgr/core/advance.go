@@ -10,9 +10,8 @@ import (
 type step struct {
 	from   []Phase
 	to     Phase
-	raises bool // the generation: who may run or emit changes
-	// change does what is particular to the edge; p is a copy, with phase and
-	// generation already new.
+	raises bool // the generation, because the step changes who may run the guest or send its output
+	// change does what is particular to the edge. p is a copy with the new phase and generation; s still has the protection as it was.
 	change func(s State, p *Protection, c Command) (Event, error)
 }
 
@@ -27,34 +26,62 @@ func advance(s *State, c Command, step step) (Event, error) {
 	}
 	if step.raises {
 		p.Generation++
-		p.Moving = false
 	}
 	if p.Phase != step.to {
 		p.Phase, p.Since, p.Reason = step.to, c.Time, c.Cause
 	}
-	if step.to != Protected {
-		p.Degraded = ""
-	}
-	if step.to != Protected && p.WantedMode != "" { // no session that could disagree
+	if step.to != Protected && p.WantedMode != "" { // no session runs in the old mode any longer
 		p.Mode, p.WantedMode = p.WantedMode, ""
 	}
 	event, err := step.change(*s, &p, c)
 	if err != nil {
 		return Event{}, err
 	}
+	p.clearForeign()
 	if c.LeavesNewer {
-		p.DisksSince = p.Generation - 1 // the directory of the stale copy that is booted has this one
+		p.DisksSince = p.Generation - 1 // the generation of the stale replica that is booted
 	}
 	s.Protections = with(s.Protections, p.Domain, p)
 	event.Domain, event.Generation = p.Domain, p.Generation
 	return event, nil
 }
 
+// owned lists the fields of a protection that only some phases have. No step clears them by hand.
+var owned = []struct {
+	by    []Phase
+	clear func(p *Protection)
+}{
+	{[]Phase{Solo, Syncing}, func(p *Protection) { p.Keeper = "" }},
+	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
+	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded = false, "" }},
+	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart = false }},
+	{[]Phase{Recovering, Lost}, func(p *Protection) { p.Former, p.Stopped, p.NotStarted, p.Booted = "", false, false, false }},
+	{[]Phase{Solo, Syncing, Recovering, Lost}, func(p *Protection) { p.Spare, p.Starts = Spare{}, 0; p.forgetRefusals() }},
+}
+
+// clearForeign clears the fields that the protection's phase does not own.
+func (p *Protection) clearForeign() {
+	for _, fields := range owned {
+		if !slices.Contains(fields.by, p.Phase) {
+			fields.clear(p)
+		}
+	}
+}
+
+// giveTo makes a host the primary, and returns the previous one. If the new primary was the pinned backup, the two change places.
+func (p *Protection) giveTo(host string) (previous string) {
+	previous, p.Primary = p.Primary, host
+	if p.Pinned == host {
+		p.Pinned = previous
+	}
+	return previous
+}
+
 func assign(s State, p *Protection, c Command) (Event, error) {
 	if err := checkBackup(s, *p, c.Backup); err != nil {
 		return Event{}, err
 	}
-	p.Backup, p.BackupRunID = c.Backup, s.Nodes[c.Backup].keepsReplica(p.Mode)
+	p.Backup, p.BackupRunID = c.Backup, s.Nodes[c.Backup].replicaID(p.Mode)
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
@@ -65,108 +92,88 @@ func synced(s State, p *Protection, c Command) (Event, error) {
 	if len(p.Refused) > 0 {
 		p.TurnedDownAt = c.Time
 	}
-	p.Refused, p.RefusedAt, p.Refusals, p.OutputFenced, p.Starts, p.Keeper, p.Spare = nil, time.Time{}, 0, true, 0, "", Spare{}
+	p.OutputFenced = true
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
-// replicaGone says that the hamgr which held the replica of p, or was to, runs no more, or in mode Boot that its host has booted since.
+// replicaGone reports whether the backup has lost its replicas since it was assigned to p.
 func (s State) replicaGone(p Protection) bool {
-	return p.Backup != "" && s.Nodes[p.Backup].keepsReplica(p.Mode) != p.BackupRunID
+	return p.Backup != "" && s.Nodes[p.Backup].replicaID(p.Mode) != p.BackupRunID
 }
 
 func replicaLost(p Protection) error {
 	return fmt.Errorf("%w: hamgr on %s was restarted since it was to be the backup of %q", ErrReplicaLost, p.Backup, p.Domain)
 }
 
-// goSolo names the lost backup in the event. When the command blames it, the refusal is
-// kept, together with those of the same spell: that is what the operator wants to read.
+// goSolo gives the replica up. A complete copy of the disks makes its host the resync source, unless that host keeps failing.
 func goSolo(s State, p *Protection, c Command) (Event, error) {
-	gone := p.Backup
+	blamed := c.Backup != ""
+	failedAgain := blamed && p.turnedDown(c.Time)
 	p.keepSpare(s, c)
-	switch failedAgain := c.Backup != "" && p.turnedDown(c.Time); {
+	switch {
 	case s.Protections[p.Domain].Phase == Protected && p.Disks && !failedAgain:
-		p.Keeper = gone
-	case c.Backup != "" && p.Keeper == gone: // it could not go on with them
+		p.Keeper = p.Backup
+	case blamed && p.Keeper == p.Backup: // the resync from its disks has failed
 		p.Keeper = ""
 	}
-	p.Backup, p.BackupRunID = "", ""
-	if c.Backup != "" {
-		p.refuse(gone, c)
+	if blamed {
+		p.refuse(p.Backup, c)
 	}
-	return Event{Node: gone, Target: p.Primary}, nil
+	return Event{Node: p.Backup, Target: p.Primary}, nil
 }
 
-// refuse keeps that the node could not take the guest, or not start it.
-func (p *Protection) refuse(node string, c Command) {
-	if !p.refusalsCount(c.Time) {
-		p.Refused = nil
-	}
-	p.Refused, p.RefusedAt = with(p.Refused, node, c.Cause), c.Time
-	p.Refusals++
-}
-
-// failOver makes the backup the primary. A pinned backup becomes the node that has failed, so that
-// the pair stays together. The mode is checked here again: it may have changed since the decision.
+// failOver makes the backup the primary. It checks the mode again, which may have changed since the decision.
 func failOver(s State, p *Protection, c Command) (Event, error) {
-	if !s.Protections[p.Domain].holds() && !c.CannotEmit {
+	was := s.Protections[p.Domain]
+	switch {
+	case !was.buffersOutput() && !c.CannotEmit:
 		return Event{}, fmt.Errorf("%w: %q is in mode %s; a failover there waits for the primary's lease to end", ErrUnfenced, p.Domain, Checkpoint)
-	}
-	if c.Planned && !s.Protections[p.Domain].Moving {
+	case c.Planned && !was.Moving:
 		return Event{}, fmt.Errorf("%w: %q is not to move any more", ErrStaleGeneration, p.Domain)
-	}
-	if s.replicaGone(*p) {
+	case s.replicaGone(*p):
 		return Event{}, replicaLost(*p)
 	}
-	failed := p.Primary
-	p.leaveSpare(failed, c)
-	p.Primary, p.Backup, p.BackupRunID, p.Keeper = p.Backup, "", "", ""
-	if p.Pinned == p.Primary {
-		p.Pinned = failed
-	}
-	p.Former = failed // also without a copy that runs: it may still have the newest disks
-	p.Refused, p.RefusedAt, p.Refusals, p.MoveFailedAt = nil, time.Time{}, 0, time.Time{}
-	return Event{Node: failed, Target: p.Primary}, nil
+	p.Former = p.giveTo(p.Backup) // even if its copy has ended, it may have the newest disks
+	p.leaveSpare(p.Former, c)
+	p.MoveFailedAt = time.Time{}
+	return Event{Node: p.Former, Target: p.Primary}, nil
 }
 
-// giveBack is for a guest that could not be restored. Who had it before may still have its copy, which
-// nobody has ended. The host that failed must not be able to run it any more: it says so itself, or its
-// lease is over and the guest was to run behind that. If the guest has run there meanwhile, its newest disks are there
-// (Command.Backup): that host gets it again, should the other one have no copy that runs.
+// giveBack returns a guest that could not be restored to its previous primary, which may still have its copy. The failed host must be
+// fenced: it has confirmed that no copy runs there, or the guest was to run behind a lease, and that has expired.
 func giveBack(_ State, p *Protection, c Command) (Event, error) {
+	fenced := c.Stopped || c.CannotEmit && p.OnLoss == OnLossRestart
 	switch {
 	case p.Former == "":
 		return Event{}, fmt.Errorf("%w: no other host has a copy of %q", ErrWrongPhase, p.Domain)
-	case !c.Stopped && !(c.CannotEmit && p.OnLoss == OnLossRestart):
+	case !fenced:
 		return Event{}, fmt.Errorf("%w: %q may run on %s", ErrUnfenced, p.Domain, p.Primary)
 	}
-	failed := p.Primary
-	p.Primary, p.Former, p.Reason = p.Former, "", c.Cause
-	if p.Spare.Node == p.Primary { // it is the guest again
+	failed := p.giveTo(p.Former)
+	p.Former, p.Reason = "", c.Cause
+	if c.Backup == failed { // the guest has run there, so its newest disks are there, should the old copy have ended
+		p.Former = failed
+	}
+	if p.Spare.Node == p.Primary { // these disks are the guest's again
 		p.Spare = Spare{}
 	}
 	if c.Spare != nil {
 		p.Spare = *c.Spare
 	}
-	if c.Backup == failed {
-		p.Former = failed
-	}
-	// The copy there is the guest. In mode Boot it may have been shut down for a move, and its disks are all that counts.
-	p.ColdStart, p.NotStarted, p.Booted = p.Mode == Boot && p.Former == "", false, false
-	if p.Pinned == p.Primary {
-		p.Pinned = failed
-	}
+	// In mode restart the copy may have been shut down for a move. Only its disks count then.
+	p.ColdStart, p.NotStarted, p.Booted = p.Mode == ModeRestart && p.Former == "", false, false
 	p.refuse(failed, c)
 	return Event{Node: failed, Target: p.Primary}, nil
 }
 
-// move asks the primary to hand over. Asked again, it is the same.
+// move asks the primary to hand the guest over. A second request changes nothing.
 func move(_ State, p *Protection, _ Command) (Event, error) {
 	p.Moving = true
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
-// stay takes the request back: the planned failover can no longer happen.
-func stay(_ State, p *Protection, c Command) (Event, error) {
+// moveFailed withdraws that request.
+func moveFailed(_ State, p *Protection, c Command) (Event, error) {
 	p.Moving, p.MoveFailedAt = false, c.Time
 	return Event{Node: p.Primary}, nil
 }
@@ -176,59 +183,60 @@ func degraded(_ State, p *Protection, c Command) (Event, error) {
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
-func asOrdered(_ State, p *Protection, _ Command) (Event, error) {
+func fullyProtected(_ State, p *Protection, _ Command) (Event, error) {
 	p.Degraded = ""
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
-func aboutPrimary(_ State, p *Protection, _ Command) (Event, error) {
-	return Event{Node: p.Primary}, nil
-}
-
-func restored(s State, p *Protection, c Command) (Event, error) {
+// restored records that the guest runs on its primary.
+func restored(_ State, p *Protection, _ Command) (Event, error) {
 	if p.ColdStart {
-		p.Alone = time.Time{} // the work with virsh has ended with the guest
+		p.Alone = time.Time{} // the operator's work on the guest has ended with it
 		p.Starts++
 		p.Refusals = 0
 	}
 	if p.Spare.Node == p.Primary {
-		if p.Spare.NotBooted == "" {
+		if p.Spare.NotBooted == "" { // it was booted from a stale replica
 			p.Newest = p.Former
 		}
 		p.Spare = Spare{}
 	}
-	p.Spare.NotBooted = "" // from now on it is an older one
-	p.ColdStart, p.Stopped, p.NotStarted, p.Booted, p.Former = false, false, false, false, ""
-	return aboutPrimary(s, p, c)
+	p.Spare.NotBooted = "" // the guest writes again, so that replica is stale from now on
+	return Event{Node: p.Primary}, nil
 }
 
 // StartsAtMost is how often a lost guest is restarted until it is protected again. A guest whose
 // QEMU dies each time must not be restarted for ever.
 const StartsAtMost = 3
 
-// Restarts says that a lost guest is to be started again, without its memory.
+// Restarts reports whether hamgr boots the guest again when it is lost.
 func (p Protection) Restarts() bool {
-	return p.restartsAnywhere() || p.startsWithHost() || p.bootsAgain()
+	startsWithHost := p.Autostart && p.Booted // as libvirt would, had hamgr not switched autostart off
+	bootsFromDisks := p.Mode == ModeRestart && p.Starts < StartsAtMost
+	return p.restartsAnywhere() || p.onlyOnPrimary() && (startsWithHost || bootsFromDisks)
 }
 
-// restartsAnywhere says that its user wants that, if need be on another host.
+// restartsAnywhere reports whether the operator's policy allows a restart on any host.
 func (p Protection) restartsAnywhere() bool {
 	return p.OnLoss == OnLossRestart && p.Starts < StartsAtMost
 }
 
-// startsWithHost says that libvirt would have started the guest when its host booted, and did not because autostart is
-// off while the guest is protected. That is so until the guest has run again.
-func (p Protection) startsWithHost() bool {
-	return p.Autostart && p.Booted && !p.NotStarted && p.Former == "" && len(p.Copies) == 0
+// onlyOnPrimary reports whether the guest ran last on its primary, and no other host has a copy that could continue.
+func (p Protection) onlyOnPrimary() bool {
+	return !p.NotStarted && p.Former == "" && len(p.Copies) == 0
 }
 
-// restart starts a lost guest without its memory. Before it starts on another node, an old copy on
-// its last host must not be able to emit: that host has said that no copy runs, or its lease is
-// over. In the latter case it keeps its copy until the guest has started: it may only be cut off. Whether a guest is to
-// be started where it ran last is for Decide alone: managers of two versions may see that differently.
+// fencedByLease reports whether the end of the primary's lease stops all output of the guest. No lease gates a network function.
+func (p Protection) fencedByLease() bool { return p.OutputFenced && !p.Function }
+
+// restart boots a lost guest. Before that happens on another host, its last host must be fenced: it has confirmed that no copy runs
+// there, or its lease has expired. In the latter case it may only be cut off, and keeps its copy until the guest has started.
+// Whether to restart a guest on its last host is left to Decide, because managers of two versions may disagree.
 func restart(s State, p *Protection, c Command) (Event, error) {
+	elsewhere := c.Backup != p.Primary
+	fenced := p.Stopped || c.CannotEmit && p.fencedByLease()
 	switch _, known := s.Nodes[c.Backup]; {
-	case p.OnLoss != OnLossRestart && (c.Backup != p.Primary || p.Former != ""):
+	case p.OnLoss != OnLossRestart && (elsewhere || p.Former != ""):
 		return Event{}, fmt.Errorf("%w: %q is not to be restarted on %q (policy %q)", ErrWrongPhase, p.Domain, c.Backup, p.OnLoss)
 	case p.Disks && p.Former != "":
 		return Event{}, fmt.Errorf("%w: the newest disks of %q may be on %s", ErrWrongPhase, p.Domain, p.Former)
@@ -236,33 +244,28 @@ func restart(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, unknownNode(c.Backup)
 	case c.Backup == p.Former:
 		return Event{}, fmt.Errorf("%w: %s may have its copy of %q still, and is to go on with that", ErrWrongPhase, c.Backup, p.Domain)
-	case c.Backup != p.Primary && !p.Stopped && (!c.CannotEmit || !p.OutputFenced || p.Function): // no lease closes the output of a function
+	case elsewhere && !fenced:
 		return Event{}, fmt.Errorf("%w: %q may still run on %s; a start elsewhere waits for the lease there to end", ErrUnfenced, p.Domain, p.Primary)
 	}
-	failed := p.Primary
-	if c.Backup != failed {
+	last := p.giveTo(c.Backup)
+	if elsewhere {
 		if p.Former == "" && !p.Stopped && !p.NotStarted {
-			p.Former = failed
+			p.Former = last
 		}
 		p.NotStarted, p.Booted = true, false
 	}
-	p.Primary, p.ColdStart, p.Stopped = c.Backup, true, false
-	if p.Pinned == p.Primary {
-		p.Pinned = failed
-	}
-	return Event{Node: failed, Target: p.Primary}, nil
+	p.ColdStart, p.Stopped = true, false
+	return Event{Node: last, Target: p.Primary}, nil
 }
 
-// markLost gives a guest up. A guest with a replica is not lost, unless the guest itself has failed
-// and its primary says so (CannotEmit).
+// markLost gives a guest up. A guest with a replica is not lost, unless its primary reports that the guest itself has failed (CannotEmit).
 func markLost(s State, p *Protection, c Command) (Event, error) {
 	if s.Protections[p.Domain].Phase == Protected && !s.replicaGone(*p) && !c.CannotEmit {
 		return Event{}, fmt.Errorf("%w: %q is protected, %s has its replica", ErrWrongPhase, p.Domain, p.Backup)
 	}
-	p.Backup, p.BackupRunID, p.Keeper, p.Stopped = "", "", "", c.Stopped
-	if p.ColdStart { // it did not start there
-		p.ColdStart = false
+	p.Stopped = c.Stopped
+	if p.ColdStart { // the boot has failed
 		p.refuse(p.Primary, c)
 	}
-	return aboutPrimary(s, p, c)
+	return Event{Node: p.Primary}, nil
 }

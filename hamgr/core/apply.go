@@ -153,7 +153,7 @@ func protect(s *State, c Command) (Event, error) {
 		}
 		s.Definitions = with(s.Definitions, p.Domain, c.Definition)
 	}
-	p.BackupRunID = s.Nodes[p.Backup].keepsReplica(p.Mode)
+	p.BackupRunID = s.Nodes[p.Backup].replicaID(p.Mode)
 	last := s.Ended[p.Domain]
 	p.Autostart = p.Autostart || last.Autostart && last.UUID == p.UUID // its host has not been heard since
 	if last.Lost && last.UUID == p.UUID && last.Primary == p.Primary { // it was found again

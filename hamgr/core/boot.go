@@ -18,18 +18,13 @@ func (m Mode) Copies() string {
 	return "memory"
 }
 
-// keepsReplica names what a replica on the node ends with: its hamgr. In mode Boot the replica is in files, which a hamgr that is started again
+// replicaID names what a replica on the node ends with: its hamgr. In mode Boot the replica is in files, which a hamgr that is started again
 // finds. When the host has booted, some of what was in them may be lost.
-func (n Node) keepsReplica(m Mode) string {
+func (n Node) replicaID(m Mode) string {
 	if m == Boot && n.Boot != "" {
 		return n.Boot
 	}
 	return n.RunID
-}
-
-// bootsAgain says that a lost guest is to be started where it ran last. Its disks are there, with all that it has told anybody.
-func (p Protection) bootsAgain() bool {
-	return p.Mode == Boot && p.Starts < StartsAtMost && !p.NotStarted && p.Former == "" && len(p.Copies) == 0
 }
 
 func noDisks(domain string) error {
@@ -48,7 +43,8 @@ func (p *Protection) changeReplica(s State, c Command) error {
 	case p.Phase != Solo:
 		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
 		p.Generation++
-		p.Phase, p.Since, p.Reason, p.Degraded, p.Moving = Solo, c.Time, "it gets a replica of another kind", "", false
+		p.Phase, p.Since, p.Reason = Solo, c.Time, "it gets a replica of another kind"
+		p.clearForeign()
 	}
 	p.Mode, p.WantedMode, p.Spare = c.Mode, "", Spare{}
 	return nil
@@ -88,14 +84,10 @@ func bootSpare(s State, p *Protection, c Command) (Event, error) {
 	case former != "":
 		return Event{}, fmt.Errorf("%w: %s may have its copy of %q still, and is to go on with that", ErrWrongPhase, former, p.Domain)
 	}
-	last := p.Primary
-	p.Primary, p.Former = p.Spare.Node, last
-	if p.Pinned == p.Primary {
-		p.Pinned = last
-	}
-	p.Refused, p.RefusedAt, p.Refusals = nil, time.Time{}, 0
-	p.ColdStart, p.Stopped, p.NotStarted, p.Booted = false, false, false, false
-	return Event{Node: last, Target: p.Primary}, nil
+	p.Former = p.giveTo(p.Spare.Node)
+	p.forgetRefusals()
+	p.Stopped, p.NotStarted, p.Booted = false, false, false
+	return Event{Node: p.Former, Target: p.Primary}, nil
 }
 
 // leaveSpare is for a guest that leaves a host, with its disks there.

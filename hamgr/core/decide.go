@@ -8,10 +8,6 @@ import (
 )
 
 const (
-	// refusalMemory is for how long a host that refused or failed is not taken again. A guest that finds
-	// no place waits twice as long after each round of refusals, refusalRounds times at most.
-	refusalMemory = 5 * time.Second
-	refusalRounds = 4
 	// LostAfter is for how long a host must have been silent before a guest without a replica is
 	// given up. Waiting costs nothing, as nothing can be done for the guest, and a short failure
 	// of the network must not end its protection.
@@ -129,7 +125,7 @@ func (d *decider) facts(node string) *facts {
 // the guest goes on at whichever comes back first. It waits, too, while the replica seems to be
 // gone: the primary may only be cut off, and its guest may live.
 func (d *decider) afterDeath(p *Protection, primary, backup *facts) (c Command, ok bool) {
-	gone := p.Backup != "" && p.BackupRunID != backup.node.keepsReplica(p.Mode)
+	gone := p.Backup != "" && p.BackupRunID != backup.node.replicaID(p.Mode)
 	if !primary.dead && !backup.dead && !gone {
 		return c, false
 	}
@@ -137,7 +133,7 @@ func (d *decider) afterDeath(p *Protection, primary, backup *facts) (c Command, 
 	silenced := primary.dead && d.view.LeaseExpired != nil && d.view.LeaseExpired(p.Primary)
 	replica := p.Phase == Protected && !gone
 	switch {
-	case primary.dead && replica && !backup.dead && (p.holds() || silenced) && (d.view.ProcessGone == nil || !d.view.ProcessGone(p.Backup)):
+	case primary.dead && replica && !backup.dead && (p.buffersOutput() || silenced) && (d.view.ProcessGone == nil || !d.view.ProcessGone(p.Backup)):
 		c.Kind, c.Cause, c.CannotEmit = FailOver, primary.cause, silenced
 		c.HostDown = d.view.HostSilence(p.Primary) > 0
 	case primary.dead && silenced && p.OnLoss == OnLossRestart && !p.Function && p.Former != "" && !d.facts(p.Former).dead:
@@ -241,27 +237,7 @@ func (d *decider) restartLost(p Protection) (Command, bool) {
 // holds says that the primary's output is held until it is committed, so that a primary
 // without commits cannot emit (I2). In checkpoint mode it is not, nor on the way to or
 // from it.
-func (p Protection) holds() bool { return p.Mode.Holds() && p.WantedMode == "" }
-
-// recent takes the times of two clocks: one far ahead of the other is not recent, or a
-// clock set back would bar a backup for as long.
-func recent(at, now time.Time) bool { return within(refusalMemory, at, now) }
-
-func within(d time.Duration, at, now time.Time) bool {
-	return !at.IsZero() && now.Sub(at).Abs() < d
-}
-
-// refusedBy says that the node has refused the guest or failed, and is not to be taken again yet.
-func (p Protection) refusedBy(node string, now time.Time) bool {
-	_, refused := p.Refused[node]
-	return refused && p.refusalsCount(now)
-}
-
-// refusalsCount says that those who have refused the guest last are not to be taken again yet.
-func (p Protection) refusalsCount(now time.Time) bool {
-	rounds := max(0, p.Refusals-1) / max(1, len(p.Refused))
-	return within(refusalMemory<<min(rounds, refusalRounds), p.RefusedAt, now)
-}
+func (p Protection) buffersOutput() bool { return p.Mode.Holds() && p.WantedMode == "" }
 
 // witnesses has people told when a witness is gone, and when it is back. A host that dies is missed by its guests; nobody misses a witness
 // before the next failure.

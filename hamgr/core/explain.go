@@ -382,7 +382,7 @@ func undecided(s State, v View, node string) string {
 
 // standstill is what becomes of a guest while nothing can be decided. Its output needs commits, or a lease, or neither.
 func standstill(p Protection, node string) string {
-	held := p.Phase == Protected && p.holds()
+	held := p.Phase == Protected && p.buffersOutput()
 	leased := !held && !p.Function && (p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo)
 	switch {
 	case p.Phase == Lost:

@@ -32,11 +32,13 @@ const (
 // Mode says what the replica is, and what happens to the output until that has what led to it (NFV-REL 002, clause 6.3, Table 1).
 type Mode string
 
-// The modes of protection. With Boot the replica is the guest's disks alone: after a failure the guest is booted from them.
+// The modes of protection. With ModeRestart the replica is the guest's disks alone: after a failure the guest is booted from them.
 const (
-	Buffer     Mode = "buffer"
-	Checkpoint Mode = "checkpoint"
-	Boot       Mode = "restart"
+	Buffer      Mode = "buffer"
+	Checkpoint  Mode = "checkpoint"
+	ModeRestart Mode = "restart"
+
+	Boot = ModeRestart // its name in earlier releases
 )
 
 // Holds says that output waits until the replica has what led to it.
@@ -90,7 +92,7 @@ type Order struct {
 type Owner struct {
 	Primary     string    `json:"primary"`
 	Backup      string    `json:"backup,omitempty"`
-	BackupRunID string    `json:"backup_run_id,omitempty"` // what its replica ends with, see keepsReplica
+	BackupRunID string    `json:"backup_run_id,omitempty"` // what its replica ends with, see replicaID
 	Generation  uint64    `json:"generation"`              // fencing token: raised by every change of who may run or emit
 	Phase       Phase     `json:"phase"`
 	Since       time.Time `json:"since"` // of the phase
