@@ -2,75 +2,71 @@ package core
 
 import (
 	"cmp"
-	"maps"
+	"fmt"
 	"slices"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 const (
-	// LostAfter is for how long a host must have been silent before a guest without a replica is
-	// given up. Waiting costs nothing, as nothing can be done for the guest, and a short failure
-	// of the network must not end its protection.
+	// LostAfter is how long a host must be silent before a guest without a replica is given up. Nothing can be done for the guest
+	// meanwhile, and a short failure of the network must not end its protection.
 	LostAfter = 10 * time.Second
+	// justHeard is the age of a heartbeat that proves a host alive. A host that died with its backup has been silent for longer.
+	justHeard = 50 * time.Millisecond
 )
 
-// View is what the leader sees of the nodes at one moment.
-type View struct {
-	Now time.Time
-	// Self is the node whose view this is. It decides nothing while it is Isolated: it hears no other host, and may be the
-	// one that is cut off.
-	Self     string
-	Isolated bool
-	// Dead says whether a majority holds the node for failed, and what it saw. A node
-	// whose host lives but whose hamgr does not counts once its grace is over. So does one whose
-	// hamgr was started again and has not registered.
-	Dead func(node string) (dead bool, cause string)
-	// HostSilence is for how long no sign of life has come from the node's host, its kernel
-	// included; zero while there is any.
-	HostSilence func(node string) time.Duration
-	// Unheard is for how long no heartbeat of the node has come. Nil: they all come.
-	Unheard func(node string) time.Duration
-	// LeaseExpired says that the node has no lease, nor will get one: what its outputs may do
-	// without one is over (package lease, R4). Nil: not known of any.
-	LeaseExpired func(node string) bool
-	// ProcessGone says that the hamgr which node has registered last runs there no more, by what
-	// the leader sees: its port is refused, or another answers. Its replicas are gone with
-	// it, before the cluster has heard of that. Nil: not known of any.
-	ProcessGone func(node string) bool
-	// Gone says that no heartbeat of a manager has come for so long that another host may vote in its place. Nil: not known of any.
-	Gone func(node string) bool
-	// Alive are the nodes that could take a replica now.
-	Alive []string
-	// MemoryFree is what each node can give to replicas, in bytes. A node that is not
-	// in it is taken to have enough.
-	MemoryFree map[string]uint64
-	// Unfit is why the node cannot take the guest, as it has answered; empty: it can. It is not known of a
-	// node that was not asked lately. Nil: every node can.
-	Unfit func(p Protection, node string) (why string, known bool)
+// Decide returns what the leader should propose, the most urgent command first. The same input gives the same answer. Each command
+// is right on its own, so it is safe to propose only some of them. Two kinds are not for Apply: Ask is a question to a host, whose
+// answer comes back in View.Unfit; ManagerAdded and ManagerRemoved are for Raft.
+func Decide(s State, v View) []Command { return decide(s, v, "").out }
+
+// decider is the working memory of one Decide.
+type decider struct {
+	state     State
+	view      View
+	nodes     map[string]*host // the view is asked once for each, as there are far more guests than nodes
+	groups    groups           // made on first use, see grouped
+	placement *placement       // made on first use, see maintain
+	out       []Command
+
+	explained string // the guest that Explain asks about
+	waitsFor  reason // why there is no command for that guest
 }
 
-// Decide is what the leader should propose for state s when it sees v. The most urgent commands
-// come first: failovers, then lost backups, lost guests, new backups, and events for people. The
-// same input gives the same answer. Each command is right on its own, so it is safe to propose
-// only some of them. Those of the kind Ask are not to be proposed: the leader asks Command.Backup
-// whether it can take the guest, and decides again when v has the answer.
-// Those of the kinds ManagerAdded and ManagerRemoved are for Raft: who votes is not changed by Apply.
-func Decide(s State, v View) []Command {
-	d := decider{state: s, view: v, nodes: make(map[string]*facts, len(s.Nodes))}
-	var unsettled []string
+// decision is what happens next to one guest: a command, or the reason why there is none. The zero value has nothing to say.
+type decision struct {
+	Command
+	why        reason
+	separating bool // its replica will move away from its anti-affinity group next, so no alarm is raised
+}
+
+// reason is put into words only when somebody asks.
+type reason func() string
+
+func wait(format string, args ...any) decision {
+	return decision{why: func() string { return fmt.Sprintf(format, args...) }}
+}
+
+// propose is a command that is valid for the present generation of p only.
+func propose(p Protection, c Command) decision {
+	c.Domain, c.Generation = p.Domain, p.Generation
+	return decision{Command: c}
+}
+
+// decide looks at failures first, and then at the guests that need a host or must leave one.
+func decide(s State, v View, explained string) *decider {
+	d := &decider{state: s, view: v, nodes: make(map[string]*host, len(s.Nodes)), explained: explained}
+	var pending []string
 	for name, p := range s.Protections {
-		primary, backup := d.facts(p.Primary), d.facts(p.Backup)
-		if c, ok := d.afterDeath(&p, primary, backup); ok {
-			d.out = append(d.out, c)
-		} else if p.Phase == Solo || p.Phase == Lost && p.Restarts() || !backup.node.Usable() || p.Phase == Syncing && p.Keeper != "" || p.isAlone(v.Now) || p.Phase == Protected && !primary.node.Usable() || (p.AntiAffinity != "" || p.Together != "") && d.grouped().needsAttention(p) {
-			unsettled = append(unsettled, name)
+		if !d.take(name, d.afterFailure(&p)) && (d.needsMaintenance(&p) || name == explained) {
+			pending = append(pending, name)
 		}
 	}
-	slices.Sort(unsettled) // each takes room from the next
-	for _, name := range unsettled {
-		if c, ok := d.maintain(s.Protections[name]); ok {
-			d.out = append(d.out, c)
-		}
+	slices.Sort(pending) // each takes room from the next, and the result must not depend on the order of a map
+	for _, name := range pending {
+		d.take(name, d.maintain(s.Protections[name]))
 	}
 	if d.placement != nil {
 		d.out = append(d.out, d.placement.questions...)
@@ -81,184 +77,271 @@ func Decide(s State, v View) []Command {
 	slices.SortFunc(d.out, func(a, b Command) int {
 		return cmp.Or(cmp.Compare(commands[a.Kind].urgency, commands[b.Kind].urgency), cmp.Compare(a.Domain, b.Domain))
 	})
-	return d.out
+	return d
 }
 
-// decider is one Decide. It asks the view about each node once: there are many times more
-// protections than nodes.
-type decider struct {
-	state     State
-	view      View
-	nodes     map[string]*facts
-	groups    groups     // as is the placement
-	placement *placement // made when it is needed, which is seldom
-	out       []Command
-}
-
-func (d *decider) grouped() groups {
-	if d.groups == nil {
-		d.groups = groupsOf(d.state, d.view.Now)
+// take adds the command of a decision to the result, and reports whether it has one. Of the reasons, the first counts.
+func (d *decider) take(guest string, next decision) bool {
+	if guest == d.explained && d.waitsFor == nil {
+		d.waitsFor = next.why
 	}
-	return d.groups
+	if next.Kind != "" {
+		d.out = append(d.out, next.Command)
+	}
+	return next.Kind != ""
 }
 
-// facts are what is known of a node; nothing of no node.
-type facts struct {
-	node  Node
+// host is a node as the leader sees it. A guest without a backup has the zero value for it.
+type host struct {
+	Node
 	dead  bool
-	cause string
+	cause string // of its death
 }
 
-func (d *decider) facts(node string) *facts {
-	f := d.nodes[node]
-	if f == nil {
-		f = &facts{node: d.state.Nodes[node]}
-		if node != "" {
-			f.dead, f.cause = d.view.Dead(node)
-		}
-		d.nodes[node] = f
+func (d *decider) host(name string) *host {
+	h := d.nodes[name]
+	if h == nil {
+		h = &host{Node: d.state.Nodes[name]}
+		h.cause, h.dead = deadCause(d.view, name)
+		d.nodes[name] = h
 	}
-	return f
+	return h
 }
 
-// afterDeath decides what follows from the death of a host. When both hosts are dead it waits:
-// the guest goes on at whichever comes back first. It waits, too, while the replica seems to be
-// gone: the primary may only be cut off, and its guest may live.
-func (d *decider) afterDeath(p *Protection, primary, backup *facts) (c Command, ok bool) {
-	gone := p.Backup != "" && p.BackupRunID != backup.node.replicaID(p.Mode)
-	if !primary.dead && !backup.dead && !gone {
-		return c, false
-	}
-	c = Command{Domain: p.Domain, Generation: p.Generation}
-	silenced := primary.dead && d.view.LeaseExpired != nil && d.view.LeaseExpired(p.Primary)
-	replica := p.Phase == Protected && !gone
+// afterFailure decides what follows when a guest has lost its primary or its replica.
+func (d *decider) afterFailure(p *Protection) decision {
+	primary, backup := d.host(p.Primary), d.host(p.Backup)
+	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode)
 	switch {
-	case primary.dead && replica && !backup.dead && (p.buffersOutput() || silenced) && (d.view.ProcessGone == nil || !d.view.ProcessGone(p.Backup)):
-		c.Kind, c.Cause, c.CannotEmit = FailOver, primary.cause, silenced
-		c.HostDown = d.view.HostSilence(p.Primary) > 0
-	case primary.dead && silenced && p.OnLoss == OnLossRestart && !p.Function && p.Former != "" && !d.facts(p.Former).dead:
-		c.Kind, c.Cause, c.CannotEmit = GiveBack, primary.cause, true
-		if p.Disks && !within(LostAfter, p.Since, d.view.Now) { // it may have run there for long, without the managers
-			c.Backup = p.Primary
-		}
-	case primary.dead && !replica && p.Phase != Lost && d.view.HostSilence(p.Primary) >= LostAfter:
-		c.Kind, c.Cause = MarkLost, primary.cause
-	case !primary.dead && backup.dead && !d.heard(p.Primary): // perhaps it is dead, too, or only it
-	case !primary.dead && backup.dead:
-		c.Kind, c.Backup, c.Cause = GoSolo, p.Backup, backup.cause
-	case !primary.dead && gone: // not its fault: it may be the backup again
-		c.Kind, c.Cause = GoSolo, "hamgr on "+p.Backup+" was restarted"
+	case primary.dead && p.Phase == Protected && !replicaGone:
+		return d.failOver(*p)
+	case primary.dead:
+		return d.withoutReplica(*p)
+	case backup.dead && d.view.unheard(p.Primary) >= justHeard:
+		return wait("waiting for a heartbeat of %s, which may have failed with %s", p.Primary, p.Backup)
+	case backup.dead:
+		return propose(*p, Command{Kind: GoSolo, Backup: p.Backup, Cause: backup.cause})
+	case replicaGone: // the command does not blame the backup, so it may be chosen again at once
+		return propose(*p, Command{Kind: GoSolo, Cause: "hamgr on " + p.Backup + " was restarted"})
 	}
-	return c, c.Kind != ""
+	return decision{}
 }
 
-// justHeard is less than a dead node can be silent when its backup's death is known.
-const justHeard = 50 * time.Millisecond
-
-func (d *decider) heard(node string) bool {
-	return d.view.Unheard == nil || d.view.Unheard(node) < justHeard
-}
-
-// maintain is for a protection whose hosts are alive, and for a lost guest. It finds a backup where
-// there is none, empties nodes that are drained or about to stop, and separates the guests of an
-// anti-affinity group. A replica leaves its node for that only if another node can take it at once;
-// a node that is about to stop loses it anyway. Which of two hosts has the newest disks of a lost guest, their agents find
-// out first (GiveBack).
-func (d *decider) maintain(p Protection) (Command, bool) {
-	s, v := d.state, d.view
-	if d.placement == nil {
-		d.placement = newPlacement(s, v, d.grouped())
-	}
-	c := Command{Domain: p.Domain, Generation: p.Generation}
-	primary, backup := s.Nodes[p.Primary], s.Nodes[p.Backup]
+// failOver is for a guest with a replica whose primary is dead. That host may only be cut off, so its output must be fenced: it is
+// buffered, and no commit releases it any more; or it needs a lease, which has expired.
+func (d *decider) failOver(p Protection) decision {
+	leaseExpired := d.view.leaseExpired(p.Primary)
 	switch {
-	case p.Phase == Lost && p.Restarts() && (p.Former == "" || !p.Disks && d.facts(p.Former).dead):
-		if c, ok := d.restartLost(p); ok {
-			return c, true
-		}
-	case p.isAlone(v.Now) && p.Backup != "" && !p.Moving:
-		c.Kind, c.Cause = GoSolo, "it is to run without a replica until "+moment(p.Alone)
-		return c, true
-	case p.isAlone(v.Now):
-	case p.Phase == Solo && !p.Suspended && slices.Contains(v.Alive, p.Primary):
-		if backup, ok := d.placement.choose(p); ok {
-			c.Kind, c.Backup = Assign, backup
-			return c, true
-		}
-	case p.Phase == Syncing && d.placement.keeperIsBack(p):
-		d.placement.take(p, p.Keeper)
-		c.Kind, c.Cause = GoSolo, p.Keeper+" is back, and has the guest's disks but for what was written since"
-		return c, true
-	case backup.Leaving && !p.Moving: // the replica is about to be gone
-		c.Kind, c.Cause = GoSolo, p.Backup+" is about to stop"
-		return c, true
-	case backup.Drained && !p.Moving && !primary.Leaving:
-		if _, ok := d.placement.choose(p); ok {
-			c.Kind, c.Cause = GoSolo, p.Backup+" is drained"
-			return c, true
-		}
-	case !primary.Leaving && d.shouldSeparate(p): // else there is no time for another replica
-		return d.separate(p)
-	case p.Phase == Protected && !primary.Usable() && !p.Moving && !recent(p.MoveFailedAt, v.Now) && slices.Contains(v.Alive, p.Backup):
-		c.Kind, c.Cause = Move, p.Primary+" is drained"
-		if primary.Leaving {
-			c.Cause = p.Primary + " is about to stop"
-		}
-		return c, true
+	case d.host(p.Backup).dead:
+		return wait("both of its hosts are dead; it continues on the first one that is back")
+	case d.view.processGone(p.Backup):
+		return waitWithoutReplica(p)
+	case !p.buffersOutput() && !leaseExpired:
+		return wait("waiting for the lease of %s to expire, as its output is not buffered", p.Primary)
 	}
-	return d.reportTogether(p)
+	return propose(p, Command{Kind: FailOver, Cause: d.host(p.Primary).cause, CannotEmit: leaseExpired, HostDown: d.view.HostSilence(p.Primary) > 0})
 }
 
-// restartLost chooses the host on which a lost guest is restarted. Its last host comes first, as
-// the agent there knows whether the guest runs after all. Another host is taken when the old copy
-// cannot emit any more, or when the last host could not start the guest. A host that could not is asked
-// again after a while, which grows each time: its storage may boot more slowly than the host.
-func (d *decider) restartLost(p Protection) (Command, bool) {
-	c := Command{Kind: Restart, Domain: p.Domain, Generation: p.Generation, Backup: p.Primary, Cause: p.Reason}
-	primary := d.facts(p.Primary)
-	switch {
-	case !primary.dead && !p.refusedBy(p.Primary, d.view.Now):
-		return c, slices.Contains(d.view.Alive, p.Primary)
-	case p.Disks, !p.restartsAnywhere(): // its disks are there, or it is to start with its host
-		return c, false
-	case p.Stopped:
-	case !p.OutputFenced || p.Function || !primary.dead || d.view.LeaseExpired == nil || !d.view.LeaseExpired(p.Primary):
-		return c, false
-	default:
-		c.CannotEmit = true
-	}
-	p.Pinned = "" // which is about replicas
-	where, ok := d.placement.choose(p)
-	c.Backup, p.Primary = where, where
-	d.groups.add(p, d.view.Now)
-	return c, ok
-}
-
-// holds says that the primary's output is held until it is committed, so that a primary
-// without commits cannot emit (I2). In checkpoint mode it is not, nor on the way to or
-// from it.
+// buffersOutput reports whether the primary can send nothing without a commit (invariant I2). That is not so in mode checkpoint, nor
+// while the mode changes.
 func (p Protection) buffersOutput() bool { return p.Mode.Holds() && p.WantedMode == "" }
 
-// witnesses has people told when a witness is gone, and when it is back. A host that dies is missed by its guests; nobody misses a witness
-// before the next failure.
-func (d *decider) witnesses() {
-	for _, name := range slices.Sorted(maps.Keys(d.state.Nodes)) {
-		n := d.state.Nodes[name]
-		if !n.Witness {
-			continue
+// withoutReplica is for a guest without a replica whose primary is dead.
+func (d *decider) withoutReplica(p Protection) decision {
+	cause, silence := d.host(p.Primary).cause, d.view.HostSilence(p.Primary)
+	fenced := p.OnLoss == OnLossRestart && !p.Function && d.view.leaseExpired(p.Primary)
+	previousLives := p.Former != "" && !d.host(p.Former).dead
+	switch {
+	case fenced && previousLives: // the new primary has died during a restore
+		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true}
+		if p.Disks && !within(LostAfter, p.Since, d.view.Now) { // the guest may have run there, and written newer disks
+			c.Backup = p.Primary
 		}
-		f := d.facts(name)
-		c := Command{Node: &Node{Name: name}, Cause: f.cause}
-		switch {
-		case !n.Silent && f.dead && d.view.Unheard != nil && d.view.Unheard(name) >= LostAfter: // it may only have been restarted
-			c.Kind = WitnessSilent
-		case n.Silent && !f.dead:
-			c.Kind = WitnessHeard
-		default:
-			continue
-		}
-		if d.state.Understood(c) == nil { // a host may have gone back to an older hamgr
-			d.out = append(d.out, c)
+		return propose(p, c)
+	case p.Phase == Lost:
+		return decision{}
+	case silence >= LostAfter:
+		return propose(p, Command{Kind: MarkLost, Cause: cause})
+	case p.Phase == Protected:
+		return waitWithoutReplica(p)
+	case silence == 0: // only its hamgr is dead, so the guest may run there
+		return wait("waiting for %[1]s, which must run it: %s; start hamgr on %[1]s, or switch %[1]s off", p.Primary, cause)
+	}
+	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
+}
+
+func waitWithoutReplica(p Protection) decision {
+	return wait("waiting for %s: hamgr on %s was restarted, and the replica went with it", p.Primary, p.Backup)
+}
+
+// needsMaintenance reports whether maintain may have a command for p. Most guests need none, and are skipped for speed.
+func (d *decider) needsMaintenance(p *Protection) bool {
+	needsHost := p.Phase == Solo || p.Phase == Lost && p.Restarts()
+	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
+	mayLoseReplica := p.isAlone(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
+	inGroup := p.AntiAffinity != "" || p.Together != ""
+	return needsHost || mustLeave || mayLoseReplica || inGroup && d.grouped().needsAttention(*p)
+}
+
+// maintain decides by the guest's phase. If there is nothing else to do, it reports changes in the guest's anti-affinity group.
+func (d *decider) maintain(p Protection) (next decision) {
+	if d.placement == nil {
+		d.placement = newPlacement(d.state, d.view, d.grouped())
+	}
+	switch p.Phase {
+	case Solo:
+		next = d.solo(p)
+	case Syncing:
+		next = d.syncing(p)
+	case Protected:
+		next = d.protected(p)
+	case Recovering:
+		next = recovering(p)
+	case Lost:
+		next = d.lost(p)
+	}
+	if next.Kind == "" && !next.separating {
+		next.Command = d.reportTogether(p)
+	}
+	return next
+}
+
+// solo finds a backup.
+func (d *decider) solo(p Protection) decision {
+	switch {
+	case p.isAlone(d.view.Now):
+		return wait("nothing until %s: it runs without a replica, as ordered; hamgr protect %s ends that", moment(p.Alone), shell.Arg(p.Domain))
+	case p.Suspended: // QEMU copies only a guest that runs
+		return wait("nothing: it is suspended, and gets a replica when it runs again")
+	case d.view.alive(p.Primary):
+		if backup, ok := d.placement.choose(p); ok {
+			return propose(p, Command{Kind: Assign, Backup: backup})
 		}
 	}
+	return decision{why: func() string { return "waiting for a backup; " + d.placement.whyNone(d.state, p) }}
+}
+
+// syncing abandons a full copy when the resync source is back, which needs only the changed blocks.
+func (d *decider) syncing(p Protection) decision {
+	if !p.isAlone(d.view.Now) && d.placement.keeperIsBack(p) {
+		d.placement.take(p, p.Keeper)
+		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back, and has the guest's disks but for what was written since"})
+	}
+	if cause := d.replicaMustGo(p); cause != "" {
+		return propose(p, Command{Kind: GoSolo, Cause: cause})
+	}
+	return wait("%s is copying its %s to %s", p.Primary, p.Mode.Copies(), p.Backup)
+}
+
+// replicaMustGo returns why the guest gives up its replica, or "". A replica leaves a drained host only if another host can take it
+// at once, and not while the guest is about to need it.
+func (d *decider) replicaMustGo(p Protection) (cause string) {
+	switch backup := d.host(p.Backup); {
+	case p.isAlone(d.view.Now):
+		return "it is to run without a replica until " + moment(p.Alone)
+	case backup.Leaving:
+		return p.Backup + " is about to stop"
+	case backup.Drained && !d.host(p.Primary).Leaving:
+		if _, ok := d.placement.choose(p); ok {
+			return p.Backup + " is drained"
+		}
+	}
+	return ""
+}
+
+// protected empties hosts that are drained or about to stop, and separates the guests of an anti-affinity group.
+func (d *decider) protected(p Protection) decision {
+	if p.Moving {
+		return wait("%s is handing it over to %s", p.Primary, p.Backup)
+	}
+	if cause := d.replicaMustGo(p); cause != "" {
+		return propose(p, Command{Kind: GoSolo, Cause: cause})
+	}
+	primary := d.host(p.Primary)
+	canMove := d.view.alive(p.Backup) && !recent(p.MoveFailedAt, d.view.Now)
+	switch {
+	case primary.Leaving && canMove: // there is no time for a better replica
+		return propose(p, Command{Kind: Move, Cause: p.Primary + " is about to stop"})
+	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
+	case d.shouldSeparate(p):
+		return d.separate(p)
+	case !primary.Usable() && canMove:
+		return propose(p, Command{Kind: Move, Cause: p.Primary + " is drained"})
+	}
+	return decision{why: d.isProtected(p)}
+}
+
+func (d *decider) isProtected(p Protection) reason {
+	if p.WantedMode != "" {
+		return wait("%s is changing the mode to %s", p.Primary, p.WantedMode).why
+	}
+	return func() string { return "nothing: it is protected" + d.state.shortcomings(p, d.view.Now) }
+}
+
+// recovering leaves the guest to its new primary.
+func recovering(p Protection) decision {
+	switch {
+	case p.Mode == ModeRestart:
+		return wait("%s is booting it from its disks", p.Primary)
+	case p.ColdStart:
+		return wait("%s is restarting it, without its memory", p.Primary)
+	}
+	return wait("%s is restoring it", p.Primary)
+}
+
+// lost restarts a guest whose memory is gone, if it is to be restarted. While a previous primary may have a copy that can continue,
+// or newer disks, the agents of the two hosts settle that first (GiveBack).
+func (d *decider) lost(p Protection) decision {
+	name, primary := shell.Arg(p.Domain), d.host(p.Primary)
+	settled := p.Former == "" || !p.Disks && d.host(p.Former).dead
+	switch {
+	case settled && p.Restarts():
+		return d.restart(p)
+	case p.Former != "" && p.SpareAdvice() != "":
+		return wait("waiting for %s, which was to restore it", p.Primary)
+	case p.Former != "":
+		return wait("waiting for %[1]s, which was to restore it; its copy on %s is isolated meanwhile. If %[1]s is off for good, hamgr unprotect %[3]s lets that copy continue", p.Primary, p.Former, name)
+	case primary.dead && p.Autostart && !p.NotStarted:
+		return waitForLastHost(p)
+	}
+	why := "its memory is lost"
+	if p.OnLoss == OnLossRestart {
+		why = fmt.Sprintf("it was restarted %d times and never became protected", p.Starts)
+	}
+	if primary.dead {
+		return wait("nothing: %s; when %s is back, where it ran last, hamgr start %s starts it there", why, p.Primary, name)
+	}
+	return wait("nothing: %s; hamgr start %s starts it on %s, where it ran last", why, name, p.Primary)
+}
+
+// restart chooses the host that boots a lost guest. Its last host comes first, because the agent there knows whether the guest runs
+// after all. Another host is chosen only for a guest without disks, and only once the last host is fenced.
+func (d *decider) restart(p Protection) decision {
+	c := Command{Kind: Restart, Backup: p.Primary, Cause: p.Reason}
+	dead := d.host(p.Primary).dead
+	failedThere := !dead && p.refusedBy(p.Primary, d.view.Now) // it is retried later: storage may come up after its host
+	anywhere := p.restartsAnywhere() && !p.Disks
+	fenced := p.Stopped || dead && p.fencedByLease() && d.view.leaseExpired(p.Primary)
+	switch {
+	case !dead && !failedThere:
+		if d.view.alive(p.Primary) {
+			return propose(p, c)
+		}
+	case anywhere && fenced:
+		if host, ok := d.placement.chooseForRestart(p); ok {
+			c.Backup, c.CannotEmit = host, !p.Stopped
+			return propose(p, c)
+		}
+	}
+	switch {
+	case failedThere:
+		return wait("it did not start, and is tried again in a moment")
+	case anywhere:
+		return wait("waiting for a host to restart it on, without its memory")
+	}
+	return waitForLastHost(p)
+}
+
+func waitForLastHost(p Protection) decision {
+	return wait("waiting for %s, where it ran last, to restart it there without its memory", p.Primary)
 }

@@ -35,9 +35,9 @@ func Limits(s State, v View) (list []Limit) {
 			list = merged(list, Limit{[]string{node}, notReached(s, node), why, moreVotes(s, v)})
 			continue
 		}
-		d := decider{state: s, view: v.without(node), nodes: map[string]*facts{}}
+		d := decider{state: s, view: v.without(node), nodes: map[string]*host{}}
 		for _, p := range byPrimary[node] {
-			if c, _ := d.afterDeath(&p, d.facts(p.Primary), d.facts(p.Backup)); c.Kind != FailOver {
+			if d.afterFailure(&p).Kind != FailOver {
 				list = append(list, Limit{[]string{node}, []string{p.Domain}, ifDead(s, v, node).of(p.Domain).Outcome, ""})
 			}
 		}

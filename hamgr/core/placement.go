@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 )
 
 // placement spreads replicas over the nodes; it counts what one Decide hands out.
@@ -52,6 +51,15 @@ func (pl *placement) choose(p Protection) (string, bool) {
 	return node, ok
 }
 
+// chooseForRestart takes the best node to boot a lost guest on. A pinned backup restricts only replicas.
+func (pl *placement) chooseForRestart(p Protection) (string, bool) {
+	p.Pinned = ""
+	node, ok := pl.choose(p)
+	p.Primary = node
+	pl.groups.add(p, pl.view.Now)
+	return node, ok
+}
+
 func (pl *placement) take(p Protection, node string) {
 	pl.replicas[node]++
 	if p.Mode != Boot {
@@ -77,13 +85,6 @@ func (pl *placement) best(p Protection) (string, bool) {
 		}
 	}
 	return "", false
-}
-
-func (v View) unfit(p Protection, node string) (why string, known bool) {
-	if v.Unfit == nil {
-		return "", true
-	}
-	return v.Unfit(p, node)
 }
 
 // compare puts the node before that is apart from p's group, then the one that has most of its disks, then the one with
@@ -184,147 +185,4 @@ func Stays(s State, v View, host string) (list []string) {
 		}
 	}
 	return list
-}
-
-// separateAgain is for how long a replica stays where it is after a better host has refused it, even
-// beside others of its group. Each move leaves the guest without a replica for as long as a first
-// copy takes.
-const separateAgain = 10 * time.Minute
-
-// nearness is how close a host for a guest's replica is to others of its anti-affinity group.
-type nearness int
-
-const (
-	apart    nearness = iota
-	later             // another's replica is there: a second failure may bring them together
-	together          // the death of the guest's host would
-)
-
-// seat is a place of a group's guests: all that run on primary, all that have their replica
-// on backup, or all that have both. With neither it is the group's guests between two replicas.
-type seat struct{ group, primary, backup string }
-
-// groups are the names of the guests on each seat.
-type groups map[seat][]string
-
-func groupsOf(s State, now time.Time) groups {
-	g := groups{}
-	for _, p := range s.Protections {
-		g.add(p, now)
-	}
-	return g
-}
-
-func (g groups) add(p Protection, now time.Time) {
-	if p.AntiAffinity == "" {
-		return
-	}
-	take := func(primary, backup string) {
-		s := seat{p.AntiAffinity, primary, backup}
-		g[s] = append(g[s], p.Domain)
-	}
-	take(p.Primary, "")
-	if p.Backup != "" {
-		take("", p.Backup)
-		take(p.Primary, p.Backup)
-	}
-	if p.Phase == Syncing || p.Phase == Recovering || p.Phase == Solo && recent(p.Since, now) {
-		take("", "")
-	}
-}
-
-// other is the first by name on a seat beside the guest itself.
-func (g groups) other(p Protection, primary, backup string) (name string) {
-	for _, n := range g[seat{p.AntiAffinity, primary, backup}] {
-		if n != p.Domain && (name == "" || n < name) {
-			name = n
-		}
-	}
-	return name
-}
-
-// near says how close node is as a host for the replica of p, and to which other guest.
-// Should p's host die, whoever runs on node is there, and who has the same two hosts as p
-// comes there, too.
-func (g groups) near(p Protection, node string) (nearness, string) {
-	if p.AntiAffinity == "" || node == "" {
-		return apart, ""
-	}
-	if other := g.other(p, node, ""); other != "" {
-		return together, other
-	}
-	if other := g.other(p, p.Primary, node); other != "" {
-		return together, other
-	}
-	if other := g.other(p, "", node); other != "" {
-		return later, other
-	}
-	return apart, ""
-}
-
-// describe is what Protection.Together should be. It stays as it is while p has no replica yet.
-func (g groups) describe(p Protection) string {
-	switch {
-	case p.Phase == Syncing || p.Phase == Recovering:
-		return p.Together
-	case p.AntiAffinity == "" || p.Phase == Lost:
-		return ""
-	}
-	if other := g.other(p, p.Primary, ""); other != "" {
-		return fmt.Sprintf("%s of its group %s runs on %s, too", other, p.AntiAffinity, p.Primary)
-	}
-	if how, other := g.near(p, p.Backup); how == together {
-		return fmt.Sprintf("should %s fail, it would run on %s with %s of its group %s", p.Primary, p.Backup, other, p.AntiAffinity)
-	}
-	return ""
-}
-
-// needsAttention says that a decision about the group of p is due, or an event.
-func (g groups) needsAttention(p Protection) bool {
-	how, _ := g.near(p, p.Backup)
-	return p.Phase == Protected && how == together || g.describe(p) != p.Together
-}
-
-// turnedDown says that a better host has refused the replica of p, or failed, a short while ago.
-func (p Protection) turnedDown(now time.Time) bool {
-	return !p.TurnedDownAt.IsZero() && now.Sub(p.TurnedDownAt).Abs() < separateAgain
-}
-
-// shouldSeparate says that one failure would bring p onto one host with another guest of its
-// group, and that a better host can take its replica at once.
-func (d *decider) shouldSeparate(p Protection) bool {
-	how, _ := d.groups.near(p, p.Backup)
-	if how != together || p.Phase != Protected || p.Moving || p.turnedDown(d.view.Now) || !slices.Contains(d.view.Alive, p.Primary) {
-		return false
-	}
-	better := func(node string) bool { how, _ := d.groups.near(p, node); return how != together }
-	if !slices.ContainsFunc(d.placement.nodes, func(n string) bool { return better(n) && d.placement.whyNot(p, n) == "" }) {
-		return false // no host need be asked
-	}
-	where, ok := d.placement.best(p)
-	return ok && better(where)
-}
-
-// separate takes the replica of p from its host, so that the next decision gives it to a better
-// one. Only one guest of a group is without a replica for that at a time.
-func (d *decider) separate(p Protection) (c Command, ok bool) {
-	if d.groups.other(p, "", "") != "" {
-		return c, false
-	}
-	where, _ := d.placement.choose(p)
-	between := seat{group: p.AntiAffinity}
-	d.groups[between] = append(d.groups[between], p.Domain)
-	_, other := d.groups.near(p, p.Backup)
-	return Command{Kind: GoSolo, Domain: p.Domain, Generation: p.Generation,
-		Cause: fmt.Sprintf("%s can take its replica; on %s it would come to run with %s of its group %s", where, p.Backup, other, p.AntiAffinity)}, true
-}
-
-// reportTogether makes an event of it when p comes to be, or no longer is, together with another
-// guest of its group.
-func (d *decider) reportTogether(p Protection) (Command, bool) {
-	c := Command{Kind: Together, Domain: p.Domain, Generation: p.Generation, Cause: d.groups.describe(p)}
-	if c.Cause == "" {
-		c.Kind = Apart
-	}
-	return c, c.Cause != p.Together
 }

@@ -366,7 +366,7 @@ func (d *decider) justRestored(g ScaleGroup) bool {
 		if g.Slots[slot] == owner || !ok || p.UUID != m.UUID {
 			continue
 		}
-		if p.Phase == Recovering || d.facts(p.Primary).dead || slices.ContainsFunc(d.state.Events, func(e Event) bool {
+		if p.Phase == Recovering || d.host(p.Primary).dead || slices.ContainsFunc(d.state.Events, func(e Event) bool {
 			return e.Kind == Restored && e.Domain == m.Domain && d.view.Now.Sub(e.Time) < min(g.Watch, scaleSettle)
 		}) {
 			return true
@@ -409,7 +409,7 @@ func (d *decider) memberGone(m ScaleMember) string {
 		return ""
 	}
 	node := d.state.MemberNode(m)
-	if f := d.facts(node); f.dead && d.view.HostSilence(node) >= LostAfter {
+	if f := d.host(node); f.dead && d.view.HostSilence(node) >= LostAfter {
 		return f.cause
 	}
 	return ""

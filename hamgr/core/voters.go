@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -59,7 +60,7 @@ func (d *decider) electorate() (e electorate) {
 		}
 	}
 	for _, name := range d.state.Hosts() {
-		lives := slices.Contains(d.view.Alive, name) && (d.view.ProcessGone == nil || !d.view.ProcessGone(name))
+		lives := d.view.alive(name) && !d.view.processGone(name)
 		if lives && d.state.Nodes[name].Usable() && !slices.Contains(e.voters, name) {
 			e.candidates = append(e.candidates, name)
 		}
@@ -114,4 +115,27 @@ func (e electorate) last(d *decider) string {
 func noteManagers(s *State, c Command) (Event, bool, error) {
 	s.AutoManagers = c.Kind == ManagersAuto
 	return Event{}, false, nil
+}
+
+// witnesses reports a witness that has fallen silent, or is back. A dead host shows in its guests; a dead witness would go unnoticed
+// until the next failure.
+func (d *decider) witnesses() {
+	for _, name := range slices.Sorted(maps.Keys(d.state.Nodes)) {
+		if !d.state.Nodes[name].Witness {
+			continue
+		}
+		w := d.host(name)
+		c := Command{Node: &Node{Name: name}, Cause: w.cause}
+		switch {
+		case !w.Silent && w.dead && d.view.unheard(name) >= LostAfter: // a shorter silence may be a restart
+			c.Kind = WitnessSilent
+		case w.Silent && !w.dead:
+			c.Kind = WitnessHeard
+		default:
+			continue
+		}
+		if d.state.Understood(c) == nil { // a host may have gone back to an older hamgr
+			d.out = append(d.out, c)
+		}
+	}
 }
