@@ -58,7 +58,7 @@ type Heartbeat struct {
 type Table struct {
 	self              string
 	timeout           time.Duration
-	floor             time.Duration // of the patience with a peer, see Adapt; timeout if not adapted
+	floor             time.Duration // of the patience with a peer, see SetFloor
 	grace             time.Duration
 	secondPathTimeout time.Duration // of silence until one heard on the second path only is suspected
 	peers             map[string]*peer

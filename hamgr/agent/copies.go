@@ -204,7 +204,8 @@ func (a *Agent) isOwn(name string, p core.Protection) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	job := a.guests[name]
-	return now != p.Generation || a.settling[name] || job != nil && !job.Over() && p.Former != a.node.Name
+	hasJob := job != nil && !job.Over() && p.Former != a.node.Name
+	return now != p.Generation || a.settling[name] || hasJob
 }
 
 func (a *Agent) tellOfCopy(ctx context.Context, name string, s core.State, kind core.Kind) error {

@@ -98,7 +98,8 @@ func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	}
 	s := a.node.Cluster.State()
 	g, err := a.disksOf(ctx, s, name, q != nil && q.KeepOlder)
-	if err != nil || q == nil || q.KeepOlder || g.Problem() == "" || g.Elsewhere != "" {
+	wantsNewest := q != nil && !q.KeepOlder
+	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
 		return g, err
 	}
 	was := g

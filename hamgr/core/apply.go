@@ -88,11 +88,10 @@ func register(s *State, c Command) (Event, bool, error) {
 	return Event{Node: n.Name}, true, nil
 }
 
-// forgetKeeper is for a host that has booted: of the disks that it had, some may never have reached its own disk. So all of each is
-// compared.
+// forgetKeeper is for a host that has booted, and may have lost what was in its page cache. It is no longer a resync source.
 func forgetKeeper(s *State, node string) {
 	for name, p := range s.Protections {
-		spoilt := p.Spare.Node == node && !p.Spare.Ran && p.Spare.NotBooted == "" // what a guest has written, or was to boot from, is durable
+		spoilt := p.Spare.Node == node && !p.Spare.durable()
 		if p.Keeper == node || spoilt {
 			if p.Keeper == node {
 				p.Keeper = ""
@@ -190,7 +189,7 @@ func checkOrder(s State, p Protection) error {
 			return err
 		}
 	}
-	if p.Mode == Boot && !p.Disks {
+	if p.Mode == ModeRestart && !p.Disks {
 		return noDisks(p.Domain)
 	}
 	if err := checkOptions(p); err != nil {
@@ -301,39 +300,6 @@ func remembered(ended map[string]Ended, domain string, e Ended) map[string]Ended
 	}
 	delete(next, oldest)
 	return next
-}
-
-func checkMode(m Mode) error {
-	if m != Buffer && m != Checkpoint && m != Boot {
-		return fmt.Errorf("%w: no mode %q; there are %q, %q and %q", ErrBadCommand, m, Buffer, Checkpoint, Boot)
-	}
-	return nil
-}
-
-// changeMode asks for a mode, or puts it in force. Where nothing is to be changed by the
-// primary, outside of a session, it is in force at once.
-func changeMode(s *State, c Command) (Event, error) {
-	p, err := current(*s, c)
-	if err == nil {
-		err = checkMode(c.Mode)
-	}
-	if err != nil {
-		return Event{}, err
-	}
-	switch {
-	case c.Mode != p.Mode && (c.Mode == Boot || p.Mode == Boot):
-		if err := p.changeReplica(*s, c); err != nil {
-			return Event{}, err
-		}
-	case c.Kind == WantMode && (p.Phase == Syncing || p.Phase == Protected) && c.Mode != p.Mode:
-		p.WantedMode = c.Mode
-	case c.Kind == SetMode && c.Mode != p.WantedMode:
-		return Event{}, fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
-	default:
-		p.Mode, p.WantedMode = c.Mode, ""
-	}
-	s.Protections = with(s.Protections, p.Domain, p)
-	return Event{Domain: p.Domain, Node: p.Primary, Target: string(c.Mode), Generation: p.Generation}, nil
 }
 
 // current is the compare of compare-and-set: the protection of c, if c was decided on

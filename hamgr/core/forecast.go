@@ -198,7 +198,7 @@ func outcome(before, after Protection, node string) string {
 		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
 	case after.Primary != before.Primary && before.Mode == Checkpoint:
 		return fmt.Sprintf("continues on %s from its last checkpoint; what clients have seen since may be undone%s", after.Primary, again)
-	case after.Primary != before.Primary && before.Mode == Boot:
+	case after.Primary != before.Primary && before.Mode == ModeRestart:
 		return fmt.Sprintf("is rebooted on %s from its disks, with every write that it had acknowledged%s", after.Primary, again)
 	case after.Primary != before.Primary:
 		return fmt.Sprintf("continues on %s, nothing is lost%s", after.Primary, again)

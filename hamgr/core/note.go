@@ -42,7 +42,7 @@ func noteSuspended(s *State, c Command) (Event, bool, error) {
 	return Event{Domain: p.Domain, Node: p.Primary, Generation: p.Generation}, true, nil
 }
 
-// noteBooted keeps that a lost guest has ended with its host, which has booted since: see startsWithHost.
+// noteBooted keeps that a lost guest has ended with its host, which has booted since: see Restarts.
 func noteBooted(s *State, c Command) (Event, bool, error) {
 	p, err := current(*s, c)
 	if err == nil && p.Phase != Lost {

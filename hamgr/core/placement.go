@@ -35,7 +35,7 @@ func newPlacement(s State, v View, g groups) *placement {
 			continue
 		}
 		pl.replicas[p.Backup]++
-		if p.Phase == Syncing && p.Mode != Boot {
+		if p.Phase == Syncing && p.Mode != ModeRestart {
 			pl.promised[p.Backup] += p.Memory
 		}
 	}
@@ -62,7 +62,7 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 
 func (pl *placement) take(p Protection, node string) {
 	pl.replicas[node]++
-	if p.Mode != Boot {
+	if p.Mode != ModeRestart {
 		pl.promised[node] += p.Memory
 	}
 	p.Backup = node
@@ -146,7 +146,7 @@ func (pl *placement) whyNot(p Protection, node string) string {
 		return "refused: " + p.Refused[node]
 	}
 	// A guest that is booted takes no memory before: the node is asked for the rest.
-	if free, known := pl.view.MemoryFree[node]; known && p.Mode != Boot && free < pl.promised[node]+p.Memory {
+	if free, known := pl.view.MemoryFree[node]; known && p.Mode != ModeRestart && free < pl.promised[node]+p.Memory {
 		return fmt.Sprintf("has %d MiB left for replicas, and %d MiB are needed", (free-min(free, pl.promised[node]))>>20, p.Memory>>20)
 	}
 	return ""

@@ -24,7 +24,7 @@ func drawCommand(t *rapid.T, s State, tick int) Command {
 		Cause:  "because",
 		Time:   time.Unix(int64(tick), 0),
 
-		Mode:       rapid.SampledFrom([]Mode{Buffer, Checkpoint, Boot}).Draw(t, "mode"),
+		Mode:       rapid.SampledFrom([]Mode{Buffer, Checkpoint, ModeRestart}).Draw(t, "mode"),
 		CannotEmit: rapid.Bool().Draw(t, "silenced"),
 		Planned:    rapid.Bool().Draw(t, "planned"),
 		Stopped:    rapid.Bool().Draw(t, "stopped"),
@@ -72,13 +72,13 @@ func (h *history) check(t *rapid.T, before, after State, c Command) {
 	if e := after.Ended[c.Domain]; had && !has && (e.Primary != owner || e.Generation != old.Generation || e.UUID != old.UUID) {
 		t.Fatalf("%s ended as %+v and is remembered as %+v", c.Domain, old, e)
 	}
-	if c.Kind == FailOver && old.Mode != Boot && before.Nodes[old.Backup].RunID != old.BackupRunID {
+	if c.Kind == FailOver && old.Mode != ModeRestart && before.Nodes[old.Backup].RunID != old.BackupRunID {
 		t.Fatalf("%s was given to %s, where hamgr was restarted: %+v", c.Domain, old.Backup, old)
 	}
 	if c.Kind == MarkLost && !c.CannotEmit && old.Phase == Protected && before.Nodes[old.Backup].RunID == old.BackupRunID {
 		t.Fatalf("%s was given up, and has a replica: %+v", c.Domain, old)
 	}
-	if c.Kind == FailOver && !c.CannotEmit && (old.Mode != Buffer && old.Mode != Boot || old.WantedMode != "") {
+	if c.Kind == FailOver && !c.CannotEmit && (old.Mode != Buffer && old.Mode != ModeRestart || old.WantedMode != "") {
 		t.Fatalf("%s was taken over while it could emit: %+v", c.Domain, old)
 	}
 	if had && has && old.Primary != now.Primary {
@@ -130,7 +130,7 @@ func checkState(t *rapid.T, s State) {
 			t.Fatalf("%s is %s on %s, and %s keeps a copy", name, p.Phase, p.Primary, p.Former)
 		case p.NotStarted && !p.ColdStart && p.Phase != Lost:
 			t.Fatalf("%s is %s on %s, which would take it for an old copy", name, p.Phase, p.Primary)
-		case p.Spare.Node != "" && (p.Mode != Boot || p.Phase == Protected):
+		case p.Spare.Node != "" && (p.Mode != ModeRestart || p.Phase == Protected):
 			t.Fatalf("%s is %s in mode %s, and has an older copy on %s", name, p.Phase, p.Mode, p.Spare.Node)
 		case p.Moving && p.Phase != Protected:
 			t.Fatalf("%s is %s and to move", name, p.Phase)

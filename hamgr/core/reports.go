@@ -49,10 +49,15 @@ func (s State) Failing(host string, now time.Time) (newest Report, failing bool)
 	return Report{}, false
 }
 
+// fits reports whether r is well-formed for a command of that kind. The end of a report drains no host.
+func (r Report) fits(k Kind) bool {
+	return r.Type != "" && r.Over == (k == ReportOver) && (!r.Over || !r.Drains)
+}
+
 // noteReport keeps what a monitor says. The same again is no event. A host that is drained for it is used again when all is over for which
 // it was, unless an operator has drained it meanwhile.
 func noteReport(s *State, c Command) (Event, bool, error) {
-	if c.Report == nil || c.Report.Type == "" || c.Report.Over != (c.Kind == ReportOver) || c.Report.Over && c.Report.Drains {
+	if c.Report == nil || !c.Report.fits(c.Kind) {
 		return Event{}, false, fmt.Errorf("%w: %s does not say what", ErrBadCommand, c.Kind)
 	}
 	r := *c.Report

@@ -138,7 +138,8 @@ func (g *ScaleGroup) goOn(now time.Time) {
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
-		if m.Leaving && !m.Draining && !slices.Contains(g.Slots, i) && i != g.Heard && g.Announced && (m.Phase == MemberRuns || m.Phase == MemberStarting) {
+		needed := m.Draining || slices.Contains(g.Slots, i) || i == g.Heard || !g.Announced
+		if m.Leaving && !needed && (m.Phase == MemberRuns || m.Phase == MemberStarting) {
 			m.Phase, m.Since = MemberStopping, now
 		}
 	}
@@ -210,7 +211,11 @@ func (g ScaleGroup) atRest() bool {
 
 // over says that a replacement has come to its end. A member that is missing may still run, and would be heard without the group.
 func (g ScaleGroup) over() bool {
-	return g.Replacing && g.running() == 1 && !slices.ContainsFunc(g.Members, func(m ScaleMember) bool { return m.Missing }) && g.settled() && g.Announced && g.Members[g.Heard].Phase == MemberRuns
+	if !g.Replacing || !g.settled() || !g.Announced {
+		return false
+	}
+	missing := slices.ContainsFunc(g.Members, func(m ScaleMember) bool { return m.Missing })
+	return g.running() == 1 && !missing && g.Members[g.Heard].Phase == MemberRuns
 }
 
 func (g ScaleGroup) running() (n int) {
@@ -349,8 +354,9 @@ func (d *decider) scaleGroup(g ScaleGroup) (Command, bool) {
 	if g.waitsFor() == "" && !now.Before(g.Watched()) && !d.justRestored(g) {
 		return Command{Kind: ScaleSplit, Cause: g.Reason, Scale: &ScaleStep{}}, true
 	}
+	overdue := !g.Deadline.IsZero() && !now.Before(g.Deadline)
 	for i, m := range g.Members {
-		if m.Draining && m.Leaving && !g.Deadline.IsZero() && !now.Before(g.Deadline) && g.settled() {
+		if m.Draining && m.Leaving && overdue && g.settled() {
 			return Command{Kind: ScaleDrained, Cause: "the time for its old flows is over", Scale: &ScaleStep{Member: i}}, true
 		}
 	}

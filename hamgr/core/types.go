@@ -42,7 +42,7 @@ const (
 )
 
 // Holds says that output waits until the replica has what led to it.
-func (m Mode) Holds() bool { return m == Buffer || m == Boot }
+func (m Mode) Holds() bool { return m == Buffer || m == ModeRestart }
 
 // LossPolicy says what is done for a guest when nothing is left to restore it from.
 type LossPolicy string
@@ -70,7 +70,7 @@ type Order struct {
 	Mode       Mode          `json:"mode"`
 	Input      bool          `json:"input"` // what goes to the guest is copied to the backup
 	Epoch      time.Duration `json:"epoch_ns"`
-	MaxPause   int           `json:"max_pause_percent,omitempty"` // of its time for which the guest may stand still; epochs end when output waits. 0: they have a fixed length
+	MaxPause   int           `json:"max_pause_percent,omitempty"` // the share of time that the guest may be paused; epochs end when output waits. 0: they have a fixed length
 	Pinned     string        `json:"pinned_backup,omitempty"`     // --backup: the only backup allowed
 	OnLoss     LossPolicy    `json:"on_loss,omitempty"`           // empty: stop
 	CopyShared bool          `json:"copy_shared,omitempty"`       // disks on shared storage are copied like others, and out of date after a failover; else they get overlays
@@ -92,7 +92,7 @@ type Order struct {
 type Owner struct {
 	Primary     string    `json:"primary"`
 	Backup      string    `json:"backup,omitempty"`
-	BackupRunID string    `json:"backup_run_id,omitempty"` // what its replica ends with, see replicaID
+	BackupRunID string    `json:"backup_run_id,omitempty"` // the backup's replicaID when it was assigned
 	Generation  uint64    `json:"generation"`              // fencing token: raised by every change of who may run or emit
 	Phase       Phase     `json:"phase"`
 	Since       time.Time `json:"since"` // of the phase
@@ -101,33 +101,35 @@ type Owner struct {
 	DisksSince uint64 `json:"disks_since,omitempty"` // copies of its disks of lower generations may have what it lacks, see protocol.Superseded
 }
 
-// Remarks are what has happened to the guest since it was protected. A new order begins without any.
+// Remarks are what has happened to the guest since it was protected. A new order begins without any. Some belong to certain phases
+// only: see owned.
 type Remarks struct {
-	Former       string    `json:"former,omitempty"`        // who had the guest before a failover or a restart elsewhere, and keeps its copy until the guest runs on its primary
-	Keeper       string    `json:"keeper,omitempty"`        // has the disks of the guest as they were when its replica was lost, and lacks only what was written since
-	Spare        Spare     `json:"spare,omitzero"`          // an older copy of its disks that can be booted
-	Newest       string    `json:"newest_disks,omitempty"`  // has newer disks than those from which the guest was started on somebody's order
-	OlderDisks   string    `json:"older_disks,omitempty"`   // how it goes back in time, or will at its next start: its definition names other disks than its newest
-	WantedMode   Mode      `json:"wanted_mode,omitempty"`   // asked for, not in force yet
-	Moving       bool      `json:"moving,omitempty"`        // the primary is to hand the guest over to the backup
-	MoveFailedAt time.Time `json:"move_failed_at,omitzero"` // when the primary last could not do that
-	Degraded     string    `json:"degraded,omitempty"`      // protected, but less well than ordered: why
-	Suspended    bool      `json:"suspended,omitempty"`     // by its user: it stands still, also after a failover
-	Copies       []string  `json:"copies,omitempty"`        // nodes on which another copy of the guest runs, cut off from the network
-	ProbeFailed  string    `json:"probe_failed,omitempty"`  // why its service is taken to have failed
-	Together     string    `json:"together,omitempty"`      // with which of its group it is, or would be after one failure, and where
+	Former       string    `json:"former,omitempty"`        // the previous primary, which keeps its copy until the guest runs on the new one
+	Keeper       string    `json:"keeper,omitempty"`        // the resync source: it has the disks of the last replica, and lacks only later writes
+	Spare        Spare     `json:"spare,omitzero"`          // a stale replica that can be booted
+	Newest       string    `json:"newest_disks,omitempty"`  // this host has newer disks than the stale replica that an operator has booted
+	OlderDisks   string    `json:"older_disks,omitempty"`   // how its definition names other disks than its newest
+	WantedMode   Mode      `json:"wanted_mode,omitempty"`   // ordered, and in force once the primary confirms it
+	Moving       bool      `json:"moving,omitempty"`        // the primary must hand the guest over to the backup
+	MoveFailedAt time.Time `json:"move_failed_at,omitzero"` // when that last failed
+	Degraded     string    `json:"degraded,omitempty"`      // why a failover would lose packets, or not work as ordered
+	Suspended    bool      `json:"suspended,omitempty"`     // its user has paused it, and a failover keeps it paused
+	Copies       []string  `json:"copies,omitempty"`        // hosts on which a second copy runs, isolated from the network
+	ProbeFailed  string    `json:"probe_failed,omitempty"`  // why its service counts as failed
+	Together     string    `json:"together,omitempty"`      // which guest of its anti-affinity group shares its host, now or after one failure
 
-	Refused      map[string]string `json:"refused,omitempty"` // nodes that could not take it, and why
+	Refused      map[string]string `json:"refused,omitempty"` // hosts that could not take it, and why
 	RefusedAt    time.Time         `json:"refused_at,omitzero"`
-	Refusals     int               `json:"refusals,omitempty"`      // how many there were since it was last protected
-	TurnedDownAt time.Time         `json:"turned_down_at,omitzero"` // when it was last protected after a better host had refused or failed
+	Refusals     int               `json:"refusals,omitempty"`      // since it was last protected
+	TurnedDownAt time.Time         `json:"turned_down_at,omitzero"` // when it last became protected after a better host had refused or failed
 
-	ColdStart    bool `json:"cold_start,omitempty"`    // recovering: it is restarted without its memory
-	OutputFenced bool `json:"output_fenced,omitempty"` // its output is held, or needs a lease: since it was first protected, or, if it is to be restarted since later, protected again
-	NotStarted   bool `json:"not_started,omitempty"`   // it was to be started on its primary and has not run there yet: a copy there is an old one
-	Stopped      bool `json:"stopped,omitempty"`       // lost: its primary has said that no copy runs there
-	Starts       int  `json:"starts,omitempty"`        // how often it was restarted since it was last protected; a start that failed does not count
-	Booted       bool `json:"booted,omitempty"`        // lost: its primary has booted since it ran there, and nobody has started it yet
+	// Since its first commit, all output was buffered or gated by a lease. So another host may start the guest once the lease has expired.
+	OutputFenced bool `json:"output_fenced,omitempty"`
+	ColdStart    bool `json:"cold_start,omitempty"`  // it is being booted, without its memory
+	NotStarted   bool `json:"not_started,omitempty"` // it has not run on its new primary yet, so a copy there is stale
+	Stopped      bool `json:"stopped,omitempty"`     // its primary has confirmed that no copy runs there
+	Starts       int  `json:"starts,omitempty"`      // successful restarts since it was last protected
+	Booted       bool `json:"booted,omitempty"`      // its primary has booted since the guest ran there
 }
 
 // Probe is how a guest's service is asked whether it answers. Without a URL it is not.

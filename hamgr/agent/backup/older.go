@@ -34,7 +34,8 @@ func (s *standby) olderDisks() []storage.Older {
 	newest := "" // of those that hamgr has here, if they are whole
 	for _, dir := range node.ReplicaDirs(s.guestDir()) {
 		g := node.DiskGeneration(dir)
-		if g < s.hello.Generation && (!storage.IsReplica(dir) || storage.IsWhole(dir)) && (newest == "" || g > node.DiskGeneration(newest)) {
+		newer := newest == "" || g > node.DiskGeneration(newest)
+		if g < s.hello.Generation && newer && (!storage.IsReplica(dir) || storage.IsWhole(dir)) {
 			newest = dir
 		}
 	}

@@ -214,10 +214,9 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 		return *p.Restored, true
 	}
 	g := p.Machine.State(false)
-	older := o.BootsSpare(p.Node)
-	if (o.Mode == core.Boot || older) && g.over() && (older && o.Spare.Ran || !older && p.Machine.Ran(o)) { // nothing of it counts but its disks
+	if g.over() && p.bootsOwnDisks(o) {
 		c, known := p.start(o)
-		if older && c.Kind == core.Restored {
+		if o.BootsSpare(p.Node) && c.Kind == core.Restored {
 			c.Cause = o.BootedSpare()
 		}
 		return c, known
@@ -227,6 +226,14 @@ func (p *Primary) afterRestore(o core.Protection) (core.Command, bool) {
 		c.Backup = o.Primary
 	}
 	return c, g != Unknown
+}
+
+// bootsOwnDisks reports whether the guest is restored by a boot from disks that it has run from on this host.
+func (p *Primary) bootsOwnDisks(o core.Protection) bool {
+	if o.BootsSpare(p.Node) {
+		return o.Spare.Ran
+	}
+	return o.Mode == core.ModeRestart && p.Machine.Ran(o)
 }
 
 // start starts a lost guest from its definition, unless it runs here after all.

@@ -110,7 +110,8 @@ func (m *Manager) betterLeader(status map[string]detector.PeerStatus) (best stri
 	}
 	for _, v := range s.Voters() {
 		seen := status[v]
-		if v == m.Node || seen.State != detector.Alive || seen.Started == 0 || seen.Suspect || rank(v) >= least {
+		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect
+		if v == m.Node || !healthy || rank(v) >= least {
 			continue
 		}
 		if n, registered := s.Nodes[v]; registered && !n.Drained && !n.Leaving && !processGone(n, seen) {

@@ -206,7 +206,8 @@ func (m *Manager) leaseExpired(sight Sight, node string, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := &m.leadership
-	return l.ready && l.term == m.raft.Term() && l.managed == m.raft.State().ManagersIndex && now.Sub(l.since) >= m.LeaseWait && unheard >= m.LeaseWait
+	leads := l.ready && l.term == m.raft.Term() && l.managed == m.raft.State().ManagersIndex
+	return leads && now.Sub(l.since) >= m.LeaseWait && unheard >= m.LeaseWait
 }
 
 // StillExpired says that a decision for which a lease had to be over can be proposed. Its host may have been heard since, and may

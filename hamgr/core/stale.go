@@ -8,69 +8,30 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// In mode Boot the replica is the guest's disks, and its memory does not count. So whoever has the newest disks can start the guest.
-
-// Copies is what a replica begins with, in words for people.
-func (m Mode) Copies() string {
-	if m == Boot {
-		return "disks"
-	}
-	return "memory"
-}
-
-// replicaID names what a replica on the node ends with: its hamgr. In mode Boot the replica is in files, which a hamgr that is started again
-// finds. When the host has booted, some of what was in them may be lost.
-func (n Node) replicaID(m Mode) string {
-	if m == Boot && n.Boot != "" {
-		return n.Boot
-	}
-	return n.RunID
-}
-
-func noDisks(domain string) error {
-	return fmt.Errorf("%w: %q has no disk from which it could be booted elsewhere", ErrBadCommand, domain)
-}
-
-// changeReplica changes between mode Boot and another. The new replica is of another kind, and begins with the disks of the old one.
-func (p *Protection) changeReplica(s State, c Command) error {
-	switch {
-	case c.Mode == Boot && !p.Disks:
-		return noDisks(p.Domain)
-	case c.Kind != WantMode:
-		return fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
-	case p.Phase == Recovering || p.Phase == Lost:
-		return fmt.Errorf("%w: %q is %s; its mode can be changed when it runs again", ErrWrongPhase, p.Domain, p.Phase)
-	case p.Phase != Solo:
-		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
-		p.Generation++
-		p.Phase, p.Since, p.Reason = Solo, c.Time, "it gets a replica of another kind"
-		p.clearForeign()
-	}
-	p.Mode, p.WantedMode, p.Spare = c.Mode, "", Spare{}
-	return nil
-}
-
-// Spare is an older copy of a guest's disks that is whole (mode Boot): a replica that was lost, or the disks on the host from which the guest has
-// moved. What the guest has told anybody since may not be in it. So no decision starts the guest from there, only somebody's order.
+// Spare is a stale replica of a guest in mode restart: a complete copy of its disks that may lack acknowledged writes. It is a
+// replica that was given up, or the disks on a previous primary. Only an operator's order boots the guest from it.
 //
-// A replica from which the guest did not boot after a failover lacks nothing until the guest runs again: its host boots it when it can.
+// A replica whose boot failed after a failover is a Spare, too, but lacks nothing until the guest runs again. Its host retries by itself.
 type Spare struct {
 	Node string    `json:"node"`
-	Of   time.Time `json:"of"`            // it has all that anybody was told until then
+	Of   time.Time `json:"of"`            // it has every write that was acknowledged until then
 	Ran  bool      `json:"ran,omitempty"` // the guest has run from it
 
-	NotBooted string `json:"not_booted,omitempty"` // why the guest did not boot from it after a failover; empty: it is older than what was lost
+	NotBooted string `json:"not_booted,omitempty"` // why the boot after a failover failed; empty: the replica lacks writes
 }
 
-// keepSpare is for a guest that loses its replica. What was told until now is in that: its output has waited for it.
+// durable reports whether the replica survives a boot of its host: it was flushed for the guest to run or boot from.
+func (r Spare) durable() bool { return r.Ran || r.NotBooted != "" }
+
+// keepSpare records a replica that is given up as a stale one. It has all writes that were acknowledged until now.
 func (p *Protection) keepSpare(s State, c Command) {
-	if was := s.Protections[p.Domain]; was.Phase == Protected && was.Mode == Boot && !s.replicaGone(was) {
+	if was := s.Protections[p.Domain]; was.Phase == Protected && was.Mode == ModeRestart && !s.replicaGone(was) {
 		p.Spare = Spare{Node: was.Backup, Of: c.Time}
 	}
 }
 
-// bootSpare starts a lost guest from its older copy, as somebody has ordered who takes its last host for switched off. The newer disks there stay as
-// they are, and the guest is given back should it not start.
+// bootSpare boots a lost guest from its stale replica, by order of an operator who vouches that its last host is off. The newer disks
+// there stay, and the guest is given back if the boot fails.
 func bootSpare(s State, p *Protection, c Command) (Event, error) {
 	former := p.Former
 	if c.Spare != nil && former == c.Backup { // its own disks are all that is left there
@@ -90,14 +51,14 @@ func bootSpare(s State, p *Protection, c Command) (Event, error) {
 	return Event{Node: p.Former, Target: p.Primary}, nil
 }
 
-// leaveSpare is for a guest that leaves a host, with its disks there.
+// leaveSpare records the disks on the host that a guest leaves as its stale replica.
 func (p *Protection) leaveSpare(host string, c Command) {
-	if p.Spare = (Spare{}); p.Mode == Boot {
+	if p.Spare = (Spare{}); p.Mode == ModeRestart {
 		p.Spare = Spare{Node: host, Of: c.Time, Ran: true}
 	}
 }
 
-// BootsSpare says that node is to boot the guest from its older copy.
+// BootsSpare reports whether node must boot the guest from its stale replica.
 func (p Protection) BootsSpare(node string) bool {
 	return p.Phase == Recovering && p.Primary == node && p.Spare.Node == node && !p.ColdStart
 }
@@ -110,7 +71,7 @@ func (p Protection) BootedSpare() string {
 	return fmt.Sprintf("booted from its disks as of %s, without what was written since; the newer disks are on %s", moment(p.Spare.Of), p.Former)
 }
 
-// spareGone notes that the older copy on a node cannot be booted any more.
+// spareGone records that the stale replica on a node can no longer be booted.
 func spareGone(s *State, c Command) (Event, bool, error) {
 	p, err := current(*s, c)
 	if err != nil || c.Backup == "" || p.Spare.Node != c.Backup {
@@ -121,7 +82,7 @@ func spareGone(s *State, c Command) (Event, bool, error) {
 	return Event{Domain: p.Domain, Node: c.Backup, Generation: p.Generation}, true, nil
 }
 
-// spareFound notes a copy that a host has found. The newest counts.
+// spareFound records a stale replica that a host has found. The newest counts.
 func spareFound(s *State, c Command) (Event, bool, error) {
 	p, err := current(*s, c)
 	switch {
@@ -138,10 +99,17 @@ func spareFound(s *State, c Command) (Event, bool, error) {
 	return Event{Domain: p.Domain, Node: p.Spare.Node, Generation: p.Generation}, !again, nil
 }
 
-// LacksSpare says that the cluster does not know of a copy from which the lost guest could be started, or only of older ones.
+// LacksSpare reports whether a stale replica that a host has found is news: the lost guest has no other one, or an older one.
 func (p Protection) LacksSpare(found Spare) bool {
-	return p.Phase == Lost && found.Node != p.Primary && (p.Former == "" || p.Former == found.Node) &&
-		(p.Spare.Node == "" || p.Spare.Node == found.Node && p.Spare.NotBooted != found.NotBooted || p.Spare.NotBooted == "" && found.Of.After(p.Spare.Of))
+	known := p.Spare
+	newer := known.NotBooted == "" && found.Of.After(known.Of)
+	otherCause := known.Node == found.Node && known.NotBooted != found.NotBooted
+	return p.mayBootOn(found.Node) && (known.Node == "" || newer || otherCause)
+}
+
+// mayBootOn reports whether a stale replica on node is of use: the guest is lost, and no third host has a copy that could continue.
+func (p Protection) mayBootOn(node string) bool {
+	return p.Phase == Lost && node != p.Primary && (p.Former == "" || p.Former == node)
 }
 
 // Left is when a lost guest left a host, where its disks are as they were then. Zero: it was never there, or too long ago.
@@ -157,9 +125,11 @@ func (s State) Left(p Protection, host string) time.Time {
 	return time.Time{}
 }
 
-// NotBooted is the copy that stays on the primary of a guest which did not boot there; nil: it is known already, or older than another.
+// NotBooted returns the Spare that remains on the primary when the guest's boot has failed there. It is nil unless the boot was from a
+// replica with all acknowledged writes.
 func (p Protection) NotBooted(why string) *Spare {
-	if p.Mode != Boot || p.Phase != Recovering || p.ColdStart || p.BootsSpare(p.Primary) && p.Spare.NotBooted == "" {
+	fromReplica := p.Mode == ModeRestart && p.Phase == Recovering && !p.ColdStart
+	if stale := p.BootsSpare(p.Primary) && p.Spare.NotBooted == ""; !fromReplica || stale {
 		return nil
 	}
 	of := p.Since
@@ -171,7 +141,7 @@ func (p Protection) NotBooted(why string) *Spare {
 
 // SpareAdvice says of a lost guest from what it could be started, in words for people; empty: from nothing.
 func (p Protection) SpareAdvice() string {
-	if p.Phase != Lost || p.Spare.Node == "" || p.Spare.Node == p.Primary || p.Former != "" && p.Former != p.Spare.Node {
+	if p.Spare.Node == "" || !p.mayBootOn(p.Spare.Node) {
 		return ""
 	}
 	if p.Spare.NotBooted != "" {

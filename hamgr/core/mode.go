@@ -1,0 +1,76 @@
+package core
+
+import "fmt"
+
+// Copies names what the first copy of a replica consists of, for messages.
+func (m Mode) Copies() string {
+	if m == ModeRestart {
+		return "disks"
+	}
+	return "memory"
+}
+
+// replicaID returns an ID that changes when the node loses its replicas. A replica in memory ends with hamgr's process. In mode restart
+// it is in files, which outlive the process but may be incomplete after a boot of the host.
+func (n Node) replicaID(m Mode) string {
+	if m == ModeRestart && n.Boot != "" {
+		return n.Boot
+	}
+	return n.RunID
+}
+
+func noDisks(domain string) error {
+	return fmt.Errorf("%w: %q has no disk from which it could be booted elsewhere", ErrBadCommand, domain)
+}
+
+// changeReplica switches to or from mode restart. That needs a new replica, which begins with the disks of the old one.
+func (p *Protection) changeReplica(s State, c Command) error {
+	switch {
+	case c.Mode == ModeRestart && !p.Disks:
+		return noDisks(p.Domain)
+	case c.Kind != WantMode:
+		return fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+	case p.Phase == Recovering || p.Phase == Lost:
+		return fmt.Errorf("%w: %q is %s; its mode can be changed when it runs again", ErrWrongPhase, p.Domain, p.Phase)
+	case p.Phase != Solo:
+		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
+		p.Generation++
+		p.Phase, p.Since, p.Reason = Solo, c.Time, "it gets a replica of another kind"
+		p.clearForeign()
+	}
+	p.Mode, p.WantedMode, p.Spare = c.Mode, "", Spare{}
+	return nil
+}
+
+func checkMode(m Mode) error {
+	if m != Buffer && m != Checkpoint && m != ModeRestart {
+		return fmt.Errorf("%w: no mode %q; there are %q, %q and %q", ErrBadCommand, m, Buffer, Checkpoint, ModeRestart)
+	}
+	return nil
+}
+
+// changeMode asks for a mode, or puts it in force. Where nothing is to be changed by the
+// primary, outside of a session, it is in force at once.
+func changeMode(s *State, c Command) (Event, error) {
+	p, err := current(*s, c)
+	if err == nil {
+		err = checkMode(c.Mode)
+	}
+	if err != nil {
+		return Event{}, err
+	}
+	switch {
+	case c.Mode != p.Mode && (c.Mode == ModeRestart || p.Mode == ModeRestart):
+		if err := p.changeReplica(*s, c); err != nil {
+			return Event{}, err
+		}
+	case c.Kind == WantMode && (p.Phase == Syncing || p.Phase == Protected) && c.Mode != p.Mode:
+		p.WantedMode = c.Mode
+	case c.Kind == SetMode && c.Mode != p.WantedMode:
+		return Event{}, fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+	default:
+		p.Mode, p.WantedMode = c.Mode, ""
+	}
+	s.Protections = with(s.Protections, p.Domain, p)
+	return Event{Domain: p.Domain, Node: p.Primary, Target: string(c.Mode), Generation: p.Generation}, nil
+}
