@@ -3,6 +3,9 @@
 //
 //	agent.go                the comparison; it decides nothing about who may run a guest
 //	copies.go               copies of protected guests that others have started, and autostart
+//	definitions.go          what libvirt still has of guests that are elsewhere
+//	newest.go               whether a guest runs from its newest disks
+//	overlays.go             the merge of overlays after a protection has ended
 //	primary/                the running side: checkpoints, output, input
 //	backup/                 the waiting side: replica, standby, restore
 //	protocol/               what both sides do, and in which order

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -235,105 +233,4 @@ func (l *leader) propose(cmd core.Command) {
 	}
 	l.log.Warn("decision not carried out", "command", cmd.Kind, "domain", cmd.Domain, "generation", cmd.Generation, "err", err)
 	l.manager.NotDone(cmd.Domain, core.Refused(err), time.Now())
-}
-
-const (
-	// candidatesTimeout bounds one Candidates.Ask of the leader's: a guest waits for it without a replica.
-	candidatesTimeout = 3 * time.Second
-	// fitsFor is for how long it counts that a host can take a guest: hosts change, and this one may lead again
-	// after another that knows more. A host that cannot is asked again after unfitFor, and each time it refuses
-	// after twice as long, up to maxUnfitFor.
-	fitsFor     = 2 * time.Second
-	unfitFor    = 250 * time.Millisecond
-	maxUnfitFor = 30 * time.Second
-)
-
-// Hosts is how to ask the hosts about guests.
-type Hosts interface {
-	// Needs asks what the guest of p needs of a host.
-	Needs(ctx context.Context, s core.State, p core.Protection) (json.RawMessage, error)
-	// CanTake asks a host whether it can take a guest with these needs, and says why not.
-	CanTake(ctx context.Context, n core.Node, needs json.RawMessage) error
-}
-
-// Candidates asks hosts whether they can take a guest, and remembers for a while what they said. It has no
-// goroutines of its own but those of Ask.
-type Candidates struct {
-	hosts Hosts
-
-	mu      sync.Mutex // guards answers
-	answers map[candidate]answer
-}
-
-// candidate is one host for one guest. A host whose hamgr was restarted is asked again: it may be another
-// host by now.
-type candidate struct {
-	domain string
-	anew   bool // it is to start there without its memory
-	node   string
-	runID  string
-}
-
-func candidateOf(p core.Protection, n core.Node) candidate {
-	return candidate{p.Domain, p.Phase == core.Lost, n.Name, n.RunID}
-}
-
-type answer struct {
-	why    string // it cannot take the guest; empty: it can
-	until  time.Time
-	lasted time.Duration
-}
-
-// NewCandidates knows nothing yet.
-func NewCandidates(h Hosts) *Candidates {
-	return &Candidates{hosts: h, answers: map[candidate]answer{}}
-}
-
-// Ask asks nodes, all at once, whether they can take the guest of p, and returns when all have answered. Who has
-// not when the time of ctx is over cannot.
-func (c *Candidates) Ask(ctx context.Context, s core.State, p core.Protection, nodes []string) {
-	needs, unknown := c.hosts.Needs(ctx, s, p)
-	var wg sync.WaitGroup
-	for _, name := range nodes {
-		wg.Go(func() {
-			err := unknown
-			if err != nil {
-				err = fmt.Errorf("it is not known what %s needs: %w", p.Domain, err)
-			} else {
-				err = c.hosts.CanTake(ctx, s.Nodes[name], needs)
-			}
-			if !errors.Is(ctx.Err(), context.Canceled) {
-				c.note(candidateOf(p, s.Nodes[name]), err, time.Now())
-			}
-		})
-	}
-	wg.Wait()
-}
-
-func (c *Candidates) note(of candidate, err error, now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	maps.DeleteFunc(c.answers, func(_ candidate, a answer) bool { return now.Sub(a.until) > 2*maxUnfitFor })
-	a := answer{lasted: fitsFor}
-	if err != nil {
-		a = answer{why: err.Error(), lasted: unfitFor}
-		if before := c.answers[of]; before.why != "" {
-			a.lasted = min(2*before.lasted, maxUnfitFor)
-		}
-	}
-	a.until = now.Add(a.lasted)
-	c.answers[of] = a
-}
-
-// Unfit is core.View's, for these nodes.
-func (c *Candidates) Unfit(nodes map[string]core.Node, now time.Time) func(p core.Protection, node string) (string, bool) {
-	return func(p core.Protection, node string) (string, bool) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		a, known := c.answers[candidateOf(p, nodes[node])]
-		if !known || now.After(a.until) {
-			return "", false
-		}
-		return a.why, true
-	}
 }
