@@ -140,7 +140,7 @@ func TestDeadHost(t *testing.T) {
 	}
 	guest("web1", core.Buffer, "h1", "h2")
 	guest("fast", core.Checkpoint, "h1", "h2")
-	guest("booted", core.Boot, "h1", "h2")
+	guest("booted", core.ModeRestart, "h1", "h2")
 	guest("deaf", core.Buffer, "h1", "h2")
 	guest("elsewhere", core.Buffer, "h2", "h1")
 	guest("new", core.Buffer, "h1", "h2")

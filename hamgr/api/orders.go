@@ -152,7 +152,7 @@ func (s *Server) change(r *http.Request, q ChangeRequest) (any, error) {
 
 // mayChangeMode asks the guest's host where the replica would be of another kind, for which the guest may not be fit.
 func (s *Server) mayChangeMode(ctx context.Context, p core.Protection, mode core.Mode) error {
-	if mode == "" || mode == p.Mode || mode != core.Boot && p.Mode != core.Boot {
+	if mode == "" || mode == p.Mode || mode != core.ModeRestart && p.Mode != core.ModeRestart {
 		return nil
 	}
 	info, err := s.host(p.Primary).Domain(ctx, p.Domain, 0)

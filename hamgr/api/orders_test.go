@@ -17,7 +17,7 @@ func TestFailoverToOlderDisks(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	const path = "/v1/protections/web1/failover"
 	w.upgrade(t)
-	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.Boot, Disks: true}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}})
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.ModeRestart, Disks: true}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}})
 	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
 	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1, Time: time.Unix(0, 0)})
 	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "web1 is solo, and has no stale copy")

@@ -129,14 +129,14 @@ func (s *Server) newestDisks(ctx context.Context, st core.State, node string, in
 // mayBeProtected says why a guest cannot be protected in the mode that is asked for, and whether mode restart would do.
 func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
 	problems, name := info.Problems, shell.Arg(p.Domain)
-	if p.Mode == core.Boot {
+	if p.Mode == core.ModeRestart {
 		problems = info.ForBoot
 	}
 	if len(problems) == 0 {
 		return nil
 	}
 	advice := "what virsh edit " + name + " changes counts when the guest was shut down and started again; for its host, run hamgr check on " + node
-	if p.Mode != core.Boot && info.ForBoot != nil && len(info.ForBoot) == 0 {
+	if p.Mode != core.ModeRestart && info.ForBoot != nil && len(info.ForBoot) == 0 {
 		advice = "hamgr protect " + name + " --mode restart protects it as it is: after a failure it is rebooted on another host, with every write that it had acknowledged. To keep its memory, " + advice
 	}
 	return Failure(CodeRefused, advice, "%s on %s cannot be protected: %s", p.Domain, node, strings.Join(problems, "; "))
@@ -178,9 +178,9 @@ func checkOptions(p core.Protection) error {
 		return Failure(CodeBadRequest, "25ms is usual", "an epoch of %d ms; it must be from %s to %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
 		return Failure(CodeBadRequest, "10 is usual", "the guest cannot be paused for %d %% of its time; it must be from 1 to %d", p.MaxPause, mostPause)
-	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.Boot:
+	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
 		return Failure(CodeBadRequest, "buffer holds output until it is committed; checkpoint does not, and may roll back what was seen; restart copies the disks alone",
-			"there is no mode %q, only %s, %s and %s", p.Mode, core.Buffer, core.Checkpoint, core.Boot)
+			"there is no mode %q, only %s, %s and %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
 	case p.OnLoss != "" && p.OnLoss != core.OnLossStop && p.OnLoss != core.OnLossRestart:
 		return Failure(CodeBadRequest, "stop leaves a lost guest to you; restart starts it on another host, without its memory", "there is no policy %q for a loss, only %s and %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
 	case len(p.AntiAffinity) > maxGroup || strings.ContainsFunc(p.AntiAffinity, notPrinted):

@@ -44,7 +44,7 @@ func (h *Host) Needs(ctx context.Context, i Info, copyShared bool) (n Needs, err
 		return n, err
 	}
 	n.Blocks = h.blocksOf(ctx, i.Name)
-	if n.Around, err = h.around(ctx, i.Domain); err != nil {
+	if n.Around, err = h.hostSetup(ctx, i.Domain); err != nil {
 		return n, err
 	}
 	if hasHostCPU(i.Domain) {

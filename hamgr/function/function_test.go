@@ -50,13 +50,13 @@ func TestOrder(t *testing.T) {
 		err = AddOn{}.Order(q, d, &p)
 		return p, err
 	}
-	if p, err := order(client.ProtectRequest{Mode: core.Boot}, client.DomainInfo{}); err != nil || p.Function {
+	if p, err := order(client.ProtectRequest{Mode: core.ModeRestart}, client.DomainInfo{}); err != nil || p.Function {
 		t.Errorf("a guest: %+v, %v", p, err)
 	}
 	if p, err := order(client.ProtectRequest{}, client.DomainInfo{Function: true}); err != nil || !p.Function || p.OnLoss != core.OnLossRestart {
 		t.Errorf("%+v, %v", p, err)
 	}
-	for _, q := range []client.ProtectRequest{{Mode: core.Boot}, {CopyShared: true}} {
+	for _, q := range []client.ProtectRequest{{Mode: core.ModeRestart}, {CopyShared: true}} {
 		if _, err := order(q, client.DomainInfo{Function: true}); client.AsError(err).Code != client.CodeBadRequest {
 			t.Errorf("%+v: %v", q, err)
 		}

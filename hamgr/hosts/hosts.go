@@ -127,7 +127,7 @@ func Wanted(ctx context.Context, primary Host, s core.State, p core.Protection) 
 	case p.Phase == core.Lost:
 		return client.GuestNeeds{Domain: p.Domain, UUID: p.UUID, MemoryBytes: p.Memory, Needs: client.Needs{XML: s.Definitions[p.Domain]}}, nil
 	}
-	if g, err = primary.Needs(ctx, p.Domain, p.CopyShared); p.Mode == core.Boot {
+	if g, err = primary.Needs(ctx, p.Domain, p.CopyShared); p.Mode == core.ModeRestart {
 		g = g.Booted()
 	}
 	return g, err

@@ -18,7 +18,7 @@ type way string
 const (
 	unprotected way = "unprotected"
 	buffer          = way(core.Buffer)
-	restart         = way(core.Boot)
+	restart         = way(core.ModeRestart)
 )
 
 // programs are what the protection of a guest takes processor time of on its host.

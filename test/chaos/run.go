@@ -243,7 +243,7 @@ func (w *world) judge(v *verdict, why []error) error {
 func (g *guest) judge(f *fate, from time.Time, events []trace.Event, flows []load.Result, why error) (deaf bool) {
 	f.asks, f.story = g.history.take(), story(events, g.Name)
 	f.excused(why)
-	if f.Booted && g.mode() != core.Boot && !slices.ContainsFunc(f.faults, func(d done) bool { return mayEnd(d.fault, catalogue.EndsMemory) }) && !lossAllowed(f.faults, f.story) {
+	if f.Booted && g.mode() != core.ModeRestart && !slices.ContainsFunc(f.faults, func(d done) bool { return mayEnd(d.fault, catalogue.EndsMemory) }) && !lossAllowed(f.faults, f.story) {
 		f.broken("it has booted, and these faults do not explain it")
 	}
 	f.outageSeen(from)

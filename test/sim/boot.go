@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// In mode core.Boot the guest's life is on its disks: it goes on from there when it has ended, also where it ran before. Nothing that was
+// In mode core.ModeRestart the guest's life is on its disks: it goes on from there when it has ended, also where it ran before. Nothing that was
 // heard of it may be missing then.
 
 // disks are what a host has of a guest that does not run there any more.
@@ -130,7 +130,7 @@ type streams struct {
 
 // Connect begins a session.
 func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = &s.j.session; o.Mode == core.Boot {
+	if s.Stream = &s.j.session; o.Mode == core.ModeRestart {
 		s.Stream = &writes{session: &s.j.session}
 	}
 	return s.Stream.Connect(o)

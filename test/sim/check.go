@@ -92,7 +92,7 @@ func (g *vm) anew(h *host) {
 // guest after it was given up (protocol.TakesOver).
 func (w *World) checkGiven(g *vm, on *process, gen uint64) bool {
 	p := w.stateAt(g, gen)
-	if p != nil && p.Primary == on.name && (p.Phase == core.Recovering || p.Phase == core.Lost || p.Mode == core.Boot) { // there, only who has the newest disks matters
+	if p != nil && p.Primary == on.name && (p.Phase == core.Recovering || p.Phase == core.Lost || p.Mode == core.ModeRestart) { // there, only who has the newest disks matters
 		return true
 	}
 	w.harmed("I3", "%s runs %s under generation %d, which no majority has given to it", on.name, domains[g.id], gen)

@@ -75,7 +75,7 @@ func (s *Schedule) drawVMs(r *rand.Rand) {
 		if r.IntN(3) == 0 {
 			g.Mode = core.Checkpoint
 		} else if r.IntN(4) == 0 {
-			g.Mode = core.Boot
+			g.Mode = core.ModeRestart
 		}
 		if r.IntN(10) == 0 {
 			g.Pinned = (g.Primary + 1 + r.IntN(s.Hosts-1)) % s.Hosts

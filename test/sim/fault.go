@@ -310,8 +310,8 @@ func (w *World) asks(f Fault, h *host) bool {
 	case AskMode:
 		c.Kind, c.Mode = core.WantMode, core.Checkpoint
 		switch {
-		case now.Disks && now.Mode != core.Boot && f.At%2 == 0:
-			c.Mode = core.Boot
+		case now.Disks && now.Mode != core.ModeRestart && f.At%2 == 0:
+			c.Mode = core.ModeRestart
 		case now.Mode != core.Buffer:
 			c.Mode = core.Buffer
 		}

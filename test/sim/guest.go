@@ -89,7 +89,7 @@ func (g *vm) run(h *host, branch int, count uint64, mem [pages]uint64) *copy {
 	g.running++
 	h.copies[g.id], h.ran[g.id], h.panicked[g.id] = c, h.boots, false
 	first := g.w.between(0, actEvery)
-	if p := g.agreed(); p != nil && p.Mode == core.Boot {
+	if p := g.agreed(); p != nil && p.Mode == core.ModeRestart {
 		first += booting
 	}
 	g.w.after(first, event{kind: guestActs, to: uint8(h.id), arg: c.id})
@@ -232,12 +232,12 @@ func (c *copy) does(k FaultKind) bool {
 	return true
 }
 
-// reset has the guest boot in the same QEMU. What it had on its disks it has still: in mode Boot, that is all that counts.
+// reset has the guest boot in the same QEMU. What it had on its disks it has still: in mode restart, that is all that counts.
 func (c *copy) reset() {
 	c.crashed = false
 	defer c.wakeHamgr()
 	g := c.vm
-	if p := g.agreed(); !c.running || p != nil && p.Mode == core.Boot {
+	if p := g.agreed(); !c.running || p != nil && p.Mode == core.ModeRestart {
 		return
 	}
 	g.branches = append(g.branches, branch{parent: c.branch, fork: c.count})

@@ -163,9 +163,9 @@ func (j *job) Alone(core.Protection) {}
 // MayStart says that this host has a lease.
 func (j *job) MayStart() bool { return j.a.p.host.moment(j.a.p.leaseEnd()) > j.a.p.w.now }
 
-// Ran is about disks, which guests have in mode Boot only.
+// Ran is about disks, which guests have in mode restart only.
 func (j *job) Ran(o core.Protection) bool {
-	return o.Mode == core.Boot && j.a.p.disks[j.vm].booted == o.Generation
+	return o.Mode == core.ModeRestart && j.a.p.disks[j.vm].booted == o.Generation
 }
 
 // Started is the generation of the last Start.
@@ -182,7 +182,7 @@ func (j *job) Start(o core.Protection) error {
 	j.output.Cut()
 	p.note("starts %s from its definition", o.Domain)
 	p.w.checkGiven(g, p, o.Generation)
-	if o.Mode == core.Boot {
+	if o.Mode == core.ModeRestart {
 		g.fromDisks(p.host, o)
 	} else {
 		g.anew(p.host)

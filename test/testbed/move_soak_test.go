@@ -38,7 +38,7 @@ func TestMoveInModeRestart(t *testing.T) {
 		if err != nil || !strings.Contains(events, "moved with its memory") {
 			t.Errorf("%s %v", events, err)
 		}
-		if p = protectedAfter(t, b, p.Generation); p.Mode != core.Boot {
+		if p = protectedAfter(t, b, p.Generation); p.Mode != core.ModeRestart {
 			t.Errorf("%+v", p.Protection)
 		}
 	}

@@ -143,7 +143,7 @@ func (s *scenario) emulatedModes(ctx context.Context) error {
 	if _, err := fmt.Sscanf(r.qemu, "%d.%d", &major, &minor); err != nil {
 		return fmt.Errorf("version %q of QEMU: %w", r.qemu, err)
 	}
-	modes := []core.Mode{core.Boot}
+	modes := []core.Mode{core.ModeRestart}
 	hasCheckpoints := major > 11 || major == 11 && minor >= 1
 	if hasCheckpoints {
 		modes = append(modes, core.Buffer)

@@ -10,7 +10,7 @@ import (
 // power-off boots the guest with the new one, which has checkpoints under emulation. So libvirt is upgraded in mode buffer. The guest
 // was defined by the old libvirt, and must get a new replica from the new one.
 func (s *scenario) upgrade(ctx context.Context) error {
-	if err := s.protected(ctx, core.Boot, s.upgradeEach("qemu-system-x86"), s.powerOff); err != nil {
+	if err := s.protected(ctx, core.ModeRestart, s.upgradeEach("qemu-system-x86"), s.powerOff); err != nil {
 		return err
 	}
 	if err := s.protected(ctx, core.Buffer, s.upgradeEach("libvirt-daemon-system libvirt-clients"), s.newReplica, s.powerOff); err != nil {

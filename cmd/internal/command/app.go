@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 )
@@ -70,7 +70,7 @@ func (a *App) fail(err error, command string) int {
 		}
 		return ended.status
 	}
-	e, coded := errors.AsType[*api.Error](err)
+	e, coded := errors.AsType[*client.Error](err)
 	switch {
 	case errors.Is(err, errNotWell):
 		return 1
@@ -119,10 +119,10 @@ func (a *App) Root() *cobra.Command {
 			a.started = true
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			if a.format != "table" && a.format != "wide" && a.format != "json" {
-				return api.Failure(api.CodeBadRequest, "use -o table, -o wide or -o json", "unknown output %q", a.format)
+				return client.Failure(client.CodeBadRequest, "use -o table, -o wide or -o json", "unknown output %q", a.format)
 			}
 			if a.as != "" && a.url == "" && !a.Elsewhere {
-				return api.Failure(api.CodeBadRequest, "give --url, too, such as --url https://10.0.0.1:7400", "%s is for another machine's hamgr", a.as)
+				return client.Failure(client.CodeBadRequest, "give --url, too, such as --url https://10.0.0.1:7400", "%s is for another machine's hamgr", a.as)
 			}
 			return nil
 		},
@@ -159,20 +159,20 @@ Exit codes: 0 done, 1 failed or refused, 2 usage, 3 not found, 4 conflict, 5 unr
 )
 
 // Client talks to the node that was asked for, or to this one.
-func (a *App) Client() *api.Client {
-	var c *api.Client
+func (a *App) Client() *client.Client {
+	var c *client.Client
 	switch {
 	case a.url != "":
-		c = api.NewClient(a.url, a.identity)
+		c = client.NewClient(a.url, a.identity)
 	case a.Elsewhere:
-		c = api.NewClient("https://none", func() (*identity.Identity, error) {
-			return nil, api.Failure(api.CodeBadRequest, "set HAMGR_URL to that of any host, such as https://10.0.0.1:7400, and HAMGR_AS to a file that hamgr user create has made there",
+		c = client.NewClient("https://none", func() (*identity.Identity, error) {
+			return nil, client.Failure(client.CodeBadRequest, "set HAMGR_URL to that of any host, such as https://10.0.0.1:7400, and HAMGR_AS to a file that hamgr user create has made there",
 				"the address of the cluster is not set")
 		})
 	case a.Socket != "":
-		c = api.NewSocketClient(a.Socket)
+		c = client.NewSocketClient(a.Socket)
 	default:
-		c = api.NewSocketClient(socketIn(config.DefaultPath))
+		c = client.NewSocketClient(socketIn(config.DefaultPath))
 	}
 	c.User = person()
 	return c
@@ -189,7 +189,7 @@ func (a *App) identity() (i *identity.Identity, err error) {
 		i, err = identity.Load(config.Default().Identity)
 	}
 	if err != nil {
-		return nil, api.Failure(api.CodeUnreachable, "give --as, or HAMGR_AS, the file that hamgr user create has made on a manager", "%v", err)
+		return nil, client.Failure(client.CodeUnreachable, "give --as, or HAMGR_AS, the file that hamgr user create has made on a manager", "%v", err)
 	}
 	return i, nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -19,15 +19,15 @@ const changeLimit = 10 * time.Second
 
 // change is protect for a guest that is protected already: what is given changes, and the rest stays. protected is the error that says so.
 // It may also say that the guest is protected under another name.
-func (a *App) change(cmd *cobra.Command, q api.ProtectRequest, wait bool, limit time.Duration, protected error) error {
+func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration, protected error) error {
 	given := cmd.Flags().Changed
 	for _, flag := range []string{"backup", "input", "copy-shared"} {
 		if given(flag) {
-			return api.Failure(api.CodeConflict, "leave it out to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
+			return client.Failure(client.CodeConflict, "leave it out to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
 				"%v; --%s cannot be changed then", protected, flag)
 		}
 	}
-	c := api.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe}
+	c := client.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe}
 	if given("mode") {
 		c.Mode = q.Mode
 	}
@@ -35,12 +35,12 @@ func (a *App) change(cmd *cobra.Command, q api.ProtectRequest, wait bool, limit 
 		c.OnLoss = q.OnLoss
 	}
 	if given("probe") && q.Probe == nil {
-		c.Probe = &api.ProbeRequest{}
+		c.Probe = &client.ProbeRequest{}
 	}
 	if given("anti-affinity") {
 		c.AntiAffinity = &q.AntiAffinity
 	}
-	if c == (api.ChangeRequest{}) {
+	if c == (client.ChangeRequest{}) {
 		if now, err := a.find(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
 			return protected
 		}
@@ -70,7 +70,7 @@ func (a *App) change(cmd *cobra.Command, q api.ProtectRequest, wait bool, limit 
 const modeHelp = "buffer: output waits for its checkpoint; checkpoint: it does not, and a failover may undo what clients have seen; " +
 	"restart: only the disks are copied, and after a failure the guest is rebooted from them, with every write that it had acknowledged"
 
-var modes = []string{string(core.Buffer), string(core.Checkpoint), string(core.Boot)}
+var modes = []string{string(core.Buffer), string(core.Checkpoint), string(core.ModeRestart)}
 
 func (a *App) mode() *cobra.Command {
 	var limit time.Duration
@@ -87,7 +87,7 @@ func (a *App) mode() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			want := core.Mode(args[1])
 			var p core.Protection
-			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), api.ChangeRequest{Mode: want}, &p); err != nil {
+			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), client.ChangeRequest{Mode: want}, &p); err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
@@ -109,14 +109,14 @@ func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, api.Failure(api.CodeFailed, "see hamgr events, and the log of hamgr on "+p.Primary,
+			return p, client.Failure(client.CodeFailed, "see hamgr events, and the log of hamgr on "+p.Primary,
 				"%s is still in mode %s: %s has not changed it yet", p.Domain, p.Mode, p.Primary)
 		case err != nil:
 			return p, err
 		}
 		p = now.Protection
 		if p.WantedMode == "" && p.Mode != want {
-			return p, api.Failure(api.CodeRefused, "see hamgr events", "%s stays in mode %s: %s could not change it", p.Domain, p.Mode, p.Primary)
+			return p, client.Failure(client.CodeRefused, "see hamgr events", "%s stays in mode %s: %s could not change it", p.Domain, p.Mode, p.Primary)
 		}
 	}
 	return p, nil

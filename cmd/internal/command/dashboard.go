@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 func (a *App) dashboard() *cobra.Command {
@@ -36,7 +36,7 @@ another machine, forward its port with ssh, or run hamgr-client dashboard there.
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
-			others := api.Failure(api.CodeBadRequest, "forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
+			others := client.Failure(client.CodeBadRequest, "forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
 				"other machines reach %s, and the page is not encrypted", listen)
 			if onNetwork {
 				others = nil
@@ -67,17 +67,17 @@ another machine, forward its port with ssh, or run hamgr-client dashboard there.
 }
 
 // listenHere refuses an address that others reach, unless there is no error for that.
-func listenHere(listen, usual string, others *api.Error) (net.Listener, error) {
+func listenHere(listen, usual string, others *client.Error) (net.Listener, error) {
 	at, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
-		return nil, api.Failure(api.CodeBadRequest, "give an address and a port, such as --listen "+usual, "--listen %s: %v", listen, err)
+		return nil, client.Failure(client.CodeBadRequest, "give an address and a port, such as --listen "+usual, "--listen %s: %v", listen, err)
 	}
 	if !at.IP.IsLoopback() && others != nil {
 		return nil, others
 	}
 	ln, err := net.ListenTCP("tcp", at)
 	if err != nil {
-		return nil, api.Failure(api.CodeFailed, "--listen 127.0.0.1:0 takes a free port", "--listen %s cannot be used: %v", listen, err)
+		return nil, client.Failure(client.CodeFailed, "--listen 127.0.0.1:0 takes a free port", "--listen %s cannot be used: %v", listen, err)
 	}
 	return ln, nil
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -22,9 +22,9 @@ With --use-newest, its definition names its newest disks again. That counts when
 then on, as after the restore of a backup. hamgr keeps the others until you delete them.`,
 		Example: "  hamgr disks web1\n  hamgr disks web1 --use-newest", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var q *api.DisksRequest
+			var q *client.DisksRequest
 			if newest || older {
-				q = &api.DisksRequest{KeepOlder: older}
+				q = &client.DisksRequest{KeepOlder: older}
 			}
 			g, err := a.Client().Disks(cmd.Context(), args[0], q)
 			if err != nil {
@@ -42,15 +42,15 @@ then on, as after the restore of a backup. hamgr keeps the others until you dele
 // goesBack says that a guest is to go on from older disks than its newest: a request was refused because of that, and somebody at a terminal wants it. Else err says why
 // nothing was done.
 func goesBack(cmd *cobra.Command, err *error) bool {
-	e, ok := errors.AsType[*api.Error](*err)
-	if !ok || e.Code != api.CodeOlderDisks || !interactive(cmd) {
+	e, ok := errors.AsType[*client.Error](*err)
+	if !ok || e.Code != client.CodeOlderDisks || !interactive(cmd) {
 		return false
 	}
 	*err = Confirm(cmd, "%s.\n%s.\nIt is about to go on from the older disks.", e.Message, e.Advice)
 	return *err == nil
 }
 
-func showDisks(w io.Writer, g api.GuestDisks) {
+func showDisks(w io.Writer, g client.GuestDisks) {
 	var rows [][]string
 	for _, d := range g.Disks {
 		rows = append(rows, []string{d.Target, d.Newest})

@@ -9,17 +9,17 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // protectionPath is a protection's place in the API; a domain's name may hold anything.
 func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }
 
-func (a *App) find(ctx context.Context, name string) (api.ProtectionStatus, error) {
+func (a *App) find(ctx context.Context, name string) (client.ProtectionStatus, error) {
 	s, err := a.Client().Status(ctx)
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return client.ProtectionStatus{}, err
 	}
 	return s.Guest(name)
 }
@@ -41,7 +41,7 @@ func (a *App) completeDomains(cmd *cobra.Command, args []string, text string) ([
 
 // CompleteDomains offers the names of protected guests to a shell, for as many as a command takes.
 func (a *App) CompleteDomains(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s api.Status) (names []string) {
+	return a.complete(cmd, func(s client.Status) (names []string) {
 		for _, p := range s.Protections {
 			names = append(names, p.Domain)
 		}
@@ -53,7 +53,7 @@ func (a *App) CompleteDomains(cmd *cobra.Command, _ []string, _ string) ([]strin
 func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
-	var all []api.HostGuest
+	var all []client.HostGuest
 	if len(args) == 0 && a.Client().Do(ctx, http.MethodGet, "/v1/guests", nil, &all) != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
@@ -67,7 +67,7 @@ func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (
 
 // CompleteNodes offers the names of the nodes to a shell.
 func (a *App) CompleteNodes(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s api.Status) (names []string) {
+	return a.complete(cmd, func(s client.Status) (names []string) {
 		for _, n := range s.Nodes {
 			names = append(names, n.Name)
 		}
@@ -76,7 +76,7 @@ func (a *App) CompleteNodes(cmd *cobra.Command, _ []string, _ string) ([]string,
 }
 
 func (a *App) completeGroups(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s api.Status) (names []string) {
+	return a.complete(cmd, func(s client.Status) (names []string) {
 		for _, p := range s.Protections {
 			if p.AntiAffinity != "" && !slices.Contains(names, p.AntiAffinity) {
 				names = append(names, p.AntiAffinity)
@@ -86,7 +86,7 @@ func (a *App) completeGroups(cmd *cobra.Command, _ []string, _ string) ([]string
 	})
 }
 
-func (a *App) complete(cmd *cobra.Command, names func(api.Status) []string) ([]string, cobra.ShellCompDirective) {
+func (a *App) complete(cmd *cobra.Command, names func(client.Status) []string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	s, err := a.Client().Status(ctx)

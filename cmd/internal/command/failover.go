@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) failover() *cobra.Command {
-	var q api.FailoverRequest
+	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
 		Use: "failover <guest>", GroupID: "When something is wrong", Short: "Fail a guest over to its backup", Args: cobra.ExactArgs(1),
 		Long: `Fail a guest over to its backup. With --now the backup takes over from the last checkpoint, whatever the primary does: for a host that
@@ -32,7 +32,7 @@ does not answer. Without --now it does the same as hamgr move, or as hamgr start
 }
 
 func (a *App) move() *cobra.Command {
-	return a.relocation(&api.FailoverRequest{}, &cobra.Command{
+	return a.relocation(&client.FailoverRequest{}, &cobra.Command{
 		Use: "move <guest> [<host>]", GroupID: "Guests", Short: "Move a guest to its backup while it runs", Args: cobra.RangeArgs(1, 2),
 		Long: `Move a guest to its backup while it runs. Its host hands it over at a checkpoint, so no packet and no state is lost. If you name a host,
 the guest moves only if its replica is there.`,
@@ -46,14 +46,14 @@ the guest moves only if its replica is there.`,
 			switch name := shell.Arg(args[0]); {
 			case err != nil:
 				return err
-			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == args[1] }):
-				return api.Failure(api.CodeNotFound, "hamgr node list has the names", "there is no host %q", args[1])
+			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == args[1] }):
+				return client.Failure(client.CodeNotFound, "hamgr node list has the names", "there is no host %q", args[1])
 			case p.Phase == core.Lost:
-				return api.Failure(api.CodeConflict, "hamgr start "+name+" starts it", "%s is lost, and does not run", p.Domain)
+				return client.Failure(client.CodeConflict, "hamgr start "+name+" starts it", "%s is lost, and does not run", p.Domain)
 			case len(args) > 1 && args[1] != p.Backup:
-				return api.Failure(api.CodeConflict, "for a replica on another host, run hamgr unprotect "+name+" and hamgr protect "+name+" --backup HOST",
+				return client.Failure(client.CodeConflict, "for a replica on another host, run hamgr unprotect "+name+" and hamgr protect "+name+" --backup HOST",
 					"%s cannot move to %s: it runs on %s, and its replica is on %s", p.Domain, args[1], p.Primary, cmp.Or(p.Backup, "no host"))
-			case p.Mode == core.Boot:
+			case p.Mode == core.ModeRestart:
 				return Confirm(cmd, "%s is rebooted on %s if QEMU cannot migrate it while it runs.", p.Domain, p.Backup)
 			}
 			return nil
@@ -62,7 +62,7 @@ the guest moves only if its replica is there.`,
 }
 
 func (a *App) start() *cobra.Command {
-	var q api.FailoverRequest
+	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
 		Use: "start <guest>", GroupID: "Guests", Short: "Start a lost guest from its newest copy", Args: cobra.ExactArgs(1),
 		Long: `Start a lost guest on the host that has its newest copy. If that host does not answer, the guest is not started, and the error names the
@@ -74,7 +74,7 @@ every write since then, also those that the guest had acknowledged. Switch its l
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			p, err := a.find(cmd.Context(), args[0])
 			if err == nil && p.Phase != core.Lost && !q.LoseNewer { // after a power cut it takes some seconds until it counts as lost
-				err = api.Failure(api.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is not lost: it is %s on %s", p.Domain, p.Phase, p.Primary)
+				err = client.Failure(client.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is not lost: it is %s on %s", p.Domain, p.Phase, p.Primary)
 			}
 			if err != nil {
 				return err
@@ -87,7 +87,7 @@ every write since then, also those that the guest had acknowledged. Switch its l
 }
 
 // confirmLoss is for requests after which the guest lacks something.
-func confirmLoss(cmd *cobra.Command, guest string, q api.FailoverRequest) error {
+func confirmLoss(cmd *cobra.Command, guest string, q client.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
 		return Confirm(cmd, "%s is booted from a stale copy of its disks, without the writes since then. Its last host must be switched off.", guest)
@@ -98,7 +98,7 @@ func confirmLoss(cmd *cobra.Command, guest string, q api.FailoverRequest) error 
 }
 
 // relocation is what failover, move and start have in common: they wait until the guest runs on another host, or again.
-func (a *App) relocation(q *api.FailoverRequest, c *cobra.Command) *cobra.Command {
+func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Command {
 	var limit time.Duration
 	c.ValidArgsFunction = a.completeDomains
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -140,16 +140,16 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 	for q := a.guest(p.Domain); ; {
 		switch {
 		case p.Phase == core.Lost:
-			return p, api.Failure(api.CodeFailed, "see hamgr events", "%s was lost: %s", p.Domain, p.Reason)
+			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s was lost: %s", p.Domain, p.Reason)
 		case p.Primary != from && p.Phase != core.Recovering:
 			return p, nil
 		case p.Primary == from && !p.Moving:
-			return p, api.Failure(api.CodeRefused, "see hamgr events", "%s stays on %s%s", p.Domain, from, whyStays(p))
+			return p, client.Failure(client.CodeRefused, "see hamgr events", "%s stays on %s%s", p.Domain, from, whyStays(p))
 		}
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, api.Failure(api.CodeFailed, "see hamgr events", "%s is not on another host yet: %s on %s", p.Domain, p.Phase, p.Primary)
+			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s is not on another host yet: %s on %s", p.Domain, p.Phase, p.Primary)
 		case err != nil:
 			return p, err
 		}

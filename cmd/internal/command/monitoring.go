@@ -12,14 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 func (a *App) alarm() *cobra.Command {
 	return Group(&cobra.Command{Use: "alarm", GroupID: "When something is wrong", Short: "The active alarms, and a test of their receivers"}, &cobra.Command{
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs, Example: "  hamgr alarm list\n  hamgr alarm list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list []api.Alarm
+			var list []client.Alarm
 			if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil {
 				return err
 			}
@@ -34,7 +34,7 @@ A syslog server at a udp:// URL never answers: check its log.`,
 	})
 }
 
-func alarmTable(w io.Writer, list []api.Alarm) {
+func alarmTable(w io.Writer, list []client.Alarm) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no active alarms")
 		return
@@ -47,12 +47,12 @@ func alarmTable(w io.Writer, list []api.Alarm) {
 }
 
 func (a *App) testAlarms(cmd *cobra.Command) error {
-	var list []api.AlarmTest
+	var list []client.AlarmTest
 	if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/alarms/test", nil, &list); err != nil {
 		return err
 	}
 	if len(list) == 0 {
-		return api.Failure(api.CodeFailed, "set alarms in /etc/hamgr/hamgr.yaml on all hosts", "no receiver of alarms is configured")
+		return client.Failure(client.CodeFailed, "set alarms in /etc/hamgr/hamgr.yaml on all hosts", "no receiver of alarms is configured")
 	}
 	var rows [][]string
 	failed := 0
@@ -68,7 +68,7 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		return err
 	}
 	if failed > 0 {
-		return api.Failure(api.CodeFailed, "", "%d of %d receivers did not accept it", failed, len(list))
+		return client.Failure(client.CodeFailed, "", "%d of %d receivers did not accept it", failed, len(list))
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (a *App) sendEvent() *cobra.Command {
 }
 
 func (a *App) reportNode() *cobra.Command {
-	e := api.HostEvent{}
+	e := client.HostEvent{}
 	var failing, over bool
 	c := &cobra.Command{
 		Use: "report <host>", Short: "Report that a host fails, or has recovered", Args: cobra.ExactArgs(1),
@@ -99,7 +99,7 @@ A user with the role monitor may do this, and nothing else.`,
 		ValidArgsFunction: a.CompleteNodes,
 		PreRunE: func(*cobra.Command, []string) error {
 			if failing == over {
-				return api.Failure(api.CodeBadRequest, "give --failing or --recovered", "nothing is said of the state of the host")
+				return client.Failure(client.CodeBadRequest, "give --failing or --recovered", "nothing is said of the state of the host")
 			}
 			return nil
 		},
@@ -109,13 +109,13 @@ A user with the role monitor may do this, and nothing else.`,
 			if over {
 				e.Details.Status = "up"
 			}
-			var results []api.HostEventResult
-			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/events", []api.HostEvent{e}, &results); err != nil {
+			var results []client.HostEventResult
+			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/events", []client.HostEvent{e}, &results); err != nil {
 				return err
 			}
 			for _, r := range results {
-				if r.Done == api.EventStranger {
-					return api.Failure(api.CodeNotFound, "", "%s", r.Why)
+				if r.Done == client.EventStranger {
+					return client.Failure(client.CodeNotFound, "", "%s", r.Why)
 				}
 			}
 			return a.Print(results, func(w io.Writer) {
@@ -136,14 +136,14 @@ A user with the role monitor may do this, and nothing else.`,
 }
 
 // inWords says what was done for an event.
-func inWords(r api.HostEventResult) string {
+func inWords(r client.HostEventResult) string {
 	text := r.Hostname + map[string]string{
-		api.EventIgnored:   ": nothing was done",
-		api.EventStranger:  ": nothing was done",
-		api.EventNoted:     ": alarm receivers are notified",
-		api.EventDrained:   " is drained",
-		api.EventDead:      " is drained, and its guests fail over",
-		api.EventUndrained: " is back in service",
+		client.EventIgnored:   ": nothing was done",
+		client.EventStranger:  ": nothing was done",
+		client.EventNoted:     ": alarm receivers are notified",
+		client.EventDrained:   " is drained",
+		client.EventDead:      " is drained, and its guests fail over",
+		client.EventUndrained: " is back in service",
 	}[r.Done]
 	if r.Why != "" {
 		text += "; " + r.Why
@@ -159,7 +159,7 @@ func (a *App) relayEvents() *cobra.Command {
 Ctrl-C. The printed address is that of their inspector. They must run as the same user as this command, or as root.`,
 		Example: "  hamgr-client event relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenHere(listen, "127.0.0.1:12345", api.Failure(api.CodeBadRequest, "run hamgr-client event relay where the monitor runs",
+			ln, err := listenHere(listen, "127.0.0.1:12345", client.Failure(client.CodeBadRequest, "run hamgr-client event relay where the monitor runs",
 				"anybody on the network of %s could report hosts", listen))
 			if err != nil {
 				return err
@@ -185,14 +185,14 @@ func (a *App) relay() http.HandlerFunc {
 		w.Header().Set("Content-Type", "application/json")
 		in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 		if err == nil && !json.Valid(in) {
-			err = api.Failure(api.CodeBadRequest, "", "the events are not JSON: %.80q", in)
+			err = client.Failure(client.CodeBadRequest, "", "the events are not JSON: %.80q", in)
 		}
-		var results []api.HostEventResult
+		var results []client.HostEventResult
 		if err == nil {
 			err = a.Client().Do(r.Context(), http.MethodPost, "/v1/events", json.RawMessage(in), &results)
 		}
 		if err != nil {
-			e := api.AsError(err)
+			e := client.AsError(err)
 			said.Println(e)
 			w.WriteHeader(e.Status())
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -48,14 +48,14 @@ manager, and must have no protected guest and no replica.`, ValidArgsFunction: a
 	}, a.reportNode())
 }
 
-func heard(n api.NodeStatus) string {
+func heard(n client.NodeStatus) string {
 	if n.LastHeardMS == nil {
 		return ""
 	}
 	return fmt.Sprintf("%d ms ago", *n.LastHeardMS)
 }
 
-func role(n api.NodeStatus) string {
+func role(n client.NodeStatus) string {
 	text := "agent"
 	switch {
 	case n.Witness && n.Leader:
@@ -90,7 +90,7 @@ With the name of a running guest, on any host, check what prevents its protectio
 is changed.`,
 		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var results []api.CheckResult
+			var results []client.CheckResult
 			if len(args) > 0 {
 				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
 			} else {
@@ -102,16 +102,16 @@ is changed.`,
 			if err := a.Print(results, func(w io.Writer) { checks(w, results) }); err != nil {
 				return err
 			}
-			bad := slices.DeleteFunc(slices.Clone(results), func(r api.CheckResult) bool { return r.OK })
+			bad := slices.DeleteFunc(slices.Clone(results), func(r client.CheckResult) bool { return r.OK })
 			if len(bad) > 0 {
-				return api.Failure(api.CodeFailed, bad[0].Advice, "%d of %d checks failed, the first is %s: %s", len(bad), len(results), bad[0].Name, bad[0].Detail)
+				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, the first is %s: %s", len(bad), len(results), bad[0].Name, bad[0].Detail)
 			}
 			return nil
 		},
 	}
 }
 
-func checks(w io.Writer, results []api.CheckResult) {
+func checks(w io.Writer, results []client.CheckResult) {
 	var rows [][]string
 	for _, r := range results {
 		result := "ok"
@@ -128,8 +128,8 @@ func checks(w io.Writer, results []api.CheckResult) {
 func sorted(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
 // release is the version of a node's hamgr, and whether new options wait for its upgrade (core.Since).
-func release(n api.NodeStatus, all []api.NodeStatus) string {
-	if slices.ContainsFunc(all, func(other api.NodeStatus) bool { return other.Level() > n.Level() }) {
+func release(n client.NodeStatus, all []client.NodeStatus) string {
+	if slices.ContainsFunc(all, func(other client.NodeStatus) bool { return other.Level() > n.Level() }) {
 		return n.Version + " (older)"
 	}
 	return n.Version
@@ -152,11 +152,11 @@ managers in their configuration, begin so.`}, &cobra.Command{
 		},
 	}, a.managerChange("add", "Give a node a vote",
 		`Make a node of the cluster a manager, too. To replace one, add the new one first.`,
-		"  hamgr manager add h4     # then: hamgr manager remove h1", (*api.Client).AddManager, "is a manager"),
+		"  hamgr manager add h4     # then: hamgr manager remove h1", (*client.Client).AddManager, "is a manager"),
 		a.chooseManagers(), a.managerChange("remove", "Take the vote of a manager",
 			`Make a manager an ordinary node: its guests and replicas stay as they are. One that
 leads hands over first. A majority of those that are left must be alive.`,
-			"  hamgr manager remove h1", (*api.Client).RemoveManager, "is no longer a manager"))
+			"  hamgr manager remove h1", (*client.Client).RemoveManager, "is no longer a manager"))
 }
 
 func (a *App) chooseManagers() *cobra.Command {
@@ -174,7 +174,7 @@ it while they answer and are not drained.`,
 	}
 }
 
-type managerCall = func(c *api.Client, ctx context.Context, node string) (api.Managers, error)
+type managerCall = func(c *client.Client, ctx context.Context, node string) (client.Managers, error)
 
 func (a *App) managerChange(verb, short, long, example string, do managerCall, done string) *cobra.Command {
 	return &cobra.Command{
@@ -192,7 +192,7 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 // completeManagers is with the nodes that are managers, or those that are not.
 func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return a.complete(cmd, func(s api.Status) (names []string) {
+		return a.complete(cmd, func(s client.Status) (names []string) {
 			for _, n := range s.Nodes {
 				if n.Manager == managers {
 					names = append(names, n.Name)
@@ -204,7 +204,7 @@ func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 }
 
 // PrintManagers lists them, after what was done, and warns.
-func (a *App) PrintManagers(m api.Managers, done string) error {
+func (a *App) PrintManagers(m client.Managers, done string) error {
 	err := a.Print(m, func(w io.Writer) {
 		if done != "" {
 			fmt.Fprintln(w, done)
@@ -226,7 +226,7 @@ func (a *App) PrintManagers(m api.Managers, done string) error {
 
 func (a *App) drain() *cobra.Command {
 	var limit time.Duration
-	var q api.DrainRequest
+	var q client.DrainRequest
 	c := &cobra.Command{
 		Use: "drain [<node>]", GroupID: "Hosts", Short: "Move all guests and replicas away from a host", Args: cobra.MaximumNArgs(1),
 		Long: `Move all protected guests and replicas away from a host (default: this one). The guests keep running, and the host gets no new ones until
@@ -284,7 +284,7 @@ func (a *App) nodeOr(ctx context.Context, args []string) (string, error) {
 		return args[0], nil
 	}
 	if a.Elsewhere {
-		return "", api.Failure(api.CodeBadRequest, "hamgr node list has the names", "name the host: this machine is not one")
+		return "", client.Failure(client.CodeBadRequest, "hamgr node list has the names", "name the host: this machine is not one")
 	}
 	s, err := a.Client().Status(ctx)
 	return s.Node, err
@@ -297,23 +297,23 @@ func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
 // waitUntilEmpty waits, and says what is left when that changes. A node that stops should not lead the managers, either. It waits no
 // longer than there is hope: perhaps all hosts are shut down together.
 func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
-	q := question[api.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
+	q := question[client.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
 	if stops {
 		q.query = url.Values{"until-restart": {""}}
 	}
-	q.judge = api.WatchDrained(node, stops, func(s api.Status) []string { return a.copies(ctx, s, node) })
+	q.judge = client.WatchDrained(node, stops, func(s client.Status) []string { return a.copies(ctx, s, node) })
 	said, stays := "", map[string]bool{}
 	for {
 		d, err := q.next(ctx)
 		switch text := strings.Join(d.Left, ", "); {
 		case ctx.Err() != nil:
-			return api.Failure(api.CodeFailed, "see hamgr explain of each; hamgr undrain "+node+" takes it back", "%s is not empty yet: %s", node, said)
+			return client.Failure(client.CodeFailed, "see hamgr explain of each; hamgr undrain "+node+" takes it back", "%s is not empty yet: %s", node, said)
 		case err != nil:
 			return err
 		case d.Empty:
 			return nil
 		case d.Stuck:
-			return api.Failure(api.CodeFailed, "see hamgr explain of each", "no other node takes what is on %s: %s", node, text)
+			return client.Failure(client.CodeFailed, "see hamgr explain of each", "no other node takes what is on %s: %s", node, text)
 		case text != said:
 			said = text
 			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
@@ -328,12 +328,12 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 }
 
 // copies asks an older node, which answers for itself alone, for those of guests that have left it.
-func (a *App) copies(ctx context.Context, s api.Status, node string) (left []string) {
+func (a *App) copies(ctx context.Context, s client.Status, node string) (left []string) {
 	if s.Node != node {
 		return nil
 	}
 	for _, p := range s.Protections {
-		if api.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
+		if client.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
 			left = append(left, "a copy of "+p.Domain)
 		}
 	}

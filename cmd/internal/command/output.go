@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 // Times for people are in the zone of this process, which is the reader's, and name it: the host that wrote one may have
@@ -102,7 +102,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 		if strings.EqualFold(text, "y") || strings.EqualFold(text, "yes") {
 			return nil
 		}
-		return api.Failure(api.CodeFailed, "", "not confirmed: nothing was changed")
+		return client.Failure(client.CodeFailed, "", "not confirmed: nothing was changed")
 	}
 }
 
@@ -111,7 +111,7 @@ func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error 
 	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
 		return Confirm(cmd, format, args...)
 	}
-	return api.Failure(api.CodeRefused, advice, format, args...)
+	return client.Failure(client.CodeRefused, advice, format, args...)
 }
 
 func isTerminal(stream any) bool {

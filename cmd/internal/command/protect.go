@@ -12,13 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) protect() *cobra.Command {
-	var q api.ProtectRequest
+	var q client.ProtectRequest
 	var ask probeFlags
 	var epoch, limit time.Duration
 	var mode, input, loss string
@@ -34,22 +34,22 @@ and --probe. The other options and the replica stay.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			q.Domain, q.Mode, q.OnLoss = args[0], core.Mode(mode), core.LossPolicy(loss)
 			if cmd.Flags().Changed("epoch") && (epoch < time.Millisecond || epoch%time.Millisecond != 0) { // 0 is the default, and the API would round
-				return api.Failure(api.CodeBadRequest, "25ms is usual", "an epoch of %s; give whole milliseconds", epoch)
+				return client.Failure(client.CodeBadRequest, "25ms is usual", "an epoch of %s; give whole milliseconds", epoch)
 			}
 			q.EpochMS = int(epoch.Milliseconds())
 			if q.Probe, err = ask.request(cmd); err != nil {
 				return err
 			}
 			if input != "on" && input != "off" {
-				return api.Failure(api.CodeBadRequest, "on is usual", "--input %s; give on or off", input)
+				return client.Failure(client.CodeBadRequest, "on is usual", "--input %s; give on or off", input)
 			}
 			if cmd.Flags().Changed("input") {
 				q.Input = new(input == "on")
 			}
 			if cmd.Flags().Changed("max-pause") && q.MaxPause == 0 {
-				return api.Failure(api.CodeBadRequest, "10 is usual", "--max-pause 0; give the percentage of its time for which the guest may be paused")
+				return client.Failure(client.CodeBadRequest, "10 is usual", "--max-pause 0; give the percentage of its time for which the guest may be paused")
 			}
-			var got api.Protected
+			var got client.Protected
 			err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
 			if goesBack(cmd, &err) {
 				q.LoseNewer = true
@@ -151,19 +151,19 @@ func (p *probeFlags) add(c *cobra.Command) {
 }
 
 // request is nil where no probe was asked for.
-func (p *probeFlags) request(c *cobra.Command) (*api.ProbeRequest, error) {
+func (p *probeFlags) request(c *cobra.Command) (*client.ProbeRequest, error) {
 	if p.url == "" {
 		for _, flag := range []string{"probe-interval", "probe-timeout", "probe-failures"} {
 			if c.Flags().Changed(flag) {
-				return nil, api.Failure(api.CodeBadRequest, "say what to ask, with --probe", "--%s without --probe", flag)
+				return nil, client.Failure(client.CodeBadRequest, "say what to ask, with --probe", "--%s without --probe", flag)
 			}
 		}
 		return nil, nil
 	}
 	if p.interval%time.Millisecond != 0 || p.timeout%time.Millisecond != 0 || p.interval <= 0 || p.failures <= 0 {
-		return nil, api.Failure(api.CodeBadRequest, "2s, 1s and 3 are usual", "a probe every %v that waits for %v and counts after %d failures; give whole milliseconds, and more than none", p.interval, p.timeout, p.failures)
+		return nil, client.Failure(client.CodeBadRequest, "2s, 1s and 3 are usual", "a probe every %v that waits for %v and counts after %d failures; give whole milliseconds, and more than none", p.interval, p.timeout, p.failures)
 	}
-	return &api.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}, nil
+	return &client.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}, nil
 }
 
 // follower shows the first copy's progress. A first copy that fails goes to the next backup
@@ -177,7 +177,7 @@ type follower struct {
 }
 
 func (f *follower) run(ctx context.Context) (core.Protection, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, api.Failure(api.CodeFailed, "the copy continues; see hamgr status",
+	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, client.Failure(client.CodeFailed, "the copy continues; see hamgr status",
 		"%s was not protected within %s", f.want.Domain, f.limit))
 	defer cancel()
 	f.say(0)
@@ -188,26 +188,26 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 			f.endLine()
 			cause := context.Cause(ctx)
 			if errors.Is(cause, context.Canceled) {
-				cause = api.Failure(api.CodeFailed, "to end it, run hamgr unprotect "+shell.Arg(f.want.Domain), "interrupted; the copy of %s continues", f.want.Domain)
+				cause = client.Failure(client.CodeFailed, "to end it, run hamgr unprotect "+shell.Arg(f.want.Domain), "interrupted; the copy of %s continues", f.want.Domain)
 			}
 			return f.want, cause
 		case err != nil:
 			f.endLine()
 			return f.want, f.whyEnded(ctx, err)
-		case c.State == api.Copying:
+		case c.State == client.Copying:
 			f.say(c.Percent)
 			continue
 		}
 		f.endLine()
 		switch c.State {
-		case api.CopyNext:
+		case client.CopyNext:
 			fmt.Fprintf(f.ErrOut, "%s: the copy to %s failed: %s\n", f.want.Domain, f.want.Backup, ours(c.Cause))
 			f.want, f.shown = c.Guest.Protection, 0
 			f.say(0)
 			q = f.question()
-		case api.CopyLost:
-			return f.want, api.Failure(api.CodeFailed, "see hamgr events", "%s was lost before it was protected: %s", f.want.Domain, c.Cause)
-		case api.CopyFailed:
+		case client.CopyLost:
+			return f.want, client.Failure(client.CodeFailed, "see hamgr events", "%s was lost before it was protected: %s", f.want.Domain, c.Cause)
+		case client.CopyFailed:
 			return f.want, f.undo(ctx, c.Cause)
 		default:
 			return c.Guest.Protection, nil
@@ -216,12 +216,12 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 }
 
 // question is about the copy that f.want has begun.
-func (f *follower) question() *question[api.FirstCopy] {
-	watch := api.WatchFirstCopy(f.want)
-	return &question[api.FirstCopy]{
+func (f *follower) question() *question[client.FirstCopy] {
+	watch := client.WatchFirstCopy(f.want)
+	return &question[client.FirstCopy]{
 		app: f.App, path: protectionPath(f.want.Domain) + "/copy",
 		query: url.Values{"generation": {strconv.FormatUint(f.want.Generation, 10)}, "backup": {f.want.Backup}},
-		judge: func(s api.Status) (api.FirstCopy, error) {
+		judge: func(s client.Status) (client.FirstCopy, error) {
 			p, err := s.Guest(f.want.Domain)
 			return watch(p), err
 		},
@@ -233,7 +233,7 @@ func (f *follower) undo(ctx context.Context, cause string) error {
 	if err := f.Client().Do(ctx, http.MethodDelete, protectionPath(f.want.Domain), nil, nil); err != nil && exitCode(err) != 3 {
 		advice = fmt.Sprintf("end the attempt with hamgr unprotect %s, which failed now: %v", shell.Arg(f.want.Domain), err)
 	}
-	return api.Failure(api.CodeRefused, advice, "%s could not be protected by %s: %s", f.want.Domain, f.want.Backup, cause)
+	return client.Failure(client.CodeRefused, advice, "%s could not be protected by %s: %s", f.want.Domain, f.want.Backup, cause)
 }
 
 // whyEnded looks for the reason why the protection has ended under us.
@@ -244,7 +244,7 @@ func (f *follower) whyEnded(ctx context.Context, err error) error {
 	events, _ := f.Client().Events(ctx, 0, 0)
 	for i := len(events) - 1; i >= 0; i-- {
 		if e := events[i]; e.Kind == core.Unprotect && e.Domain == f.want.Domain {
-			return api.Failure(api.CodeFailed, "see hamgr events", "the protection of %s has ended before its first checkpoint: %s", e.Domain, e.Cause)
+			return client.Failure(client.CodeFailed, "see hamgr events", "the protection of %s has ended before its first checkpoint: %s", e.Domain, e.Cause)
 		}
 	}
 	return err
@@ -259,7 +259,7 @@ func (f *follower) say(percent int) {
 	case percent == 0 && f.shown == 0:
 		fmt.Fprintln(f.ErrOut, text)
 		f.shown = 1
-	case percent >= f.shown+api.SyncStep-1:
+	case percent >= f.shown+client.SyncStep-1:
 		f.shown = percent
 		fmt.Fprintf(f.ErrOut, "%s, %d %%\n", text, percent)
 	}
@@ -272,7 +272,7 @@ func (f *follower) endLine() {
 }
 
 func exitCode(err error) int {
-	if e, ok := errors.AsType[*api.Error](err); ok {
+	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.ExitCode()
 	}
 	return 1

@@ -4,20 +4,22 @@ import (
 	"testing"
 	"time"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // TestAskedOnce: who waits is told by the node, and asks neither again and again nor for the status of everything.
 func TestAskedOnce(t *testing.T) {
 	quickLooks(t)
-	guest := func(phase core.Phase, generation uint64, primary string) api.ProtectionStatus {
-		return protection(phase, generation, func(p *api.ProtectionStatus) { p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &api.Stats{} }).Protections[0]
+	guest := func(phase core.Phase, generation uint64, primary string) client.ProtectionStatus {
+		return protection(phase, generation, func(p *client.ProtectionStatus) {
+			p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &client.Stats{}
+		}).Protections[0]
 	}
 	first := guest(core.Syncing, 1, "h1").Protection
 	moving, patched := first, first
 	moving.Moving, patched.Mode, patched.WantedMode = true, core.Buffer, core.Checkpoint
-	busy := api.Failure(api.CodeUnreachable, "", "256 requests wait at h1 already")
+	busy := client.Failure(client.CodeUnreachable, "", "256 requests wait at h1 already")
 	for _, c := range []struct {
 		route   string
 		answers []any
@@ -26,18 +28,18 @@ func TestAskedOnce(t *testing.T) {
 		args    []string
 	}{
 		{"GET /v1/protections/web1/copy", []any{
-			api.FirstCopy{State: api.Copying, Percent: 30, AsOf: "1"}, busy, api.FirstCopy{State: api.Copying, Percent: 60, AsOf: "2"},
-			api.FirstCopy{State: api.CopyNext, Cause: "its tmpfs is full", Guest: guest(core.Syncing, 3, "h1"), AsOf: "3"},
-			api.FirstCopy{State: api.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
+			client.FirstCopy{State: client.Copying, Percent: 30, AsOf: "1"}, busy, client.FirstCopy{State: client.Copying, Percent: 60, AsOf: "2"},
+			client.FirstCopy{State: client.CopyNext, Cause: "its tmpfs is full", Guest: guest(core.Syncing, 3, "h1"), AsOf: "3"},
+			client.FirstCopy{State: client.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
 		}, "web1 is protected: h1 -> h2\n", "web1: the copy to h2 failed: its tmpfs is full\n", []string{"protect", "web1"}},
-		{"GET /v1/nodes/h1/drain", []any{api.Drained{Left: []string{"web1 is moving"}, AsOf: "1"}, api.Drained{Empty: true, AsOf: "2"}},
+		{"GET /v1/nodes/h1/drain", []any{client.Drained{Left: []string{"web1 is moving"}, AsOf: "1"}, client.Drained{Empty: true, AsOf: "2"}},
 			"h1 has no protected guest and no replica\n", "h1: web1 is moving\n", []string{"drain", "h1"}},
-		{"GET /v1/protections/web1", []any{api.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, api.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
+		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
 			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1"}},
-		{"GET /v1/protections/web1", []any{api.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is in mode checkpoint\n", "", []string{"mode", "web1", "checkpoint"}},
-		{"GET /v1/protections/web1", []any{api.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, api.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
+		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is in mode checkpoint\n", "", []string{"mode", "web1", "checkpoint"}},
+		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
 			"web1 runs without a replica until", "", []string{"solo", "web1"}},
-		{"GET /v1/health", []any{api.Health{OK: true, Text: "all is well"}}, "all is well\n", "", []string{"status", "--check"}},
+		{"GET /v1/health", []any{client.Health{OK: true, Text: "all is well"}}, "all is well\n", "", []string{"status", "--check"}},
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/protections"] = []any{first}
@@ -55,7 +57,7 @@ func TestAskedOnce(t *testing.T) {
 // TestAsksAnOlderNode: it refuses users what it does not know, and gives them its status.
 func TestAsksAnOlderNode(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/health"] = []any{api.Failure(api.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
+	n.Answers["GET /v1/health"] = []any{client.Failure(client.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "all is well; protected guests: 1\n", "", "status", "--check")
 }
@@ -64,32 +66,32 @@ func TestAsksAnOlderNode(t *testing.T) {
 func TestStatusCheck(t *testing.T) {
 	n := newNode(t)
 	away := protection(core.Protected, 1, nil)
-	away.Nodes = []api.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent"}}
+	away.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent"}}
 	for _, c := range []struct {
-		s       api.Status
+		s       client.Status
 		all     int
 		allSays string
 		one     int
 	}{
 		{protection(core.Protected, 1, nil), 0, "all is well; protected guests: 1\n", 0},
 		{away, 1, "h2 is silent\n", 0},
-		{api.Status{Node: "h3", Leader: "h1"}, 1, "does not know yet", 1},
-		{protection(core.Solo, 1, func(p *api.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
+		{client.Status{Node: "h3", Leader: "h1"}, 1, "does not know yet", 1},
+		{protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
 	} {
 		n.Answers["GET /v1/status"] = []any{c.s}
 		n.Want(t, c.all, c.allSays, "", "status", "--check")
 		n.Want(t, c.one, "", "", "status", "--check", "web1")
 	}
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *api.ProtectionStatus) { p.Degraded = "nobody can reach it" })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Degraded = "nobody can reach it" })}
 	n.Want(t, 0, "nobody can reach it\n", "", "status", "web1")
-	again := api.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []api.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
+	again := client.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []client.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
 	n.Answers["GET /v1/status"] = []any{again}
 	text := "web1 runs on h1, and is no longer protected: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(moment) + "; run: hamgr protect web1\n"
 	n.Want(t, 0, "no protected guests; run: hamgr protect GUEST\n"+text, "", "status")
 	n.Want(t, 3, "", text, "status", "web1")
 	n.Want(t, 1, text, "", "status", "--check")
 	n.Want(t, 1, text, "", "status", "--check", "web1")
-	n.Answers["GET /v1/status"] = []any{api.Failure(api.CodeUnreachable, "", "nobody answers")}
+	n.Answers["GET /v1/status"] = []any{client.Failure(client.CodeUnreachable, "", "nobody answers")}
 	n.Want(t, 1, "nobody answers\n", "", "status", "--check")
 	n.Want(t, 1, `"ok": false`, "", "status", "--check", "-o", "json")
 }
@@ -98,10 +100,10 @@ func TestStatusCheck(t *testing.T) {
 func TestStatusWait(t *testing.T) {
 	quickLooks(t)
 	n := newNode(t)
-	begun := api.Status{Node: "h3", Leader: "h1"}
-	syncing := protection(core.Syncing, 1, func(p *api.ProtectionStatus) { p.Stats = &api.Stats{SyncPercent: 60} })
+	begun := client.Status{Node: "h3", Leader: "h1"}
+	syncing := protection(core.Syncing, 1, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{SyncPercent: 60} })
 	done := protection(core.Protected, 1, nil)
-	n.Answers["GET /v1/status"] = []any{begun, syncing, api.Failure(api.CodeUnreachable, "", "a moment"), done}
+	n.Answers["GET /v1/status"] = []any{begun, syncing, client.Failure(client.CodeUnreachable, "", "a moment"), done}
 	n.Want(t, 0, "web1    h1       h2      protected", "does not know yet what the managers have agreed on\nweb1 is syncing: more than 50 % are copied\n", "status", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{syncing, done}
 	n.Want(t, 0, "domain      web1", "", "status", "web1", "--wait", "1h")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -37,20 +37,20 @@ hamgr starts it isolated from the network, so both can have the same addresses.`
 
 // scaleOptions are those of a new group.
 type scaleOptions struct {
-	q     api.ScaleCreateRequest
+	q     client.ScaleCreateRequest
 	watch time.Duration
 	own   []string
 	auto  string
 }
 
 func (o *scaleOptions) flags(c *cobra.Command) {
-	c.Flags().DurationVar(&o.watch, "observe", api.DefaultScaleWatch*time.Second, "how long flows are watched before new ones go elsewhere; a flow that is silent for longer, but for TCP, counts as ended")
+	c.Flags().DurationVar(&o.watch, "observe", client.DefaultScaleWatch*time.Second, "how long flows are watched before new ones go elsewhere; a flow that is silent for longer, but for TCP, counts as ended")
 	Older(c, "watch", "observe")
 	c.Flags().StringArrayVar(&o.own, "own", nil, "an address that only one guest has, such as fw2=192.0.2.7; it is reached there at any time")
 	c.Flags().StringVar(&o.q.ClientSide, "nat", "", "the guests translate addresses, and their clients are on this bridge; each guest has an outside address of its own, which --own names")
 }
 
-func (o *scaleOptions) request(group string, members []string) (api.ScaleCreateRequest, error) {
+func (o *scaleOptions) request(group string, members []string) (client.ScaleCreateRequest, error) {
 	q := o.q
 	q.Group, q.Members, q.Own = group, members, map[string][]string{}
 	seconds := int(o.watch / time.Second)
@@ -58,13 +58,13 @@ func (o *scaleOptions) request(group string, members []string) (api.ScaleCreateR
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
-			return q, api.Failure(api.CodeBadRequest, "write it as fw2=192.0.2.7", "--own %q does not say whose address it is", text)
+			return q, client.Failure(client.CodeBadRequest, "write it as fw2=192.0.2.7", "--own %q does not say whose address it is", text)
 		}
 		q.Own[guest] = append(q.Own[guest], address)
 	}
 	if o.auto != "" {
 		if n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most); n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
-			return q, api.Failure(api.CodeBadRequest, "write it as 1..3", "--auto %q does not say how many guests should be active", o.auto)
+			return q, client.Failure(client.CodeBadRequest, "write it as 1..3", "--auto %q does not say how many guests should be active", o.auto)
 		}
 	}
 	return q, nil
@@ -93,7 +93,7 @@ With --auto 1..3, copies are started while the active guests are busy.`,
 	return c
 }
 
-func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, members []string) (g api.ScaleGroup, err error) {
+func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, members []string) (g client.ScaleGroup, err error) {
 	q, err := o.request(group, members)
 	if err != nil {
 		return g, err
@@ -112,13 +112,13 @@ the last old flow has ended, the copy is announced on the network, and the repla
 The command waits and shows what is left. If it is interrupted, the replacement continues; hamgr scale cancel cancels it. Some flows never
 end (tunnels, NTP): --deadline cuts them.`,
 		Example: "  hamgr scale replace fw1 fw2 --deadline 4h\n  hamgr scale status fw1\n  hamgr scale cancel fw1",
-	}, func(ctx context.Context, args []string) (api.ScaleGroup, api.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		group, copied := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
 		if err != nil && exitCode(err) == 3 {
 			g, err = a.createGroup(ctx, o, group, []string{group, copied})
 		}
-		return g, api.ScaleRequest{Serve: []string{copied}, Replace: true}, err
+		return g, client.ScaleRequest{Serve: []string{copied}, Replace: true}, err
 	})
 	o.flags(c)
 	return c
@@ -135,9 +135,9 @@ that: PATCH /v1/scale-groups/fw with {"more": 1}.
 
 Connections that such a guest opens itself from a shared address may fail: give it an address of its own for them.`,
 		Example: "  hamgr scale share fw fw1 fw2\n  hamgr scale share fw fw1\n  hamgr scale share fw --more",
-	}, func(ctx context.Context, args []string) (api.ScaleGroup, api.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
-		q := api.ScaleRequest{Serve: args[1:]}
+		q := client.ScaleRequest{Serve: args[1:]}
 		switch {
 		case err != nil:
 		case more:
@@ -145,7 +145,7 @@ Connections that such a guest opens itself from a shared address may fail: give 
 		case less:
 			q.More = -1
 		case len(q.Serve) == 0:
-			err = api.Failure(api.CodeBadRequest, "name them, or give --more or --less", "no guest of %s is named that should be active", args[0])
+			err = client.Failure(client.CodeBadRequest, "name them, or give --more or --less", "no guest of %s is named that should be active", args[0])
 		}
 		return g, q, err
 	})
@@ -160,9 +160,9 @@ func (a *App) scaleCancel() *cobra.Command {
 		Use: "cancel <group>", Short: "Cancel a replacement or sharing", Args: cobra.ExactArgs(1),
 		Long:    "Send all new flows to the active guest again. Copies are shut down when their flows have ended.",
 		Example: "  hamgr scale cancel fw",
-	}, func(ctx context.Context, args []string) (api.ScaleGroup, api.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
-		return g, api.ScaleRequest{Replace: g.Replacing}, err
+		return g, client.ScaleRequest{Replace: g.Replacing}, err
 	})
 }
 
@@ -171,7 +171,7 @@ func (a *App) scaleRemove() *cobra.Command {
 		Use: "remove <group>", Short: "Remove a scale group of which one guest runs", Args: cobra.ExactArgs(1), Example: "  hamgr scale remove fw",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var g core.ScaleGroup
-			if err := a.Client().Do(cmd.Context(), http.MethodDelete, api.ScalePath(args[0]), nil, &g); err != nil {
+			if err := a.Client().Do(cmd.Context(), http.MethodDelete, client.ScalePath(args[0]), nil, &g); err != nil {
 				return err
 			}
 			return a.Print(g, func(w io.Writer) { fmt.Fprintf(w, "%s: scale group removed\n", g.Name) })
@@ -193,11 +193,11 @@ func (a *App) scaleStatus() *cobra.Command {
 }
 
 func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
-	groups := []api.ScaleGroup{}
+	groups := []client.ScaleGroup{}
 	var out any = &groups
 	var err error
 	if len(args) == 1 {
-		groups = make([]api.ScaleGroup, 1)
+		groups = make([]client.ScaleGroup, 1)
 		groups[0], err = a.Client().ScaleGroup(ctx, args[0])
 		out = &groups[0]
 	} else {
@@ -220,7 +220,7 @@ func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 }
 
 // scaleGroup is the table of its members, and below it what is being done.
-func scaleGroup(w io.Writer, g api.ScaleGroup) {
+func scaleGroup(w io.Writer, g client.ScaleGroup) {
 	var rows [][]string
 	var notes []string
 	for i, m := range g.Members {
@@ -247,7 +247,7 @@ func scaleGroup(w io.Writer, g api.ScaleGroup) {
 }
 
 // scaleProgress says what the group waits for; empty: it has come to rest.
-func scaleProgress(g api.ScaleGroup) string {
+func scaleProgress(g client.ScaleGroup) string {
 	if g.Waits != "" {
 		return "new flows wait: " + g.Waits
 	}
@@ -279,7 +279,7 @@ func plural(n int, what string) string {
 
 // scaleOrder is what replace, share and cancel have in common: they order something of a group, and follow it until nothing more is to be waited
 // for.
-func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args []string) (api.ScaleGroup, api.ScaleRequest, error)) *cobra.Command {
+func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error)) *cobra.Command {
 	var deadline time.Duration
 	var follow, detach bool
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -298,8 +298,8 @@ func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args 
 }
 
 // followScale has it done. A group that ends on the way is the end of a replacement.
-func (a *App) followScale(ctx context.Context, g api.ScaleGroup, q api.ScaleRequest, follow bool) error {
-	if err := a.Client().Do(ctx, http.MethodPatch, api.ScalePath(g.Name), q, &g); err != nil {
+func (a *App) followScale(ctx context.Context, g client.ScaleGroup, q client.ScaleRequest, follow bool) error {
+	if err := a.Client().Do(ctx, http.MethodPatch, client.ScalePath(g.Name), q, &g); err != nil {
 		return err
 	}
 	for said := ""; follow; {
@@ -313,7 +313,7 @@ func (a *App) followScale(ctx context.Context, g api.ScaleGroup, q api.ScaleRequ
 		}
 		if wait.For(ctx, watchInterval) != nil {
 			advice := fmt.Sprintf("hamgr scale status %s shows it; hamgr scale cancel %[1]s cancels it", shell.Arg(g.Name))
-			return api.Failure(api.CodeFailed, advice, "interrupted; it continues")
+			return client.Failure(client.CodeFailed, advice, "interrupted; it continues")
 		}
 		now, err := a.Client().ScaleGroup(ctx, g.Name)
 		switch {
@@ -329,7 +329,7 @@ func (a *App) followScale(ctx context.Context, g api.ScaleGroup, q api.ScaleRequ
 }
 
 // replaced says how a group has ended: as was ordered, or otherwise. Its last event is about the guest that is left.
-func (a *App) replaced(ctx context.Context, g api.ScaleGroup, q api.ScaleRequest) error {
+func (a *App) replaced(ctx context.Context, g client.ScaleGroup, q client.ScaleRequest) error {
 	events, err := a.Client().Events(ctx, 0, 0)
 	if err != nil {
 		return err
@@ -339,9 +339,9 @@ func (a *App) replaced(ctx context.Context, g api.ScaleGroup, q api.ScaleRequest
 			continue
 		}
 		if len(q.Serve) > 0 && !slices.Contains(q.Serve, e.Target) {
-			return api.Failure(api.CodeFailed, "see hamgr events", "%s is the only active guest: %s", e.Target, e.Cause)
+			return client.Failure(client.CodeFailed, "see hamgr events", "%s is the only active guest: %s", e.Target, e.Cause)
 		}
 		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) { fmt.Fprintf(w, "%s is the only active guest now\n", e.Target) })
 	}
-	return api.Failure(api.CodeFailed, "see hamgr events", "the scale group %s has ended, and nothing is known of how", g.Name)
+	return client.Failure(client.CodeFailed, "see hamgr events", "the scale group %s has ended, and nothing is known of how", g.Name)
 }

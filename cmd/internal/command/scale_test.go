@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // firewalls are fw1, which serves, and fw2.
-func firewalls(change func(*api.ScaleGroup)) api.ScaleGroup {
-	g := api.ScaleGroup{ScaleGroup: core.ScaleGroup{Name: "fw", Serve: []int{1}, Announced: true, Replacing: true, Version: 3}, Members: []api.ScaleMember{
-		{ScaleMember: core.ScaleMember{Domain: "fw1", Node: "h1", Phase: core.MemberRuns}, Share: 100, Stats: &api.ScaleStats{Flows: 1250, CPU: 7}},
+func firewalls(change func(*client.ScaleGroup)) client.ScaleGroup {
+	g := client.ScaleGroup{ScaleGroup: core.ScaleGroup{Name: "fw", Serve: []int{1}, Announced: true, Replacing: true, Version: 3}, Members: []client.ScaleMember{
+		{ScaleMember: core.ScaleMember{Domain: "fw1", Node: "h1", Phase: core.MemberRuns}, Share: 100, Stats: &client.ScaleStats{Flows: 1250, CPU: 7}},
 		{ScaleMember: core.ScaleMember{Domain: "fw2", Node: "h2", Phase: core.MemberStarting}},
 	}}
 	change(&g)
@@ -21,11 +21,11 @@ func firewalls(change func(*api.ScaleGroup)) api.ScaleGroup {
 // TestReplace: the command makes the group, says what is left, and how it has ended.
 func TestReplace(t *testing.T) {
 	n := newNode(t)
-	none := api.Failure(api.CodeNotFound, "", "there is no scale group fw1")
-	waits := firewalls(func(g *api.ScaleGroup) { g.Waits = "fw2 does not run yet" })
-	drains := firewalls(func(g *api.ScaleGroup) {
+	none := client.Failure(client.CodeNotFound, "", "there is no scale group fw1")
+	waits := firewalls(func(g *client.ScaleGroup) { g.Waits = "fw2 does not run yet" })
+	drains := firewalls(func(g *client.ScaleGroup) {
 		g.Members[1].Phase = core.MemberRuns
-		g.Members[0].Draining, g.Members[0].Stats = true, &api.ScaleStats{Flows: 1204, Old: 1204, OldestSeconds: 10800}
+		g.Members[0].Draining, g.Members[0].Stats = true, &client.ScaleStats{Flows: 1204, Old: 1204, OldestSeconds: 10800}
 	})
 	last := func(who, why string) []core.Event {
 		return []core.Event{{Index: 4, Kind: core.ScaleOrder, Domain: "fw", Generation: 2}, {Index: 9, Kind: core.ScaleStopped, Domain: "fw", Target: who, Cause: why, Generation: 9}, {Index: 10, Kind: core.Synced, Domain: "fw"}}
@@ -33,7 +33,7 @@ func TestReplace(t *testing.T) {
 	n.Answers["POST /v1/scale-groups"] = []any{waits}
 	n.Answers["PATCH /v1/scale-groups/fw"] = []any{waits}
 	n.Answers["GET /v1/scale-groups/fw1"] = []any{none}
-	n.Answers["GET /v1/scale-groups/fw"] = []any{api.Failure(api.CodeUnreachable, "", "a moment"), drains, none}
+	n.Answers["GET /v1/scale-groups/fw"] = []any{client.Failure(client.CodeUnreachable, "", "a moment"), drains, none}
 	n.Answers["GET /v1/events"] = []any{last("fw2", "fw1 was shut down")}
 	n.Want(t, 0, "fw2 is the only active guest now\n", "new flows wait: fw2 does not run yet\nfw1: 1204 old flows left, the longest for 3h0m0s\n", "scale", "replace", "fw1", "fw2", "--own", "fw2=192.0.2.7", "--deadline", "4h")
 	for _, want := range []string{
@@ -58,8 +58,8 @@ func TestScaleUsage(t *testing.T) {
 	if len(n.Asked) > 0 {
 		t.Error(n.Asked)
 	}
-	g := firewalls(func(*api.ScaleGroup) {})
-	n.Answers["GET /v1/scale-groups"] = []any{[]api.ScaleGroup{g}}
+	g := firewalls(func(*client.ScaleGroup) {})
+	n.Answers["GET /v1/scale-groups"] = []any{[]client.ScaleGroup{g}}
 	n.Want(t, 0, "fw   NODE  STATE     HEARD  NEW FLOWS  FLOWS  OLD  CPU", "", "scale", "status")
 	n.Want(t, 0, `"serve": [`, "", "scale", "status", "-o", "json")
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -47,7 +47,7 @@ Without a command, the replica is resumed after --for, or by hamgr protect, as s
 		RunE: func(cmd *cobra.Command, args []string) error {
 			seconds := int(last / time.Second)
 			if seconds <= 0 {
-				return api.Failure(api.CodeBadRequest, "1h is usual", "--for %s; give a time such as 30m", last)
+				return client.Failure(client.CodeBadRequest, "1h is usual", "--for %s; give a time such as 30m", last)
 			}
 			if len(args) > 1 {
 				return a.whileSolo(cmd.Context(), args[0], args[1:], seconds, limit)
@@ -67,7 +67,7 @@ Without a command, the replica is resumed after --for, or by hamgr protect, as s
 }
 
 func (a *App) beginSolo(ctx context.Context, domain string, seconds int) (p core.Protection, err error) {
-	if err := a.Client().Do(ctx, http.MethodPatch, protectionPath(domain), api.ChangeRequest{SoloSeconds: &seconds}, &p); err != nil {
+	if err := a.Client().Do(ctx, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: &seconds}, &p); err != nil {
 		return p, err
 	}
 	return a.waitForSolo(ctx, p)
@@ -130,7 +130,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
-			return p, api.Failure(api.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host does not answer", p.Domain)
+			return p, client.Failure(client.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host does not answer", p.Domain)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 func (a *App) endSolo(ctx context.Context, domain string, wait bool, limit time.Duration) (p core.Protection, err error) {
 	order, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // an interrupted command has begun it
 	defer cancel()
-	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), api.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait {
+	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait {
 		return p, err
 	}
 	if err := a.waitProtected(ctx, domain, limit); err != nil {

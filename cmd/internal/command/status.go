@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -75,8 +75,8 @@ func again(ctx context.Context, watch bool, show func() error) error {
 
 // everything is the status, with all guests if somebody has asked for them.
 type everything struct {
-	api.Status
-	Guests []api.HostGuest `json:"guests,omitempty"`
+	client.Status
+	Guests []client.HostGuest `json:"guests,omitempty"`
 }
 
 func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) error {
@@ -90,7 +90,7 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 			return err
 		}
 	}
-	var one *api.ProtectionStatus
+	var one *client.ProtectionStatus
 	if len(args) == 1 {
 		p, err := s.Guest(args[0])
 		if err != nil {
@@ -202,7 +202,7 @@ func protections(w io.Writer, s everything, wide bool) {
 }
 
 // hostNote is about a host that is away or gets no guests, and about each witness.
-func hostNote(n api.NodeStatus) string {
+func hostNote(n client.NodeStatus) string {
 	var is []string
 	if n.State != "alive" && n.State != "unknown" || n.Witness {
 		is = append(is, n.State)
@@ -221,11 +221,11 @@ func hostNote(n api.NodeStatus) string {
 }
 
 // epoch is its length, or that it ends when output waits.
-func epoch(p api.ProtectionStatus) string {
+func epoch(p client.ProtectionStatus) string {
 	if p.Function {
 		return "none"
 	}
-	if p.Mode == core.Boot {
+	if p.Mode == core.ModeRestart {
 		return "-"
 	}
 	if p.MaxPause > 0 && p.Mode == core.Buffer {
@@ -234,7 +234,7 @@ func epoch(p api.ProtectionStatus) string {
 	return p.Epoch.String()
 }
 
-func phase(p api.ProtectionStatus) string {
+func phase(p client.ProtectionStatus) string {
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent > 0 {
 		return fmt.Sprintf("%s %d%%", p.Phase, p.Stats.SyncPercent)
 	}
@@ -244,8 +244,8 @@ func phase(p api.ProtectionStatus) string {
 // since is clipped at zero: the time is another host's.
 func since(t time.Time) string { return max(0, time.Since(t)).Round(time.Second).String() }
 
-func epochs(p api.ProtectionStatus) string {
-	if p.Mode == core.Boot {
+func epochs(p client.ProtectionStatus) string {
+	if p.Mode == core.ModeRestart {
 		return "its disks are copied, and after a failure it is booted from them"
 	}
 	if p.MaxPause > 0 && p.Mode == core.Buffer {
@@ -254,7 +254,7 @@ func epochs(p api.ProtectionStatus) string {
 	return "an epoch is " + p.Epoch.String()
 }
 
-func details(w io.Writer, p api.ProtectionStatus, limits []core.Limit) {
+func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	rows := [][]string{
 		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup}, {"phase", phase(p) + ", for " + since(p.Since)},
 		{"because", p.Reason}, {"generation", fmt.Sprint(p.Generation)},
@@ -289,7 +289,7 @@ func details(w io.Writer, p api.ProtectionStatus, limits []core.Limit) {
 	Table(w, "domain\t"+p.Domain, rows)
 }
 
-func functionRows(x api.Stats) [][]string {
+func functionRows(x client.Stats) [][]string {
 	f := *x.Function
 	rows := [][]string{
 		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
@@ -306,7 +306,7 @@ func functionRows(x api.Stats) [][]string {
 }
 
 // group is empty if the guest is in none.
-func group(p api.ProtectionStatus) string {
+func group(p client.ProtectionStatus) string {
 	switch {
 	case p.AntiAffinity == "":
 		return ""
@@ -317,21 +317,21 @@ func group(p api.ProtectionStatus) string {
 }
 
 // probed is empty if the service is not asked.
-func probed(p api.ProtectionStatus) string {
+func probed(p client.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
 	return fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "answers"))
 }
 
-func mode(p api.ProtectionStatus) string {
+func mode(p client.ProtectionStatus) string {
 	if p.WantedMode != "" {
 		return fmt.Sprintf("%s, to be %s", p.Mode, p.WantedMode)
 	}
 	return string(p.Mode)
 }
 
-func measured(x api.Stats) [][]string {
+func measured(x client.Stats) [][]string {
 	zero := 0.0
 	if x.Pages > 0 {
 		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
@@ -348,7 +348,7 @@ func measured(x api.Stats) [][]string {
 }
 
 // clock is what becomes of the guest's own, which stands still with it.
-func clock(x api.Stats) string {
+func clock(x client.Stats) string {
 	switch {
 	case x.ClockKept:
 		return fmt.Sprintf("gets its pauses back from the guest's agent, %.0f ms behind", x.ClockBehind)
@@ -359,12 +359,12 @@ func clock(x api.Stats) string {
 }
 
 // slow is how many seconds a minute the guest's clock loses if nothing corrects it.
-func slow(x api.Stats) float64 { return 60 * x.Stood / 100 }
+func slow(x client.Stats) float64 { return 60 * x.Stood / 100 }
 
 // slowMatters is from where on people are told so without asking.
 const slowMatters = 0.5
 
-func output(x api.Stats) string {
+func output(x client.Stats) string {
 	switch {
 	case x.Backend != "":
 		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
@@ -378,7 +378,7 @@ func output(x api.Stats) string {
 	return fmt.Sprintf("not held; %d packets dropped without a lease", x.Dropped)
 }
 
-func input(x api.Stats) string {
+func input(x client.Stats) string {
 	switch {
 	case x.InputProblem != "":
 		return x.InputProblem

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 func (a *App) trace() *cobra.Command {
@@ -22,7 +22,7 @@ func (a *App) trace() *cobra.Command {
 		Long:    `Show how long each step of a guest's last failover took, or of the one with this number. hamgr events has the numbers in the column GEN.`,
 		Example: "  hamgr trace web1\n  hamgr trace web1 2\n  hamgr trace web1 --svg failover.svg\n  hamgr trace web1 -o json", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var list []api.Failover
+			var list []client.Failover
 			if err := a.Client().Do(cmd.Context(), http.MethodGet, protectionPath(args[0])+"/failovers", nil, &list); err != nil {
 				return err
 			}
@@ -43,16 +43,16 @@ func (a *App) trace() *cobra.Command {
 }
 
 // chosen is the last failover, or the one whose number was given.
-func chosen(list []api.Failover, args []string) (api.Failover, error) {
+func chosen(list []client.Failover, args []string) (client.Failover, error) {
 	if len(list) == 0 {
-		return api.Failover{}, api.Failure(api.CodeNotFound, "see hamgr events", "no host remembers that %s has moved", args[0])
+		return client.Failover{}, client.Failure(client.CodeNotFound, "see hamgr events", "no host remembers that %s has moved", args[0])
 	}
 	if len(args) == 1 {
 		return list[len(list)-1], nil
 	}
 	number, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
-		return api.Failover{}, api.Failure(api.CodeBadRequest, "hamgr events has the numbers in the column GEN", "%q is not the number of a failover", args[1])
+		return client.Failover{}, client.Failure(client.CodeBadRequest, "hamgr events has the numbers in the column GEN", "%q is not the number of a failover", args[1])
 	}
 	var known []string
 	for _, f := range list {
@@ -61,7 +61,7 @@ func chosen(list []api.Failover, args []string) (api.Failover, error) {
 		}
 		known = append(known, strconv.FormatUint(f.Generation, 10))
 	}
-	return api.Failover{}, api.Failure(api.CodeNotFound, "there are: "+strings.Join(known, ", "), "%s has no failover %d", args[0], number)
+	return client.Failover{}, client.Failure(client.CodeNotFound, "there are: "+strings.Join(known, ", "), "%s has no failover %d", args[0], number)
 }
 
 // step is the time between two moments of a failover.
@@ -72,14 +72,14 @@ type step struct {
 
 // steps are those of a failover; the first takes no time. Two hosts have seen them: if the clock of the second one is behind, its first step
 // seems to take none.
-func steps(f api.Failover) (list []step, total time.Duration) {
+func steps(f client.Failover) (list []step, total time.Duration) {
 	for _, m := range f.Moments {
 		p := step{ends: m.What, after: max(total, m.Time.Sub(f.Moments[0].Time))}
 		p.took = p.after - total
 		switch m.What {
-		case api.LastHeartbeat:
+		case client.LastHeartbeat:
 			p.ends += " of " + f.From
-		case api.Running:
+		case client.Running:
 			p.ends += " on " + f.To
 		}
 		list, total = append(list, p), p.after
@@ -87,7 +87,7 @@ func steps(f api.Failover) (list []step, total time.Duration) {
 	return list, total
 }
 
-func title(f api.Failover) string {
+func title(f client.Failover) string {
 	text := fmt.Sprintf("%s: %s -> %s, failover %d", f.Domain, f.From, f.To, f.Generation)
 	if len(f.Moments) > 0 {
 		text += ", " + f.Moments[0].Time.Local().Format(exactly)
@@ -96,7 +96,7 @@ func title(f api.Failover) string {
 }
 
 // reasons are what was said of it, a line each.
-func reasons(f api.Failover) (lines []string) {
+func reasons(f client.Failover) (lines []string) {
 	for _, text := range []string{f.Cause, f.Result} {
 		if text != "" {
 			lines = append(lines, ours(strings.ReplaceAll(text, "\n", " ")))
@@ -108,7 +108,7 @@ func reasons(f api.Failover) (lines []string) {
 // barMost is how many characters the whole failover takes.
 const barMost = 40
 
-func story(w io.Writer, f api.Failover) {
+func story(w io.Writer, f client.Failover) {
 	fmt.Fprintln(w, title(f))
 	for _, line := range reasons(f) {
 		fmt.Fprintln(w, line)
@@ -130,7 +130,7 @@ func inMS(d time.Duration) string {
 }
 
 // Picture is the same as an SVG file.
-func Picture(f api.Failover) string {
+func Picture(f client.Failover) string {
 	const width, left, right, row = 900, 220, 110, 28
 	list, total := steps(f)
 	var b strings.Builder

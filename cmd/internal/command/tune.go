@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	api "github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -24,9 +24,9 @@ Without --yes, the changes are only shown. Devices that the guest uses stay, and
 no new hardware.`,
 		Example: "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var q *api.TuneRequest
+			var q *client.TuneRequest
 			if yes || undo {
-				q = &api.TuneRequest{Undo: undo}
+				q = &client.TuneRequest{Undo: undo}
 			}
 			t, err := a.Client().Tune(cmd.Context(), args[0], q)
 			if err != nil {
@@ -43,7 +43,7 @@ no new hardware.`,
 	return c
 }
 
-func tuning(w io.Writer, t api.Tuning, undo, diff bool) {
+func tuning(w io.Writer, t client.Tuning, undo, diff bool) {
 	name := shell.Arg(t.Domain)
 	switch {
 	case undo && len(t.Changes) == 0:
@@ -89,7 +89,7 @@ func tuning(w io.Writer, t api.Tuning, undo, diff bool) {
 	}
 }
 
-func shorter(t api.Tuning) string {
+func shorter(t client.Tuning) string {
 	if t.Saves == 0 {
 		return "shorter"
 	}
@@ -97,7 +97,7 @@ func shorter(t api.Tuning) string {
 }
 
 // summary has the devices that are taken out on one line.
-func summary(changes []api.Change, undo bool) (lines []string) {
+func summary(changes []client.Change, undo bool) (lines []string) {
 	var without []string
 	for _, c := range changes {
 		if strings.HasPrefix(c.What, "no ") {
@@ -128,7 +128,7 @@ func difference(w io.Writer, sign, element string) {
 
 // showGain is for who looks at a protected guest, or has just protected it. Nothing is said if there is nothing to gain, or its host is too old to know.
 func (a *App) showGain(ctx context.Context, w io.Writer, p core.Protection) {
-	if p.Mode == core.Boot || p.Function {
+	if p.Mode == core.ModeRestart || p.Function {
 		return
 	}
 	if t, err := a.Client().Tune(ctx, p.Domain, nil); err == nil && t.Gain != "" {

@@ -1,17 +1,17 @@
 // Package backup is the waiting side of protections: it carries out on this host what package
 // protocol decides.
 //
-//	backups.go  all replicas of this host, and the connections that fill them
-//	standby.go  one replica, with the connection that fills it
-//	paused.go   the guest that would run from it, with its memory
-//	booted.go   the guest that would be booted, from its disks alone
-//	follow.go   what people change of the guest while it is protected
-//	move.go     a guest that comes here with its memory while it runs
-//	spare.go    the disks of a former time, which can be booted if nothing else is left
-//	disks.go    the files with the guests' disks
-//	trial.go    a guest that is started and ended, to see whether one can be here, or be booted
-//	story.go    what took how long when a guest was restored here
-//	input.go    copies of what is sent to the guest, kept for a failover
+//	backups.go        all replicas of this host, and the connections that fill them
+//	standby.go        one replica, with the connection that fills it
+//	memoryreplica.go  a replica with the guest's memory, from which it continues
+//	diskreplica.go    a replica of its disks alone, from which it is booted
+//	follow.go         changes of the guest's definition while it is protected
+//	move.go           the receiving end of a live migration
+//	spare.go          stale replicas, which can be booted if nothing else is left
+//	disks.go          the files with the guests' disks
+//	trial.go          a trial start that shows whether the guest can run here
+//	story.go          the failover record: what took how long
+//	input.go          copies of the guest's incoming packets, kept for a failover
 package backup
 
 import (
@@ -162,7 +162,7 @@ func (b *Backups) TakeOver(ctx context.Context, o core.Protection) bool {
 	}
 	b.mu.Lock()
 	s := b.all[o.Domain]
-	if s == nil && (o.Mode == core.Boot || o.BootsSpare(b.node.Name)) {
+	if s == nil && (o.Mode == core.ModeRestart || o.BootsSpare(b.node.Name)) {
 		if s = b.left(ctx, o); s != nil {
 			b.all[o.Domain] = s
 		}

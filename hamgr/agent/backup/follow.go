@@ -22,7 +22,7 @@ func (b *Backups) Follow(ctx context.Context, name string, c client.GuestChange)
 	if extra, err := s.notCopied(c.XML); err != nil || len(extra) > 0 {
 		return extra, err
 	}
-	if p, ok := s.guest.(*paused); ok {
+	if p, ok := s.guest.(*memoryReplica); ok {
 		lacks, err = p.domain.Follow(ctx, s.hello.DomainXML, s.now().DomainXML, c.XML)
 	}
 	if err != nil {

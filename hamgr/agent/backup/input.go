@@ -16,7 +16,7 @@ import (
 
 // recordInput begins to keep the copies that the primary makes, and readies the standby's taps so that
 // live traffic can wait for them.
-func (p *paused) recordInput() {
+func (p *memoryReplica) recordInput() {
 	if p.hello.InputNICs == 0 {
 		return
 	}
@@ -44,7 +44,7 @@ func (p *paused) recordInput() {
 }
 
 // openTaps is for the guest that is about to run: what the network sends waits for the copies, or reaches it at once if there are none.
-func (p *paused) openTaps(o core.Protection) {
+func (p *memoryReplica) openTaps(o core.Protection) {
 	p.set.owner.Restoring(o, p.domain.NICs, p.recorder.Ended())
 	var err error
 	if p.recorder != nil {
@@ -58,14 +58,14 @@ func (p *paused) openTaps(o core.Protection) {
 }
 
 // accepted says where to send copies.
-func (p *paused) accepted(a *wire.Accepted) {
+func (p *memoryReplica) accepted(a *wire.Accepted) {
 	if p.recorder != nil {
 		a.InputPorts, a.InputSecret = p.recorder.Ports(), p.recorder.Secret()
 	}
 }
 
 // committed says how many copies are here.
-func (p *paused) committed(c *wire.Committed) {
+func (p *memoryReplica) committed(c *wire.Committed) {
 	if p.recorder == nil {
 		return
 	}
@@ -83,7 +83,7 @@ const lateFor = 300 * time.Millisecond
 
 // listen gives the guest that is being restored its input once it is running; done is closed when
 // no more copies come. It ends with ctx.
-func (p *paused) listen(ctx context.Context, o core.Protection, running <-chan struct{}) (done chan struct{}) {
+func (p *memoryReplica) listen(ctx context.Context, o core.Protection, running <-chan struct{}) (done chan struct{}) {
 	if p.domain != nil { // else there is nothing to restore
 		p.openTaps(o)
 	}
@@ -113,7 +113,7 @@ func (p *paused) listen(ctx context.Context, o core.Protection, running <-chan s
 }
 
 // close ends the copies.
-func (p *paused) close() {
+func (p *memoryReplica) close() {
 	if p.recorder == nil {
 		return
 	}

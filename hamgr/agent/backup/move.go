@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
-// A guest in mode Boot that is to move comes here with its memory while it runs on its primary. Its QEMU here waits until the cluster has decided.
+// A guest in mode restart that is to move comes here with its memory while it runs on its primary. Its QEMU here waits until the cluster has decided.
 // Until then the guest is the primary's, and the replica of its disks is what counts: QEMU does not touch that. What has arrived whole is the guest
 // as of the last commit: the primary sends its end only when all writes are committed here, and nothing is mirrored after that.
 
@@ -63,11 +63,11 @@ func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 }
 
 // moving is the replica of the guest that a primary wants to send.
-func (b *Backups) moving(asked node.MoveRequest, primary string) (*booted, error) {
+func (b *Backups) moving(asked node.MoveRequest, primary string) (*diskReplica, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if s := b.all[asked.Domain]; s != nil && s.hello.Generation == asked.Generation && s.hello.Primary == primary {
-		if g, ok := s.guest.(*booted); ok {
+		if g, ok := s.guest.(*diskReplica); ok {
 			return g, nil
 		}
 	}
@@ -75,7 +75,7 @@ func (b *Backups) moving(asked node.MoveRequest, primary string) (*booted, error
 }
 
 // expect starts the QEMU that waits. It is given up when the replica is to be used, or not any more.
-func (b *booted) expect(ctx context.Context, on domain.RunsOn) (*domain.Standby, error) {
+func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Standby, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
@@ -111,7 +111,7 @@ func (b *booted) expect(ctx context.Context, on domain.RunsOn) (*domain.Standby,
 }
 
 // awaitMerged: a guest that stands still must not wait for its disks.
-func (b *booted) awaitMerged(ctx context.Context) error {
+func (b *diskReplica) awaitMerged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, errors.New("the backup is still putting together the disks that it was sent; move the guest later"))
 	defer cancel()
 	for {
@@ -125,7 +125,7 @@ func (b *booted) awaitMerged(ctx context.Context) error {
 }
 
 // forgetMove ends the QEMU of a guest that has not come, unless the guest was taken over meanwhile.
-func (b *booted) forgetMove(d *domain.Standby) {
+func (b *diskReplica) forgetMove(d *domain.Standby) {
 	if b == nil || d == nil {
 		return
 	}
@@ -143,7 +143,7 @@ func (b *booted) forgetMove(d *domain.Standby) {
 }
 
 // arrived is the copy to go on with; nil: none has arrived, and nothing is left of one. No other one comes.
-func (b *booted) arrived(ctx context.Context) (*domain.Standby, error) {
+func (b *diskReplica) arrived(ctx context.Context) (*domain.Standby, error) {
 	m := &b.moves
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -164,7 +164,7 @@ func (b *booted) arrived(ctx context.Context) (*domain.Standby, error) {
 }
 
 // goOn lets a guest run that has arrived.
-func (b *booted) goOn(ctx context.Context, o core.Protection, d *domain.Standby) (err error) {
+func (b *diskReplica) goOn(ctx context.Context, o core.Protection, d *domain.Standby) (err error) {
 	b.cards = d.NICs
 	taps := node.Taps(d.NICs)
 	if protocol.Leased(o) {

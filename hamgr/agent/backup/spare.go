@@ -26,7 +26,7 @@ import (
 const laterHello = helloFile + ".later"
 
 // olderGone is called before the disks change without a commit.
-func (b *booted) olderGone(why string) {
+func (b *diskReplica) olderGone(why string) {
 	b.adopt()
 	b.noSpare(why)
 }
@@ -44,7 +44,7 @@ func (s *standby) noSpare(why string) {
 }
 
 // adopt has the disks be of this session from now on.
-func (b *booted) adopt() {
+func (b *diskReplica) adopt() {
 	if !b.gathers {
 		return
 	}

@@ -64,11 +64,11 @@ func TestOlderCopyIsBooted(t *testing.T) {
 			t.Fatal("the disks of the first session are of no use")
 		}
 		if !room {
-			s.guest.(*booted).olderGone("a test wants it")
+			s.guest.(*diskReplica).olderGone("a test wants it")
 		}
 		s.disks.Close()
 
-		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.Boot}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
+		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
 		if b.takeSpare(o) {
 			t.Error("nothing is in the way")
 		}
@@ -109,7 +109,7 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 	if found.Node != "h2" || found.Of.IsZero() || !p.LacksSpare(found) {
 		t.Fatalf("found: %+v", found)
 	}
-	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.Boot
+	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
 	if b.left(t.Context(), p) != nil {
 		t.Error("nobody has ordered it, and the guest is booted from disks that may lack something")
 	}

@@ -93,8 +93,8 @@ type guest interface {
 func newStandby(ctx context.Context, set *Backups, conn net.Conn, r *wire.Receiver, h wire.Hello) *standby {
 	s := &standby{ctx: ctx, set: set, conn: conn, receiver: r, hello: h, over: make(chan struct{}),
 		log: set.node.Log.With("domain", h.Domain, "side", "backup")}
-	if s.guest = (&paused{standby: s}); h.Boot {
-		s.guest = &booted{standby: s}
+	if s.guest = (&memoryReplica{standby: s}); h.Boot {
+		s.guest = &diskReplica{standby: s}
 	}
 	return s
 }
@@ -352,7 +352,7 @@ func (s *standby) restore(o core.Protection) {
 	replies := s.watchReplies()
 	c := protocol.TakeOver(o, s)
 	c.Time = time.Now()
-	if b, ok := s.guest.(*booted); ok && c.Kind == core.GiveBack && !b.ran && knowsSpares(n.Cluster.State()) {
+	if b, ok := s.guest.(*diskReplica); ok && c.Kind == core.GiveBack && !b.ran && knowsSpares(n.Cluster.State()) {
 		c.Spare = o.NotBooted(c.Cause)
 	}
 	if c.Kind == core.Restored {

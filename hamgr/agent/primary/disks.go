@@ -62,7 +62,7 @@ func (d *disks) Ready(o core.Protection) error {
 		return s.why(err)
 	}
 	d.work.Go(func() { d.queue.run(s.sender.Disk) })
-	if d.cache = nil; o.Mode != core.Boot {
+	if d.cache = nil; o.Mode != core.ModeRestart {
 		d.cache = newWriteback(len(s.disks))
 		go d.cache.run(s.ctx, s.disks, startWriteback)
 	}

@@ -149,7 +149,7 @@ func TestWriteback(t *testing.T) {
 // TestTPMIsOfTheEpoch: what a guest's TPM has kept before its output of an epoch was cut is among the epoch's writes, once. That holds also if the
 // new file is as old and as long as the last one, and has the inode of one before.
 func TestTPMIsOfTheEpoch(t *testing.T) {
-	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}})
+	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}})
 	j.stream.checkpoint = wire.NewCheckpoint()
 	path, old := filepath.Join(t.TempDir(), "tpm2-00.permall"), time.Unix(1, 0)
 	replace := func(text string) {

@@ -49,7 +49,7 @@ func (s *stream) endWithDisk() {
 	for f := (fullDisk{}); node.Sleep(s.ctx, diskEvery) == nil; {
 		full := domain.PauseReason(s.order.Domain) == domain.ByDisk
 		waits, tooLong := f.waits(time.Now(), full)
-		if tooLong || full && s.order.Mode != core.Boot {
+		if tooLong || full && s.order.Mode != core.ModeRestart {
 			s.end(errDisk)
 			return
 		}

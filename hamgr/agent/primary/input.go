@@ -49,8 +49,8 @@ type inputCopies struct {
 // Ready sets up the copies, if they are wanted and the backup keeps them.
 func (i *inputCopies) Ready(o core.Protection) error {
 	i.stopLate()
-	i.copies, i.begun, i.taken, i.before, i.loss, i.told = o.Input && o.Mode != core.Boot, false, nil, nil, inputLoss{}, shortcoming{}
-	if o.Mode == core.Boot { // a guest that is booted knows no connection, and this one never stands still
+	i.copies, i.begun, i.taken, i.before, i.loss, i.told = o.Input && o.Mode != core.ModeRestart, false, nil, nil, inputLoss{}, shortcoming{}
+	if o.Mode == core.ModeRestart { // a guest that is booted knows no connection, and this one never stands still
 		return nil
 	}
 	if !o.Input {

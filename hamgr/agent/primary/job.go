@@ -86,7 +86,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.machine.job, j.stream.job, j.network.job, j.input.job, j.disks.job = j, j, j, j, j
 	j.machine.adopt, j.machine.panics = adopt, make(chan struct{})
 	j.machine.stuck = adopt                       // perhaps: a guest that sleeps keeps its QEMU in a session that is over
-	if adopt && o.Mode == core.Boot && o.Moving { // an earlier process may have asked it to shut down
+	if adopt && o.Mode == core.ModeRestart && o.Moving { // an earlier process may have asked it to shut down
 		j.machine.leaves()
 	}
 	j.clock = j.newGuestClock()

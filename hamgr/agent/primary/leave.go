@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// A guest in mode Boot that cannot move with its memory (move.go) is shut down here and booted on its backup. While it shuts down it is served as
+// A guest in mode restart that cannot move with its memory (move.go) is shut down here and booted on its backup. While it shuts down it is served as
 // before: it may have a lot to write, and to say. What it has written last is committed when its QEMU has ended.
 
 const (

@@ -227,7 +227,7 @@ func (m *machine) Start(o core.Protection) error {
 		m.awaitOver(ctx)
 	}
 	j.node.Notes.Alone(o)
-	if err := m.start(ctx, o); err != nil && (o.Mode != core.Boot || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
+	if err := m.start(ctx, o); err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
 		j.log.Warn("the guest does not start", "err", err)
 		return err
 	}

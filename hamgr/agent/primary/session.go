@@ -110,7 +110,7 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	if err := s.findDisks(); err != nil {
 		return s.why(err)
 	}
-	if o.Mode == core.Boot { // what the guest keeps beside its disks is copied as they are
+	if o.Mode == core.ModeRestart { // what the guest keeps beside its disks is copied as they are
 		list, err := j.node.Libvirt.Beside(s.ctx, s.info)
 		if err != nil {
 			return s.why(err)
@@ -176,7 +176,7 @@ func (s *stream) dial() (err error) {
 	hello := wire.Hello{
 		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.order.Primary, Generation: s.order.Generation,
 		RaftIndex: state.Index, DomainXML: s.info.XML, QEMUVersion: s.info.QEMUVersion, MemoryBytes: s.info.MemoryBytes,
-		Disks: node.WireDisks(s.disks), Boot: s.order.Mode == core.Boot,
+		Disks: node.WireDisks(s.disks), Boot: s.order.Mode == core.ModeRestart,
 	}
 	if len(s.disks) > 0 {
 		hello.Session, hello.Known = s.job.disks.marks.known(ctx, &s.job.disks)

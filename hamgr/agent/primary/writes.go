@@ -22,7 +22,7 @@ const (
 	askEvery = time.Second
 )
 
-// writes carries to the backup what a guest writes to its disks, and nothing else (protocol.Stream, core.Boot). The guest never stands
+// writes carries to the backup what a guest writes to its disks, and nothing else (protocol.Stream, core.ModeRestart). The guest never stands
 // still. An epoch is a stretch of its output and of its writes, and ends while it runs: first the output's, as Output is the first part, and
 // then the disks'. So each write that was done when a packet was sent is of the packet's epoch or of an earlier one.
 //
@@ -194,7 +194,7 @@ type streams struct {
 
 // Connect chooses it.
 func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = &s.job.stream; o.Mode == core.Boot {
+	if s.Stream = &s.job.stream; o.Mode == core.ModeRestart {
 		s.Stream = &writes{stream: &s.job.stream}
 	}
 	return s.Stream.Connect(o)

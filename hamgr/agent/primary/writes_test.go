@@ -23,7 +23,7 @@ import (
 func TestAnswersNeedTheBackup(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
-	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}, Owner: core.Owner{Primary: "h1", Generation: 1}})
+	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h1", Generation: 1}})
 	s := &writes{stream: &j.stream}
 	s.sender, s.checkpoint, s.epoch = wire.NewSender(here), wire.NewCheckpoint(), 7
 	s.checkpoint.Reset(7)
@@ -71,7 +71,7 @@ func TestAnswersNeedTheBackup(t *testing.T) {
 // TestBackupCouldNotBootIt: people are told once, whatever the figures are by now, and once when it could again. A backup that does not answer changes nothing.
 func TestBackupCouldNotBootIt(t *testing.T) {
 	c := &fakeCluster{}
-	o := core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}, Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: 3, Phase: core.Protected}}
+	o := core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: 3, Phase: core.Protected}}
 	j := newJob(t, c, o)
 	for _, s := range []struct {
 		err  error
@@ -101,7 +101,7 @@ func TestBackupCouldNotBootIt(t *testing.T) {
 
 // TestHandedOverWhenItStandsStill: a guest that is to move is served here until it stands still. Only the epoch that ends then is its last one here.
 func TestHandedOverWhenItStandsStill(t *testing.T) {
-	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}, Owner: core.Owner{Primary: "h1", Generation: 1}})
+	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h1", Generation: 1}})
 	s := &writes{stream: &j.stream, move: newMove(), leaving: true}
 	s.checkpoint = wire.NewCheckpoint()
 	ended := 0
@@ -139,7 +139,7 @@ func TestShutDownSaysWhy(t *testing.T) {
 
 // TestLeaveWaitsForTheMove: the end of a session does not overtake an attempt to move, which could stop the guest after that.
 func TestLeaveWaitsForTheMove(t *testing.T) {
-	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}})
+	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}})
 	s := &writes{stream: &j.stream, move: newMove()}
 	left := make(chan struct{})
 	go func() { s.Leave(); close(left) }()
@@ -161,9 +161,9 @@ func TestLeavesAcrossRestart(t *testing.T) {
 		moving, adopt bool
 		want          protocol.Guest
 	}{
-		{core.Boot, true, true, protocol.Left},
-		{core.Boot, false, true, protocol.Ended},
-		{core.Boot, true, false, protocol.Ended},
+		{core.ModeRestart, true, true, protocol.Left},
+		{core.ModeRestart, false, true, protocol.Ended},
+		{core.ModeRestart, true, false, protocol.Ended},
 		{core.Buffer, true, true, protocol.Ended},
 	} {
 		o := core.Protection{Order: core.Order{Domain: "g1", Mode: c.mode}, Remarks: core.Remarks{Moving: c.moving}}
@@ -177,7 +177,7 @@ func TestLeavesAcrossRestart(t *testing.T) {
 // TestLeftBeforeItsDisksWereMirrored: a guest that ends as a session with it begins, because hamgr had asked it to before it was restarted, has nothing
 // left to commit.
 func TestLeftBeforeItsDisksWereMirrored(t *testing.T) {
-	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.Boot}})
+	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}})
 	if err := j.machine.watchQEMU(program(t, "qemu", "true")); err != nil {
 		t.Fatal(err)
 	}

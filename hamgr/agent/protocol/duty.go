@@ -125,7 +125,7 @@ func Leftovers(node string, s core.State) map[string]Leftover {
 // StartsHere says that a guest which has ended by itself is started again at once, from its disks. It is not heard before the cluster has said
 // that it runs alone. If it does not start, its backup boots it.
 func StartsHere(o core.Protection, g Guest) bool {
-	return o.Mode == core.Boot && o.Phase == core.Protected && (g == Crashed || g == Panicked)
+	return o.Mode == core.ModeRestart && o.Phase == core.Protected && (g == Crashed || g == Panicked)
 }
 
 // AfterSession is what the primary tells the cluster when no checkpoints flow, or none can flow.
@@ -135,7 +135,7 @@ func AfterSession(o core.Protection, g Guest, cause string) core.Command {
 	switch {
 	case g == Ended:
 		c.Kind, c.Cause = core.Unprotect, "the guest was shut down"
-	case g == Panicked && o.Mode == core.Boot && o.Phase == core.Protected:
+	case g == Panicked && o.Mode == core.ModeRestart && o.Phase == core.Protected:
 		c.Kind, c.Cause, c.CannotEmit = core.FailOver, "the kernel of "+o.Domain+" panicked on "+o.Primary, true
 	case g == Panicked: // its replica is from a moment before, and would panic too
 		c.Kind, c.Cause = core.MarkLost, "the kernel of "+o.Domain+" panicked on "+o.Primary

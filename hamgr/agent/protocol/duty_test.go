@@ -77,10 +77,10 @@ func TestADeadGuestIsNotLeftAlone(t *testing.T) {
 	}
 }
 
-// TestAGuestOfDisks: nothing counts but who has the newest disks of a guest in mode Boot.
+// TestAGuestOfDisks: nothing counts but who has the newest disks of a guest in mode restart.
 func TestAGuestOfDisks(t *testing.T) {
 	o := order(core.Protected)
-	o.Mode, o.Moving = core.Boot, true
+	o.Mode, o.Moving = core.ModeRestart, true
 	for guest, want := range map[Guest]core.Command{
 		Crashed:  {Kind: core.FailOver, CannotEmit: true},
 		Panicked: {Kind: core.FailOver, CannotEmit: true},

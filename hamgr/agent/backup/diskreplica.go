@@ -23,8 +23,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// booted is a guest that is booted from its disks (core.Boot). Nothing else of it is here before.
-type booted struct {
+// diskReplica is a guest that is booted from its disks (core.ModeRestart). Nothing else of it is here before.
+type diskReplica struct {
 	*standby
 	tried   bool // to start it
 	ran     bool // it was started
@@ -37,7 +37,7 @@ type booted struct {
 const helloFile = "hello"
 
 // prepare has the disks stay as they are until the first commit, if they can be booted as they are.
-func (b *booted) prepare(context.Context) error {
+func (b *diskReplica) prepare(context.Context) error {
 	if b.since == nil {
 		return b.writeHello(helloFile)
 	}
@@ -59,7 +59,7 @@ func (s *standby) writeHello(name string) error {
 
 // helloName is the file of this session: see laterHello.
 func (s *standby) helloName() string {
-	if b, ok := s.guest.(*booted); ok && b.gathers {
+	if b, ok := s.guest.(*diskReplica); ok && b.gathers {
 		return laterHello
 	}
 	return helloFile
@@ -116,15 +116,15 @@ func (b *Backups) BootedWith(domain, primary string) (list []string) {
 	return list
 }
 
-func (b *booted) accepted(a *wire.Accepted) { a.Beside = true }
+func (b *diskReplica) accepted(a *wire.Accepted) { a.Beside = true }
 
-func (b *booted) committed(*wire.Committed) {}
+func (b *diskReplica) committed(*wire.Committed) {}
 
-func (b *booted) take(f wire.Frame) error {
+func (b *diskReplica) take(f wire.Frame) error {
 	return fmt.Errorf("%w: frame type %d of a guest whose disks alone are copied", wire.ErrCorrupt, f.Type)
 }
 
-func (b *booted) commit(epoch, _ uint64) error {
+func (b *diskReplica) commit(epoch, _ uint64) error {
 	err := b.disks.Commit(epoch)
 	if err == nil {
 		b.adopt()
@@ -133,7 +133,7 @@ func (b *booted) commit(epoch, _ uint64) error {
 }
 
 // listen: a guest that is booted knows no connection, so nothing that was sent to it is kept.
-func (b *booted) listen(context.Context, core.Protection, <-chan struct{}) (done chan struct{}) {
+func (b *diskReplica) listen(context.Context, core.Protection, <-chan struct{}) (done chan struct{}) {
 	done = make(chan struct{})
 	close(done)
 	return done
@@ -141,7 +141,7 @@ func (b *booted) listen(context.Context, core.Protection, <-chan struct{}) (done
 
 // run boots the guest from the last commit, or lets it go on if its memory has arrived. Its disks are made durable before that: the guest itself
 // will only flush what it writes.
-func (b *booted) run(ctx context.Context, o core.Protection) (from string, err error) {
+func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
 	start := time.Now()
 	epoch, err := b.disks.Committed()
 	if err == nil {
@@ -173,7 +173,7 @@ func (b *booted) run(ctx context.Context, o core.Protection) (from string, err e
 	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
 }
 
-func (b *booted) boot(ctx context.Context, o core.Protection) (err error) {
+func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 	release, err := b.set.reserve(ctx, b.hello.Domain, nil) // a trial ends
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func (b *booted) boot(ctx context.Context, o core.Protection) (err error) {
 	return err
 }
 
-func (b *booted) settle(core.Protection, time.Time) {
+func (b *diskReplica) settle(core.Protection, time.Time) {
 	b.forgetHello()
 	if err := b.disks.Close(); err != nil {
 		b.log.Warn("the files of the guest's disks were not closed cleanly", "err", err)
@@ -204,7 +204,7 @@ func (b *booted) settle(core.Protection, time.Time) {
 }
 
 // end ends what a boot that failed may have left, or a copy that was to come.
-func (b *booted) end() error {
+func (b *diskReplica) end() error {
 	b.moves.mu.Lock()
 	defer b.moves.mu.Unlock()
 	if b.moves.over = true; b.moves.domain != nil {
@@ -224,4 +224,4 @@ func (b *booted) end() error {
 	return err
 }
 
-func (b *booted) close() {}
+func (b *diskReplica) close() {}

@@ -28,8 +28,8 @@ var hookFiles = []string{"/etc/libvirt/hooks/qemu", "/etc/libvirt/hooks/qemu.d/*
 // ignoreMSRs is a setting of KVM without which some guests crash.
 const ignoreMSRs = "/sys/module/kvm/parameters/ignore_msrs"
 
-// around are these things of this host, for one guest: a sum of what is in each, by name.
-func (h *Host) around(ctx context.Context, d *libvirtxml.Domain) (map[string]string, error) {
+// hostSetup returns a checksum of each of these things on this host, by name, for one guest.
+func (h *Host) hostSetup(ctx context.Context, d *libvirtxml.Domain) (map[string]string, error) {
 	return look(ctx, h, "look at the filters of "+d.Name, func(c *libvirt.Connect) (map[string]string, error) {
 		all := map[string]string{}
 		for _, pattern := range hookFiles {
@@ -131,7 +131,7 @@ func (h *Host) Differences(ctx context.Context, n Needs) ([]string, error) {
 	if err != nil || len(n.Around) == 0 {
 		return nil, err
 	}
-	here, err := h.around(ctx, d)
+	here, err := h.hostSetup(ctx, d)
 	if err != nil {
 		return nil, err
 	}

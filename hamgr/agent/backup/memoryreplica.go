@@ -23,8 +23,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// paused is a guest whose QEMU waits here, with the replica of its memory mapped.
-type paused struct {
+// memoryReplica is a guest whose QEMU waits here, with the replica of its memory mapped.
+type memoryReplica struct {
 	*standby
 	domain   *domain.Standby // nil: none was prepared
 	recorder *input.Recorder // of copies of the guest's input; nil: none
@@ -36,7 +36,7 @@ type paused struct {
 	arrived time.Time        // its last checkpoint
 }
 
-func (p *paused) prepare(ctx context.Context) (err error) {
+func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	if p.domain, err = p.set.node.Libvirt.PrepareStandby(ctx, specOf(p.hello, p.disks)); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (p *paused) prepare(ctx context.Context) (err error) {
 }
 
 // take stages what is the guest's memory and devices.
-func (p *paused) take(f wire.Frame) (err error) {
+func (p *memoryReplica) take(f wire.Frame) (err error) {
 	if p.replica == nil && f.Type != wire.TypeLayout {
 		return fmt.Errorf("%w: frame type %d before the guest's memory is described", wire.ErrCorrupt, f.Type)
 	}
@@ -79,7 +79,7 @@ func (p *paused) take(f wire.Frame) (err error) {
 }
 
 // describe makes the replica for the memory that the primary describes.
-func (p *paused) describe(layout wire.Layout) error {
+func (p *memoryReplica) describe(layout wire.Layout) error {
 	var blocks []client.Block
 	for _, b := range layout.Blocks {
 		blocks = append(blocks, client.Block(b))
@@ -102,7 +102,7 @@ func (p *paused) describe(layout wire.Layout) error {
 }
 
 // commit applies the memory and the disks together.
-func (p *paused) commit(epoch, records uint64) error {
+func (p *memoryReplica) commit(epoch, records uint64) error {
 	if p.replica == nil {
 		return fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
 	}
@@ -115,14 +115,14 @@ func (p *paused) commit(epoch, records uint64) error {
 	return nil
 }
 
-func (p *paused) memory() *storage.Replica {
+func (p *memoryReplica) memory() *storage.Replica {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.replica
 }
 
 // run lets the guest run from the last committed checkpoint. Its taps come up behind the gate, if it needs one.
-func (p *paused) run(ctx context.Context, o core.Protection) (from string, err error) {
+func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
 	start := time.Now()
 	if protocol.Leased(o) {
 		if p.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(p.domain.NICs), p.set.node.LeaseOf(o.Domain)); err != nil {
@@ -160,7 +160,7 @@ func (p *paused) run(ctx context.Context, o core.Protection) (from string, err e
 }
 
 // settle makes the restored guest an ordinary domain, and frees what it does not need any more.
-func (p *paused) settle(o core.Protection, since time.Time) {
+func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	p.mu.Lock()
 	stood := since.Sub(p.arrived)
 	p.mu.Unlock()
@@ -191,7 +191,7 @@ func (s *standby) makeOrdinary(d *domain.Standby) {
 }
 
 // end ends the paused guest and frees the replica of its memory.
-func (p *paused) end() (err error) {
+func (p *memoryReplica) end() (err error) {
 	if p.domain != nil {
 		err = p.domain.Discard()
 	}
@@ -199,7 +199,7 @@ func (p *paused) end() (err error) {
 	return err
 }
 
-func (p *paused) freeReplica() {
+func (p *memoryReplica) freeReplica() {
 	if r := p.memory(); r != nil {
 		_ = r.Discard()
 	}
