@@ -179,8 +179,11 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	needsHost := p.Phase == Solo || p.Phase == Lost && p.Restarts()
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.isAlone(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
+	if needsHost || mustLeave || mayLoseReplica {
+		return true
+	}
 	inGroup := p.AntiAffinity != "" || p.Together != ""
-	return needsHost || mustLeave || mayLoseReplica || inGroup && d.grouped().needsAttention(*p)
+	return inGroup && d.grouped().needsAttention(*p)
 }
 
 // maintain decides by the guest's phase. If there is nothing else to do, it reports changes in the guest's anti-affinity group.

@@ -26,14 +26,14 @@ import (
 // copyDifferent sends what differs from the disks that the backup has: nobody has noted what was written since.
 func (d *disks) copyDifferent(c *qmp.Client) error {
 	return d.read(c, "", func(disk int, from *reader, send func(offset, length uint64) error) error {
-		s := &d.job.stream
-		size, asked := s.disks[disk].Size, []wire.Sums{}
+		s := d.session
+		size, asked := s.volumes[disk].Size, []wire.Sums{}
 		var err error
 		for at := uint64(0); err == nil && (at < size || len(asked) > 0); {
 			if at == size || len(asked) == 2 { // the backup compares while the next sums are made
 				err = d.sendDifferent(asked[0], size, send)
 				asked = asked[1:]
-				d.job.stats.sync(at, size+s.copied)
+				d.stats.sync(at, size+s.memory)
 				continue
 			}
 			var q wire.Sums
@@ -72,7 +72,7 @@ func sums(from *reader, disk int, at, size uint64) (q wire.Sums, next uint64, er
 }
 
 func (d *disks) sendDifferent(q wire.Sums, size uint64, send func(offset, length uint64) error) error {
-	differ, err := d.job.stream.sender.Differ(d.job.stream.ctx)
+	differ, err := d.session.sender.Differ(d.session.ctx)
 	if err == nil && len(differ) != len(q.Sums) {
 		err = errors.New("the backup has compared something else")
 	}
@@ -104,7 +104,7 @@ var errCopyStall = errors.New("the copy of the disks gets no further; is the bac
 // read has QEMU serve the disks to read, with what was written since a mark. each gets one after another, and send
 // for the parts that the backup is to have.
 func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reader, send func(offset, length uint64) error) error) error {
-	s, began, sent := &d.job.stream, time.Now(), 0.0
+	s, began, sent := d.session, time.Now(), 0.0
 	stall := time.AfterFunc(mirrorStall, func() { s.end(errCopyStall) })
 	defer stall.Stop()
 	return mirror.ReadChanges(s.ctx, c, d.mirrored(), mark, func(conns []net.Conn) error {
@@ -115,7 +115,7 @@ func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reade
 		})()
 		var disks []*reader
 		for i, conn := range conns { // QEMU waits for the beginning of each for 10 s
-			client, err := nbd.Open(conn, s.disks[i].Target, mirror.Changes)
+			client, err := nbd.Open(conn, s.volumes[i].Target, mirror.Changes)
 			if err != nil {
 				return err
 			}
@@ -129,7 +129,7 @@ func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reade
 						return err
 					}
 					offset, length, sent = offset+n, length-n, sent+float64(n)
-					if limit := float64(d.job.node.SyncBandwidth); limit > 0 {
+					if limit := float64(d.node.SyncBandwidth); limit > 0 {
 						if err := node.Sleep(s.ctx, time.Until(began.Add(time.Duration(sent/limit*float64(time.Second))))); err != nil {
 							return err
 						}
@@ -169,7 +169,7 @@ func (m *marks) known(ctx context.Context, d *disks) (session string, list []wir
 	m.session = rand.Text() // and not the generation: that may come again when the managers' state was lost
 	names, err := mirror.Marks(ctx, d.client(), d.mirrored())
 	if err != nil {
-		d.job.log.Info("it is not known what was written to the disks since they had a backup", "err", err)
+		d.log.Info("it is not known what was written to the disks since they had a backup", "err", err)
 	}
 	for _, name := range names {
 		if moment, ok := momentOf(name); ok {
@@ -228,7 +228,7 @@ func (m *marks) next(d *disks, c *qmp.Client) {
 	if err == nil {
 		m.last = epoch
 	} else if ctx.Err() == nil {
-		d.job.log.Info("QEMU does not note where the guest writes; a backup that was away may get whole disks", "err", err)
+		d.log.Info("QEMU does not note where the guest writes; a backup that was away may get whole disks", "err", err)
 	}
 }
 

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -20,7 +17,6 @@ import (
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -37,7 +33,8 @@ var errMirror = errors.New("QEMU does not mirror a disk any more, see its log")
 // disks is the part of a checkpoint that the guest has written to its disks. QEMU mirrors each disk to an
 // NBD server in this process. A write is done when it is in the queue, which sends it to the backup.
 type disks struct {
-	job     *Job
+	*guest
+	session *session        // the present one, or the last
 	conns   []*net.UnixConn // one for each disk
 	servers sync.WaitGroup  // of conns
 	queue   *diskQueue      // of the session; empty for a guest without a disk of its own
@@ -49,12 +46,12 @@ type disks struct {
 
 // Ready copies the disks, or what the backup lacks of them. From its return on the backup gets each write.
 func (d *disks) Ready(o core.Protection) error {
-	s := &d.job.stream
+	s := d.session
 	d.queue = newDiskQueue(s.ctx, s.end)
-	if len(s.disks) == 0 {
+	if len(s.volumes) == 0 {
 		return nil
 	}
-	if err := s.takesBeside(); err != nil {
+	if err := s.backupTakesFirmware(); err != nil {
 		return err
 	}
 	client := d.client()
@@ -63,13 +60,13 @@ func (d *disks) Ready(o core.Protection) error {
 	}
 	d.work.Go(func() { d.queue.run(s.sender.Disk) })
 	if d.cache = nil; o.Mode != core.ModeRestart {
-		d.cache = newWriteback(len(s.disks))
-		go d.cache.run(s.ctx, s.disks, startWriteback)
+		d.cache = newWriteback(len(s.volumes))
+		go d.cache.run(s.ctx, s.volumes, startWriteback)
 	}
 	rest := d.lacking(s.accepted)
 	err := d.copy(client, rest)
 	if err != nil && rest != nil && s.ctx.Err() == nil {
-		d.job.log.Warn("the backup gets the whole disks again, not only what it lacks", "err", err)
+		d.log.Warn("the backup gets the whole disks again, not only what it lacks", "err", err)
 		if err = d.stopMirrors(s.ctx, client); err == nil {
 			d.hangUp()
 			// What the backup had is lost with the first of what comes: no later session may go on with it.
@@ -80,15 +77,15 @@ func (d *disks) Ready(o core.Protection) error {
 		}
 	}
 	if err == nil {
-		d.tpm.begin(s.disks)
+		d.tpm.begin(s.volumes)
 		err = d.tpm.send(d.queue.put)
 	}
 	if err != nil {
 		return s.why(err)
 	}
 	copied := d.queue.open().bytes
-	d.job.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })
-	d.job.log.Info("the backup has the disks", "sent", copied, "all", rest == nil)
+	d.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })
+	d.log.Info("the backup has the disks", "sent", copied, "all", rest == nil)
 	d.marks.begin(s.ctx)
 	return nil
 }
@@ -109,7 +106,7 @@ func (d *disks) lacking(a wire.Accepted) func(*qmp.Client) error {
 // mostlyFull says that to compare the disks takes less than to copy what they have: all of a disk is compared.
 func (d *disks) mostlyFull() bool {
 	var size, allocated uint64
-	for _, disk := range d.job.stream.disks {
+	for _, disk := range d.session.volumes {
 		size, allocated = size+disk.Size, allocated+disk.Allocated
 	}
 	return allocated > size/10
@@ -133,27 +130,27 @@ func (d *disks) copy(c *qmp.Client, rest func(*qmp.Client) error) error {
 
 // mirrored are the disks, but for the state of a TPM, which QEMU does not have.
 func (d *disks) mirrored() (list []mirror.Disk) {
-	for _, disk := range d.job.stream.disks {
+	for _, disk := range d.session.volumes {
 		if disk.Target == domain.TPMState {
 			continue
 		}
-		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: d.job.node.SyncBandwidth, Top: disk.Backing != nil})
+		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: d.node.SyncBandwidth, Top: disk.Backing != nil})
 	}
 	return list
 }
 
 func (d *disks) client() *qmp.Client {
-	return d.job.node.Libvirt.Monitor(d.job.domain)
+	return d.node.Libvirt.Monitor(d.domain)
 }
 
 func (d *disks) start(c *qmp.Client, i int, disk mirror.Disk) error {
-	ctx, cancel := context.WithTimeout(d.job.stream.ctx, mirrorTimeout)
+	ctx, cancel := context.WithTimeout(d.session.ctx, mirrorTimeout)
 	defer cancel()
 	return mirror.Start(ctx, c, disk, func(conn *net.UnixConn) {
 		d.conns = append(d.conns, conn)
 		d.servers.Go(func() {
-			if err := nbd.Serve(conn, d.job.stream.disks[i].Size, target{d.queue, d.cache, i}); err != nil {
-				d.job.log.Info("a disk is not mirrored any more", "disk", disk.Name, "cause", err)
+			if err := nbd.Serve(conn, d.session.volumes[i].Size, target{d.queue, d.cache, i}); err != nil {
+				d.log.Info("a disk is not mirrored any more", "disk", disk.Name, "cause", err)
 			}
 			conn.Close()
 		})
@@ -206,7 +203,7 @@ func (t target) Zero(offset, length uint64) error {
 
 // awaitCopy returns when the backup was sent all that the disks have.
 func (d *disks) awaitCopy(c *qmp.Client) error {
-	ctx := d.job.stream.ctx
+	ctx := d.session.ctx
 	var last mirror.Progress
 	for moved := time.Now(); ; {
 		p, err := mirror.Query(ctx, c)
@@ -222,29 +219,28 @@ func (d *disks) awaitCopy(c *qmp.Client) error {
 		case time.Since(moved) > mirrorStall:
 			return fmt.Errorf("the first copy of the disks gets no further than %d of %d MiB; is the backup in reach, and its disk quick enough?", p.Done>>20, p.Total>>20)
 		}
-		d.job.stats.sync(p.Done, p.Total+d.job.stream.copied)
+		d.stats.sync(p.Done, p.Total+d.session.memory)
 		if err := node.Sleep(ctx, mirrorEvery); err != nil {
 			return err
 		}
 	}
 }
 
-// Stopping has no write wait for the network: QEMU stops the guest when all are done.
+// Stopping lifts the limit of the queue, because QEMU pauses the guest only when all of its writes are complete.
 func (d *disks) Stopping(*protocol.Epoch) { d.queue.hurry() }
 
 // Stopped ends the epoch of what the guest has written. A mirror that has failed ends the session without
-// a commit: QEMU lets the guest's writes succeed when only their mirror has failed. Those of a guest that was shut down to move end with it.
+// a commit: QEMU lets the guest's writes succeed when only their mirror has failed. The mirrors of a guest that was shut down to move end with it.
 func (d *disks) Stopped(e *protocol.Epoch) error {
-	writes, err := d.endEpoch()
-	if mutant.Is(mutant.IgnoreFailedMirror) {
-		err = nil
+	var err error
+	if e.DiskWrites, err = d.endEpoch(); mutant.Is(mutant.IgnoreFailedMirror) {
+		return nil
 	}
 	for _, conn := range d.conns {
-		if alive := nbd.Alive(conn); err == nil && alive != nil && !mutant.Is(mutant.IgnoreFailedMirror) && !d.job.machine.left() {
+		if alive := nbd.Alive(conn); err == nil && alive != nil && !d.left(d.session.qemu) {
 			err = fmt.Errorf("%w: %v", errMirror, alive)
 		}
 	}
-	d.job.stream.checkpoint.DiskWrites = writes
 	return err
 }
 
@@ -256,13 +252,12 @@ func (d *disks) endEpoch() (writes uint64, err error) {
 	return d.queue.endEpoch()
 }
 
-// Resumed has the guest wait for its writes again when it writes faster than the network takes them.
+// Resumed restores that limit, which slows a guest that writes faster than the network takes it.
 func (d *disks) Resumed(*protocol.Epoch) { d.queue.relax() }
 
-// Committed has nothing to do for the disks: the backup has applied what was written with the rest of the
-// checkpoint.
+// Committed may begin a new dirty bitmap. The backup has applied the writes with the rest of the checkpoint.
 func (d *disks) Committed(e *protocol.Epoch) error {
-	if len(d.conns) > 0 && d.job.stream.kept.Epoch == e.Number { // else there was nothing to commit
+	if len(d.conns) > 0 && e.Answer.Epoch == e.Number { // else there was nothing to commit
 		d.marks.committed(d, e.Number)
 	}
 	return nil
@@ -281,11 +276,11 @@ func (d *disks) Over(gone bool) {
 	d.work.Wait()
 	d.queue = nil
 	d.tpm.end()
-	if gone || len(d.job.stream.disks) == 0 {
+	if gone || len(d.session.volumes) == 0 {
 		return
 	}
-	if err := d.stopMirrors(context.WithoutCancel(d.job.stream.ctx), d.client()); err != nil {
-		d.job.log.Warn("QEMU was not told to end its mirrors; they end with the next write", "err", err)
+	if err := d.stopMirrors(context.WithoutCancel(d.session.ctx), d.client()); err != nil {
+		d.log.Warn("QEMU was not told to end its mirrors; they end with the next write", "err", err)
 	}
 }
 
@@ -308,63 +303,10 @@ func (d *disks) stopMirrors(ctx context.Context, c *qmp.Client) error {
 
 // Remove ends what QEMU notes for a later session. Mirrors end with the process that had them.
 func (d *disks) Remove() {
-	if d.job.Order() != nil { // it is the process that is new, and not the end of the protection
+	if d.Order() != nil { // it is the process that is new, and not the end of the protection
 		return
 	}
-	if err := Unmark(context.WithoutCancel(d.job.ctx), d.job.node.Libvirt, d.job.domain); err != nil {
-		d.job.log.Info("QEMU goes on to note where the guest writes, if it still runs; that does no harm", "err", err)
+	if err := Unmark(context.WithoutCancel(d.lifetime), d.node.Libvirt, d.domain); err != nil {
+		d.log.Info("QEMU goes on to note where the guest writes, if it still runs; that does no harm", "err", err)
 	}
-}
-
-// writebackEvery is the least time between two looks whether a disk was written to.
-const writebackEvery = 5 * time.Millisecond
-
-// writeback has the kernel write out the cache of a guest's images while the guest runs. QEMU flushes its disks each time that it stops a guest
-// (bdrv_flush_all), and the guest waits for what the cache still has then. nil does nothing.
-type writeback struct {
-	wrote []atomic.Bool // by disk
-	any   chan struct{} // gets one entry when a disk was written to
-}
-
-func newWriteback(disks int) *writeback {
-	return &writeback{wrote: make([]atomic.Bool, disks), any: make(chan struct{}, 1)}
-}
-
-// put is told of each write to a disk, once it is done.
-func (w *writeback) put(disk int) {
-	if w != nil && !w.wrote[disk].Swap(true) {
-		tell(w.any)
-	}
-}
-
-// run returns when ctx is over. Nobody may wait for that: a disk that hangs holds it, and the guest is to be taken over then.
-func (w *writeback) run(ctx context.Context, disks []domain.Disk, start func(*os.File)) {
-	files := make([]*os.File, len(disks))
-	for i, d := range disks {
-		if filepath.IsAbs(d.Image.Path) {
-			files[i], _ = os.Open(d.Image.Path) // else the guest waits longer
-		}
-	}
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-w.any:
-			for i, f := range files {
-				if w.wrote[i].Swap(false) && f != nil {
-					start(f)
-				}
-			}
-			_ = node.Sleep(ctx, writebackEvery)
-		}
-	}
-	for _, f := range files {
-		if f != nil {
-			f.Close()
-		}
-	}
-}
-
-// startWriteback does not wait until all is written. Without a cache (cache='none') it finds nothing to do. An error means that QEMU has more to flush.
-func startWriteback(f *os.File) {
-	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 }

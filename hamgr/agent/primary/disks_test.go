@@ -150,7 +150,6 @@ func TestWriteback(t *testing.T) {
 // new file is as old and as long as the last one, and has the inode of one before.
 func TestTPMIsOfTheEpoch(t *testing.T) {
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}})
-	j.stream.checkpoint = wire.NewCheckpoint()
 	path, old := filepath.Join(t.TempDir(), "tpm2-00.permall"), time.Unix(1, 0)
 	replace := func(text string) {
 		t.Helper()
@@ -158,7 +157,7 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d := &j.disks
+	d := j.disks
 	d.queue = newDiskQueue(t.Context(), func(error) {})
 	d.tpm.begin([]domain.Disk{{Target: "vda"}, {Target: domain.TPMState, Image: domain.Image{Path: path}}})
 	defer d.tpm.end()
@@ -172,11 +171,12 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 		} else if n == 0 {
 			replace("state 00")
 		}
-		if err := d.Stopped(&protocol.Epoch{Number: uint64(n + 2)}); err != nil {
+		e := &protocol.Epoch{Number: uint64(n + 2)}
+		if err := d.Stopped(e); err != nil {
 			t.Fatal(err)
 		}
 		changed := n%3 > 0 || n == 0
-		if has := j.stream.checkpoint.DiskWrites > 0; has != changed {
+		if has := e.DiskWrites > 0; has != changed {
 			t.Fatalf("epoch %d: changed %v, and sent %v", n, changed, has)
 		}
 		if !changed {
@@ -206,16 +206,16 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 
 // TestOlderBackup: one that would drop what is no disk is refused.
 func TestOlderBackup(t *testing.T) {
-	s := &stream{}
-	s.disks = []domain.Disk{{Target: "vda"}}
-	if err := s.takesBeside(); err != nil {
+	s := &session{}
+	s.volumes = []domain.Disk{{Target: "vda"}}
+	if err := s.backupTakesFirmware(); err != nil {
 		t.Error(err)
 	}
-	s.disks = append(s.disks, domain.Disk{Target: domain.Variables})
-	if s.takesBeside() == nil {
+	s.volumes = append(s.volumes, domain.Disk{Target: domain.Variables})
+	if s.backupTakesFirmware() == nil {
 		t.Error("the firmware's variables would be dropped")
 	}
-	if s.accepted.Beside = true; s.takesBeside() != nil {
+	if s.accepted.Beside = true; s.backupTakesFirmware() != nil {
 		t.Error("a backup that knows them is refused")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// checkpointSink collects an epoch's pages in memory while the guest stands still.
+// checkpointSink collects an epoch's pages in memory while the guest is paused.
 type checkpointSink struct{ c *wire.Checkpoint }
 
 func (s checkpointSink) Layout([]byte, []colo.Block) error { return nil }

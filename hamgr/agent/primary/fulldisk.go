@@ -45,7 +45,7 @@ func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 
 // endWithDisk ends a session when the guest's disk is full, and in mode restart when it stays full.
 func (s *stream) endWithDisk() {
-	defer s.job.noRoom.Store(false)
+	defer s.degraded.diskFull.Store(false)
 	for f := (fullDisk{}); node.Sleep(s.ctx, diskEvery) == nil; {
 		full := domain.PauseReason(s.order.Domain) == domain.ByDisk
 		waits, tooLong := f.waits(time.Now(), full)
@@ -53,8 +53,8 @@ func (s *stream) endWithDisk() {
 			s.end(errDisk)
 			return
 		}
-		if s.job.noRoom.Store(waits); full {
-			_ = s.job.node.Libvirt.Resume(s.ctx, s.order.Domain) // it is paused again if there is no room yet
+		if s.degraded.diskFull.Store(waits); full {
+			_ = s.node.Libvirt.Resume(s.ctx, s.order.Domain) // it is paused again if there is no room yet
 		}
 	}
 }

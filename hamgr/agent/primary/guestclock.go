@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
-// A guest's clock stands still with the guest, at each checkpoint. The guest gets that time back through its agent, in steps
+// A guest's clock stops with the guest, at each checkpoint. The guest gets that time back through its agent, in steps
 // forward. They are not as small as they could be: at each, systemd-timesyncd in the guest asks its time server, which SNTP
 // allows once in 15 s.
 const (
@@ -20,7 +20,7 @@ const (
 	clockLeast = 100 * time.Millisecond
 	// clockSlack is what may be missing beside the pauses that were measured: clocks drift, and are not read at one moment.
 	clockSlack = 150 * time.Millisecond
-	// startSlack is for the beginning of a session, where nobody measures for how long the guest stands still.
+	// startSlack is for the beginning of a session, where nobody measures for how long the guest is paused.
 	startSlack = time.Second
 	// An agent that does not answer is asked again after clockRetry, and then ever more seldom.
 	clockRetry     = clockTick
@@ -49,23 +49,23 @@ type guestClock struct {
 	mu       sync.Mutex // guards what follows
 	known    bool
 	ahead    time.Duration // of this host's clock; so the guest's is to be
-	stood    time.Duration // for so long the guest has stood still since the clocks were compared
+	stood    time.Duration // for so long the guest has been paused since the clocks were compared
 	slack    time.Duration // that may be missing beside that
 	compared time.Time
 	problem  string // why the clock is not kept; empty: it is, or nobody has tried yet
 }
 
-func (j *Job) newGuestClock() *guestClock {
-	host := j.node.Libvirt
+func (g *guest) newClock() *guestClock {
+	host := g.node.Libvirt
 	return &guestClock{
-		log: j.log, paused: j.stats.paused,
-		runs: func() bool { _, runs := j.runsHere(); return runs },
-		read: func(ctx context.Context) (domain.Ahead, error) { return host.GuestClock(ctx, j.domain) },
-		set:  func(ctx context.Context, ahead time.Duration) error { return host.SetGuestClock(ctx, j.domain, ahead) },
+		log: g.log, paused: g.stats.paused,
+		runs: func() bool { _, runs := g.runsHere(); return runs },
+		read: func(ctx context.Context) (domain.Ahead, error) { return host.GuestClock(ctx, g.domain) },
+		set:  func(ctx context.Context, ahead time.Duration) error { return host.SetGuestClock(ctx, g.domain, ahead) },
 	}
 }
 
-// Stood notes for how long a guest stood still that was restored here: since its last checkpoint.
+// Stood notes for how long a guest was paused that was restored here: since its last checkpoint.
 func (j *Job) Stood(d time.Duration) { j.clock.owe(d) }
 
 func (c *guestClock) owe(d time.Duration) {
@@ -109,7 +109,7 @@ func (c *guestClock) round(ctx context.Context) {
 	c.again, c.problem = time.Now().Add(c.pause), err.Error()
 }
 
-// due counts for how long the guest has stood still, and says that the clocks are to be compared.
+// due counts for how long the guest has been paused, and says that the clocks are to be compared.
 func (c *guestClock) due(now time.Time) bool {
 	paused, sessions := c.paused()
 	c.mu.Lock()
@@ -124,7 +124,7 @@ func (c *guestClock) due(now time.Time) bool {
 	return !c.known || c.stood >= clockLeast && now.Sub(c.compared) >= clockEvery
 }
 
-// compare returns by how much the guest's clock is behind because the guest has stood still, and how it is to be set.
+// compare returns by how much the guest's clock is behind because the guest has been paused, and how it is to be set.
 func (c *guestClock) compare(is domain.Ahead) (behind, ahead time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
@@ -15,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
@@ -30,45 +28,47 @@ const (
 // which gives them to the guest after a failover. Without them a guest is protected all the same:
 // what goes wrong here is told to the cluster, and stops no checkpoint.
 type inputCopies struct {
-	job  *Job
-	late func() // ends the copies of what is sent here for the guest although it is here no more; nil: there are none
+	protocol.NoPart
+	*guest
+	network *network
+	session *session // the present one, or the last
+	late    func()   // ends the copies of what is sent here for the guest although it is here no more; nil: there are none
 
 	mirror *input.Mirror // nil: nothing is copied, nor held
-	copies bool          // it copies to the backup; else it only holds what comes while the guest stands still
+	copies bool          // it copies to the backup; else it only holds what comes while the guest is paused
 	begun  bool          // from the first checkpoint on
 	taken  []uint64      // by the guest until the end of the epoch under way
 	before []released    // the same of earlier epochs, the oldest first
 	looked time.Time     // at the counters, during the first copy
 	queued bool          // input that the guest has not taken may be lost at this epoch's end
 
-	loss    inputLoss
-	told    shortcoming // that the cluster knows of
-	telling atomic.Bool // it is being told
+	loss   inputLoss
+	answer wire.Committed // the backup's last one, with its counts of the copies
 }
 
 // Ready sets up the copies, if they are wanted and the backup keeps them.
 func (i *inputCopies) Ready(o core.Protection) error {
 	i.stopLate()
-	i.copies, i.begun, i.taken, i.before, i.loss, i.told = o.Input && o.Mode != core.ModeRestart, false, nil, nil, inputLoss{}, shortcoming{}
-	if o.Mode == core.ModeRestart { // a guest that is booted knows no connection, and this one never stands still
+	i.copies, i.begun, i.taken, i.before, i.loss, i.answer = o.Input && o.Mode != core.ModeRestart, false, nil, nil, inputLoss{}, wire.Committed{}
+	if o.Mode == core.ModeRestart { // a guest that is booted knows no connection, and this one is never paused
 		return nil
 	}
 	if !o.Input {
 		i.onlyHold()
 		return nil
 	}
-	s := &i.job.stream
+	s := i.session
 	var err error
 	switch a := s.accepted; {
 	case len(a.InputPorts) == 0:
 		err = fmt.Errorf("%s keeps no copies; hamgr check there names the cause", o.Backup)
-	case len(a.InputSecret) == 0 && i.job.node.EncryptInput:
+	case len(a.InputSecret) == 0 && i.node.EncryptInput:
 		err = fmt.Errorf("%s takes no encrypted copies: encrypt_input differs between the hosts' configurations", o.Backup)
 	default:
 		err = i.begin(input.MirrorConfig{
 			Name: o.Domain, Taps: node.Taps(s.info.NICs), From: node.IP(s.conn.LocalAddr()), To: node.IP(s.conn.RemoteAddr()), Ports: a.InputPorts,
-			ESP: input.ESP{Port: i.job.node.Port, Secret: a.InputSecret},
-			PID: s.info.PID, Ended: i.job.machine.exited(),
+			ESP: input.ESP{Port: i.node.Port, Secret: a.InputSecret},
+			PID: s.info.PID, Ended: i.session.exited(),
 		})
 	}
 	if err != nil {
@@ -79,9 +79,9 @@ func (i *inputCopies) Ready(o core.Protection) error {
 		err = i.mirror.KeepTaps()
 	}
 	if err != nil {
-		i.job.log.Warn("if QEMU dies and this host lives, what is sent to the guest until it is restored is lost", "err", err)
+		i.log.Warn("if QEMU dies and this host lives, what is sent to the guest until it is restored is lost", "err", err)
 	}
-	i.job.stats.note(func(now *Stats) {
+	i.stats.note(func(now *Stats) {
 		if now.InputLapse = ""; err != nil {
 			now.InputLapse = err.Error()
 		}
@@ -107,16 +107,16 @@ func (i *inputCopies) fail(err error) {
 	i.close()
 	i.copies = false
 	i.loss.stop(err)
-	i.job.stats.input(input.MirrorStats{}, i.job.stream.kept, i.loss.problem)
+	i.stats.input(input.MirrorStats{}, i.answer, i.loss.problem)
 	i.onlyHold()
 }
 
-// onlyHold has packets wait while the guest stands still, without copies of them. If even that is not possible, the
+// onlyHold has packets wait while the guest is paused, without copies of them. If even that is not possible, the
 // guest is protected all the same.
 func (i *inputCopies) onlyHold() {
-	if err := i.begin(input.MirrorConfig{Name: i.job.domain, Taps: i.job.network.taps, Ended: i.job.machine.exited()}); err != nil {
+	if err := i.begin(input.MirrorConfig{Name: i.domain, Taps: i.network.taps, Ended: i.session.exited()}); err != nil {
 		i.close()
-		i.job.log.Warn("what is sent to the guest cannot wait while it stands still: packets may be lost at checkpoints", "err", err)
+		i.log.Warn("what is sent to the guest cannot wait while it stands still: packets may be lost at checkpoints", "err", err)
 	}
 }
 
@@ -136,7 +136,7 @@ func (i *inputCopies) close() {
 
 func (i *inputCopies) removed(err error) {
 	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
-		i.job.log.Warn("the input handler was not removed cleanly", "err", err)
+		i.log.Warn("the input handler was not removed cleanly", "err", err)
 	}
 }
 
@@ -145,13 +145,16 @@ func (i *inputCopies) duringFirstCopy() {
 	if now := time.Now(); i.mirror != nil && now.Sub(i.looked) > lookEvery {
 		i.looked = now
 		if err := i.mirror.UpdateCounters(); err != nil {
-			i.job.log.Debug("it is not known which packets the guest has", "err", err)
+			i.log.Debug("it is not known which packets the guest has", "err", err)
 		}
 	}
 }
 
-// Stopping makes packets for the guest wait: QEMU throws away what it takes in while the guest stands still.
-func (i *inputCopies) Stopping(*protocol.Epoch) { i.pause() }
+// Stopping makes packets for the guest wait: QEMU throws away what it takes in while the guest is paused.
+func (i *inputCopies) Stopping(e *protocol.Epoch) {
+	i.pause()
+	e.InputQueued = i.queued
+}
 
 // pause also begins the copies, the first time: no replica can be restored before that.
 func (i *inputCopies) pause() {
@@ -166,25 +169,19 @@ func (i *inputCopies) pause() {
 	}
 	err := i.mirror.Pause(inputPause)
 	if i.queued = err != nil; i.queued {
-		i.job.log.Debug("QEMU may drop a packet", "err", err)
+		i.log.Debug("QEMU may drop a packet", "err", err)
 	}
 	if !i.copies {
 		return
 	}
 	if i.taken, err = i.mirror.Taken(); err != nil {
-		i.job.log.Debug("it is not known which packets the guest has", "err", err)
+		i.log.Debug("it is not known which packets the guest has", "err", err)
 	}
 }
 
-// Stopped does nothing: what the guest has taken was counted before it was stopped.
-func (i *inputCopies) Stopped(*protocol.Epoch) error { return nil }
-
-// Resumed does nothing: QEMU was told to let the guest run, and has yet to do it. See whenItRuns.
-func (i *inputCopies) Resumed(*protocol.Epoch) {}
-
-// whenItRuns returns what lets the packets go on to the guest, for any goroutine. Until the guest runs, QEMU takes one for
-// each queue of a network interface, and with vhost-net throws that away when the guest starts (net/tap.c, tap_send;
-// hw/net/virtio-net.c, virtio_net_vhost_status in its sources).
+// whenItRuns returns a function, for any goroutine, that lets incoming packets pass again. Resumed would be too early: until the
+// guest runs, QEMU takes one packet for each queue of a network card, and with vhost-net drops it when the guest starts (net/tap.c,
+// tap_send; hw/net/virtio-net.c, virtio_net_vhost_status in its sources).
 func (i *inputCopies) whenItRuns() func() {
 	if i.mirror == nil {
 		return func() {}
@@ -192,18 +189,16 @@ func (i *inputCopies) whenItRuns() func() {
 	return i.mirror.Resume
 }
 
-// Committed lets the backup drop what the guest has answered in a checkpoint whose answers have left the host by now. If they have not
-// when the host dies, the requests come a second time and are answered again. A guest that moves leaves a host
-// that lives: the backup can drop all that the guest has taken.
+// Committed lets the backup drop the copies of packets whose answers have left the host by now. If the host dies before that, the
+// guest gets those packets a second time and answers them again. In a planned move the host lives, so all answers leave it.
 func (i *inputCopies) Committed(e *protocol.Epoch) error {
-	defer i.tellShortcoming(e.Order)
 	if !i.copies {
 		return nil
 	}
-	s := &i.job.stream
-	copied := i.mirror.Stats()
-	i.loss.look(time.Now(), copied.Copied+copied.Failed, copied.Failed+s.kept.Missing+s.kept.Dropped)
-	i.job.stats.input(copied, s.kept, i.loss.problem)
+	s, copied := i.session, i.mirror.Stats()
+	i.answer = e.Answer
+	i.loss.look(time.Now(), copied.Copied+copied.Failed, copied.Failed+i.answer.Missing+i.answer.Dropped)
+	i.stats.input(copied, i.answer, i.loss.problem)
 	old := i.answered(time.Now())
 	if e.Order.Moving {
 		old = i.taken
@@ -238,43 +233,6 @@ func (i *inputCopies) answered(now time.Time) (taken []uint64) {
 	return taken
 }
 
-// shortcoming is what is not well with a guest although it is protected.
-type shortcoming struct {
-	loses       bool   // a failover would lose packets to the guest
-	unreachable string // see network.watchReach
-	unstartable string // see watchStart
-	paused      string // see fullDisk
-	lacks       string // see tellChanges
-}
-
-// tellShortcoming has the cluster know when there is one, and when it is over.
-func (i *inputCopies) tellShortcoming(o core.Protection) {
-	now := shortcoming{i.loss.problem != "", i.job.network.unreachable(), i.job.notStartable(), "", i.job.lacking()}
-	if i.job.noRoom.Load() {
-		now.paused = noRoom
-	}
-	if o.Phase != core.Protected || o.Moving || now == i.told || !i.telling.CompareAndSwap(false, true) {
-		return
-	}
-	c := core.Command{Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: "copies of the guest's input are kept again"}
-	switch {
-	case i.told.paused != "":
-		c.Cause = "the guest's disk has room again"
-	case i.told.unreachable != "":
-		c.Cause = "the guest can be reached again"
-	case i.told.unstartable != "":
-		c.Cause = o.Backup + " could boot it again"
-	case i.told.lacks != "":
-		c.Cause = o.Backup + " has it as it is now"
-	}
-	if i.told = now; now != (shortcoming{}) {
-		all := []string{now.paused, now.unreachable, now.unstartable, now.lacks, i.loss.problem}
-		c.Kind, c.Cause = core.Degraded, strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
-		i.job.log.Warn("the guest is protected, but", "cause", c.Cause)
-	}
-	i.job.tellThen(c, func() { i.telling.Store(false) })
-}
-
 // Over ends the copies. Where QEMU died and its host lives, or the guest was handed over, the network
 // goes on to send here what is for the guest, until it has learned where the guest is now. That is
 // copied still.
@@ -291,7 +249,7 @@ func (i *inputCopies) Over(gone bool) {
 // Remove removes what an earlier process has left on the guest's taps.
 func (i *inputCopies) Remove() {
 	i.stopLate()
-	taps, err := i.job.network.devices()
+	taps, err := i.network.devices()
 	if err == nil {
 		err = input.Clear(taps)
 	}
@@ -313,48 +271,5 @@ func (i *inputCopies) stopLate() {
 	if i.late != nil {
 		i.late()
 		i.late = nil
-	}
-}
-
-const (
-	// lossWindow is the stretch of time that a judgement is about.
-	lossWindow = time.Second
-	// lossPercent of the copies is more than a network loses when nothing is wrong.
-	lossPercent = 1
-	// lossCalm is how many windows must go well before a problem is over: each change is an
-	// event for people.
-	lossCalm = 10
-)
-
-// inputLoss judges from counters whether copies of the guest's input come to be kept at
-// the backup.
-type inputLoss struct {
-	problem string // why a failover would lose packets now; empty: it would not
-
-	since      time.Time // the window's beginning
-	sent, lost uint64    // until then
-	well       int       // windows without a problem, since the last one
-	dead       bool      // nothing is copied any more
-}
-
-// stop says that nothing is copied, for the rest of the session.
-func (l *inputLoss) stop(err error) {
-	l.problem, l.dead = "the guest's input is not copied: "+err.Error(), true
-}
-
-// look takes how many packets were to be copied so far, and how many of the copies were
-// not made, have not arrived, or were dropped for want of room.
-func (l *inputLoss) look(now time.Time, sent, lost uint64) {
-	if l.dead || now.Sub(l.since) < lossWindow {
-		return
-	}
-	ds, dl := sent-l.sent, lost-min(lost, l.lost)
-	l.since, l.sent, l.lost = now, sent, lost
-	if l.well++; l.well >= lossCalm {
-		l.problem = ""
-	}
-	if dl > 0 && dl*100 >= lossPercent*ds {
-		l.well = 0
-		l.problem = fmt.Sprintf("copies of the guest's input do not come to be kept at the backup: %d of %d in %s", dl, ds, lossWindow)
 	}
 }

@@ -28,7 +28,7 @@ func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
 		"copies could not be set up": {Order: core.Order{Domain: "g1", Input: true}, Owner: core.Owner{Primary: "h1", Backup: "h2"}},
 	} {
 		j := newJob(t, &fakeCluster{}, o)
-		s := &j.stream
+		s := j.stream
 		j.network.taps = []string{"g0"}
 		if err := j.input.Ready(o); err != nil {
 			t.Fatal(err)
@@ -91,13 +91,13 @@ func TestShortcomings(t *testing.T) {
 		{"nobody can reach it", "4 of 71 lost", []core.Kind{core.Degraded, core.Degraded}},
 		{"", "", []core.Kind{core.Degraded, core.Degraded, core.FullyProtected}},
 	} {
-		j.network.reach.Store(&s.reach)
+		j.network.reach.set(s.reach)
 		j.input.loss.problem = s.loss
 		for range 2 {
-			if err := j.input.Committed(&protocol.Epoch{Order: o}); err != nil {
+			if err := j.degraded.Committed(&protocol.Epoch{Order: o}); err != nil {
 				t.Fatal(err)
 			}
-			j.tellers.Wait()
+			j.senders.Wait()
 		}
 		if !slices.Equal(c.proposed, s.want) {
 			t.Errorf("%q, %q: told %v, want %v", s.reach, s.loss, c.proposed, s.want)

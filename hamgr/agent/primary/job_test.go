@@ -49,8 +49,8 @@ func (c *fakeCluster) Propose(_ context.Context, cmd core.Command) error {
 func newJob(t *testing.T, c *fakeCluster, o core.Protection) *Job {
 	n := node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, c)
 	j := New(n, core.State{}, o, false)
-	j.ctx = t.Context()
-	j.stream.ctx, j.stream.end = context.WithCancelCause(j.ctx)
+	j.lifetime = t.Context()
+	j.stream.open(o)
 	return j
 }
 
@@ -101,7 +101,7 @@ func TestTellRepeats(t *testing.T) {
 		if err := a.Refused(); err != nil {
 			t.Errorf("before any answer: %v", err)
 		}
-		j.tellers.Wait()
+		j.senders.Wait()
 		if want := []core.Kind{core.Synced, core.Synced, core.Synced}; !slices.Equal(c.proposed, want) || !errors.Is(a.Refused(), core.ErrReplicaLost) {
 			t.Errorf("told %v; refused: %v", c.proposed, a.Refused())
 		}
@@ -160,7 +160,7 @@ func TestSilence(t *testing.T) {
 	} {
 		for way, say := range map[string]func(*Job){
 			"proposed": func(j *Job) { _ = j.Propose(c) },
-			"told":     func(j *Job) { j.Tell(c); j.tellers.Wait() },
+			"told":     func(j *Job) { j.Tell(c); j.senders.Wait() },
 		} {
 			cluster, was := &fakeCluster{}, false
 			j := newJob(t, cluster, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3}})
@@ -195,7 +195,7 @@ func TestLease(t *testing.T) {
 	if j.lease() != until {
 		t.Error("no lease for a guest of this host")
 	}
-	if j.silence(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.lease().IsZero() {
+	if j.keepPromise(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.lease().IsZero() {
 		t.Error("a lease for a guest that has ended")
 	}
 	o.Phase, o.Generation = core.Solo, 4

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -34,21 +33,21 @@ func (s *writes) leave(m *move) {
 	if m.begun {
 		ctx, cancel := context.WithTimeout(s.ctx, FreeTimeout)
 		defer cancel()
-		if still := Free(ctx, s.job.node.Libvirt, s.order.Domain); still != nil {
+		if still := Free(ctx, s.node.Libvirt, s.order.Domain); still != nil {
 			s.end(still) // stay tries it again
 			return
 		}
 	}
 	var boots bootsError
 	if errors.As(err, &boots) {
-		s.job.log.Info("the guest is shut down, to be booted on its backup", "why", boots.why)
+		s.log.Info("the guest is shut down, to be booted on its backup", "why", boots.why)
 		m.boots.Store(&boots.why)
 		if err = s.shutDown(); err != nil {
 			err = fmt.Errorf("%w; it cannot move while it runs: %s", err, boots.why)
 		}
 	}
 	if err != nil && s.ctx.Err() == nil {
-		s.job.Tell(core.Command{Kind: core.MoveFailed, Domain: s.order.Domain, Generation: s.order.Generation, Cause: err.Error()})
+		s.report.Tell(core.Command{Kind: core.MoveFailed, Domain: s.order.Domain, Generation: s.order.Generation, Cause: err.Error()})
 	}
 }
 
@@ -61,23 +60,23 @@ func (m *move) hasLeft() error {
 }
 
 func (s *writes) shutDown() error {
-	m, name := &s.job.machine, s.order.Domain
-	if m.qemu == nil {
+	name := s.order.Domain
+	if s.qemu == nil {
 		return errors.New("it is not known which process is its QEMU")
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, shutDownMost)
 	defer cancel()
 	for ctx.Err() == nil {
-		m.leaves()
-		if err := s.job.node.Libvirt.Shutdown(ctx, name); err != nil && !m.left() {
+		s.fate.shutdownRequested()
+		if err := s.node.Libvirt.Shutdown(ctx, name); err != nil && !s.left(s.qemu) {
 			return fmt.Errorf("it could not be asked to shut down: %w", err)
 		}
-		if exitsWithin(ctx, m.qemu, pressEvery) {
+		if exitsWithin(ctx, s.qemu, pressEvery) {
 			return nil
 		}
 	}
-	if err := s.job.node.Libvirt.StayOn(s.ctx, name); err != nil {
-		s.job.log.Warn("the guest will end when it shuts down, also if its on_poweroff says restart", "err", err)
+	if err := s.node.Libvirt.StayOn(s.ctx, name); err != nil {
+		s.log.Warn("the guest will end when it shuts down, also if its on_poweroff says restart", "err", err)
 	}
 	return fmt.Errorf("it has not shut down in %v, so it stays: shut it down by hand, or see why it does not", shutDownMost)
 }
@@ -86,44 +85,24 @@ func (s *writes) shutDown() error {
 func (s *writes) commitRest() {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
-	queue := s.job.disks.queue
+	queue := s.disks.queue
 	open := queue.open().epoch
 	var err error
 	if open > s.epoch { // it may not know of the last one yet
-		err = s.ask(ctx)
+		_, err = s.ask(ctx)
 	}
 	if err == nil {
 		s.checkpoint.Reset(open)
 		s.epoch = open
-		s.checkpoint.DiskWrites, err = s.job.disks.endEpoch()
+		s.checkpoint.DiskWrites, err = s.disks.endEpoch()
 	}
 	if err == nil {
 		err = queue.sent(open)
 	}
 	if err == nil {
-		err = s.ask(ctx)
+		_, err = s.ask(ctx)
 	}
 	if err != nil {
-		s.job.log.Warn("the guest was shut down to move, and its last writes may be missing where it is booted; nobody was told of them", "err", err)
+		s.log.Warn("the guest was shut down to move, and its last writes may be missing where it is booted; nobody was told of them", "err", err)
 	}
-}
-
-// leaves notes that the guest was asked to shut down, to be booted elsewhere.
-func (m *machine) leaves() {
-	m.note(func(f *fate) { f.leaving = time.Now() })
-}
-
-// meant tells the end that hamgr has asked for from that which somebody else wants.
-func (f fate) meant(g protocol.Guest) protocol.Guest {
-	if g == protocol.Ended && time.Since(f.leaving) < leavesFor {
-		return protocol.Left
-	}
-	return g
-}
-
-// hasLeft says that the guest of this session was shut down to move. left also waits for the end of a QEMU that seems to be ending.
-func (m *machine) hasLeft() bool { return m.qemu != nil && m.qemu.HasEnded() && m.left() }
-
-func (m *machine) left() bool {
-	return m.known().meant(protocol.Ended) == protocol.Left && exitsWithin(m.job.ctx, m.qemu, exitTimeout)
 }

@@ -77,13 +77,13 @@ func TestPanicIsForgotten(t *testing.T) {
 				j.Event(e)
 				time.Sleep(time.Millisecond)
 			}
-			if got := j.machine.known().lastEnd(); got != c.want {
+			if got := j.fate.known().lastEnd(); got != c.want {
 				t.Errorf("%+v: %v", c, got)
 			}
-			if len(j.machine.panics) > 0 {
+			if len(j.fate.panics) > 0 {
 				t.Error("a session that begins later would end with an old panic")
 			}
-			j.tellers.Wait()
+			j.senders.Wait()
 		})
 	}
 }
@@ -94,16 +94,16 @@ func TestWasRebooting(t *testing.T) {
 		j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}})
 		ends := func(k domain.Kind) bool {
 			j.Event(domain.Event{Kind: k, End: domain.EndByRequest})
-			return j.machine.known().wasRebooting()
+			return j.fate.known().wasRebooting()
 		}
 		if ends(domain.ShutDown) {
 			t.Error("without a reset")
 		}
 		j.Event(domain.Event{Kind: domain.Reset})
-		if !j.machine.known().reboots() || !ends(domain.ShutDown) || ends(domain.Destroyed) {
+		if !j.fate.known().reboots() || !ends(domain.ShutDown) || ends(domain.Destroyed) {
 			t.Error("a moment after a reset")
 		}
-		if time.Sleep(killsWithin); j.machine.known().reboots() || ends(domain.ShutDown) {
+		if time.Sleep(killsWithin); j.fate.known().reboots() || ends(domain.ShutDown) {
 			t.Error("long after a reset")
 		}
 	})

@@ -18,13 +18,13 @@ import (
 )
 
 // A guest whose memory is not copied all the time moves with it all the same, if QEMU can send it: while it runs, its QEMU sends it to one that
-// waits at the backup. When little is left the guest stands still. Its last writes are committed, the mirrors of its disks end, and the rest is
+// waits at the backup. When little is left the guest is paused. Its last writes are committed, the mirrors of its disks end, and the rest is
 // sent. Then the cluster decides whose the guest is. If anything fails before that, the guest goes on here.
 
 const (
 	// expectTimeout bounds the wait for the backup's QEMU.
 	expectTimeout = node.MergeMost + 30*time.Second
-	// downtime is for how long a guest with KVM may stand still while the rest of its memory is sent.
+	// downtime is for how long a guest with KVM may be paused while the rest of its memory is sent.
 	downtime = 300 * time.Millisecond
 	// switchTimeout bounds the time from its last commit until the backup has all of it.
 	switchTimeout = 10 * time.Second
@@ -34,7 +34,7 @@ const (
 type move struct {
 	source *migration.Source
 	begun  bool                   // QEMU was told to send it
-	since  time.Time              // when the guest was seen to stand still
+	since  time.Time              // when the guest was seen to be paused
 	stands chan struct{}          // closed then; QEMU waits before the last step
 	over   chan struct{}          // closed when nothing of the attempt is under way but that
 	boots  atomic.Pointer[string] // why it is shut down instead; nil: it is not
@@ -49,7 +49,7 @@ type bootsError struct{ why string }
 
 func (e bootsError) Error() string { return e.why }
 
-// send returns when the guest stands still and its epoch is to end for the last time here.
+// send returns when the guest is paused and its epoch is to end for the last time here.
 func (s *writes) send(m *move) error {
 	name := s.order.Domain
 	if why := domain.PauseReason(name); why != "" && why != domain.ByUser {
@@ -58,7 +58,7 @@ func (s *writes) send(m *move) error {
 	if why := s.info.Stays(); why != "" {
 		return bootsError{why}
 	}
-	client := s.job.node.Libvirt.Monitor(name)
+	client := s.node.Libvirt.Monitor(name)
 	blocked, err := migration.Blocked(s.ctx, client)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (s *writes) send(m *move) error {
 		return err
 	}
 	m.begun = true
-	source, ours, err := migration.Start(s.ctx, client, migration.Options{Bandwidth: s.job.node.SyncBandwidth, Downtime: downtime})
+	source, ours, err := migration.Start(s.ctx, client, migration.Options{Bandwidth: s.node.SyncBandwidth, Downtime: downtime})
 	if err != nil {
 		conn.Close()
 		if refused := (*qmp.CommandError)(nil); errors.As(err, &refused) && refused.Command == "migrate" {
@@ -96,7 +96,7 @@ func (s *writes) send(m *move) error {
 
 // expect has the backup start a QEMU for the guest.
 func (s *writes) expect() (conn transport.Conn, err error) {
-	n, o := s.job.node, s.order
+	n, o := s.node, s.order
 	on, err := n.Libvirt.RunsOn(s.ctx, s.info)
 	if err != nil {
 		return conn, err
@@ -129,12 +129,12 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	return c.(transport.Conn), c.SetDeadline(time.Time{})
 }
 
-// switchOver is for a guest that stands still and whose last writes are committed. It returns when the backup has all of it.
+// switchOver is for a guest that is paused and whose last writes are committed. It returns when the backup has all of it.
 func (s *writes) switchOver() error {
 	ctx, cancel := context.WithTimeout(s.ctx, switchTimeout)
 	defer cancel()
 	committed := time.Now()
-	d := &s.job.disks
+	d := s.disks
 	p, err := mirror.Query(ctx, d.client())
 	if err == nil && (p.Jobs < len(d.mirrored()) || !p.Synced) {
 		err = errMirror
@@ -149,7 +149,7 @@ func (s *writes) switchOver() error {
 	}
 	mirrored := time.Now()
 	err = s.move.source.Switch(ctx)
-	s.job.log.Info("the guest stands still to move", "until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
+	s.log.Info("the guest stands still to move", "until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
 		"until_there", time.Since(mirrored), "err", err)
 	return err
 }
@@ -165,8 +165,8 @@ func (s *writes) stay() {
 		return
 	}
 	<-s.move.over
-	if m := &s.job.machine; s.move.begun {
+	if m := s.machine; s.move.begun {
 		m.stuck = true
-		_ = m.freeOnce(context.WithoutCancel(s.job.ctx)) // freeQEMU goes on if it fails
+		_ = m.freeOnce(context.WithoutCancel(s.lifetime)) // freeQEMU goes on if it fails
 	}
 }

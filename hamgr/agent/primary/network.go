@@ -1,13 +1,11 @@
 package primary
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
@@ -16,21 +14,22 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/trace"
-	"github.com/hamgr/hamgr/hamgr/transport"
-	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
 // network is what stands between the guest and the network on this host (protocol.Network). It
 // belongs to the job's goroutine; the buffer and the gate are read by others, too.
 type network struct {
-	job   *Job
-	taps  []string // of the guest in a session, as libvirt must not be waited for in a pause; nil: ask it
-	links []string // what those of the last session were: libvirt gives a new tap the name of one that is gone
-	held  bool
-	ended bufferqdisc.Epoch // of the buffer, for the checkpoint under way
+	*guest
+	session *session // the present one, or the last
+	taps    []string // of the guest in a session, as libvirt must not be waited for in a pause; nil: ask it
+	links   []string // what those of the last session were: libvirt gives a new tap the name of one that is gone
+	held    bool
+	ended   bufferqdisc.Epoch // of the buffer, for the checkpoint under way
 
-	reach atomic.Pointer[string] // see reach.go
+	reach cause // why nobody can reach the guest, see reach.go
+
+	extending sync.Mutex // held while the gate is given a new end
 
 	mu     sync.Mutex         // guards changes of what follows
 	buffer bufferqdisc.Buffer // nil: none is set up
@@ -56,7 +55,7 @@ func (n *network) begin(taps []string) error {
 	for _, tap := range taps {
 		link, err := rtnl.Interface(tap)
 		if err != nil {
-			return fmt.Errorf("network interface %s of %s: %w", tap, n.job.domain, err)
+			return fmt.Errorf("network interface %s of %s: %w", tap, n.domain, err)
 		}
 		links = append(links, fmt.Sprint(tap, " ", link.Index))
 	}
@@ -65,7 +64,7 @@ func (n *network) begin(taps []string) error {
 		return nil
 	}
 	if n.held {
-		return fmt.Errorf("the network interfaces of %s have changed while its output is held", n.job.domain)
+		return fmt.Errorf("the network interfaces of %s have changed while its output is held", n.domain)
 	}
 	if n.buffer != nil {
 		if err := n.buffer.Teardown(); err != nil {
@@ -89,9 +88,9 @@ func (n *network) devices() ([]string, error) {
 	if n.taps != nil {
 		return n.taps, nil
 	}
-	ctx, cancel := context.WithTimeout(n.job.ctx, devicesTimeout)
+	ctx, cancel := context.WithTimeout(n.lifetime, devicesTimeout)
 	defer cancel()
-	info, err := n.job.node.Libvirt.Inspect(ctx, n.job.domain)
+	info, err := n.node.Libvirt.Inspect(ctx, n.domain)
 	return node.Taps(info.NICs), err
 }
 
@@ -107,7 +106,7 @@ func (n *network) Buffer() error {
 	if err != nil {
 		return err
 	}
-	b, err := bufferqdisc.Setup(bufferqdisc.Config{Taps: taps, Name: n.job.domain})
+	b, err := bufferqdisc.Setup(bufferqdisc.Config{Taps: taps, Name: n.domain})
 	if err == nil {
 		n.set(b, n.gate)
 	}
@@ -123,23 +122,38 @@ func (n *network) Gate() error {
 	if err != nil {
 		return err
 	}
-	g, err := bufferqdisc.NewGate(n.job.domain, taps, n.job.lease())
+	g, err := bufferqdisc.NewGate(n.domain, taps, n.lease())
 	if err != nil {
-		n.job.log.Error("the output could not be put behind a lease; it stays as it is", "err", err)
+		n.log.Error("the output could not be put behind a lease; it stays as it is", "err", err)
 		return err
 	}
 	n.set(n.buffer, g)
 	return nil
 }
 
-// extend is called by other goroutines, every few milliseconds. It says whether there is a gate.
+// extendLease keeps the gate open for as long as the lease lasts. Any goroutine may call it.
+func (n *network) extendLease() (gated bool) {
+	n.extending.Lock()
+	defer n.extending.Unlock()
+	return n.extend(n.lease())
+}
+
+// silence closes the gate, and no lease of this generation opens it again: the guest may run elsewhere by then.
+func (n *network) silence(generation uint64) {
+	n.extending.Lock()
+	defer n.extending.Unlock()
+	n.giveUpLease(generation)
+	n.extend(time.Time{})
+}
+
+// extend reports whether there is a gate.
 func (n *network) extend(until time.Time) (gated bool) {
 	_, gate := n.both()
 	if gate == nil {
 		return false
 	}
 	if err := gate.Extend(until); err != nil && !errors.Is(err, bufferqdisc.ErrCut) && !errors.Is(err, bufferqdisc.ErrClosed) {
-		n.job.log.Error("the lease could not be extended; the output closes", "err", err)
+		n.log.Error("the lease could not be extended; the output closes", "err", err)
 	}
 	return true
 }
@@ -150,7 +164,7 @@ func (n *network) RemoveGate() error {
 		return nil
 	}
 	if err := n.gate.Close(); err != nil {
-		n.job.log.Error("the gate is still there; the output closes with the lease", "err", err)
+		n.log.Error("the gate is still there; the output closes with the lease", "err", err)
 		return err
 	}
 	n.set(n.buffer, nil)
@@ -163,7 +177,7 @@ func (n *network) Hold() error {
 		return err
 	}
 	n.held = true
-	n.job.trace(trace.Hold)
+	n.trace(trace.Hold)
 	return nil
 }
 
@@ -181,11 +195,11 @@ func (n *network) EndEpoch(*protocol.Epoch) (err error) {
 func (n *network) Open() error {
 	if n.buffer != nil {
 		if err := n.buffer.Open(); err != nil {
-			n.job.log.Error("the output buffer could not be opened", "err", err)
+			n.log.Error("the output buffer could not be opened", "err", err)
 			return err
 		}
 		n.held = false
-		n.job.trace(trace.Opened)
+		n.trace(trace.Opened)
 		return nil
 	}
 	taps, err := n.devices()
@@ -198,10 +212,10 @@ func (n *network) Open() error {
 		err = bufferqdisc.Clear(taps)
 	}
 	if err != nil {
-		n.job.log.Error("the output could not be opened; it stays as it is", "err", err)
+		n.log.Error("the output could not be opened; it stays as it is", "err", err)
 		return err
 	}
-	n.job.trace(trace.Opened)
+	n.trace(trace.Opened)
 	return nil
 }
 
@@ -216,14 +230,14 @@ func (n *network) Clear() {
 		err = errors.Join(err, n.buffer.Teardown())
 	}
 	if err != nil {
-		n.job.log.Error("the output buffer could not be removed, trying without it", "err", err)
+		n.log.Error("the output buffer could not be removed, trying without it", "err", err)
 		n.Cut()
 		own = false
 	}
 	n.set(nil, nil)
 	n.held = false
 	if own {
-		n.job.trace(trace.Opened)
+		n.trace(trace.Opened)
 		return
 	}
 	_ = n.Open() // what an earlier process has left
@@ -233,7 +247,7 @@ func (n *network) Clear() {
 func (n *network) Cut() {
 	if n.buffer != nil || n.gate != nil {
 		n.end(bufferqdisc.Buffer.Abandon)
-		n.job.trace(trace.Cut)
+		n.trace(trace.Cut)
 	}
 }
 
@@ -243,7 +257,7 @@ func (n *network) Leave() {
 	held := n.held
 	n.end(bufferqdisc.Buffer.Leave)
 	if held {
-		n.job.trace(trace.Cut)
+		n.trace(trace.Cut)
 	}
 }
 
@@ -254,7 +268,7 @@ func (n *network) end(leave func(bufferqdisc.Buffer) error) {
 	}
 	if n.buffer != nil {
 		if err := leave(n.buffer); err != nil {
-			n.job.log.Error("the output buffer was not left cleanly", "err", err)
+			n.log.Error("the output buffer was not left cleanly", "err", err)
 		}
 	}
 	n.set(nil, nil)
@@ -273,51 +287,22 @@ const (
 // may be stopped between any two packets. Output that takes long to go is looked at again in
 // between.
 func (n *network) Release(e *protocol.Epoch) error {
-	s := &n.job.stream
+	s := n.session
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
-	for look := false; ; look = true {
-		until, err := s.confirm(ctx, look)
+	for again := false; ; again = true {
+		until, err := s.confirm(ctx, again)
 		if err != nil {
 			return s.why(err)
 		}
 		if err = n.buffer.Release(n.ended, until); err == nil {
-			s.trace(trace.Released)
+			n.node.Trace.Write(s.event(trace.Released, e.Number))
 			return nil
 		}
 		if !errors.Is(err, bufferqdisc.ErrLate) || ctx.Err() != nil {
 			return s.why(fmt.Errorf("output buffer: %w", err))
 		}
 	}
-}
-
-// stillBackup says until when committed output may go. A commit that was long in coming, or a
-// process that stood still, may be from before the backup was given the guest: what is let go then
-// would come out beside what the guest says there (invariant I2). So when the backup has confirmed
-// nothing for a while, or look is set, this asks whether it has hung up, as a backup does when it
-// takes over. That news may arrive late. Where the managers have had the time to act on any
-// silence, they have to say first that the guest is still this host's. This makes the gap as small as any
-// network's delay; it does not close it.
-func (s *stream) stillBackup(ctx context.Context, look bool) (until time.Time, err error) {
-	if mutant.Is(mutant.IgnoreFailedCommit) {
-		return time.Now().Add(time.Hour), nil
-	}
-	silent := time.Since(s.confirmed)
-	if !look && silent < confirmedFor-closeDelay {
-		return s.confirmed.Add(confirmedFor), nil
-	}
-	if silent >= cmp.Or(s.job.node.Patience, commitTimeout) && !s.job.isOurs(ctx) {
-		return until, fmt.Errorf("backup %s was %v late with its commit, and the managers do not say whose the guest is now", s.order.Backup, silent.Round(time.Millisecond))
-	}
-	if err := node.Sleep(ctx, closeDelay); err != nil {
-		return until, err
-	}
-	now := time.Now()
-	if transport.ClosedByPeer(s.conn) {
-		return until, fmt.Errorf("backup %s has hung up since it committed, %v ago", s.order.Backup, time.Since(s.confirmed).Round(time.Millisecond))
-	}
-	s.confirmed = now
-	return now.Add(closeDelay), nil
 }
 
 // releaseAll is the mistake ReleaseWhenWritten.

@@ -30,20 +30,20 @@ func (s *stream) begin(since time.Time) {
 	}
 	paused := since.Sub(s.asked)
 	s.clock.Next(since, paused)
-	s.job.stats.epoch(paused, s.took, s.clock.Idle, s.checkpoint)
+	s.stats.epoch(paused, s.took, s.clock.Idle, s.checkpoint)
 }
 
 // awaitEnd returns when the epoch is to end.
 func (s *stream) awaitEnd() error {
 	s.clock.Idle = false
-	order, changed := s.job.current()
+	order, changed := s.current()
 	if order != s.seen {
-		return nil // the parts of a checkpoint hear of it
+		return nil // the parts see a new order at the end of an epoch
 	}
-	ctx, end := endWith(s.ctx, changed, s.job.disks.queue.full)
+	ctx, end := endWith(s.ctx, changed, s.disks.queue.full)
 	defer end()
 	for s.clock.Budget > 0 && s.sent.IsZero() && ctx.Err() == nil && time.Now().Before(s.clock.End()) {
-		sent, err := s.job.network.buffer.AwaitOutput(ctx, s.clock.End())
+		sent, err := s.network.buffer.AwaitOutput(ctx, s.clock.End())
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (s *stream) awaitEnd() error {
 	}
 	s.clock.Idle = !s.sent.IsZero() && s.awaitIdle(ctx)
 	if !s.clock.Idle {
-		_ = node.Sleep(ctx, time.Until(s.clock.End())) // an early end is one, too
+		_ = node.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
 	}
 	return s.ctx.Err()
 }
@@ -65,9 +65,9 @@ const (
 	idleMost  = 2 * time.Millisecond
 )
 
-// awaitIdle says that the guest, which has sent something, has nothing to do any more. It looks until the epoch is to end anyway.
+// awaitIdle reports whether the guest becomes idle before the regular end of the epoch. A pause costs it nothing then.
 func (s *stream) awaitIdle(ctx context.Context) bool {
-	for every := idleFirst; !s.vcpus.wait(); every = min(2*every, idleMost) {
+	for every := idleFirst; !s.vcpus.idle(); every = min(2*every, idleMost) {
 		left := time.Until(s.clock.End())
 		if left <= 0 || node.Sleep(ctx, min(every, left)) != nil {
 			return false
@@ -97,8 +97,8 @@ func findVCPUs(qemu int) (v vcpus) {
 	return v
 }
 
-// wait says that all processors have nothing to do at the moment. Of a guest whose threads are not known, it does not.
-func (v vcpus) wait() bool {
+// idle reports whether all processors are idle at the moment; false if the threads are not known.
+func (v vcpus) idle() bool {
 	for _, f := range v.stat {
 		if !sleeps(f) {
 			return false

@@ -32,7 +32,7 @@ func program(t *testing.T, name, path string, args ...string) (pid int) {
 func TestVCPUsWait(t *testing.T) {
 	asleep := findVCPUs(program(t, "CPU 0 KVM", "sleep", "1h"))
 	defer asleep.close()
-	check.Until(t, "the program has begun, and sleeps", asleep.wait)
+	check.Until(t, "the program has begun, and sleeps", asleep.idle)
 	busy := findVCPUs(program(t, "CPU 1 KVM", "sh", "-c", "while :; do :; done"))
 	defer busy.close()
 	other := findVCPUs(program(t, "worker", "sleep", "1h"))
@@ -40,7 +40,7 @@ func TestVCPUsWait(t *testing.T) {
 		t.Fatalf("%d and %d processors", len(busy.stat), len(other.stat))
 	}
 	for range 100 {
-		if busy.wait() || other.wait() || (vcpus{append(asleep.stat[:1:1], busy.stat...)}).wait() {
+		if busy.idle() || other.idle() || (vcpus{append(asleep.stat[:1:1], busy.stat...)}).idle() {
 			t.Fatal("one has something to do, or is not known")
 		}
 	}

@@ -52,17 +52,6 @@ func (r *prober) run(ctx context.Context) {
 	}
 }
 
-// runsHere is the guest's protection as the cluster has it now, and whether the guest runs on this host.
-func (j *Job) runsHere() (o core.Protection, runs bool) {
-	o = j.node.Cluster.State().Protections[j.domain]
-	return o, runsOn(j.node.Name, o)
-}
-
-// runsOn says that the guest runs on a host.
-func runsOn(host string, o core.Protection) bool {
-	return o.Primary == host && !o.Suspended && (o.Phase == core.Solo || o.Phase == core.Syncing || o.Phase == core.Protected)
-}
-
 // round asks once. What the cluster knows is in the state, so an agent that was restarted,
 // and a new primary, say no more than what is new.
 func (r *prober) round(ctx context.Context, o core.Protection) {

@@ -27,18 +27,18 @@ func (n *network) watchReach(ctx context.Context) {
 	var w reachWatch
 	defer w.close()
 	for last := ""; node.Sleep(ctx, reachEvery) == nil; {
-		o := n.job.Order()
-		if o == nil || !runsOn(n.job.node.Name, *o) {
+		o := n.Order()
+		if o == nil || !runsOn(n.node.Name, *o) {
 			w.close()
-			n.reach.Store(nil)
+			n.reach.set("")
 			continue
 		}
 		now, err := n.look(ctx, &w, o.Generation)
 		switch {
 		case err != nil:
-			n.job.log.Debug("it is not known whether the guest can be reached", "err", err)
+			n.log.Debug("it is not known whether the guest can be reached", "err", err)
 		case now == last:
-			n.reach.Store(&now)
+			n.reach.set(now)
 		}
 		last = now
 	}
@@ -62,17 +62,17 @@ func (n *network) look(ctx context.Context, w *reachWatch, generation uint64) (s
 	if w.Guest == "" || w.generation != generation {
 		ask, cancel := context.WithTimeout(ctx, devicesTimeout)
 		defer cancel()
-		info, err := n.job.node.Libvirt.Inspect(ask, n.job.domain)
+		info, err := n.node.Libvirt.Inspect(ask, n.domain)
 		if err != nil {
 			return "", err
 		}
 		if w.Guest == "" || !slices.Equal(w.NICs, info.NICs) {
 			w.close()
-			w.Reach, w.asked = hostnet.Reach{Guest: n.job.domain, NICs: info.NICs}, time.Now()
+			w.Reach, w.asked = hostnet.Reach{Guest: n.domain, NICs: info.NICs}, time.Now()
 		}
 		w.generation = generation
 	}
-	now, err := w.Look(ctx, domain.SwitchedOff(n.job.domain))
+	now, err := w.Look(ctx, domain.SwitchedOff(n.domain))
 	switch {
 	case err != nil || now != "":
 		return now, err
@@ -94,16 +94,16 @@ func (n *network) askOthers(ctx context.Context, nics []domain.NIC) (heard bool,
 	if err != nil || len(bridges) == 0 {
 		return false, ""
 	}
-	q := client.BridgeCheck{Host: n.job.node.Name, Bridges: bridges, Hear: true}
+	q := client.BridgeCheck{Host: n.node.Name, Bridges: bridges, Hear: true}
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards heard and deaf
 	var deaf []string
-	for name, other := range n.job.node.Cluster.State().Nodes {
+	for name, other := range n.node.Cluster.State().Nodes {
 		if name == q.Host || other.Witness {
 			continue
 		}
 		wg.Go(func() {
-			why, err := n.job.node.Host(other).CompareBridges(ctx, q)
+			why, err := n.node.Host(other).CompareBridges(ctx, q)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil && len(why) == 0 {
@@ -122,8 +122,8 @@ func (n *network) askOthers(ctx context.Context, nics []domain.NIC) (heard bool,
 
 // unreachable is why nobody can reach the guest; empty: as far as this host knows, it can be reached.
 func (n *network) unreachable() string {
-	if why := n.reach.Load(); why != nil && *why != "" {
-		return "on " + n.job.node.Name + ", " + *why
+	if why := n.reach.get(); why != "" {
+		return "on " + n.node.Name + ", " + why
 	}
 	return ""
 }

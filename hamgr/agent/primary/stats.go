@@ -80,7 +80,7 @@ func (s *stats) session(on bool) {
 	}
 }
 
-// paused is for how long the guest has stood still for checkpoints, in so many sessions.
+// paused is for how long the guest has been paused for checkpoints, in so many sessions.
 func (s *stats) paused() (time.Duration, uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +133,7 @@ func (s *stats) snapshot() Stats {
 func (j *Job) Stats() Stats {
 	s := j.stats.snapshot()
 	why := domain.PauseReason(j.domain)
-	s.Asleep, s.Panicked = why == domain.Asleep, why == domain.ByPanic || why == domain.ByUser && j.machine.known().panicked()
+	s.Asleep, s.Panicked = why == domain.Asleep, why == domain.ByPanic || why == domain.ByUser && j.fate.known().panicked()
 	j.clock.describe(&s)
 	s.Unreachable = j.network.unreachable()
 	buffer, gate := j.network.both()

@@ -13,7 +13,7 @@ import (
 func TestLately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStats()
-		j := &Job{stats: s}
+		j := &Job{guest: &guest{stats: s}}
 		look := func(want history.Sample, ok bool) {
 			t.Helper()
 			time.Sleep(10 * time.Second)

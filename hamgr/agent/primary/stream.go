@@ -1,37 +1,41 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/qmp/colo"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
 	// helloTimeout bounds the wait for the backup's standby.
 	helloTimeout = 30 * time.Second
-	// captureTimeout bounds the time for which a guest stands still (invariant I6).
+	// captureTimeout bounds a guest's pause (invariant I6).
 	captureTimeout = 5 * time.Second
-	// commitTimeout bounds the wait for a commit. The guest's output is held meanwhile.
+	// commitTimeout bounds the wait for a commit. The guest's output stays buffered meanwhile.
 	commitTimeout = 3 * time.Second
 	// handOverTimeout bounds the time for which a guest that moves waits for the cluster's answer.
 	handOverTimeout = 2 * time.Second
 	leaveTimeout    = 5 * time.Second
 	// dyingSoon is how long the process of a QEMU that has closed its stream may still live.
 	dyingSoon = 100 * time.Millisecond
-	// restFor is how long a restored guest answers what has waited for it before its memory is
-	// copied again: the copy takes a processor from it, or more.
+	// restFor is how long a restored guest works off waiting requests before its memory is copied again, which takes a processor.
 	restFor = 400 * time.Millisecond
-	// keptMost is how many packets of its input a guest may have been sent in an epoch, of which it has answered none, without its
-	// epochs becoming shorter: the backup has room for a limited number.
+	// keptMost is how many copies of incoming packets the backup may hold before epochs become shorter: its room is limited.
 	keptMost = 1024
 	// pollDelay is QEMU's own checkpoint timer. It is short: this process decides when an epoch ends.
 	pollDelay = 2 * time.Millisecond
@@ -39,36 +43,64 @@ const (
 
 // stream carries checkpoints from QEMU to the backup (protocol.Stream).
 type stream struct {
-	job    *Job
-	rested time.Time // a guest that was restored here has had its rest
-	session
+	*guest
+	report   *reporter
+	machine  *machine
+	network  *network
+	input    *inputCopies
+	disks    *disks
+	degraded *degradation
+
+	notBefore        time.Time   // the next session waits until then, see restFor
+	reportingSuspend atomic.Bool // one such report at a time, or an old one could arrive last
+
+	*session
+	progress
+}
+
+// progress is how far the stream is in its session. The parts do not see it.
+type progress struct {
+	watches  sync.WaitGroup
+	hasTurn  bool        // it has an entry in node.Copies
+	colo     checkpoints // nil: QEMU is not in its session yet
+	watchdog watchdog
+	request  <-chan running // gets QEMU's request for the next checkpoint, see awaitRequest
+
+	pace
+	epoch      uint64
+	checkpoint *wire.Checkpoint
+	seen       *core.Protection // the newest order that the parts have seen
+	confirmed  time.Time        // when the backup was last known to be the guest's backup
+
+	seenRunning bool        // libvirt has reported the guest as running, see pausedFor
+	suspended   bool        // the cluster was told that the guest's user has suspended it
+	panicked    domain.Info // the guest when its kernel panicked, see endWithPanic
 }
 
 // Copy puts QEMU into COLO and sends all of the guest's memory.
 func (s *stream) Copy() error {
 	defer s.endTurn()
-	j := s.job
 	ctx, limit := limitCopy(s.ctx, s.info.MemoryBytes)
 	defer limit.end()
-	bandwidth := j.node.SyncBandwidth
-	first := &firstCopy{ctx: ctx, sender: s.sender, stats: j.stats, last: lastPartOf(bandwidth)}
+	bandwidth := s.node.SyncBandwidth
+	first := &firstCopy{ctx: ctx, sender: s.sender, stats: s.stats, last: lastPartOf(bandwidth)}
 	first.flushed = func() {
 		limit.progress(first.done, first.total)
-		j.input.duringFirstCopy()
+		s.input.duringFirstCopy()
 	}
 	if !s.info.KVM {
 		// Under emulation QEMU stops the guest by itself, or when it is told to, soon after all memory
 		// has been sent once. With KVM nobody knows when.
-		first.ending = j.input.pause
+		first.ending = s.input.pause
 	}
-	client := j.node.Libvirt.Monitor(s.order.Domain)
+	client := s.node.Libvirt.Monitor(s.order.Domain)
 	armed, err := colo.Arm(ctx, client, colo.Options{CheckpointDelay: pollDelay, MaxBandwidth: bandwidth}, first)
 	if err != nil {
-		j.machine.stuck = true // perhaps: libvirtd may have been away when QEMU was to leave the session
+		s.machine.stuck = true // perhaps: libvirtd may have been away when QEMU was to leave the session
 		return s.why(fmt.Errorf("checkpoints of %s: %w", s.order.Domain, err))
 	}
 	s.colo = armed
-	j.stats.sync(first.total, first.total)
+	s.stats.sync(first.total, first.total)
 	if err = first.flush(); err == nil {
 		err = s.mayRun()
 	}
@@ -83,9 +115,9 @@ func (s *stream) Copy() error {
 		return s.why(err)
 	}
 	s.vcpus = findVCPUs(s.info.PID)
-	s.clock = protocol.Clock{Epoch: s.order.Epoch, Most: s.job.node.QuietEpoch}
+	s.clock = protocol.Clock{Epoch: s.order.Epoch, Most: s.node.QuietEpoch}
 	s.clock.Start(time.Now())
-	s.watches.Go(func() { s.qemu.watch(s.ctx, func() { s.end(errNoCheckpoint) }) })
+	s.watches.Go(func() { s.watchdog.watch(s.ctx, func() { s.end(errNoCheckpoint) }) })
 	return nil
 }
 
@@ -94,7 +126,7 @@ var errDevices = errors.New("a device or a CPU was attached or detached; the cop
 // sameDevices says that the standby was made for the devices that the guest has now. Before the copy of the memory
 // began, which may have taken long, somebody could attach one. From then on QEMU refuses it.
 func (s *stream) sameDevices() error {
-	now, err := s.job.node.Libvirt.Inspect(s.ctx, s.order.Domain)
+	now, err := s.node.Libvirt.Inspect(s.ctx, s.order.Domain)
 	if err != nil {
 		return err
 	}
@@ -109,13 +141,13 @@ func (s *stream) sameDevices() error {
 	return err
 }
 
-// awaitRequest is for a guest that QEMU was told to let run. It waits beside the caller until QEMU asks for the next checkpoint: by then
-// the guest runs. What was sent to it meanwhile waits for that, and the commit does not.
+// awaitRequest waits in the background for QEMU to request the next checkpoint, which proves that it has resumed the guest. Incoming
+// packets wait for that; the commit does not.
 func (s *stream) awaitRequest() {
-	request, runs := make(chan running, 1), s.job.input.whenItRuns()
+	request, runs := make(chan running, 1), s.input.whenItRuns()
 	s.request = request
 	s.watches.Go(func() {
-		err := s.qemu.during(func() error { return s.colo.WaitRequest(s.ctx) })
+		err := s.watchdog.during(func() error { return s.colo.WaitRequest(s.ctx) })
 		if err == nil {
 			runs()
 		}
@@ -129,11 +161,10 @@ type running struct {
 	err   error
 }
 
-// Run returns when the epoch is over and QEMU is ready for the next checkpoint. The epoch lasts for as
-// long as the guest's user has it stand still.
+// Run returns when the epoch is over and QEMU is ready for the next checkpoint. The epoch of a suspended guest lasts until it is resumed.
 func (s *stream) Run() error {
 	if !s.sent.IsZero() {
-		s.job.stats.output(time.Since(s.sent))
+		s.stats.output(time.Since(s.sent))
 		s.sent = time.Time{}
 	}
 	guest := <-s.request
@@ -145,29 +176,31 @@ func (s *stream) Run() error {
 	if err == nil {
 		err = s.awaitUser()
 	}
-	s.seen = s.job.Order()
+	s.seen = s.Order()
 	return s.why(err)
 }
 
-// Capture takes the epoch's pages and the device state into memory. QEMU has its answer while it still sends them, so that the guest waits for
-// nobody to read. If the rest is never read, the guest runs all the same, its epoch is not committed, and its output stays held.
+// Capture reads the epoch's pages and the device state into memory. QEMU is told to resume the guest while it still sends them, so the
+// pause does not wait for the reader. If the rest is never read, the guest runs anyway, and its output stays buffered without a commit.
 func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	ctx, cancel := context.WithTimeout(s.ctx, captureTimeout)
 	defer cancel()
 	s.epoch = e.Number
 	s.checkpoint.Reset(e.Number)
 	s.sender.Begin(s.checkpoint)
-	still, suspended := time.Time{}, false
+	pausedAt, suspended := time.Time{}, false
 	s.asked = time.Now()
-	err := s.qemu.during(func() error {
+	err := s.watchdog.during(func() error {
 		state, err := s.colo.CaptureEarly(ctx, func() error {
-			still = time.Now()
-			return stopped()
+			pausedAt = time.Now()
+			err := stopped()
+			s.checkpoint.DiskWrites = e.DiskWrites
+			return err
 		}, func() error {
 			if e.Order.Moving { // the guest has run here for the last time, if the backup takes it
 				return nil
 			}
-			suspended = s.pausedFor() == domain.ByUser // since Run has looked; once the guest runs, nobody knows it any more
+			suspended = s.pausedFor() == domain.ByUser // it may have been suspended since Run; QEMU forgets that when it resumes
 			return s.colo.Resume()
 		}, checkpointSink{s.checkpoint})
 		if err != nil {
@@ -181,7 +214,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	}
 	s.captured = time.Now()
 	s.clock.Epoch, s.clock.Budget = e.Order.Epoch, 0
-	if s.job.network.Held() { // else nobody waits, and what was sent may be taken back
+	if s.network.Held() { // only buffered output waits for a checkpoint, and is worth an early one
 		s.clock.Budget = float64(e.Order.MaxPause) / 100
 	}
 	if suspended { // also if the checkpoint has failed since
@@ -190,9 +223,9 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	if err != nil {
 		return s.why(err)
 	}
-	boundary := s.event(trace.Boundary, still) // after the pause, to keep that short
-	boundary.Asked, boundary.Queued = s.asked, s.job.input.queued
-	s.job.node.Trace.Write(boundary)
+	boundary := s.event(trace.Boundary, s.epoch) // written after the pause, to keep that short
+	boundary.Time, boundary.Asked, boundary.Queued = pausedAt, s.asked, e.InputQueued
+	s.node.Trace.Write(boundary)
 	return nil
 }
 
@@ -200,21 +233,22 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 func (s *stream) Commit(e *protocol.Epoch) error {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
-	if err := s.job.disks.queue.sent(e.Number); err != nil {
+	if err := s.disks.queue.sent(e.Number); err != nil {
 		return s.why(err)
 	}
 	if err := s.sender.Ship(ctx, s.checkpoint); err != nil {
 		return s.why(fmt.Errorf("backup %s: %w", s.order.Backup, err))
 	}
-	if err := s.awaitCommit(ctx, e.Number); err != nil {
+	var err error
+	if e.Answer, err = s.awaitCommit(ctx); err != nil {
 		return err
 	}
 	s.took = time.Since(s.captured)
-	s.clock.Costly = s.took > s.clock.Epoch || s.kept.Kept > keptMost
+	s.clock.Costly = s.took > s.clock.Epoch || e.Answer.Kept > keptMost
 	return nil
 }
 
-// Resume has a guest that was to move run on, unless its user has suspended it.
+// Resume resumes a guest whose planned move has failed, unless its user has suspended it.
 func (s *stream) Resume() error {
 	if err := s.colo.Resume(); err != nil {
 		return s.why(err)
@@ -226,11 +260,11 @@ func (s *stream) Resume() error {
 	return nil
 }
 
-// Leave takes QEMU out of COLO, whatever ended the session. The guest runs on.
+// Leave takes QEMU out of COLO, whatever ended the session. The guest keeps running.
 func (s *stream) Leave() {
 	s.end(nil)
-	if mutant.Is(mutant.ReleaseOnError) && s.job.network.Held() {
-		s.job.network.Open()
+	if mutant.Is(mutant.ReleaseOnError) && s.network.Held() {
+		s.network.Open()
 	}
 	if s.colo != nil {
 		s.disarm()
@@ -245,12 +279,58 @@ func (s *stream) disarm() {
 	defer cancel()
 	suspended := s.pausedFor() == domain.ByUser
 	err := s.colo.Disarm(ctx)
-	s.job.machine.stuck = err != nil
+	s.machine.stuck = err != nil
 	if err != nil && !errors.Is(err, colo.ErrStays) {
-		s.job.log.Warn("QEMU did not leave its session", "err", err)
-		s.job.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: "QEMU hangs, and its guest may stand still"})
+		s.log.Warn("QEMU did not leave its session", "err", err)
+		s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: "QEMU hangs, and its guest may stand still"})
 	}
 	if suspended {
 		s.suspendAgain()
 	}
+}
+
+// awaitCommit waits for the backup to acknowledge the epoch that was sent last.
+func (s *stream) awaitCommit(ctx context.Context) (wire.Committed, error) {
+	s.confirmed = time.Now()
+	if mutant.Is(mutant.ReleaseWhenWritten) {
+		s.network.releaseAll()
+	}
+	got, err := s.sender.WaitCommit(ctx)
+	if mutant.Is(mutant.IgnoreFailedCommit) {
+		return got, nil
+	}
+	if err == nil && got.Epoch != s.epoch {
+		err = fmt.Errorf("it committed epoch %d", got.Epoch)
+	}
+	if err != nil {
+		return got, s.why(fmt.Errorf("backup %s did not commit epoch %d: %w", s.order.Backup, s.epoch, err))
+	}
+	s.node.Trace.Write(s.event(trace.Acked, s.epoch))
+	return got, nil
+}
+
+// stillBackup returns until when committed output may be released. After a late commit, or a pause of this process, the backup may
+// have taken the guest over, and output from here would mix with the guest's there (invariant I2). So unless the backup has just
+// answered, this checks that it has not closed the connection, as it does when it takes over. After a silence that is long enough for
+// a failover, the managers must also confirm the owner. A gap of one network delay remains.
+func (s *stream) stillBackup(ctx context.Context, again bool) (until time.Time, err error) {
+	if mutant.Is(mutant.IgnoreFailedCommit) {
+		return time.Now().Add(time.Hour), nil
+	}
+	silent := time.Since(s.confirmed)
+	if !again && silent < confirmedFor-closeDelay {
+		return s.confirmed.Add(confirmedFor), nil
+	}
+	if silent >= cmp.Or(s.node.Patience, commitTimeout) && !s.isOurs(ctx) {
+		return until, fmt.Errorf("backup %s was %v late with its commit, and the managers do not say whose the guest is now", s.order.Backup, silent.Round(time.Millisecond))
+	}
+	if err := node.Sleep(ctx, closeDelay); err != nil {
+		return until, err
+	}
+	now := time.Now()
+	if transport.ClosedByPeer(s.conn) {
+		return until, fmt.Errorf("backup %s has hung up since it committed, %v ago", s.order.Backup, time.Since(s.confirmed).Round(time.Millisecond))
+	}
+	s.confirmed = now
+	return now.Add(closeDelay), nil
 }

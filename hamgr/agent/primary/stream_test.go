@@ -23,7 +23,7 @@ func TestFirstCopiesTakeTurns(t *testing.T) {
 	streams := make([]stream, cap(j.node.Copies)+1)
 	for i := range streams {
 		s := &streams[i]
-		s.job = j
+		s.guest, s.session = j.guest, &session{}
 		s.ctx, s.end = context.WithCancelCause(t.Context())
 		defer s.end(nil)
 		if i < len(streams)-1 {
@@ -51,7 +51,7 @@ func TestEarlyAnswer(t *testing.T) {
 	broke := errors.New("the stream broke off")
 	for _, moving := range []bool{false, true} {
 		j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 1}})
-		s := &j.stream
+		s := j.stream
 		here, there := net.Pipe()
 		defer here.Close()
 		defer there.Close()
@@ -109,7 +109,7 @@ func TestLateCommit(t *testing.T) {
 	}
 	defer there.Close()
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 1}})
-	s := &j.stream
+	s := j.stream
 	confirmed := func(ago time.Duration) { s.conn, s.confirmed = here, time.Now().Add(-ago) }
 
 	j.node.Patience = time.Hour

@@ -13,7 +13,7 @@ import (
 )
 
 // QEMU lets its guest run after each checkpoint, and when it leaves a session, also one that somebody
-// has suspended. So no checkpoint is taken of a guest that stands still by its user's wish. Its last
+// has suspended. So no checkpoint is taken of a guest that is paused by its user's wish. Its last
 // one stays good: the guest changes nothing, and what it has sent since is held. The same holds for a guest that sleeps (S3).
 
 const (
@@ -44,7 +44,7 @@ const errAsleep = takenOver("it sleeps, and was taken over from its last checkpo
 
 // awaitReboot returns when libvirt has let a guest run that it reboots. It may have failed to.
 func (s *stream) awaitReboot() error {
-	for end := time.Now().Add(killsWithin); s.job.machine.known().reboots() && time.Now().Before(end); {
+	for end := time.Now().Add(killsWithin); s.fate.known().reboots() && time.Now().Before(end); {
 		if err := node.Sleep(s.ctx, userEvery); err != nil {
 			return err
 		}
@@ -55,12 +55,12 @@ func (s *stream) awaitReboot() error {
 // awaitAwake returns when the guest does not sleep, and QEMU can take a checkpoint. Else QEMU would end (qmp/colo/runstate.go). One that
 // has just sent something does not sleep, nor one with a processor that works. libvirt hears of it too late.
 func (s *stream) awaitAwake() error {
-	for time.Since(s.sent) > sleepsAfter && s.vcpus.wait() {
-		is, o := s.runState(), s.job.Order()
+	for time.Since(s.sent) > sleepsAfter && s.vcpus.idle() {
+		is, o := s.runState(), s.Order()
 		if sleeps, err := mayStop(is, o != nil && o.Moving); err != nil || !sleeps {
 			return err
 		}
-		for end := time.Now().Add(asleepEvery); time.Now().Before(end) && s.vcpus.wait(); {
+		for end := time.Now().Add(asleepEvery); time.Now().Before(end) && s.vcpus.idle(); {
 			if err := node.Sleep(s.ctx, userEvery); err != nil {
 				return err
 			}
@@ -76,10 +76,10 @@ func (s *stream) runState() (is string) {
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		defer cancel()
-		is, _ = s.job.node.Libvirt.RunState(ctx, s.order.Domain)
+		is, _ = s.node.Libvirt.RunState(ctx, s.order.Domain)
 	})
-	if s.job.network.Held() {
-		if sent, _ := s.job.network.buffer.AwaitOutput(ctx, time.Now().Add(stateTimeout)); sent {
+	if s.network.Held() {
+		if sent, _ := s.network.buffer.AwaitOutput(ctx, time.Now().Add(stateTimeout)); sent {
 			s.sent = time.Now()
 			s.clock.Output(s.sent)
 			cancel()
@@ -89,7 +89,7 @@ func (s *stream) runState() (is string) {
 	return is
 }
 
-// mayStop says what a checkpoint would meet, by QEMU's word on its guest. moving: it is taken of a guest that stands still, too.
+// mayStop says what a checkpoint would meet, by QEMU's word on its guest. moving: it is taken of a guest that is paused, too.
 func mayStop(is string, moving bool) (sleeps bool, err error) {
 	switch {
 	case is == "internal-error", is == "prelaunch" && moving: // KVM gave up; or it was reset while it was suspended
@@ -107,9 +107,9 @@ func (s *stream) endWithPanic() {
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-s.job.machine.panics:
+		case <-s.fate.panics:
 			var err error // its on_crash may be another one since the session began
-			if s.panicked, err = s.job.node.Libvirt.Inspect(s.ctx, s.order.Domain); err == nil && s.panicked.KeepsMemory() {
+			if s.panicked, err = s.node.Libvirt.Inspect(s.ctx, s.order.Domain); err == nil && s.panicked.KeepsMemory() {
 				s.end(errPanicked)
 				return
 			}
@@ -119,13 +119,13 @@ func (s *stream) endWithPanic() {
 
 // keepMemory does after a panic what libvirt could not do in the session.
 func (s *stream) keepMemory() {
-	s.job.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: errPanicked.Error()})
-	if err := s.job.node.Libvirt.KeepMemory(s.job.ctx, s.panicked); err != nil {
-		s.job.log.Warn("the guest's kernel panicked, and its memory may be lost that its on_crash wants", "err", err)
+	s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: errPanicked.Error()})
+	if err := s.node.Libvirt.KeepMemory(s.lifetime, s.panicked); err != nil {
+		s.log.Warn("the guest's kernel panicked, and its memory may be lost that its on_crash wants", "err", err)
 	}
 }
 
-// awaitUser returns when nobody wants the guest to stand still, or when it is to move: it is handed over
+// awaitUser returns when nobody wants the guest to be paused, or when it is to move: it is handed over
 // as it stands. Either way the cluster knows: nobody may see what a guest does that a failover would suspend again.
 func (s *stream) awaitUser() error {
 	err := s.awaitReboot()
@@ -136,7 +136,7 @@ func (s *stream) awaitUser() error {
 		return err
 	}
 	for {
-		why, o := s.pausedFor(), s.job.Order()
+		why, o := s.pausedFor(), s.Order()
 		moving := o != nil && o.Moving
 		switch {
 		case why == domain.ByDisk:
@@ -153,14 +153,14 @@ func (s *stream) awaitUser() error {
 	}
 }
 
-// tellSuspended has the cluster know whether the guest is to stand still after a failover, too. It says
+// tellSuspended has the cluster know whether the guest is to be paused after a failover, too. It says
 // whether the cluster knows. One thing is told at a time, or an old one could arrive last.
 func (s *stream) tellSuspended(now bool) (known bool) {
-	if s.suspended == now || !s.job.telling.CompareAndSwap(false, true) {
-		return s.suspended == now && !s.job.telling.Load()
+	if s.suspended == now || !s.reportingSuspend.CompareAndSwap(false, true) {
+		return s.suspended == now && !s.reportingSuspend.Load()
 	}
 	s.suspended = now
-	s.job.tellThen(s.suspension(now), func() { s.job.telling.Store(false) })
+	s.report.tellThen(s.suspension(now), func() { s.reportingSuspend.Store(false) })
 	return false
 }
 
@@ -174,17 +174,17 @@ func (s *stream) suspension(now bool) core.Command {
 
 // mayRun is for the end of the first copy, from which on QEMU lets the guest run.
 func (s *stream) mayRun() error {
-	if is, err := s.job.node.Libvirt.RunState(s.ctx, s.order.Domain); err != nil || is == "io-error" { // libvirt hears of that a little later
+	if is, err := s.node.Libvirt.RunState(s.ctx, s.order.Domain); err != nil || is == "io-error" { // libvirt hears of that a little later
 		return errors.Join(err, errDisk)
 	}
 	if s.pausedFor() != domain.ByUser {
 		return nil
 	}
-	_ = s.job.Propose(s.suspension(true)) // else the next attempt finds it
+	_ = s.report.Propose(s.suspension(true)) // else the next attempt finds it
 	return errSuspended
 }
 
-// pausedFor is why the guest stands still by somebody's wish; empty: it does not. A session begins with a
+// pausedFor is why the guest is paused, other than for a checkpoint; empty: it is not. A session begins with a
 // guest that runs. If libvirt takes it for suspended then, it has not heard yet that it was restored. Nor does a panic stop the guest in a
 // session: libvirt hears of the next checkpoint that it runs.
 func (s *stream) pausedFor() string {
@@ -192,7 +192,7 @@ func (s *stream) pausedFor() string {
 	if why == domain.ByPanic {
 		why = ""
 	}
-	if s.heard = s.heard || why == ""; !s.heard {
+	if s.seenRunning = s.seenRunning || why == ""; !s.seenRunning {
 		return ""
 	}
 	return why
@@ -202,7 +202,7 @@ func (s *stream) pausedFor() string {
 func (s *stream) suspendAgain() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), suspendTimeout)
 	defer cancel()
-	if err := s.job.node.Libvirt.Suspend(ctx, s.order.Domain); err != nil {
-		s.job.log.Warn("the guest was suspended, and runs", "err", err)
+	if err := s.node.Libvirt.Suspend(ctx, s.order.Domain); err != nil {
+		s.log.Warn("the guest was suspended, and runs", "err", err)
 	}
 }

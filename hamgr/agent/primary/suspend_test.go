@@ -16,7 +16,7 @@ func TestAResumedGuestIsNotSuspendedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeCluster{answers: []error{errors.New("no leader"), errors.New("no leader"), nil}}
 		j := newJob(t, c, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}, Remarks: core.Remarks{Suspended: true}})
-		s := &j.stream
+		s := j.stream
 		s.order, s.suspended, s.sent = *j.Order(), true, time.Now()
 		if err := s.awaitUser(); err != nil {
 			t.Fatal(err)
@@ -24,7 +24,7 @@ func TestAResumedGuestIsNotSuspendedAgain(t *testing.T) {
 		if len(c.proposed) != 3 || c.proposed[2] != core.Resumed {
 			t.Errorf("it goes on after the cluster was told %v", c.proposed)
 		}
-		j.tellers.Wait()
+		j.senders.Wait()
 	})
 }
 

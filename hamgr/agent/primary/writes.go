@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
@@ -22,12 +23,12 @@ const (
 	askEvery = time.Second
 )
 
-// writes carries to the backup what a guest writes to its disks, and nothing else (protocol.Stream, core.ModeRestart). The guest never stands
-// still. An epoch is a stretch of its output and of its writes, and ends while it runs: first the output's, as Output is the first part, and
-// then the disks'. So each write that was done when a packet was sent is of the packet's epoch or of an earlier one.
+// writes replicates a guest's disk writes and nothing else (protocol.Stream, mode restart). The guest is never paused. An epoch ends
+// first for the output, which is the first part, and then for the disks. So every write that was complete when a packet was sent
+// belongs to the packet's epoch or an earlier one.
 //
-// Where nothing was written, a packet need not wait. But a host that is cut off must not answer beside the guest that was booted elsewhere,
-// not even what it has only read. So the backup must have answered a moment ago, or is asked again. Nothing else counts as a sign of life.
+// A packet need not wait if nothing was written. But a host that is cut off must not answer, not even reads, while the guest is booted
+// elsewhere. So the backup must have answered a moment ago, or is asked again. Nothing else counts as a sign of life.
 type writes struct {
 	*stream
 	began     time.Time   // the epoch under way
@@ -42,7 +43,7 @@ func (s *writes) Connect(o core.Protection) error {
 		return err
 	}
 	s.confirm = s.stillAnswers
-	s.job.unstartable.Store(nil) // it has just been asked
+	s.degraded.unbootable.set("") // it has just been asked
 	return nil
 }
 
@@ -58,7 +59,7 @@ func (s *writes) Copy() error {
 // watchQEMU ends the session when somebody else has ended a mirror: QEMU lets writes pass without it from then on, and may close its
 // socket later. Nor would a disk or a network card that was attached meanwhile be copied, or held.
 func (s *writes) watchQEMU() {
-	client := s.job.disks.client()
+	client := s.disks.client()
 	for node.Sleep(s.ctx, askEvery) == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, mirrorTimeout)
 		p, err := mirror.Query(ctx, client)
@@ -66,13 +67,13 @@ func (s *writes) watchQEMU() {
 		if s.switching.Load() {
 			return
 		}
-		if err == nil && (p.Jobs < len(s.job.disks.mirrored()) || !p.Synced) {
+		if err == nil && (p.Jobs < len(s.disks.mirrored()) || !p.Synced) {
 			err = errMirror
 		} else {
 			err = s.sameDevices()
 		}
 		lacks := errors.Is(err, errMirror) || errors.Is(err, errDevices)
-		if lacks && !exitsWithin(s.ctx, s.job.machine.qemu, exitTimeout) { // else its end is what counts
+		if lacks && !exitsWithin(s.ctx, s.qemu, exitTimeout) { // else its end is what counts
 			s.end(err)
 		}
 	}
@@ -81,15 +82,15 @@ func (s *writes) watchQEMU() {
 // Run returns when there is something to commit, or to ask.
 func (s *writes) Run() error {
 	if !s.sent.IsZero() {
-		s.job.stats.output(time.Since(s.sent))
+		s.stats.output(time.Since(s.sent))
 		s.sent = time.Time{}
 	}
-	order, changed := s.job.current()
-	if order != s.seen || !s.job.network.Held() {
+	order, changed := s.current()
+	if order != s.seen || !s.network.Held() {
 		s.seen = order
 		return s.why(s.ctx.Err())
 	}
-	queue := s.job.disks.queue
+	queue := s.disks.queue
 	sent, err := s.awaitOutput(s.began.Add(askEvery), changed, queue.wrote)
 	if err == nil && !sent && queue.open().count > 0 {
 		sent, err = s.awaitOutput(s.began.Add(commitEvery), changed, queue.full)
@@ -106,19 +107,20 @@ func (s *writes) awaitOutput(until time.Time, changed, disks <-chan struct{}) (b
 	if s.move != nil {
 		stands = s.move.stands
 	}
-	ctx, end := endWith(s.ctx, changed, disks, stands, s.job.machine.exited())
+	ctx, end := endWith(s.ctx, changed, disks, stands, s.exited())
 	defer end()
-	sent, err := s.job.network.buffer.AwaitOutput(ctx, until)
+	sent, err := s.network.buffer.AwaitOutput(ctx, until)
 	if err == nil {
 		err = s.ctx.Err()
 	}
-	if err == nil && !sent && s.job.machine.hasLeft() {
+	ended := s.qemu != nil && s.qemu.HasEnded()
+	if err == nil && !sent && ended && s.left(s.qemu) {
 		err = s.move.hasLeft()
 	}
 	return sent, err
 }
 
-// Capture ends the epoch while the guest runs, or stands still to move.
+// Capture ends the epoch while the guest runs, or is paused to move.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	switch {
 	case s.move.standsStill() && !e.Order.Moving:
@@ -131,27 +133,30 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	s.leaving = e.Order.Moving
 	e.Order.Moving = s.move.standsStill() // until then it runs on here, also while it shuts down
 	if e.Order.Moving && s.pausedFor() == domain.ByUser {
-		_ = s.job.Propose(s.suspension(true)) // else it runs there
+		_ = s.report.Propose(s.suspension(true)) // else it runs there
 	}
 	s.began, s.epoch = time.Now(), e.Number
 	s.checkpoint.Reset(e.Number)
-	return s.why(stopped())
+	err := stopped()
+	s.checkpoint.DiskWrites = e.DiskWrites
+	return s.why(err)
 }
 
 // Commit returns when the backup has what was written.
 func (s *writes) Commit(e *protocol.Epoch) error {
-	if e.Number > 1 && !e.Order.Moving && s.checkpoint.DiskWrites == 0 && s.answeredLately() {
+	if e.Number > 1 && !e.Order.Moving && e.DiskWrites == 0 && s.answeredLately() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
-	if err := s.job.disks.queue.sent(e.Number); err != nil {
+	if err := s.disks.queue.sent(e.Number); err != nil {
 		return s.why(err)
 	}
-	if err := s.ask(ctx); err != nil {
+	var err error
+	if e.Answer, err = s.ask(ctx); err != nil {
 		return err
 	}
-	s.job.stats.epoch(0, time.Since(s.began), true, s.checkpoint)
+	s.stats.epoch(0, time.Since(s.began), true, s.checkpoint)
 	if e.Order.Moving {
 		return s.why(s.switchOver())
 	}
@@ -159,26 +164,26 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 }
 
 // ask has the backup commit the epoch, or say once more that it has.
-func (s *writes) ask(ctx context.Context) error {
+func (s *writes) ask(ctx context.Context) (wire.Committed, error) {
 	if err := s.sender.End(ctx, s.checkpoint); err != nil {
-		return s.why(err)
+		return wire.Committed{}, s.why(err)
 	}
-	return s.awaitCommit(ctx, s.epoch)
+	return s.awaitCommit(ctx)
 }
 
 func (s *writes) answeredLately() bool { return time.Since(s.confirmed) < confirmedFor-closeDelay }
 
-// stillAnswers says until when output may go whose epoch is committed. look: it has taken longer than was said last.
-func (s *writes) stillAnswers(ctx context.Context, look bool) (until time.Time, err error) {
-	if look || !s.answeredLately() {
-		err = s.ask(ctx)
+// stillAnswers is session.confirm in mode restart.
+func (s *writes) stillAnswers(ctx context.Context, again bool) (until time.Time, err error) {
+	if again || !s.answeredLately() {
+		_, err = s.ask(ctx)
 	}
 	return s.confirmed.Add(confirmedFor), err
 }
 
 // Leave is the end of the session. QEMU takes no part in it but by its mirrors, which end with their part, and where the guest was on its way.
 func (s *writes) Leave() {
-	if s.job.disks.queue != nil && s.job.machine.left() {
+	if s.disks.queue != nil && s.left(s.qemu) {
 		s.commitRest()
 	}
 	s.end(nil)
@@ -189,13 +194,13 @@ func (s *writes) Leave() {
 // streams is the stream that a session's mode needs.
 type streams struct {
 	protocol.Stream
-	job *Job
+	checkpoints *stream
 }
 
 // Connect chooses it.
 func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = &s.job.stream; o.Mode == core.ModeRestart {
-		s.Stream = &writes{stream: &s.job.stream}
+	if s.Stream = s.checkpoints; o.Mode == core.ModeRestart {
+		s.Stream = &writes{stream: s.checkpoints}
 	}
 	return s.Stream.Connect(o)
 }
@@ -210,36 +215,27 @@ const (
 // watchStart has people know when the backup could not boot the guest any more: nothing there is reserved for it.
 func (s *writes) watchStart() {
 	for node.Sleep(s.ctx, askStartEvery) == nil {
-		info, err := s.job.node.Libvirt.Inspect(s.ctx, s.info.Name)
+		info, err := s.node.Libvirt.Inspect(s.ctx, s.info.Name)
 		if err != nil { // it has ended, or libvirt is away
 			continue
 		}
-		s.job.askStart(s.ctx, client.GuestNeeds{
+		s.askStart(s.ctx, client.GuestNeeds{
 			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes, Needs: info.StartNeeds(s.order.Primary), Boot: true, Try: true,
 		}, s.order.Backup)
 	}
 }
 
 // askStart keeps the first reason until there is none: the figures in it change all the time. Without an answer all stays as it is.
-func (j *Job) askStart(ctx context.Context, needs client.GuestNeeds, backup string) {
+func (s *stream) askStart(ctx context.Context, needs client.GuestNeeds, backup string) {
 	ctx, cancel := context.WithTimeout(ctx, askStartTimeout)
 	defer cancel()
-	err := j.node.Host(j.node.Cluster.State().Nodes[backup]).CanTake(ctx, needs)
+	err := s.node.Host(s.node.Cluster.State().Nodes[backup]).CanTake(ctx, needs)
 	switch {
 	case err == nil:
-		j.unstartable.Store(nil)
+		s.degraded.unbootable.set("")
 	case client.AsError(err).Code != client.CodeRefused:
-		j.log.Debug("it is not known whether the backup could boot the guest", "err", err)
-	case j.unstartable.Load() == nil:
-		why := backup + " could not boot it now: " + err.Error()
-		j.unstartable.Store(&why)
+		s.log.Debug("it is not known whether the backup could boot the guest", "err", err)
+	case s.degraded.unbootable.get() == "":
+		s.degraded.unbootable.set(backup + " could not boot it now: " + err.Error())
 	}
-}
-
-// notStartable is why the backup could not boot the guest; empty: as far as is known, it could.
-func (j *Job) notStartable() string {
-	if why := j.unstartable.Load(); why != nil {
-		return *why
-	}
-	return ""
 }

@@ -24,7 +24,7 @@ func TestAnswersNeedTheBackup(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h1", Generation: 1}})
-	s := &writes{stream: &j.stream}
+	s := &writes{stream: j.stream}
 	s.sender, s.checkpoint, s.epoch = wire.NewSender(here), wire.NewCheckpoint(), 7
 	s.checkpoint.Reset(7)
 	asked := make(chan uint64, 10)
@@ -85,14 +85,14 @@ func TestBackupCouldNotBootIt(t *testing.T) {
 		{nil, []core.Kind{core.Degraded, core.FullyProtected}},
 	} {
 		j.node.Host = func(core.Node) hosts.Host { return &other{takes: s.err} }
-		j.askStart(t.Context(), client.GuestNeeds{Domain: "g1"}, "h2")
-		if len(s.want) == 1 && !strings.HasPrefix(j.notStartable(), "h2 could not boot it now: 100 huge pages") {
-			t.Errorf("%v: people would be told %q", s.err, j.notStartable())
+		j.stream.askStart(t.Context(), client.GuestNeeds{Domain: "g1"}, "h2")
+		if len(s.want) == 1 && !strings.HasPrefix(j.degraded.unbootable.get(), "h2 could not boot it now: 100 huge pages") {
+			t.Errorf("%v: people would be told %q", s.err, j.degraded.unbootable.get())
 		}
-		if err := j.input.Committed(&protocol.Epoch{Order: o}); err != nil {
+		if err := j.degraded.Committed(&protocol.Epoch{Order: o}); err != nil {
 			t.Fatal(err)
 		}
-		j.tellers.Wait()
+		j.senders.Wait()
 		if !slices.Equal(c.proposed, s.want) {
 			t.Errorf("%v: told %v, want %v", s.err, c.proposed, s.want)
 		}
@@ -102,7 +102,7 @@ func TestBackupCouldNotBootIt(t *testing.T) {
 // TestHandedOverWhenItStandsStill: a guest that is to move is served here until it stands still. Only the epoch that ends then is its last one here.
 func TestHandedOverWhenItStandsStill(t *testing.T) {
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h1", Generation: 1}})
-	s := &writes{stream: &j.stream, move: newMove(), leaving: true}
+	s := &writes{stream: j.stream, move: newMove(), leaving: true}
 	s.checkpoint = wire.NewCheckpoint()
 	ended := 0
 	capture := func(moving bool) (last bool, err error) {
@@ -140,7 +140,7 @@ func TestShutDownSaysWhy(t *testing.T) {
 // TestLeaveWaitsForTheMove: the end of a session does not overtake an attempt to move, which could stop the guest after that.
 func TestLeaveWaitsForTheMove(t *testing.T) {
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1", Mode: core.ModeRestart}})
-	s := &writes{stream: &j.stream, move: newMove()}
+	s := &writes{stream: j.stream, move: newMove()}
 	left := make(chan struct{})
 	go func() { s.Leave(); close(left) }()
 	<-s.ctx.Done()
@@ -168,7 +168,7 @@ func TestLeavesAcrossRestart(t *testing.T) {
 	} {
 		o := core.Protection{Order: core.Order{Domain: "g1", Mode: c.mode}, Remarks: core.Remarks{Moving: c.moving}}
 		j := New(&node.Node{Config: node.Config{Log: slog.New(slog.DiscardHandler)}}, core.State{}, o, c.adopt)
-		if got := j.machine.known().meant(protocol.Ended); got != c.want {
+		if got := j.fate.known().meant(protocol.Ended); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
@@ -182,8 +182,9 @@ func TestLeftBeforeItsDisksWereMirrored(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer j.machine.forgetQEMU()
-	j.machine.leaves()
-	s := &writes{stream: &j.stream}
+	j.stream.qemu = j.machine.qemu
+	j.fate.shutdownRequested()
+	s := &writes{stream: j.stream}
 	if s.Leave(); s.ctx.Err() == nil {
 		t.Error("the session goes on")
 	}

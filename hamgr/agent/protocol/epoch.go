@@ -4,33 +4,33 @@ import (
 	"errors"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Stream is the way of a guest's checkpoints from its QEMU to the backup. After an error only
-// Leave and Close are of use. Each method ends with an error when the generation of the
-// session is over.
+// Stream carries a guest's checkpoints from its QEMU to the backup. After an error only Leave and Close are of use. Each method
+// returns an error when the generation of the session is over.
 type Stream interface {
 	// Connect has the backup prepare a standby for the guest.
 	Connect(o core.Protection) error
 	// Copy sends all of the guest's memory while the guest runs.
 	Copy() error
-	// Run returns when the epoch is over. The guest runs until then.
+	// Run lets the guest run, and returns when the epoch is over.
 	Run() error
-	// Capture stops the guest, calls stopped while it stands still, and takes what the guest has
-	// changed in this epoch. The guest runs on after that, unless it moves.
+	// Capture pauses the guest, calls stopped, and takes what the guest has changed in this epoch. Then it resumes the guest,
+	// unless that is to move.
 	Capture(e *Epoch, stopped func() error) error
-	// Commit sends what Capture took. It returns when the backup holds the whole checkpoint.
+	// Commit sends what Capture took, and returns when the backup has acknowledged the whole checkpoint.
 	Commit(e *Epoch) error
-	// HandOver asks the cluster to make the backup the owner of the guest, which stands still. It
-	// takes no longer than a guest may stand still, and does not end with the generation.
+	// HandOver asks the cluster to make the backup the owner of the paused guest. It takes no longer than a guest may be paused,
+	// and does not end with the generation.
 	HandOver(c core.Command) error
-	// Resume has a guest that was to move run on.
+	// Resume resumes the guest after a HandOver that has failed.
 	Resume() error
-	// Leave takes the guest's QEMU out of the session, also after Close. The guest runs on.
+	// Leave takes the guest's QEMU out of the session, also after Close. The guest keeps running.
 	Leave()
-	// Hangs says that Leave did not succeed: QEMU does not react.
+	// Hangs reports that Leave has failed, because QEMU does not react.
 	Hangs() bool
-	// Close hangs up.
+	// Close closes the connection.
 	Close()
 }
 
@@ -45,34 +45,54 @@ var (
 	errOver  = errors.New("the protection has ended")
 )
 
-// Epoch is the time between two checkpoints, as its end is worked on.
+// Epoch is the time between two checkpoints. At its end the stream and the parts each add what they know.
 type Epoch struct {
 	Number uint64          // from 1 in each session
 	Order  core.Protection // when the epoch ended
+
+	InputQueued bool           // from Stopping on: an incoming packet may have reached QEMU during the pause
+	DiskWrites  uint64         // from Stopped on: how many the guest has made
+	Answer      wire.Committed // from Commit on: the backup's acknowledgement; zero if there was nothing to commit
 }
 
-// Part is something outside the guest's memory that has to agree with the checkpoints: what the
-// guest sends, what is sent to it, and later its disks.
+// Part is something outside the guest's memory that must agree with the checkpoints: its output, its disks, its incoming packets.
 type Part interface {
-	// Ready is called before the first copy: whatever a session needs is set up here, or fails here.
+	// Ready sets up what a session needs, before the first copy.
 	Ready(o core.Protection) error
-	// Stopping is called before the guest is stopped.
+	// Stopping is called before the guest is paused.
 	Stopping(e *Epoch)
-	// Stopped is called while the guest stands still: what the part has belongs to this epoch.
+	// Stopped is called while the guest is paused: all that the part has so far belongs to this epoch.
 	Stopped(e *Epoch) error
-	// Resumed is called when QEMU was told to let the guest run on, or the checkpoint has failed.
+	// Resumed is called when QEMU was told to resume the guest, or the checkpoint has failed.
 	Resumed(e *Epoch)
 	// Committed is called when the backup holds the checkpoint of the epoch.
 	Committed(e *Epoch) error
-	// Over is called at the end of a session. gone: the guest is on its way to the backup.
+	// Over is called at the end of a session. gone: the backup is about to take the guest over.
 	Over(gone bool)
-	// Remove removes what this session or an earlier process has left: the guest is not protected.
+	// Remove removes what this session or an earlier process has left, because the guest is not protected.
 	Remove()
 }
 
-// session protects the guest until something fails or its generation is over. Afterwards the guest
-// runs outside of any session and its output is as held as it was; or it has ended here; or it stands
-// still until its backup has restored it.
+// NoPart is embedded by a Part that has nothing to do in some of these steps.
+type NoPart struct{}
+
+// Stopping does nothing.
+func (NoPart) Stopping(*Epoch) {}
+
+// Stopped does nothing.
+func (NoPart) Stopped(*Epoch) error { return nil }
+
+// Resumed does nothing.
+func (NoPart) Resumed(*Epoch) {}
+
+// Over does nothing.
+func (NoPart) Over(bool) {}
+
+// Remove does nothing.
+func (NoPart) Remove() {}
+
+// session protects the guest until something fails or the generation is over. Afterwards the guest runs outside of any session, with
+// its output still buffered; or it has ended here; or it stays paused until its backup has restored it.
 func (p *Primary) session(o core.Protection) error {
 	err := p.checkpoints(o)
 	now := p.Cluster.Order()
@@ -90,6 +110,7 @@ func (p *Primary) session(o core.Protection) error {
 	return err
 }
 
+// checkpoints makes the first copy, reports the guest as protected after the first commit, and runs epochs until one fails.
 func (p *Primary) checkpoints(o core.Protection) error {
 	if err := p.Stream.Connect(o); err != nil {
 		return err
@@ -114,8 +135,8 @@ func (p *Primary) checkpoints(o core.Protection) error {
 	return protected.Refused()
 }
 
-// epoch is the life of one epoch: the guest runs, stands still for its checkpoint, and runs on
-// while the backup commits it. Only then the parts let go what belongs to the epoch.
+// epoch is the life of one epoch: the guest runs, is paused for its checkpoint, and resumes while the backup commits it. Only after
+// the commit do the parts release what belongs to the epoch.
 func (p *Primary) epoch(n uint64) error {
 	if err := p.Stream.Run(); err != nil {
 		return err
@@ -153,10 +174,9 @@ func (p *Primary) epoch(n uint64) error {
 	return err
 }
 
-// handOver makes the backup the owner. The guest stands still, its last checkpoint is committed and
-// its output has gone: nothing is lost. Without an answer in time the guest runs on here with its
-// output held. That is right whatever the cluster has decided: if the backup has taken over, no
-// commit comes any more, and no output leaves.
+// handOver makes the backup the owner. The guest is paused, its last checkpoint is committed and its output released, so nothing is
+// lost. Without an answer in time the guest resumes here, with buffered output. That is safe whatever the cluster has decided: if the
+// backup has taken over, it commits nothing more, and no output leaves.
 func (p *Primary) handOver(e *Epoch) error {
 	o := e.Order
 	err := p.Stream.HandOver(core.Command{

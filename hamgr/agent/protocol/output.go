@@ -4,7 +4,7 @@ import "github.com/hamgr/hamgr/hamgr/core"
 
 // Network is what stands between a guest and the network on its host: a buffer, which holds output
 // until its checkpoint is committed, and a gate, which is open for as long as this host has a lease.
-// After an error the output is as held as before, or more.
+// After an error the output is as buffered as before, or more.
 type Network interface {
 	// Buffer sets up the buffer, open. It does nothing if there is one.
 	Buffer() error
@@ -15,7 +15,7 @@ type Network interface {
 	// Hold begins to hold. Held says whether the buffer holds.
 	Hold() error
 	Held() bool
-	// EndEpoch is called while the guest stands still: what it has sent belongs to this epoch.
+	// EndEpoch is called while the guest is paused: what it has sent belongs to this epoch.
 	EndEpoch(e *Epoch) error
 	// Release lets the output of an epoch go, if the backup can still be trusted to have committed it
 	// as the guest's backup. Else it is an error, and what has not gone is held.
@@ -38,6 +38,7 @@ type Network interface {
 //	        started elsewhere when it is lost
 //	cut     nothing passes; only an order of the cluster changes that
 type Output struct {
+	NoPart // at the end of a session, output stays buffered until the cluster has decided
 	Network
 	Cluster Cluster
 	told    core.Mode // the mode of which the cluster was told last
@@ -54,9 +55,6 @@ func (o *Output) Ready(order core.Protection) (err error) {
 	}
 	return err
 }
-
-// Stopping does nothing: output needs no preparation.
-func (o *Output) Stopping(*Epoch) {}
 
 // Stopped ends the epoch of what is held. The first checkpoint and a change of mode begin or end
 // the holding.
@@ -77,9 +75,6 @@ func (o *Output) Stopped(e *Epoch) (err error) {
 	}
 	return err
 }
-
-// Resumed does nothing: what the guest sends from now on belongs to the next epoch already.
-func (o *Output) Resumed(*Epoch) {}
 
 // Committed releases the epoch, and follows the operator's wish for another mode.
 func (o *Output) Committed(e *Epoch) error {
@@ -113,9 +108,6 @@ func (o *Output) changeMode(order core.Protection) {
 	}
 	o.Cluster.Tell(c)
 }
-
-// Over leaves the output as it is: held, until the cluster has decided.
-func (o *Output) Over(bool) {}
 
 // Remove gives the guest its network back.
 func (o *Output) Remove() { o.Clear() }

@@ -16,7 +16,7 @@ type Cluster interface {
 	Await(o *core.Protection) bool
 	// Propose asks the managers once. Of an error, core.Refused says whether it is their answer.
 	Propose(c core.Command) error
-	// Tell proposes beside the caller, again and again until the managers have answered.
+	// Tell proposes in the background, again and again until the managers have answered.
 	Tell(c core.Command) Answer
 	// Pause is the time between two attempts to Propose. It returns false when this process is to end.
 	Pause() bool
@@ -69,7 +69,7 @@ type Primary struct {
 	// nil: it was not.
 	Restored *core.Command
 
-	moved bool   // the guest stands still since it was handed over
+	moved bool   // the guest has been paused since it was handed over
 	sent  uint64 // generation of the last session
 }
 
@@ -90,7 +90,7 @@ func (p *Primary) Run() {
 		case Fence:
 			p.Machine.End()
 			return
-		case Keep: // its output is as held as it was
+		case Keep: // its output is as buffered as it was
 		case Stop:
 			p.runOn()
 			p.Output.Leave()

@@ -12,16 +12,16 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// takesBeside is an error if the backup would not give it to the guest.
-func (s *stream) takesBeside() error {
-	if s.accepted.Beside || !slices.ContainsFunc(s.disks, func(d domain.Disk) bool { return domain.IsBeside(d.Target) }) {
+// backupTakesFirmware returns an error if the backup is too old to restore the guest's NVRAM and TPM state.
+func (s *session) backupTakesFirmware() error {
+	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domain.Disk) bool { return domain.IsBeside(d.Target) }) {
 		return nil
 	}
 	return fmt.Errorf("hamgr on %s does not know what to do with the guest's UEFI variables and its TPM; upgrade it", s.order.Backup)
 }
 
-// tpm is what the guest's emulated TPM keeps, on its way to the backup. swtpm replaces its file before the guest hears what has come of a
-// command. So who looks at the end of an epoch, after that of the output, finds all that anybody was told of.
+// tpm sends the state of the guest's emulated TPM to the backup. swtpm replaces its file before it answers the guest's command. So a
+// look at the end of an epoch, after the output's end, finds every state that the guest has acknowledged.
 type tpm struct {
 	path    string // empty: the guest has none
 	disk    int    // its place among the session's disks

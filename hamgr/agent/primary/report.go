@@ -1,0 +1,87 @@
+package primary
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// reporter sends a primary's commands to the cluster.
+type reporter struct {
+	of      *guest
+	silence func(generation uint64) // closes the gate for the rest of that generation
+
+	mu      sync.Mutex // guards closed
+	closed  bool
+	senders sync.WaitGroup
+}
+
+// keepPromise closes the gate before a command promises that the guest sends nothing: another host may run it from then on.
+func (r *reporter) keepPromise(c core.Command) {
+	if c.CannotEmit || c.Stopped {
+		r.silence(c.Generation)
+	}
+}
+
+// Propose asks the managers once.
+func (r *reporter) Propose(c core.Command) error {
+	g := r.of
+	r.keepPromise(c)
+	if c.Stopped {
+		if err := g.node.Changes.Copied(*g.Order()); err != nil {
+			g.log.Warn("without the cluster, this host might start a guest that runs elsewhere", "err", err)
+		}
+	}
+	err := g.node.Propose(g.lifetime, g.fate.known().explain(c))
+	if err != nil && !core.Refused(err) {
+		g.log.Warn("the managers did not answer, trying again", "command", c.Kind, "err", err)
+	}
+	return err
+}
+
+// Pause is the time between two attempts to Propose.
+func (r *reporter) Pause() bool { return node.Sleep(r.of.lifetime, node.Pause) == nil }
+
+// Tell proposes c in the background, again and again until the managers have answered.
+func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, func() {}) }
+
+func (r *reporter) tellThen(c core.Command, answered func()) *answer {
+	a := &answer{}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return a
+	}
+	r.senders.Go(func() {
+		defer answered()
+		r.keepPromise(c)
+		if err := r.of.node.Tell(r.of.lifetime, r.of.fate.known().explain(c)); core.Refused(err) {
+			a.refused.Store(&err)
+		}
+	})
+	return a
+}
+
+// close takes no more commands, ends the job's lifetime, and waits for those under way.
+func (r *reporter) close(end context.CancelFunc) {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+	end()
+	r.senders.Wait()
+}
+
+// answer is that of the managers to a command.
+type answer struct{ refused atomic.Pointer[error] }
+
+// Refused is why they refused it; nil while there is no answer, and when they agreed.
+func (a *answer) Refused() error {
+	if err := a.refused.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
