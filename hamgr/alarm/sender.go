@@ -157,10 +157,7 @@ func (q *queue) add(n Notice) (dropped int) {
 		q.list = newest(q.list)
 		dropped, q.limit = before-len(q.list), max(queueLength, 2*len(q.list))
 	}
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(q.wake)
 	return dropped
 }
 

@@ -215,40 +215,33 @@ func halves(text string) (what, do string) {
 }
 
 // disks says from which files a guest ran last, and changeDisks from which it is started next.
-func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) { return s.disksOf(r, nil) }
-
-func (s *Server) changeDisks(r *http.Request, q client.DisksRequest) (any, error) {
-	return s.disksOf(r, &q)
+func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
+	return onItsHost(s, r, hosts.Host.Disks, nil)
 }
 
-func (s *Server) disksOf(r *http.Request, q *client.DisksRequest) (any, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
-	defer cancel()
-	name, node := r.PathValue("domain"), s.Node
-	if !r.URL.Query().Has("here") {
-		var err error
-		if node, err = s.hostOf(ctx, s.Cluster.State(), name); err != nil {
-			return nil, err
-		}
-	}
-	return s.host(node).Disks(ctx, name, q)
+func (s *Server) changeDisks(r *http.Request, q client.DisksRequest) (any, error) {
+	return onItsHost(s, r, hosts.Host.Disks, &q)
 }
 
 // tuning says what would shorten a guest's pauses, and tune changes that in its definition.
-func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) { return s.tuneGuest(r, nil) }
+func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
+	return onItsHost(s, r, hosts.Host.Tune, nil)
+}
 
-func (s *Server) tune(r *http.Request, q client.TuneRequest) (any, error) { return s.tuneGuest(r, &q) }
+func (s *Server) tune(r *http.Request, q client.TuneRequest) (any, error) {
+	return onItsHost(s, r, hosts.Host.Tune, &q)
+}
 
-// tuneGuest has the host that has the guest do it. Whoever is asked with ?here answers for itself.
-func (s *Server) tuneGuest(r *http.Request, q *client.TuneRequest) (any, error) {
+// onItsHost passes a request to the host that has the guest. A host that is asked with ?here answers for itself.
+func onItsHost[Q, A any](s *Server, r *http.Request, ask func(hosts.Host, context.Context, string, *Q) (A, error), q *Q) (A, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
 	name, node := r.PathValue("domain"), s.Node
 	if !r.URL.Query().Has("here") {
 		var err error
 		if node, err = s.hostOf(ctx, s.Cluster.State(), name); err != nil {
-			return nil, err
+			return *new(A), err
 		}
 	}
-	return s.host(node).Tune(ctx, name, q)
+	return ask(s.host(node), ctx, name, q)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // machine is the replicated state. Raft's one applying goroutine writes, anybody reads:
@@ -82,15 +83,7 @@ func (m *machine) publish(s *core.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for ch := range m.watchers {
-		pulse(ch)
-	}
-}
-
-// pulse leaves at most one pulse waiting in ch, a channel of capacity 1.
-func pulse(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
+		wait.Notify(ch)
 	}
 }
 

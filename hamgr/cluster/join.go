@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -239,10 +240,7 @@ func (c *Cluster) Register(ctx context.Context, forward forwarder) error {
 // Report has the cluster know what somebody should mend on this node; empty: nothing.
 func (c *Cluster) Report(problem string) {
 	if old := c.problem.Swap(&problem); old == nil || *old != problem {
-		select {
-		case c.reported <- struct{}{}:
-		default:
-		}
+		wait.Notify(c.reported)
 	}
 }
 

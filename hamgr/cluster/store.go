@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -306,37 +306,15 @@ const (
 // nothing, and a follower would not learn that it is to restore a guest. Without this process they go on.
 type disk struct {
 	*wal.WAL
-	dir     string
-	end     func(why string) // this process
-	pending atomic.Int32     // writes
-	begun   atomic.Uint64    // writes
+	dir    string
+	end    func(why string) // this process
+	writes wait.Watchdog
 }
 
-func (d *disk) during(write func() error) error {
-	d.begun.Add(1)
-	d.pending.Add(1)
-	defer d.pending.Add(-1)
-	return write()
-}
-
-// watch ends the process when a write hangs. It counts ticks and does not look at a clock: a process that stood
-// still itself has counted none.
+// watch ends the process when a write hangs.
 func (d *disk) watch(stop <-chan struct{}, tick <-chan time.Time) {
-	last, ticks := uint64(0), 0
-	for {
-		select {
-		case <-stop:
-			return
-		case <-tick:
-		}
-		if begun := d.begun.Load(); d.pending.Load() == 0 || begun != last {
-			last, ticks = begun, 0
-			continue
-		}
-		if ticks++; ticks >= hangTicks {
-			d.end(fmt.Sprintf("the disk hangs: a write in %s has not returned for %v; hamgr exits, so that the other hosts continue without this one; check the disk", d.dir, hangTicks*hangTick))
-			return
-		}
+	if d.writes.Hangs(stop, tick, hangTicks) {
+		d.end(fmt.Sprintf("the disk hangs: a write in %s has not returned for %v; hamgr exits, so that the other hosts continue without this one; check the disk", d.dir, hangTicks*hangTick))
 	}
 }
 
@@ -349,7 +327,7 @@ func (c *Cluster) watchDisk() {
 // StoreLogs is raft.LogStore's. Once raft-wal could not begin the next segment, it refuses all entries until it is
 // opened again.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	err := d.during(func() error { return d.WAL.StoreLogs(logs) })
+	err := d.writes.During(func() error { return d.WAL.StoreLogs(logs) })
 	if errors.Is(err, wal.ErrSealed) {
 		d.end(fmt.Sprintf("the log in %s could not be continued in a new file, see the error before this one; hamgr exits, and continues with its log when it is started again", d.dir))
 	}
@@ -358,17 +336,17 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange is raft.LogStore's.
 func (d *disk) DeleteRange(first, last uint64) error {
-	return d.during(func() error { return d.WAL.DeleteRange(first, last) })
+	return d.writes.During(func() error { return d.WAL.DeleteRange(first, last) })
 }
 
 // Set is raft.StableStore's.
 func (d *disk) Set(key, value []byte) error {
-	return d.during(func() error { return d.WAL.Set(key, value) })
+	return d.writes.During(func() error { return d.WAL.Set(key, value) })
 }
 
 // SetUint64 is raft.StableStore's.
 func (d *disk) SetUint64(key []byte, value uint64) error {
-	return d.during(func() error { return d.WAL.SetUint64(key, value) })
+	return d.writes.During(func() error { return d.WAL.SetUint64(key, value) })
 }
 
 // endProcess does not wait for a journal that is on the same disk.

@@ -173,7 +173,7 @@ func TestDiskHangs(t *testing.T) {
 	go func() { defer close(over); d.watch(stop, tick) }()
 	// write lasts for some ticks, if the process does not end before.
 	write := func(ticks int) {
-		_ = d.during(func() error {
+		_ = d.writes.During(func() error {
 			for range ticks {
 				select {
 				case tick <- time.Time{}:
@@ -215,8 +215,9 @@ func TestWritesAreWatched(t *testing.T) {
 		func() error { return stable.Set([]byte("a"), []byte("b")) },
 		func() error { return stable.SetUint64([]byte("c"), 1) },
 	} {
-		if err := write(); err != nil || s.wal.begun.Load() != uint64(i+1) || s.wal.pending.Load() != 0 {
-			t.Errorf("write %d: %d were seen, %d go on, %v", i, s.wal.begun.Load(), s.wal.pending.Load(), err)
+		err := write()
+		if begun, pending := s.wal.writes.Calls(); err != nil || begun != uint64(i+1) || pending != 0 {
+			t.Errorf("write %d: %d were seen, %d go on, %v", i, begun, pending, err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (g groups) add(p Protection, now time.Time) {
 		take("", p.Backup)
 		take(p.Primary, p.Backup)
 	}
-	if p.Phase == Syncing || p.Phase == Recovering || p.Phase == Solo && recent(p.Since, now) {
+	if p.Phase == Syncing || p.Phase == Recovering || p.Phase == Solo && within(backoff, p.Since, now) {
 		take("", "")
 	}
 }
@@ -114,7 +114,7 @@ func (g groups) needsAttention(p Protection) bool {
 
 // turnedDown says that a better host has refused the replica of p, or failed, a short while ago.
 func (p Protection) turnedDown(now time.Time) bool {
-	return !p.TurnedDownAt.IsZero() && now.Sub(p.TurnedDownAt).Abs() < separateAgain
+	return within(separateAgain, p.TurnedDownAt, now)
 }
 
 // shouldSeparate says that one failure would bring p onto one host with another guest of its
@@ -136,7 +136,7 @@ func (d *decider) shouldSeparate(p Protection) bool {
 // one. Only one guest of a group is without a replica for that at a time.
 func (d *decider) separate(p Protection) decision {
 	if d.groups.other(p, "", "") != "" {
-		return decision{why: d.isProtected(p), separating: true}
+		return decision{why: d.protectedReason(p), separating: true}
 	}
 	where, _ := d.placement.choose(p)
 	between := seat{group: p.AntiAffinity}

@@ -3,6 +3,7 @@ package core
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/shell"
@@ -47,9 +48,8 @@ func apply(s *State, c Command) (event Event, changed bool, err error) {
 }
 
 // trouble is the guest's own, for people: nothing is done.
-func trouble(s *State, c Command) (Event, error) {
-	p, err := current(*s, c)
-	return Event{Domain: p.Domain, Node: p.Primary, Generation: p.Generation}, err
+func trouble(_ *State, p *Protection, _ Command) (Event, bool, error) {
+	return Event{Node: p.Primary}, true, nil
 }
 
 // register takes a node in, or notes its new address. The same registration again, as
@@ -83,13 +83,13 @@ func register(s *State, c Command) (Event, bool, error) {
 	}
 	s.Nodes = with(s.Nodes, n.Name, n)
 	if old.Boot != n.Boot {
-		forgetKeeper(s, n.Name)
+		forgetResyncSource(s, n.Name)
 	}
 	return Event{Node: n.Name}, true, nil
 }
 
-// forgetKeeper is for a host that has booted, and may have lost what was in its page cache. It is no longer a resync source.
-func forgetKeeper(s *State, node string) {
+// forgetResyncSource is for a host that has booted, and may have lost what was in its page cache. It is no longer a resync source.
+func forgetResyncSource(s *State, node string) {
 	for name, p := range s.Protections {
 		spoilt := p.Spare.Node == node && !p.Spare.durable()
 		if p.Keeper == node || spoilt {
@@ -164,18 +164,13 @@ func protect(s *State, c Command) (Event, error) {
 }
 
 func checkNew(s State, p Protection) error {
-	if err := checkOrder(s, p); err != nil {
-		return err
-	}
-	if p.Pinned != "" {
-		if err := checkBackup(s, p, p.Pinned); err != nil {
-			return err
+	err := checkOrder(s, p)
+	for _, node := range []string{p.Pinned, p.Backup} {
+		if err == nil && node != "" {
+			err = checkBackup(s, p, node)
 		}
 	}
-	if p.Backup == "" {
-		return nil
-	}
-	return checkBackup(s, p, p.Backup)
+	return err
 }
 
 // checkOrder is of all but the backup.
@@ -222,22 +217,18 @@ func checkOptions(p Protection) error {
 
 // checkBackup says why node cannot hold the replica of p, as far as the state knows.
 func checkBackup(s State, p Protection, node string) error {
-	if _, ok := s.Nodes[node]; !ok {
+	switch n, known := s.Nodes[node]; {
+	case !known:
 		return unknownNode(node)
-	}
-	if s.Nodes[node].Witness {
+	case n.Witness:
 		return fmt.Errorf("%w: %s is a witness, and takes no guests; choose a host", ErrBadCommand, node)
-	}
-	if s.Nodes[node].Leaving {
+	case n.Leaving:
 		return fmt.Errorf("%w: %s is about to stop; choose another, or wait until it is back", ErrBadCommand, node)
-	}
-	if s.Nodes[node].Drained {
+	case n.Drained:
 		return fmt.Errorf("%w: %s is drained; hamgr undrain %s first, or choose another", ErrBadCommand, node, node)
-	}
-	if node == p.Primary {
+	case node == p.Primary:
 		return fmt.Errorf("%w: %s runs %q, its backup must be another node", ErrBadCommand, node, p.Domain)
-	}
-	if p.Pinned != "" && p.Pinned != node {
+	case p.Pinned != "" && p.Pinned != node:
 		return fmt.Errorf("%w: %q may have its backup on %s only, not on %s", ErrBadCommand, p.Domain, p.Pinned, node)
 	}
 	return nil
@@ -326,9 +317,5 @@ func with[V any](m map[string]V, key string, value V) map[string]V {
 
 // appended is events plus e, in its own memory, no longer than eventsKept.
 func appended(events []Event, e Event) []Event {
-	if extra := len(events) + 1 - eventsKept; extra > 0 {
-		events = events[extra:]
-	}
-	next := make([]Event, 0, len(events)+1)
-	return append(append(next, events...), e)
+	return slices.Concat(events[max(0, len(events)+1-eventsKept):], []Event{e})
 }

@@ -45,9 +45,9 @@ func init() { // a table that is initialized with its declaration must not name 
 		Protect:      {apply: always(protect)},
 		Unprotect:    {apply: always(unprotect)},
 		RestoreState: {apply: always(reinstate), newOwner: true},
-		WantMode:     {apply: always(changeMode)},
-		SetMode:      {apply: always(changeMode)},
-		Change:       {apply: always(changeOptions)},
+		WantMode:     {apply: ofGuest(changeMode)},
+		SetMode:      {apply: ofGuest(changeMode)},
+		Change:       {apply: ofGuest(changeOptions)},
 
 		// The phases of its protection.
 		Assign:         {step: step{from: []Phase{Solo}, to: Syncing, raises: true, change: assign}, urgency: 12},
@@ -65,18 +65,18 @@ func init() { // a table that is initialized with its declaration must not name 
 		BootSpare:      {step: step{from: []Phase{Lost}, to: Recovering, raises: true, change: bootSpare}, newOwner: true, since: 2},
 
 		// What hosts report of it.
-		SpareGone:         {apply: spareGone, since: 2},
-		SpareFound:        {apply: spareFound, since: 3},
+		SpareGone:         {apply: ofGuest(spareGone), since: 2},
+		SpareFound:        {apply: ofGuest(spareFound), since: 3},
 		DisksOlder:        {apply: noteDisks, since: 4},
 		DisksNewest:       {apply: noteDisks, since: 4},
-		Trouble:           {apply: always(trouble)},
-		ProbeFailed:       {apply: note},
-		ProbePassed:       {apply: note},
-		Together:          {apply: note, urgency: 14},
-		Apart:             {apply: note, urgency: 15},
-		Suspended:         {apply: noteSuspended},
-		Resumed:           {apply: noteSuspended},
-		HostBooted:        {apply: noteBooted},
+		Trouble:           {apply: ofGuest(trouble)},
+		ProbeFailed:       {apply: ofGuest(note)},
+		ProbePassed:       {apply: ofGuest(note)},
+		Together:          {apply: ofGuest(note), urgency: 14},
+		Apart:             {apply: ofGuest(note), urgency: 15},
+		Suspended:         {apply: ofGuest(noteSuspended)},
+		Resumed:           {apply: ofGuest(noteSuspended)},
+		HostBooted:        {apply: ofGuest(noteBooted)},
 		CopyFound:         {apply: noteCopy},
 		CopyGone:          {apply: noteCopy},
 		AutostartNoted:    {apply: silently(noteAutostart)},
@@ -116,6 +116,20 @@ func always(apply func(*State, Command) (Event, error)) handler {
 	return func(s *State, c Command) (Event, bool, error) {
 		e, err := apply(s, c)
 		return e, err == nil, err
+	}
+}
+
+// ofGuest is for commands that change the protection of one guest without a new phase. p is a copy, and is stored afterwards.
+func ofGuest(change func(s *State, p *Protection, c Command) (e Event, changed bool, err error)) handler {
+	return func(s *State, c Command) (Event, bool, error) {
+		p, err := current(*s, c)
+		if err != nil {
+			return Event{}, false, err
+		}
+		e, changed, err := change(s, &p, c)
+		s.Protections = with(s.Protections, p.Domain, p) // Apply drops the state after an error
+		e.Domain, e.Generation = p.Domain, p.Generation
+		return e, changed, err
 	}
 }
 

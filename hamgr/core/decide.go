@@ -17,6 +17,9 @@ const (
 	justHeard = 50 * time.Millisecond
 )
 
+// In the commands below, Command.Backup is the host that the command is about: the new backup (Assign), the backup to blame (GoSolo), the
+// host with newer disks (GiveBack), or the host that boots the guest (Restart). CannotEmit says that the old primary is fenced.
+
 // Decide returns what the leader should propose, the most urgent command first. The same input gives the same answer. Each command
 // is right on its own, so it is safe to propose only some of them. Two kinds are not for Apply: Ask is a question to a host, whose
 // answer comes back in View.Unfit; ManagerAdded and ManagerRemoved are for Raft.
@@ -60,13 +63,13 @@ func decide(s State, v View, explained string) *decider {
 	d := &decider{state: s, view: v, nodes: make(map[string]*host, len(s.Nodes)), explained: explained}
 	var pending []string
 	for name, p := range s.Protections {
-		if !d.take(name, d.afterFailure(&p)) && (d.needsMaintenance(&p) || name == explained) {
+		if !d.record(name, d.afterFailure(&p)) && (d.needsMaintenance(&p) || name == explained) {
 			pending = append(pending, name)
 		}
 	}
 	slices.Sort(pending) // each takes room from the next, and the result must not depend on the order of a map
 	for _, name := range pending {
-		d.take(name, d.maintain(s.Protections[name]))
+		d.record(name, d.maintain(s.Protections[name]))
 	}
 	if d.placement != nil {
 		d.out = append(d.out, d.placement.questions...)
@@ -80,8 +83,8 @@ func decide(s State, v View, explained string) *decider {
 	return d
 }
 
-// take adds the command of a decision to the result, and reports whether it has one. Of the reasons, the first counts.
-func (d *decider) take(guest string, next decision) bool {
+// record adds the command of a decision to the result, and reports whether it has one. Of the reasons, the first counts.
+func (d *decider) record(guest string, next decision) bool {
 	if guest == d.explained && d.waitsFor == nil {
 		d.waitsFor = next.why
 	}
@@ -94,7 +97,7 @@ func (d *decider) take(guest string, next decision) bool {
 // host is a node as the leader sees it. A guest without a backup has the zero value for it.
 type host struct {
 	Node
-	dead  bool
+	dead  bool   // its hamgr was declared dead; the host and its guests may still run
 	cause string // of its death
 }
 
@@ -102,7 +105,9 @@ func (d *decider) host(name string) *host {
 	h := d.nodes[name]
 	if h == nil {
 		h = &host{Node: d.state.Nodes[name]}
-		h.cause, h.dead = deadCause(d.view, name)
+		if name != "" {
+			h.dead, h.cause = d.view.Dead(name)
+		}
 		d.nodes[name] = h
 	}
 	return h
@@ -111,13 +116,13 @@ func (d *decider) host(name string) *host {
 // afterFailure decides what follows when a guest has lost its primary or its replica.
 func (d *decider) afterFailure(p *Protection) decision {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
-	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode)
+	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode) // State.replicaGone, without a second lookup
 	switch {
 	case primary.dead && p.Phase == Protected && !replicaGone:
 		return d.failOver(*p)
 	case primary.dead:
 		return d.withoutReplica(*p)
-	case backup.dead && d.view.unheard(p.Primary) >= justHeard:
+	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
 		return wait("waiting for a heartbeat of %s, which may have failed with %s", p.Primary, p.Backup)
 	case backup.dead:
 		return propose(*p, Command{Kind: GoSolo, Backup: p.Backup, Cause: backup.cause})
@@ -150,7 +155,7 @@ func (p Protection) buffersOutput() bool { return p.Mode.Holds() && p.WantedMode
 func (d *decider) withoutReplica(p Protection) decision {
 	cause, silence := d.host(p.Primary).cause, d.view.HostSilence(p.Primary)
 	fenced := p.OnLoss == OnLossRestart && !p.Function && d.view.leaseExpired(p.Primary)
-	previousLives := p.Former != "" && !d.host(p.Former).dead
+	previousLives := p.Former != "" && !d.host(p.Former).dead // the previous primary, which has kept its copy
 	switch {
 	case fenced && previousLives: // the new primary has died during a restore
 		c := Command{Kind: GiveBack, Cause: cause, CannotEmit: true}
@@ -164,7 +169,7 @@ func (d *decider) withoutReplica(p Protection) decision {
 		return propose(p, Command{Kind: MarkLost, Cause: cause})
 	case p.Phase == Protected:
 		return waitWithoutReplica(p)
-	case silence == 0: // only its hamgr is dead, so the guest may run there
+	case silence == 0: // its kernel still answers, so the guest may run there
 		return wait("waiting for %[1]s, which must run it: %s; start hamgr on %[1]s, or switch %[1]s off", p.Primary, cause)
 	}
 	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
@@ -178,7 +183,7 @@ func waitWithoutReplica(p Protection) decision {
 func (d *decider) needsMaintenance(p *Protection) bool {
 	needsHost := p.Phase == Solo || p.Phase == Lost && p.Restarts()
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
-	mayLoseReplica := p.isAlone(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
+	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
 	if needsHost || mustLeave || mayLoseReplica {
 		return true
 	}
@@ -212,7 +217,7 @@ func (d *decider) maintain(p Protection) (next decision) {
 // solo finds a backup.
 func (d *decider) solo(p Protection) decision {
 	switch {
-	case p.isAlone(d.view.Now):
+	case p.soloOrdered(d.view.Now):
 		return wait("nothing until %s: it runs without a replica, as ordered; hamgr protect %s ends that", moment(p.Alone), shell.Arg(p.Domain))
 	case p.Suspended: // QEMU copies only a guest that runs
 		return wait("nothing: it is suspended, and gets a replica when it runs again")
@@ -226,8 +231,8 @@ func (d *decider) solo(p Protection) decision {
 
 // syncing abandons a full copy when the resync source is back, which needs only the changed blocks.
 func (d *decider) syncing(p Protection) decision {
-	if !p.isAlone(d.view.Now) && d.placement.keeperIsBack(p) {
-		d.placement.take(p, p.Keeper)
+	if !p.soloOrdered(d.view.Now) && d.placement.resyncSourceIsBack(p) {
+		d.placement.reserve(p, p.Keeper)
 		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back, and has the guest's disks but for what was written since"})
 	}
 	if cause := d.replicaMustGo(p); cause != "" {
@@ -240,7 +245,7 @@ func (d *decider) syncing(p Protection) decision {
 // at once, and not while the guest is about to need it.
 func (d *decider) replicaMustGo(p Protection) (cause string) {
 	switch backup := d.host(p.Backup); {
-	case p.isAlone(d.view.Now):
+	case p.soloOrdered(d.view.Now):
 		return "it is to run without a replica until " + moment(p.Alone)
 	case backup.Leaving:
 		return p.Backup + " is about to stop"
@@ -261,7 +266,7 @@ func (d *decider) protected(p Protection) decision {
 		return propose(p, Command{Kind: GoSolo, Cause: cause})
 	}
 	primary := d.host(p.Primary)
-	canMove := d.view.alive(p.Backup) && !recent(p.MoveFailedAt, d.view.Now)
+	canMove := d.view.alive(p.Backup) && !within(backoff, p.MoveFailedAt, d.view.Now)
 	switch {
 	case primary.Leaving && canMove: // there is no time for a better replica
 		return propose(p, Command{Kind: Move, Cause: p.Primary + " is about to stop"})
@@ -271,10 +276,10 @@ func (d *decider) protected(p Protection) decision {
 	case !primary.Usable() && canMove:
 		return propose(p, Command{Kind: Move, Cause: p.Primary + " is drained"})
 	}
-	return decision{why: d.isProtected(p)}
+	return decision{why: d.protectedReason(p)}
 }
 
-func (d *decider) isProtected(p Protection) reason {
+func (d *decider) protectedReason(p Protection) reason {
 	if p.WantedMode != "" {
 		return wait("%s is changing the mode to %s", p.Primary, p.WantedMode).why
 	}
@@ -332,7 +337,7 @@ func (d *decider) restart(p Protection) decision {
 		}
 	case anywhere && fenced:
 		if host, ok := d.placement.chooseForRestart(p); ok {
-			c.Backup, c.CannotEmit = host, !p.Stopped
+			c.Backup, c.CannotEmit = host, !p.Stopped // without a confirmed stop, the fence is the expired lease
 			return propose(p, c)
 		}
 	}

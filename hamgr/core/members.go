@@ -91,14 +91,10 @@ func SetManagers(s *State, index uint64, managers map[string]string) {
 	if maps.Equal(s.Managers, managers) {
 		return
 	}
-	if !sameNames(s.Managers, managers) {
+	if !slices.Equal(s.Voters(), slices.Sorted(maps.Keys(managers))) {
 		s.ManagersIndex = index
 	}
 	s.Managers = maps.Clone(managers)
-}
-
-func sameNames(a, b map[string]string) bool {
-	return slices.Equal(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b)))
 }
 
 // Voters are the names of the managers, in order.

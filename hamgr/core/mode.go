@@ -51,26 +51,18 @@ func checkMode(m Mode) error {
 
 // changeMode asks for a mode, or puts it in force. Where nothing is to be changed by the
 // primary, outside of a session, it is in force at once.
-func changeMode(s *State, c Command) (Event, error) {
-	p, err := current(*s, c)
-	if err == nil {
-		err = checkMode(c.Mode)
-	}
-	if err != nil {
-		return Event{}, err
-	}
+func changeMode(s *State, p *Protection, c Command) (Event, bool, error) {
+	err := checkMode(c.Mode)
 	switch {
+	case err != nil:
 	case c.Mode != p.Mode && (c.Mode == ModeRestart || p.Mode == ModeRestart):
-		if err := p.changeReplica(*s, c); err != nil {
-			return Event{}, err
-		}
+		err = p.changeReplica(*s, c)
 	case c.Kind == WantMode && (p.Phase == Syncing || p.Phase == Protected) && c.Mode != p.Mode:
 		p.WantedMode = c.Mode
 	case c.Kind == SetMode && c.Mode != p.WantedMode:
-		return Event{}, fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+		err = fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
 	default:
 		p.Mode, p.WantedMode = c.Mode, ""
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
-	return Event{Domain: p.Domain, Node: p.Primary, Target: string(c.Mode), Generation: p.Generation}, nil
+	return Event{Node: p.Primary, Target: string(c.Mode)}, true, err
 }

@@ -42,35 +42,27 @@ const LongWait = 4
 // AloneAtMost bounds the time for which a guest is left without a replica by order: nobody remembers a longer one.
 const AloneAtMost = 24 * time.Hour
 
-// isAlone says that the guest is to run without a replica at the moment. A clock that was set back does not make it longer.
-func (p Protection) isAlone(now time.Time) bool {
+// soloOrdered says that the guest is to run without a replica at the moment. A clock that was set back does not make it longer.
+func (p Protection) soloOrdered(now time.Time) bool {
 	left := p.Alone.Sub(now)
 	return !p.Alone.IsZero() && left > 0 && left <= AloneAtMost
 }
 
 // changeOptions leaves the generation as it is, so the session goes on.
-func changeOptions(s *State, c Command) (Event, error) {
-	old, err := current(*s, c)
-	if err != nil {
-		return Event{}, err
-	}
+func changeOptions(s *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Options == nil {
-		return Event{}, fmt.Errorf("%w: %s of %q does not say what", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, false, fmt.Errorf("%w: %s of %q does not say what", ErrBadCommand, c.Kind, c.Domain)
 	}
-	p := old.With(*c.Options)
-	if err := checkOptions(p); err != nil {
-		return Event{}, err
-	}
-	if (p.OnLoss == OnLossRestart) != (old.OnLoss == OnLossRestart) {
-		if err := changeOnLoss(s, &p, c.Definition); err != nil {
-			return Event{}, err
-		}
+	restarted := p.OnLoss == OnLossRestart
+	*p = p.With(*c.Options)
+	err := checkOptions(*p)
+	if err == nil && restarted != (p.OnLoss == OnLossRestart) {
+		err = changeOnLoss(s, p, c.Definition)
 	}
 	if c.Options.Alone != nil && p.Phase == Solo {
 		p.Reason = c.Cause
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
-	return Event{Domain: p.Domain, Node: p.Primary, Target: p.Backup, Generation: p.Generation}, nil
+	return Event{Node: p.Primary, Target: p.Backup}, true, err
 }
 
 // changeOnLoss is refused while a host may be restoring the guest: whether that puts a gate before the output, and what happens if it

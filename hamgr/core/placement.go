@@ -46,7 +46,7 @@ func newPlacement(s State, v View, g groups) *placement {
 func (pl *placement) choose(p Protection) (string, bool) {
 	node, ok := pl.best(p)
 	if ok {
-		pl.take(p, node)
+		pl.reserve(p, node)
 	}
 	return node, ok
 }
@@ -60,7 +60,7 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 	return node, ok
 }
 
-func (pl *placement) take(p Protection, node string) {
+func (pl *placement) reserve(p Protection, node string) {
 	pl.replicas[node]++
 	if p.Mode != ModeRestart {
 		pl.promised[node] += p.Memory
@@ -103,9 +103,9 @@ func copies(p Protection, node string) int {
 	return 1
 }
 
-// keeperIsBack says that p gets its replica sooner at the node that had it before than at the one which gets all of its
+// resyncSourceIsBack says that p gets its replica sooner at the node that had it before than at the one which gets all of its
 // disks now.
-func (pl *placement) keeperIsBack(p Protection) bool {
+func (pl *placement) resyncSourceIsBack(p Protection) bool {
 	if !slices.Contains(pl.nodes, p.Keeper) || pl.whyNot(p, p.Keeper) != "" || pl.compare(p, p.Keeper, p.Backup) >= 0 {
 		return false
 	}
@@ -128,7 +128,7 @@ func ChooseBackup(s State, v View, p Protection) (node, why string) {
 
 // whyNot says why a node could not take the replica of p, for all that is known without asking it; empty: it could.
 func (pl *placement) whyNot(p Protection, node string) string {
-	cause, dead := deadCause(pl.view, node)
+	dead, cause := pl.view.Dead(node)
 	switch {
 	case node == p.Primary:
 		return "runs it"

@@ -2,10 +2,10 @@ package core
 
 import "time"
 
-// A host that refused a guest, or failed with it, is not chosen again for refusalMemory. That time doubles after each round in which
+// A host that refused a guest, or failed with it, is not chosen again for backoff. That time doubles after each round in which
 // all hosts have refused, refusalRounds times at most.
 const (
-	refusalMemory = 5 * time.Second
+	backoff       = 5 * time.Second
 	refusalRounds = 4
 )
 
@@ -28,10 +28,8 @@ func (p Protection) refusedBy(node string, now time.Time) bool {
 
 func (p Protection) refusalsCount(now time.Time) bool {
 	rounds := max(0, p.Refusals-1) / max(1, len(p.Refused))
-	return within(refusalMemory<<min(rounds, refusalRounds), p.RefusedAt, now)
+	return within(backoff<<min(rounds, refusalRounds), p.RefusedAt, now)
 }
-
-func recent(at, now time.Time) bool { return within(refusalMemory, at, now) }
 
 // within compares the times of two clocks. A time far in the future does not count, or a clock that was set back would bar a host for as long.
 func within(d time.Duration, at, now time.Time) bool {

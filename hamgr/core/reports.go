@@ -124,9 +124,7 @@ func WhyNotDrained(s State, v View, host string) string {
 			continue
 		}
 		if p.Primary == host {
-			if p.Primary = p.Backup; p.Pinned == p.Backup {
-				p.Pinned = host
-			}
+			p.giveTo(p.Backup)
 		}
 		p.Backup = ""
 		if _, ok := pl.choose(p); ok {

@@ -64,12 +64,8 @@ func PlanRestore(saved, now State, seen []GuestReport, off ...string) (c Command
 			left[name] = why
 			continue
 		}
-		if p.Pinned == at {
-			p.Pinned = p.Primary // they have changed places
-		}
-		if p.Primary = at; p.WantedMode != "" {
-			p.Mode = p.WantedMode
-		}
+		p.giveTo(at)
+		p.Mode = cmp.Or(p.WantedMode, p.Mode)
 		p = p.withoutProgress()
 		p.DisksSince = 0
 		if now.KnowsDisks() { // nobody knows which disks the guest has had since the state was saved
@@ -174,12 +170,7 @@ func reinstate(s *State, c Command) (Event, error) {
 
 // withoutProgress is what was ordered with p, with the defaults, and without its history.
 func (p Protection) withoutProgress() Protection {
-	if p.Mode == "" {
-		p.Mode = Buffer
-	}
-	if p.Epoch == 0 {
-		p.Epoch = DefaultEpoch
-	}
+	p.Mode, p.Epoch = cmp.Or(p.Mode, Buffer), cmp.Or(p.Epoch, DefaultEpoch)
 	p.Remarks = Remarks{}
 	return p
 }

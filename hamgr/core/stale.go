@@ -72,22 +72,17 @@ func (p Protection) BootedSpare() string {
 }
 
 // spareGone records that the stale replica on a node can no longer be booted.
-func spareGone(s *State, c Command) (Event, bool, error) {
-	p, err := current(*s, c)
-	if err != nil || c.Backup == "" || p.Spare.Node != c.Backup {
-		return Event{}, false, err
+func spareGone(_ *State, p *Protection, c Command) (Event, bool, error) {
+	if c.Backup == "" || p.Spare.Node != c.Backup {
+		return Event{}, false, nil
 	}
 	p.Spare = Spare{}
-	s.Protections = with(s.Protections, p.Domain, p)
-	return Event{Domain: p.Domain, Node: c.Backup, Generation: p.Generation}, true, nil
+	return Event{Node: c.Backup}, true, nil
 }
 
 // spareFound records a stale replica that a host has found. The newest counts.
-func spareFound(s *State, c Command) (Event, bool, error) {
-	p, err := current(*s, c)
+func spareFound(_ *State, p *Protection, c Command) (Event, bool, error) {
 	switch {
-	case err != nil:
-		return Event{}, false, err
 	case c.Spare == nil || p.Phase != Lost:
 		return Event{}, false, fmt.Errorf("%w: %s of %q, which is %s", ErrWrongPhase, c.Kind, c.Domain, p.Phase)
 	case !p.LacksSpare(*c.Spare):
@@ -95,8 +90,7 @@ func spareFound(s *State, c Command) (Event, bool, error) {
 	}
 	again := p.Spare.Node == c.Spare.Node // only the reason is another one
 	p.Spare = *c.Spare
-	s.Protections = with(s.Protections, p.Domain, p)
-	return Event{Domain: p.Domain, Node: p.Spare.Node, Generation: p.Generation}, !again, nil
+	return Event{Node: p.Spare.Node}, !again, nil
 }
 
 // LacksSpare reports whether a stale replica that a host has found is news: the lost guest has no other one, or an older one.

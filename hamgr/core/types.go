@@ -123,9 +123,9 @@ type Remarks struct {
 	Refusals     int               `json:"refusals,omitempty"`      // since it was last protected
 	TurnedDownAt time.Time         `json:"turned_down_at,omitzero"` // when it last became protected after a better host had refused or failed
 
+	ColdStart bool `json:"cold_start,omitempty"` // it is being booted, without its memory
 	// Since its first commit, all output was buffered or gated by a lease. So another host may start the guest once the lease has expired.
 	OutputFenced bool `json:"output_fenced,omitempty"`
-	ColdStart    bool `json:"cold_start,omitempty"`  // it is being booted, without its memory
 	NotStarted   bool `json:"not_started,omitempty"` // it has not run on its new primary yet, so a copy there is stale
 	Stopped      bool `json:"stopped,omitempty"`     // its primary has confirmed that no copy runs there
 	Starts       int  `json:"starts,omitempty"`      // successful restarts since it was last protected

@@ -37,7 +37,7 @@ func (v View) alive(node string) bool        { return slices.Contains(v.Alive, n
 func (v View) leaseExpired(node string) bool { return v.LeaseExpired != nil && v.LeaseExpired(node) }
 func (v View) processGone(node string) bool  { return v.ProcessGone != nil && v.ProcessGone(node) }
 
-func (v View) unheard(node string) time.Duration {
+func (v View) sinceHeartbeat(node string) time.Duration {
 	if v.Unheard == nil {
 		return 0
 	}
@@ -49,12 +49,4 @@ func (v View) unfit(p Protection, node string) (why string, known bool) {
 		return "", true
 	}
 	return v.Unfit(p, node)
-}
-
-func deadCause(v View, node string) (cause string, dead bool) {
-	if node == "" {
-		return "", false
-	}
-	dead, cause = v.Dead(node)
-	return cause, dead
 }

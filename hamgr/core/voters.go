@@ -127,7 +127,7 @@ func (d *decider) witnesses() {
 		w := d.host(name)
 		c := Command{Node: &Node{Name: name}, Cause: w.cause}
 		switch {
-		case !w.Silent && w.dead && d.view.unheard(name) >= LostAfter: // a shorter silence may be a restart
+		case !w.Silent && w.dead && d.view.sinceHeartbeat(name) >= LostAfter: // a shorter silence may be a restart
 			c.Kind = WitnessSilent
 		case w.Silent && !w.dead:
 			c.Kind = WitnessHeard

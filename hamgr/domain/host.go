@@ -163,10 +163,7 @@ func (h *Host) listen() error {
 	}
 	// A driver inside this process, such as test:///, cannot be cut off and says so here.
 	_ = c.RegisterCloseCallback(func(*libvirt.Connect, libvirt.ConnectCloseReason) {
-		select {
-		case h.cut <- struct{}{}:
-		default:
-		}
+		wait.Notify(h.cut)
 	})
 	h.conn = c
 	if err := h.registerLocked(c); err != nil {

@@ -71,7 +71,8 @@ func (h *Host) LookAtDisks(ctx context.Context, name string, last LastRun, here 
 	g = client.GuestDisks{Domain: name, Node: here, Disks: []client.DiskFile{}}
 	err = h.on(ctx, name, "look at the disks of", func(d *libvirt.Domain) error {
 		now, defined, err := bothOf(d)
-		if err != nil || now != nil && isStandby(now) || now == nil && defined == nil {
+		noGuest := now != nil && isStandby(now) || now == nil && defined == nil
+		if err != nil || noGuest {
 			return err
 		}
 		r, err := runOf(d, name)
@@ -222,7 +223,7 @@ func (l diskLook) judge(g *client.GuestDisks) diskNote {
 			}
 		}
 	case l.run.id == l.note.Run, l.run.arrived: // it has taken its data along, wherever they are now
-	case l.last.Host != "" && l.last.Host != l.here && l.last.UUID == l.uuid && l.note.Generation < l.last.Generation && !l.shared:
+	case l.ranElsewhereSince() && !l.shared:
 		g.Elsewhere = l.last.Host
 		next = l.note
 	case first:
@@ -332,4 +333,9 @@ func (h *Host) UseNewest(ctx context.Context, g client.GuestDisks) error {
 		}
 	}
 	return h.redefine(ctx, g.Domain, text, t.String())
+}
+
+// ranElsewhereSince reports whether the guest has run on another host since this host's note.
+func (l diskLook) ranElsewhereSince() bool {
+	return l.last.Host != "" && l.last.Host != l.here && l.last.UUID == l.uuid && l.note.Generation < l.last.Generation
 }

@@ -115,7 +115,8 @@ func (s survey) tooLarge(from string, p client.Path) fault {
 func (s survey) alive(node string) bool {
 	_, answered := s.reports[node]
 	heard, known := s.heard[node]
-	return answered || s.older[node] || known && (heard.State == judge.Alive || heard.State == judge.Deaf || heard.State == judge.SecondPath)
+	beats := known && (heard.State == judge.Alive || heard.State == judge.Deaf || heard.State == judge.SecondPath)
+	return answered || s.older[node] || beats
 }
 
 // rows are for hamgr check on the node that has asked.

@@ -16,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // DefaultPort is Config.Port if that is 0.
@@ -100,10 +101,7 @@ func (j *joined) report(r Report) {
 }
 
 func (j *joined) tell() {
-	select {
-	case j.news <- struct{}{}:
-	default:
-	}
+	wait.Notify(j.news)
 }
 
 // again is the time between two attempts to reach hamgr.

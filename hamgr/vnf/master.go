@@ -9,6 +9,8 @@ import (
 	"math"
 	"net"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // master is the log that this side writes. Function.mu guards it.
@@ -160,10 +162,7 @@ func (f *Function) readAnswers(l *link) error {
 				return errors.New("the backup has acknowledged what it cannot have")
 			}
 			f.goOn()
-			select {
-			case l.answers <- struct{}{}:
-			default:
-			}
+			wait.Notify(l.answers)
 		case recordRefused:
 			var r refusal
 			if err := json.Unmarshal(body, &r); err != nil {

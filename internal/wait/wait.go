@@ -15,3 +15,11 @@ func For(ctx context.Context, d time.Duration) error {
 		return nil
 	}
 }
+
+// Notify wakes a goroutine that waits on c, and never waits itself. A channel with room for one value remembers the call.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -29,8 +29,8 @@ func (s *stream) tellChanges() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, changeTimeout)
-		backup := s.order.Backup
-		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, client.GuestChange{Generation: s.order.Generation, XML: now.XML})
+		backup := s.initial.Backup
+		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, client.GuestChange{Generation: s.initial.Generation, XML: now.XML})
 		cancel()
 		if err != nil && client.AsError(err).Code == client.CodeNotFound {
 			lacks, err = []string{"what was changed since, as its hamgr is older"}, nil

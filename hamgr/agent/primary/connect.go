@@ -35,7 +35,7 @@ func (s *stream) Connect(o core.Protection) error {
 	if err := s.connect(o, guestxml.Problems); err != nil {
 		return err
 	}
-	s.memory, s.confirm = s.info.MemoryBytes, s.stillBackup
+	s.memory, s.confirm = s.info.MemoryBytes, s.releaseDeadline
 	s.watches.Go(s.endWithPanic)
 	s.watches.Go(s.tellChanges)
 	return nil
@@ -44,7 +44,7 @@ func (s *stream) Connect(o core.Protection) error {
 // open begins a new session, and hands it to the parts.
 func (s *stream) open(o core.Protection) {
 	s.stats.session(true)
-	s.session = &session{order: o}
+	s.session = &session{initial: o}
 	s.ctx, s.end = context.WithCancelCause(s.lifetime)
 	s.progress = progress{checkpoint: wire.NewCheckpoint(), suspended: o.Suspended, seen: s.Order()}
 	s.network.session, s.input.session, s.disks.session = s.session, s.session, s.session
@@ -55,11 +55,11 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	s.open(o)
 	s.watches.Go(s.endWithGeneration)
 	if err := node.Sleep(s.ctx, time.Until(s.notBefore)); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	var err error
 	if s.info, err = s.node.Libvirt.Lookup(s.ctx, o.Domain); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	if list := problems(s.info.Domain); len(list) > 0 { // somebody has changed it since hamgr protect
 		return fmt.Errorf("%s cannot be protected as it is now: %s", o.Domain, strings.Join(list, "; "))
@@ -68,7 +68,7 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	if g, err := s.node.Libvirt.LookAtDisks(s.ctx, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
 		return fmt.Errorf("%s goes back in time: %s; %s, or run hamgr unprotect, and hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
 	}
-	s.pausedFor()
+	s.pauseReason()
 	if err := s.machine.watchQEMU(s.info.PID); err != nil {
 		return err
 	}
@@ -79,31 +79,31 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 		return err
 	}
 	if err := s.findDisks(); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	if o.Mode == core.ModeRestart { // what the guest keeps beside its disks is copied as they are
 		list, err := s.node.Libvirt.Beside(s.ctx, s.info)
 		if err != nil {
-			return s.why(err)
+			return s.rootCause(err)
 		}
 		s.volumes = append(s.volumes, list...)
 	}
 	if err := s.network.begin(node.Taps(s.info.NICs)); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	s.machine.freeQEMU(s.ctx, false)
 	if err := errors.Join(s.node.Notes.Primary(o), s.node.Changes.Copied(o)); err != nil {
 		return err
 	}
 	if err := s.dial(); err != nil {
-		return s.why(fmt.Errorf("backup %s: %w", o.Backup, err))
+		return s.rootCause(fmt.Errorf("backup %s: %w", o.Backup, err))
 	}
 	return nil
 }
 
 // findDisks has an overlay over each disk on shared storage, so that a backup needs no copy of the whole disk.
 func (s *stream) findDisks() (err error) {
-	host, o := s.node.Libvirt, s.order
+	host, o := s.node.Libvirt, s.initial
 	if s.volumes, err = host.Disks(s.ctx, s.info); err != nil || o.CopyShared || !slices.ContainsFunc(s.volumes, domain.Disk.TakesOverlay) {
 		return err
 	}
@@ -138,21 +138,21 @@ func (s *stream) endTurn() {
 func (s *stream) dial() (err error) {
 	n := s.node
 	state := n.Cluster.State()
-	if s.conn, err = n.Endpoint.Dial(s.ctx, transport.Checkpoint, state.Nodes[s.order.Backup].Addr); err != nil {
+	if s.conn, err = n.Endpoint.Dial(s.ctx, transport.Checkpoint, state.Nodes[s.initial.Backup].Addr); err != nil {
 		return err
 	}
 	s.sender = wire.NewSender(s.conn)
 	ctx, cancel := context.WithTimeout(s.ctx, helloTimeout)
 	defer cancel()
 	hello := wire.Hello{
-		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.order.Primary, Generation: s.order.Generation,
+		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.initial.Primary, Generation: s.initial.Generation,
 		RaftIndex: state.Index, DomainXML: s.info.XML, QEMUVersion: s.info.QEMUVersion, MemoryBytes: s.info.MemoryBytes,
-		Disks: node.WireDisks(s.volumes), Boot: s.order.Mode == core.ModeRestart,
+		Disks: node.WireDisks(s.volumes), Boot: s.initial.Mode == core.ModeRestart,
 	}
 	if len(s.volumes) > 0 {
 		hello.Session, hello.Known = s.disks.marks.known(ctx, s.disks)
 	}
-	if s.order.Input && !hello.Boot {
+	if s.initial.Input && !hello.Boot {
 		hello.InputNICs = len(s.info.NICs)
 	}
 	s.accepted, err = s.sender.Hello(ctx, hello)
@@ -163,8 +163,8 @@ func (s *stream) dial() (err error) {
 func (s *stream) endWithGeneration() {
 	for {
 		now, changed := s.current()
-		if now == nil || now.Generation != s.order.Generation {
-			s.end(fmt.Errorf("generation %d of %s is over", s.order.Generation, s.order.Domain))
+		if now == nil || now.Generation != s.initial.Generation {
+			s.end(fmt.Errorf("generation %d of %s is over", s.initial.Generation, s.initial.Domain))
 			return
 		}
 		select {
@@ -199,7 +199,7 @@ func (s *stream) HandOver(c core.Command) error {
 
 // Hangs says that QEMU may be in its session still.
 func (s *stream) Hangs() bool {
-	return s.machine.stuck
+	return s.machine.mayBeInCOLO
 }
 
 // Close hangs up, and waits for all that the session has begun.

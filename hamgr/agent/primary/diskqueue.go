@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -99,19 +100,12 @@ func (q *diskQueue) add(next func() wire.DiskWrite) error {
 		if len(open.writes) == 1 { // run may wait for it
 			q.pulse()
 		}
-		tell(q.wrote)
+		wait.Notify(q.wrote)
 		if open.bytes >= epochMost {
-			tell(q.full)
+			wait.Notify(q.full)
 		}
 		return true
 	})
-}
-
-func tell(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // forget takes back what was told of an epoch that is over.

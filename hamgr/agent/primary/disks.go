@@ -56,7 +56,7 @@ func (d *disks) Ready(o core.Protection) error {
 	}
 	client := d.client()
 	if err := d.stopMirrors(s.ctx, client); err != nil { // of an earlier session
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	d.work.Go(func() { d.queue.run(s.sender.Disk) })
 	if d.cache = nil; o.Mode != core.ModeRestart {
@@ -81,7 +81,7 @@ func (d *disks) Ready(o core.Protection) error {
 		err = d.tpm.send(d.queue.put)
 	}
 	if err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	copied := d.queue.open().bytes
 	d.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })

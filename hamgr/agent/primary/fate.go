@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // fate is what has happened to the guest since it was started here, as far as it tells how the guest's run ended.
@@ -45,7 +46,7 @@ func (l *fateLog) record(e domain.Event) domain.Event {
 	switch {
 	case e.Kind == domain.Panicked:
 		l.note(func(f *fate) { f.panic = time.Now() })
-		tell(l.panics)
+		wait.Notify(l.panics)
 	case e.Kind == domain.Reset:
 		l.note(func(f *fate) {
 			if f.panic.After(f.reset) {

@@ -17,7 +17,7 @@ func (s *session) backupTakesFirmware() error {
 	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domain.Disk) bool { return domain.IsBeside(d.Target) }) {
 		return nil
 	}
-	return fmt.Errorf("hamgr on %s does not know what to do with the guest's UEFI variables and its TPM; upgrade it", s.order.Backup)
+	return fmt.Errorf("hamgr on %s does not know what to do with the guest's UEFI variables and its TPM; upgrade it", s.initial.Backup)
 }
 
 // tpm sends the state of the guest's emulated TPM to the backup. swtpm replaces its file before it answers the guest's command. So a

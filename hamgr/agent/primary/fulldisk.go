@@ -47,14 +47,14 @@ func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 func (s *stream) endWithDisk() {
 	defer s.degraded.diskFull.Store(false)
 	for f := (fullDisk{}); node.Sleep(s.ctx, diskEvery) == nil; {
-		full := domain.PauseReason(s.order.Domain) == domain.ByDisk
+		full := domain.PauseReason(s.initial.Domain) == domain.ByDisk
 		waits, tooLong := f.waits(time.Now(), full)
-		if tooLong || full && s.order.Mode != core.ModeRestart {
+		if tooLong || full && s.initial.Mode != core.ModeRestart {
 			s.end(errDisk)
 			return
 		}
 		if s.degraded.diskFull.Store(waits); full {
-			_ = s.node.Libvirt.Resume(s.ctx, s.order.Domain) // it is paused again if there is no room yet
+			_ = s.node.Libvirt.Resume(s.ctx, s.initial.Domain) // it is paused again if there is no room yet
 		}
 	}
 }

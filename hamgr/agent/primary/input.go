@@ -209,7 +209,7 @@ func (i *inputCopies) Committed(e *protocol.Epoch) error {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
 	if err := s.sender.Forget(ctx, old); err != nil {
-		return s.why(fmt.Errorf("backup %s: %w", s.order.Backup, err))
+		return s.rootCause(fmt.Errorf("backup %s: %w", s.initial.Backup, err))
 	}
 	return nil
 }

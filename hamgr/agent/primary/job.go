@@ -67,7 +67,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.machine = &machine{guest: g, network: j.network, input: j.input}
 	j.stream = &stream{guest: g, report: j.reporter, machine: j.machine, network: j.network, input: j.input, disks: j.disks, degraded: j.degraded}
 
-	j.machine.stuck = adopt                              // a sleeping guest keeps its QEMU in a session that is over
+	j.machine.mayBeInCOLO = adopt                        // a sleeping guest keeps its QEMU in a session that is over
 	if adopt && o.Mode == core.ModeRestart && o.Moving { // the earlier process may have asked it to shut down
 		g.fate.shutdownRequested()
 	}

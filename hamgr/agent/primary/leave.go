@@ -33,7 +33,7 @@ func (s *writes) leave(m *move) {
 	if m.begun {
 		ctx, cancel := context.WithTimeout(s.ctx, FreeTimeout)
 		defer cancel()
-		if still := Free(ctx, s.node.Libvirt, s.order.Domain); still != nil {
+		if still := Free(ctx, s.node.Libvirt, s.initial.Domain); still != nil {
 			s.end(still) // stay tries it again
 			return
 		}
@@ -47,7 +47,7 @@ func (s *writes) leave(m *move) {
 		}
 	}
 	if err != nil && s.ctx.Err() == nil {
-		s.report.Tell(core.Command{Kind: core.MoveFailed, Domain: s.order.Domain, Generation: s.order.Generation, Cause: err.Error()})
+		s.report.Tell(core.Command{Kind: core.MoveFailed, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: err.Error()})
 	}
 }
 
@@ -60,7 +60,7 @@ func (m *move) hasLeft() error {
 }
 
 func (s *writes) shutDown() error {
-	name := s.order.Domain
+	name := s.initial.Domain
 	if s.qemu == nil {
 		return errors.New("it is not known which process is its QEMU")
 	}

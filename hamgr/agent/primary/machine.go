@@ -34,8 +34,8 @@ type machine struct {
 	network *network
 	input   *inputCopies
 
-	qemu  *detector.Process // of the last session; nil: there was none, or the process is not known
-	stuck bool              // that QEMU may still be in its session, with its guest paused
+	qemu        *detector.Process // of the last session; nil: there was none, or the process is not known
+	mayBeInCOLO bool              // that QEMU may still be in its session, with its guest paused
 }
 
 // State says what is known of the copy. A QEMU that lives is a guest that lives, whatever libvirtd
@@ -228,7 +228,7 @@ func (m *machine) freeQEMU(ctx context.Context, once bool) {
 
 // freeOnce returns no error when nothing is left to do.
 func (m *machine) freeOnce(ctx context.Context) error {
-	if !m.stuck {
+	if !m.mayBeInCOLO {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, FreeTimeout)
@@ -241,7 +241,7 @@ func (m *machine) freeOnce(ctx context.Context) error {
 		m.log.Warn("QEMU still does not leave its session", "err", err)
 		return err
 	}
-	m.stuck = false
+	m.mayBeInCOLO = false
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -175,26 +176,29 @@ func TestMayOutlive(t *testing.T) {
 // once; and a session's waits for its backup do not count.
 func TestWatchdog(t *testing.T) {
 	for name, c := range map[string]struct {
-		session func(ctx context.Context, w *watchdog)
+		session func(ctx context.Context, w *wait.Watchdog)
 		hung    bool
 	}{
-		"slow checkpoints": {func(ctx context.Context, w *watchdog) {
+		"slow checkpoints": {func(ctx context.Context, w *wait.Watchdog) {
 			for ctx.Err() == nil {
-				_ = w.during(func() error { return node.Sleep(ctx, watchdogTick*(watchdogTicks-2)) })
+				_ = w.During(func() error { return node.Sleep(ctx, watchdogTick*(watchdogTicks-2)) })
 			}
 		}, false},
-		"a slow backup": {func(ctx context.Context, w *watchdog) { <-ctx.Done() }, false},
-		"no answer": {func(ctx context.Context, w *watchdog) {
-			_ = w.during(func() error { <-ctx.Done(); return nil })
+		"a slow backup": {func(ctx context.Context, w *wait.Watchdog) { <-ctx.Done() }, false},
+		"no answer": {func(ctx context.Context, w *wait.Watchdog) {
+			_ = w.During(func() error { <-ctx.Done(); return nil })
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				w, hung := &watchdog{}, 0
+				w, hung := &wait.Watchdog{}, 0
 				go c.session(ctx, w)
-				w.watch(ctx, func() { hung++; cancel() })
+				if w.Hangs(ctx.Done(), time.Tick(watchdogTick), watchdogTicks) {
+					hung++
+					cancel()
+				}
 				if (hung == 1) != c.hung {
 					t.Errorf("given up %d times", hung)
 				}

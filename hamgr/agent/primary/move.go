@@ -51,7 +51,7 @@ func (e bootsError) Error() string { return e.why }
 
 // send returns when the guest is paused and its epoch is to end for the last time here.
 func (s *writes) send(m *move) error {
-	name := s.order.Domain
+	name := s.initial.Domain
 	if why := domain.PauseReason(name); why != "" && why != domain.ByUser {
 		return fmt.Errorf("it stands still (%s); move it when it runs", why)
 	}
@@ -96,7 +96,7 @@ func (s *writes) send(m *move) error {
 
 // expect has the backup start a QEMU for the guest.
 func (s *writes) expect() (conn transport.Conn, err error) {
-	n, o := s.node, s.order
+	n, o := s.node, s.initial
 	on, err := n.Libvirt.RunsOn(s.ctx, s.info)
 	if err != nil {
 		return conn, err
@@ -166,7 +166,7 @@ func (s *writes) stay() {
 	}
 	<-s.move.over
 	if m := s.machine; s.move.begun {
-		m.stuck = true
+		m.mayBeInCOLO = true
 		_ = m.freeOnce(context.WithoutCancel(s.lifetime)) // freeQEMU goes on if it fails
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
-	"github.com/hamgr/hamgr/detector/lease"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -275,14 +274,6 @@ func (n *network) end(leave func(bufferqdisc.Buffer) error) {
 	n.held = false
 }
 
-const (
-	// confirmedFor is how long a backup's sign of life counts: until shortly before anybody may be declared dead.
-	confirmedFor = lease.LeastSilence - 20*time.Millisecond
-	// closeDelay is how much later than its last data the end of a connection may arrive. It is less
-	// than a backup takes to restore the guest.
-	closeDelay = 10 * time.Millisecond
-)
-
 // Release lets the ended epoch's output go, and nothing of it when it may be too late: this process
 // may be stopped between any two packets. Output that takes long to go is looked at again in
 // between.
@@ -290,17 +281,17 @@ func (n *network) Release(e *protocol.Epoch) error {
 	s := n.session
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
-	for again := false; ; again = true {
-		until, err := s.confirm(ctx, again)
+	for expired := false; ; expired = true {
+		until, err := s.confirm(ctx, expired)
 		if err != nil {
-			return s.why(err)
+			return s.rootCause(err)
 		}
 		if err = n.buffer.Release(n.ended, until); err == nil {
 			n.node.Trace.Write(s.event(trace.Released, e.Number))
 			return nil
 		}
 		if !errors.Is(err, bufferqdisc.ErrLate) || ctx.Err() != nil {
-			return s.why(fmt.Errorf("output buffer: %w", err))
+			return s.rootCause(fmt.Errorf("output buffer: %w", err))
 		}
 	}
 }

@@ -21,7 +21,7 @@ type session struct {
 	ctx context.Context // its cause says why the session ended
 	end context.CancelCauseFunc
 
-	order   core.Protection // as it was at the beginning; phase, mode and core.Options may change
+	initial core.Protection // the order at the beginning; phase, mode and core.Options may change
 	info    domain.Info
 	qemu    *detector.Process // nil: the process is not known
 	volumes []domain.Disk     // the guest's writable disks; in mode restart also its NVRAM and TPM state
@@ -31,13 +31,13 @@ type session struct {
 	sender   *wire.Sender
 	accepted wire.Accepted
 
-	// confirm returns until when committed output may be released. again: the time of its last answer has not been enough.
-	confirm func(ctx context.Context, again bool) (until time.Time, err error)
+	// confirm returns until when committed output may be released. expired: the last deadline has passed before all output was sent.
+	confirm func(ctx context.Context, expired bool) (until time.Time, err error)
 }
 
-// why returns the reason for which the session has ended, if it has, instead of the error that followed from that. A stream that
+// rootCause returns the reason for which the session has ended, if it has, instead of the error that followed from that. A stream that
 // broke off because QEMU exits is reported as the end of QEMU.
-func (s *session) why(err error) error {
+func (s *session) rootCause(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -59,5 +59,5 @@ func (s *session) exited() <-chan struct{} {
 }
 
 func (s *session) event(k trace.Kind, epoch uint64) trace.Event {
-	return trace.Event{Kind: k, Domain: s.order.Domain, Generation: s.order.Generation, Epoch: epoch}
+	return trace.Event{Kind: k, Domain: s.initial.Domain, Generation: s.initial.Generation, Epoch: epoch}
 }

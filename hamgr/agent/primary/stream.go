@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/detector/lease"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -17,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -26,6 +28,8 @@ const (
 	helloTimeout = 30 * time.Second
 	// captureTimeout bounds a guest's pause (invariant I6).
 	captureTimeout = 5 * time.Second
+	// QEMU counts as hung after watchdogTicks ticks, which is less than captureTimeout.
+	watchdogTick, watchdogTicks = 500 * time.Millisecond, 8
 	// commitTimeout bounds the wait for a commit. The guest's output stays buffered meanwhile.
 	commitTimeout = 3 * time.Second
 	// handOverTimeout bounds the time for which a guest that moves waits for the cluster's answer.
@@ -43,7 +47,7 @@ const (
 
 // stream carries checkpoints from QEMU to the backup (protocol.Stream).
 type stream struct {
-	*guest
+	*guest   // node, log, stats, and the present order
 	report   *reporter
 	machine  *machine
 	network  *network
@@ -54,25 +58,25 @@ type stream struct {
 	notBefore        time.Time   // the next session waits until then, see restFor
 	reportingSuspend atomic.Bool // one such report at a time, or an old one could arrive last
 
-	*session
+	*session // ctx, end, and what the parts share
 	progress
 }
 
 // progress is how far the stream is in its session. The parts do not see it.
 type progress struct {
 	watches  sync.WaitGroup
-	hasTurn  bool        // it has an entry in node.Copies
-	colo     checkpoints // nil: QEMU is not in its session yet
-	watchdog watchdog
+	hasTurn  bool           // it has an entry in node.Copies
+	colo     checkpoints    // nil: QEMU is not in its session yet
+	watchdog wait.Watchdog  // of the waits for QEMU
 	request  <-chan running // gets QEMU's request for the next checkpoint, see awaitRequest
 
-	pace
+	pace       // the clock and the times of an epoch
 	epoch      uint64
 	checkpoint *wire.Checkpoint
 	seen       *core.Protection // the newest order that the parts have seen
 	confirmed  time.Time        // when the backup was last known to be the guest's backup
 
-	seenRunning bool        // libvirt has reported the guest as running, see pausedFor
+	seenRunning bool        // libvirt has reported the guest as running, see pauseReason
 	suspended   bool        // the cluster was told that the guest's user has suspended it
 	panicked    domain.Info // the guest when its kernel panicked, see endWithPanic
 }
@@ -93,11 +97,11 @@ func (s *stream) Copy() error {
 		// has been sent once. With KVM nobody knows when.
 		first.ending = s.input.pause
 	}
-	client := s.node.Libvirt.Monitor(s.order.Domain)
+	client := s.node.Libvirt.Monitor(s.initial.Domain)
 	armed, err := colo.Arm(ctx, client, colo.Options{CheckpointDelay: pollDelay, MaxBandwidth: bandwidth}, first)
 	if err != nil {
-		s.machine.stuck = true // perhaps: libvirtd may have been away when QEMU was to leave the session
-		return s.why(fmt.Errorf("checkpoints of %s: %w", s.order.Domain, err))
+		s.machine.mayBeInCOLO = true // libvirtd may have been away when QEMU was to leave the session
+		return s.rootCause(fmt.Errorf("checkpoints of %s: %w", s.initial.Domain, err))
 	}
 	s.colo = armed
 	s.stats.sync(first.total, first.total)
@@ -108,17 +112,24 @@ func (s *stream) Copy() error {
 		err = s.colo.Ready()
 	}
 	if err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	s.awaitRequest()
 	if err := s.sameDevices(); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	s.vcpus = findVCPUs(s.info.PID)
-	s.clock = protocol.Clock{Epoch: s.order.Epoch, Most: s.node.QuietEpoch}
+	s.clock = protocol.Clock{Epoch: s.initial.Epoch, Most: s.node.QuietEpoch}
 	s.clock.Start(time.Now())
-	s.watches.Go(func() { s.watchdog.watch(s.ctx, func() { s.end(errNoCheckpoint) }) })
+	s.watches.Go(s.endWithHang)
 	return nil
+}
+
+// endWithHang ends the session of a QEMU that takes no part in a checkpoint.
+func (s *stream) endWithHang() {
+	if s.watchdog.Hangs(s.ctx.Done(), time.Tick(watchdogTick), watchdogTicks) {
+		s.end(fmt.Errorf("%w: it has not taken part in a checkpoint for %v", protocol.ErrHung, watchdogTick*watchdogTicks))
+	}
 }
 
 var errDevices = errors.New("a device or a CPU was attached or detached; the copy begins again")
@@ -126,7 +137,7 @@ var errDevices = errors.New("a device or a CPU was attached or detached; the cop
 // sameDevices says that the standby was made for the devices that the guest has now. Before the copy of the memory
 // began, which may have taken long, somebody could attach one. From then on QEMU refuses it.
 func (s *stream) sameDevices() error {
-	now, err := s.node.Libvirt.Inspect(s.ctx, s.order.Domain)
+	now, err := s.node.Libvirt.Inspect(s.ctx, s.initial.Domain)
 	if err != nil {
 		return err
 	}
@@ -147,7 +158,7 @@ func (s *stream) awaitRequest() {
 	request, runs := make(chan running, 1), s.input.whenItRuns()
 	s.request = request
 	s.watches.Go(func() {
-		err := s.watchdog.during(func() error { return s.colo.WaitRequest(s.ctx) })
+		err := s.watchdog.During(func() error { return s.colo.WaitRequest(s.ctx) })
 		if err == nil {
 			runs()
 		}
@@ -174,10 +185,10 @@ func (s *stream) Run() error {
 		err = s.awaitEnd()
 	}
 	if err == nil {
-		err = s.awaitUser()
+		err = s.awaitResumed()
 	}
 	s.seen = s.Order()
-	return s.why(err)
+	return s.rootCause(err)
 }
 
 // Capture reads the epoch's pages and the device state into memory. QEMU is told to resume the guest while it still sends them, so the
@@ -190,17 +201,17 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	s.sender.Begin(s.checkpoint)
 	pausedAt, suspended := time.Time{}, false
 	s.asked = time.Now()
-	err := s.watchdog.during(func() error {
-		state, err := s.colo.CaptureEarly(ctx, func() error {
+	err := s.watchdog.During(func() error {
+		state, err := s.colo.CaptureEarly(ctx, func() error { // the guest is paused
 			pausedAt = time.Now()
 			err := stopped()
 			s.checkpoint.DiskWrites = e.DiskWrites
 			return err
-		}, func() error {
+		}, func() error { // the state of its devices is saved
 			if e.Order.Moving { // the guest has run here for the last time, if the backup takes it
 				return nil
 			}
-			suspended = s.pausedFor() == domain.ByUser // it may have been suspended since Run; QEMU forgets that when it resumes
+			suspended = s.pauseReason() == domain.ByUser // it may have been suspended since Run; QEMU forgets that when it resumes
 			return s.colo.Resume()
 		}, checkpointSink{s.checkpoint})
 		if err != nil {
@@ -221,7 +232,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 		s.suspendAgain()
 	}
 	if err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	boundary := s.event(trace.Boundary, s.epoch) // written after the pause, to keep that short
 	boundary.Time, boundary.Asked, boundary.Queued = pausedAt, s.asked, e.InputQueued
@@ -234,10 +245,10 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
 	if err := s.disks.queue.sent(e.Number); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	if err := s.sender.Ship(ctx, s.checkpoint); err != nil {
-		return s.why(fmt.Errorf("backup %s: %w", s.order.Backup, err))
+		return s.rootCause(fmt.Errorf("backup %s: %w", s.initial.Backup, err))
 	}
 	var err error
 	if e.Answer, err = s.awaitCommit(ctx); err != nil {
@@ -251,7 +262,7 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 // Resume resumes a guest whose planned move has failed, unless its user has suspended it.
 func (s *stream) Resume() error {
 	if err := s.colo.Resume(); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	s.awaitRequest()
 	if s.suspended {
@@ -277,12 +288,12 @@ func (s *stream) Leave() {
 func (s *stream) disarm() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), leaveTimeout)
 	defer cancel()
-	suspended := s.pausedFor() == domain.ByUser
+	suspended := s.pauseReason() == domain.ByUser
 	err := s.colo.Disarm(ctx)
-	s.machine.stuck = err != nil
+	s.machine.mayBeInCOLO = err != nil
 	if err != nil && !errors.Is(err, colo.ErrStays) {
 		s.log.Warn("QEMU did not leave its session", "err", err)
-		s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: "QEMU hangs, and its guest may stand still"})
+		s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: "QEMU hangs, and its guest may stand still"})
 	}
 	if suspended {
 		s.suspendAgain()
@@ -291,7 +302,7 @@ func (s *stream) disarm() {
 
 // awaitCommit waits for the backup to acknowledge the epoch that was sent last.
 func (s *stream) awaitCommit(ctx context.Context) (wire.Committed, error) {
-	s.confirmed = time.Now()
+	s.confirmed = time.Now() // an acknowledgement proves only that the backup was alive after this moment
 	if mutant.Is(mutant.ReleaseWhenWritten) {
 		s.network.releaseAll()
 	}
@@ -303,33 +314,41 @@ func (s *stream) awaitCommit(ctx context.Context) (wire.Committed, error) {
 		err = fmt.Errorf("it committed epoch %d", got.Epoch)
 	}
 	if err != nil {
-		return got, s.why(fmt.Errorf("backup %s did not commit epoch %d: %w", s.order.Backup, s.epoch, err))
+		return got, s.rootCause(fmt.Errorf("backup %s did not commit epoch %d: %w", s.initial.Backup, s.epoch, err))
 	}
 	s.node.Trace.Write(s.event(trace.Acked, s.epoch))
 	return got, nil
 }
 
-// stillBackup returns until when committed output may be released. After a late commit, or a pause of this process, the backup may
+const (
+	// confirmedFor is how long a backup's sign of life counts: until shortly before anybody may be declared dead.
+	confirmedFor = lease.LeastSilence - 20*time.Millisecond
+	// closeDelay is how much later than its last data the end of a connection may arrive. It is less
+	// than a backup takes to restore the guest.
+	closeDelay = 10 * time.Millisecond
+)
+
+// releaseDeadline returns until when committed output may be released. After a late commit, or a pause of this process, the backup may
 // have taken the guest over, and output from here would mix with the guest's there (invariant I2). So unless the backup has just
 // answered, this checks that it has not closed the connection, as it does when it takes over. After a silence that is long enough for
 // a failover, the managers must also confirm the owner. A gap of one network delay remains.
-func (s *stream) stillBackup(ctx context.Context, again bool) (until time.Time, err error) {
+func (s *stream) releaseDeadline(ctx context.Context, expired bool) (until time.Time, err error) {
 	if mutant.Is(mutant.IgnoreFailedCommit) {
 		return time.Now().Add(time.Hour), nil
 	}
 	silent := time.Since(s.confirmed)
-	if !again && silent < confirmedFor-closeDelay {
+	if !expired && silent < confirmedFor-closeDelay {
 		return s.confirmed.Add(confirmedFor), nil
 	}
 	if silent >= cmp.Or(s.node.Patience, commitTimeout) && !s.isOurs(ctx) {
-		return until, fmt.Errorf("backup %s was %v late with its commit, and the managers do not say whose the guest is now", s.order.Backup, silent.Round(time.Millisecond))
+		return until, fmt.Errorf("backup %s was %v late with its commit, and the managers do not say whose the guest is now", s.initial.Backup, silent.Round(time.Millisecond))
 	}
 	if err := node.Sleep(ctx, closeDelay); err != nil {
 		return until, err
 	}
 	now := time.Now()
 	if transport.ClosedByPeer(s.conn) {
-		return until, fmt.Errorf("backup %s has hung up since it committed, %v ago", s.order.Backup, time.Since(s.confirmed).Round(time.Millisecond))
+		return until, fmt.Errorf("backup %s has hung up since it committed, %v ago", s.initial.Backup, time.Since(s.confirmed).Round(time.Millisecond))
 	}
 	s.confirmed = now
 	return now.Add(closeDelay), nil

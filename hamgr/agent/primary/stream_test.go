@@ -114,18 +114,18 @@ func TestLateCommit(t *testing.T) {
 
 	j.node.Patience = time.Hour
 	confirmed(time.Second)
-	if until, err := s.stillBackup(t.Context(), false); err != nil || time.Until(until) > closeDelay {
+	if until, err := s.releaseDeadline(t.Context(), false); err != nil || time.Until(until) > closeDelay {
 		t.Errorf("it is there: %v, for %v", err, time.Until(until))
 	}
 	j.node.Patience = 100 * time.Millisecond
 	confirmed(time.Second)
-	if _, err := s.stillBackup(t.Context(), false); err == nil {
+	if _, err := s.releaseDeadline(t.Context(), false); err == nil {
 		t.Error("the managers have had the time to give the guest away")
 	}
 	asked := time.Now()
 	j.node.Lease = func(core.State) time.Time { return asked.Add(lease.Length(j.node.Patience)) }
 	confirmed(time.Second)
-	if _, err := s.stillBackup(t.Context(), false); err == nil {
+	if _, err := s.releaseDeadline(t.Context(), false); err == nil {
 		t.Error("what the managers have said was before the commit")
 	}
 	late := time.Now().Add(2 * lease.Length(j.node.Patience))
@@ -136,18 +136,18 @@ func TestLateCommit(t *testing.T) {
 		return late.Add(-time.Millisecond)
 	}
 	confirmed(time.Second)
-	if _, err := s.stillBackup(t.Context(), false); err == nil {
+	if _, err := s.releaseDeadline(t.Context(), false); err == nil {
 		t.Error("what the managers have said is no longer so")
 	}
 	j.node.Lease = func(core.State) time.Time { return time.Now().Add(lease.Length(j.node.Patience)) }
 	confirmed(time.Second)
-	if _, err := s.stillBackup(t.Context(), false); err != nil {
+	if _, err := s.releaseDeadline(t.Context(), false); err != nil {
 		t.Errorf("the managers say that the guest is here: %v", err)
 	}
 	j.node.Lease = nil
 	j.node.Patience = time.Hour
 	confirmed(time.Second)
-	s.confirm = s.stillBackup
+	s.confirm = s.releaseDeadline
 	buffer := &slowBuffer{times: 3}
 	j.network.set(buffer, nil)
 	if err := j.network.Release(&protocol.Epoch{}); err != nil || buffer.times != 0 {
@@ -160,14 +160,14 @@ func TestLateCommit(t *testing.T) {
 	}
 	for _, look := range []bool{false, true} {
 		confirmed(time.Second)
-		if _, err := s.stillBackup(t.Context(), look); err == nil {
+		if _, err := s.releaseDeadline(t.Context(), look); err == nil {
 			t.Errorf("it has hung up; look %v", look)
 		}
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
 	confirmed(time.Second)
-	if _, err := s.stillBackup(over, false); err == nil {
+	if _, err := s.releaseDeadline(over, false); err == nil {
 		t.Error("the session is over")
 	}
 }

@@ -76,7 +76,7 @@ func (s *stream) runState() (is string) {
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		defer cancel()
-		is, _ = s.node.Libvirt.RunState(ctx, s.order.Domain)
+		is, _ = s.node.Libvirt.RunState(ctx, s.initial.Domain)
 	})
 	if s.network.Held() {
 		if sent, _ := s.network.buffer.AwaitOutput(ctx, time.Now().Add(stateTimeout)); sent {
@@ -109,7 +109,7 @@ func (s *stream) endWithPanic() {
 			return
 		case <-s.fate.panics:
 			var err error // its on_crash may be another one since the session began
-			if s.panicked, err = s.node.Libvirt.Inspect(s.ctx, s.order.Domain); err == nil && s.panicked.KeepsMemory() {
+			if s.panicked, err = s.node.Libvirt.Inspect(s.ctx, s.initial.Domain); err == nil && s.panicked.KeepsMemory() {
 				s.end(errPanicked)
 				return
 			}
@@ -119,15 +119,15 @@ func (s *stream) endWithPanic() {
 
 // keepMemory does after a panic what libvirt could not do in the session.
 func (s *stream) keepMemory() {
-	s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.order.Domain, Generation: s.order.Generation, Cause: errPanicked.Error()})
+	s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: errPanicked.Error()})
 	if err := s.node.Libvirt.KeepMemory(s.lifetime, s.panicked); err != nil {
 		s.log.Warn("the guest's kernel panicked, and its memory may be lost that its on_crash wants", "err", err)
 	}
 }
 
-// awaitUser returns when nobody wants the guest to be paused, or when it is to move: it is handed over
+// awaitResumed returns when nobody wants the guest to be paused, or when it is to move: it is handed over
 // as it stands. Either way the cluster knows: nobody may see what a guest does that a failover would suspend again.
-func (s *stream) awaitUser() error {
+func (s *stream) awaitResumed() error {
 	err := s.awaitReboot()
 	if err == nil {
 		err = s.awaitAwake()
@@ -136,7 +136,7 @@ func (s *stream) awaitUser() error {
 		return err
 	}
 	for {
-		why, o := s.pausedFor(), s.Order()
+		why, o := s.pauseReason(), s.Order()
 		moving := o != nil && o.Moving
 		switch {
 		case why == domain.ByDisk:
@@ -165,7 +165,7 @@ func (s *stream) tellSuspended(now bool) (known bool) {
 }
 
 func (s *stream) suspension(now bool) core.Command {
-	c := core.Command{Kind: core.Resumed, Domain: s.order.Domain, Generation: s.order.Generation}
+	c := core.Command{Kind: core.Resumed, Domain: s.initial.Domain, Generation: s.initial.Generation}
 	if now {
 		c.Kind = core.Suspended
 	}
@@ -174,21 +174,21 @@ func (s *stream) suspension(now bool) core.Command {
 
 // mayRun is for the end of the first copy, from which on QEMU lets the guest run.
 func (s *stream) mayRun() error {
-	if is, err := s.node.Libvirt.RunState(s.ctx, s.order.Domain); err != nil || is == "io-error" { // libvirt hears of that a little later
+	if is, err := s.node.Libvirt.RunState(s.ctx, s.initial.Domain); err != nil || is == "io-error" { // libvirt hears of that a little later
 		return errors.Join(err, errDisk)
 	}
-	if s.pausedFor() != domain.ByUser {
+	if s.pauseReason() != domain.ByUser {
 		return nil
 	}
 	_ = s.report.Propose(s.suspension(true)) // else the next attempt finds it
 	return errSuspended
 }
 
-// pausedFor is why the guest is paused, other than for a checkpoint; empty: it is not. A session begins with a
+// pauseReason is why the guest is paused, other than for a checkpoint; empty: it is not. A session begins with a
 // guest that runs. If libvirt takes it for suspended then, it has not heard yet that it was restored. Nor does a panic stop the guest in a
 // session: libvirt hears of the next checkpoint that it runs.
-func (s *stream) pausedFor() string {
-	why := domain.PauseReason(s.order.Domain)
+func (s *stream) pauseReason() string {
+	why := domain.PauseReason(s.initial.Domain)
 	if why == domain.ByPanic {
 		why = ""
 	}
@@ -202,7 +202,7 @@ func (s *stream) pausedFor() string {
 func (s *stream) suspendAgain() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), suspendTimeout)
 	defer cancel()
-	if err := s.node.Libvirt.Suspend(ctx, s.order.Domain); err != nil {
+	if err := s.node.Libvirt.Suspend(ctx, s.initial.Domain); err != nil {
 		s.log.Warn("the guest was suspended, and runs", "err", err)
 	}
 }

@@ -17,8 +17,8 @@ func TestAResumedGuestIsNotSuspendedAgain(t *testing.T) {
 		c := &fakeCluster{answers: []error{errors.New("no leader"), errors.New("no leader"), nil}}
 		j := newJob(t, c, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}, Remarks: core.Remarks{Suspended: true}})
 		s := j.stream
-		s.order, s.suspended, s.sent = *j.Order(), true, time.Now()
-		if err := s.awaitUser(); err != nil {
+		s.initial, s.suspended, s.sent = *j.Order(), true, time.Now()
+		if err := s.awaitResumed(); err != nil {
 			t.Fatal(err)
 		}
 		if len(c.proposed) != 3 || c.proposed[2] != core.Resumed {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 	"golang.org/x/sys/unix"
 )
 
@@ -29,7 +30,7 @@ func newWriteback(disks int) *writeback {
 // put is told of each write to a disk, once it is done.
 func (w *writeback) put(disk int) {
 	if w != nil && !w.wrote[disk].Swap(true) {
-		tell(w.any)
+		wait.Notify(w.any)
 	}
 }
 

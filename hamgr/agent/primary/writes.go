@@ -88,7 +88,7 @@ func (s *writes) Run() error {
 	order, changed := s.current()
 	if order != s.seen || !s.network.Held() {
 		s.seen = order
-		return s.why(s.ctx.Err())
+		return s.rootCause(s.ctx.Err())
 	}
 	queue := s.disks.queue
 	sent, err := s.awaitOutput(s.began.Add(askEvery), changed, queue.wrote)
@@ -98,7 +98,7 @@ func (s *writes) Run() error {
 	if sent {
 		s.sent = time.Now()
 	}
-	return s.why(err)
+	return s.rootCause(err)
 }
 
 // awaitOutput returns when the guest has sent something; or at a time, or with news: false.
@@ -132,14 +132,14 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	}
 	s.leaving = e.Order.Moving
 	e.Order.Moving = s.move.standsStill() // until then it runs on here, also while it shuts down
-	if e.Order.Moving && s.pausedFor() == domain.ByUser {
+	if e.Order.Moving && s.pauseReason() == domain.ByUser {
 		_ = s.report.Propose(s.suspension(true)) // else it runs there
 	}
 	s.began, s.epoch = time.Now(), e.Number
 	s.checkpoint.Reset(e.Number)
 	err := stopped()
 	s.checkpoint.DiskWrites = e.DiskWrites
-	return s.why(err)
+	return s.rootCause(err)
 }
 
 // Commit returns when the backup has what was written.
@@ -150,7 +150,7 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
 	if err := s.disks.queue.sent(e.Number); err != nil {
-		return s.why(err)
+		return s.rootCause(err)
 	}
 	var err error
 	if e.Answer, err = s.ask(ctx); err != nil {
@@ -158,7 +158,7 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 	}
 	s.stats.epoch(0, time.Since(s.began), true, s.checkpoint)
 	if e.Order.Moving {
-		return s.why(s.switchOver())
+		return s.rootCause(s.switchOver())
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 // ask has the backup commit the epoch, or say once more that it has.
 func (s *writes) ask(ctx context.Context) (wire.Committed, error) {
 	if err := s.sender.End(ctx, s.checkpoint); err != nil {
-		return wire.Committed{}, s.why(err)
+		return wire.Committed{}, s.rootCause(err)
 	}
 	return s.awaitCommit(ctx)
 }
@@ -174,8 +174,8 @@ func (s *writes) ask(ctx context.Context) (wire.Committed, error) {
 func (s *writes) answeredLately() bool { return time.Since(s.confirmed) < confirmedFor-closeDelay }
 
 // stillAnswers is session.confirm in mode restart.
-func (s *writes) stillAnswers(ctx context.Context, again bool) (until time.Time, err error) {
-	if again || !s.answeredLately() {
+func (s *writes) stillAnswers(ctx context.Context, expired bool) (until time.Time, err error) {
+	if expired || !s.answeredLately() {
 		_, err = s.ask(ctx)
 	}
 	return s.confirmed.Add(confirmedFor), err
@@ -220,8 +220,8 @@ func (s *writes) watchStart() {
 			continue
 		}
 		s.askStart(s.ctx, client.GuestNeeds{
-			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes, Needs: info.StartNeeds(s.order.Primary), Boot: true, Try: true,
-		}, s.order.Backup)
+			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes, Needs: info.StartNeeds(s.initial.Primary), Boot: true, Try: true,
+		}, s.initial.Backup)
 	}
 }
 

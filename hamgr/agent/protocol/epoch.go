@@ -7,8 +7,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Stream carries a guest's checkpoints from its QEMU to the backup. After an error only Leave and Close are of use. Each method
-// returns an error when the generation of the session is over.
+// Stream carries a guest's checkpoints from its QEMU to the backup. An error ends the session, except one from HandOver: only Leave and
+// Close may follow. The end of the generation is such an error.
 type Stream interface {
 	// Connect has the backup prepare a standby for the guest.
 	Connect(o core.Protection) error
@@ -48,7 +48,7 @@ var (
 // Epoch is the time between two checkpoints. At its end the stream and the parts each add what they know.
 type Epoch struct {
 	Number uint64          // from 1 in each session
-	Order  core.Protection // when the epoch ended
+	Order  core.Protection // what the cluster wants, as of the epoch's end. If it is Moving after Capture, the guest stays paused and is handed over
 
 	InputQueued bool           // from Stopping on: an incoming packet may have reached QEMU during the pause
 	DiskWrites  uint64         // from Stopped on: how many the guest has made
@@ -67,8 +67,8 @@ type Part interface {
 	Resumed(e *Epoch)
 	// Committed is called when the backup holds the checkpoint of the epoch.
 	Committed(e *Epoch) error
-	// Over is called at the end of a session. gone: the backup is about to take the guest over.
-	Over(gone bool)
+	// Over is called at the end of a session. failingOver: the backup is about to take the guest over.
+	Over(failingOver bool)
 	// Remove removes what this session or an earlier process has left, because the guest is not protected.
 	Remove()
 }
@@ -97,15 +97,15 @@ func (p *Primary) session(o core.Protection) error {
 	err := p.checkpoints(o)
 	now := p.Cluster.Order()
 	protected := now != nil && now.Phase == core.Protected
-	gone := protected && (errors.Is(err, errMoved) || errors.Is(err, ErrDied) || errors.Is(err, ErrHung))
+	failingOver := protected && (errors.Is(err, errMoved) || errors.Is(err, ErrDied) || errors.Is(err, ErrHung))
 	switch {
 	case errors.Is(err, errMoved), errors.Is(err, ErrHung) && protected: // the backup is to have it
-		p.moved = true
+		p.leftPaused = true
 	case !errors.Is(err, ErrDied):
 		p.Stream.Leave()
 	}
 	for _, part := range p.Parts {
-		part.Over(gone)
+		part.Over(failingOver)
 	}
 	return err
 }
@@ -126,13 +126,14 @@ func (p *Primary) checkpoints(o core.Protection) error {
 	if err := p.epoch(1); err != nil {
 		return err
 	}
-	protected := p.Cluster.Tell(core.Command{Kind: core.Synced, Domain: o.Domain, Generation: o.Generation})
-	for n := uint64(2); protected.Refused() == nil; n++ {
+	// Epochs continue while the cluster decides. A refusal ends the session.
+	synced := p.Cluster.Tell(core.Command{Kind: core.Synced, Domain: o.Domain, Generation: o.Generation})
+	for n := uint64(2); synced.Refused() == nil; n++ {
 		if err := p.epoch(n); err != nil {
 			return err
 		}
 	}
-	return protected.Refused()
+	return synced.Refused()
 }
 
 // epoch is the life of one epoch: the guest runs, is paused for its checkpoint, and resumes while the backup commits it. Only after

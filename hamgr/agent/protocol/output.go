@@ -2,38 +2,35 @@ package protocol
 
 import "github.com/hamgr/hamgr/hamgr/core"
 
-// Network is what stands between a guest and the network on its host: a buffer, which holds output
-// until its checkpoint is committed, and a gate, which is open for as long as this host has a lease.
-// After an error the output is as buffered as before, or more.
+// Network is what stands between a guest and the network on its host: a buffer, which keeps output until its checkpoint is committed,
+// and a gate, which is open for as long as this host has a lease. An error never lets more output pass than before.
 type Network interface {
-	// Buffer sets up the buffer, open. It does nothing if there is one.
+	// Buffer installs the buffer, unless there is one. It lets packets pass until Hold.
 	Buffer() error
-	// Gate sets up the gate. It does nothing if there is one.
+	// Gate installs the gate, unless there is one. RemoveGate removes it.
 	Gate() error
-	// RemoveGate leaves the buffer alone in force.
 	RemoveGate() error
-	// Hold begins to hold. Held says whether the buffer holds.
+	// Hold starts buffering. Held reports whether output is being buffered.
 	Hold() error
 	Held() bool
-	// EndEpoch is called while the guest is paused: what it has sent belongs to this epoch.
+	// EndEpoch is called while the guest is paused: all that it has sent so far belongs to this epoch.
 	EndEpoch(e *Epoch) error
-	// Release lets the output of an epoch go, if the backup can still be trusted to have committed it
-	// as the guest's backup. Else it is an error, and what has not gone is held.
+	// Release sends the output of a committed epoch. It fails if the backup may have taken over since; the rest stays buffered.
 	Release(e *Epoch) error
-	// Open lets everything go, now and from now on; behind the gate if there is one.
+	// Open flushes the buffer and stops buffering. A gate stays.
 	Open() error
-	// Clear gives the guest its network back, whoever has set up what stands before it.
+	// Clear removes the buffer and the gate, also those of an earlier process.
 	Clear()
-	// Cut lets nothing pass any more.
+	// Cut drops all output.
 	Cut()
-	// Leave is for a process that ends, or a copy that is over: what is held or cut stays so.
+	// Leave gives up the buffer and the gate when this process or the guest's copy ends. Output stays blocked.
 	Leave()
 }
 
 // Output is the part of a checkpoint that the guest has sent (NFV-REL 002, clause 6.3.3).
 //
-//	open    nothing holds it: in solo, and in the first copy
-//	held    the buffer lets go what is committed
+//	open    nothing delays it: in phase solo, and during the first copy
+//	held    it is buffered, and released by commits
 //	leased  the gate is open while this host has a lease: mode checkpoint, and a guest that may be
 //	        started elsewhere when it is lost
 //	cut     nothing passes; only an order of the cluster changes that
@@ -44,7 +41,7 @@ type Output struct {
 	told    core.Mode // the mode of which the cluster was told last
 }
 
-// Ready finds out whether the mode can be had here.
+// Ready installs what the mode needs, so that a host without it fails before the first copy.
 func (o *Output) Ready(order core.Protection) (err error) {
 	o.told = ""
 	if Leased(order) {
@@ -56,8 +53,7 @@ func (o *Output) Ready(order core.Protection) (err error) {
 	return err
 }
 
-// Stopped ends the epoch of what is held. The first checkpoint and a change of mode begin or end
-// the holding.
+// Stopped ends the epoch of the buffered output. Buffering begins with the first checkpoint, and begins or ends with a change of mode.
 func (o *Output) Stopped(e *Epoch) (err error) {
 	hold, open := Boundary(e.Order)
 	switch {

@@ -69,8 +69,8 @@ type Primary struct {
 	// nil: it was not.
 	Restored *core.Command
 
-	moved bool   // the guest has been paused since it was handed over
-	sent  uint64 // generation of the last session
+	leftPaused bool   // the guest stays paused here, because the backup is to take it over
+	sent       uint64 // generation of the last session
 }
 
 var errRestarted = errors.New("hamgr was restarted on the primary")
@@ -142,9 +142,9 @@ func (p *Primary) justRestored(o core.Protection) bool {
 // runOn is for a guest that was handed over, and is this host's again or nobody's: nothing else would let it run
 // (invariant I6). Its output stays as it is.
 func (p *Primary) runOn() {
-	if p.moved {
+	if p.leftPaused {
 		p.Stream.Leave()
-		p.moved = p.Stream.Hangs()
+		p.leftPaused = p.Stream.Hangs()
 	}
 }
 
@@ -196,7 +196,7 @@ func (p *Primary) report(o *core.Protection, say func(core.Protection) (core.Com
 func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command, bool) {
 	return func(o core.Protection) (core.Command, bool) {
 		g := p.Machine.State(errors.Is(cause, ErrDied))
-		if g == Running && p.moved { // it has not come back
+		if g == Running && p.leftPaused { // it has not come back
 			g = Hung
 		}
 		why := cause.Error()

@@ -93,7 +93,7 @@ func TestHandedOverForNothing(t *testing.T) {
 	for _, gone := range []Duty{Release, Stop, Fence} {
 		h := &handedOver{gone: gone}
 		output := &Output{Network: quiet{}, Cluster: h}
-		p := Primary{Node: "h1", Cluster: h, Machine: h, Stream: h, Output: output, Parts: []Part{output}, moved: true}
+		p := Primary{Node: "h1", Cluster: h, Machine: h, Stream: h, Output: output, Parts: []Part{output}, leftPaused: true}
 		if p.Run(); h.runs == (gone == Fence) {
 			t.Errorf("duty %v: it runs: %v", gone, h.runs)
 		}

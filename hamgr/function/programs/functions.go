@@ -29,6 +29,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // space is for the UUIDs of functions.
@@ -119,10 +120,7 @@ func New(n *node.Node, guests agent) *Functions {
 }
 
 func (f *Functions) pulse() {
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	wait.Notify(f.changed)
 }
 
 // ErrTwice is for a second program of a function on one host.
