@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/hamgr/hamgr/test/bench/annex"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/netspace"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // annexes is what NFV-REL 002 has published in its Annex A, measured with hamgr.
-var annexes = section{name: "annex", limit: 15 * time.Minute, run: measureAnnex}
+var annexes = section{name: "annex", limit: 30 * time.Minute, run: measureAnnex}
 
 // published are the figures of ETSI GS NFV-REL 002 V1.1.1, Annex A. Latencies are medians of Figure A.3, for FTMB (replay), Pico (checkpoints of an
 // application) and Remus (checkpoints of a VM).
@@ -20,14 +25,16 @@ var published = struct {
 	converge, imbalance, detour, traffic float64 // s, %, µs, % (A.1)
 	plain, ftmb, pico, remus             float64 // µs (A.3)
 	loss                                 map[annex.Function]float64
+	vmLoss                               float64    // %: "an order of magnitude" (A.4)
 	replay                               [2]float64 // ms (A.5)
-}{5.6, 10, 10, 50, 70, 100, 8570, 50070, map[annex.Function]float64{annex.NAT: 12.5, annex.Monitor: 22, annex.Balancer: 30}, [2]float64{10, 270}}
+}{5.6, 10, 10, 50, 70, 100, 8570, 50070, map[annex.Function]float64{annex.NAT: 12.5, annex.Monitor: 22, annex.Balancer: 30}, 90, [2]float64{10, 270}}
 
 // annexResult is what the picture shows.
 type annexResult struct {
 	division annex.Division
-	packets  map[annex.Protection][]float64 // µs, of packets that begin a flow
-	guest    []float64                      // µs, of a protected VM
+	packets  map[annex.Protection][]float64 // µs, of packets that begin a flow of the NAT
+	guest    []float64                      // the same in a protected VM
+	vmLoss   map[annex.Function]float64     // % of a VM's packets
 	loss     map[annex.Function]float64     // % of a core's packets, mode replay
 	replay   map[annex.Function][]float64   // ms, as annex.Intervals
 }
@@ -36,7 +43,7 @@ func measureAnnex(ctx context.Context, r *run) error {
 	if err := os.MkdirAll(r.out, 0o755); err != nil {
 		return err
 	}
-	a := &annexResult{packets: map[annex.Protection][]float64{}, loss: map[annex.Function]float64{}, replay: map[annex.Function][]float64{}}
+	a := &annexResult{vmLoss: map[annex.Function]float64{}, loss: map[annex.Function]float64{}, replay: map[annex.Function][]float64{}}
 	for _, step := range []func(context.Context, *run) error{a.divide, a.functions, a.replays, a.guests} {
 		if err := errors.Join(step(ctx, r), ctx.Err()); err != nil {
 			return err
@@ -74,29 +81,38 @@ func (a *annexResult) functions(ctx context.Context, r *run) error {
 		return err
 	}
 	defer p.Close()
-	return errors.Join(a.latency(ctx, r, p), a.speed(ctx, r, p))
+	for _, f := range annex.Functions {
+		if err := a.latency(ctx, r, p, f); err != nil {
+			return err
+		}
+	}
+	return a.speed(ctx, r, p)
 }
 
-func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair) error {
-	const rounds, packets = 40, 250
+func (a *annexResult) latency(ctx context.Context, r *run, p *annex.Pair, f annex.Function) error {
+	const rounds, packets = 20, 250
 	var echo []float64
+	trips := map[annex.Protection][]float64{}
+	if f == annex.NAT { // as in the published figure
+		a.packets = trips
+	}
 	for round := range rounds {
 		for i := range annex.Protections {
 			by := annex.Protections[(round+i)%len(annex.Protections)]
-			took, back, err := p.Latency(annex.NAT, by, packets)
+			took, back, err := p.Latency(f, by, packets)
 			if err := errors.Join(err, ctx.Err()); err != nil {
 				return err
 			}
-			a.packets[by], echo = append(a.packets[by], all(took)...), append(echo, all(back)...)
+			trips[by], echo = append(trips[by], all(took)...), append(echo, all(back)...)
 		}
 	}
-	plain := a.packets[annex.None]
+	plain := trips[annex.None]
 	var errs []error
 	for _, by := range []annex.Protection{annex.Replay, annex.Buffer} {
-		l := a.packets[by]
-		errs = append(errs, r.Add(Figure{Name: fmt.Sprintf("A.3: added latency of a NAT, %v, median", by), Value: median(l) - median(plain), Unit: "µs", Target: AtMost(published.ftmb - published.plain), Samples: len(l),
+		l := trips[by]
+		errs = append(errs, r.Add(Figure{Name: fmt.Sprintf("A.3: added latency of a %v, %v, median", f, by), Value: median(l) - median(plain), Unit: "µs", Target: AtMost(published.ftmb - published.plain), Samples: len(l),
 			Parts: map[string]float64{"unprotected": median(plain), "protected": median(l), "unprotected_p99": quantile(plain, 0.99), "protected_p99": quantile(l, 0.99), "echo_between_hosts": median(echo)},
-			How:   "hamgr-nat's translation; of packets that begin a flow: others wait for nothing. echo_between_hosts is the round trip of 64 bytes between the two processes, without a function"}))
+			How:   "of packets that begin a flow: those that change no state wait for nothing. echo_between_hosts is the round trip of 64 bytes between the two processes, without a function"}))
 	}
 	return errors.Join(errs...)
 }
@@ -165,38 +181,69 @@ func (a *annexResult) replays(ctx context.Context, r *run) error {
 	return errors.Join(errs...)
 }
 
-// guests has the checkpoints of a whole VM, for Figure A.3.
+// guests has Figures A.3 and A.4 for checkpoints of a whole VM: the functions run with ordinary maps in a Debian of virt-install's.
 func (a *annexResult) guests(ctx context.Context, r *run) error {
-	p, err := r.lab(ctx, 128)
+	r.say("a lab of three hosts, and a Debian guest of virt-install's")
+	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/annex/guestfunctions"}, Progress: io.Discard})
 	if err != nil {
 		return err
 	}
-	defer p.Down()
-	ask := func(seed uint64) (took []float64, err error) {
-		c := p.StartClient(ctx, askEvery, seed)
-		if err := wait(ctx, 20*time.Second); err != nil {
-			return nil, err
+	defer bed.Down()
+	if err := bed.StartDebian(ctx, func(what string) { r.say("%s", what) }, testbed.Tune...); err != nil {
+		return err
+	}
+	client := bed.Host("client")
+	if _, err := client.Exec(ctx, "sh", "-c", bed.CopyToDebian("/opt/hamgr/bin/guestfunctions", "/root/functions")); err != nil {
+		return err
+	}
+	if _, err := bed.InDebian(ctx, "systemd-run -q /root/functions ${SSH_CLIENT%% *} && until [ $(ss -Hun | wc -l) -ge 3 ]; do sleep 0.2; done"); err != nil {
+		return err
+	}
+	vm := &annex.VM{Addr: net.ParseIP(lab.DebianIP), InClient: func(f func() error) error { return netspace.Of(client.Pid(), f) }}
+	plain, protected := vmSamples{}, vmSamples{}
+	for range 2 {
+		if err := plain.take(vm); err != nil {
+			return err
 		}
-		samples, err := p.stop(c)
-		for _, s := range samples {
-			took = append(took, us(s.Latency))
+		if err := (subject{bed, "h1", "debian"}).while(ctx, buffer, func() error { return protected.take(vm) }); err != nil {
+			return err
 		}
-		return took, err
 	}
-	plain, err := ask(1)
-	if err != nil {
-		return err
+	const how = "the function with ordinary maps in an emulated Debian of virt-install's, after `hamgr tune`; with and without `hamgr protect` by turns"
+	a.guest = protected[annex.NAT].trips
+	for _, f := range annex.Functions {
+		without, with := plain[f], protected[f]
+		a.vmLoss[f] = 100 * (1 - median(with.rates)/median(without.rates))
+		err = errors.Join(err,
+			r.Add(Figure{Name: fmt.Sprintf("A.3: added latency of a %v, whole VM, median", f), Value: (median(with.trips) - median(without.trips)) / 1000, Unit: "ms", Target: AtMost((published.remus - published.plain) / 1000),
+				Samples: len(with.trips), Parts: map[string]float64{"unprotected": median(without.trips) / 1000, "protected": median(with.trips) / 1000, "protected_p99": quantile(with.trips, 0.99) / 1000}, How: how}),
+			r.Add(Figure{Name: fmt.Sprintf("A.4: less throughput of a %v, whole VM", f), Value: a.vmLoss[f], Unit: "%", Target: AtMost(published.vmLoss), Samples: len(with.rates),
+				Parts: map[string]float64{"unprotected_pps": median(without.rates), "protected_pps": median(with.rates)}, How: how + "; packets that come back under full load, by the wall clock"}))
 	}
-	err = subject{p.Bed, "h1", "g1"}.while(ctx, buffer, func() (err error) {
-		a.guest, err = ask(2)
-		return err
-	})
-	if err != nil {
-		return err
+	return err
+}
+
+// vmSamples are round trips in µs, and packets a second.
+type vmSamples map[annex.Function]struct{ trips, rates []float64 }
+
+func (s vmSamples) take(vm *annex.VM) error {
+	for _, f := range annex.Functions {
+		of := s[f]
+		trips, err := vm.Latency(f, 200)
+		if err != nil {
+			return fmt.Errorf("latency of a %v in the VM: %w", f, err)
+		}
+		of.trips = append(of.trips, all(trips)...)
+		for range 3 {
+			rate, err := vm.Rate(f, 1500*time.Millisecond)
+			if err != nil {
+				return fmt.Errorf("throughput of a %v in the VM: %w", f, err)
+			}
+			of.rates = append(of.rates, rate)
+		}
+		s[f] = of
 	}
-	return r.Add(Figure{Name: "A.3: added latency of a whole VM, median", Value: (median(a.guest) - median(plain)) / 1000, Unit: "ms", Target: AtMost((published.remus - published.plain) / 1000), Samples: len(a.guest),
-		Parts: map[string]float64{"unprotected": median(plain) / 1000, "protected": median(a.guest) / 1000},
-		How:   "`hamgr protect` of an emulated guest of 128 MiB, asked over one connection of TCP"})
+	return nil
 }
 
 func us(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

@@ -123,13 +123,14 @@ func (a *annexResult) drawLatency(p *picture) {
 func (a *annexResult) drawThroughput(p *picture) {
 	const top = 640.0
 	x := axis{to: 100, at: 140, size: 260}
-	p.title(30, 610, "Throughput", "of one core; published in grey")
+	p.title(30, 610, "Throughput", "replay, published, whole VM")
 	x.marks(p, top-12, top+150, map[float64]string{0: "0 %", 50: "50 %", 100: "100 %"})
 	for i, f := range annex.Functions {
-		y := top + 8 + 48*float64(i)
-		p.text(x.at-8, y+12, "end", ink, "%v", f)
+		y := top + 54*float64(i)
+		p.text(x.at-8, y+18, "end", ink, "%v", f)
 		p.bar(x.at, x.place(100-a.loss[f]), y, blue)
-		p.bar(x.at, x.place(100-published.loss[f]), y+16, pale)
+		p.bar(x.at, x.place(100-published.loss[f]), y+14, pale)
+		p.bar(x.at, x.place(100-a.vmLoss[f]), y+28, red)
 	}
 }
 

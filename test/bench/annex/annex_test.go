@@ -1,6 +1,7 @@
 package annex
 
 import (
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -42,5 +43,21 @@ func TestPair(t *testing.T) {
 		if took, err := ReplayTime(f); err != nil || len(took) != len(Intervals) || took[0] <= 0 {
 			t.Errorf("%v: replay takes %v, %v", f, took, err)
 		}
+	}
+}
+
+// TestVM: the client of a VM gets its packets back from the functions with ordinary maps, which a host of the pair has, too.
+func TestVM(t *testing.T) {
+	p, err := NewPair()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	vm := VM{Addr: net.IPv4(10, network, 0, masters), InClient: p.clients.Do}
+	if took, err := vm.Latency(Monitor, 5); err != nil || len(took) != 5 {
+		t.Errorf("round trips %v, %v", took, err)
+	}
+	if rate, err := vm.Rate(Monitor, 20*time.Millisecond); err != nil || rate <= 0 {
+		t.Errorf("%v packets a second, %v", rate, err)
 	}
 }

@@ -53,8 +53,7 @@ func portOf(f Function, p Protection) int { return 7000 + 10*int(f) + int(p) }
 type Pair struct {
 	wire, clients *router.Machine
 	hosts         [2]*host // of the backups, and of the masters
-	begun         uint32   // flows of Latency so far
-	sent          uint32   // packets of Speed so far
+	flows
 }
 
 type host struct {
@@ -163,19 +162,17 @@ func (p *Pair) Close() {
 }
 
 // dial opens a client's end of a function.
-func (p *Pair) dial(f Function, by Protection) (c *net.UDPConn, err error) {
-	port := portOf(f, by)
-	return c, p.clients.Do(func() (err error) {
-		c, err = net.DialUDP("udp", &net.UDPAddr{Port: port}, &net.UDPAddr{IP: net.IPv4(10, network, 0, masters), Port: port})
-		return err
-	})
+func (p *Pair) dial(f Function, by Protection) (*net.UDPConn, error) {
+	return dial(p.clients.Do, net.IPv4(10, network, 0, masters), portOf(f, by))
 }
 
-func serveMasters() error {
+func serveMasters() error { return Serve(net.IPv4(10, network, 0, clientNumber), Protections...) }
+
+// Serve starts each function with each of the protections, for one client.
+func Serve(client net.IP, protections ...Protection) error {
 	for _, f := range Functions {
-		for _, by := range Protections {
-			port := portOf(f, by)
-			socket, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, &net.UDPAddr{IP: net.IPv4(10, network, 0, clientNumber), Port: port})
+		for _, by := range protections {
+			socket, err := connect(client, portOf(f, by))
 			if err != nil {
 				return err
 			}

@@ -37,6 +37,47 @@ func write(b []byte, flow uint32) {
 	nat.Packet(b).SetEnd(nat.Source, nat.Endpoint{Addr: [4]byte{10, byte(flow >> 16), byte(flow >> 8), byte(flow)}, Port: 5000})
 }
 
+// flows makes a client's packets.
+type flows struct {
+	begun uint32 // flows of newFlow so far
+	sent  uint32 // packets of send so far
+}
+
+// newFlow returns the first packet of a flow, which changes the state of each function.
+func (f *flows) newFlow() []byte {
+	b := make([]byte, packetSize)
+	write(b, 1<<20+f.begun)
+	f.begun++
+	return b
+}
+
+// send sends one packet of an active flow in each of the messages.
+func (f *flows) send(c *ipv4.PacketConn, out []ipv4.Message) error {
+	for _, m := range out {
+		write(m.Buffers[0], f.sent/flowLength%speedFlows+rand.Uint32N(activeFlows))
+		f.sent++
+	}
+	for len(out) > 0 {
+		sent, err := c.WriteBatch(out, 0)
+		if err != nil {
+			return err
+		}
+		out = out[sent:]
+	}
+	return nil
+}
+
+// roundTrip overwrites the packet with its answer.
+func roundTrip(c net.Conn, packet []byte) (time.Duration, error) {
+	sent := time.Now()
+	_ = c.SetDeadline(sent.Add(patience))
+	if _, err := c.Write(packet); err != nil {
+		return 0, err
+	}
+	_, err := io.ReadFull(c, packet)
+	return time.Since(sent), err
+}
+
 // Latency sends a packet of a new flow each millisecond, which changes the function's state, and returns the round trips. echo has those of a packet from
 // one host's process to the other's and back meanwhile.
 func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []time.Duration, err error) {
@@ -53,26 +94,15 @@ func (p *Pair) Latency(f Function, by Protection, packets int) (took, echo []tim
 		return nil, nil, err
 	}
 	defer between.Close()
-	b, answer := make([]byte, packetSize), make([]byte, 2*packetSize)
-	ask := func(c net.Conn) (time.Duration, error) {
-		sent := time.Now()
-		_ = c.SetDeadline(sent.Add(patience))
-		if _, err := c.Write(b); err != nil {
-			return 0, err
-		}
-		_, err := io.ReadAtLeast(c, answer, packetSize)
-		return time.Since(sent), err
-	}
 	for begin, i := time.Now(), 0; i < packets; i++ {
 		time.Sleep(time.Until(begin.Add(time.Duration(i) * time.Millisecond)))
-		write(b, 1<<20+p.begun)
-		p.begun++
-		there, err := ask(c)
+		b := p.newFlow()
+		there, err := roundTrip(c, b)
 		if err != nil {
 			return nil, nil, fmt.Errorf("after %d packets: %w", i, err)
 		}
 		time.Sleep(100 * time.Microsecond) // both find the other host's process asleep
-		back, err := ask(between)
+		back, err := roundTrip(between, b)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -90,25 +120,11 @@ func (p *Pair) Speed(f Function, by Protection, d time.Duration) (each time.Dura
 	}
 	defer c.Close()
 	batch, out, in := ipv4.NewPacketConn(c), messages(), messages()
-	send := func(packets int) error {
-		for _, m := range out[:packets] {
-			write(m.Buffers[0], p.sent/flowLength%speedFlows+rand.Uint32N(activeFlows))
-			p.sent++
-		}
-		for left := out[:packets]; len(left) > 0; {
-			sent, err := batch.WriteBatch(left, 0)
-			if err != nil {
-				return err
-			}
-			left = left[sent:]
-		}
-		return nil
-	}
 	receive := func() (int, error) {
 		_ = c.SetReadDeadline(time.Now().Add(patience))
 		return batch.ReadBatch(in, 0)
 	}
-	if err := send(batchSize); err != nil {
+	if err := p.send(batch, out); err != nil {
 		return 0, err
 	}
 	before, err := p.hosts[1].processorTime()
@@ -122,7 +138,7 @@ func (p *Pair) Speed(f Function, by Protection, d time.Duration) (each time.Dura
 			return 0, fmt.Errorf("after %d packets: %w", packets, err)
 		}
 		packets += n
-		if err := send(n); err != nil {
+		if err := p.send(batch, out[:n]); err != nil {
 			return 0, err
 		}
 	}

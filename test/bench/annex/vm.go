@@ -1,0 +1,90 @@
+package annex
+
+import (
+	"errors"
+	"net"
+	"os"
+	"time"
+
+	"golang.org/x/net/ipv4"
+	"golang.org/x/sys/unix"
+)
+
+// vmWindow is how many packets are under way to a VM. Its answers wait for a checkpoint, so it needs more than a process to be busy.
+const vmWindow = 4 * batchSize
+
+// VM is the client of a guest that runs the command guestfunctions.
+type VM struct {
+	Addr     net.IP
+	InClient func(func() error) error // runs a function in the client's network
+	flows
+}
+
+// Latency returns the round trips of packets that each begin a flow.
+func (v *VM) Latency(f Function, packets int) (took []time.Duration, err error) {
+	c, err := dial(v.InClient, v.Addr, portOf(f, None))
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	for range packets {
+		trip, err := roundTrip(c, v.newFlow())
+		if err != nil {
+			return nil, err
+		}
+		took = append(took, trip)
+		time.Sleep(time.Millisecond)
+	}
+	return took, nil
+}
+
+// Rate returns how many packets a second come back under full load, by the wall clock.
+func (v *VM) Rate(f Function, d time.Duration) (float64, error) {
+	c, err := dial(v.InClient, v.Addr, portOf(f, None))
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	batch, in, out := ipv4.NewPacketConn(c), messages(), messages()
+	packets, underWay, begin := 0, 0, time.Now()
+	for loading := true; loading || underWay > 0; loading = time.Since(begin) < d {
+		for ; loading && underWay <= vmWindow-batchSize; underWay += batchSize {
+			if err := v.send(batch, out); err != nil {
+				return 0, err
+			}
+		}
+		_ = c.SetReadDeadline(time.Now().Add(time.Second))
+		n, err := batch.ReadBatch(in, 0)
+		if errors.Is(err, os.ErrDeadlineExceeded) { // a full queue has dropped the rest; the time counts
+			n, underWay = 0, 0
+		} else if err != nil {
+			return 0, err
+		}
+		packets, underWay = packets+n, underWay-n
+	}
+	return float64(packets) / time.Since(begin).Seconds(), nil
+}
+
+// connect opens one end of a function; both ends have the same port. Its buffer takes all packets that are under way.
+func connect(peer net.IP, port int) (*net.UDPConn, error) {
+	c, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, &net.UDPAddr{IP: peer, Port: port})
+	if err != nil {
+		return nil, err
+	}
+	raw, err := c.SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 4<<20) })
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
+}
+
+func dial(in func(func() error) error, peer net.IP, port int) (c *net.UDPConn, err error) {
+	err = in(func() (err error) {
+		c, err = connect(peer, port)
+		return err
+	})
+	return c, err
+}
