@@ -31,7 +31,7 @@ func TestLostAddress(t *testing.T) {
 	onHost(t, b, "h3", "test $(ip -4 -o addr show dev eth0 | wc -l) = 1")
 }
 
-// TestSetAddress: the host of a protected guest gets another address, and its first one again. The guest's clients lose nothing, and it is protected
+// TestSetAddress: the host of a protected guest gets another address, and its first one again, with a token. The guest's clients lose nothing, and it is protected
 // each time.
 func TestSetAddress(t *testing.T) {
 	b, c := protectedGuest(t)
@@ -40,7 +40,14 @@ func TestSetAddress(t *testing.T) {
 	other := first + "0"
 	onHost(t, b, at, "ip addr add "+other+"/24 dev eth0")
 	for _, addr := range []string{other, first} {
-		order(t, b, at, "node", "set-address", addr, "--identity", identityDir+at)
+		args := []string{"node", "set-address", addr, "--identity", identityDir + at}
+		if addr == first { // as a host that is no manager does it
+			manager := protectedNow(t, b).Backup
+			token, err := b.token(t.Context(), manager, at)
+			must(t, err)
+			args = append(args, "--token", token)
+		}
+		order(t, b, at, args...)
 		await(t, b, at+" at "+addr, func(s api.Status, g *api.ProtectionStatus) bool {
 			return g != nil && g.Phase == core.Protected && slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool {
 				return n.Name == at && n.Addr == addr && n.State == "alive" && n.Manager

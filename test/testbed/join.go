@@ -2,7 +2,6 @@ package testbed
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
@@ -47,15 +46,11 @@ func (b *Bed) join(ctx context.Context, hosts []string) error {
 	defer cancel()
 	for _, h := range hosts {
 		for {
-			text, err := b.Hamgr(ctx, "h1", "token", "create", h, "--addr", b.Host("h1").IP, "--identity", identityDir+"h1", "-o", "json")
+			token, err := b.token(ctx, "h1", h)
 			if err != nil {
 				return err
 			}
-			var token struct{ Token string }
-			if err := json.Unmarshal([]byte(text), &token); err != nil {
-				return err
-			}
-			if _, err = b.Hamgr(ctx, h, "join", token.Token, "--addr", b.Host(h).IP, "--identity", identityDir+h); err == nil {
+			if _, err = b.Hamgr(ctx, h, "join", token, "--addr", b.Host(h).IP, "--identity", identityDir+h); err == nil {
 				break
 			}
 			if ctx.Err() != nil {
@@ -65,6 +60,13 @@ func (b *Bed) join(ctx context.Context, hosts []string) error {
 		}
 	}
 	return nil
+}
+
+// token has a manager invite a host.
+func (b *Bed) token(ctx context.Context, manager, host string) (string, error) {
+	var answer struct{ Token string }
+	err := b.json(ctx, &answer, manager, "token", "create", host, "--addr", b.Host(manager).IP, "--identity", identityDir+manager, "-o", "json")
+	return answer.Token, err
 }
 
 // identityDir has a directory for each host.
