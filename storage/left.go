@@ -215,8 +215,7 @@ func WholeUntil(dir, session string) (until time.Time) {
 		}
 	}
 	var f flushed
-	text, err := os.ReadFile(filepath.Join(dir, flushedName))
-	if err != nil || json.Unmarshal(text, &f) != nil || f.Session != session {
+	if durable.ReadJSON(filepath.Join(dir, flushedName), &f) != nil || f.Session != session {
 		return until
 	}
 	return f.Until

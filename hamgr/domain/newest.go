@@ -3,7 +3,6 @@ package domain
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -118,19 +117,14 @@ func (h *Host) ReplacedDisksTold(ctx context.Context, name string) error {
 }
 
 func (n diskNote) save(path string) error {
-	text, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU passes through the directories above
 		return err
 	}
-	return durable.Replace(path, text)
+	return durable.ReplaceJSON(path, n)
 }
 
 func readDiskNote(path string) (n diskNote) {
-	text, err := os.ReadFile(path)
-	if err != nil || json.Unmarshal(text, &n) != nil {
+	if durable.ReadJSON(path, &n) != nil {
 		return diskNote{}
 	}
 	return n

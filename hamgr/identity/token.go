@@ -20,6 +20,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // A host joins with a token, as with k3s or Docker Swarm: a secret that is good once, and a hash of the authority's
@@ -69,17 +71,14 @@ func changeInvitations(dir string, change func(map[string]invitation) error) err
 		return fmt.Errorf("identity: %w", err)
 	}
 	all := map[string]invitation{}
-	text, err := os.ReadFile(filepath.Join(dir, tokensFile))
-	if err == nil {
-		err = json.Unmarshal(text, &all)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := durable.ReadJSON(filepath.Join(dir, tokensFile), &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("identity: %s: %w", tokensFile, err)
 	}
 	if err := change(all); err != nil {
 		return err
 	}
-	if text, err = json.Marshal(all); err != nil {
+	text, err := json.Marshal(all)
+	if err != nil {
 		return err
 	}
 	return write(dir, []file{{tokensFile, text}})

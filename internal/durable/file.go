@@ -2,6 +2,7 @@
 package durable
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -27,6 +28,24 @@ func Replace(path string, data []byte) (err error) {
 		err = SyncDir(dir)
 	}
 	return err
+}
+
+// ReplaceJSON is Replace for a file that has v as JSON.
+func ReplaceJSON(path string, v any) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return Replace(path, text)
+}
+
+// ReadJSON reads such a file into v. Errors: fs.ErrNotExist.
+func ReadJSON(path string, v any) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, v)
 }
 
 // SyncDir makes the entries of a directory durable: those made, renamed and removed. A

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -50,11 +49,7 @@ func (b *diskReplica) prepare(context.Context) error {
 }
 
 func (s *standby) writeHello(name string) error {
-	text, err := json.Marshal(s.now())
-	if err != nil {
-		return err
-	}
-	return durable.Replace(filepath.Join(s.diskDir(), name), text)
+	return durable.ReplaceJSON(filepath.Join(s.diskDir(), name), s.now())
 }
 
 // helloName is the file of this session: see laterHello.

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -93,10 +93,7 @@ func newestSpare(guest string) (newest string, until time.Time) {
 }
 
 func helloIn(dir string) (h wire.Hello, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, helloFile))
-	if err == nil {
-		err = json.Unmarshal(text, &h)
-	}
+	err = durable.ReadJSON(filepath.Join(dir, helloFile), &h)
 	return h, err
 }
 

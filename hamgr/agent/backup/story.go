@@ -2,10 +2,8 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -31,12 +29,8 @@ type stories struct {
 }
 
 func (s *stories) read() (list []client.Failover, err error) {
-	text, err := os.ReadFile(s.path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if err = durable.ReadJSON(s.path, &list); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &list)
 	}
 	return list, err
 }
@@ -47,11 +41,7 @@ func (s *stories) add(f client.Failover) error {
 	defer s.mu.Unlock()
 	list, _ := s.read()
 	list = append(slices.DeleteFunc(list, func(o client.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }), f)
-	text, err := json.Marshal(list[max(0, len(list)-storiesKept):])
-	if err != nil {
-		return err
-	}
-	return durable.Replace(s.path, text)
+	return durable.ReplaceJSON(s.path, list[max(0, len(list)-storiesKept):])
 }
 
 // Failovers are those of a guest that have brought it here.

@@ -26,11 +26,7 @@ type Changes struct {
 // ReadChanges reads those of a host, by domain. Errors: fs.ErrNotExist, if hamgr has protected nothing here.
 func ReadChanges(dataDir string) (map[string]protocol.Change, error) {
 	all := map[string]protocol.Change{}
-	text, err := os.ReadFile(changesFile(dataDir))
-	if err == nil {
-		err = json.Unmarshal(text, &all)
-	}
-	if err != nil {
+	if err := durable.ReadJSON(changesFile(dataDir), &all); err != nil {
 		return map[string]protocol.Change{}, fmt.Errorf("what hamgr has changed for the guests of this host is not known: %w", err)
 	}
 	return all, nil

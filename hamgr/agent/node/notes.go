@@ -1,7 +1,6 @@
 package node
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,12 +29,9 @@ type Notes struct {
 // then this host has nothing to say for its guests.
 func OpenNotes(dir string, log *slog.Logger) *Notes {
 	n := &Notes{path: filepath.Join(dir, "notes.json"), log: log, all: map[string]core.Note{}}
-	text, err := os.ReadFile(n.path)
+	err := durable.ReadJSON(n.path, &n.all)
 	if errors.Is(err, fs.ErrNotExist) {
 		return n
-	}
-	if err == nil {
-		err = json.Unmarshal(text, &n.all)
 	}
 	if err != nil || n.all == nil {
 		log.Warn("what this host had noted of its guests is lost; a restore of the cluster's state will not know them", "file", n.path, "err", err)
@@ -113,12 +109,9 @@ func (n *Notes) List() map[string]core.Note {
 
 // saveLocked writes the file anew.
 func (n *Notes) saveLocked(next map[string]core.Note) error {
-	text, err := json.Marshal(next)
+	err := os.MkdirAll(filepath.Dir(n.path), 0o755)
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(n.path), 0o755)
-	}
-	if err == nil {
-		err = durable.Replace(n.path, text)
+		err = durable.ReplaceJSON(n.path, next)
 	}
 	if err != nil {
 		return fmt.Errorf("note in %s: %w", n.path, err)
