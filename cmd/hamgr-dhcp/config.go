@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -120,9 +121,7 @@ func (c *Config) prepare() error {
 		if n.DNS == nil {
 			n.DNS = c.DNS
 		}
-		if n.Domain == "" {
-			n.Domain = c.Domain
-		}
+		n.Domain = cmp.Or(n.Domain, c.Domain)
 		if err := n.prepare(c.Address.Value.Addr()); err != nil {
 			return err
 		}

@@ -106,9 +106,7 @@ Run it as root on a host that has a way into the guests' network.`,
 	f.StringVar(&o.Power, "power", "", "hosts lose their power, too: they boot at once by themselves, or by a command, as --power='my-pdu cycle {}'")
 	f.Lookup("power").NoOptDefVal = chaos.Sysrq
 	f.StringSliceVar(&o.Only, "only", nil, "only these failures, with commas: "+strings.Join(chaos.Names(), ", "))
-	_ = c.RegisterFlagCompletionFunc("only", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return chaos.Names(), cobra.ShellCompDirectiveNoFileComp
-	})
+	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(chaos.Names(), cobra.ShellCompDirectiveNoFileComp))
 	f.Uint64Var(&o.Seed, "seed", 0, "for the same order again (default: another each time)")
 	return c
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -190,18 +191,13 @@ user again, which revokes the old file.
 			if err != nil {
 				return err
 			}
-			if file == "" {
-				file = u.Name + ".pem"
-			}
+			file = cmp.Or(file, u.Name+".pem")
 			f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
 				return api.Failure(api.CodeConflict, "give another --file", "%v", err)
 			}
 			_, err = f.Write(text)
-			if err2 := f.Close(); err == nil {
-				err = err2
-			}
-			if err == nil {
+			if err = cmp.Or(err, f.Close()); err == nil {
 				u.Certificate = fingerprint
 				err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/users", u, nil)
 			}

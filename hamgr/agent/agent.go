@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -115,13 +117,10 @@ func (a *Agent) Responds() {
 	a.backups.Has("")
 }
 
-func (a *Agent) jobs() (all []*primary.Job) {
+func (a *Agent) jobs() []*primary.Job {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, job := range a.guests {
-		all = append(all, job)
-	}
-	return all
+	return slices.Collect(maps.Values(a.guests))
 }
 
 // leaseEvery is much less than a lease lasts.

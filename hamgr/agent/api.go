@@ -31,14 +31,6 @@ import (
 	"github.com/hamgr/hamgr/qmp/colo"
 )
 
-// What an agent says of its host, as it goes over the API.
-type (
-	Stats       = client.Stats
-	DomainInfo  = client.DomainInfo
-	CheckResult = client.CheckResult
-	GuestNeeds  = client.GuestNeeds
-)
-
 // up waits until libvirt answers: a node that has just started serves its API before.
 func (a *Agent) up(ctx context.Context) error {
 	select {
@@ -52,24 +44,24 @@ func (a *Agent) up(ctx context.Context) error {
 // Domain describes a domain and tries what its QEMU can do, on a QEMU of its own. It waits
 // until this host has seen to what the cluster had decided by index, where that is not 0:
 // before, what runs may be a copy of a former time.
-func (a *Agent) Domain(ctx context.Context, name string, index uint64) (DomainInfo, error) {
+func (a *Agent) Domain(ctx context.Context, name string, index uint64) (client.DomainInfo, error) {
 	if err := a.up(ctx); err != nil {
-		return DomainInfo{}, err
+		return client.DomainInfo{}, err
 	}
 	if index > 0 && domain.PauseReason(name) != domain.Asleep { // else its QEMU may stay in a session that is over until it is woken up
 		if err := a.awaitSettled(ctx, name, index); err != nil {
-			return DomainInfo{}, err
+			return client.DomainInfo{}, err
 		}
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if user := domain.UserWith(name); user != "" && errors.Is(err, domain.ErrNoDomain) {
-		return DomainInfo{}, client.Failure(client.CodeNotFound, "hamgr protects the guests of qemu:///system, which root sees in virsh list; define it there: as "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" shows its definition",
+		return client.DomainInfo{}, client.Failure(client.CodeNotFound, "hamgr protects the guests of qemu:///system, which root sees in virsh list; define it there: as "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" shows its definition",
 			"%s is in the own libvirt session of the user %s", name, user)
 	}
 	if err != nil {
-		return DomainInfo{}, err
+		return client.DomainInfo{}, err
 	}
-	d := DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
+	d := client.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		Problems: a.node.Libvirt.Protectable(ctx, i), ForBoot: a.node.Libvirt.Bootable(ctx, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
 	if d.Running {
 		disks, err := a.node.Libvirt.Disks(ctx, i)
@@ -110,20 +102,20 @@ func (a *Agent) atCheckpoint(i domain.Info) bool {
 
 // Needs says what a guest that runs here needs of another host: all of its disks, or with overlays what is not on
 // shared storage. Errors: domain.ErrNoDomain.
-func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (GuestNeeds, error) {
+func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (client.GuestNeeds, error) {
 	if err := a.up(ctx); err != nil {
-		return GuestNeeds{}, err
+		return client.GuestNeeds{}, err
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if err != nil {
-		return GuestNeeds{}, err
+		return client.GuestNeeds{}, err
 	}
 	if !i.Running() && !i.Sleeps() { // nor is its QEMU's version known
-		return GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
+		return client.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
 	n, err := a.node.Libvirt.Needs(ctx, i, copyShared)
 	n.Host = a.node.Name
-	return GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
+	return client.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
 }
 
 // Definition is libvirt's XML of a domain of this host, fit to start it elsewhere, with its
@@ -157,11 +149,11 @@ func (a *Agent) Probe(ctx context.Context, q core.Probe) error {
 }
 
 // CanTake says why this host cannot take a guest; nil: it can.
-func (a *Agent) CanTake(ctx context.Context, g GuestNeeds) error {
+func (a *Agent) CanTake(ctx context.Context, g client.GuestNeeds) error {
 	return hosts.Refused(a.misfit(ctx, g))
 }
 
-func (a *Agent) misfit(ctx context.Context, g GuestNeeds) error {
+func (a *Agent) misfit(ctx context.Context, g client.GuestNeeds) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
@@ -203,7 +195,7 @@ func (a *Agent) misfit(ctx context.Context, g GuestNeeds) error {
 }
 
 // startMisfits are the reasons why a guest could not be booted here now. All guests would be whose disks come from the same host.
-func (a *Agent) startMisfits(ctx context.Context, g GuestNeeds) ([]string, error) {
+func (a *Agent) startMisfits(ctx context.Context, g client.GuestNeeds) ([]string, error) {
 	free, err := node.FreeMemory()
 	if err != nil {
 		return nil, err
@@ -212,7 +204,7 @@ func (a *Agent) startMisfits(ctx context.Context, g GuestNeeds) ([]string, error
 }
 
 // Differences are CanTake, and what a guest would lack on this host, or have otherwise, although it can take the guest.
-func (a *Agent) Differences(ctx context.Context, g GuestNeeds) ([]string, error) {
+func (a *Agent) Differences(ctx context.Context, g client.GuestNeeds) ([]string, error) {
 	if err := a.CanTake(ctx, g); err != nil {
 		return nil, err
 	}
@@ -223,10 +215,10 @@ func (a *Agent) Differences(ctx context.Context, g GuestNeeds) ([]string, error)
 func (a *Agent) Failovers(name string) ([]client.Failover, error) { return a.backups.Failovers(name) }
 
 // Stats are those of the protections whose primary is here, and what the replicas here take.
-func (a *Agent) Stats() map[string]Stats {
-	out := map[string]Stats{}
+func (a *Agent) Stats() map[string]client.Stats {
+	out := map[string]client.Stats{}
 	for name, bytes := range a.backups.DiskUse() {
-		out[name] = Stats{ReplicaDisk: bytes}
+		out[name] = client.Stats{ReplicaDisk: bytes}
 	}
 	for _, job := range a.jobs() {
 		out[job.Domain()] = job.Stats()
@@ -237,10 +229,10 @@ func (a *Agent) Stats() map[string]Stats {
 const kvmPath = "/dev/kvm"
 
 // Check is the preflight of this node.
-func (a *Agent) Check(ctx context.Context) []CheckResult {
-	var out []CheckResult
+func (a *Agent) Check(ctx context.Context) []client.CheckResult {
+	var out []client.CheckResult
 	add := func(name string, err error, ok, advice string) {
-		r := CheckResult{Name: name, OK: err == nil, Detail: ok}
+		r := client.CheckResult{Name: name, OK: err == nil, Detail: ok}
 		if err != nil {
 			r.Detail, r.Advice = err.Error(), advice
 		}
@@ -261,13 +253,13 @@ func (a *Agent) Check(ctx context.Context) []CheckResult {
 		add("settings", err, "libvirt's suit hamgr", "let hamgr read the file")
 	}
 	for _, s := range settings {
-		out = append(out, CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
+		out = append(out, client.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
 	}
 	kvm, how := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil, "under emulation"
 	if kvm {
 		how = "with KVM"
 		if s := domain.SlowKernel(); s != nil {
-			out = append(out, CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
+			out = append(out, client.CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
 		}
 	}
 	r := colo.Report{Advice: "install QEMU, and restart libvirtd"}
@@ -352,11 +344,11 @@ func (a *Agent) CompareBridges(ctx context.Context, q client.BridgeCheck) ([]str
 }
 
 // checkBridges names the bridges on which this host drops packets. Somebody may want it so, and know which guests may not be there.
-func checkBridges(ctx context.Context) (list []CheckResult) {
+func checkBridges(ctx context.Context) (list []client.CheckResult) {
 	for _, b := range hostnet.GuestBridges() {
 		if why, err := hostnet.Filters(ctx, b); err == nil && why != "" {
 			what, advice, _ := strings.Cut(why, "; ")
-			list = append(list, CheckResult{Name: "bridge " + b, OK: true, Detail: what, Advice: advice})
+			list = append(list, client.CheckResult{Name: "bridge " + b, OK: true, Detail: what, Advice: advice})
 		}
 	}
 	return list

@@ -69,16 +69,14 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 	if now == known && !c.LeavesNewer {
 		return nil
 	}
-	if err := a.node.Propose(ctx, c); err != nil {
-		if core.Refused(err) { // the guest is another host's by now, or was protected again
-			return nil
-		}
+	err = a.node.Propose(ctx, c)
+	if core.Refused(err) { // the guest is another host's by now, or was protected again
+		return nil
+	}
+	if err != nil || !g.Replaced {
 		return err
 	}
-	if g.Replaced {
-		return a.node.Libvirt.ReplacedDisksTold(ctx, name)
-	}
-	return nil
+	return a.node.Libvirt.ReplacedDisksTold(ctx, name)
 }
 
 func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlder bool) (client.GuestDisks, error) {
@@ -102,11 +100,10 @@ func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
 		return g, err
 	}
-	was := g
 	if err := a.node.Libvirt.UseNewest(ctx, g); err != nil {
 		return g, err
 	}
-	a.node.Log.Info("the guest's definition names its newest disks again", "domain", name, "disks", was.Disks)
+	a.node.Log.Info("the guest's definition names its newest disks again", "domain", name, "disks", g.Disks)
 	g, err = a.disksOf(ctx, s, name, false)
 	g.Changed = true
 	return g, err

@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -110,10 +111,7 @@ func (s sources) send(ctx context.Context, f format, body any) error {
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Content-Type", "application/json")
-	if f.content != "" {
-		req.Header.Set("Content-Type", f.content)
-	}
+	req.Header.Set("Content-Type", cmp.Or(f.content, "application/json"))
 	if err := s.authorize(req, f); err != nil {
 		return err
 	}

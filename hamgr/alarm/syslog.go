@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -32,10 +33,7 @@ func (s sources) syslog(ctx context.Context, n Notice) error {
 	if err != nil {
 		return err
 	}
-	port := u.Port()
-	if port == "" {
-		port = map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[u.Scheme]
-	}
+	port := cmp.Or(u.Port(), map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[u.Scheme])
 	line := s.syslogLine(n)
 	if u.Scheme != "udp" { // RFC 6587 and RFC 5425: its length goes before
 		line = fmt.Sprintf("%d %s", len(line), line)

@@ -265,8 +265,8 @@ func (n *node) ReportLostLog(_ context.Context, b core.Node) error {
 	return n.changeManagers(func(m map[string]bool) { delete(m, b.Name) })
 }
 
-func (n *node) LogStatus() cluster.LogStatus {
-	return cluster.LogStatus{Last: n.State().Index, Applied: n.State().Index}
+func (n *node) LogStatus() client.LogStatus {
+	return client.LogStatus{Last: n.State().Index, Applied: n.State().Index}
 }
 
 func (n *node) LatestState(context.Context) (core.State, error) {

@@ -66,7 +66,6 @@ var (
 // Describe sends nothing: which domains there are is not known beforehand.
 func (c *collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect is prometheus.Collector's.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)

@@ -76,10 +76,7 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 	defer cancel()
 	for {
 		dead, _ := s.View().Dead(p.Primary)
-		if !dead || p.SpareAdvice() != "" {
-			return p
-		}
-		if wait.For(ctx, 100*time.Millisecond) != nil {
+		if !dead || p.SpareAdvice() != "" || wait.For(ctx, 100*time.Millisecond) != nil {
 			return p
 		}
 		p = s.Cluster.State().Protections[p.Domain]
@@ -197,8 +194,7 @@ func aloneFor(seconds int) (until *time.Time, err error) {
 	if seconds < 0 || seconds > int(core.AloneAtMost/time.Second) {
 		return nil, Failure(CodeBadRequest, "ask again when the time is over, or run hamgr unprotect", "the guest can be without a replica for %s at most", core.AloneAtMost)
 	}
-	t := time.Now().Add(time.Duration(seconds) * time.Second)
-	return &t, nil
+	return new(time.Now().Add(time.Duration(seconds) * time.Second)), nil
 }
 
 // changeOptions has the guest's host answer for what it is needed for, as protect does.

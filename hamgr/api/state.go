@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -120,10 +119,9 @@ func (s *Server) restored(c core.Command, left map[string]string) RestoreResult 
 	for _, p := range c.RestorePlan.Protections {
 		out.Restored = append(out.Restored, st.Protections[p.Domain])
 	}
-	for name, why := range left {
-		out.Left = append(out.Left, LeftGuest{Domain: name, Why: why})
+	for _, name := range slices.Sorted(maps.Keys(left)) {
+		out.Left = append(out.Left, LeftGuest{Domain: name, Why: left[name]})
 	}
-	slices.SortFunc(out.Left, func(a, b LeftGuest) int { return cmp.Compare(a.Domain, b.Domain) })
 	return out
 }
 

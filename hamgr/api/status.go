@@ -98,8 +98,7 @@ func (s *Server) nodeList(st core.State) []NodeStatus {
 			n.Stays = core.Stays(st, s.View(), name)
 		}
 		if !l.LastHeard.IsZero() {
-			ms := max(0, time.Since(l.LastHeard).Milliseconds())
-			n.LastHeardMS = &ms
+			n.LastHeardMS = new(max(0, time.Since(l.LastHeard).Milliseconds()))
 		}
 		out = append(out, n)
 	}

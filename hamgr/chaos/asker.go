@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -214,13 +215,9 @@ func (a *asker) once() error {
 }
 
 func (a *asker) dial() (net.Conn, error) {
-	port := a.url.Port()
-	if port == "" {
-		port = "80"
-	}
 	d := net.Dialer{Timeout: answerLimit, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: int(answerLimit/time.Second) + 1}}
 	d.SetMultipathTCP(false)
-	return d.Dial("tcp", net.JoinHostPort(a.url.Hostname(), port))
+	return d.Dial("tcp", net.JoinHostPort(a.url.Hostname(), cmp.Or(a.url.Port(), "80")))
 }
 
 // errStatus is an answer that is none.

@@ -32,9 +32,8 @@ type API struct {
 }
 
 // IfDead is Cluster's.
-func (a API) IfDead(ctx context.Context) (list []core.HostDeath, err error) {
-	err = a.Do(ctx, http.MethodGet, "/v1/if-dead", nil, &list)
-	return list, err
+func (a API) IfDead(ctx context.Context) ([]core.HostDeath, error) {
+	return client.Get[[]core.HostDeath](ctx, a.Client, "/v1/if-dead")
 }
 
 // Host is Cluster's.
@@ -64,9 +63,8 @@ func (a API) Move(ctx context.Context, guest string, now bool) error {
 }
 
 // Failovers is Cluster's.
-func (a API) Failovers(ctx context.Context, guest string) (list []client.Failover, err error) {
-	err = a.Do(ctx, http.MethodGet, "/v1/protections/"+url.PathEscape(guest)+"/failovers", nil, &list)
-	return list, err
+func (a API) Failovers(ctx context.Context, guest string) ([]client.Failover, error) {
+	return client.Get[[]client.Failover](ctx, a.Client, "/v1/protections/"+url.PathEscape(guest)+"/failovers")
 }
 
 func chaosPath(node string) string { return "/v1/nodes/" + url.PathEscape(node) + "/chaos" }

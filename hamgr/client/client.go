@@ -220,6 +220,25 @@ func (c *Client) CheckGuest(ctx context.Context, domain string) ([]CheckResult, 
 	return rows, err
 }
 
+// guestPart is something of a guest that its host describes with an A, and changes for a Q. command and to name it in errors.
+type guestPart[Q, A any] struct{ command, path, to string }
+
+// ask only looks if q is nil.
+func (p guestPart[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
+	if domain == "" {
+		return answer, Failure(CodeBadRequest, "name it as in virsh list", "%s: the guest's name is empty", p.command)
+	}
+	method := http.MethodGet
+	if q != nil {
+		method = http.MethodPost
+	}
+	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
+		err = c.tooOld(ctx, p.to)
+	}
+	return answer, err
+}
+
 // tooOld is the error of a node that does not know a request.
 func (c *Client) tooOld(ctx context.Context, to string) error {
 	s, err := c.Status(ctx)

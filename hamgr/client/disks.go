@@ -2,12 +2,8 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/shell"
@@ -46,12 +42,7 @@ const CodeOlderDisks = "older-disks"
 
 // RunsOlder says that the guest runs from older disks than its newest.
 func (g GuestDisks) RunsOlder() bool {
-	for _, d := range g.Disks {
-		if d.Runs != "" {
-			return true
-		}
-	}
-	return g.Elsewhere != ""
+	return g.Elsewhere != "" || slices.ContainsFunc(g.Disks, func(d DiskFile) bool { return d.Runs != "" })
 }
 
 // Whole says that the newest disks are there, and that the guest has had no others since.
@@ -96,25 +87,12 @@ func (g GuestDisks) Advice() string {
 
 // Disks says from which files a guest of any node ran last. With q it changes what its next start takes.
 func (c *Client) Disks(ctx context.Context, domain string, q *DisksRequest) (GuestDisks, error) {
-	return c.disks(ctx, domain, "", q)
+	return guestDisks.ask(ctx, c, domain, "", q)
 }
 
 // DisksHere is Disks for a guest of the node that is asked.
 func (c *Client) DisksHere(ctx context.Context, domain string, q *DisksRequest) (GuestDisks, error) {
-	return c.disks(ctx, domain, "?here", q)
+	return guestDisks.ask(ctx, c, domain, "?here", q)
 }
 
-func (c *Client) disks(ctx context.Context, domain, query string, q *DisksRequest) (g GuestDisks, err error) {
-	if domain == "" {
-		return g, Failure(CodeBadRequest, "name it as in virsh list", "disks: the guest's name is empty")
-	}
-	method := http.MethodGet
-	if q != nil {
-		method = http.MethodPost
-	}
-	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+"/disks"+query, q, &g)
-	if e, ok := errors.AsType[*Error](err); ok && e.Code == CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
-		err = c.tooOld(ctx, "look at the disks of")
-	}
-	return g, err
-}
+var guestDisks = guestPart[DisksRequest, GuestDisks]{command: "disks", path: "/disks", to: "look at the disks of"}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -381,9 +382,7 @@ func WatchFirstCopy(began core.Protection) func(ProtectionStatus) FirstCopy {
 				c.Percent = now.Stats.SyncPercent
 			}
 		default:
-			if c.Cause = now.Refused[began.Backup]; c.Cause == "" {
-				c.Cause = now.Reason
-			}
+			c.Cause = cmp.Or(now.Refused[began.Backup], now.Reason)
 			waited := alone.atLeast(NextBackupWithin, true)
 			if began.Pinned == "" && now.Phase == core.Syncing {
 				c.State = CopyNext

@@ -2,11 +2,7 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
-	"strings"
 
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -49,28 +45,15 @@ type TuneRequest struct {
 
 // Tune changes the definition of a guest of any node. Without q it says what that would change.
 func (c *Client) Tune(ctx context.Context, domain string, q *TuneRequest) (Tuning, error) {
-	return c.tune(ctx, domain, "", q)
+	return guestTuning.ask(ctx, c, domain, "", q)
 }
 
 // TuneHere is Tune for a guest of the node that is asked.
 func (c *Client) TuneHere(ctx context.Context, domain string, q *TuneRequest) (Tuning, error) {
-	return c.tune(ctx, domain, "?here", q)
+	return guestTuning.ask(ctx, c, domain, "?here", q)
 }
 
-func (c *Client) tune(ctx context.Context, domain, query string, q *TuneRequest) (t Tuning, err error) {
-	if domain == "" {
-		return t, Failure(CodeBadRequest, "name it as in virsh list", "tune: the guest's name is empty")
-	}
-	method := http.MethodGet
-	if q != nil {
-		method = http.MethodPost
-	}
-	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+"/tuning"+query, q, &t)
-	if e, ok := errors.AsType[*Error](err); ok && e.Code == CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
-		err = c.tooOld(ctx, "tune")
-	}
-	return t, err
-}
+var guestTuning = guestPart[TuneRequest, Tuning]{command: "tune", path: "/tuning", to: "tune"}
 
 // Expect is for who knows the guest's pauses, and which share of them the changes save, in percent. Both are 0 where that is not known.
 func (t *Tuning) Expect(pause float64, percent int) {

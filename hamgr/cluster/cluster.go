@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -356,11 +357,7 @@ func (r *repeats) again(_ hclog.Level, msg string, args ...any) bool {
 	if now.Sub(r.said[what]) < quietFor {
 		return true
 	}
-	for old, at := range r.said {
-		if now.Sub(at) >= quietFor {
-			delete(r.said, old)
-		}
-	}
+	maps.DeleteFunc(r.said, func(_ string, at time.Time) bool { return now.Sub(at) >= quietFor })
 	r.said[what] = now
 	return false
 }

@@ -99,10 +99,8 @@ func (m *machine) watch() (<-chan struct{}, func()) {
 	}
 }
 
-// Snapshot is raft.FSM's.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return snapshot{m.state.Load()}, nil }
 
-// Restore is raft.FSM's.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	var s core.State
@@ -129,7 +127,6 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release is raft.FSMSnapshot's.
 func (s snapshot) Release() {}
 
 // eventsWaiting bounds the queue; beyond it the oldest are forgotten. They stay in State.

@@ -26,17 +26,14 @@ const (
 
 // Peer is how a node that starts without a log asks another one. A *client.Client does it.
 type Peer interface {
-	LogStatus(ctx context.Context) (LogStatus, error)
+	LogStatus(ctx context.Context) (client.LogStatus, error)
 	// ReportLostLog takes n to the leader's ReportLostLog, by way of the peer.
 	ReportLostLog(ctx context.Context, n core.Node) error
 }
 
-// LogStatus is client.LogStatus.
-type LogStatus = client.LogStatus
-
 // LogStatus is this node's.
-func (c *Cluster) LogStatus() LogStatus {
-	return LogStatus{Last: c.raft.LastIndex(), Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers}
+func (c *Cluster) LogStatus() client.LogStatus {
+	return client.LogStatus{Last: c.raft.LastIndex(), Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers}
 }
 
 // ReportLostLog is for a node that starts without a log, on the leader. A manager's votes and
@@ -54,7 +51,7 @@ func (c *Cluster) ReportLostLog(ctx context.Context, n core.Node) error {
 		if _, manager := s.Managers[n.Name]; !manager {
 			return nil
 		}
-		return c.raft.DemoteVoter(raft.ServerID(n.Name), 0, enqueueTimeout)
+		return c.takeVote(n.Name)
 	})
 }
 
@@ -65,30 +62,28 @@ func (c *Cluster) ReportLostLog(ctx context.Context, n core.Node) error {
 // begin a new one: all write the same first entry, and take part once all have it.
 func (c *Cluster) join() {
 	for said := ""; ; {
-		wait := c.tryJoin()
-		if wait == nil {
+		why := c.tryJoin()
+		if why == nil {
 			close(c.joined)
 			return
 		}
 		if c.ctx.Err() != nil {
 			return
 		}
-		c.waitsFor.Store(&wait)
-		if text := wait.Error(); text != said {
+		c.waitsFor.Store(&why)
+		if text := why.Error(); text != said {
 			said = text
 			c.log.Warn("this node has no log and waits to take part", "because", text)
 		}
-		select {
-		case <-c.ctx.Done():
+		if wait.For(c.ctx, joinPause) != nil {
 			return
-		case <-time.After(joinPause):
 		}
 	}
 }
 
 // reply is one node's LogStatus.
 type reply struct {
-	LogStatus
+	client.LogStatus
 	err error
 }
 

@@ -273,7 +273,6 @@ func (p *peers) absentee(id raft.ServerID) *absent {
 	return nil
 }
 
-// RequestPreVote is raft.WithPreVote's.
 func (p *peers) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, answer *raft.RequestPreVoteResponse) error {
 	if p.absentee(id) == nil {
 		return p.NetworkTransport.RequestPreVote(id, to, q, answer)
@@ -282,7 +281,6 @@ func (p *peers) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.
 	return nil
 }
 
-// RequestVote is raft.Transport's.
 func (p *peers) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, answer *raft.RequestVoteResponse) error {
 	a := p.absentee(id)
 	if a == nil {
@@ -304,7 +302,6 @@ func (p *peers) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.Req
 	return nil
 }
 
-// AppendEntries is raft.Transport's.
 func (p *peers) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
 	if p.absentee(id) == nil {
 		return p.NetworkTransport.AppendEntries(id, to, q, answer)
@@ -313,7 +310,6 @@ func (p *peers) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.A
 	return nil
 }
 
-// AppendEntriesPipeline is raft.Transport's.
 func (p *peers) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	if p.absentee(id) == nil {
 		return p.NetworkTransport.AppendEntriesPipeline(id, to)

@@ -141,7 +141,6 @@ func (s *store) close() {
 // fails, and raft-wal would refuse all entries from then on. Without it only those fail for which there is no room.
 type files struct{ types.VFS }
 
-// Create is types.VFS's.
 func (f files) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.VFS.Create(dir, name, size)
 	if !errors.Is(err, unix.ENOSPC) {
@@ -334,17 +333,14 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange is raft.LogStore's.
 func (d *disk) DeleteRange(first, last uint64) error {
 	return d.writes.During(func() error { return d.WAL.DeleteRange(first, last) })
 }
 
-// Set is raft.StableStore's.
 func (d *disk) Set(key, value []byte) error {
 	return d.writes.During(func() error { return d.WAL.Set(key, value) })
 }
 
-// SetUint64 is raft.StableStore's.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	return d.writes.During(func() error { return d.WAL.SetUint64(key, value) })
 }

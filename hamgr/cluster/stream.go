@@ -40,7 +40,6 @@ type peerAddress string
 func (peerAddress) Network() string  { return "tcp" }
 func (a peerAddress) String() string { return string(a) }
 
-// Dial is raft.StreamLayer's.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.open, timeout)
 	defer cancel()
@@ -77,7 +76,6 @@ func (s *stream) keep(c net.Conn) net.Conn {
 	return &conn{c, context.AfterFunc(s.open, func() { c.Close() })}
 }
 
-// Close is net.Conn's.
 func (c *conn) Close() error {
 	c.forget()
 	return c.Conn.Close()

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -116,9 +117,7 @@ func Load(path, identity string) (Config, error) {
 	if err := overlay(&c, path, text); err != nil { // it may say where the identity is
 		return c, err
 	}
-	if identity != "" {
-		c.Identity = identity
-	}
+	c.Identity = cmp.Or(identity, c.Identity)
 	k, err := readKnown(c.Identity)
 	if err != nil || k.Node == "" {
 		return c, err

@@ -146,8 +146,7 @@ func askAgent(d *libvirt.Domain, command string, out any) error {
 	}
 	switch {
 	case hasCode(err, libvirt.ERR_AGENT_UNRESPONSIVE), hasCode(err, libvirt.ERR_ARGUMENT_UNSUPPORTED), hasCode(err, libvirt.ERR_AGENT_COMMAND_TIMEOUT):
-		var said libvirt.Error
-		errors.As(err, &said)
+		said, _ := errors.AsType[libvirt.Error](err)
 		return fmt.Errorf("%w: %s", ErrNoAgent, said.Message)
 	case err != nil:
 		return err

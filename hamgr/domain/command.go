@@ -1,6 +1,7 @@
 package domain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -333,10 +334,7 @@ func (h *Host) KeepMemory(ctx context.Context, i Info) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	dir := unquoted(settings(string(text))["auto_dump_path"])
-	if dir == "" {
-		dir = dumpDir
-	}
+	dir := cmp.Or(unquoted(settings(string(text))["auto_dump_path"]), dumpDir)
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s", i.Name, time.Now().Format("2006-01-02-15:04:05")))
 	return h.on(ctx, i.Name, "dump the memory of", func(d *libvirt.Domain) error {
 		return d.CoreDumpWithFormat(path, libvirt.DOMAIN_CORE_DUMP_FORMAT_RAW, libvirt.DUMP_MEMORY_ONLY|dumps[i.Domain.OnCrash])

@@ -151,8 +151,7 @@ func cpuMisfits(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU string) ([]str
 		return nil, err
 	}
 	_, err = c.CompareHypervisorCPU("", d.OS.Type.Arch, d.OS.Type.Machine, d.Type, string(text), libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
-	var why libvirt.Error
-	if errors.As(err, &why) && why.Code == libvirt.ERR_CPU_INCOMPATIBLE {
+	if why, ok := errors.AsType[libvirt.Error](err); ok && why.Code == libvirt.ERR_CPU_INCOMPATIBLE {
 		return []string{fmt.Sprintf("its CPU lacks what the guest's has (%s); give the guest a CPU model that all hosts have", why.Message)}, nil
 	}
 	return nil, err

@@ -1,6 +1,7 @@
 package domain
 
 import (
+	"cmp"
 	"context"
 	"reflect"
 	"slices"
@@ -41,16 +42,12 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 			continue
 		}
 		done[c.what] = true
-		if c.do != nil {
-			err = s.host.on(ctx, s.Name, "change "+c.what+" of the standby", c.do)
-		}
-		if err != nil {
+		if c.do == nil {
+			lacks = append(lacks, c.what)
+		} else if err := s.host.on(ctx, s.Name, "change "+c.what+" of the standby", c.do); err != nil {
 			s.host.Log.Warn("the standby has something otherwise than its guest", "domain", s.Name, "what", c.what, "err", err)
-		}
-		if c.do == nil || err != nil {
 			lacks = append(lacks, c.what)
 		}
-		err = nil
 	}
 	d, err := trees[2].Domain()
 	if err != nil {
@@ -203,12 +200,9 @@ func notes(was, is guestxml.Tree) (list []change) {
 		if space == markSpace || space == "" || guestxml.Text(e) == guestxml.Text(was.Own(space)) {
 			continue
 		}
-		key := "tool"
-		if e != nil && e.Space != "" {
-			key = e.Space
-		}
-		text := ""
+		key, text := "tool", ""
 		if e != nil {
+			key = cmp.Or(e.Space, key)
 			plain := e.Copy()
 			plain.Space = ""
 			plain.RemoveAttr("xmlns:" + key)

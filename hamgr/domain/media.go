@@ -8,7 +8,6 @@ import (
 
 	"github.com/beevik/etree"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 )
 
@@ -44,15 +43,7 @@ func withoutMissing(t guestxml.Tree) (ejected bool) {
 
 // ejectMissing is withoutMissing for a guest that is about to be started from its definition here.
 func (h *Host) ejectMissing(ctx context.Context, name string) error {
-	var text string
-	err := h.on(ctx, name, "look at the definition of", func(d *libvirt.Domain) (err error) {
-		text, err = describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	t, err := guestxml.ReadTree(text)
+	text, t, err := h.readDefinition(ctx, name)
 	if err != nil || !withoutMissing(t) {
 		return err
 	}

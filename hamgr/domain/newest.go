@@ -302,15 +302,7 @@ func generationOf(own, path string) uint64 {
 
 // UseNewest has a guest's definition name the disks from which it ran last.
 func (h *Host) UseNewest(ctx context.Context, g client.GuestDisks) error {
-	var text string
-	err := h.on(ctx, g.Domain, "look at the definition of", func(d *libvirt.Domain) (err error) {
-		text, err = describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	t, err := guestxml.ReadTree(text)
+	text, t, err := h.readDefinition(ctx, g.Domain)
 	if err != nil {
 		return err
 	}

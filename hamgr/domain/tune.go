@@ -78,6 +78,17 @@ func (h *Host) Tune(ctx context.Context, name string, how Tuning) (t client.Tuni
 	return t, percent, nil
 }
 
+// readDefinition is that of a guest, to be edited and given to redefine.
+func (h *Host) readDefinition(ctx context.Context, name string) (text string, t guestxml.Tree, err error) {
+	text, err = ask(ctx, h, name, "look at the definition of "+name, func() bool { return false }, func(d *libvirt.Domain) (string, error) {
+		return describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
+	})
+	if err == nil {
+		t, err = guestxml.ReadTree(text)
+	}
+	return text, t, err
+}
+
 // redefine replaces a definition that still is what it was when it was read.
 func (h *Host) redefine(ctx context.Context, name, was, is string) error {
 	return h.do(ctx, "change the definition of "+name, func(c *libvirt.Connect) error {

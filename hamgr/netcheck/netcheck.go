@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
@@ -43,7 +44,7 @@ type Network struct {
 	Host     func(core.Node) hosts.Host
 	Heard    func() map[string]detector.PeerStatus // what heartbeats say of other nodes
 
-	watched
+	faults atomic.Pointer[[]core.Unfit] // what the last looks of Watch have found; nil: nothing is known, as another node leads
 }
 
 // Answers says whether an address is that of a node, which may ask what gets through (detector.Config).

@@ -3,7 +3,6 @@ package netcheck
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -16,11 +15,6 @@ const (
 	// watchAgain is the time until a look is repeated that has found something else than the last one. A busy network may lose packets now and then.
 	watchAgain = 5 * time.Second
 )
-
-// watched is what the last looks have found.
-type watched struct {
-	faults atomic.Pointer[[]core.Unfit] // nil: nothing is known, as another node leads
-}
 
 // Watch has all nodes look at each other now and then while this one leads, and sooner when heartbeats show a change. It ends with ctx.
 func (n *Network) Watch(ctx context.Context, leads func() bool, changed func() <-chan struct{}) {

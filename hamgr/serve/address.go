@@ -78,14 +78,14 @@ func newOwnAddress(cfg config.Config, log *slog.Logger) *ownAddress {
 // await returns when the address can be used.
 func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
 	for began := time.Now(); ; {
-		err := a.usable()
+		err := transport.Usable(a.addr)
 		if err == nil {
 			return nil
 		}
 		if a.place.Interface != "" && time.Since(began) > addressGrace {
 			if _, keep := a.look(ctx, peers); keep != nil {
 				err = keep
-			} else if err = a.usable(); err == nil {
+			} else if err = transport.Usable(a.addr); err == nil {
 				return nil
 			}
 		}
@@ -97,8 +97,6 @@ func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
 		}
 	}
 }
-
-func (a *ownAddress) usable() error { return transport.Usable(a.addr) }
 
 // awaitSecond says why a node has to do without its second address; empty: the host has it, or gets it soon.
 func awaitSecond(ctx context.Context, second string) (problem string) {

@@ -136,10 +136,8 @@ func (n *Node) admit(ctx context.Context, node, id, certificate string) error {
 	}
 	for {
 		err := n.Propose(ctx, c)
-		if !errors.Is(err, cluster.ErrNotLeader) {
-			return err
-		}
-		if wait.For(ctx, admitAgain) != nil { // the first host of a cluster may have begun a moment ago, and its token is good for one attempt
+		// The first host of a cluster may have begun a moment ago, and its token is good for one attempt.
+		if !errors.Is(err, cluster.ErrNotLeader) || wait.For(ctx, admitAgain) != nil {
 			return err
 		}
 	}

@@ -86,7 +86,6 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.State, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
 	defer n.watch()()
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(nil)
@@ -226,7 +225,6 @@ type network struct {
 	state func() core.State
 }
 
-// Faults is api.Network's.
 func (n network) Faults() []core.Unfit {
 	if faults, known := n.Network.Faults(); known {
 		return faults

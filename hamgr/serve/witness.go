@@ -80,18 +80,14 @@ func (n *Node) vote(ctx context.Context) {
 // nextManager is who is to be a manager next, so that a witness is of use: an odd number of them decides, and one alone is no better with
 // one more. So a second host comes before the witness, and a witness that would make the number even waits until one of the others has gone.
 func nextManager(s core.State, witness string) string {
-	switch len(s.Managers) {
-	case 0:
-		return ""
-	case 1:
+	switch n := len(s.Managers); {
+	case n == 1:
 		for _, host := range s.Hosts() {
 			if s.Managers[host] == "" {
 				return host
 			}
 		}
-		return ""
-	}
-	if len(s.Managers)%2 == 0 {
+	case n > 0 && n%2 == 0:
 		return witness
 	}
 	return ""
@@ -131,7 +127,6 @@ func (noGuests) Guests(context.Context) ([]client.HostGuest, error)    { return 
 func (noGuests) Sightings(context.Context) ([]core.GuestReport, error) { return nil, nil }
 func (noGuests) Failovers(string) ([]client.Failover, error)           { return nil, nil }
 
-// Paths is hosts.Host's.
 func (w noGuests) Paths(ctx context.Context, to []string) (client.Paths, error) {
 	return w.network.Paths(ctx, to)
 }

@@ -150,7 +150,6 @@ func (e *Endpoint) recognise(raw net.Conn, config *tls.Config) (conn Conn, to *s
 	return conn, to
 }
 
-// Accept is net.Listener's.
 func (l *service) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.conns:
@@ -160,7 +159,6 @@ func (l *service) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr is net.Listener's.
 func (l *service) Addr() net.Addr { return l.addr }
 
 // Close is net.Listener's. The port is closed with the last service.

@@ -1,6 +1,7 @@
 package vnf
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,9 +102,7 @@ func New(state any, c Config) *Function {
 	if err := f.prepare(state); err != nil {
 		panic(fmt.Sprintf("vnf: %T: %v", state, err))
 	}
-	if f.config.Mode == "" {
-		f.config.Mode = Buffer
-	}
+	f.config.Mode = cmp.Or(f.config.Mode, Buffer)
 	if build, ok := debug.ReadBuildInfo(); ok && c.Version == "" {
 		f.config.Version = build.String()
 	}

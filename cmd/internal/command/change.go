@@ -57,10 +57,8 @@ func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, lim
 		return err
 	}
 	if wait && c.Mode != "" {
-		ctx, cancel := context.WithTimeout(cmd.Context(), changeLimit)
-		defer cancel()
 		var err error
-		if p, err = a.waitForMode(ctx, p, c.Mode); err != nil {
+		if p, err = a.waitForMode(cmd.Context(), p, c.Mode, changeLimit); err != nil {
 			return err
 		}
 	}
@@ -90,9 +88,7 @@ func (a *App) mode() *cobra.Command {
 			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), client.ChangeRequest{Mode: want}, &p); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
-			defer cancel()
-			p, err := a.waitForMode(ctx, p, want)
+			p, err := a.waitForMode(cmd.Context(), p, want, limit)
 			if err != nil {
 				return err
 			}
@@ -104,7 +100,9 @@ func (a *App) mode() *cobra.Command {
 }
 
 // waitForMode waits until the primary has put the mode in force.
-func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode) (core.Protection, error) {
+func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode, limit time.Duration) (core.Protection, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	for q := a.guest(p.Domain); p.Mode != want || p.WantedMode != ""; {
 		now, err := q.next(ctx)
 		switch {

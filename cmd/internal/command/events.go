@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -91,11 +92,7 @@ func eventRows(w io.Writer, list []core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		domain := e.Domain
-		if domain == "" {
-			domain = "-"
-		}
-		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly), domain, e.Kind, generation, describe(e))
+		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly), cmp.Or(e.Domain, "-"), e.Kind, generation, describe(e))
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -124,8 +123,6 @@ func checks(w io.Writer, results []client.CheckResult) {
 	}
 	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
 }
-
-func sorted(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
 // release is the version of a node's hamgr, and whether new options wait for its upgrade (core.Since).
 func release(n client.NodeStatus, all []client.NodeStatus) string {

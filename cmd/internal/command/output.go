@@ -2,6 +2,7 @@ package command
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -57,10 +58,7 @@ func Table(w io.Writer, head string, rows [][]string) {
 	fmt.Fprintln(t, head)
 	for _, r := range rows {
 		for i, cell := range r {
-			if cell == "" {
-				r[i] = "-"
-			}
-			r[i] = strings.ReplaceAll(r[i], "\n", " ")
+			r[i] = strings.ReplaceAll(cmp.Or(cell, "-"), "\n", " ")
 		}
 		fmt.Fprintln(t, strings.Join(r, "\t"))
 	}

@@ -53,8 +53,7 @@ func (o *scaleOptions) flags(c *cobra.Command) {
 func (o *scaleOptions) request(group string, members []string) (client.ScaleCreateRequest, error) {
 	q := o.q
 	q.Group, q.Members, q.Own = group, members, map[string][]string{}
-	seconds := int(o.watch / time.Second)
-	q.WatchSeconds = &seconds
+	q.WatchSeconds = new(int(o.watch / time.Second))
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
@@ -115,7 +114,7 @@ end (tunnels, NTP): --deadline cuts them.`,
 	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		group, copied := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
-		if err != nil && exitCode(err) == 3 {
+		if exitCode(err) == 3 {
 			g, err = a.createGroup(ctx, o, group, []string{group, copied})
 		}
 		return g, client.ScaleRequest{Serve: []string{copied}, Replace: true}, err

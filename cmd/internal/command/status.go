@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -272,7 +274,7 @@ func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	for _, l := range limits {
 		rows = append(rows, []string{"but", l.String()})
 	}
-	for _, n := range sorted(p.Refused) {
+	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
 		rows = append(rows, []string{"refused by", n + ": " + p.Refused[n]})
 	}
 	if x := p.Stats; x == nil {

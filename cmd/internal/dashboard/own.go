@@ -27,7 +27,6 @@ type own struct {
 	refused func(int)
 }
 
-// Accept is net.Listener's.
 func (o own) Accept() (net.Conn, error) {
 	for {
 		conn, err := o.Listener.Accept()

@@ -103,7 +103,6 @@ func (s *standby) brings() protocol.Replica {
 	return protocol.Replica{Domain: s.hello.Domain, UUID: s.hello.UUID, Generation: s.hello.Generation}
 }
 
-// CatchUp waits until this host's state is as new as the primary's.
 func (s *standby) CatchUp() (core.State, error) {
 	c := s.set.node.Cluster
 	ctx, cancel := context.WithTimeout(s.ctx, catchUpTimeout)
@@ -268,7 +267,6 @@ func (s *standby) Receive() (epoch uint64, err error) {
 	}
 }
 
-// Commit applies the epoch.
 func (s *standby) Commit(epoch uint64) error {
 	if mutant.Is(mutant.AckBeforeApply) {
 		_ = s.receiver.Commit(s.answer(epoch))
@@ -384,7 +382,6 @@ func (s *standby) restore(o core.Protection) {
 	s.set.work.Go(func() { s.tellReply(f, replies) })
 }
 
-// Restore lets the guest run from the last commit.
 func (s *standby) Restore(o core.Protection) (from string, err error) {
 	ctx, cancel := s.untilDone(restoreTimeout)
 	defer cancel()

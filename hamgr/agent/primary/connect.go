@@ -30,7 +30,6 @@ type checkpoints interface {
 	Disarm(ctx context.Context) error
 }
 
-// Connect has the backup prepare a standby.
 func (s *stream) Connect(o core.Protection) error {
 	if err := s.connect(o, guestxml.Problems); err != nil {
 		return err

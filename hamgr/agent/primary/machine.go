@@ -82,19 +82,15 @@ func (m *machine) look(ending bool) protocol.Guest {
 	return protocol.Crashed
 }
 
-// Alone notes that the guest runs here without a replica.
 func (m *machine) Alone(o core.Protection) {
 	m.input.stopLate()
 	m.node.Notes.Alone(o)
 }
 
-// Ran says that the guest has run here from the disks of a replica.
 func (m *machine) Ran(o core.Protection) bool { return o.Disks && m.node.RestoredDisks(o) != "" }
 
-// MayStart says that this host has a lease.
 func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.domain)) }
 
-// Started is the generation under which the lost guest was started here last.
 func (m *machine) Started() uint64 { return m.started.Load() }
 
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this

@@ -96,7 +96,6 @@ func (n *network) devices() ([]string, error) {
 // devicesTimeout bounds the wait for libvirt.
 const devicesTimeout = 10 * time.Second
 
-// Buffer sets up the output buffer, open.
 func (n *network) Buffer() error {
 	if n.buffer != nil {
 		return nil
@@ -170,7 +169,6 @@ func (n *network) RemoveGate() error {
 	return nil
 }
 
-// Hold begins to hold the output.
 func (n *network) Hold() error {
 	if err := n.buffer.Hold(); err != nil {
 		return err
@@ -180,10 +178,8 @@ func (n *network) Hold() error {
 	return nil
 }
 
-// Held says whether the buffer holds.
 func (n *network) Held() bool { return n.held }
 
-// EndEpoch ends the buffer's epoch.
 func (n *network) EndEpoch(*protocol.Epoch) (err error) {
 	n.ended, err = n.buffer.EndEpoch()
 	return err

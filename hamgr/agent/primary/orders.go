@@ -25,7 +25,6 @@ type orders struct {
 	changed  chan struct{} // closed at each change of order
 }
 
-// Order is what the cluster wants now; nil: the protection is over.
 func (r *orders) Order() *core.Protection {
 	o, _ := r.current()
 	return o
@@ -37,7 +36,6 @@ func (r *orders) current() (o *core.Protection, changed <-chan struct{}) {
 	return r.order, r.changed
 }
 
-// Gone is what to do about the guest once Order is nil.
 func (r *orders) Gone() protocol.Duty {
 	r.orderMu.Lock()
 	defer r.orderMu.Unlock()

@@ -27,7 +27,6 @@ func (r *reporter) keepPromise(c core.Command) {
 	}
 }
 
-// Propose asks the managers once.
 func (r *reporter) Propose(c core.Command) error {
 	g := r.of
 	r.keepPromise(c)
@@ -43,10 +42,8 @@ func (r *reporter) Propose(c core.Command) error {
 	return err
 }
 
-// Pause is the time between two attempts to Propose.
 func (r *reporter) Pause() bool { return node.Sleep(r.of.lifetime, node.Pause) == nil }
 
-// Tell proposes c in the background, again and again until the managers have answered.
 func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, func() {}) }
 
 func (r *reporter) tellThen(c core.Command, answered func()) *answer {
@@ -78,7 +75,6 @@ func (r *reporter) close(end context.CancelFunc) {
 // answer is that of the managers to a command.
 type answer struct{ refused atomic.Pointer[error] }
 
-// Refused is why they refused it; nil while there is no answer, and when they agreed.
 func (a *answer) Refused() error {
 	if err := a.refused.Load(); err != nil {
 		return *err

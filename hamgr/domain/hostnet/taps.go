@@ -5,6 +5,7 @@ package hostnet
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/vishvananda/netlink"
@@ -85,12 +86,10 @@ func Replug(nics []NIC) (err error) {
 
 // Exist says whether any of the taps is there.
 func Exist(nics []NIC) bool {
-	for _, n := range nics {
-		if _, err := netlink.LinkByName(n.Tap); err == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(nics, func(n NIC) bool {
+		_, err := netlink.LinkByName(n.Tap)
+		return err == nil
+	})
 }
 
 // BridgeOf is the name of the bridge that a link is a port of; empty: of none.

@@ -50,17 +50,14 @@ type host struct {
 	memoryFree atomic.Uint64 // see watchMemory
 }
 
-// Register is serve.Role's.
 func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, h.log) }
 
-// Watch is serve.Role's.
 func (h *host) Watch(d *detector.Config, part serve.Parts) {
 	h.memoryFree.Store(math.MaxUint64) // until it is measured
 	d.MemoryFree, d.Control = h.memoryFree.Load, input.TakeESP
 	part("memory", h.watchMemory)
 }
 
-// Start is serve.Role's.
 func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 	var between switches.All
 	for _, c := range h.cfg.Switches {
