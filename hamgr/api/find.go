@@ -214,6 +214,9 @@ func halves(text string) (what, do string) {
 	return text, "see hamgr protect --help"
 }
 
+// trialsTimeout leaves hamgr tune time to start QEMU several times. Clients wait a little longer.
+const trialsTimeout = 40 * time.Second
+
 // disks says from which files a guest ran last, and changeDisks from which it is started next.
 func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
 	return onItsHost(s, r, hosts.Host.Disks, nil)
@@ -234,7 +237,7 @@ func (s *Server) tune(r *http.Request, q client.TuneRequest) (any, error) {
 
 // onItsHost passes a request to the host that has the guest. A host that is asked with ?here answers for itself.
 func onItsHost[Q, A any](s *Server, r *http.Request, ask func(hosts.Host, context.Context, string, *Q) (A, error), q *Q) (A, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
 	defer cancel()
 	name, node := r.PathValue("domain"), s.Node
 	if !r.URL.Query().Has("here") {

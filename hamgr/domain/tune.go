@@ -106,30 +106,38 @@ func (h *Host) redefine(ctx context.Context, name, was, is string) error {
 }
 
 // tuned is a definition with the changes that this host's QEMU takes: versions of QEMU differ in the properties of their devices, and a guest with one that is
-// not there does not start. Each change is tried before it is written.
+// not there does not start. The result has been tried. A trial takes seconds, so the search begins at the end, where the arguments for QEMU are.
 func (h *Host) tuned(ctx context.Context, text string, t *client.Tuning) (better string, err error) {
-	better, t.Changes, err = guestxml.TunedXML(text, func(string) bool { return true })
-	if err != nil || len(t.Changes) == 0 || h.starts(ctx, better) == nil {
+	if better, t.Changes, err = guestxml.TunedXML(text, func(string) bool { return true }); err != nil || len(t.Changes) == 0 {
 		return better, err
 	}
-	if err := h.starts(ctx, text); err != nil {
-		return "", fmt.Errorf("the changes cannot be tried, as QEMU does not start with the present definition either: %w", err)
-	}
-	var taken []string
+	var wanted []string
 	for _, c := range t.Changes {
-		with := func(what string) bool { return what == c.What || slices.Contains(taken, what) }
-		better, _, err = guestxml.TunedXML(text, with)
-		if err != nil {
+		wanted = append(wanted, c.What)
+	}
+	wanted = slices.Compact(wanted)
+	for n, refusal := len(wanted), error(nil); ; { // refusal is QEMU's answer to one change more than n
+		if better, t.Changes, err = guestxml.TunedXML(text, func(what string) bool { return slices.Contains(wanted[:n], what) }); err != nil {
 			return "", err
 		}
-		if err := h.starts(ctx, better); err != nil {
-			t.LeftOut = append(t.LeftOut, client.LeftOut{What: c.What, Why: err.Error()})
+		switch err := h.starts(ctx, better); {
+		case err != nil && ctx.Err() != nil: // that says nothing about a change
+			return "", fmt.Errorf("the changes could not be tried; repeat this when the host has less to do: %w", err)
+		case err != nil && n == 0:
+			return "", fmt.Errorf("the changes cannot be tried, as QEMU does not start with the present definition either: %w", err)
+		case err != nil:
+			n, refusal = n-1, err
 			continue
 		}
-		taken = append(taken, c.What)
+		if n < len(wanted) {
+			t.LeftOut = append(t.LeftOut, client.LeftOut{What: wanted[n], Why: refusal.Error()})
+			wanted = slices.Delete(wanted, n, n+1)
+		}
+		if n == len(wanted) {
+			return better, nil
+		}
+		n = len(wanted)
 	}
-	better, t.Changes, err = guestxml.TunedXML(text, func(what string) bool { return slices.Contains(taken, what) })
-	return better, err
 }
 
 // starts has QEMU start, paused, with the devices of a definition that hamgr tune changes, and ends it. The guest may run meanwhile: the trial has a name of its

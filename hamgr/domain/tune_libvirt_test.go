@@ -70,20 +70,20 @@ func TestLibvirtTune(t *testing.T) {
 	}
 }
 
-// TestLibvirtTuneOtherQEMU: an argument that this QEMU refuses is left out, and the guest starts. It runs while its definition is tried.
+// TestLibvirtTuneOtherQEMU: the first and the last change, which this QEMU refuses, are left out, and the guest starts. It runs while its definition is tried.
 func TestLibvirtTuneOtherQEMU(t *testing.T) {
 	b := newBench(t)
 	const name = "dom-other"
 	emulator := filepath.Join(b.dir, "qemu-system-x86_64")
 	b.must(os.Chmod(b.dir, 0o755))
 	b.must(os.WriteFile(emulator, []byte(`#!/bin/sh
-case "$*" in *disable-modern*) echo "qemu-system-x86_64: can't apply global virtio-net-pci.disable-modern=on: Property 'virtio-net-pci.disable-modern' not found" >&2; exit 1;; esac
+case "$*" in *disable-modern*) echo "qemu-system-x86_64: can't apply global virtio-net-pci.disable-modern=on: Property 'virtio-net-pci.disable-modern' not found" >&2; exit 1;; *max_ports*) echo "qemu-system-x86_64: Property 'virtio-serial-pci.max_ports' not found" >&2; exit 1;; esac
 exec /usr/bin/qemu-system-x86_64 "$@"
 `), 0o755))
 	defined := b.defineFor(t, name, strings.Replace(ofDebian(name), "<devices>", "<devices><emulator>"+emulator+"</emulator>", 1))
 	b.must(b.h.start(b.ctx, name, libvirt.DOMAIN_NONE))
 	got, _, err := b.h.Tune(b.ctx, name, TuneIt)
-	if err != nil || !got.Done || len(got.Changes) != 4 || len(got.LeftOut) != 1 || !strings.Contains(got.LeftOut[0].Why, "disable-modern' not found") {
+	if err != nil || !got.Done || len(got.Changes) != 3 || len(got.LeftOut) != 2 || !strings.Contains(got.LeftOut[0].Why, "max_ports' not found") || !strings.Contains(got.LeftOut[1].Why, "disable-modern' not found") {
 		t.Errorf("tuned: %+v, %v", got, err)
 	}
 	if strings.Contains(defined(), "disable-modern") {
