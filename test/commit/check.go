@@ -21,6 +21,9 @@ type Options struct {
 	// Asked is when requests over UDP begin to be judged, by when they were first sent: what
 	// came before met something that is not to be judged. Zero: From, as Answer says.
 	Asked time.Time
+	// Caught is an instant with which the guest has caught up: it has answered what was asked later. Requests whose time for
+	// an answer ends after it are left to the next check. Zero: the end of the capture.
+	Caught time.Time
 	// Faults are what was done to the hosts.
 	Faults []Fault
 	// Clocks is by how much the clocks of network, primary and backup may differ, after

@@ -83,7 +83,11 @@ func (c *checker) unanswered(sent []word, answers []time.Time) (most int) {
 // before: what comes last may still be answered, or sent again, and belongs to the check
 // that goes on from here, if it does not ask for newer ones (Options.Asked).
 func (c *checker) due(w word) bool {
-	return !w.at.Before(c.From.Add(-c.Answer)) && w.at.Before(c.end().Add(-c.Answer))
+	until := c.end()
+	if !c.Caught.IsZero() && c.Caught.Before(until) {
+		until = c.Caught
+	}
+	return !w.at.Before(c.From.Add(-c.Answer)) && w.at.Before(until.Add(-c.Answer))
 }
 
 func (c *checker) transmissions(words []word) map[request]*transmissions {

@@ -54,6 +54,14 @@ func TestNoGapAtAFailover(t *testing.T) {
 	w.want(w.check(other), Gap)
 }
 
+// TestGuestIsBehind: a request is judged by the first check for which the guest has caught up with it, and by no earlier one.
+func TestGuestIsBehind(t *testing.T) {
+	for caught, want := range map[float64][]Kind{7000: nil, 7500: {Gap}} { // it was sent last at 6330 ms
+		w := gap(failover(t, 6), 330)
+		w.want(w.check(Options{Faults: []Fault{{PowerOff, "h1", at(250), at(252)}}, Caught: at(caught)}), want...)
+	}
+}
+
 // TestSlowAnswer: an answer that was lost with its host, and which the restored checkpoint contains, is
 // given again if its request came within an epoch of it.
 func TestSlowAnswer(t *testing.T) {

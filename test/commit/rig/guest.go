@@ -84,7 +84,10 @@ func (g *Guest) Record() *testbed.Records {
 }
 
 // Check judges all that was seen of this guest from an instant on.
-func (g *Guest) Check(from time.Time) (commit.Report, error) {
+func (g *Guest) Check(from time.Time) (commit.Report, error) { return g.check(from, time.Time{}) }
+
+// check has an instant for commit.Options.Caught.
+func (g *Guest) check(from, caught time.Time) (commit.Report, error) {
 	frames, err := g.frames(from)
 	if err != nil {
 		return commit.Report{}, err
@@ -93,7 +96,9 @@ func (g *Guest) Check(from time.Time) (commit.Report, error) {
 	if err != nil {
 		return commit.Report{}, err
 	}
-	return commit.Check(frames, events, g.options(from)), nil
+	o := g.options(from)
+	o.Caught = caught
+	return commit.Check(frames, events, o), nil
 }
 
 // frames are those that a check from an instant on needs. The other guests' are not among them: their

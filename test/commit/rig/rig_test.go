@@ -67,8 +67,9 @@ func TestOutputCommit(t *testing.T) {
 	check := func(what string) (restores int) {
 		t.Helper()
 		until := time.Now()
-		rep, err := r.Check(from)
-		if err = errors.Join(err, rep.Err()); err != nil {
+		_, unwell := r.well(t.Context(), l, 0, some) // on a busy machine the guest is seconds behind its requests
+		rep, err := r.Guests[0].check(from, until)
+		if err = errors.Join(unwell, err, rep.Err()); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
 		for p, n := range rep.Protocols {
