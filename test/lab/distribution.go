@@ -16,6 +16,7 @@ type Distribution struct {
 // Backports says what a host has of its release's backports.
 type Backports string
 
+// A host has nothing of them, or one of these.
 const (
 	Installed  Backports = "installed"  // every package that they have
 	Downloaded Backports = "downloaded" // QEMU and libvirt, for an upgrade without a package server

@@ -100,7 +100,7 @@ func (j *Job) Start(ctx context.Context) {
 		observers.Go(func() { j.network.watchReach(ctx) })
 		p.Run()
 		j.machine.close()
-		j.reporter.close(cancel)
+		j.stopReporting(cancel)
 		observers.Wait()
 	}()
 }

@@ -184,7 +184,7 @@ func TestWatchdog(t *testing.T) {
 				_ = w.During(func() error { return node.Sleep(ctx, watchdogTick*(watchdogTicks-2)) })
 			}
 		}, false},
-		"a slow backup": {func(ctx context.Context, w *wait.Watchdog) { <-ctx.Done() }, false},
+		"a slow backup": {func(ctx context.Context, _ *wait.Watchdog) { <-ctx.Done() }, false},
 		"no answer": {func(ctx context.Context, w *wait.Watchdog) {
 			_ = w.During(func() error { <-ctx.Done(); return nil })
 		}, true},

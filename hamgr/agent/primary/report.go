@@ -63,8 +63,8 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	return a
 }
 
-// close takes no more commands, ends the job's lifetime, and waits for those under way.
-func (r *reporter) close(end context.CancelFunc) {
+// stopReporting takes no more commands, ends the job's lifetime, and waits for those under way.
+func (r *reporter) stopReporting(end context.CancelFunc) {
 	r.mu.Lock()
 	r.closed = true
 	r.mu.Unlock()

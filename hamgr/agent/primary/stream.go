@@ -275,7 +275,7 @@ func (s *stream) Resume() error {
 func (s *stream) Leave() {
 	s.end(nil)
 	if mutant.Is(mutant.ReleaseOnError) && s.network.Held() {
-		s.network.Open()
+		_ = s.network.Open()
 	}
 	if s.colo != nil {
 		s.disarm()
