@@ -75,7 +75,8 @@ func (a *ansible) inventory(hosts []string, pack string) error {
 	return a.write("hamgr", entries, pack)
 }
 
-// write writes the inventory. The settings are a text, as from an .ini file.
+// write writes the inventory. The settings are a text, as from an .ini file. Without keepalives, ssh waits for a quarter of an hour
+// on a shared connection to a host that has lost its power.
 func (a *ansible) write(group string, entries []string, pack string) error {
 	pack, err := filepath.Abs(pack)
 	text := fmt.Sprintf(`%s:
@@ -84,7 +85,7 @@ func (a *ansible) write(group string, entries []string, pack string) error {
   vars:
     ansible_user: root
     ansible_ssh_private_key_file: %s/key
-    ansible_ssh_common_args: -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null
+    ansible_ssh_common_args: -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ServerAliveInterval=5 -o ServerAliveCountMax=6
     hamgr_package: %s
     hamgr_settings: '{"inspector_url": "http://10.77.0.100:12345", "encrypt_input": %v, "shared_storage": ["%s"]}'
 `, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage) // the hosts have this machine's kernel
