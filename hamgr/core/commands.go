@@ -101,6 +101,11 @@ func init() { // a table that is initialized with its declaration must not name 
 
 		Ask: {urgency: 13}, // a question to the leader, which is never proposed
 	}
+	enterLevels()
+}
+
+// enterLevels adds the levels of all kinds to Since.
+func enterLevels() {
 	for k, t := range commands {
 		if t.since > 0 {
 			Since["Kind="+string(k)] = t.since
