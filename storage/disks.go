@@ -42,7 +42,8 @@ type Disks struct {
 	kept      bool                  // the files are a guest's
 	older     *older                // until the first commit; nil: there are none
 	later     *later                // what is not in the files yet; nil: they have all
-	late      [][]byte              // of the mistake LoseCommittedWrites
+	snapshots []*Snapshot
+	late      [][]byte // of the mistake LoseCommittedWrites
 }
 
 // diskEpoch is what the guest has written in one epoch.
@@ -215,6 +216,7 @@ func (d *Disks) Commit(epoch uint64) error {
 	if mutant.Is(mutant.LoseCommittedWrites) {
 		e.frames, d.late = d.late, e.frames
 	}
+	d.saveForSnapshots(e.frames)
 	for _, p := range e.frames {
 		if d.broken = d.apply(p); d.broken != nil {
 			d.spoil()
@@ -264,7 +266,13 @@ func (d *Disks) Freeze(uint64) error {
 	return d.finish()
 }
 
-func (d *Disks) end() { d.ended, d.epochs, d.staged = true, map[uint64]*diskEpoch{}, 0 }
+func (d *Disks) end() {
+	d.ended, d.epochs, d.staged = true, map[uint64]*diskEpoch{}, 0
+	for _, s := range d.snapshots {
+		s.end(ErrReplicaEnded)
+	}
+	d.snapshots = nil
+}
 
 // replicaMark is a file beside images that nobody has run from. Without it they are a guest's: so no error
 // can make a guest's disks pass for what may be removed.

@@ -26,10 +26,34 @@ type note struct {
 	Boot string `json:"boot"` // of the kernel that has the files in its memory, in part
 	// Later is the same, instead of Boot, while a part of what the files have is in others beside them: an older hamgr must not take them for whole.
 	Later string `json:"later,omitempty"`
+
+	Sealed bool `json:"sealed,omitempty"` // the files were flushed, and nothing was written since
 }
 
-// fits says that the files are as they were noted: their host has not booted since.
-func (n note) fits() bool { return n.Boot+n.Later != "" && n.Boot+n.Later == BootID() }
+// fits says that the files are as they were noted: their host has not booted since, or could lose nothing of them.
+func (n note) fits() bool { return n.Sealed || n.Boot+n.Later != "" && n.Boot+n.Later == BootID() }
+
+// Seal ends the copies of a guest that is off, and flushes them. The next session continues with them even after a boot of this host.
+func (d *Disks) Seal() error {
+	if err := d.Freeze(0); err != nil {
+		return err
+	}
+	if done, err := d.Flush(); !done {
+		return errors.Join(ErrIncomplete, err)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.seal(true)
+}
+
+func (d *Disks) seal(sealed bool) error {
+	n := d.noted
+	n.Sealed, n.Boot = sealed, BootID()
+	if err := d.write(n); err != nil {
+		return err
+	}
+	return errors.Join(syncFile(filepath.Join(d.dir, replicaMark)), durable.SyncDir(filepath.Dir(d.dir)))
+}
 
 // note is of the last commit. Without it the one before counts, which is true as well.
 func (d *Disks) note(epoch uint64) {
@@ -118,7 +142,10 @@ func ReopenDisks(old, dir, session string, disks []wire.Disk, known []wire.Momen
 		return nil, nil
 	}
 	d = newDisks(dir, session, disks)
-	if err := d.reopen(n); err != nil {
+	if err = d.reopen(n); err == nil && n.Sealed {
+		err = d.seal(false)
+	}
+	if err != nil {
 		d.kept = true // CreateDisks replaces them
 		d.close()
 		return nil, nil

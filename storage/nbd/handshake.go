@@ -38,8 +38,18 @@ var be = binary.BigEndian
 // errAborted is the end of a client that only asked.
 var errAborted = errors.New("nbd: the client has ended the handshake")
 
-// handshake answers options until the client begins to write.
+// handshake answers options until the client begins to write. There is one export, whatever its name.
 func (s *server) handshake() error {
+	return s.negotiate(func(option uint32, _ []byte) (done bool, err error) {
+		if option != optInfo && option != optGo { // structured replies, block status, TLS: the client does without
+			return false, s.answer(option, replyUnsupported, nil)
+		}
+		return option == optGo, s.describe(option, s.size, exportFlags)
+	})
+}
+
+// negotiate greets the client, and has take answer its options until that is done.
+func (s *server) negotiate(take func(option uint32, data []byte) (done bool, err error)) error {
 	if _, err := s.conn.Write(be.AppendUint16([]byte(greeting), fixedNewstyle|noZeroes)); err != nil {
 		return err
 	}
@@ -51,43 +61,39 @@ func (s *server) handshake() error {
 		return fmt.Errorf("nbd: the client has unknown flags, %#x", flags)
 	}
 	for {
-		option, err := s.option()
+		option, data, err := s.option()
 		if err != nil {
 			return err
 		}
-		switch option {
-		case optInfo, optGo:
-			err = s.describe(option)
-		case optAbort:
-			err = errors.Join(s.answer(option, replyAck, nil), errAborted)
-		default: // structured replies, block status, TLS: the client does without
-			err = s.answer(option, replyUnsupported, nil)
+		if option == optAbort {
+			return errors.Join(s.answer(option, replyAck, nil), errAborted)
 		}
-		if err != nil || option == optGo {
+		if done, err := take(option, data); done || err != nil {
 			return err
 		}
 	}
 }
 
-// option reads one option. What it says does not matter: there is one export, whatever its name.
-func (s *server) option() (uint32, error) {
+// option reads one option.
+func (s *server) option() (option uint32, data []byte, err error) {
 	var h [16]byte
 	if _, err := io.ReadFull(s.in, h[:]); err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	if be.Uint64(h[:]) != optMagic {
-		return 0, fmt.Errorf("nbd: an option begins with %x", h[:8])
+		return 0, nil, fmt.Errorf("nbd: an option begins with %x", h[:8])
 	}
 	n := be.Uint32(h[12:])
 	if n > maxOption {
-		return 0, fmt.Errorf("nbd: an option of %d bytes, at most %d are possible", n, maxOption)
+		return 0, nil, fmt.Errorf("nbd: an option of %d bytes, at most %d are possible", n, maxOption)
 	}
-	_, err := s.in.Discard(int(n))
-	return be.Uint32(h[8:]), err
+	data = make([]byte, n)
+	_, err = io.ReadFull(s.in, data)
+	return be.Uint32(h[8:]), data, err
 }
 
-func (s *server) describe(option uint32) error {
-	export := be.AppendUint16(be.AppendUint64(be.AppendUint16(nil, infoExport), s.size), exportFlags)
+func (s *server) describe(option uint32, size uint64, flags uint16) error {
+	export := be.AppendUint16(be.AppendUint64(be.AppendUint16(nil, infoExport), size), flags)
 	sizes := be.AppendUint16(nil, infoBlockSize)
 	for _, n := range []uint32{1, 4096, maxRequest} { // smallest, best, largest
 		sizes = be.AppendUint32(sizes, n)

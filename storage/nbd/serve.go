@@ -1,7 +1,8 @@
 // Package nbd is the end of a QEMU mirror job: a server of the Network Block Device protocol for one
 // client, which only writes. It implements the fixed newstyle handshake with the options INFO, GO and
 // ABORT, and the requests WRITE, FLUSH, TRIM, WRITE_ZEROES and DISC of
-// https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md. It starts no goroutine.
+// https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md. It also has a client, and a read-only server for backup
+// programs (export.go). It starts no goroutine.
 package nbd
 
 import (
@@ -44,7 +45,7 @@ const (
 )
 
 type server struct {
-	conn net.Conn // for the handshake's answers
+	conn io.Writer // for the handshake's answers
 	in   *bufio.Reader
 	out  *bufio.Writer
 	size uint64
@@ -53,7 +54,7 @@ type server struct {
 
 // request is one of the client.
 type request struct {
-	command        uint16
+	flags, command uint16
 	cookie         uint64
 	offset, length uint64
 }
@@ -101,7 +102,7 @@ func (s *server) next() (r request, err error) {
 	if be.Uint32(h[:]) != requestMagic {
 		return r, fmt.Errorf("nbd: a request begins with %x", h[:4])
 	}
-	r = request{command: be.Uint16(h[6:]), cookie: be.Uint64(h[8:]), offset: be.Uint64(h[16:]), length: uint64(be.Uint32(h[24:]))}
+	r = request{flags: be.Uint16(h[4:]), command: be.Uint16(h[6:]), cookie: be.Uint64(h[8:]), offset: be.Uint64(h[16:]), length: uint64(be.Uint32(h[24:]))}
 	switch r.command {
 	case cmdWrite, cmdTrim, cmdZeroes:
 		if r.offset > s.size || r.length > s.size-r.offset {

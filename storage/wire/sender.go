@@ -28,6 +28,15 @@ type Hello struct {
 
 	Session string   `json:"session,omitempty"` // its name; no other has had it
 	Known   []Moment `json:"known,omitempty"`   // the primary knows what was written to all disks since each of these
+
+	Last     bool      `json:"last,omitempty"`     // the guest is off, and one epoch brings its last writes
+	Firmware *Firmware `json:"firmware,omitempty"` // with Last
+}
+
+// Firmware is what a guest keeps beside its disks, as the files that its host has.
+type Firmware struct {
+	Variables []byte `json:"nvram,omitempty"` // of UEFI
+	TPM       []byte `json:"tpm,omitempty"`
 }
 
 // Moment is the end of an epoch in the life of a guest's disks.

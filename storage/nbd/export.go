@@ -1,0 +1,231 @@
+package nbd
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// Export is a disk that backup programs read.
+type Export struct {
+	Name string
+	Size uint64
+	Data io.ReaderAt
+	// Contexts describe the disk's blocks, by the name of a metadata context. Each returns the flags of a block.
+	Contexts map[string]func(block uint64) (uint32, error)
+	Block    uint64 // bytes
+}
+
+// Names and flags of the contexts that QEMU has, too.
+const (
+	Allocation = "base:allocation"
+	Hole       = 1<<0 | 1<<1 // which reads as zeroes
+	Bitmap     = bitmaps     // and its name
+	Dirty      = isDirty
+)
+
+const (
+	optList        = 3
+	optListContext = 9
+
+	replyServer  = 2
+	replyContext = 4
+	replyInvalid = 1<<31 | 3
+	replyUnknown = 1<<31 | 6
+
+	readOnlyFlags = 1<<0 | 1<<1 | 1<<8 // there are flags; read-only; several connections see the same
+	oneExtent     = 1 << 3             // of a request's flags
+	statusBlocks  = 1 << 14            // in one answer at most
+)
+
+// exporter is the server of one client.
+type exporter struct {
+	*server
+	exports    []Export
+	chosen     *Export
+	structured bool
+	contexts   []string // that the client has selected; the index is the ID
+}
+
+// ServeExports lets the client of conn read one of the exports, until it has gone. The first one is the default. A read that fails is
+// answered as an I/O error.
+func ServeExports(conn io.ReadWriter, exports []Export) error {
+	s := &exporter{server: &server{conn: conn, in: bufio.NewReader(conn)}, exports: exports}
+	err := s.negotiate(s.takeOption)
+	for err == nil {
+		s.size = s.chosen.Size
+		var r request
+		if r, err = s.next(); err == nil && r.command == cmdDisc {
+			return nil
+		} else if err == nil {
+			err = s.takeRequest(r)
+		}
+	}
+	if errors.Is(err, errAborted) || errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+func (s *exporter) takeOption(option uint32, data []byte) (done bool, err error) {
+	switch option {
+	case optStructured:
+		s.structured = true
+	case optList:
+		for _, e := range s.exports {
+			if err := s.answer(option, replyServer, text(e.Name)); err != nil {
+				return false, err
+			}
+		}
+	case optInfo, optGo, optListContext, optMetaContext:
+		return s.takeExport(option, data)
+	default:
+		return false, s.answer(option, replyUnsupported, nil)
+	}
+	return false, s.answer(option, replyAck, nil)
+}
+
+// takeExport answers the options that begin with the name of an export.
+func (s *exporter) takeExport(option uint32, data []byte) (done bool, err error) {
+	name, rest, ok := cutText(data)
+	i := slices.IndexFunc(s.exports, func(e Export) bool { return e.Name == name || name == "" })
+	switch {
+	case !ok:
+		return false, s.answer(option, replyInvalid, nil)
+	case i < 0:
+		return false, s.answer(option, replyUnknown, []byte("there is no such disk"))
+	case option == optListContext || option == optMetaContext:
+		return false, s.selectContexts(option, s.exports[i], rest)
+	}
+	s.chosen = &s.exports[i]
+	return option == optGo, s.describe(option, s.chosen.Size, readOnlyFlags)
+}
+
+func (s *exporter) selectContexts(option uint32, e Export, data []byte) error {
+	if len(data) < 4 || !s.structured {
+		return s.answer(option, replyInvalid, nil)
+	}
+	var queries, found []string
+	for query, rest, ok := cutText(data[4:]); ok; query, rest, ok = cutText(rest) {
+		queries = append(queries, query)
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Contexts)) {
+		listed := len(queries) == 0 || slices.ContainsFunc(queries, func(q string) bool { return strings.HasPrefix(name, q) })
+		if slices.Contains(queries, name) || option == optListContext && listed {
+			if err := s.answer(option, replyContext, append(be.AppendUint32(nil, uint32(len(found))), name...)); err != nil {
+				return err
+			}
+			found = append(found, name)
+		}
+	}
+	if option == optMetaContext {
+		s.contexts = found
+	}
+	return s.answer(option, replyAck, nil)
+}
+
+// cutText is the opposite of text.
+func cutText(data []byte) (s string, rest []byte, ok bool) {
+	if len(data) < 4 || uint64(be.Uint32(data)) > uint64(len(data)-4) {
+		return "", nil, false
+	}
+	end := 4 + be.Uint32(data)
+	return string(data[4:end]), data[end:], true
+}
+
+func (s *exporter) takeRequest(r request) error {
+	inside := r.length > 0 && r.offset <= s.size && r.length <= s.size-r.offset
+	switch {
+	case r.command == cmdWrite:
+		return errors.New("nbd: the client writes to a disk that is read-only")
+	case r.command == cmdRead && inside && r.length <= maxRequest:
+		return s.read(r)
+	case r.command == cmdStatus && inside && len(s.contexts) > 0:
+		return s.status(r)
+	}
+	return s.fail(r, syscall.EINVAL)
+}
+
+func (s *exporter) read(r request) error {
+	data := make([]byte, r.length)
+	if n, _ := s.chosen.Data.ReadAt(data, int64(r.offset)); n < len(data) {
+		return s.fail(r, syscall.EIO)
+	}
+	if s.structured {
+		return s.chunk(r, chunkData, true, be.AppendUint64(nil, r.offset), data)
+	}
+	return s.simple(r, 0, data)
+}
+
+func (s *exporter) status(r request) error {
+	for id, name := range s.contexts {
+		flagsOf := s.chosen.Contexts[name]
+		if flagsOf == nil { // it was selected for another export
+			return s.fail(r, syscall.EINVAL)
+		}
+		extents, err := s.extents(r, flagsOf)
+		if err != nil {
+			return s.fail(r, syscall.EIO)
+		}
+		if err := s.chunk(r, chunkStatus, id == len(s.contexts)-1, be.AppendUint32(nil, uint32(id)), extents); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// extents are pairs of a length and flags, from the request's offset on.
+func (s *exporter) extents(r request, flagsOf func(uint64) (uint32, error)) (list []byte, err error) {
+	size := s.chosen.Block
+	for at, end := r.offset, r.offset+min(r.length, statusBlocks*size); at < end; {
+		flags, err := flagsOf(at / size)
+		if err != nil {
+			return nil, err
+		}
+		length := uint32(min(end, (at/size+1)*size) - at)
+		at += uint64(length)
+		switch last := len(list) - 8; {
+		case last >= 0 && be.Uint32(list[last+4:]) == flags:
+			be.PutUint32(list[last:], be.Uint32(list[last:])+length)
+		case last >= 0 && r.flags&oneExtent != 0:
+			return list, nil
+		default:
+			list = be.AppendUint32(be.AppendUint32(list, length), flags)
+		}
+	}
+	return list, nil
+}
+
+func (s *exporter) fail(r request, why syscall.Errno) error {
+	if s.structured {
+		return s.chunk(r, chunkError|1, true, be.AppendUint32(nil, uint32(why)), []byte{0, 0}) // without a message
+	}
+	return s.simple(r, why, nil)
+}
+
+func (s *exporter) simple(r request, failed syscall.Errno, data []byte) error {
+	return s.send(be.AppendUint64(be.AppendUint32(be.AppendUint32(nil, responseMagic), uint32(failed)), r.cookie), data)
+}
+
+func (s *exporter) chunk(r request, kind uint16, last bool, head, data []byte) error {
+	flags := uint16(0)
+	if last {
+		flags = lastChunk
+	}
+	b := be.AppendUint16(be.AppendUint16(be.AppendUint32(nil, chunkMagic), flags), kind)
+	b = be.AppendUint32(be.AppendUint64(b, r.cookie), uint32(len(head)+len(data)))
+	return s.send(append(b, head...), data)
+}
+
+func (s *exporter) send(head, data []byte) error {
+	if _, err := io.Copy(s.conn, io.MultiReader(bytes.NewReader(head), bytes.NewReader(data))); err != nil {
+		return fmt.Errorf("nbd: %w", err)
+	}
+	return nil
+}

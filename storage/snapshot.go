@@ -1,0 +1,240 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A snapshot copies before write: a commit saves each block that it is about to change for the first time. So the replica stays ready
+// for a failover. Whatever goes wrong ends the snapshot, and never the commit.
+
+// Block is the unit in which snapshots are saved and read, in bytes.
+const Block = wire.SumBlock
+
+// saveLimit bounds what snapshots add to one commit, for which the guest's output waits.
+const saveLimit = time.Second
+
+// Errors of snapshots.
+var (
+	// ErrMerging says that a resync is still being merged into the copies.
+	ErrMerging = errors.New("storage: the replica is still merging its resync")
+	// ErrReplicaEnded ends the snapshots of a replica that was given up, or from which the guest runs.
+	ErrReplicaEnded = errors.New("the replica has ended, or the guest has failed over to it")
+)
+
+// Snapshot is a guest's disks as of one commit. It is safe for concurrent use, and reads do not delay commits.
+type Snapshot struct {
+	Epoch uint64
+
+	of    *Disks
+	live  []*diskFile
+	saved []*os.File // they have no name, so nothing stays after a crash
+
+	mu    sync.Mutex           // guards what follows
+	has   []map[uint64]sectors // the saved blocks of each disk
+	ended error
+}
+
+// sectors has a bit for each sector of a block that a file has. An overlay lacks those of its backing image.
+type sectors [Block / cluster]uint32
+
+// Snapshot begins one of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
+func (d *Disks) Snapshot() (*Snapshot, error) {
+	if _, err := d.Committed(); err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.ended:
+		return nil, ErrReplicaEnded
+	case d.later != nil:
+		return nil, ErrMerging
+	}
+	s := &Snapshot{Epoch: d.committed, of: d}
+	for i, disk := range d.disks {
+		live, err := openDiskFile(d.Path(i), disk)
+		if err != nil {
+			s.closeFiles()
+			return nil, err
+		}
+		s.live, s.has = append(s.live, live), append(s.has, map[uint64]sectors{})
+		saved, err := os.CreateTemp(d.dir, ".snapshot")
+		if err == nil {
+			s.saved, err = append(s.saved, saved), os.Remove(saved.Name())
+		}
+		if err != nil {
+			s.closeFiles()
+			return nil, err
+		}
+	}
+	d.snapshots = append(d.snapshots, s)
+	return s, nil
+}
+
+// saveForSnapshots is called before an epoch is applied.
+func (d *Disks) saveForSnapshots(frames [][]byte) {
+	deadline := time.Now().Add(saveLimit)
+	d.snapshots = slices.DeleteFunc(d.snapshots, func(s *Snapshot) bool {
+		for _, payload := range frames {
+			if err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return s.save(w, deadline) }); err != nil {
+				s.end(err)
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func (s *Snapshot) save(w wire.DiskWrite, deadline time.Time) error {
+	for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
+		if _, saved, err := s.lookUp(w.Disk, block); err != nil {
+			return err
+		} else if saved {
+			continue
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
+		}
+		if err := s.saveBlock(w.Disk, block); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var blocks = sync.Pool{New: func() any { return new([Block]byte) }}
+
+func (s *Snapshot) saveBlock(disk int, block uint64) error {
+	buf := blocks.Get().(*[Block]byte)
+	defer blocks.Put(buf)
+	data := buf[:s.length(disk, block)]
+	has, err := s.live[disk].readBlock(data, block)
+	if err == nil && !wire.IsZero(data) {
+		if Room(s.of.dir) < maxStaged { // the replica needs it
+			return fmt.Errorf("%s has no room for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
+		}
+		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
+	}
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.has[disk][block] = has
+	return nil
+}
+
+func (s *Snapshot) length(disk int, block uint64) uint64 {
+	return min(Block, s.of.disks[disk].Size-block*Block)
+}
+
+func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	has, saved = s.has[disk][block]
+	return has, saved, s.ended
+}
+
+// Read returns a block in buf; the last one of a disk may be shorter. under is the backing image of an overlay, and else nil.
+func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.ReaderAt) ([]byte, error) {
+	if disk < 0 || disk >= len(s.live) || block >= divideUp(s.of.disks[disk].Size, Block) {
+		return nil, fmt.Errorf("storage: there is no block %d of disk %d", block, disk)
+	}
+	data := buf[:s.length(disk, block)]
+	has, readErr := s.live[disk].readBlock(data, block)
+	before, saved, err := s.lookUp(disk, block) // after the read: a block that is not saved yet has not changed
+	if err == nil && saved {
+		has, readErr = before, readSparse(s.saved[disk], data, int64(block*Block))
+		_, _, err = s.lookUp(disk, block) // a snapshot that ends frees what it has saved
+	}
+	if err != nil {
+		return nil, err
+	}
+	if readErr != nil || s.live[disk].overlay == nil {
+		return data, readErr
+	}
+	return data, fillIn(data, has, under, int64(block*Block))
+}
+
+// fillIn reads the sectors that an overlay lacks from its backing image.
+func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
+	buf := blocks.Get().(*[Block]byte)
+	defer blocks.Put(buf)
+	n, err := under.ReadAt(buf[:len(data)], at)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	clear(buf[n:])
+	for i := 0; i*sector < len(data); i++ {
+		if has[i/32]>>(i%32)&1 == 0 {
+			copy(data[i*sector:], buf[i*sector:][:sector])
+		}
+	}
+	return nil
+}
+
+// readBlock also says which sectors an overlay has.
+func (f *diskFile) readBlock(data []byte, block uint64) (has sectors, err error) {
+	if l := f.overlay; l != nil {
+		entries := make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
+		if _, err := f.ReadAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
+			return has, err
+		}
+		for i := 0; i*tableEntry < len(entries); i++ {
+			has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
+		}
+	}
+	return has, readSparse(f.File, data, f.place(block*Block))
+}
+
+// readSparse does not read holes, which would fill the page cache with zeroes.
+func readSparse(f *os.File, data []byte, at int64) error {
+	next, err := f.Seek(at, unix.SEEK_DATA)
+	if errors.Is(err, unix.ENXIO) || err == nil && next >= at+int64(len(data)) {
+		clear(data)
+		return nil
+	}
+	n, err := f.ReadAt(data, at)
+	if errors.Is(err, io.EOF) {
+		clear(data[n:])
+		return nil
+	}
+	return err
+}
+
+// end has all further reads fail, and frees the saved blocks.
+func (s *Snapshot) end(why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended == nil {
+		s.ended = why
+		go s.closeFiles() // freeing may take long, and a commit or a failover must not wait
+	}
+}
+
+func (s *Snapshot) closeFiles() {
+	for _, f := range s.live {
+		f.Close()
+	}
+	for _, f := range s.saved {
+		f.Close()
+	}
+}
+
+// Close ends the snapshot.
+func (s *Snapshot) Close() {
+	s.of.mu.Lock()
+	defer s.of.mu.Unlock()
+	s.of.snapshots = slices.DeleteFunc(s.of.snapshots, func(other *Snapshot) bool { return other == s })
+	s.end(os.ErrClosed)
+}

@@ -1,0 +1,100 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"path/filepath"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// committer commits one epoch after another.
+type committer struct {
+	*Disks
+	epoch uint64
+}
+
+func (c *committer) commit(t *testing.T, writes ...wire.DiskWrite) {
+	t.Helper()
+	c.epoch++
+	check.Must(t, c.Add(c.epoch, payload(t, writes...)))
+	c.Expect(c.epoch, uint64(len(writes)))
+	check.Must(t, c.Commit(c.epoch))
+}
+
+// TestSnapshotsStayAsTheyBegan: whatever is committed later, each snapshot reads as a plain copy of the disk that was made with it.
+func TestSnapshotsStayAsTheyBegan(t *testing.T) {
+	const size = 3*Block + 5*sector
+	rapid.Check(t, func(r *rapid.T) {
+		disk, now := wire.Disk{Target: "vda", Size: size}, make([]byte, size)
+		if rapid.Bool().Draw(r, "overlay") {
+			disk.Backing, now = &wire.Image{File: "/srv/vda.img", Format: "raw"}, bytes.Repeat([]byte{9}, size)
+		}
+		under := bytes.NewReader(bytes.Clone(now))
+		d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{disk})
+		check.Must(t, err)
+		defer d.Discard()
+		c, copies := committer{Disks: d}, map[*Snapshot][]byte{}
+		for range rapid.IntRange(1, 8).Draw(r, "epochs") {
+			at := rapid.IntRange(0, size/sector-1).Draw(r, "sector") * sector
+			w := data(0, uint64(at), rapid.ByteRange(0, 3).Draw(r, "value"), rapid.IntRange(1, (size-at)/sector).Draw(r, "sectors")*sector)
+			if copy(now[at:], w.Data); w.Data[0] == 0 {
+				w.Data = nil
+			}
+			c.commit(t, w)
+			s, err := d.Snapshot()
+			check.Must(t, err)
+			copies[s] = bytes.Clone(now)
+		}
+		for s, want := range copies {
+			var got []byte
+			for block := range divideUp(size, Block) {
+				b, err := s.Read(new([Block]byte), 0, block, under)
+				check.Must(t, err)
+				got = append(got, b...)
+			}
+			if !bytes.Equal(got, want) {
+				r.Fatalf("the snapshot of epoch %d has changed", s.Epoch)
+			}
+		}
+	})
+}
+
+// TestSnapshotEndsWithItsReplica: a guest that runs from the files writes past the snapshot.
+func TestSnapshotEndsWithItsReplica(t *testing.T) {
+	c := committer{Disks: makeDisks(t, t.TempDir())}
+	if _, err := c.Snapshot(); !errors.Is(err, ErrEmpty) {
+		t.Errorf("before the first commit: %v", err)
+	}
+	c.commit(t, data(0, 0, 1, 512))
+	s, err := c.Snapshot()
+	check.Must(t, err)
+	check.Must(t, c.Freeze(2))
+	if _, err := s.Read(new([Block]byte), 0, 0, nil); !errors.Is(err, ErrReplicaEnded) {
+		t.Errorf("after a failover: %v", err)
+	}
+}
+
+// TestSealedDisksOutliveABoot: until the next session may write to them.
+func TestSealedDisksOutliveABoot(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "1")
+	c := committer{Disks: makeDisks(t, dir)}
+	c.commit(t, data(0, 0, 1, 512))
+	check.Must(t, errors.Join(c.Seal(), c.Close()))
+	defer func(real func() string) { BootID = real }(BootID)
+	for _, boot := range []string{"second", "third"} {
+		BootID = func() string { return boot }
+		next := filepath.Join(filepath.Dir(dir), boot)
+		d, _ := ReopenDisks(dir, next, "s2", twoDisks, []wire.Moment{{Session: "s1", Epoch: 1}})
+		if (d != nil) != (boot == "second") {
+			t.Fatalf("after the %s boot, the disks are reopened: %v", boot, d != nil)
+		}
+		if dir = next; d != nil {
+			check.Must(t, d.Close())
+		}
+	}
+}
