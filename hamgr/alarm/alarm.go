@@ -171,7 +171,7 @@ func (n Notice) lasts(s core.State, now map[string]Notice, back func(host string
 		return known && !back(n.Host)
 	case Solo: // also if it never had a replica
 		p, protected := s.Protections[n.Guest]
-		return protected && p.Phase != core.Protected && p.Phase != core.Lost
+		return protected && p.Phase != core.Protected && p.Phase != core.Lost && p.Phase != core.Off
 	case Member:
 		g := s.ScaleGroups[n.Guest]
 		i := slices.IndexFunc(g.Members, func(m core.ScaleMember) bool { return m.Domain == n.Target })
@@ -191,8 +191,9 @@ const (
 	Degraded   = "hamgr.protection.degraded"
 	Together   = "hamgr.protection.together" // with another of its anti-affinity group
 	Lost       = "hamgr.protection.lost"
-	Ended      = "hamgr.protection.ended"   // with its guest, which was shut down
-	Service    = "hamgr.guest.service"      // does not answer its probe; nothing was done
+	Ended      = "hamgr.protection.ended"   // its guest was shut down, undefined or migrated
+	Service    = "hamgr.guest.service"      // does not answer its probe
+	Reset      = "hamgr.guest.reset"        // as it did not answer its probe
 	Trouble    = "hamgr.guest.trouble"      // of the guest's own; nothing was done
 	Restart    = "hamgr.protection.restart" // without its memory
 	OlderDisks = "hamgr.guest.older-disks"  // it goes back in time, or will at its next start: its definition names other disks than its newest
@@ -232,7 +233,9 @@ var forms = map[core.Kind]form{
 	core.Apart:          {Together, "up", "CLEARED", Ends},
 	core.ProbeFailed:    {Service, "down", "MAJOR", Begins},
 	core.ProbePassed:    {Service, "up", "CLEARED", Ends},
+	core.Reset:          {Reset, "down", "MAJOR", Message},
 	core.Unprotect:      {Ended, "down", "MINOR", Message}, // not if it was ordered
+	core.ShutDown:       {Ended, "down", "MINOR", Message},
 	core.MarkLost:       {Lost, "down", "CRITICAL", Begins},
 	core.Trouble:        {Trouble, "up", "WARNING", Message},
 	core.Restart:        {Restart, "down", "CRITICAL", Message},

@@ -438,6 +438,9 @@ func TestFrom(t *testing.T) {
 		}
 	}
 	off := event(core.Unprotect, "the guest was shut down")
+	if a, ok = From(event(core.ShutDown, "")); !ok || a.Type != Ended {
+		t.Errorf("a shutdown: %+v", a)
+	}
 	off.GuestEnded = true
 	if a, ok = From(off); !ok || a.Type != Ended || a.Details["severity"] != "MINOR" {
 		t.Errorf("nobody has ordered the end of this protection: %+v", a)

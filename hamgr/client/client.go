@@ -137,15 +137,20 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 		return 0, err
 	}
 	defer resp.Body.Close()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
+	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxAnswer)+bytes.MinRead))
+	if _, err := answer.ReadFrom(io.LimitReader(resp.Body, maxAnswer)); err != nil {
 		return 0, unanswered(ctx, err)
 	}
+	data := answer.Bytes()
 	if resp.StatusCode != http.StatusOK {
 		return 0, decodeError(resp.Status, data)
 	}
 	index, _ = strconv.ParseUint(resp.Header.Get(IndexSeen), 10, 64)
 	if out == nil {
+		return index, nil
+	}
+	if octets, ok := out.(*Octets); ok {
+		*octets = data
 		return index, nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {

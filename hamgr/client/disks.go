@@ -26,10 +26,11 @@ type DiskFile struct {
 	Target  string    `json:"target"`
 	Newest  string    `json:"newest"` // from which the guest ran last
 	Format  string    `json:"format"`
-	Written time.Time `json:"written,omitzero"`  // the last time
-	Gone    bool      `json:"gone,omitempty"`    // the newest file was removed
-	Runs    string    `json:"runs,omitempty"`    // the older file from which it runs now
-	Defined string    `json:"defined,omitempty"` // the older file that its definition names
+	Written time.Time `json:"written,omitzero"`      // the last time
+	Own     bool      `json:"in_disk_dir,omitempty"` // hamgr has made that file
+	Gone    bool      `json:"gone,omitempty"`        // the newest file was removed
+	Runs    string    `json:"runs,omitempty"`        // the older file from which it runs now
+	Defined string    `json:"defined,omitempty"`     // the older file that its definition names
 }
 
 // DisksRequest has a guest's definition name its newest disks, or has hamgr take those that it names for the newest.
@@ -96,3 +97,39 @@ func (c *Client) DisksHere(ctx context.Context, domain string, q *DisksRequest) 
 }
 
 var guestDisks = guestPart[DisksRequest, GuestDisks]{command: "disks", path: "/disks", to: "look at the disks of"}
+
+// DiskMoveRequest has the disks of a guest that runs from hamgr's disk_dir moved to another directory of its host.
+type DiskMoveRequest struct {
+	Dir  string `json:"dir"`
+	Plan bool   `json:"plan,omitempty"` // only say where they would go
+}
+
+// DiskMove is how far that is.
+type DiskMove struct {
+	Domain string      `json:"domain"`
+	Node   string      `json:"node"`
+	Disks  []MovedDisk `json:"disks"`
+	Done   bool        `json:"done"`
+}
+
+// MovedDisk is one of a DiskMove.
+type MovedDisk struct {
+	Target string `json:"target"`
+	From   string `json:"from"`
+	To     string `json:"to"`
+	Format string `json:"format"`
+	Copied uint64 `json:"copied_bytes"`
+	Total  uint64 `json:"total_bytes"`
+}
+
+// MoveDisks begins that for a guest of any node, or says how far it is.
+func (c *Client) MoveDisks(ctx context.Context, domain string, q DiskMoveRequest) (DiskMove, error) {
+	return diskMove.ask(ctx, c, domain, "", &q)
+}
+
+// MoveDisksHere is MoveDisks for a guest of the node that is asked.
+func (c *Client) MoveDisksHere(ctx context.Context, domain string, q DiskMoveRequest) (DiskMove, error) {
+	return diskMove.ask(ctx, c, domain, "?here", &q)
+}
+
+var diskMove = guestPart[DiskMoveRequest, DiskMove]{command: "disks", path: "/disk-move", to: "move the disks of"}

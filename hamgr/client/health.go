@@ -40,7 +40,7 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 		s.Protections, s.Nodes, s.Unprotected, s.OlderDisks, s.Limits = []ProtectionStatus{p}, nil, nil, nil, s.LimitsOf(domain)
 	}
-	h := Health{Missing: append(s.notProtected(), s.away()...)}
+	h := Health{Missing: append(s.notProtected(domain != ""), s.away()...)}
 	h.Problems = append([]string{}, h.Missing...)
 	for _, l := range s.Limits {
 		h.Problems = append(h.Problems, l.String())
@@ -66,7 +66,11 @@ func (s Status) Health(domain string) (Health, error) {
 	h.OK, h.AsOf = len(h.Problems) == 0, digest(h.Missing)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
-		h.Text = fmt.Sprintf("all is well; protected guests: %d", len(s.Protections))
+		on := slices.DeleteFunc(slices.Clone(s.Protections), func(p ProtectionStatus) bool { return p.Phase == core.Off })
+		h.Text = fmt.Sprintf("all is well; protected guests: %d", len(on))
+		if off := len(s.Protections) - len(on); off > 0 {
+			h.Text += fmt.Sprintf("; off: %d", off)
+		}
 	}
 	return h, nil
 }
@@ -147,8 +151,8 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 // SyncStep is in percent: how far a copy is, is told in such steps where each is a line.
 const SyncStep = 25
 
-// notProtected says why not every guest survives the loss of its host.
-func (s Status) notProtected() (list []string) {
+// notProtected says why not every guest survives the loss of its host. A guest that is off counts only for who asks about it.
+func (s Status) notProtected(asked bool) (list []string) {
 	if err := s.Known(); err != nil {
 		return []string{err.Error()}
 	}
@@ -157,7 +161,7 @@ func (s Status) notProtected() (list []string) {
 	}
 	for _, p := range s.Protections {
 		switch {
-		case p.Phase == core.Protected:
+		case p.Phase == core.Protected, p.Phase == core.Off && !asked:
 		case p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent >= SyncStep:
 			list = append(list, fmt.Sprintf("%s is syncing: more than %d %% are copied", p.Domain, min(p.Stats.SyncPercent, 99)/SyncStep*SyncStep))
 		case p.Reason != "":
@@ -305,6 +309,9 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 // leftOn is what is on a node that is to be empty. moves says that some of it is on its way, or may soon be.
 func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 	for _, p := range s.Protections {
+		if p.Phase == core.Off { // it stays there
+			continue
+		}
 		if p.Phase != core.Lost && (p.Primary == node || p.Backup == node) || p.Former == node {
 			left = append(left, p.remaining(node))
 			moves = moves || p.Phase != core.Solo && p.Phase != core.Lost
@@ -373,6 +380,8 @@ func WatchFirstCopy(began core.Protection) func(ProtectionStatus) FirstCopy {
 		c := FirstCopy{State: Copying, Guest: now}
 		switch {
 		case now.Phase == core.Protected:
+			c.State = CopyDone
+		case now.Phase == core.Off: // the order stands
 			c.State = CopyDone
 		case now.Phase == core.Lost:
 			c.State, c.Cause = CopyLost, now.Reason

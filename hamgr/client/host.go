@@ -81,12 +81,22 @@ type DomainInfo struct {
 	ForBoot     []string `json:"problems_for_restart"`   // why not in mode restart either; nil: an older host, which does not say
 	Warnings    []string `json:"warnings,omitempty"`     // what is worse than it could be while it is protected
 
+	Origins map[string]core.Origin `json:"origins,omitempty"` // its images that hamgr has not made, by target
+
+	WhenOff *OffProblems `json:"when_off,omitempty"` // nil: it is not off, or an older host does not say
+
 	SlowDevices []core.SlowDevice `json:"slow_devices"` // nil: an older host, which does not say
 
 	Cards []core.NetworkCard `json:"cards,omitempty"`
 
 	Function bool `json:"function,omitempty"` // it is no domain, but the program of a network function
 	Serves   bool `json:"serves,omitempty"`   // of a function: here, and not on another host
+}
+
+// OffProblems are DomainInfo's for a guest that is off, as far as its definition shows them.
+type OffProblems struct {
+	Problems []string `json:"problems"`
+	ForBoot  []string `json:"problems_for_restart"`
 }
 
 // FunctionStats are of the program of a network function, since it was started.

@@ -1,5 +1,7 @@
 package client
 
+import "net/netip"
+
 // Paths is what gets through from a host to others.
 type Paths struct {
 	From    string `json:"from"`
@@ -17,4 +19,12 @@ type Path struct {
 	Device   string `json:"device"`             // through which the packets leave
 	MTU      int    `json:"mtu"`                // of that device
 	Most     int    `json:"most"`               // the size of the largest packet that the host has answered over UDP; 0: none
+}
+
+// Connection is a TCP connection of a guest.
+type Connection struct {
+	Guest netip.AddrPort `json:"guest"`
+	Peer  netip.AddrPort `json:"peer"`
+	MAC   string         `json:"mac"` // of the guest's card
+	Via   string         `json:"via"` // the Ethernet address of the peer, or of the router
 }

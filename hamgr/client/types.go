@@ -37,10 +37,14 @@ type Protected struct {
 
 // ProbeRequest asks for a probe of the guest's service; what is 0 has a default.
 type ProbeRequest struct {
-	URL        string `json:"url"` // tcp://host:port or http://host:port/path
+	URL        string `json:"url"` // tcp://host:port, http://host:port/path, or agent
 	IntervalMS int    `json:"interval_ms,omitempty"`
 	TimeoutMS  int    `json:"timeout_ms,omitempty"`
 	Failures   int    `json:"failures,omitempty"` // in a row, until it counts
+
+	OnFailure      string `json:"on_failure,omitempty"`        // alarm or restart; empty: alarm
+	RestartAfterMS int    `json:"restart_after_ms,omitempty"`  // for so long it has not answered
+	Restarts       int    `json:"restarts_per_hour,omitempty"` // at most
 }
 
 // ChangeRequest changes a protection while it is in force. What is not in it stays as it is; the rest means what it does in a
@@ -57,7 +61,8 @@ type ChangeRequest struct {
 
 // FailoverRequest moves a domain to its backup.
 type FailoverRequest struct {
-	Now bool `json:"now,omitempty"` // from the last checkpoint, whatever its primary does
+	To  string `json:"to,omitempty"`  // the host; if it is not the backup, it gets the replica first. Empty: the backup
+	Now bool   `json:"now,omitempty"` // from the last checkpoint, whatever its primary does
 	// LoseNewer has a lost guest booted from an older copy of its disks (core.Spare). What was written since is missing.
 	LoseNewer bool `json:"lose_newer_writes,omitempty"`
 }

@@ -51,12 +51,15 @@ var owned = []struct {
 	by    []Phase
 	clear func(p *Protection)
 }{
-	{[]Phase{Solo, Syncing}, func(p *Protection) { p.Keeper = "" }},
+	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper = "" }},
 	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
+	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination = "" }},
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded = false, "" }},
-	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart = false }},
-	{[]Phase{Recovering, Lost}, func(p *Protection) { p.Former, p.Stopped, p.NotStarted, p.Booted = "", false, false, false }},
-	{[]Phase{Solo, Syncing, Recovering, Lost}, func(p *Protection) { p.Spare, p.Starts = Spare{}, 0; p.forgetRefusals() }},
+	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart, p.Starting = false, false }},
+	{[]Phase{Off}, func(p *Protection) { p.Spare.Complete = p.Spare.Complete && p.BootsSpare(p.Primary) }},
+	{[]Phase{Recovering, Lost}, func(p *Protection) { p.Former, p.Stopped, p.NotStarted = "", false, false }},
+	{[]Phase{Recovering, Lost, Off}, func(p *Protection) { p.Booted = false }},
+	{[]Phase{Solo, Syncing, Recovering, Lost, Off}, func(p *Protection) { p.Spare, p.Starts = Spare{}, 0; p.forgetRefusals() }},
 }
 
 // clearForeign clears the fields that the protection's phase does not own.
@@ -82,6 +85,12 @@ func assign(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, err
 	}
 	p.Backup, p.BackupRunID = c.Backup, s.Nodes[c.Backup].replicaID(p.Mode)
+	if p.Destination != p.Backup { // it could not take the guest
+		p.Destination = ""
+	}
+	if p.WasOff && p.Mode != ModeRestart && p.Spare.Node == p.Backup { // the first copy overwrites these disks
+		p.Spare = Spare{}
+	}
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
@@ -168,11 +177,21 @@ func giveBack(_ State, p *Protection, c Command) (Event, error) {
 
 // move asks the primary to hand the guest over. A second request changes nothing.
 func move(_ State, p *Protection, _ Command) (Event, error) {
-	p.Moving = true
+	p.Moving, p.Destination = true, ""
 	return Event{Node: p.Primary, Target: p.Backup}, nil
 }
 
-// moveFailed withdraws that request.
+// moveTo gives the replica up, so that the next one is on the host to which the guest is to move.
+func moveTo(s State, p *Protection, c Command) (Event, error) {
+	if err := checkBackup(s, *p, c.Backup); err != nil {
+		return Event{}, err
+	}
+	p.Destination = c.Backup
+	_, err := goSolo(s, p, Command{Time: c.Time})
+	return Event{Node: p.Primary, Target: p.Destination}, err
+}
+
+// moveFailed withdraws the request of move.
 func moveFailed(_ State, p *Protection, c Command) (Event, error) {
 	p.Moving, p.MoveFailedAt = false, c.Time
 	return Event{Node: p.Primary}, nil
@@ -190,13 +209,13 @@ func fullyProtected(_ State, p *Protection, _ Command) (Event, error) {
 
 // restored records that the guest runs on its primary.
 func restored(_ State, p *Protection, _ Command) (Event, error) {
-	if p.ColdStart {
+	if p.ColdStart && !p.Starting {
 		p.Alone = time.Time{} // the operator's work on the guest has ended with it
 		p.Starts++
 		p.Refusals = 0
 	}
 	if p.Spare.Node == p.Primary {
-		if p.Spare.NotBooted == "" { // it was booted from a stale replica
+		if p.Spare.stale() {
 			p.Newest = p.Former
 		}
 		p.Spare = Spare{}

@@ -43,7 +43,7 @@ func groupsOf(s State, now time.Time) groups {
 }
 
 func (g groups) add(p Protection, now time.Time) {
-	if p.AntiAffinity == "" {
+	if p.AntiAffinity == "" || p.Phase == Off {
 		return
 	}
 	take := func(primary, backup string) {
@@ -94,7 +94,7 @@ func (g groups) describe(p Protection) string {
 	switch {
 	case p.Phase == Syncing || p.Phase == Recovering:
 		return p.Together
-	case p.AntiAffinity == "" || p.Phase == Lost:
+	case p.AntiAffinity == "" || p.Phase == Lost || p.Phase == Off:
 		return ""
 	}
 	if other := g.other(p, p.Primary, ""); other != "" {

@@ -92,8 +92,8 @@ func register(s *State, c Command) (Event, bool, error) {
 func forgetResyncSource(s *State, node string) {
 	for name, p := range s.Protections {
 		spoilt := p.Spare.Node == node && !p.Spare.durable()
-		if p.Keeper == node || spoilt {
-			if p.Keeper == node {
+		if lags := p.Keeper == node && !p.Spare.Complete; lags || spoilt {
+			if lags {
 				p.Keeper = ""
 			}
 			if spoilt {
@@ -137,6 +137,7 @@ func protect(s *State, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %s of %q says nothing about how", ErrBadCommand, c.Kind, c.Domain)
 	}
 	p := *c.Protection
+	off := p.Phase == Off
 	if err := checkNew(*s, p); err != nil {
 		return Event{}, err
 	}
@@ -145,6 +146,9 @@ func protect(s *State, c Command) (Event, error) {
 	p.Phase, p.Since, p.Reason = Syncing, c.Time, c.Cause
 	if p.Backup == "" {
 		p.Phase = Solo // Decide finds it one
+	}
+	if off {
+		p.Phase, p.Backup, p.WasOff = Off, "", true
 	}
 	if p.OnLoss == OnLossRestart {
 		if c.Definition == "" {
@@ -155,6 +159,11 @@ func protect(s *State, c Command) (Event, error) {
 	p.BackupRunID = s.Nodes[p.Backup].replicaID(p.Mode)
 	last := s.Ended[p.Domain]
 	p.Autostart = p.Autostart || last.Autostart && last.UUID == p.UUID // its host has not been heard since
+	for target, origin := range last.Origins {                         // it runs from copies since its last protection
+		if _, known := p.Origins[target]; !known && last.UUID == p.UUID {
+			p.Origins = with(p.Origins, target, origin)
+		}
+	}
 	if last.Lost && last.UUID == p.UUID && last.Primary == p.Primary { // it was found again
 		last.Lost = false
 		s.Ended = with(s.Ended, p.Domain, last)
@@ -265,7 +274,7 @@ func unprotect(s *State, c Command) (Event, error) {
 	}
 	e := Ended{
 		UUID: p.UUID, Primary: owner, Generation: p.Generation, Index: s.Index, Autostart: p.Autostart, Copies: p.Copies,
-		Gone: (ended || lost) && len(p.Copies) < 2, Lost: p.Phase == Lost, DisksSince: p.DisksSince,
+		Gone: (ended || lost) && len(p.Copies) < 2, Lost: p.Phase == Lost, Off: p.Phase == Off, DisksSince: p.DisksSince, Origins: p.Origins,
 	}
 	if p.OlderDisks != "" {
 		e.OlderDisks, e.OlderOn = p.OlderDisks, owner

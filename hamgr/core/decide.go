@@ -118,6 +118,7 @@ func (d *decider) afterFailure(p *Protection) decision {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
 	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode) // State.replicaGone, without a second lookup
 	switch {
+	case p.Phase == Off: // nothing runs
 	case primary.dead && p.Phase == Protected && !replicaGone:
 		return d.failOver(*p)
 	case primary.dead:
@@ -184,7 +185,9 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	needsHost := p.Phase == Solo || p.Phase == Lost && p.Restarts()
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
-	if needsHost || mustLeave || mayLoseReplica {
+	startsWithHost := p.Phase == Off && p.Booted
+	mustLeave = mustLeave || p.Destination != ""
+	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true
 	}
 	inGroup := p.AntiAffinity != "" || p.Together != ""
@@ -207,6 +210,8 @@ func (d *decider) maintain(p Protection) (next decision) {
 		next = recovering(p)
 	case Lost:
 		next = d.lost(p)
+	case Off:
+		next = d.off(p)
 	}
 	if next.Kind == "" && !next.separating {
 		next.Command = d.reportTogether(p)
@@ -231,7 +236,7 @@ func (d *decider) solo(p Protection) decision {
 
 // syncing abandons a full copy when the resync source is back, which needs only the changed blocks.
 func (d *decider) syncing(p Protection) decision {
-	if !p.soloOrdered(d.view.Now) && d.placement.resyncSourceIsBack(p) {
+	if !p.soloOrdered(d.view.Now) && p.Destination == "" && d.placement.resyncSourceIsBack(p) {
 		d.placement.reserve(p, p.Keeper)
 		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back, and has the guest's disks but for what was written since"})
 	}
@@ -271,6 +276,8 @@ func (d *decider) protected(p Protection) decision {
 	case primary.Leaving && canMove: // there is no time for a better replica
 		return propose(p, Command{Kind: Move, Cause: p.Primary + " is about to stop"})
 	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
+	case p.Destination != "" && d.view.alive(p.Backup):
+		return propose(p, Command{Kind: Move, Cause: "it is to move to " + p.Destination})
 	case d.shouldSeparate(p):
 		return d.separate(p)
 	case !primary.Usable() && canMove:
@@ -289,6 +296,8 @@ func (d *decider) protectedReason(p Protection) reason {
 // recovering leaves the guest to its new primary.
 func recovering(p Protection) decision {
 	switch {
+	case p.Starting:
+		return wait("%s is starting it", p.Primary)
 	case p.Mode == ModeRestart:
 		return wait("%s is booting it from its disks", p.Primary)
 	case p.ColdStart:

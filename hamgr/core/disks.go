@@ -43,6 +43,9 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, err
 	}
 	changed := p.OlderDisks != text
+	if changed && text == "" { // the older disks may have been their reason
+		p.forgetRefusals()
+	}
 	if p.OlderDisks = text; c.LeavesNewer {
 		p.DisksSince = p.Generation
 	}

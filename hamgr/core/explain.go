@@ -152,6 +152,8 @@ func doing(c Command, p Protection) string {
 		return "to give it up: " + c.Cause
 	case Restart:
 		return "to restart it on " + c.Backup + ", without its memory"
+	case Start:
+		return "to start it on " + p.Primary + ": " + c.Cause
 	case Move:
 		return fmt.Sprintf("to move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case Assign:

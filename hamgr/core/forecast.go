@@ -106,6 +106,9 @@ func applyHere(s *State, c Command) bool {
 // of is what becomes of one guest.
 func (f future) of(domain string) Death {
 	before, after := f.before.Protections[domain], f.after.Protections[domain]
+	if before.Phase == Off {
+		return before.whileOff(f.node)
+	}
 	d := Death{Node: f.node}
 	if f.undecided != "" {
 		d.Outcome = "nothing can be decided: " + f.undecided + standstill(before, f.node)
@@ -134,7 +137,7 @@ func IfHostsDie(s State, v View) []HostDeath {
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
 		f, host := ifDead(s, v, n), HostDeath{Node: n, Guests: []GuestDeath{}}
 		for _, domain := range slices.Sorted(maps.Keys(s.Protections)) {
-			if p := s.Protections[domain]; p.Primary == n || p.Backup == n || f.undecided != "" {
+			if p := s.Protections[domain]; p.Primary == n || p.Backup == n || f.undecided != "" && p.Phase != Off {
 				d := f.of(domain)
 				host.Guests = append(host.Guests, GuestDeath{Domain: domain, Outcome: d.Outcome, Backup: d.Backup, Survives: d.Survives})
 			}

@@ -34,6 +34,9 @@ var Since = map[string]int{
 	"Protection.spare": 2, "Protection.newest_disks": 2, "Spare.node": 2, "Spare.of": 2, "Spare.ran": 2, "Request.lose_newer_writes": 2,
 	"Command.spare": 3, "Spare.not_booted": 3,
 	"Protection.disks_since": 4, "Protection.older_disks": 4, "Command.leaves_newer": 4,
+	"Phase=off": 4, "Protection.was_off": 4, "Protection.starting": 4, "Spare.complete": 4,
+	"Protection.destination": 4, "Request.to": 4, "Protection.frozen": 4, "Protection.resets": 4, "Protection.origins": 4, "Origin.path": 4, "Origin.format": 4,
+	"Request.on_failure": 4, "Probe.agent": 4, "Probe.restart_after_ns": 4, "Probe.restarts_per_hour": 4,
 	"Command.renews": 4, "Node.problem": 4,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
@@ -74,6 +77,9 @@ func (s State) Level() int {
 	}
 	return lowest
 }
+
+// Knows reports whether all nodes understand a kind of command.
+func (s State) Knows(k Kind) bool { return s.Level() >= commands[k].since }
 
 // Understood says why a command must not be proposed: which hosts run a hamgr that would not understand it.
 func (s State) Understood(c Command) error {
@@ -150,7 +156,7 @@ func (s State) Needs() int {
 	level := 1
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
-		p.DisksSince = 0
+		p.DisksSince, p.Origins = 0, nil
 		level = max(level, needed(reflect.ValueOf(p)))
 	}
 	for _, g := range s.ScaleGroups {

@@ -49,7 +49,7 @@ func removeNode(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s is a manager; hamgr manager remove it first", ErrNodeBusy, name)
 	}
 	if !c.HostDown && s.Busy()[name] {
-		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; hamgr drain it first, and hamgr unprotect guests that were lost there", ErrNodeBusy, name)
+		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; hamgr drain it first, and hamgr unprotect guests that are off or were lost there", ErrNodeBusy, name)
 	}
 	s.overruled(name)
 	s.Certificates = with(s.Certificates, name, "")

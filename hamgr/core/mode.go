@@ -32,13 +32,15 @@ func (p *Protection) changeReplica(s State, c Command) error {
 		return fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
 	case p.Phase == Recovering || p.Phase == Lost:
 		return fmt.Errorf("%w: %q is %s; its mode can be changed when it runs again", ErrWrongPhase, p.Domain, p.Phase)
-	case p.Phase != Solo:
+	case p.Phase != Solo && p.Phase != Off:
 		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
 		p.Generation++
 		p.Phase, p.Since, p.Reason = Solo, c.Time, "it gets a replica of another kind"
 		p.clearForeign()
 	}
-	p.Mode, p.WantedMode, p.Spare = c.Mode, "", Spare{}
+	if p.Mode, p.WantedMode = c.Mode, ""; p.Phase != Off {
+		p.Spare = Spare{}
+	}
 	return nil
 }
 

@@ -3,6 +3,7 @@ package core
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -22,6 +23,26 @@ func note(_ *State, p *Protection, c Command) (Event, bool, error) {
 	return Event{Node: p.Primary, Target: p.Backup}, changed, nil
 }
 
+// RecentResets are those of the last hour. Like refusals, they do not count if a clock was set back.
+func (p Protection) RecentResets(now time.Time) []time.Time {
+	return slices.DeleteFunc(slices.Clone(p.Resets), func(t time.Time) bool { return !within(time.Hour, t, now) })
+}
+
+// reset counts a reset, or refuses one beyond the limit. The count survives a failover and a restart of hamgr.
+func reset(_ *State, p *Protection, c Command) (Event, bool, error) {
+	recent := p.RecentResets(c.Time)
+	if len(recent) >= p.Probe.Restarts {
+		return Event{}, false, fmt.Errorf("%w: %q was reset %d times within an hour", ErrWrongPhase, p.Domain, len(recent))
+	}
+	p.Resets = append(recent, c.Time)
+	return Event{Node: p.Primary}, true, nil
+}
+
+func noteFrozen(_ *State, p *Protection, c Command) (Event, bool, error) {
+	p.Frozen = c.Kind == Freezing
+	return Event{}, false, nil
+}
+
 // noteSuspended records whether the guest's user has paused it.
 func noteSuspended(_ *State, p *Protection, c Command) (Event, bool, error) {
 	was := p.Suspended
@@ -29,9 +50,18 @@ func noteSuspended(_ *State, p *Protection, c Command) (Event, bool, error) {
 	return Event{Node: p.Primary}, p.Suspended != was, nil
 }
 
-// noteBooted records that a lost guest has ended with its host, which has booted since: see Restarts.
+// resized records what the guest is like now. Its user may have changed it while it was off, or had no replica.
+func resized(_ *State, p *Protection, c Command) (Event, bool, error) {
+	if c.Protection == nil {
+		return Event{}, false, fmt.Errorf("%w: %s of %q does not say how", ErrBadCommand, c.Kind, c.Domain)
+	}
+	p.Memory, p.Disks = c.Protection.Memory, c.Protection.Disks
+	return Event{}, false, nil
+}
+
+// noteBooted records that the host of a guest that is lost or off has booted since: see Restarts, and decider.off.
 func noteBooted(_ *State, p *Protection, c Command) (Event, bool, error) {
-	if p.Phase != Lost {
+	if p.Phase != Lost && p.Phase != Off {
 		return Event{}, false, fmt.Errorf("%w: %q is %s, and was not lost with its host", ErrWrongPhase, p.Domain, p.Phase)
 	}
 	if p.Booted {

@@ -87,20 +87,24 @@ func (pl *placement) best(p Protection) (string, bool) {
 	return "", false
 }
 
-// compare puts the node before that is apart from p's group, then the one that has most of its disks, then the one with
+// compare puts the node before to which p is to move, then one that is apart from p's group, then the one that has most of its disks, then the one with
 // fewer replicas.
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	return cmp.Or(cmp.Compare(nearA, nearB), cmp.Compare(copies(p, a), copies(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
-// copies is 0 for the node that still has the disks of p, and 1 for any other.
-func copies(p Protection, node string) int {
-	if node == p.Keeper {
-		return 0
+// first orders two nodes so that the preferred one comes before any other.
+func first(preferred, a, b string) int {
+	switch {
+	case a == b:
+	case a == preferred:
+		return -1
+	case b == preferred:
+		return 1
 	}
-	return 1
+	return 0
 }
 
 // resyncSourceIsBack says that p gets its replica sooner at the node that had it before than at the one which gets all of its

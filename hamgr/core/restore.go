@@ -70,6 +70,8 @@ func PlanRestore(saved, now State, seen []GuestReport, off ...string) (c Command
 		p.DisksSince = 0
 		if now.KnowsDisks() { // nobody knows which disks the guest has had since the state was saved
 			p.DisksSince = r.Generation
+		} else {
+			p.Origins = nil
 		}
 		r.Protections = append(r.Protections, p)
 		if p.OnLoss == OnLossRestart {
@@ -84,6 +86,9 @@ func PlanRestore(saved, now State, seen []GuestReport, off ...string) (c Command
 func whereabouts(p Protection, seen []GuestReport, off []string) (node, why string) {
 	about := slices.DeleteFunc(slices.Clone(seen), func(x GuestReport) bool { return x.Domain != p.Domain || x.Note.UUID != p.UUID })
 	running := slices.DeleteFunc(slices.Clone(about), func(x GuestReport) bool { return !x.Running })
+	if len(running) == 0 && p.Phase == Off {
+		return "", "it runs on no host, and was off when the state was saved; hamgr protect takes a guest that is off"
+	}
 	if len(running) == 0 {
 		return "", "it runs on no host"
 	}

@@ -18,10 +18,14 @@ type Spare struct {
 	Ran  bool      `json:"ran,omitempty"` // the guest has run from it
 
 	NotBooted string `json:"not_booted,omitempty"` // why the boot after a failover failed; empty: the replica lacks writes
+	Complete  bool   `json:"complete,omitempty"`   // the guest is off, and the replica has all of its writes, flushed
 }
 
+// stale reports whether the replica may lack acknowledged writes.
+func (r Spare) stale() bool { return r.NotBooted == "" && !r.Complete }
+
 // durable reports whether the replica survives a boot of its host: it was flushed for the guest to run or boot from.
-func (r Spare) durable() bool { return r.Ran || r.NotBooted != "" }
+func (r Spare) durable() bool { return r.Ran || !r.stale() }
 
 // keepSpare records a replica that is given up as a stale one. It has all writes that were acknowledged until now.
 func (p *Protection) keepSpare(s State, c Command) {
@@ -45,7 +49,7 @@ func bootSpare(s State, p *Protection, c Command) (Event, error) {
 	case former != "":
 		return Event{}, fmt.Errorf("%w: %s may have its copy of %q still, and is to go on with that", ErrWrongPhase, former, p.Domain)
 	}
-	p.Former = p.giveTo(p.Spare.Node)
+	p.Former, p.Keeper = p.giveTo(p.Spare.Node), ""
 	p.forgetRefusals()
 	p.Stopped, p.NotStarted, p.Booted = false, false, false
 	return Event{Node: p.Former, Target: p.Primary}, nil
@@ -65,7 +69,7 @@ func (p Protection) BootsSpare(node string) bool {
 
 // BootedSpare says from what the guest was booted, in words for people.
 func (p Protection) BootedSpare() string {
-	if p.Spare.NotBooted != "" {
+	if !p.Spare.stale() {
 		return "booted from its disks, which have all that it had acknowledged"
 	}
 	return fmt.Sprintf("booted from its disks as of %s, without what was written since; the newer disks are on %s", moment(p.Spare.Of), p.Former)
@@ -83,6 +87,8 @@ func spareGone(_ *State, p *Protection, c Command) (Event, bool, error) {
 // spareFound records a stale replica that a host has found. The newest counts.
 func spareFound(_ *State, p *Protection, c Command) (Event, bool, error) {
 	switch {
+	case c.Spare != nil && p.Phase == Off:
+		return p.lastWrites(*c.Spare)
 	case c.Spare == nil || p.Phase != Lost:
 		return Event{}, false, fmt.Errorf("%w: %s of %q, which is %s", ErrWrongPhase, c.Kind, c.Domain, p.Phase)
 	case !p.LacksSpare(*c.Spare):
@@ -123,7 +129,7 @@ func (s State) Left(p Protection, host string) time.Time {
 // replica with all acknowledged writes.
 func (p Protection) NotBooted(why string) *Spare {
 	fromReplica := p.Mode == ModeRestart && p.Phase == Recovering && !p.ColdStart
-	if stale := p.BootsSpare(p.Primary) && p.Spare.NotBooted == ""; !fromReplica || stale {
+	if stale := p.BootsSpare(p.Primary) && p.Spare.stale(); !fromReplica || stale {
 		return nil
 	}
 	of := p.Since

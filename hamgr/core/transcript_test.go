@@ -226,7 +226,7 @@ func (w *world) do(line string) string {
 		c.Node = &Node{Name: n}
 	}
 	if n := a.keys["spare"]; n != "" {
-		c.Spare = &Spare{Node: n, Of: w.clock(), NotBooted: a.keys["lacks"], Ran: a.keys["ran"] == "yes"}
+		c.Spare = &Spare{Node: n, Of: w.clock(), NotBooted: a.keys["lacks"], Ran: a.keys["ran"] == "yes", Complete: a.keys["complete"] == "yes"}
 	}
 	return w.apply(c)
 }
@@ -264,6 +264,7 @@ func (w *world) options(a args) *Options {
 	}
 	if url, given := a.keys["probe"]; given {
 		o.Probe = &Probe{URL: url, Interval: time.Second, Timeout: time.Second, Failures: 3}
+		o.Probe.Restarts, _ = strconv.Atoi(a.keys["restarts"])
 	}
 	return o
 }
@@ -463,7 +464,7 @@ func (w *world) votes() string {
 }
 
 // servesOn is what the outcomes of deaths have in common after which a guest serves on.
-var servesOn = regexp.MustCompile(`^(continues on|is rebooted on|keeps running on|nothing changes)|; it keeps running$`)
+var servesOn = regexp.MustCompile(`^it is off(,|; .*every write)|^(continues on|is rebooted on|keeps running on|nothing changes)|; it keeps running$`)
 
 func (w *world) explain(domain string) string {
 	e, err := Explain(w.s, w.view(), domain)

@@ -17,7 +17,7 @@ import (
 //
 // GiveBack leads from recovering to recovering on the host that had the guest before. MarkLost leads from solo, syncing and recovering to lost; Restored leads from there
 // to solo again, should the guest turn out to have lived. Restart leads from lost to
-// recovering where the policy is to restart the guest, or libvirt would have started it with its host.
+// recovering where the policy is to restart the guest, or libvirt would have started it with its host. ShutDown leads to off, see off.go.
 type Phase string
 
 // The phases of a protection.
@@ -27,6 +27,7 @@ const (
 	Protected  Phase = "protected"  // the backup holds a committed checkpoint of this generation
 	Recovering Phase = "recovering" // failover decided, the new primary is restoring
 	Lost       Phase = "lost"       // nothing is left to restore from
+	Off        Phase = "off"        // the guest was shut down, and is protected again when it starts
 )
 
 // Mode says what the replica is, and what happens to the output until that has what led to it (NFV-REL 002, clause 6.3, Table 1).
@@ -86,6 +87,14 @@ type Order struct {
 	Shared      string `json:"shared_disks,omitempty"` // of these, what was on shared storage
 	OwnNetworks string `json:"own_networks,omitempty"` // libvirt's networks that it uses and that each host has for itself
 	Autostart   bool   `json:"autostart,omitempty"`    // off in libvirt while the guest is protected, to be on again afterwards
+
+	Origins map[string]Origin `json:"origins,omitempty"` // by target; its disks get these names and formats when they leave disk_dir
+}
+
+// Origin is the image that a guest had before hamgr gave it a copy.
+type Origin struct {
+	Path   string `json:"path"`
+	Format string `json:"format,omitempty"`
 }
 
 // Owner is who has the guest and its replica.
@@ -111,6 +120,7 @@ type Remarks struct {
 	OlderDisks   string    `json:"older_disks,omitempty"`   // how its definition names other disks than its newest
 	WantedMode   Mode      `json:"wanted_mode,omitempty"`   // ordered, and in force once the primary confirms it
 	Moving       bool      `json:"moving,omitempty"`        // the primary must hand the guest over to the backup
+	Destination  string    `json:"destination,omitempty"`   // it is to move there, once its replica is there
 	MoveFailedAt time.Time `json:"move_failed_at,omitzero"` // when that last failed
 	Degraded     string    `json:"degraded,omitempty"`      // why a failover would lose packets, or not work as ordered
 	Suspended    bool      `json:"suspended,omitempty"`     // its user has paused it, and a failover keeps it paused
@@ -122,6 +132,12 @@ type Remarks struct {
 	RefusedAt    time.Time         `json:"refused_at,omitzero"`
 	Refusals     int               `json:"refusals,omitempty"`      // since it was last protected
 	TurnedDownAt time.Time         `json:"turned_down_at,omitzero"` // when it last became protected after a better host had refused or failed
+
+	Resets []time.Time `json:"resets,omitempty"` // because of its probe, within the hour before the last one
+	Frozen bool        `json:"frozen,omitempty"` // hamgr may have frozen its file systems, and its primary has to thaw them
+
+	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
+	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
 
 	ColdStart bool `json:"cold_start,omitempty"` // it is being booted, without its memory
 	// Since its first commit, all output was buffered or gated by a lease. So another host may start the guest once the lease has expired.
@@ -138,7 +154,15 @@ type Probe struct {
 	Interval time.Duration `json:"interval_ns"`
 	Timeout  time.Duration `json:"timeout_ns"`
 	Failures int           `json:"failures"` // in a row, until people are told
+
+	Agent bool `json:"agent,omitempty"` // the URL is AgentProbe, which older hosts would not understand
+
+	RestartAfter time.Duration `json:"restart_after_ns,omitempty"`  // a guest that has not answered for so long is reset; 0: never
+	Restarts     int           `json:"restarts_per_hour,omitempty"` // at most
 }
+
+// AgentProbe is the URL of a probe that asks the guest's agent.
+const AgentProbe = "agent"
 
 // Node is one host running hamgr serve, or a witness.
 type Node struct {
@@ -177,7 +201,7 @@ type Event struct {
 	Generation uint64    `json:"generation,omitempty"`
 	Cause      string    `json:"cause,omitempty"`
 	HostDown   bool      `json:"host_down,omitempty"`   // of FailOver: the whole host is silent, not only its hamgr or the guest
-	GuestEnded bool      `json:"guest_ended,omitempty"` // of Unprotect: nobody has ordered it, the guest was shut down
+	GuestEnded bool      `json:"guest_ended,omitempty"` // of Unprotect: nobody has ordered it, the guest is gone
 }
 
 // Kind names a command, and the event that it leaves behind.
@@ -200,7 +224,13 @@ const (
 
 	Restart Kind = "restart" // lost -> recovering, primary = backup of the command, generation+1
 
-	BootSpare  Kind = "older-copy"       // lost -> recovering, primary = who has the older copy of the disks, generation+1
+	ShutDown Kind = "shut-down" // solo, syncing or protected, or a start has failed -> off, generation+1
+	Start    Kind = "start"     // off -> recovering, generation+1
+	Started  Kind = "started"   // off -> solo, same generation: somebody else has started it
+
+	Resized Kind = "resized" // it has another size of memory than when it was ordered, or its first disk
+
+	BootSpare  Kind = "older-copy"       // lost or off -> recovering, primary = who has the older copy of the disks, generation+1
 	SpareGone  Kind = "older-copy-gone"  // it cannot be booted any more
 	SpareFound Kind = "older-copy-found" // a host has one of a lost guest that was not known, or taken for spoilt
 
@@ -211,6 +241,7 @@ const (
 	// it has stopped the guest and has the last checkpoint committed, or with MoveFailed.
 	Move       Kind = "move"
 	MoveFailed Kind = "move-failed"
+	MoveTo     Kind = "move-to" // protected -> solo, generation+1: to a host that has to get the replica first
 
 	RestoreState Kind = "state-restored" // protections of a saved state, in a cluster that has none
 
@@ -220,6 +251,7 @@ const (
 	// anti-affinity group are.
 	ProbeFailed Kind = "probe-failed"
 	ProbePassed Kind = "probe-passed"
+	Reset       Kind = "reset" // its primary is about to reset it, as its probe says
 
 	Together Kind = "together"
 	Apart    Kind = "apart"
@@ -227,6 +259,10 @@ const (
 	// While the guest is protected, its primary says what it finds wanting, and when nothing.
 	Degraded       Kind = "degraded"
 	FullyProtected Kind = "fully-protected"
+
+	// For a backup. A failover may restore the guest while it is frozen, so the cluster knows that before.
+	Freezing Kind = "freezing"
+	Thawed   Kind = "thawed"
 
 	// The guest's user has paused it, or let it run again.
 	Suspended Kind = "suspended"
@@ -237,7 +273,7 @@ const (
 	CopyGone          Kind = "copy-gone"
 	AutostartNoted    Kind = "autostart-noted"    // it may be switched off now
 	AutostartRestored Kind = "autostart-restored" // after the protection
-	HostBooted        Kind = "host-booted"        // a lost guest has ended with its host, which is up again
+	HostBooted        Kind = "host-booted"        // a lost guest has ended with its host, which is up again; or one with autostart was off
 	RunsAgain         Kind = "runs-again"         // a guest was started again after its shutdown had ended its protection
 	EndedAgain        Kind = "ended-again"        // such a guest does not run any more
 
@@ -306,7 +342,7 @@ type Command struct {
 	Backup     string      `json:"backup,omitempty"`     // Assign; Restart: where; BootSpare, SpareGone: who has the older copy; GoSolo: set when the backup refused or failed; GiveBack: the primary, if the guest has run there
 	Cause      string      `json:"cause,omitempty"`
 	Node       *Node       `json:"node,omitempty"`       // RegisterNode; Drain, Undrain, ManagerAdded, ManagerRemoved, CopyFound, CopyGone, WitnessSilent, WitnessHeard, DisksOlder, DisksNewest: its name
-	Protection *Protection `json:"protection,omitempty"` // Protect
+	Protection *Protection `json:"protection,omitempty"` // Protect; Resized: Memory and Disks
 	Options    *Options    `json:"options,omitempty"`    // Change
 	Definition string      `json:"definition,omitempty"` // Protect, Change: for State.Definitions
 	// Certificate is the fingerprint of the one that counts from now on, of Admit and AddUser.
@@ -394,11 +430,14 @@ type Ended struct {
 	Lost       bool     `json:"lost,omitempty"`      // it was: nobody knows which host has the newest of its disks
 
 	ShutDown time.Time `json:"shut_down,omitzero"` // when the guest was shut down or saved, and its protection ended with it; zero: somebody has ordered the end
+	Off      bool      `json:"off,omitempty"`      // it was off when its protection ended
 	Again    bool      `json:"again,omitempty"`    // it runs on the primary since, unprotected
 
 	DisksSince uint64 `json:"disks_since,omitempty"`    // Protection.DisksSince at the end
 	OlderDisks string `json:"older_disks,omitempty"`    // likewise, and what a host has said since
 	OlderOn    string `json:"older_disks_on,omitempty"` // that host
+
+	Origins map[string]Origin `json:"origins,omitempty"`
 }
 
 // MaxGeneration is more than can be counted to, and leaves room to count on.
@@ -423,14 +462,14 @@ func (s State) Clone() State {
 	s.Nodes = maps.Clone(s.Nodes)
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
-		p.Refused, p.Copies = maps.Clone(p.Refused), slices.Clone(p.Copies)
+		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)
 	s.Definitions = maps.Clone(s.Definitions)
 	s.Ended = maps.Clone(s.Ended)
 	for name, e := range s.Ended {
-		e.Copies = slices.Clone(e.Copies)
+		e.Copies, e.Origins = slices.Clone(e.Copies), maps.Clone(e.Origins)
 		s.Ended[name] = e
 	}
 	s.Managers = maps.Clone(s.Managers)
