@@ -113,6 +113,43 @@ func setByDate(d *libvirt.Domain, ahead time.Duration) error {
 	return errors.New("date -s does not end")
 }
 
+// PingAgent returns no error if the guest's agent answers. Errors: ErrNoAgent.
+func (h *Host) PingAgent(ctx context.Context, name string) error {
+	_, err := withAgent(ctx, h, name, func(d *libvirt.Domain) (none struct{}, err error) {
+		return none, askAgent(d, `{"execute":"guest-ping"}`, &none)
+	})
+	return err
+}
+
+// Frozen reports whether the guest's file systems are frozen. Errors: ErrNoAgent.
+func (h *Host) Frozen(ctx context.Context, name string) (bool, error) {
+	return withAgent(ctx, h, name, func(d *libvirt.Domain) (bool, error) {
+		var status string
+		err := askAgent(d, `{"execute":"guest-fsfreeze-status"}`, &status)
+		return status == "frozen", err
+	})
+}
+
+// freezeTimeout leaves a busy guest time to flush its caches, within agentLimit.
+const freezeTimeout = 14 // seconds
+
+// Freeze has the guest's agent flush and freeze its file systems, and returns how many. After an error they may still become frozen.
+func (h *Host) Freeze(ctx context.Context, name string) (int, error) {
+	return withAgent(ctx, h, name, func(d *libvirt.Domain) (n int, err error) {
+		err = askAgentFor(d, freezeTimeout, `{"execute":"guest-fsfreeze-freeze"}`, &n)
+		return n, err
+	})
+}
+
+// Thaw ends that. It does no harm to a guest that is not frozen.
+func (h *Host) Thaw(ctx context.Context, name string) error {
+	_, err := withAgent(ctx, h, name, func(d *libvirt.Domain) (n int, err error) {
+		err = askAgent(d, `{"execute":"guest-fsfreeze-thaw"}`, &n)
+		return n, err
+	})
+	return err
+}
+
 // withAgent runs f with a connection of its own: libvirt answers one client only so many questions at a time, and others wait.
 func withAgent[T any](ctx context.Context, h *Host, name string, f func(*libvirt.Domain) (T, error)) (none T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, agentLimit)
@@ -139,10 +176,14 @@ func withAgent[T any](ctx context.Context, h *Host, name string, f func(*libvirt
 
 // askAgent asks until the guest runs: libvirt refuses that while it stands still, as in each checkpoint.
 func askAgent(d *libvirt.Domain, command string, out any) error {
-	text, err := d.QemuAgentCommand(command, agentTimeout, 0)
+	return askAgentFor(d, agentTimeout, command, out)
+}
+
+func askAgentFor(d *libvirt.Domain, seconds libvirt.DomainQemuAgentCommandTimeout, command string, out any) error {
+	text, err := d.QemuAgentCommand(command, seconds, 0)
 	for i := 1; hasCode(err, libvirt.ERR_OPERATION_INVALID) && i < agentTries; i++ {
 		time.Sleep(agentPause)
-		text, err = d.QemuAgentCommand(command, agentTimeout, 0)
+		text, err = d.QemuAgentCommand(command, seconds, 0)
 	}
 	switch {
 	case hasCode(err, libvirt.ERR_AGENT_UNRESPONSIVE), hasCode(err, libvirt.ERR_ARGUMENT_UNSUPPORTED), hasCode(err, libvirt.ERR_AGENT_COMMAND_TIMEOUT):

@@ -41,10 +41,8 @@ func (h *Host) Boot(ctx context.Context, spec StandbySpec) ([]NIC, error) {
 	if err := h.Define(ctx, text); err != nil {
 		return nil, err
 	}
-	if len(spec.Beside) > 0 { // else the guest has nothing there, or its checkpoints had it, which are gone
-		if err := h.putBeside(ctx, d, spec.Beside); err != nil {
-			return nil, err
-		}
+	if err := h.putAllBeside(ctx, d, spec); err != nil {
+		return nil, err
 	}
 	err = h.start(ctx, d.Name, libvirt.DOMAIN_START_FORCE_BOOT) // what libvirt may have saved of its memory here is old
 	if hasCode(err, libvirt.ERR_OPERATION_INVALID) {
@@ -64,6 +62,17 @@ func (h *Host) Boot(ctx context.Context, spec StandbySpec) ([]NIC, error) {
 		}
 		time.Sleep(pollEvery)
 	}
+}
+
+// putAllBeside does nothing for a guest that has nothing beside its disks, or whose checkpoints had it, which are gone.
+func (h *Host) putAllBeside(ctx context.Context, d *libvirtxml.Domain, spec StandbySpec) error {
+	switch {
+	case spec.Firmware != nil:
+		return h.putFirmware(ctx, d, *spec.Firmware)
+	case len(spec.Beside) > 0:
+		return h.putBeside(ctx, d, spec.Beside)
+	}
+	return nil
 }
 
 // bootXML is a guest's definition in its user's words, but for its disks.
@@ -301,7 +310,6 @@ func putVariables(d *libvirtxml.Domain, from string) error {
 	return replace(file, data)
 }
 
-// putTPM replaces all that is here of a TPM. swtpm has two more files beside what a TPM does not forget, for one that only stands still.
 func putTPM(file, from string) error {
 	if file == "" {
 		return nil
@@ -315,6 +323,11 @@ func putTPM(file, from string) error {
 	if err != nil {
 		return err
 	}
+	return replaceTPM(file, data)
+}
+
+// replaceTPM replaces all that is here of a TPM. swtpm has two more files beside what a TPM does not forget, for one that only stands still.
+func replaceTPM(file string, data []byte) error {
 	for _, kind := range []string{"volatilestate", "savestate"} {
 		if err := os.Remove(strings.TrimSuffix(file, "permall") + kind); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

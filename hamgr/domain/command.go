@@ -127,6 +127,16 @@ func (h *Host) Start(ctx context.Context, xml string) error {
 	return h.start(ctx, def.Name, libvirt.DOMAIN_START_FORCE_BOOT) // what libvirt may have saved of its memory here is old
 }
 
+// resetLimit bounds libvirt's answer to a reset.
+const resetLimit = 30 * time.Second
+
+// Reset does what a machine's reset button does. The guest boots in the same QEMU, so it stays protected.
+func (h *Host) Reset(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, resetLimit)
+	defer cancel()
+	return h.on(ctx, name, "reset", func(d *libvirt.Domain) error { return d.Reset(0) })
+}
+
 // StartDefined starts a domain that ran here last from the definition that libvirt has here, if that names the disks in
 // dir; "": any. If its memory was saved when the host was shut down, it goes on with that: Settle removes any older one.
 // Errors: ErrNoDomain; ErrBusy; libvirt's own.

@@ -62,6 +62,9 @@ func (i Info) Running() bool { return i.State == stateRunning || i.State == stat
 // Sleeps says that the guest has suspended itself to memory: its QEMU is there.
 func (i Info) Sleeps() bool { return i.State == stateAsleep }
 
+// IsOff says that the domain is defined, and has no QEMU.
+func (i Info) IsOff() bool { return i.State == stateOff }
+
 // NeverRan says that the domain is off, and has not run since libvirt was started. A start may have failed.
 func (i Info) NeverRan() bool { return i.State == stateOff && (i.Reason == "" || i.Reason == "failed") }
 

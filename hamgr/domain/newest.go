@@ -243,7 +243,7 @@ func (l diskLook) judge(g *client.GuestDisks) diskNote {
 	g.Replaced = next.Replaced
 	for _, target := range slices.Sorted(maps.Keys(next.Disks)) {
 		newest := next.Disks[target]
-		f := client.DiskFile{Target: target, Newest: newest.Path, Format: newest.Format, Runs: older[target]}
+		f := client.DiskFile{Target: target, Newest: newest.Path, Format: newest.Format, Runs: older[target], Own: generationOf(l.own, newest.Path) > 0}
 		st, err := os.Stat(newest.Path)
 		if err == nil && st.Mode().IsRegular() {
 			f.Written = st.ModTime()

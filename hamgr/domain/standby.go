@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/colo"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
@@ -38,7 +39,8 @@ type StandbySpec struct {
 
 	QEMUVersion string // under the guest; empty: any will do
 
-	Beside map[string]string // files with what the guest has beside its disks, if it is to be booted: see Variables
+	Beside   map[string]string // files with what the guest has beside its disks, if it is to be booted: see Variables
+	Firmware *wire.Firmware    // instead of Beside, of a guest that is off
 
 	trial bool // it will not run
 }

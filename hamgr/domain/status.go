@@ -147,3 +147,6 @@ func ramFile(pid int, size uint64) (string, bool) {
 
 // memfdPrefix begins the name that /proc has for such a file (backends/hostmem-memfd.c in QEMU).
 const memfdPrefix = "/memfd:memory-backend-memfd"
+
+// TakenForRunning reports whether libvirt has yet to clean up after a guest's QEMU. Until then it tells nobody that the guest is off.
+func TakenForRunning(name string, pid int) bool { return qemuPID(name) == pid }

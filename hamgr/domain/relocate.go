@@ -1,0 +1,170 @@
+package domain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// After a failover a guest runs from raw files in Images.Own. libvirt's block copy takes them elsewhere while it runs.
+
+// Owns reports whether hamgr has made an image.
+func (i Images) Owns(path string) bool { return generationOf(i.Own, path) > 0 }
+
+// Origins are the images of a guest that its user has made, by target.
+func (h *Host) Origins(i Info) map[string]core.Origin {
+	origins := map[string]core.Origin{}
+	for target, image := range writableImages(i.Domain) {
+		if !h.Images.Owns(image.Path) {
+			origins[target] = core.Origin{Path: image.Path, Format: image.Format}
+		}
+	}
+	return origins
+}
+
+// PlanRelocation says where in dir each of a guest's disks in Images.Own goes. It has the name and the format of its origin, and never
+// replaces a file. A copy that was begun before goes on.
+func (h *Host) PlanRelocation(ctx context.Context, name, dir string, origins map[string]core.Origin) (plan []client.MovedDisk, err error) {
+	i, err := h.Inspect(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if !i.Running() {
+		return nil, fmt.Errorf("%s is %s, and its disks move only while it runs", name, i.State)
+	}
+	var fs unix.Statfs_t
+	if st, err := os.Stat(dir); err != nil || !st.IsDir() || !filepath.IsAbs(dir) || unix.Statfs(dir, &fs) != nil {
+		return nil, fmt.Errorf("there is no directory %s on the guest's host", dir)
+	}
+	if anyBelow([]string{filepath.Clean(dir)}, h.Images.Own) {
+		return nil, fmt.Errorf("%s is hamgr's own directory", dir)
+	}
+	disks, err := h.Disks(ctx, i)
+	if err != nil {
+		return nil, err
+	}
+	taken, need := map[string]bool{}, uint64(0)
+	for n, d := range disks {
+		if !h.Images.Owns(d.Image.Path) || d.Backing != nil { // an overlay is merged into its shared image
+			continue
+		}
+		m := client.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size}
+		if begun := guestxml.WritableDisks(i.Domain)[n].Mirror; begun != nil && begun.Source != nil && begun.Source.File != nil && begun.Format != nil {
+			m.To, m.Format = begun.Source.File.File, begun.Format.Type
+		} else {
+			m.To, m.Format = newImage(dir, name+"-"+d.Target, origins[d.Target], taken)
+			need += d.Allocated
+		}
+		plan = append(plan, m)
+	}
+	if free := fs.Bavail * uint64(fs.Bsize); need > free {
+		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free", name, need>>20, dir, free>>20)
+	}
+	return plan, nil
+}
+
+// newImage returns a path that is free. A disk whose origin is not known, or has a format that QEMU only reads well, becomes qcow2.
+func newImage(dir, name string, origin core.Origin, taken map[string]bool) (path, format string) {
+	if format = origin.Format; format != "raw" {
+		format = "qcow2"
+	}
+	name += "." + format
+	if origin.Format == format && filepath.IsAbs(origin.Path) && !strings.HasPrefix(origin.Path, "/dev/") {
+		name = filepath.Base(origin.Path)
+	}
+	path = filepath.Join(dir, name)
+	for n, ext := 2, filepath.Ext(name); ; n++ {
+		if _, err := os.Lstat(path); err != nil && !taken[path] {
+			taken[path] = true
+			return path, format
+		}
+		path = filepath.Join(dir, fmt.Sprint(strings.TrimSuffix(name, ext), "-", n, ext))
+	}
+}
+
+// Relocate copies a disk, and has the guest and its definition use the copy. After an error the guest has the disk that it had.
+func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, progress func(done, total uint64)) error {
+	dest, err := (&libvirtxml.DomainDisk{
+		Driver: &libvirtxml.DomainDiskDriver{Type: m.Format}, Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: m.To}},
+	}).Marshal()
+	if err != nil {
+		return err
+	}
+	err = h.on(ctx, name, "copy disk "+m.Target+" of", func(d *libvirt.Domain) error {
+		if job, err := d.GetBlockJobInfo(m.Target, 0); err == nil && job.Type == libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY {
+			return nil // of an earlier call
+		}
+		return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{}, libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB)
+	})
+	for done := false; err == nil && !done; {
+		if done, err = h.pivot(ctx, name, m.Target, progress); err == nil && !done {
+			err = wait.For(ctx, mergeEvery)
+		}
+	}
+	if err != nil && ctx.Err() == nil { // else the copy goes on, for the next call
+		_ = h.on(ctx, name, "end the copy of", func(d *libvirt.Domain) error { return d.BlockJobAbort(m.Target, 0) })
+		h.removeUnused(ctx, m.To)
+	}
+	return err
+}
+
+// pivot has the guest use its copy of a disk, if that is complete.
+func (h *Host) pivot(ctx context.Context, name, target string, progress func(done, total uint64)) (done bool, err error) {
+	err = h.on(ctx, name, "end the copy of "+target+" of", func(d *libvirt.Domain) error {
+		job, err := d.GetBlockJobInfo(target, 0)
+		switch {
+		case err != nil:
+			return err
+		case job.Type != libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY:
+			return errors.New("the copy has failed, or somebody has ended it; is the directory full?")
+		}
+		if progress(job.Cur, job.End); job.Cur < job.End {
+			return nil
+		}
+		if err = d.BlockJobAbort(target, libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT); hasCode(err, libvirt.ERR_BLOCK_COPY_ACTIVE) { // the guest has just written more
+			return nil
+		}
+		done = err == nil
+		return err
+	})
+	return done, err
+}
+
+// RemoveRelocated removes the image that a guest has left, and with the last one its directory.
+func (h *Host) RemoveRelocated(ctx context.Context, m client.MovedDisk) {
+	dir := filepath.Dir(m.From)
+	if storage.NeededBy(dir) != "" {
+		return
+	}
+	h.removeUnused(ctx, m.From)
+	if used, err := h.UsesAny(ctx, storage.Made(dir), ""); err == nil && !used && !slices.ContainsFunc(storage.Made(dir), isDiskFile) {
+		_, _ = storage.Remove(dir) // status names what stays
+		_ = os.Remove(filepath.Dir(dir))
+	}
+}
+
+// isDiskFile reports whether a file in Images.Own has a disk. One that was detached from its guest stays.
+func isDiskFile(path string) bool {
+	ext := filepath.Ext(path)
+	return (ext == ".raw" || ext == ".qcow2") && !IsBeside(strings.TrimSuffix(filepath.Base(path), ext))
+}
+
+func (h *Host) removeUnused(ctx context.Context, image string) {
+	if used, err := h.UsesAny(ctx, []string{image}, ""); err == nil && !used {
+		_ = os.Remove(image)
+	}
+}
