@@ -40,6 +40,8 @@ type Agent struct {
 	orders  map[string]trace.Event
 	caring  atomic.Bool // see othersFirst
 
+	relocations sync.Map // *relocation by domain
+
 	lookingAtDisks atomic.Bool // a goroutine is in careForDisks
 	disksSeen      time.Time   // when that began last; of watchCopies
 
@@ -273,6 +275,7 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.traceOrders(s)
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.noteOff(a.told, s)
 	a.told = s
 	if adopt {
 		a.settleLeftovers(s)

@@ -63,6 +63,9 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (client.D
 	}
 	d := client.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		Problems: a.node.Libvirt.Protectable(ctx, i), ForBoot: a.node.Libvirt.Bootable(ctx, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
+	if d.Origins = a.node.Libvirt.Origins(i); i.IsOff() {
+		describeOff(i, &d)
+	}
 	if d.Running {
 		disks, err := a.node.Libvirt.Disks(ctx, i)
 		if err != nil {
@@ -145,7 +148,12 @@ func (a *Agent) Guests(ctx context.Context) ([]client.HostGuest, error) {
 
 // Probe asks a service once, from this host.
 func (a *Agent) Probe(ctx context.Context, q core.Probe) error {
-	return hosts.Refused(primary.Probe(ctx, q))
+	if q.Agent {
+		if err := a.up(ctx); err != nil {
+			return err
+		}
+	}
+	return hosts.Refused(primary.ProbeFrom(a.node, strings.TrimPrefix(q.URL, core.AgentProbe+":"))(ctx, q))
 }
 
 // CanTake says why this host cannot take a guest; nil: it can.
@@ -457,4 +465,12 @@ func (a *Agent) sight(ctx context.Context, name string) (core.GuestReport, error
 	}
 	marked, err := bufferqdisc.Left(node.Taps(info.NICs))
 	return core.GuestReport{Node: a.node.Name, Domain: name, Running: true, Marked: marked, Note: core.Note{UUID: info.UUID}}, err
+}
+
+// NoteConnections keeps the TCP connections of a guest that this host may have to boot.
+func (a *Agent) NoteConnections(_ context.Context, name string, list []client.Connection) error {
+	if p, protected := a.node.Cluster.State().Protections[name]; protected && p.Primary != a.node.Name {
+		a.node.PutConnections(p.UUID, list)
+	}
+	return nil
 }

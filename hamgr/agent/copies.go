@@ -53,7 +53,7 @@ func (a *Agent) agreed() core.State {
 func (a *Agent) careForStarted(ctx context.Context, name string) {
 	s := a.agreed()
 	p, protected := s.Protections[name]
-	if !protected || p.Primary == a.node.Name {
+	if !protected || p.Primary == a.node.Name && p.Phase != core.Off {
 		return
 	}
 	if err := a.careFor(ctx, name, s, protocol.Local{UUID: p.UUID, Stray: true}); err != nil {
@@ -151,6 +151,11 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 		}
 		here.Marked = seen.Marked
 	}
+	if p.Primary == a.node.Name && p.Phase == core.Off {
+		if wait, err := a.lookAtOff(ctx, p, &here); wait || err != nil {
+			return err
+		}
+	}
 	c := protocol.CareOf(a.node.Name, name, s, here)
 	if c.CutOff {
 		stray, runs, err := a.node.Libvirt.Stray(ctx, name)
@@ -216,8 +221,14 @@ func (a *Agent) tellOfCopy(ctx context.Context, name string, s core.State, kind 
 		a.node.Log.Warn("another copy of a protected guest runs here, and was cut off from the network", "domain", name)
 	case core.CopyGone:
 		c.Cause = "it has ended there"
+	case core.Started:
+		c.Cause = "it was started"
+	case core.Unprotect:
+		c.Cause = "the guest is off, and " + a.node.Name + " has no definition of it"
 	case core.HostBooted:
-		c.Cause = a.node.Name + " was switched off or has lost its power"
+		if c.Cause = a.node.Name + " was switched off or has lost its power"; s.Protections[name].Phase == core.Off {
+			c.Cause = a.node.Name + " has booted"
+		}
 	case core.AutostartRestored, core.RunsAgain, core.EndedAgain:
 		c.Generation = s.Ended[name].Generation
 	}

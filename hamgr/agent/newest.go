@@ -39,6 +39,7 @@ func (a *Agent) careForDisks(s core.State, here map[string]domain.Listed) {
 			}
 		}
 		a.node.Libvirt.ForgetDisks(names)
+		a.node.ForgetNotes(a.agreed())
 	})
 }
 
@@ -83,7 +84,7 @@ func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlde
 	last := domain.LastRun{Host: s.Protections[name].Primary, UUID: s.Protections[name].UUID, Generation: s.Protections[name].Generation}
 	if last.Host == "" {
 		e := s.Ended[name]
-		last = domain.LastRun{Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost}
+		last = domain.LastRun{Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off}
 	}
 	return a.node.Libvirt.LookAtDisks(ctx, name, last, a.node.Name, keepOlder)
 }

@@ -84,6 +84,10 @@ func (s *Server) followGuest(r *http.Request, c client.GuestChange) (any, error)
 	return s.Agent.Follow(r.Context(), r.PathValue("name"), c)
 }
 
+func (s *Server) noteConnections(r *http.Request, list []client.Connection) (any, error) {
+	return nil, s.Agent.NoteConnections(r.Context(), r.PathValue("name"), list)
+}
+
 func (s *Server) agentInform(r *http.Request, _ json.RawMessage) (any, error) {
 	version, err := number(r, "version", "give that of the group")
 	if err != nil {

@@ -178,10 +178,19 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"CompareBridges": func(h hosts.Host) (any, error) {
 			return h.CompareBridges(ctx, client.BridgeCheck{Host: "h2", Bridges: []client.Bridge{{Name: "br0"}}})
 		},
-		"Paths":     func(h hosts.Host) (any, error) { return h.Paths(ctx, []string{name, "h3"}) },
-		"Flows":     func(h hosts.Host) (any, error) { return h.Flows(ctx, name) },
-		"Addresses": func(h hosts.Host) (any, error) { return h.Addresses(ctx, name) },
-		"Inform":    func(h hosts.Host) (any, error) { return nil, h.Inform(ctx, name, 7) },
+		"MoveDisks": func(h hosts.Host) (any, error) { return h.MoveDisks(ctx, name, client.DiskMoveRequest{Dir: "/srv"}) },
+		"Snapshot": func(h hosts.Host) (any, error) {
+			return h.Snapshot(ctx, name, client.SnapshotRequest{Freeze: client.FreezeOn})
+		},
+		"SnapshotReplica": func(h hosts.Host) (any, error) { return h.SnapshotReplica(ctx, name, 7) },
+		"ReadSnapshot": func(h hosts.Host) (any, error) {
+			return h.ReadSnapshot(ctx, name, client.SnapshotRead{Blocks: []uint64{7}})
+		},
+		"NoteConnections": func(h hosts.Host) (any, error) { return nil, h.NoteConnections(ctx, name, nil) },
+		"Paths":           func(h hosts.Host) (any, error) { return h.Paths(ctx, []string{name, "h3"}) },
+		"Flows":           func(h hosts.Host) (any, error) { return h.Flows(ctx, name) },
+		"Addresses":       func(h hosts.Host) (any, error) { return h.Addresses(ctx, name) },
+		"Inform":          func(h hosts.Host) (any, error) { return nil, h.Inform(ctx, name, 7) },
 		"MeetFunction": func(h hosts.Host) (any, error) {
 			port, own, err := h.MeetFunction(ctx, name, 7, "mine")
 			return []any{port, own}, err

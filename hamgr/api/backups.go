@@ -26,10 +26,7 @@ func (s *Server) chooseBackup(ctx context.Context, st core.State, p core.Protect
 	if err := checkPinned(st, p); err != nil {
 		return "", nil, err
 	}
-	v := s.View()
-	v.Alive, v.MemoryFree = s.askCandidates(ctx, st, p), nil
-	v.Dead = func(string) (bool, string) { return false, "" }
-	backup, why := core.ChooseBackup(st, v, p)
+	backup, why := s.bestBackup(ctx, st, p)
 	if backup == "" {
 		return "", nil, Failure(CodeRefused, "see to one of these, and run hamgr protect "+shell.Arg(p.Domain)+" again", "no backup for %s: %s", p.Domain, why)
 	}
@@ -43,6 +40,14 @@ func (s *Server) chooseBackup(ctx context.Context, st core.State, p core.Protect
 		warnings = append(warnings, d.Node+" "+d.Why)
 	}
 	return backup, warnings, nil
+}
+
+// bestBackup returns no host if none can take the replica, and says why.
+func (s *Server) bestBackup(ctx context.Context, st core.State, p core.Protection) (backup, why string) {
+	v := s.View()
+	v.Alive, v.MemoryFree = s.askCandidates(ctx, st, p), nil
+	v.Dead = func(string) (bool, string) { return false, "" }
+	return core.ChooseBackup(st, v, p)
 }
 
 // askCandidates has all hosts that can be reached say whether they can take the guest, and names them.

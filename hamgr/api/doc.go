@@ -49,6 +49,9 @@
 //	DELETE /v1/users/{name}                        root     the user is refused from now on
 //	GET    /v1/state                               root     the agreed state as a file (package saved), with secrets
 //	POST   /v1/state/restore                       root     RestoreRequest -> RestoreResult
+//	POST   /v1/guests/{domain}/disk-move           root     DiskMoveRequest -> DiskMove; its disks leave disk_dir. Ask again until that is done
+//	POST   /v1/guests/{domain}/snapshots           root     SnapshotRequest -> Snapshot of its replica, with secrets; it ends when nobody reads it
+//	POST   /v1/snapshots/{id}                      root     SnapshotRead -> the checksums and blocks, as octets; ?node=NAME: who has it
 //	GET    /v1/nodes/{node}/chaos                  root     Chaos: what that host does to itself, and who would suffer there
 //	PUT    /v1/nodes/{node}/chaos                  root     ChaosClaim -> Chaos; for half a minute only this campaign may have that host fail
 //	POST   /v1/nodes/{node}/chaos                  root     ChaosOrder; that host has begun to do it to itself, and undoes it
@@ -61,6 +64,8 @@
 //	GET    /v1/agent/domains/{name}/needs          root     GuestNeeds of a guest that runs there
 //	POST   /v1/agent/backup-check                  root     GuestNeeds -> what the guest would have otherwise there, or why that host cannot take it; ?try: it also starts a standby, and ends it
 //	POST   /v1/agent/domains/{name}/replica        root     GuestChange -> what the replica there has otherwise than the guest, which it follows
+//	POST   /v1/agent/domains/{name}/replica/snapshots root     Snapshot of the replica there; ?generation=N: of the protection
+//	PUT    /v1/agent/domains/{name}/connections    root     []Connection, which that host tickles if it boots the guest
 //	GET    /v1/agent/domains/{name}/bridges        root     []Bridge of a guest that runs there; for some seconds they call those of other hosts
 //	POST   /v1/agent/bridges                       root     BridgeCheck -> what a guest would have otherwise on the bridges there
 //	POST   /v1/agent/probe                         root     core.Probe; refused with the reason why it fails from there

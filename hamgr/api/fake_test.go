@@ -339,6 +339,26 @@ func (a *fakeAgent) Follow(_ context.Context, _ string, c client.GuestChange) ([
 	return []string{fmt.Sprint("memtune of ", c.Generation)}, a.broken
 }
 
+func (a *fakeAgent) MoveDisks(_ context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error) {
+	return client.DiskMove{Domain: name, Node: a.node, Disks: []client.MovedDisk{{To: q.Dir}}}, a.broken
+}
+
+func (a *fakeAgent) Snapshot(_ context.Context, name string, q client.SnapshotRequest) (client.Snapshot, error) {
+	return client.Snapshot{Domain: name, Node: a.node, NotFrozen: q.Freeze}, a.broken
+}
+
+func (a *fakeAgent) SnapshotReplica(_ context.Context, name string, generation uint64) (client.Snapshot, error) {
+	return client.Snapshot{Domain: name, Node: a.node, ID: fmt.Sprint(generation)}, a.broken
+}
+
+func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q client.SnapshotRead) (client.Octets, error) {
+	return fmt.Appendf(nil, "\x00\xff%s %v", id, q.Blocks), a.broken
+}
+
+func (a *fakeAgent) NoteConnections(context.Context, string, []client.Connection) error {
+	return a.broken
+}
+
 func (a *fakeAgent) Tune(_ context.Context, name string, q *client.TuneRequest) (t client.Tuning, err error) {
 	d, has := a.domains[name]
 	if !has {

@@ -151,7 +151,9 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	var refused error // what protect would say, beside the problems that have a row each
 	if p, ok := st.Protections[domain]; ok {
 		runs += ", and is " + string(p.Phase)
-		again = "; then protect it again, as a shutdown ends that"
+		if !st.Knows(core.ShutDown) {
+			again = "; then protect it again, as a shutdown ends that"
+		}
 	} else if len(info.Problems) == 0 {
 		var backup string
 		if backup, refused = s.wouldProtect(ctx, st, domain, node, info); refused == nil {
@@ -224,6 +226,12 @@ func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
 
 func (s *Server) changeDisks(r *http.Request, q client.DisksRequest) (any, error) {
 	return onItsHost(s, r, hosts.Host.Disks, &q)
+}
+
+func (s *Server) moveDisks(r *http.Request, q client.DiskMoveRequest) (any, error) {
+	return onItsHost(s, r, func(h hosts.Host, ctx context.Context, name string, q *client.DiskMoveRequest) (client.DiskMove, error) {
+		return h.MoveDisks(ctx, name, *q)
+	}, &q)
 }
 
 // tuning says what would shorten a guest's pauses, and tune changes that in its definition.

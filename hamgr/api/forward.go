@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -89,6 +90,10 @@ func (s *Server) knownTo(leader string, in json.RawMessage) error {
 		return nil // it has none
 	}
 	level := s.Cluster.State().Nodes[leader].Level()
+	var probe map[string]json.RawMessage
+	if json.Unmarshal(options["probe"], &probe) == nil {
+		maps.Copy(options, probe)
+	}
 	for name := range options {
 		if core.Since["Request."+name] > level {
 			return olderHost(core.OlderHosts(leader))

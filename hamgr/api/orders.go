@@ -36,6 +36,9 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if p.Phase == core.Off {
+		return s.start(r, p, q)
+	}
 	if q.LoseNewer {
 		p = s.awaitSpare(r.Context(), p)
 	}
@@ -49,6 +52,9 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	if p.Phase != core.Protected {
 		return nil, Failure(CodeConflict, "wait until hamgr status says protected", "%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
 	}
+	if q.To != "" && q.To != p.Backup {
+		return s.moveTo(r, p, q)
+	}
 	if state := s.stateOf(p.Backup); state != alive {
 		return nil, Failure(CodeConflict, "see hamgr node list", "%s cannot move to its backup: %s is %s", p.Domain, p.Backup, state)
 	}
@@ -61,6 +67,29 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 		return nil, Failure("unfenced", "leave --now out: then its primary hands it over", "%s cannot be taken from %s: in mode checkpoint its output there is not held, and both would speak", p.Domain, p.Primary)
 	}
 	return p, err
+}
+
+// moveTo has a guest move to a host without its replica. That host is asked before the present replica is given up.
+func (s *Server) moveTo(r *http.Request, p core.Protection, q FailoverRequest) (any, error) {
+	st, there := s.Cluster.State(), p
+	there.Pinned = q.To
+	switch {
+	case q.To == p.Primary:
+		return nil, Failure(CodeConflict, "name another host", "%s runs on %s already", p.Domain, q.To)
+	case q.Now:
+		return nil, Failure(CodeBadRequest, "name no host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
+	case p.Pinned != "":
+		return nil, Failure(CodeConflict, "run hamgr unprotect "+shell.Arg(p.Domain)+", and protect it without --backup", "%s cannot move to %s: its replica may be on %s only", p.Domain, q.To, p.Pinned)
+	case p.Moving || p.Suspended:
+		return nil, Failure(CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is moving or suspended, and cannot get another replica now", p.Domain)
+	}
+	if err := checkPinned(st, there); err != nil {
+		return nil, err
+	}
+	if backup, why := s.bestBackup(r.Context(), st, there); backup == "" {
+		return nil, Failure(CodeRefused, "see to that, or name another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
+	}
+	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To})
 }
 
 // ordered has the cluster agree on what somebody has ordered for a guest, and returns its protection after that.

@@ -34,11 +34,14 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 	if st.Index == 0 {
 		return nil, Failure(CodeUnreachable, "try again in a moment", "%s leads, but has not caught up with the cluster yet", s.Node)
 	}
+	if old := st.Protections[q.Domain]; old.WasOff {
+		return s.protectAgain(r, q, old)
+	}
 	p, err := s.order(q, st)
 	if err != nil {
 		return nil, err
 	}
-	node, info, err := s.find(ctx, st, q.Domain)
+	node, info, err := s.findToProtect(ctx, st, q.Domain)
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +75,9 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 // limitsOnce are the failures that a guest will not survive once its first copy is complete.
 func (s *Server) limitsOnce(st core.State, domain string) (list []string) {
 	p := st.Protections[domain]
+	if p.Phase == core.Off {
+		return nil
+	}
 	p.Phase = core.Protected
 	st.Protections = map[string]core.Protection{domain: p}
 	for _, l := range core.Limits(st, s.View()) {
@@ -88,6 +94,9 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 	if err := mayBeProtected(*p, node, info); err != nil {
 		return nil, err
 	}
+	if info.WhenOff != nil {
+		p.Phase = core.Off
+	}
 	if info.OnlyCopied && !q.CopyShared {
 		return nil, Failure(CodeRefused, "give --copy-shared if that is what you want",
 			"%s on %s has disks that QEMU reaches over a network: %s; hamgr would copy them to the disks of the backup, and after a failover the guest would write to that copy only", q.Domain, node, strings.Join(info.SharedDisks, ", "))
@@ -99,6 +108,9 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 	}
 	p.Shared, p.OwnNetworks = strings.Join(info.SharedDisks, ", "), strings.Join(info.OwnNetworks, ", ")
 	p.Primary, p.UUID, p.Memory, p.Disks = node, info.UUID, info.MemoryBytes, info.Disks
+	if st.KnowsDisks() {
+		p.Origins = info.Origins
+	}
 	if err := s.tryProbe(ctx, *p); err != nil {
 		return nil, err
 	}
@@ -107,6 +119,9 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 		return nil, err
 	}
 	p.DisksSince = st.DisksSince(p.Domain, p.UUID, disks.Whole())
+	if p.Phase == core.Off { // only its QEMU can say what a backup needs
+		return nil, checkPinned(st, *p)
+	}
 	p.Backup, differs, err = s.chooseBackup(ctx, st, *p)
 	return differs, err
 }
@@ -128,6 +143,9 @@ func (s *Server) newestDisks(ctx context.Context, st core.State, node string, in
 
 // mayBeProtected says why a guest cannot be protected in the mode that is asked for, and whether mode restart would do.
 func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
+	if off := info.WhenOff; off != nil {
+		info.Problems, info.ForBoot = off.Problems, off.ForBoot
+	}
 	problems, name := info.Problems, shell.Arg(p.Domain)
 	if p.Mode == core.ModeRestart {
 		problems = info.ForBoot
@@ -195,6 +213,10 @@ const (
 	probeInterval = 2 * time.Second
 	probeTimeout  = time.Second
 	probeFailures = 3
+	// restartAfter is longer than most guests need to reboot, during which they do not answer either.
+	restartAfter    = 2 * time.Minute
+	restartsPerHour = 3
+	maxRestarts     = 60
 
 	minProbeInterval = 100 * time.Millisecond
 	maxProbeInterval = time.Hour
@@ -210,12 +232,20 @@ func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	if q == nil {
 		return core.Probe{}, nil
 	}
-	if _, err := probe.Parse(q.URL); err != nil {
-		return core.Probe{}, Failure(CodeBadRequest, "tcp://10.0.0.5:80, or http://10.0.0.5/ready, which is to answer with a status below 400", "probe %.80q: %v", q.URL, err)
+	agent := q.URL == core.AgentProbe
+	if _, err := probe.Parse(q.URL); err != nil && !agent {
+		return core.Probe{}, Failure(CodeBadRequest, "tcp://10.0.0.5:80, agent, or http://10.0.0.5/ready, which is to answer with a status below 400", "probe %.80q: %v", q.URL, err)
 	}
 	p := core.Probe{
 		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), probeInterval),
-		Timeout: cmp.Or(milliseconds(q.TimeoutMS), max(probeTimeout, probeEpochs*epoch)), Failures: cmp.Or(q.Failures, probeFailures),
+		Timeout: cmp.Or(milliseconds(q.TimeoutMS), max(probeTimeout, probeEpochs*epoch)), Failures: cmp.Or(q.Failures, probeFailures), Agent: agent,
+	}
+	switch q.OnFailure {
+	case "restart":
+		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), restartAfter), cmp.Or(q.Restarts, restartsPerHour)
+	case "", "alarm":
+	default:
+		return p, Failure(CodeBadRequest, "alarm only reports a guest that does not answer; restart also resets it", "there is no policy %.80q for a failed probe, only alarm and restart", q.OnFailure)
 	}
 	return p, checkProbe(p, epoch)
 }
@@ -233,6 +263,10 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 		return Failure(CodeBadRequest, "1s is usual", "a probe that waits for %v; it must be from %v, as what the guest answers is held for epochs of %v, to %v", p.Timeout, least, epoch, maxProbeTimeout)
 	case p.Failures < 1 || p.Failures > maxProbeFailures:
 		return Failure(CodeBadRequest, "3 is usual", "a probe that counts after %d failures; it must be from 1 to %d", p.Failures, maxProbeFailures)
+	case p.Restarts < 0 || p.Restarts > maxRestarts:
+		return Failure(CodeBadRequest, "3 is usual", "%d restarts an hour; it must be from 1 to %d", p.Restarts, maxRestarts)
+	case p.Restarts > 0 && p.RestartAfter < time.Second:
+		return Failure(CodeBadRequest, "give it the time that the guest needs to reboot; 2m is usual", "a restart after %v; it must be 1s or more", p.RestartAfter)
 	}
 	return nil
 }
@@ -244,10 +278,20 @@ func milliseconds(n int) time.Duration {
 
 // tryProbe has the guest's host ask once: a probe that cannot work is to be no alarm later.
 func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
-	if p.Probe.URL == "" {
+	if p.Probe.URL == "" || p.Phase == core.Off {
 		return nil
 	}
-	err := s.host(p.Primary).Probe(ctx, p.Probe)
+	if err := s.Cluster.State().Understood(core.Command{Options: &core.Options{Probe: &p.Probe}}); err != nil {
+		return s.outcome(ctx, err)
+	}
+	q := p.Probe
+	if q.Agent {
+		q.URL += ":" + p.Domain
+	}
+	err := s.host(p.Primary).Probe(ctx, q)
+	if isCode(err, CodeRefused) && q.Agent {
+		return Failure(CodeRefused, "install qemu-guest-agent in it", "%s does not answer its probe: %v", p.Domain, err)
+	}
 	if isCode(err, CodeRefused) {
 		return Failure(CodeRefused, "is the service up, and has "+p.Primary+" a way into its network?", "%s does not answer its probe from %s: %v", p.Domain, p.Primary, err)
 	}

@@ -66,6 +66,10 @@ func (s *Server) routes() []route {
 		{"GET /v1/state", onlyNodes, s.onAnyLeader(s.saveState), "the agreed state as a file (package saved), with secrets"},
 		{"POST /v1/state/restore", onlyNodes, s.decided(maxState, s.lead(false, taking(s.restoreState))), "RestoreRequest -> RestoreResult"},
 
+		{"POST /v1/guests/{domain}/disk-move", onlyNodes, answer(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove; its disks leave disk_dir. Ask again until that is done"},
+		{"POST /v1/guests/{domain}/snapshots", onlyNodes, answer(taking(s.snapshot)), "SnapshotRequest -> Snapshot of its replica, with secrets; it ends when nobody reads it"},
+		{"POST /v1/snapshots/{id}", onlyNodes, answer(taking(s.readSnapshot)), "SnapshotRead -> the checksums and blocks, as octets; ?node=NAME: who has it"},
+
 		{"GET /v1/nodes/{node}/chaos", onlyNodes, s.atNode(s.chaos), "Chaos: what that host does to itself, and who would suffer there"},
 		{"PUT /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.claimChaos)), "ChaosClaim -> Chaos; for half a minute only this campaign may have that host fail"},
 		{"POST /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.beginChaos)), "ChaosOrder; that host has begun to do it to itself, and undoes it"},
@@ -79,6 +83,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/agent/domains/{name}/needs", onlyNodes, answer(s.agentNeeds), "GuestNeeds of a guest that runs there"},
 		{"POST /v1/agent/backup-check", onlyNodes, answer(taking(s.backupCheck)), "GuestNeeds -> what the guest would have otherwise there, or why that host cannot take it; ?try: it also starts a standby, and ends it"},
 		{"POST /v1/agent/domains/{name}/replica", onlyNodes, answer(taking(s.followGuest)), "GuestChange -> what the replica there has otherwise than the guest, which it follows"},
+		{"POST /v1/agent/domains/{name}/replica/snapshots", onlyNodes, answer(s.snapshotReplica), "Snapshot of the replica there; ?generation=N: of the protection"},
+		{"PUT /v1/agent/domains/{name}/connections", onlyNodes, answer(taking(s.noteConnections)), "[]Connection, which that host tickles if it boots the guest"},
 		{"GET /v1/agent/domains/{name}/bridges", onlyNodes, ofGuest(s.Agent.Bridges), "[]Bridge of a guest that runs there; for some seconds they call those of other hosts"},
 		{"POST /v1/agent/bridges", onlyNodes, answer(taking(s.compareBridges)), "BridgeCheck -> what a guest would have otherwise on the bridges there"},
 		{"POST /v1/agent/probe", onlyNodes, answer(taking(s.agentProbe)), "core.Probe; refused with the reason why it fails from there"},

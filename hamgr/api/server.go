@@ -140,6 +140,12 @@ func number(r *http.Request, name, advice string) (uint64, error) {
 }
 
 func reply(w http.ResponseWriter, out any, err error) {
+	if octets, ok := out.(client.Octets); ok && err == nil {
+		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("Content-Length", strconv.Itoa(len(octets)))
+		_, _ = w.Write(octets)
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		e := client.AsError(err)

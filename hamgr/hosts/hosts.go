@@ -39,7 +39,9 @@ type Agent interface {
 	Tune(ctx context.Context, name string, q *client.TuneRequest) (client.Tuning, error)
 	// Disks says from which files a guest ran last, or with q changes from which it is started next.
 	Disks(ctx context.Context, name string, q *client.DisksRequest) (client.GuestDisks, error)
-	// Probe asks a guest's service once, from the host. It is Refused if that does not answer.
+	// MoveDisks begins to move the disks of a guest that runs there out of disk_dir, or says how far that is.
+	MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error)
+	// Probe asks a guest's service once, from the host. It is Refused if that does not answer. The URL of an agent is agent:GUEST.
 	Probe(ctx context.Context, p core.Probe) error
 
 	Guests(ctx context.Context) ([]client.HostGuest, error)    // all of the host; none is marked as protected
@@ -57,6 +59,14 @@ type Agent interface {
 	Bridges(ctx context.Context, name string) ([]client.Bridge, error)
 	// CompareBridges says what a guest would have otherwise on the host's bridges, or which of the others it does not hear.
 	CompareBridges(ctx context.Context, q client.BridgeCheck) ([]string, error)
+
+	// Snapshot has the backup of a guest that runs there begin a snapshot of its disks, while the guest is frozen.
+	Snapshot(ctx context.Context, name string, q client.SnapshotRequest) (client.Snapshot, error)
+	// SnapshotReplica begins a snapshot of the host's replica of a guest, and ReadSnapshot reads it.
+	SnapshotReplica(ctx context.Context, name string, generation uint64) (client.Snapshot, error)
+	ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (client.Octets, error)
+	// NoteConnections tells a host that may have to boot a guest which TCP connections the guest has.
+	NoteConnections(ctx context.Context, name string, list []client.Connection) error
 
 	// What follows is known at once. Of a host that does not answer soon there is none.
 

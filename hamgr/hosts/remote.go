@@ -48,6 +48,27 @@ func (r remote) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	return r.DisksHere(ctx, name, q)
 }
 
+func (r remote) MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error) {
+	return r.MoveDisksHere(ctx, name, q)
+}
+
+func (r remote) Snapshot(ctx context.Context, name string, q client.SnapshotRequest) (client.Snapshot, error) {
+	return r.SnapshotHere(ctx, name, q)
+}
+
+func (r remote) SnapshotReplica(ctx context.Context, name string, generation uint64) (s client.Snapshot, err error) {
+	err = r.Do(ctx, http.MethodPost, of(name, fmt.Sprintf("/replica/snapshots?generation=%d", generation)), nil, &s)
+	return s, err
+}
+
+func (r remote) ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (client.Octets, error) {
+	return r.Client.ReadSnapshot(ctx, "", id, q)
+}
+
+func (r remote) NoteConnections(ctx context.Context, name string, list []client.Connection) error {
+	return r.Do(ctx, http.MethodPut, of(name, "/connections"), list, nil)
+}
+
 func (r remote) Guests(ctx context.Context) ([]client.HostGuest, error) {
 	return client.Get[[]client.HostGuest](ctx, r.Client, "/v1/agent/guests")
 }

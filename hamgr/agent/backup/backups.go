@@ -9,6 +9,7 @@
 //	move.go           the receiving end of a live migration
 //	spare.go          stale replicas, which can be booted if nothing else is left
 //	disks.go          the files with the guests' disks
+//	snapshots.go      what hamgr backup reads of them
 //	trial.go          a trial start that shows whether the guest can run here
 //	story.go          the failover record: what took how long
 //	input.go          copies of the guest's incoming packets, kept for a failover
@@ -57,9 +58,10 @@ type Backups struct {
 	stories *stories
 	work    sync.WaitGroup // restores, and ends of standbys
 
-	mu       sync.Mutex // guards all and starting; never held while waiting
-	all      map[string]*standby
-	starting map[string]*start // standbys that are being started
+	mu        sync.Mutex // guards all, starting and snapshots; never held while waiting
+	all       map[string]*standby
+	starting  map[string]*start    // standbys that are being started
+	snapshots map[string]*snapshot // by ID
 
 	trial chan struct{} // one slot, taken by Try
 
@@ -74,13 +76,14 @@ type Backups struct {
 
 // New makes an empty set.
 func New(n *node.Node, o Owner) *Backups {
-	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
+	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, snapshots: map[string]*snapshot{}, trial: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
 }
 
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,
 // and every guest that was being restored runs.
 func (b *Backups) Serve(ctx context.Context, ln net.Listener) {
 	each(ctx, ln, b.serve)
+	b.endSnapshots(func(*snapshot) bool { return true })
 	b.discard(func(*standby) bool { return true })
 	b.work.Wait()
 }

@@ -121,10 +121,13 @@ func (b *diskReplica) take(f wire.Frame) error {
 
 func (b *diskReplica) commit(epoch, _ uint64) error {
 	err := b.disks.Commit(epoch)
-	if err == nil {
-		b.adopt()
+	if err != nil {
+		return err
 	}
-	return err
+	if b.adopt(); b.hello.Last {
+		return b.disks.Seal()
+	}
+	return nil
 }
 
 // listen: a guest that is booted knows no connection, so nothing that was sent to it is kept.
@@ -138,6 +141,7 @@ func (b *diskReplica) listen(context.Context, core.Protection, <-chan struct{}) 
 // will only flush what it writes.
 func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
 	start := time.Now()
+	b.set.endSnapshotsOf(o.Domain)
 	epoch, err := b.disks.Committed()
 	if err == nil {
 		err = b.disks.Freeze(o.Generation)

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -39,6 +40,9 @@ func (s *standby) openDisks() error {
 	if err := s.reopenDisks(); err != nil || s.since != nil {
 		return err
 	}
+	if s.hello.Last {
+		return errors.New("the disks to which these writes belong are gone")
+	}
 	s.makeRoom()
 	var err error
 	if s.disks, err = storage.CreateDisks(s.diskDir(), s.hello.Session, s.hello.Disks); err != nil || len(s.hello.Disks) == 0 {
@@ -61,6 +65,7 @@ func (s *standby) reopenDisks() error {
 	if s.set.Has(h.Domain) {
 		return s.second()
 	}
+	s.set.endSnapshotsOf(h.Domain)
 	for _, old := range node.ReplicaDirs(s.guestDir()) {
 		if s.disks, s.since = storage.ReopenDisks(old, s.diskDir(), h.Session, h.Disks, h.Known); s.disks != nil {
 			return nil
@@ -85,7 +90,7 @@ func (s *standby) makeRoom() {
 
 // specOf is what a standby is to be.
 func specOf(h wire.Hello, disks *storage.Disks) domain.StandbySpec {
-	spec := domain.StandbySpec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]domain.Image{}, Under: map[string]domain.Image{}, Beside: map[string]string{}}
+	spec := domain.StandbySpec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]domain.Image{}, Under: map[string]domain.Image{}, Beside: map[string]string{}, Firmware: h.Firmware}
 	for i, d := range h.Disks {
 		if domain.IsBeside(d.Target) {
 			spec.Beside[d.Target] = disks.Path(i)

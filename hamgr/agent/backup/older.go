@@ -2,32 +2,26 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // A host that had the guest before has its disks of then. They are only read: what is the same now need not come from
 // the primary.
 
-const (
-	// openLimit bounds the start of a QEMU that reads images.
-	openLimit = 10 * time.Second
-	// readLimit bounds a read, for which the guest's writes may wait.
-	readLimit = 2 * time.Second
-)
+// readLimit bounds a read, for which the guest's writes may wait.
+const readLimit = 2 * time.Second
 
 // olderDisks opens the newest disks of the guest's former times, one for each that it has now; nil: not all are there.
 func (s *standby) olderDisks() []storage.Older {
@@ -91,7 +85,7 @@ func sized(disk wire.Disk, had uint64) error {
 // definedDisks are those of the definition that libvirt has here of the guest, in whatever format. A QEMU without a
 // guest reads them.
 func (s *standby) definedDisks() (older []storage.Older, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, openLimit)
+	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout)
 	defer cancel()
 	host := s.set.node.Libvirt
 	defined, err := host.DefinedImages(ctx, s.hello.Domain, s.hello.UUID)
@@ -107,57 +101,18 @@ func (s *standby) definedDisks() (older []storage.Older, err error) {
 		}
 		images = append(images, mirror.Image{Name: d.Target, Path: i.Path, Format: i.Format})
 	}
-	emulator, err := host.Emulator(ctx, false)
+	open, err := host.OpenImages(s.ctx, readLimit, images...)
 	if err != nil {
 		return nil, err
 	}
-	conns, stop, err := mirror.ReadImages(s.ctx, openLimit, emulator, images)
-	if err != nil {
-		return nil, err
-	}
-	stop = sync.OnceFunc(stop)
 	for i, d := range disks {
-		conns[i].SetDeadline(time.Now().Add(openLimit))
-		client, err := nbd.Open(conns[i], d.Target, "")
-		if err == nil {
-			err = sized(d, client.Size())
+		if err := sized(d, open[i].Size()); err != nil {
+			return nil, errors.Join(err, open[i].Close())
 		}
-		if err != nil {
-			stop()
-			return nil, err
-		}
-		older = append(older, served{client, conns[i], stop})
+		older = append(older, open[i])
 	}
 	for range s.hello.Disks[len(disks):] { // they come last
 		older = append(older, nothing{})
 	}
 	return older, nil
-}
-
-// served is a disk that a QEMU reads.
-type served struct {
-	client *nbd.Client
-	conn   net.Conn
-	stop   func()
-}
-
-// ReadAt reads up to nbd.MaxWrite bytes. What is beyond the end is io.EOF, as with a file.
-func (s served) ReadAt(b []byte, at int64) (n int, err error) {
-	if size := int64(s.client.Size()); at+int64(len(b)) > size {
-		b, err = b[:max(0, size-at)], io.EOF
-	}
-	if len(b) == 0 {
-		return 0, io.EOF
-	}
-	s.conn.SetDeadline(time.Now().Add(readLimit))
-	if read := s.client.Read(b, uint64(at)); read != nil {
-		return 0, read
-	}
-	return len(b), err
-}
-
-// Close ends that QEMU.
-func (s served) Close() error {
-	s.stop()
-	return nil
 }

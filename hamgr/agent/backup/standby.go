@@ -149,7 +149,7 @@ func (s *standby) Prepare() error {
 	if err := s.openDisks(); err != nil {
 		return err
 	}
-	if h.Boot {
+	if h.Boot && !h.Last {
 		err = s.tryBoot(ctx)
 	}
 	if err == nil {
@@ -184,6 +184,10 @@ func (s *standby) ended(refused protocol.Refusal, err error) {
 		err = &wire.RefusedError{Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", s.set.node.Name, h.Domain)}
 	case protocol.Stale:
 		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s is over", h.Generation, h.Domain)}
+	}
+	if s.prepared && h.Last {
+		s.discard() // its disks stay
+		return
 	}
 	if s.prepared {
 		s.log.Info("checkpoints stopped", "generation", h.Generation, "cause", err)

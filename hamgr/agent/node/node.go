@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -65,6 +66,11 @@ type Node struct {
 
 	// Copies holds an entry for each guest whose first copy is under way from this host.
 	Copies chan struct{}
+
+	// Reached has the URLs of probes that have answered this host.
+	Reached sync.Map
+
+	connections sync.Map // knownConnections by UUID
 }
 
 // copiesAtOnce first copies keep the network and libvirt busy. After a failover many guests want one, and with all

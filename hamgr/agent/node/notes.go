@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -118,4 +119,28 @@ func (n *Notes) saveLocked(next map[string]core.Note) error {
 	}
 	n.all = next
 	return nil
+}
+
+// noteKinds are the directories in DataDir that have a file for each guest.
+var noteKinds = []string{"images", "connections"}
+
+// NoteOf is the path of such a file.
+func (n *Node) NoteOf(kind, uuid string) string {
+	return filepath.Join(n.DataDir, kind, filepath.Base(uuid))
+}
+
+// ForgetNotes removes those of guests that are not protected any more.
+func (n *Node) ForgetNotes(s core.State) {
+	protected := map[string]bool{}
+	for _, p := range s.Protections {
+		protected[p.UUID] = true
+	}
+	for _, kind := range noteKinds {
+		for _, path := range InDir(filepath.Join(n.DataDir, kind)) {
+			if name := filepath.Base(path); !protected[name] && !strings.HasPrefix(name, ".") { // that one is being written
+				_ = os.Remove(path)
+				n.connections.Delete(name)
+			}
+		}
+	}
 }

@@ -80,6 +80,7 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	if err := s.findDisks(); err != nil {
 		return s.rootCause(err)
 	}
+	s.tellSize(o)
 	if o.Mode == core.ModeRestart { // what the guest keeps beside its disks is copied as they are
 		list, err := s.node.Libvirt.Beside(s.ctx, s.info)
 		if err != nil {
@@ -98,6 +99,14 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 		return s.rootCause(fmt.Errorf("backup %s: %w", o.Backup, err))
 	}
 	return nil
+}
+
+// tellSize corrects what the cluster has noted of the guest.
+func (s *stream) tellSize(o core.Protection) {
+	now := core.Order{Memory: s.info.MemoryBytes, Disks: len(s.volumes) > 0}
+	if (now.Memory != o.Memory || now.Disks != o.Disks) && s.node.Cluster.State().Knows(core.Resized) {
+		s.report.Tell(core.Command{Kind: core.Resized, Domain: o.Domain, Generation: o.Generation, Protection: &core.Protection{Order: now}})
+	}
 }
 
 // findDisks has an overlay over each disk on shared storage, so that a backup needs no copy of the whole disk.

@@ -2,6 +2,7 @@ package primary
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,9 +36,70 @@ type diskQueue struct {
 	urgent  int        // reasons: the guest is being stopped, or its disks are, and QEMU waits for each write before that
 	failed  error      // no write is taken any more
 	reading *piece     // of a disk, that is being read; nil: nothing is
+	tail    tail       // what the backup has not acknowledged
 	changed chan struct{}
 	wrote   chan struct{} // gets one entry when the open epoch has a write
 	full    chan struct{} // gets one entry when the open epoch has epochMost
+}
+
+// tail is what the guest has written since the last commit. If the guest is shut down, that is what its replica lacks.
+type tail struct {
+	committed uint64  // the epoch; 0: none
+	batches   []batch // of later epochs
+	broken    bool    // a write was refused
+}
+
+// add leaves out the first epoch, which has the whole disks.
+func (t *tail) add(epoch uint64, w wire.DiskWrite) {
+	if epoch == 1 {
+		return
+	}
+	if len(t.batches) == 0 || t.batches[len(t.batches)-1].epoch != epoch {
+		t.batches = append(t.batches, batch{epoch: epoch})
+	}
+	last := &t.batches[len(t.batches)-1]
+	last.writes = append(last.writes, w)
+}
+
+// committed forgets the writes of an epoch that the backup has acknowledged.
+func (q *diskQueue) committed(epoch uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.tail.committed = epoch
+	q.tail.batches = slices.DeleteFunc(q.tail.batches, func(b batch) bool { return b.epoch <= epoch })
+	q.pulse()
+}
+
+// flush ends the open epoch early, and returns when the backup has committed all that was written until now.
+func (q *diskQueue) flush(ctx context.Context) error {
+	epoch := q.open().epoch
+	defer context.AfterFunc(ctx, func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.pulse()
+	})()
+	committed := false
+	err := q.await(func() bool {
+		committed = len(q.tail.batches) == 0 || q.tail.batches[0].epoch > epoch
+		if !committed && q.batches[len(q.batches)-1].epoch == epoch {
+			wait.Notify(q.full)
+		}
+		return committed || ctx.Err() != nil
+	})
+	if err == nil && !committed {
+		err = context.Cause(ctx)
+	}
+	return err
+}
+
+// uncommitted returns the tail. ok: with these writes, the last commit is the guest's disks.
+func (q *diskQueue) uncommitted() (since uint64, writes []wire.DiskWrite, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, b := range q.tail.batches {
+		writes = append(writes, b.writes...)
+	}
+	return q.tail.committed, writes, q.tail.committed > 0 && !q.tail.broken
 }
 
 // batch is what was written in one epoch and is not sent yet.
@@ -78,12 +140,18 @@ func (q *diskQueue) await(done func() bool) error {
 
 // put takes a write into the open epoch, once there is room.
 func (q *diskQueue) put(w wire.DiskWrite) error {
-	return q.add(func() wire.DiskWrite {
+	err := q.add(func() wire.DiskWrite {
 		if p := q.reading; p != nil && p.has(w) {
 			p.newer = append(p.newer, w)
 		}
 		return w
 	})
+	if err != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.tail.broken = true
+	}
+	return err
 }
 
 // add asks for the write when there is room for it; mu is held then.
@@ -94,6 +162,7 @@ func (q *diskQueue) add(next func() wire.DiskWrite) error {
 		}
 		w, open := next(), &q.batches[len(q.batches)-1]
 		open.writes = append(open.writes, w)
+		q.tail.add(open.epoch, w)
 		open.count++
 		open.bytes += len(w.Data)
 		q.queued += len(w.Data)

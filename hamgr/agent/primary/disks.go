@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -42,12 +43,15 @@ type disks struct {
 	marks   marks
 	cache   *writeback // nil: the guest is never stopped
 	tpm     tpm
+	serving atomic.Pointer[diskQueue] // queue, for other goroutines, while the backup gets each write
+	atExit  <-chan []image            // see watchExit
+	last    *lastWrites               // of the last session; nil: its QEMU has outlived it
 }
 
 // Ready copies the disks, or what the backup lacks of them. From its return on the backup gets each write.
 func (d *disks) Ready(o core.Protection) error {
 	s := d.session
-	d.queue = newDiskQueue(s.ctx, s.end)
+	d.queue, d.last, d.atExit = newDiskQueue(s.ctx, s.end), nil, nil
 	if len(s.volumes) == 0 {
 		return nil
 	}
@@ -87,6 +91,8 @@ func (d *disks) Ready(o core.Protection) error {
 	d.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })
 	d.log.Info("the backup has the disks", "sent", copied, "all", rest == nil)
 	d.marks.begin(s.ctx)
+	d.atExit = d.watchExit()
+	d.serving.Store(d.queue)
 	return nil
 }
 
@@ -95,7 +101,12 @@ func (d *disks) lacking(a wire.Accepted) func(*qmp.Client) error {
 	switch {
 	case a.Since != nil:
 		return func(c *qmp.Client) error {
-			return d.read(c, nameOf(*a.Since), func(_ int, from *reader, send func(offset, length uint64) error) error { return from.Dirty(send) })
+			return d.read(c, nameOf(*a.Since), func(disk int, from *reader, send func(offset, length uint64) error) error {
+				if v := d.session.volumes[disk]; domain.IsBeside(v.Target) { // firmware writes before TrackWrites can begin
+					return send(0, v.Size)
+				}
+				return from.Dirty(send)
+			})
 		}
 	case a.Older && d.mostlyFull():
 		return d.copyDifferent
@@ -129,12 +140,14 @@ func (d *disks) copy(c *qmp.Client, rest func(*qmp.Client) error) error {
 }
 
 // mirrored are the disks, but for the state of a TPM, which QEMU does not have.
-func (d *disks) mirrored() (list []mirror.Disk) {
-	for _, disk := range d.session.volumes {
+func (d *disks) mirrored() []mirror.Disk { return mirrored(d.session.volumes, d.node.SyncBandwidth) }
+
+func mirrored(volumes []domain.Disk, speed uint64) (list []mirror.Disk) {
+	for _, disk := range volumes {
 		if disk.Target == domain.TPMState {
 			continue
 		}
-		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: d.node.SyncBandwidth, Top: disk.Backing != nil})
+		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: speed, Top: disk.Backing != nil})
 	}
 	return list
 }
@@ -258,6 +271,7 @@ func (d *disks) Resumed(*protocol.Epoch) { d.queue.relax() }
 // Committed may begin a new dirty bitmap. The backup has applied the writes with the rest of the checkpoint.
 func (d *disks) Committed(e *protocol.Epoch) error {
 	if len(d.conns) > 0 && e.Answer.Epoch == e.Number { // else there was nothing to commit
+		d.queue.committed(e.Number)
 		d.marks.committed(d, e.Number)
 	}
 	return nil
@@ -268,12 +282,17 @@ func (d *disks) Over(gone bool) {
 	if d.queue == nil {
 		return
 	}
+	d.serving.Store(nil)
+	exited := d.exits()
 	d.queue.fail(errOver)
 	if d.marks.stop != nil {
 		d.marks.stop()
 	}
 	d.hangUp()
 	d.work.Wait()
+	if exited {
+		d.keepLastWrites()
+	}
 	d.queue = nil
 	d.tpm.end()
 	if gone || len(d.session.volumes) == 0 {

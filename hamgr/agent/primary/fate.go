@@ -99,14 +99,17 @@ func (f fate) lastEnd() domain.End {
 
 // endings are in words for people, by libvirt's.
 var endings = map[string]string{
-	string(domain.SavedAway): "the guest was saved; protect it again when it runs again",
+	string(domain.SavedAway): "the guest was saved",
 	string(domain.MovedAway): "the guest was migrated to another host; protect it there again",
 }
 
-// explain says how a guest ended whose protection is to end with it, as far as libvirt has said so.
+// explain says how a guest ended, as far as libvirt has said so. One that libvirt has migrated is not off, and its protection ends.
 func (f fate) explain(c core.Command) core.Command {
-	if text := endings[f.reason]; c.Kind == core.Unprotect && text != "" {
+	if text := endings[f.reason]; c.Kind == core.ShutDown && text != "" {
 		c.Cause = text
+		if f.reason == string(domain.MovedAway) {
+			c.Kind = core.Unprotect
+		}
 	}
 	return c
 }

@@ -3,6 +3,7 @@ package primary
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -16,6 +17,7 @@ type guest struct {
 	log      *slog.Logger
 	stats    *stats
 	fate     *fateLog
+	booted   atomic.Bool     // since its connections were last looked at
 	lifetime context.Context // of the job, from Start on; package protocol has no contexts
 }
 

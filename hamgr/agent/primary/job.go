@@ -10,11 +10,14 @@
 //	writes.go       the same for mode restart: disk writes alone; move.go migrates such a guest, leave.go shuts it down
 //
 //	machine.go      the guest's copy on this host, through libvirt
+//	snapshot.go     freezes it for a backup
+//	connections.go  its TCP connections, which are tickled after a boot
 //	degraded.go     what a protected guest lacks, for the cluster
 //
 //	network.go      the output buffer and the gate; reach.go watches whether the guest is reachable
 //	input.go        copies of incoming packets
-//	disks.go        disk writes; diskqueue.go sends them, diskcopy.go resyncs, firmware.go adds NVRAM and TPM state
+//	disks.go        disk writes; diskqueue.go sends them, diskcopy.go resyncs, firmware.go adds NVRAM and TPM state;
+//	                off.go sends the last ones after a shutdown, images.go notices changes while the guest is off
 //
 //	session.go      what the parts share while they replicate to one backup
 //	orders.go       what the cluster wants, and the lease; report.go sends commands to it
@@ -49,6 +52,7 @@ type Job struct {
 	degraded *degradation
 	machine  *machine
 	stream   *stream
+	freezer  freezer
 
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
@@ -67,8 +71,9 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.machine = &machine{guest: g, network: j.network, input: j.input}
 	j.stream = &stream{guest: g, report: j.reporter, machine: j.machine, network: j.network, input: j.input, disks: j.disks, degraded: j.degraded}
 
-	j.machine.mayBeInCOLO = adopt                        // a sleeping guest keeps its QEMU in a session that is over
-	if adopt && o.Mode == core.ModeRestart && o.Moving { // the earlier process may have asked it to shut down
+	g.booted.Store(o.WasOff && o.Phase == core.Solo && !adopt) // its user has started it
+	j.machine.mayBeInCOLO = adopt                              // a sleeping guest keeps its QEMU in a session that is over
+	if adopt && o.Mode == core.ModeRestart && o.Moving {       // the earlier process may have asked it to shut down
 		g.fate.shutdownRequested()
 	}
 	return j
@@ -78,6 +83,8 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 // gate, which may be nil, and is not copied again at once.
 func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 	j.restored = &c
+	o := j.Order()
+	j.booted.Store(o.Mode == core.ModeRestart || o.BootsSpare(o.Primary))
 	j.network.gate = gate
 	j.stream.notBefore = time.Now().Add(restFor)
 }
@@ -94,11 +101,17 @@ func (j *Job) Start(ctx context.Context) {
 	go func() {
 		defer close(j.done)
 		var observers sync.WaitGroup
-		prober := &prober{node: j.node.Name, state: j.runsHere, try: Probe, tell: j.node.Propose}
+		prober := &prober{
+			node: j.node.Name, state: j.runsHere, try: ProbeFrom(j.node, j.domain), tell: j.node.Propose,
+			excused: j.excused, reset: func(ctx context.Context) error { return j.node.Libvirt.Reset(ctx, j.domain) },
+		}
+		observers.Go(func() { j.thawLeftovers(ctx) })
+		observers.Go(func() { j.watchConnections(ctx, j.UUID) })
 		observers.Go(func() { prober.run(ctx) })
 		observers.Go(func() { j.clock.run(ctx) })
 		observers.Go(func() { j.network.watchReach(ctx) })
 		p.Run()
+		j.sendLastWrites()
 		j.machine.close()
 		j.stopReporting(cancel)
 		observers.Wait()
@@ -151,6 +164,9 @@ func (j *Job) ExtendLease() (gated bool) { return j.network.extendLease() }
 func (j *Job) Event(e domain.Event) {
 	e = j.fate.record(e)
 	o, f := j.Order(), j.fate.known()
+	if e.Kind == domain.Reset {
+		j.booted.Store(true)
+	}
 	switch {
 	case o == nil || o.Primary != j.node.Name:
 	case (e.Kind == domain.Watchdog || e.Kind == domain.Reset) && e.Detail != "":

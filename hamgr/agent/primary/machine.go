@@ -116,6 +116,9 @@ func (m *machine) Start(o core.Protection) error {
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
 	}
+	if m.booted.Store(true); o.Starting {
+		TrackWrites(ctx, m.node, o)
+	}
 	return nil
 }
 
@@ -132,7 +135,7 @@ func (m *machine) awaitOver(ctx context.Context) {
 // start takes a guest with disks from the definition that its host has: that names the disks which it
 // had last. The cluster keeps a definition only of guests that may be started on any host.
 func (m *machine) start(ctx context.Context, o core.Protection) error {
-	if o.Disks || o.OnLoss != core.OnLossRestart {
+	if o.Disks || o.Starting || o.OnLoss != core.OnLossRestart {
 		if err := m.useNewestDisks(ctx, o); err != nil {
 			m.log.Warn("the guest's definition may name older disks than its newest", "err", err)
 		}

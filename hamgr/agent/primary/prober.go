@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/probe"
 )
 
@@ -15,14 +17,18 @@ import (
 // It belongs to the guest's primary and ends with it. No checkpoint waits for it: it shares
 // nothing with the session.
 //
-// A failed service is told to people, and that is all: the replica is a copy of the guest,
-// with the fault in it, so a failover would only bring it back somewhere else.
+// A failed service is reported, and the guest is reset if that was ordered. There is no failover: the replica is a copy of the
+// guest, with the fault in it.
 type prober struct {
 	node  string
 	state func() (o core.Protection, runs bool) // as the cluster has it now; the guest runs here
 	try   func(context.Context, core.Probe) error
 	tell  func(context.Context, core.Command) error
 
+	excused func(o core.Protection) bool // the guest's silence may have another cause than the guest
+	reset   func(context.Context) error
+
+	silent time.Time  // since when it has not answered, without an excuse or a reset; zero: it answers
 	asked  core.Probe // what follows is about it
 	failed int        // in a row
 	ever   bool       // it has answered this host
@@ -39,13 +45,39 @@ func Probe(ctx context.Context, q core.Probe) error {
 	return t.Try(ctx)
 }
 
+// ProbeFrom returns a Probe for one guest, which can also ask its agent.
+func ProbeFrom(n *node.Node, guest string) func(context.Context, core.Probe) error {
+	return func(ctx context.Context, q core.Probe) error {
+		if q.Agent {
+			ctx, cancel := context.WithTimeout(ctx, q.Timeout)
+			defer cancel()
+			return n.Libvirt.PingAgent(ctx, guest)
+		}
+		err := Probe(ctx, q)
+		if err == nil {
+			n.Reached.Store(q.URL, true)
+		}
+		return err
+	}
+}
+
+// excused reports whether a guest may be well although it does not answer: it sleeps, is frozen or has just been reset, or its host
+// has no way to it.
+func (j *Job) excused(o core.Protection) bool {
+	_, reached := j.node.Reached.Load(o.Probe.URL)
+	unreachable := !o.Probe.Agent && (!reached || j.network.unreachable() != "")
+	rebooting := time.Since(j.fate.known().reset) < o.Probe.Interval+o.Probe.Timeout
+	paused := domain.PauseReason(j.domain)
+	return unreachable || rebooting || o.Frozen || slices.Contains([]string{domain.Asleep, domain.ByUser, domain.ByDisk}, paused)
+}
+
 // run begins anew with what a probe is by then after each interval.
 func (r *prober) run(ctx context.Context) {
 	o, _ := r.state()
 	for node.Sleep(ctx, cmp.Or(o.Probe.Interval, time.Second)) == nil {
 		var runs bool
 		if o, runs = r.state(); !runs {
-			r.failed = 0
+			r.failed, r.silent = 0, time.Time{}
 		} else if o.Probe.URL != "" {
 			r.round(ctx, o)
 		}
@@ -56,7 +88,7 @@ func (r *prober) run(ctx context.Context) {
 // and a new primary, say no more than what is new.
 func (r *prober) round(ctx context.Context, o core.Protection) {
 	if o.Probe != r.asked {
-		r.asked, r.failed, r.ever = o.Probe, 0, false
+		r.asked, r.failed, r.ever, r.silent = o.Probe, 0, false, time.Time{}
 	}
 	c := core.Command{Domain: o.Domain, Generation: o.Generation}
 	began := time.Now()
@@ -66,12 +98,13 @@ func (r *prober) round(ctx context.Context, o core.Protection) {
 	case ctx.Err() != nil, now.Probe != o.Probe: // the answer is to a question of former times
 		return
 	case err == nil:
-		r.failed, r.ever = 0, true
+		r.failed, r.ever, r.silent = 0, true, time.Time{}
 		if o.ProbeFailed == "" {
 			return
 		}
 		c.Kind, c.Cause = core.ProbePassed, o.Probe.URL+" answers again"
 	default:
+		r.restartIfDue(ctx, o, err)
 		if r.failed++; r.failed < o.Probe.Failures || o.ProbeFailed != "" {
 			return
 		}
@@ -82,9 +115,33 @@ func (r *prober) round(ctx context.Context, o core.Protection) {
 	}
 }
 
+// restartIfDue resets a guest that has been silent for long enough. The cluster counts the reset before, and refuses one too many.
+func (r *prober) restartIfDue(ctx context.Context, o core.Protection, why error) {
+	if o.Probe.RestartAfter == 0 {
+		return
+	}
+	if r.silent.IsZero() || r.excused(o) {
+		r.silent = time.Now()
+	}
+	done, silence := len(o.RecentResets(time.Now())), time.Since(r.silent)
+	if silence < o.Probe.RestartAfter || o.ProbeFailed == "" || done >= o.Probe.Restarts {
+		return
+	}
+	c := core.Command{Kind: core.Reset, Domain: o.Domain, Generation: o.Generation,
+		Cause: fmt.Sprintf("it has not answered for %v: %v; reset %d of %d within an hour", silence.Round(time.Second), why, done+1, o.Probe.Restarts)}
+	if r.tell(ctx, c) != nil {
+		return
+	}
+	if err := r.reset(ctx); err != nil {
+		c.Kind, c.Cause = core.Trouble, "it could not be reset: "+err.Error()
+		_ = r.tell(ctx, c) // the alarm of its probe stands anyway
+	}
+	r.silent = time.Now()
+}
+
 func (r *prober) cause(err error, took time.Duration) string {
 	text := fmt.Sprintf("its service has not answered %d times, the last after %v: %v", r.failed, took.Round(time.Millisecond), err)
-	if !r.ever {
+	if !r.ever && !r.asked.Agent {
 		return text + fmt.Sprintf("; nor ever to %s, which may have no way into its network", r.node)
 	}
 	return text + "; a failover would not help: the replica is a copy"

@@ -27,6 +27,14 @@ func (r *reporter) keepPromise(c core.Command) {
 	}
 }
 
+// worded returns the command with what libvirt has said of the guest's end, in a form that all nodes understand.
+func (r *reporter) worded(c core.Command) core.Command {
+	if c.Kind != core.ShutDown {
+		return c
+	}
+	return r.of.node.Cluster.State().AfterShutDown(r.of.fate.known().explain(c))
+}
+
 func (r *reporter) Propose(c core.Command) error {
 	g := r.of
 	r.keepPromise(c)
@@ -35,7 +43,7 @@ func (r *reporter) Propose(c core.Command) error {
 			g.log.Warn("without the cluster, this host might start a guest that runs elsewhere", "err", err)
 		}
 	}
-	err := g.node.Propose(g.lifetime, g.fate.known().explain(c))
+	err := g.node.Propose(g.lifetime, r.worded(c))
 	if err != nil && !core.Refused(err) {
 		g.log.Warn("the managers did not answer, trying again", "command", c.Kind, "err", err)
 	}
@@ -56,7 +64,7 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	r.senders.Go(func() {
 		defer answered()
 		r.keepPromise(c)
-		if err := r.of.node.Tell(r.of.lifetime, r.of.fate.known().explain(c)); core.Refused(err) {
+		if err := r.of.node.Tell(r.of.lifetime, r.worded(c)); core.Refused(err) {
 			a.refused.Store(&err)
 		}
 	})

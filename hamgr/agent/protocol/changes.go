@@ -30,5 +30,6 @@ func ChangesOf(node string, s core.State, before map[string]Change) map[string]C
 
 // startsElsewhere says that another host has, or has had, what it needs to run the guest.
 func startsElsewhere(p core.Protection) bool {
-	return p.Phase != core.Solo || p.OutputFenced || p.Backup+p.Former+p.Keeper+p.Newest+p.Spare.Node != "" || p.OnLoss == core.OnLossRestart
+	alone := p.Phase == core.Solo || p.Phase == core.Off
+	return !alone || p.OutputFenced || p.Backup+p.Former+p.Keeper+p.Newest+p.Spare.Node != "" || p.OnLoss == core.OnLossRestart
 }

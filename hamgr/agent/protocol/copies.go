@@ -14,7 +14,7 @@ type Local struct {
 	CutOff    bool   // from the network, by hamgr
 	Autostart bool
 	Suspended bool // of a guest that runs without a replica
-	Booted    bool // this host has, since the guest ran here; asked of a lost guest's primary
+	Booted    bool // this host has, since the guest ran here; asked of the primary of a lost guest, and of one with autostart that is off
 }
 
 // Care is what a host does so that there is one copy of a protected guest, beside its own part in the
@@ -44,7 +44,8 @@ type Care struct {
 //
 // A lost guest with autostart is started when its host has booted, as libvirt would have done. So the cluster is told of that.
 //
-// A protection ends when its guest is shut down. If the guest is started again, people are told that it is not protected.
+// The cluster is told when a guest that is off was started, or undefined, which ends its protection. If a protection has ended with a
+// shutdown and the guest is started again, people are told that it is not protected.
 func CareOf(node, name string, s core.State, here Local) Care {
 	p, protected := s.Protections[name]
 	if !protected {
@@ -63,7 +64,11 @@ func CareOf(node, name string, s core.State, here Local) Care {
 		c.Tell = core.AutostartNoted
 	case slices.Contains(p.Copies, node): // it is the guest now
 		c.Tell = core.CopyGone
-	case p.Phase == core.Lost && here.Booted && !p.Booted:
+	case p.Phase == core.Off && here.UUID == "":
+		c.Tell = core.Unprotect
+	case p.Phase == core.Off && here.Stray:
+		c.Tell = core.Started
+	case here.Booted && !p.Booted && (p.Phase == core.Lost || p.Phase == core.Off):
 		c.Tell = core.HostBooted
 	case p.Phase == core.Solo && here.Suspended && !p.Suspended:
 		c.Tell = core.Suspended

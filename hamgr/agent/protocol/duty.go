@@ -26,7 +26,7 @@ type Duty int
 const (
 	Stop    Duty = iota // leave everything as it is
 	Keep                // another node is to restore the guest: this copy is kept, and not heard, until it has
-	Release             // the protection is over: the guest gets its network back
+	Release             // the protection is over, or the guest is off: nothing stays before its network
 	Fence               // another node owns the guest: cut the output of this copy, and end it
 	Tell                // tell the cluster what became of the guest and of its session: see AfterSession
 	Session             // send checkpoints to the backup until something fails
@@ -56,6 +56,8 @@ func DutyOf(node string, o core.Protection, adopting bool, g Guest) Duty {
 			return Tell
 		}
 		return Open
+	case core.Off:
+		return Release
 	case core.Recovering:
 		if o.ColdStart {
 			return Start
@@ -101,8 +103,11 @@ type Leftover struct {
 func Has(node string, p core.Protection) bool { return p.Primary == node || p.Former == node }
 
 // Begins says that node, which does nothing about a guest yet, is to look after it. One that is lost needs that only if another host may
-// have its copy, or if an earlier process may have left one here (adopt).
+// have its copy, or if an earlier process may have left one here (adopt). Of one that is off, CareOf notices the start.
 func Begins(node string, p core.Protection, adopt bool) bool {
+	if p.Phase == core.Off {
+		return false
+	}
 	return Has(node, p) && (p.Phase != core.Lost || p.Former != "" || adopt)
 }
 
@@ -134,7 +139,7 @@ func AfterSession(o core.Protection, g Guest, cause string) core.Command {
 	c := core.Command{Domain: o.Domain, Generation: o.Generation, Cause: cause}
 	switch {
 	case g == Ended:
-		c.Kind, c.Cause = core.Unprotect, "the guest was shut down"
+		c.Kind, c.Cause = core.ShutDown, "the guest was shut down"
 	case g == Panicked && o.Mode == core.ModeRestart && o.Phase == core.Protected:
 		c.Kind, c.Cause, c.CannotEmit = core.FailOver, "the kernel of "+o.Domain+" panicked on "+o.Primary, true
 	case g == Panicked: // its replica is from a moment before, and would panic too
@@ -172,8 +177,11 @@ func AfterRestore(o core.Protection, g Guest) core.Command {
 // runs here.
 func NotRestored(o core.Protection, cause string, stopped bool) core.Command {
 	c := core.Command{Kind: core.MarkLost, Domain: o.Domain, Generation: o.Generation, Cause: cause, Stopped: stopped}
-	if o.Former != "" && stopped {
+	switch {
+	case o.Former != "" && stopped:
 		c.Kind = core.GiveBack
+	case o.Starting && stopped:
+		c.Kind, c.Stopped = core.ShutDown, false
 	}
 	return c
 }

@@ -64,7 +64,7 @@ func TestADeadGuestIsNotLeftAlone(t *testing.T) {
 		{core.Protected, Crashed, core.FailOver},
 		{core.Syncing, Crashed, core.MarkLost},
 		{core.Solo, Crashed, core.MarkLost},
-		{core.Protected, Ended, core.Unprotect},
+		{core.Protected, Ended, core.ShutDown},
 		{core.Protected, Panicked, core.MarkLost},
 	} {
 		got := AfterSession(order(c.phase), c.guest, "why")
@@ -85,7 +85,7 @@ func TestAGuestOfDisks(t *testing.T) {
 		Crashed:  {Kind: core.FailOver, CannotEmit: true},
 		Panicked: {Kind: core.FailOver, CannotEmit: true},
 		Left:     {Kind: core.FailOver, CannotEmit: true, Planned: true},
-		Ended:    {Kind: core.Unprotect},
+		Ended:    {Kind: core.ShutDown},
 		Running:  {Kind: core.GoSolo},
 	} {
 		got := AfterSession(o, guest, "why")

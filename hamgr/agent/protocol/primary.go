@@ -239,6 +239,9 @@ func (p *Primary) bootsOwnDisks(o core.Protection) bool {
 // start starts a lost guest from its definition, unless it runs here after all.
 func (p *Primary) start(o core.Protection) (core.Command, bool) {
 	c := core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: "started again; its memory is lost, unless libvirt had saved it"}
+	if o.Starting {
+		c.Cause = "it was started"
+	}
 	if !p.Machine.MayStart() {
 		return c, false
 	}

@@ -26,6 +26,9 @@ const (
 // Admit says whether node is to take replica r, by a state not older than the primary's.
 func Admit(node string, s core.State, r Replica) Refusal {
 	p, ok := s.Protections[r.Domain]
+	if p.Phase == core.Off { // the last writes
+		p.Backup = p.Keeper
+	}
 	switch {
 	case !ok || p.Backup != node || p.UUID != r.UUID:
 		return NotMine

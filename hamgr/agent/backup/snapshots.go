@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// maxSnapshots bounds those of one host: each adds to the commits of its guest.
+const maxSnapshots = 16
+
+// snapshot is one of a replica's disks, which hamgr backup reads.
+type snapshot struct {
+	*storage.Snapshot
+	hello wire.Hello
+	lease *time.Timer
+	own   *storage.Disks // of a guest that is off, which has no standby; else nil
+
+	reading sync.Mutex                // held during a request; guards under
+	under   map[int]*domain.OpenImage // the backing images of overlays, by disk
+}
+
+// Snapshot begins one of the replica that this host has of a guest in the present generation of p.
+func (b *Backups) Snapshot(p core.Protection) (client.Snapshot, error) {
+	s := &snapshot{under: map[int]*domain.OpenImage{}}
+	out := client.Snapshot{ID: rand.Text(), Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: client.CrashConsistent}
+	b.dirs.Lock() // no session takes the disks of a guest that is off before endSnapshots can see this one
+	defer b.dirs.Unlock()
+	disks, err := b.disksOf(p, s)
+	if err == nil {
+		s.Snapshot, err = disks.Snapshot()
+	}
+	if err == nil {
+		err = b.addSnapshot(out.ID, s)
+	}
+	if err != nil {
+		s.close()
+		return out, err
+	}
+	if s.own != nil {
+		out.Consistency = client.WasOff
+	}
+	for _, d := range s.hello.Disks {
+		if !domain.IsBeside(d.Target) { // these come last
+			out.Disks = append(out.Disks, client.SnapshotDisk{Target: d.Target, Size: d.Size})
+		}
+	}
+	out.XML, out.Firmware = s.hello.DomainXML, (*client.Firmware)(s.hello.Firmware)
+	return out, nil
+}
+
+// disksOf also tells the snapshot whose they are.
+func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks, err error) {
+	switch standby := b.of(p.Domain); {
+	case p.Phase == core.Protected && standby != nil && standby.hello.Generation == p.Generation:
+		s.hello = standby.now()
+		return standby.disks, nil
+	case p.Phase != core.Off || standby != nil:
+		return nil, fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
+	}
+	dir, _ := newestSpare(b.node.DisksOf(p.Domain, p.UUID))
+	if s.hello, err = helloIn(dir); err != nil || s.hello.Generation != p.Generation {
+		return nil, errors.Join(fmt.Errorf("%s does not have the disks that %s had at its shutdown", b.node.Name, p.Domain), err)
+	}
+	s.own, err = storage.LeftDisks(dir, s.hello.Session, s.hello.Disks)
+	return s.own, err
+}
+
+func (b *Backups) addSnapshot(id string, s *snapshot) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.snapshots) >= maxSnapshots {
+		return fmt.Errorf("%d backups read from %s already", maxSnapshots, b.node.Name)
+	}
+	b.snapshots[id] = s
+	s.lease = time.AfterFunc(client.SnapshotLease, func() { b.endSnapshots(func(other *snapshot) bool { return other == s }) })
+	return nil
+}
+
+// endSnapshots returns when nothing more can be read from them.
+func (b *Backups) endSnapshots(which func(*snapshot) bool) {
+	var ended []*snapshot
+	b.mu.Lock()
+	for id, s := range b.snapshots {
+		if which(s) {
+			delete(b.snapshots, id)
+			ended = append(ended, s)
+		}
+	}
+	b.mu.Unlock()
+	for _, s := range ended {
+		s.close()
+	}
+}
+
+// endSnapshotsOf is called before the disks of a guest that was off are written to again.
+func (b *Backups) endSnapshotsOf(name string) {
+	b.endSnapshots(func(s *snapshot) bool { return s.own != nil && s.hello.Domain == name })
+}
+
+func (s *snapshot) close() {
+	if s.lease != nil {
+		s.lease.Stop()
+	}
+	if s.Snapshot != nil {
+		s.Close()
+	}
+	if s.own != nil {
+		_ = s.own.Close() // they stay
+	}
+	go func() { // a request may wait for shared storage
+		s.reading.Lock()
+		defer s.reading.Unlock()
+		for _, image := range s.under {
+			image.Close()
+		}
+		s.under = nil
+	}()
+}
+
+// ReadSnapshot returns blocks or their checksums, one after another.
+func (b *Backups) ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (data client.Octets, err error) {
+	b.mu.Lock()
+	s := b.snapshots[id]
+	b.mu.Unlock()
+	switch {
+	case s == nil:
+		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or nobody read it for %v", b.node.Name, client.SnapshotLease)
+	case len(q.Blocks) > client.MaxBlocks || q.Sums > client.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
+		return nil, client.Failure(client.CodeBadRequest, "", "a read is of one disk, and has %d blocks and %d checksums at most", client.MaxBlocks, client.MaxSums)
+	case q.End:
+		b.endSnapshots(func(other *snapshot) bool { return other == s })
+		return nil, nil
+	}
+	s.lease.Reset(client.SnapshotLease)
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)
+	if err != nil {
+		return nil, err
+	}
+	var buf [storage.Block]byte
+	data = slices.Grow(data, len(q.Blocks)*storage.Block)
+	for i := uint64(0); i < q.Sums && err == nil; i++ {
+		var block []byte
+		block, err = s.Read(&buf, q.Disk, q.First+i, under)
+		sum := wire.SumOf(block)
+		data = append(data, sum[:]...)
+	}
+	for i := 0; i < len(q.Blocks) && err == nil; i++ {
+		var block []byte
+		block, err = s.Read(&buf, q.Disk, q.Blocks[i], under)
+		data = append(data, block...)
+	}
+	if err != nil {
+		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: %v", b.node.Name, err)
+	}
+	return data, nil
+}
+
+// backing opens the shared image under an overlay when it is first needed. Nobody writes to it while the guest is protected.
+func (s *snapshot) backing(ctx context.Context, host *domain.Host, disk int) (io.ReaderAt, error) {
+	d := s.hello.Disks[disk]
+	switch {
+	case d.Backing == nil:
+		return nil, nil
+	case s.under == nil:
+		return nil, storage.ErrReplicaEnded
+	case s.under[disk] != nil:
+		return s.under[disk], nil
+	}
+	images, err := host.OpenImages(context.WithoutCancel(ctx), backingReadLimit, mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
+	if err != nil {
+		return nil, err
+	}
+	s.under[disk] = images[0]
+	return images[0], nil
+}
+
+// backingReadLimit bounds one read of a shared image, for which only the backup waits.
+const backingReadLimit = 30 * time.Second

@@ -1,0 +1,148 @@
+package primary
+
+import (
+	"context"
+	"crypto/rand"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A guest that shuts down writes after its last checkpoint. These writes must not reach a replica from which it could still be restored
+// (invariant I4). So they are kept until the cluster has agreed that the guest is off, and go to the backup in a session of their own.
+
+// lastWritesTimeout bounds that session, in which the backup flushes its disks.
+const lastWritesTimeout = 30 * time.Second
+
+// lastWrites are what a replica lacks when its guest's QEMU has ended.
+type lastWrites struct {
+	of      *session
+	since   wire.Moment // the last commit
+	writes  []wire.DiskWrite
+	images  []image // the guest's files afterwards
+	certain bool    // nobody else had written to them then
+}
+
+// exits reports whether QEMU has ended while its mirrors were served. A QEMU that has closed them is given a moment.
+func (d *disks) exits() bool {
+	qemu := d.session.qemu
+	if qemu == nil || d.atExit == nil {
+		return false
+	}
+	closed := !slices.ContainsFunc(d.conns, func(c *net.UnixConn) bool { return nbd.Alive(c) == nil })
+	return qemu.HasEnded() || closed && exitsWithin(d.lifetime, qemu, exitTimeout)
+}
+
+// watchExit looks at the guest's images as soon as QEMU has ended. It sends them if libvirt had not reported that end yet, because
+// tools wait for the report before they change an image.
+func (d *disks) watchExit() <-chan []image {
+	s, found := d.session, make(chan []image, 1)
+	go func() {
+		defer close(found)
+		select {
+		case <-s.exited():
+		case <-s.ctx.Done():
+			if !exitsWithin(d.lifetime, s.qemu, exitTimeout) {
+				return
+			}
+		}
+		if images := imagesOf(s.volumes); domain.TakenForRunning(d.domain, s.info.PID) {
+			found <- images
+		}
+	}()
+	return found
+}
+
+// keepLastWrites is called when no mirror is served any more.
+func (d *disks) keepLastWrites() {
+	epoch, writes, ok := d.queue.uncommitted()
+	if !ok {
+		return
+	}
+	d.last = &lastWrites{of: d.session, since: wire.Moment{Session: d.marks.session, Epoch: epoch}, writes: writes}
+	select {
+	case d.last.images, d.last.certain = <-d.atExit:
+	case <-time.After(closeDelay * 10): // storage that hangs must not delay a failover
+	}
+}
+
+// sendLastWrites completes the replica of a guest that is off, and tells the cluster.
+func (j *Job) sendLastWrites() {
+	o, last := j.Order(), j.disks.last
+	if o == nil || last == nil || o.Phase != core.Off || o.Generation != last.of.initial.Generation+1 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(j.lifetime, lastWritesTimeout)
+	defer cancel()
+	note := imagesNote{Session: rand.Text(), Images: last.images, Certain: last.certain}
+	if !last.certain {
+		note.Images = imagesOf(last.of.volumes)
+	}
+	err := note.save(j.node, o.UUID)
+	if err == nil {
+		err = last.send(ctx, j.node, *o, note.Session)
+	}
+	if err != nil {
+		j.log.Warn("the replica lacks the guest's last writes until it runs again", "err", err)
+		return
+	}
+	j.log.Info("the backup has the guest's last writes", "writes", len(last.writes))
+	if info, err := j.node.Libvirt.Inspect(ctx, j.domain); err == nil && info.IsOff() { // else it writes again
+		_ = j.node.Tell(ctx, core.Command{Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation, Spare: &core.Spare{Node: o.Keeper, Complete: true}})
+	}
+}
+
+func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, session string) error {
+	state := n.Cluster.State()
+	hello := wire.Hello{
+		Domain: o.Domain, UUID: o.UUID, Primary: o.Primary, Generation: o.Generation, RaftIndex: state.Index, DomainXML: l.definition(ctx, n),
+		MemoryBytes: l.of.info.MemoryBytes, Disks: node.WireDisks(l.of.volumes), Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
+	}
+	var err error
+	if hello.Firmware, err = domain.ReadFirmware(l.of.info.Domain); err != nil {
+		return err
+	}
+	conn, err := n.Endpoint.Dial(ctx, transport.Checkpoint, state.Nodes[l.of.initial.Backup].Addr)
+	if err != nil {
+		return err
+	}
+	sender := wire.NewSender(conn)
+	defer sender.Close()
+	if _, err := sender.Hello(ctx, hello); err != nil {
+		return err
+	}
+	if err := sender.Disk(ctx, 1, l.writes); err != nil {
+		return err
+	}
+	end := wire.NewCheckpoint()
+	end.Reset(1)
+	end.DiskWrites = uint64(len(l.writes))
+	if err := sender.End(ctx, end); err != nil {
+		return err
+	}
+	_, err = sender.WaitCommit(ctx)
+	return err
+}
+
+// definition is the one that the guest's next start would take, unless that has other disks than the replica.
+func (l *lastWrites) definition(ctx context.Context, n *node.Node) string {
+	targets := func(i domain.Info) (list []string) {
+		for _, disk := range guestxml.WritableDisks(i.Domain) {
+			list = append(list, disk.Target.Dev)
+		}
+		return list
+	}
+	was := l.of.info
+	if now, err := n.Libvirt.Inspect(ctx, was.Name); err == nil && now.UUID == was.UUID && slices.Equal(targets(now), targets(was)) {
+		return now.XML
+	}
+	return was.XML
+}
