@@ -47,7 +47,7 @@ func (a *app) root() *cobra.Command {
 			sub.AddCommand(a.setAddress())
 		}
 	}
-	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), a.user(), a.state(), a.release(), a.chaos(), a.manual())
+	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), a.user(), a.state(), a.release(), a.backup(), a.chaos(), a.manual())
 	return c
 }
 

@@ -62,6 +62,13 @@ type exitStatus struct {
 	error
 }
 
+func (e *exitStatus) Error() string {
+	if e.error == nil {
+		return fmt.Sprint("exit status ", e.status)
+	}
+	return e.error.Error()
+}
+
 // fail prints an error of a command on one line, and what to do about it on another.
 func (a *App) fail(err error, command string) int {
 	if ended, ok := errors.AsType[*exitStatus](err); ok {

@@ -27,6 +27,11 @@ func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, lim
 				"%v; --%s cannot be changed then", protected, flag)
 		}
 	}
+	return a.changeOptions(cmd, q, wait, limit, protected)
+}
+
+func (a *App) changeOptions(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration, protected error) error {
+	given := cmd.Flags().Changed
 	c := client.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe}
 	if given("mode") {
 		c.Mode = q.Mode

@@ -39,7 +39,7 @@ func TestUsage(t *testing.T) {
 	n := newNode(t)
 	n.Want(t, 2, "", "unknown command", "dance")
 	n.Want(t, 2, "", "unknown flag: --fast\n  see hamgr protect --help", "protect", "x", "--fast")
-	n.Want(t, 2, "", "accepts 1 arg", "protect")
+	n.Want(t, 2, "", "requires at least 1 arg", "protect")
 	n.Want(t, 2, "", "unknown command", "node", "lisst")
 	n.Want(t, 2, "", "unknown output \"xml\"\n  use -o table", "status", "-o", "xml")
 	n.Want(t, 2, "", "an epoch of 500µs; give whole", "protect", "x", "--epoch", "500us")
@@ -187,7 +187,7 @@ func TestMoveAndStart(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{there}
 	n.Want(t, 3, "", "there is no host \"h9\"\n  hamgr node list has the names\n", "move", "web1", "h9")
 	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Capital letters count\n", "status", "Web1")
-	n.Want(t, 4, "", "web1 cannot move to h3: it runs on h1, and its replica is on h2\n  for a replica on another host, run hamgr unprotect web1", "move", "web1", "h3")
+	n.Want(t, 4, "", "web1 cannot move to h3: it runs on h1, and its replica is on h2\n  upgrade hamgr on all hosts first", "move", "web1", "h3")
 	n.Want(t, 4, "", "web1 is not lost: it is protected on h1\n", "start", "web1")
 	n.Want(t, 3, "", "web2 is not protected", "start", "web2")
 	if n.Count("POST") > 0 {
@@ -376,7 +376,7 @@ func TestCompletion(t *testing.T) {
 	s.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}, {Node: core.Node{Name: "h2"}}}
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/guests"] = []any{[]client.HostGuest{{Domain: "web1", Running: true, Protected: true}, {Domain: "web2", Running: true}, {Domain: "web3"}}}
-	for want, args := range map[string][]string{"web2\n:": {"protect", ""}, "web1\n:": {"move", ""}, "h1\nh2\n": {"protect", "x", "--backup", ""}, "web\n": {"protect", "x", "--anti-affinity", ""},
+	for want, args := range map[string][]string{"web2\nweb3\n:": {"protect", ""}, "web1\n:": {"move", ""}, "h1\nh2\n": {"protect", "x", "--backup", ""}, "web\n": {"protect", "x", "--anti-affinity", ""},
 		"h1\n:": {"manager", "remove", ""}, "h2\n:": {"manager", "add", ""}, "tcp://\nhttp://\n": {"protect", "x", "--probe", ""}} {
 		var out, errOut bytes.Buffer
 		run(t.Context(), append([]string{"__complete", "--url", n.URL}, args...), &out, &errOut)

@@ -1,7 +1,11 @@
 package command
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -54,11 +58,11 @@ func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	var all []client.HostGuest
-	if len(args) == 0 && a.Client().Do(ctx, http.MethodGet, "/v1/guests", nil, &all) != nil {
+	if a.Client().Do(ctx, http.MethodGet, "/v1/guests", nil, &all) != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
 	for _, g := range all {
-		if g.Running && !g.Protected {
+		if !g.Protected && !slices.Contains(args, g.Domain) {
 			names = append(names, g.Domain)
 		}
 	}
@@ -94,4 +98,32 @@ func (a *App) complete(cmd *cobra.Command, names func(client.Status) []string) (
 		return nil, cobra.ShellCompDirectiveError
 	}
 	return names(s), cobra.ShellCompDirectiveNoFileComp
+}
+
+// each does something for several guests, one after another. A failure does not keep the others from their turn, and the first one gives
+// the exit code. With -o json the results are one list.
+func (a *App) each(cmd *cobra.Command, guests []string, do func(a *App, guest string) error) error {
+	if len(guests) == 1 {
+		return do(a, guests[0])
+	}
+	results, status := []json.RawMessage{}, 0
+	for _, guest := range guests {
+		one, result := *a, &bytes.Buffer{}
+		if a.format == "json" {
+			one.Out = result
+		}
+		err := do(&one, guest)
+		if cmd.Context().Err() != nil {
+			return cmp.Or(err, cmd.Context().Err())
+		}
+		if err != nil {
+			status = cmp.Or(status, a.fail(err, cmd.CommandPath()))
+		} else if result.Len() > 0 {
+			results = append(results, result.Bytes())
+		}
+	}
+	if err := a.Print(results, func(io.Writer) {}); err != nil || status == 0 {
+		return err
+	}
+	return &exitStatus{status, nil}
 }

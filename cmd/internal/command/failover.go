@@ -32,10 +32,12 @@ does not answer. Without --now it does the same as hamgr move, or as hamgr start
 }
 
 func (a *App) move() *cobra.Command {
-	return a.relocation(&client.FailoverRequest{}, &cobra.Command{
-		Use: "move <guest> [<host>]", GroupID: "Guests", Short: "Move a guest to its backup while it runs", Args: cobra.RangeArgs(1, 2),
-		Long: `Move a guest to its backup while it runs. Its host hands it over at a checkpoint, so no packet and no state is lost. If you name a host,
-the guest moves only if its replica is there.`,
+	var q client.FailoverRequest
+	return a.relocation(&q, &cobra.Command{
+		Use: "move <guest> [<host>]", GroupID: "Guests", Short: "Move a guest to another host while it runs", Args: cobra.RangeArgs(1, 2),
+		Long: `Move a guest to its backup while it runs. Its host hands it over at a checkpoint, so no packet and no state is lost.
+
+If you name another host, that gets the replica first. The guest has no other one during this copy.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.Client().Status(cmd.Context())
@@ -50,11 +52,16 @@ the guest moves only if its replica is there.`,
 				return client.Failure(client.CodeNotFound, "hamgr node list has the names", "there is no host %q", args[1])
 			case p.Phase == core.Lost:
 				return client.Failure(client.CodeConflict, "hamgr start "+name+" starts it", "%s is lost, and does not run", p.Domain)
+			case p.Phase == core.Off:
+				return client.Failure(client.CodeConflict, "hamgr start "+name+" starts it", "%s is off, and only a guest that runs can move", p.Domain)
 			case len(args) > 1 && args[1] != p.Backup:
-				return client.Failure(client.CodeConflict, "for a replica on another host, run hamgr unprotect "+name+" and hamgr protect "+name+" --backup HOST",
-					"%s cannot move to %s: it runs on %s, and its replica is on %s", p.Domain, args[1], p.Primary, cmp.Or(p.Backup, "no host"))
-			case p.Mode == core.ModeRestart:
-				return Confirm(cmd, "%s is rebooted on %s if QEMU cannot migrate it while it runs.", p.Domain, p.Backup)
+				if slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }) { // it would move the guest to its backup
+					return client.Failure(client.CodeConflict, "upgrade hamgr on all hosts first", "%s cannot move to %s: it runs on %s, and its replica is on %s", p.Domain, args[1], p.Primary, cmp.Or(p.Backup, "no host"))
+				}
+				q.To = args[1]
+			}
+			if p.Mode == core.ModeRestart {
+				return Confirm(cmd, "%s is rebooted on %s if QEMU cannot migrate it while it runs.", p.Domain, cmp.Or(q.To, p.Backup))
 			}
 			return nil
 		},
@@ -64,8 +71,10 @@ the guest moves only if its replica is there.`,
 func (a *App) start() *cobra.Command {
 	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
-		Use: "start <guest>", GroupID: "Guests", Short: "Start a lost guest from its newest copy", Args: cobra.ExactArgs(1),
-		Long: `Start a lost guest on the host that has its newest copy. If that host does not answer, the guest is not started, and the error names the
+		Use: "start <guest>", GroupID: "Guests", Short: "Start a guest that is off or lost, from its newest copy", Args: cobra.ExactArgs(1),
+		Long: `Start a guest that is off. If its host is down, it is booted on its backup, with every write. Switch that host off before.
+
+Start a lost guest on the host that has its newest copy. If that host does not answer, the guest is not started, and the error names the
 host.
 
 Another host may have a stale copy of its disks: hamgr status says so. With --lose-newer-writes the guest is booted from that copy. It lacks
@@ -73,6 +82,9 @@ every write since then, also those that the guest had acknowledged. Switch its l
 		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			p, err := a.find(cmd.Context(), args[0])
+			if err == nil && p.Phase == core.Off && !q.LoseNewer {
+				return a.confirmElsewhere(cmd, p.Protection)
+			}
 			if err == nil && p.Phase != core.Lost && !q.LoseNewer { // after a power cut it takes some seconds until it counts as lost
 				err = client.Failure(client.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is not lost: it is %s on %s", p.Domain, p.Phase, p.Primary)
 			}
@@ -84,6 +96,16 @@ every write since then, also those that the guest had acknowledged. Switch its l
 	})
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "boot it from a stale copy of its disks, without the writes since then")
 	return c
+}
+
+// confirmElsewhere asks before a guest that is off is booted on its backup: hamgr cannot tell a dead host from one that is cut off.
+func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
+	nodes, err := a.Client().Nodes(cmd.Context())
+	silent := slices.ContainsFunc(nodes, func(n client.NodeStatus) bool { return n.Name == p.Primary && n.State == "silent" })
+	if err != nil || !silent || !p.Spare.Complete {
+		return err
+	}
+	return Confirm(cmd, "%s does not answer, so %s is booted on %s. Nobody must have started it on %[1]s since.", p.Primary, p.Domain, p.Spare.Node)
 }
 
 // confirmLoss is for requests after which the guest lacks something.
@@ -106,9 +128,16 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 		if err := a.Client().Do(cmd.Context(), http.MethodPost, protectionPath(args[0])+"/failover", q, &p); err != nil {
 			return err
 		}
+		if p.Destination != "" && !cmd.Flags().Changed("timeout") {
+			limit += copyLimit
+		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 		defer cancel()
-		p, err := a.waitUntilMoved(ctx, p)
+		from := p.Primary
+		p, err := a.waitForDestination(ctx, p)
+		if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
+			p, err = a.waitUntilMoved(ctx, p)
+		}
 		if err != nil {
 			return err
 		}
@@ -116,8 +145,34 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 			fmt.Fprintf(w, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
 		})
 	}
-	c.Flags().DurationVar(&limit, "timeout", 30*time.Second, "how long to wait until it runs there")
+	c.Flags().DurationVar(&limit, "timeout", 30*time.Second, "how long to wait until it runs there; 10m more if that host needs a replica first")
 	return Confirmed(c)
+}
+
+// copyLimit is how long commands wait for a first copy, unless they are told otherwise.
+const copyLimit = 10 * time.Minute
+
+// waitForDestination waits until the host to which a guest is to move has its replica, and the move has begun.
+func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.Protection, error) {
+	from, to := p.Primary, p.Destination
+	if to == "" {
+		return p, nil
+	}
+	fmt.Fprintf(a.ErrOut, "%s: copying %s from %s to %s\n", p.Domain, p.Mode.Copies(), from, to)
+	for q := a.guest(p.Domain); p.Destination != ""; {
+		now, err := q.next(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return p, client.Failure(client.CodeFailed, "it moves when the copy is complete; see hamgr status", "%s has no replica of %s yet", to, p.Domain)
+		case err != nil:
+			return p, err
+		}
+		p = now.Protection
+	}
+	if p.Primary != to && p.Backup != to {
+		return p, client.Failure(client.CodeRefused, "see hamgr events", "%s is %s on %s: %s", p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], to+" could not take it"))
+	}
+	return p, nil
 }
 
 // whyStays says who could not take a guest, or that its primary could not hand it over.
@@ -141,6 +196,8 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 		switch {
 		case p.Phase == core.Lost:
 			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s was lost: %s", p.Domain, p.Reason)
+		case p.Phase == core.Off:
+			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s is off: %s", p.Domain, p.Reason)
 		case p.Primary != from && p.Phase != core.Recovering:
 			return p, nil
 		case p.Primary == from && !p.Moving:

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,15 +25,16 @@ func (a *App) protect() *cobra.Command {
 	var mode, input, loss string
 	var wait bool
 	c := &cobra.Command{
-		Use: "protect <guest>", GroupID: "Guests", Short: "Keep a guest running when its host dies", Args: cobra.ExactArgs(1),
-		Long: `Keep a running guest alive when its host dies.
+		Use: "protect <guest> ...", GroupID: "Guests", Short: "Keep guests running when their host dies", Args: cobra.MinimumNArgs(1),
+		Long: `Keep a guest alive when its host dies. The order holds until hamgr unprotect or virsh undefine: a guest that is shut down, or is off
+now, is protected when it starts.
 
 For a guest that is already protected, this changes the options that are given: --epoch, --max-pause, --mode, --on-loss, --anti-affinity
 and --probe. The other options and the replica stay.`,
-		Example:           "  hamgr protect web1\n  hamgr protect web1 --backup h2 --epoch 10ms\n  hamgr protect web2 --anti-affinity web\n  hamgr protect web1 --probe http://10.0.0.5/ready\n  hamgr protect web1 --wait=false\n  hamgr protect web1 --probe ''     # stop probing its service",
+		Example:           "  hamgr protect web1\n  hamgr protect web1 db1 mail\n  hamgr protect web1 --backup h2 --epoch 10ms\n  hamgr protect web2 --anti-affinity web\n  hamgr protect web1 --probe http://10.0.0.5/ready\n  hamgr protect web1 --probe agent --on-failure restart\n  hamgr protect web1 --wait=false\n  hamgr protect web1 --probe ''     # stop probing its service",
 		ValidArgsFunction: a.completeUnprotected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			q.Domain, q.Mode, q.OnLoss = args[0], core.Mode(mode), core.LossPolicy(loss)
+			q.Mode, q.OnLoss = core.Mode(mode), core.LossPolicy(loss)
 			if cmd.Flags().Changed("epoch") && (epoch < time.Millisecond || epoch%time.Millisecond != 0) { // 0 is the default, and the API would round
 				return client.Failure(client.CodeBadRequest, "25ms is usual", "an epoch of %s; give whole milliseconds", epoch)
 			}
@@ -49,37 +51,12 @@ and --probe. The other options and the replica stay.`,
 			if cmd.Flags().Changed("max-pause") && q.MaxPause == 0 {
 				return client.Failure(client.CodeBadRequest, "10 is usual", "--max-pause 0; give the percentage of its time for which the guest may be paused")
 			}
-			var got client.Protected
-			err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
-			if goesBack(cmd, &err) {
-				q.LoseNewer = true
-				err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
+			if len(args) > 1 && q.Probe != nil && q.Probe.URL != core.AgentProbe {
+				return client.Failure(client.CodeBadRequest, "protect them one by one, or give --probe agent", "--probe %s is the service of one guest", q.Probe.URL)
 			}
-			if errors.Is(err, core.ErrAlreadyProtected) {
-				return a.change(cmd, q, wait, limit, err)
-			}
-			if err != nil {
-				return err
-			}
-			if got.Warning != "" { // last, where it is read
-				defer fmt.Fprintln(a.ErrOut, "warning:", got.Warning)
-			}
-			p := got.Protection
-			if wait {
-				p.Pinned = q.Backup
-				f := follower{App: a, want: p, limit: limit}
-				if p, err = f.run(cmd.Context()); err != nil {
-					return err
-				}
-			}
-			return a.Print(p, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
-				if wait {
-					a.showGain(cmd.Context(), w, p)
-				}
-				if p.OwnNetworks != "" {
-					fmt.Fprintf(w, "Its connections through libvirt's network %s will end when it goes to another host: each host routes there by itself. Attach it to a bridge to keep them.\n", p.OwnNetworks)
-				}
+			return a.each(cmd, args, func(a *App, guest string) error {
+				q.Domain = guest
+				return a.protectOne(cmd, q, wait, limit)
 			})
 		},
 	}
@@ -95,7 +72,7 @@ and --probe. The other options and the replica stay.`,
 	ask.add(c)
 	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false, "also if it runs from older disks than its newest, which stay on their host")
 	f.BoolVar(&wait, "wait", true, "wait until the first checkpoint is committed")
-	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait; the copy continues after that")
+	f.DurationVar(&limit, "timeout", copyLimit, "how long to wait; the copy continues after that")
 	_ = c.RegisterFlagCompletionFunc("backup", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("anti-affinity", a.completeGroups)
 	_ = c.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
@@ -104,10 +81,71 @@ and --probe. The other options and the replica stay.`,
 	return c
 }
 
+func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration) error {
+	ctx := cmd.Context()
+	var got client.Protected
+	err := a.Client().Do(ctx, http.MethodPost, "/v1/protections", q, &got)
+	if goesBack(cmd, &err) {
+		q.LoseNewer = true
+		err = a.Client().Do(ctx, http.MethodPost, "/v1/protections", q, &got)
+	}
+	if errors.Is(err, core.ErrAlreadyProtected) {
+		return a.change(cmd, q, wait, limit, err)
+	}
+	if err != nil {
+		return err
+	}
+	if got.Warning != "" { // last, where it is read
+		defer fmt.Fprintln(a.ErrOut, "warning:", got.Warning)
+	}
+	p := got.Protection
+	if p.WasOff && backToDefault(cmd, q, p) {
+		return a.changeOptions(cmd, q, wait, limit, core.ErrAlreadyProtected)
+	}
+	if wait && (p.Phase == core.Syncing || !p.WasOff && p.Phase != core.Off) {
+		p.Pinned = cmp.Or(p.Pinned, q.Backup)
+		if p, err = (&follower{App: a, want: p, limit: limit}).run(ctx); err != nil {
+			return err
+		}
+	}
+	return a.Print(p, func(w io.Writer) {
+		if p.Phase == core.Off {
+			fmt.Fprint(w, replicaOf(p))
+			return
+		}
+		fmt.Fprintf(w, "%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
+		if wait {
+			a.showGain(ctx, w, p)
+		}
+		if p.OwnNetworks != "" {
+			fmt.Fprintf(w, "Its connections through libvirt's network %s will end when it goes to another host: each host routes there by itself. Attach it to a bridge to keep them.\n", p.OwnNetworks)
+		}
+	})
+}
+
+// backToDefault reports whether a flag takes an option of a standing order back. A request to protect cannot say that.
+func backToDefault(cmd *cobra.Command, q client.ProtectRequest, p core.Protection) bool {
+	for flag, differs := range map[string]bool{
+		"mode":          q.Mode == core.Buffer && p.Mode != core.Buffer,
+		"on-loss":       q.OnLoss == core.OnLossStop && p.OnLoss == core.OnLossRestart,
+		"probe":         q.Probe == nil && p.Probe.URL != "",
+		"anti-affinity": q.AntiAffinity == "" && p.AntiAffinity != "",
+	} {
+		if differs && cmd.Flags().Changed(flag) {
+			return true
+		}
+	}
+	return false
+}
+
 func (a *App) unprotect() *cobra.Command {
-	force := false
+	force, dir := false, ""
 	cmd := &cobra.Command{
-		Use: "unprotect <guest>", GroupID: "Guests", Short: "End the protection of a guest, which keeps running", Args: cobra.ExactArgs(1), Example: "  hamgr unprotect web1",
+		Use: "unprotect <guest>", GroupID: "Guests", Short: "End the protection of a guest, which keeps running", Args: cobra.ExactArgs(1), Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
+		Long: `End the protection of a guest, which keeps running.
+
+After a failover or a move a guest runs from raw files in hamgr's disk_dir. With --disks they go to a directory of its host while it runs, with the
+names and the format that they had. No file there is replaced.`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
@@ -119,17 +157,35 @@ func (a *App) unprotect() *cobra.Command {
 					return err
 				}
 			}
+			if dir != "" { // what is wrong with it is known while the guest is still protected
+				if _, err := a.Client().MoveDisks(cmd.Context(), args[0], client.DiskMoveRequest{Dir: dir, Plan: true}); err != nil {
+					return err
+				}
+			}
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, &p); err != nil {
 				return err
 			}
+			var moved client.DiskMove
+			if dir != "" {
+				var err error
+				if moved, err = a.moveDisks(cmd.Context(), p.Domain, dir); err != nil {
+					return fmt.Errorf("%s is no longer protected, but: %w", p.Domain, err)
+				}
+			}
 			return a.Print(p, func(w io.Writer) {
 				fmt.Fprintln(w, p.Domain, "is no longer protected")
+				if dir != "" {
+					showMoved(w, moved)
+				} else if p.Disks {
+					a.showOwnDisks(cmd.Context(), w, p.Domain)
+				}
 				if p.Shared != "" && !p.CopyShared {
 					fmt.Fprintf(w, "What it has written to %s is being merged into the shared images. Until virsh domblklist shows those again, it needs its host.\n", p.Shared)
 				}
 			})
 		},
 	}
+	cmd.Flags().StringVar(&dir, "disks", "", "move its disks out of hamgr's disk_dir, into this directory of its host")
 	cmd.Flags().BoolVar(&force, "force", false, "also while its host is unreachable; this deletes the replica, which may be the only copy")
 	return Confirmed(cmd)
 }
@@ -139,21 +195,28 @@ type probeFlags struct {
 	url               string
 	interval, timeout time.Duration
 	failures          int
+	onFailure         string
+	restartAfter      time.Duration
+	restarts          int
 }
 
 func (p *probeFlags) add(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&p.url, "probe", "", "ask the guest's service from its host, tcp://10.0.0.5:80 or http://10.0.0.5/ready, and raise an alarm when it does not answer; nothing else is done, as the replica is a copy of the guest (default: do not ask)")
+	f.StringVar(&p.url, "probe", "", "ask the guest from its host, by tcp://10.0.0.5:80, http://10.0.0.5/ready or agent, and raise an alarm when it does not answer (default: do not ask)")
+	f.StringVar(&p.onFailure, "on-failure", "alarm", "when the probe fails: alarm, or restart, which also resets the guest")
+	f.DurationVar(&p.restartAfter, "restart-after", 2*time.Minute, "how long the guest has not answered before it is reset; give more than its reboot takes")
+	f.IntVar(&p.restarts, "max-restarts", 3, "how often it is reset within an hour at most")
+	_ = c.RegisterFlagCompletionFunc("on-failure", cobra.FixedCompletions([]string{"alarm", "restart"}, cobra.ShellCompDirectiveNoFileComp))
 	f.DurationVar(&p.interval, "probe-interval", 2*time.Second, "time between two probes")
 	f.DurationVar(&p.timeout, "probe-timeout", 0, "how long a probe waits for the answer (default: 1s, or eight epochs if that is more)")
 	f.IntVar(&p.failures, "probe-failures", 3, "how many probes fail in a row before the alarm")
-	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://"}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
+	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://", core.AgentProbe}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }
 
 // request is nil where no probe was asked for.
 func (p *probeFlags) request(c *cobra.Command) (*client.ProbeRequest, error) {
 	if p.url == "" {
-		for _, flag := range []string{"probe-interval", "probe-timeout", "probe-failures"} {
+		for _, flag := range []string{"probe-interval", "probe-timeout", "probe-failures", "on-failure", "restart-after", "max-restarts"} {
 			if c.Flags().Changed(flag) {
 				return nil, client.Failure(client.CodeBadRequest, "say what to ask, with --probe", "--%s without --probe", flag)
 			}
@@ -163,7 +226,16 @@ func (p *probeFlags) request(c *cobra.Command) (*client.ProbeRequest, error) {
 	if p.interval%time.Millisecond != 0 || p.timeout%time.Millisecond != 0 || p.interval <= 0 || p.failures <= 0 {
 		return nil, client.Failure(client.CodeBadRequest, "2s, 1s and 3 are usual", "a probe every %v that waits for %v and counts after %d failures; give whole milliseconds, and more than none", p.interval, p.timeout, p.failures)
 	}
-	return &client.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}, nil
+	q := &client.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}
+	switch given := c.Flags().Changed; {
+	case p.onFailure == "alarm" && (given("restart-after") || given("max-restarts")):
+		return nil, client.Failure(client.CodeBadRequest, "give --on-failure restart, too", "--restart-after and --max-restarts are for a guest that is restarted")
+	case p.restartAfter < time.Second || p.restarts <= 0:
+		return nil, client.Failure(client.CodeBadRequest, "2m and 3 are usual", "a restart after %v, %d times an hour; give 1s or more, and more than none", p.restartAfter, p.restarts)
+	case p.onFailure != "alarm":
+		q.OnFailure, q.RestartAfterMS, q.Restarts = p.onFailure, int(p.restartAfter.Milliseconds()), p.restarts
+	}
+	return q, nil
 }
 
 // follower shows the first copy's progress. A first copy that fails goes to the next backup
@@ -230,7 +302,9 @@ func (f *follower) question() *question[client.FirstCopy] {
 
 func (f *follower) undo(ctx context.Context, cause string) error {
 	advice := "it keeps running, unprotected"
-	if err := f.Client().Do(ctx, http.MethodDelete, protectionPath(f.want.Domain), nil, nil); err != nil && exitCode(err) != 3 {
+	if f.want.WasOff { // the order was in force before
+		advice = "it keeps running, and hamgr tries again; see hamgr explain " + shell.Arg(f.want.Domain)
+	} else if err := f.Client().Do(ctx, http.MethodDelete, protectionPath(f.want.Domain), nil, nil); err != nil && exitCode(err) != 3 {
 		advice = fmt.Sprintf("end the attempt with hamgr unprotect %s, which failed now: %v", shell.Arg(f.want.Domain), err)
 	}
 	return client.Failure(client.CodeRefused, advice, "%s could not be protected by %s: %s", f.want.Domain, f.want.Backup, cause)

@@ -37,7 +37,7 @@ func (a *App) solo() *cobra.Command {
 disks, take snapshots, attach and detach devices, resize disks. If the host dies in that time, the guest is lost.
 
 With a command, that runs as soon as there are no checkpoints, and the guest is protected again when it has ended. The exit status is the command's,
-or 125 if hamgr could not run it. On a guest that is not protected, the command just runs: scripts need not know.
+or 125 if hamgr could not run it. On a guest that is off or not protected, the command just runs: scripts need not know.
 
 Without a command, the replica is resumed after --for, or by hamgr protect, as soon as no backup of the disks is running. Only the writes since then are copied.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
@@ -79,8 +79,8 @@ const notRun = 125
 // whileSolo runs a command while QEMU makes no checkpoints of a guest.
 func (a *App) whileSolo(ctx context.Context, domain string, command []string, seconds int, limit time.Duration) error {
 	now, err := a.find(ctx, domain)
-	if exitCode(err) == 3 {
-		return a.runHere(ctx, command)
+	if exitCode(err) == 3 || now.Phase == core.Off {
+		return a.RunHere(ctx, command)
 	}
 	if err == nil && now.Alone.IsZero() { // else it is its user's to end
 		defer func() {
@@ -96,13 +96,14 @@ func (a *App) whileSolo(ctx context.Context, domain string, command []string, se
 	if err != nil {
 		return &exitStatus{notRun, err}
 	}
-	return a.runHere(ctx, command)
+	return a.RunHere(ctx, command)
 }
 
 // commandEnd is how long an interrupted command may take to end.
 const commandEnd = 30 * time.Second
 
-func (a *App) runHere(ctx context.Context, command []string) error {
+// RunHere runs a user's command. Its failure gives the exit status.
+func (a *App) RunHere(ctx context.Context, command []string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, a.ErrOut
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandEnd
@@ -126,7 +127,8 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 	defer cancel()
 	for q := a.guest(p.Domain); ; {
 		now, err := q.next(ctx)
-		if err == nil && now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session {
+		alone := now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session
+		if err == nil && (alone || now.Phase == core.Off) {
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
@@ -139,7 +141,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 func (a *App) endSolo(ctx context.Context, domain string, wait bool, limit time.Duration) (p core.Protection, err error) {
 	order, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // an interrupted command has begun it
 	defer cancel()
-	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait {
+	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait || p.Phase == core.Off {
 		return p, err
 	}
 	if err := a.waitProtected(ctx, domain, limit); err != nil {
@@ -152,6 +154,9 @@ func (a *App) endSolo(ctx context.Context, domain string, wait bool, limit time.
 func replicaOf(p core.Protection) string {
 	if p.Phase == core.Protected {
 		return fmt.Sprintf("%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
+	}
+	if p.Phase == core.Off {
+		return fmt.Sprintf("%s is off on %s, and is protected when it starts\n", p.Domain, p.Primary)
 	}
 	return p.Domain + " gets a replica now\n"
 }

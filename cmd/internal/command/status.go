@@ -152,7 +152,9 @@ func protections(w io.Writer, s everything, wide bool) {
 		if x := p.Stats; x != nil && x.ClockProblem != "" && slow(*x) >= slowMatters {
 			notes = append(notes, fmt.Sprintf("the clock of %s loses up to %.1f s a minute: install qemu-guest-agent in it, or chrony", p.Domain, slow(*x)))
 		}
-		if p.Phase != core.Protected && p.Reason != "" {
+		if p.Phase == core.Off {
+			notes = append(notes, fmt.Sprintf("%s is off, and is protected again when it starts; without %s, %s", p.Domain, p.Primary, p.OffAdvice()))
+		} else if p.Phase != core.Protected && p.Reason != "" {
 			notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
 		}
 		if p.Phase == core.Lost {
@@ -277,7 +279,9 @@ func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
 		rows = append(rows, []string{"refused by", n + ": " + p.Refused[n]})
 	}
-	if x := p.Stats; x == nil {
+	if x := p.Stats; p.Phase == core.Off {
+		rows = append(rows, []string{"without " + p.Primary, p.OffAdvice()})
+	} else if x == nil {
 		rows = append(rows, []string{"measured", "nothing: " + p.Primary + " did not answer, or has only begun"})
 	} else if x.Function != nil {
 		rows = append(rows, functionRows(*x)...)
@@ -323,7 +327,11 @@ func probed(p client.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
-	return fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "answers"))
+	text := fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "answers"))
+	if p.Probe.RestartAfter > 0 {
+		text += fmt.Sprintf("; it is reset after %s of silence, and was %d of %d times in the last hour", p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)
+	}
+	return text
 }
 
 func mode(p client.ProtectionStatus) string {

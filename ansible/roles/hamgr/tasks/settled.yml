@@ -9,7 +9,7 @@
     hamgr_status.rc == 0 and
     (hamgr_status.stdout | from_json).index > 0 and
     (hamgr_status.stdout | from_json).nodes | rejectattr('state', 'in', ['alive', 'unknown']) | list | length <= hamgr_unseen | default([]) | length and
-    (hamgr_status.stdout | from_json).protections | default([], true) | rejectattr('phase', 'in', ['protected', 'lost']) | list | length == 0
+    (hamgr_status.stdout | from_json).protections | default([], true) | rejectattr('phase', 'in', ['protected', 'lost', 'off']) | list | length == 0
   retries: "{{ hamgr_patience | int // 2 }}"
   delay: 2
   changed_when: false

@@ -55,6 +55,10 @@ async function untilProtected(name, tell, closed) {
       tell('good', say`${p.backup} has its replica: ${name} is protected.`, backup !== null);
       return true;
     }
+    if (p.phase === 'off') {
+      tell('quiet', say`${name} is off. It is protected when it starts.`, backup !== null);
+      return true;
+    }
     if (p.phase === 'lost') throw new Refusal({message: `${name} is lost: ${ours(p.reason || '')}`, advice: 'Its page says what happens next.'});
     const text = p.backup ? say`${p.backup} gets its replica.` : 'hamgr is looking for a host that can keep its replica.';
     tell('busy', text, backup !== null);
@@ -94,7 +98,7 @@ export function unprotectGuest(name) {
     const p = find(name);
     if (!p) return {title: say`Stop protecting ${name}`, what: [], stamp: 'none', no: 'It is no longer protected.'};
     return {title: say`Stop protecting ${name}`, stamp: stampOf(p), verb: 'Stop protecting it', what: [
-      p.phase === 'lost' ? say`${name} is lost, and hamgr no longer tries to recover it.` : say`${name} keeps running on ${p.primary}.`,
+      p.phase === 'lost' ? say`${name} is lost, and hamgr no longer tries to recover it.` : p.phase === 'off' ? say`${name} is off, and is not protected when it starts.` : say`${name} keeps running on ${p.primary}.`,
       p.backup && say`Its replica on ${p.backup} is deleted.`,
       say`If ${p.primary} dies, ${name} dies with it.`,
       p.shared_disks && !p.copy_shared && say`What it has written to ${p.shared_disks} is merged into the shared images. Until that is done, it needs ${p.primary}.`,
@@ -179,7 +183,7 @@ export function drainHost(name) {
     if (!n || n.drained) return {title: say`Empty ${name}`, what: [], stamp: 'drained', no: 'It is drained already.'};
     const here = guestsOf(known).filter((g) => g.at === name);
     const ready = here.filter((g) => g.p.phase === 'protected');
-    const later = here.filter((g) => g.p.phase && g.p.phase !== 'protected' && g.p.phase !== 'lost');
+    const later = here.filter((g) => g.p.phase && !['protected', 'lost', 'off'].includes(g.p.phase));
     const stay = here.filter((g) => !g.p.phase);
     const replicas = known.status.protections.filter((p) => p.backup === name);
     const nothing = !ready.length && !later.length && !replicas.length;

@@ -86,7 +86,7 @@ function box(column, width, kind, text) {
 function lanes(g, hosts) {
   const width = 100 / hosts.length;
   const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.p.backup)];
-  const runs = g.state.away ? ['runs', '?'] : {lost: ['lost', 'lost'], recovering: ['coming', 'starts']}[g.p.phase] || (g.p.phase ? ['runs', 'runs'] : ['alone', 'runs']);
+  const runs = g.state.away ? ['runs', '?'] : {lost: ['lost', 'lost'], off: ['alone', 'off'], recovering: ['coming', 'starts']}[g.p.phase] || (g.p.phase ? ['runs', 'runs'] : ['alone', 'runs']);
   return h('span', {class: 'lanes', 'aria-hidden': 'true'},
     from >= 0 && to >= 0 && wire(from, to, width, g.p.phase !== 'protected' || g.p.moving),
     from >= 0 && box(from, width, ...runs),
@@ -104,7 +104,7 @@ function row(g, hosts, drawn) {
     h('a', {class: 'name', href: guestLink(g.name), title: g.name}, h('bdi', null, fit(g.name))),
     h('span', {class: 'state'}, shape(g.state.tone), g.state.word, late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`)),
     drawn ? lanes(g, hosts) : h('span', {class: 'where', 'aria-hidden': 'true'}, where),
-    h('span', {class: 'unseen'}, g.p.phase === 'lost' ? 'was on ' : 'runs on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`));
+    h('span', {class: 'unseen'}, {lost: 'was on ', off: 'is off on '}[g.p.phase] || 'runs on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`));
 }
 
 function fullness(what, total, free) {
@@ -134,7 +134,7 @@ function head(n, name, counts) {
 function heads(nodes, names, guests) {
   const counts = new Map(nodes.map((n) => [n.name, {runs: 0, replicas: 0}]));
   for (const g of guests) {
-    if (counts.has(g.at) && g.p.phase !== 'lost') counts.get(g.at).runs++;
+    if (counts.has(g.at) && !['lost', 'off'].includes(g.p.phase)) counts.get(g.at).runs++;
     if (counts.has(g.p.backup)) counts.get(g.p.backup).replicas++;
   }
   return [

@@ -67,7 +67,8 @@ function findings(status, health, alarms) {
 }
 
 function well(status, guests) {
-  const n = status.protections.length;
+  const n = status.protections.filter((p) => p.phase !== 'off').length;
+  if (n === 0 && status.protections.length) return ['All is well.', 'The guests are off. They are protected when they start.'];
   if (n === 0 && guests && guests.length === 0) return ['There are no guests yet.', 'Start one, and protect it here: then it survives the loss of its host.'];
   if (n === 0) return ['Nothing is protected yet.', 'Choose a guest below and protect it: then it survives the loss of its host.'];
   return ['All is well.', n === 1 ? 'The protected guest would survive the loss of its host.' : `Each of the ${n} protected guests would survive the loss of its host.`];

@@ -21,6 +21,7 @@ export function shape(tone) {
 // while its hosts are not heard.
 export function guestState(p, but, unheard = new Set()) {
   if (!p.phase) return {tone: 'quiet', word: 'not protected'};
+  if (p.phase === 'off') return {tone: 'quiet', word: 'off'};
   if (p.phase !== 'lost' && unheard.has(p.primary)) return {tone: 'warn', word: 'host silent', away: true};
   if (p.phase === 'protected' && unheard.has(p.backup)) return {tone: 'warn', word: 'replica away'};
   const copied = p.stats && p.stats.sync_percent;
