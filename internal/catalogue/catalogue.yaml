@@ -126,6 +126,43 @@
   undo: as_it_crashed && run_again && rm $dir/qemu
   seen: test -e $dir/qemu && as_it_crashed
 
+- name: guest-off-{starts}-start
+  what: "a guest's user ends it, and starts it again with {starts} start"
+  each:
+    - {starts: virsh}
+    - {starts: hamgr}
+  hosts: [stock, container]
+  on: [primary]
+  guest: true
+  needs: [virsh]
+  lasts: [500ms, 10s]
+  wish: true
+  ends: [memory]
+  do: virsh -q destroy $domain && is_off
+  undo: "! is_off 1 || $starts start $domain"
+  seen: is_off
+
+- name: power-off-while-guest-off
+  what: a guest's user ends it, and then its host loses power; the user starts it again with hamgr start
+  hosts: [stock, container]
+  on: [primary]
+  needs: [virsh]
+  lasts: [2s, 10s]
+  power: true
+  ends: [guest, replica, memory]
+  do: virsh -q destroy $domain && is_off && { status_says '"complete":' 50 || true; }
+
+- name: guest-backed-up
+  what: a guest is backed up from its replica, as a whole and then incrementally
+  hosts: [stock, container]
+  on: [primary, backup, other]
+  guest: true
+  lasts: [500ms, 3s]
+  with: [power-off, qemu-killed, hamgr-killed, guest-off-virsh-start]
+  do: touch $dir/backed-up && hamgr backup $domain /var/tmp/backups/$domain --since last
+  undo: hamgr backup $domain /var/tmp/backups/$domain --since last; rm -rf $dir/backed-up /var/tmp/backups/$domain
+  seen: test -e $dir/backed-up
+
 - name: settings-broken
   what: hamgr's settings have a mistake, and it is restarted meanwhile
   hosts: [stock]

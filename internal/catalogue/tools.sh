@@ -10,6 +10,9 @@ clock() { echo $(($(date +%s) - $(cut -d. -f1 /proc/uptime) >> 2)); }
 # suspended: the user has suspended the domain, and not a checkpoint.
 suspended() { test "$(virsh -q domstate --reason $domain)" = "paused (user)"; }
 sleeps() { virsh -q domstate $domain | grep -q pmsuspended; }
+# status_says TEXT TRIES: of the domain, in its JSON. is_off TRIES: the cluster knows that it is off.
+status_says() { for try in $(seq $2); do ! hamgr status $domain -o json | grep -q "$1" || return 0; sleep 0.1; done; return 1; }
+is_off() { status_says '"phase": "off"' ${1:-50}; }
 # ask PATH PATIENCE: of the tests' guest, which is the ledger.
 ask() { ledgerclient -patience ${2:-2s} -get "http://10.78.0.$((200 + ${domain#g})):7080/$1"; }
 # as_it_crashed: the guest is what its on_crash says, in the same QEMU if it is to have one.

@@ -33,7 +33,7 @@ func standingOf(e trace.Event) standing {
 func revivedFrom(story []standing) (until time.Time) {
 	lost := 0
 	for i, s := range story {
-		if s.Phase == core.Lost {
+		if s.Phase == core.Lost || s.Phase == core.Off {
 			lost = i
 		}
 	}

@@ -22,6 +22,7 @@ const (
 	quietEvery   = time.Second           // the same in one run of quietRuns, for guests that have long epochs
 	quietRuns    = 3
 	gaveUp       = 12 * time.Second // lost for so long, a guest does not come back: core.LostAfter, and a little
+	noticesStart = 5 * time.Second  // off for so long, a guest was not started
 	settle       = time.Second      // after the last fault, for what it may lead to
 )
 
@@ -105,7 +106,14 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 		}
 		return o, err
 	}
-	if errors.Is(protected(over, now, look), errLost) && g.records != nil { // well says what else is wrong
+	err := protected(over, now, look)
+	if errors.Is(err, errOff) {
+		if f.Booted = true; !w.start(over, g, f) {
+			return nil
+		}
+		err = protected(over, now, look)
+	}
+	if errors.Is(err, errLost) && g.records != nil { // well says what else is wrong
 		f.Revived = true
 		text, err := w.Tell(over, w.awake(), "failover", g.Name)
 		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
@@ -124,7 +132,9 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 	}
 	f.story = story(events, g.Name)
 	if g.records != nil {
-		_ = g.records.More(over, 1) // then it is known whether it has booted
+		for answers := false; !answers && over.Err() == nil; { // then it is known whether it has booted, which may take minutes
+			answers = g.records.More(over, 1) == nil
+		}
 		booted, missing := g.records.Since()
 		f.Booted = f.Booted || booted
 		if !missing.IsZero() {
@@ -138,6 +148,25 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 	g.Anew = time.Now()
 	w.ask(g, seed)
 	return nil
+}
+
+// start starts a guest that is off, and reports whether that was done. It gives up newer writes only where hamgr offers nothing else.
+func (w *world) start(ctx context.Context, g *guest, f *fate) bool {
+	var text string
+	for ctx.Err() == nil {
+		var err error
+		text, err = w.Tell(ctx, w.awake(), "start", g.Name)
+		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
+			f.Revived = true
+			text, err = w.Tell(ctx, w.awake(), "start", "--lose-newer-writes", g.Name)
+		}
+		if now, _ := g.now(); err == nil || now.Phase != core.Off {
+			return true
+		}
+		_ = sleep(ctx, settle)
+	}
+	f.broken("it is off, and nobody can start it: %s", text)
+	return false
 }
 
 // checkDisk looks for what the guest has written. What a client was told in mode checkpoint may be taken back, and what is only on the disks of
@@ -177,6 +206,9 @@ func (w *world) abort() {
 // errLost says that the guest is given up.
 var errLost = errors.New("the cluster says that the guest is lost")
 
+// errOff says that the guest waits for its user.
+var errOff = errors.New("the cluster says that the guest is off")
+
 // well waits until the guest is protected and answers every client.
 func (w *world) well(ctx context.Context, g *guest) error {
 	ctx, cancel := context.WithTimeout(ctx, w.bound)
@@ -199,10 +231,12 @@ func protected(ctx context.Context, now func() (standing, error), every time.Dur
 		switch {
 		case err == nil && o.Phase == core.Protected:
 			return nil
-		case o.Phase != core.Lost:
+		case o.Phase != core.Lost && o.Phase != core.Off:
 			lost = time.Time{}
 		case lost.IsZero():
 			lost = time.Now()
+		case o.Phase == core.Off && time.Since(lost) > noticesStart:
+			return errOff
 		case time.Since(lost) > gaveUp:
 			return errLost
 		}

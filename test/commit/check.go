@@ -78,7 +78,9 @@ func Check(frames []Frame, events []trace.Event, o Options) Report {
 	o.Port, o.Answer, o.Way = cmp.Or(o.Port, defaultPort), cmp.Or(o.Answer, DefaultAnswer), cmp.Or(o.Way, defaultWay)
 	c := checker{Options: o, timeline: newTimeline(o.Domain, events), matched: map[string]matched{}, report: &Report{from: o.From}}
 	for _, f := range frames {
-		c.packets = append(c.packets, dissect(f))
+		if p := dissect(f); !p.tickles() {
+			c.packets = append(c.packets, p)
+		}
 	}
 	byTime(c.packets)
 	for _, host := range c.hosts() {

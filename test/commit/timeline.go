@@ -179,11 +179,11 @@ func (o *output) order(host string, e trace.Event) {
 	}
 }
 
-// leave says that an order lets what is held go: to run without a backup, or in a mode
+// leave says that an order lets what is held go: to run without a backup, to be off, or in a mode
 // that holds nothing.
 func leave(l stretch, e trace.Event) bool {
 	if e.Generation > l.generation {
-		return e.Phase == string(core.Solo) || e.Phase == string(core.Syncing)
+		return slices.Contains([]core.Phase{core.Solo, core.Syncing, core.Off}, core.Phase(e.Phase))
 	}
 	return e.Phase == string(core.Protected) && (e.Mode != string(core.Buffer) || e.Wanted != "")
 }

@@ -96,7 +96,11 @@ func (d demo) stock(ctx context.Context, b *testbed.Bed) (verdict, err error) {
 	if text, err := b.Host("h1").Exec(ctx, "sh", "-c", "sleep 5; hamgr status debian | grep ^pause"); err == nil {
 		say("hamgr status debian\n" + strings.TrimSpace(text))
 	}
-	return nil, b.OutliveHost(ctx, say)
+	days := testbed.Days{Bed: b, Say: say}
+	if err := days.Run(ctx); err != nil {
+		return nil, err
+	}
+	return nil, days.BootBackup(ctx)
 }
 
 // ledger shows it with the tests' own guest, and measures.

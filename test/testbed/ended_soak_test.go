@@ -18,11 +18,13 @@ func TestGuestShutsDown(t *testing.T) {
 	})
 }
 
-// TestGuestIsSaved: QEMU saves a guest that has no replica. Its protection ends, and says why.
+// TestGuestIsSaved: QEMU saves a guest that has no replica. It is off then, and status says why.
 func TestGuestIsSaved(t *testing.T) {
 	b, at, _ := withoutReplica(t)
 	onHost(t, b, at, "virsh -q managedsave g1")
-	endedWith(t, b, "saved")
+	if p := await(t, b, "g1 is off", isOff).Protections[0]; !strings.Contains(p.Reason, "saved") {
+		t.Error(p.Reason)
+	}
 	onHost(t, b, at, "virsh -q managedsave-remove g1")
 }
 

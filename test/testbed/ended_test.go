@@ -10,8 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestGuestIsEnded: a guest that its operator ends is not started elsewhere; its protection
-// is over, and nothing of it stays. When the guest is started again, status says that it is not protected.
+// TestGuestIsEnded: a guest that its operator ends is not started elsewhere, and nothing of it stays. Its protection ends when it is undefined.
 func TestGuestIsEnded(t *testing.T) {
 	var b *Bed
 	var at string
@@ -19,29 +18,30 @@ func TestGuestIsEnded(t *testing.T) {
 		b, at = bed, host
 		onHost(t, b, at, "virsh -q destroy g1")
 	})
-	onHost(t, b, at, "virsh -q start g1")
-	await(t, b, "that it runs unprotected", func(s api.Status, _ *api.ProtectionStatus) bool { return len(s.Unprotected) == 1 })
-	onHost(t, b, at, "virsh -q destroy g1")
-	await(t, b, "that it runs no more", func(s api.Status, _ *api.ProtectionStatus) bool { return s.Leader != "" && len(s.Unprotected) == 0 })
+	onHost(t, b, at, "virsh -q undefine g1")
+	awaitAlarm(t, b, "hamgr.protection.ended")
+	await(t, b, "no protection", func(s api.Status, g *api.ProtectionStatus) bool { return g == nil && s.Leader != "" })
 }
+
+func isOff(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Phase == core.Off }
 
 func ended(t *testing.T, end func(b *Bed, host string)) {
 	b := running(t)
 	tell(t, b, "h1", "protect", "g1")
 	began := time.Now()
 	end(b, protectedNow(t, b).Primary)
-	await(t, b, "no protection", func(s api.Status, g *api.ProtectionStatus) bool { return g == nil && s.Leader != "" })
+	await(t, b, "g1 is off", isOff)
 	last := core.Event{}
 	for _, e := range b.since(t) {
 		if e.Time.After(began) && (e.Kind == core.FailOver || e.Kind == core.MarkLost) {
 			t.Errorf("%+v", e)
 		}
-		if e.Kind == core.Unprotect {
+		if e.Kind == core.ShutDown {
 			last = e
 		}
 	}
 	if !strings.Contains(last.Cause, "shut down") {
-		t.Errorf("the protection ended for %q", last.Cause)
+		t.Errorf("it is off for %q", last.Cause)
 	}
 	until(t, b, func() error {
 		if on := b.copies(t); len(on) > 0 {

@@ -1,0 +1,177 @@
+package testbed
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// backups is where tests and demos put them.
+const backups = SharedStorage + "/backups"
+
+// Days is what happens to the protected Debian guest beside a failover: backups, a shutdown, and a start.
+type Days struct {
+	*Bed
+	Say func(what string)
+
+	loaded archive.Backup // that was taken while a client added rows
+	rows   int            // that the database had acknowledged before
+}
+
+// Run makes a full backup, and three incremental ones with a failover between them. The last must be the same disk as a full one.
+func (d *Days) Run(ctx context.Context) error {
+	if _, err := d.backUp(ctx, backups); err != nil {
+		return err
+	}
+	if err := d.backUpUnderLoad(ctx); err != nil {
+		return err
+	}
+	if err := d.OutliveHost(ctx, d.Say); err != nil {
+		return err
+	}
+	if _, err := d.backUp(ctx, backups); err != nil {
+		return err
+	}
+	p, err := d.shutDown(ctx)
+	if err != nil {
+		return err
+	}
+	if err := d.compareBackups(ctx); err != nil {
+		return err
+	}
+	return d.start(ctx, p)
+}
+
+// run runs a command as an operator would type it, and shows it with its answer.
+func (d *Days) run(ctx context.Context, host, command string) (string, error) {
+	text, err := d.Host(host).Exec(ctx, "sh", "-c", command)
+	d.Say(strings.TrimSpace(host + " # " + command + "\n" + text))
+	return text, err
+}
+
+// backUp makes an incremental backup, or the first one in a directory. It runs on the host that has the replica.
+func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err error) {
+	s, err := d.WaitStatus(ctx, "h3", 10*time.Minute, "the Debian guest has a replica", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && (g.Phase == core.Protected || g.Spare.Complete)
+	})
+	if err != nil {
+		return b, err
+	}
+	host := s.Protections[0].Backup + s.Protections[0].Spare.Node
+	if _, err := d.run(ctx, host, "hamgr backup debian "+dir+" --since last --freeze on"); err != nil {
+		return b, err
+	}
+	text, err := d.Host(host).Exec(ctx, "sh", "-c", `cd "$(ls -d `+dir+`/debian-* | tail -n 1)" && pwd && cat backup.json`)
+	path, manifest, _ := strings.Cut(text, "\n")
+	if err == nil {
+		err = json.Unmarshal([]byte(manifest), &b)
+	}
+	b.Dir = path
+	return b, err
+}
+
+func (d *Days) backUpUnderLoad(ctx context.Context) error {
+	records, err := d.addRows(ctx)
+	if err != nil {
+		return err
+	}
+	d.Say("a client adds rows to the guest's database")
+	if err = records.more(ctx, 50); err == nil {
+		d.rows = records.safeNow()
+		d.loaded, err = d.backUp(ctx, backups)
+	}
+	if err == nil && d.loaded.Since == "" {
+		err = errors.New("the second backup is not incremental")
+	}
+	if err == nil {
+		err = records.more(ctx, 10)
+	}
+	slow, ended := records.end()
+	d.Say(fmt.Sprintf("the longest wait for a row was %.1f s", slow.Seconds()))
+	return errors.Join(err, ended)
+}
+
+func (d *Days) shutDown(ctx context.Context) (api.ProtectionStatus, error) {
+	d.Say("the guest shuts itself down")
+	if _, err := d.InDebian(ctx, "(sleep 1; systemctl poweroff) >/dev/null 2>&1 &"); err != nil {
+		return api.ProtectionStatus{}, err
+	}
+	s, err := d.WaitStatus(ctx, "h3", 5*time.Minute, "the Debian guest is off, and its replica has every write", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && g.Phase == core.Off && g.Spare.Complete
+	})
+	if err != nil {
+		return api.ProtectionStatus{}, err
+	}
+	_, err = d.run(ctx, "h3", "hamgr status | tail -n 1")
+	return s.Protections[0], err
+}
+
+// compareBackups is for a guest that is off. qemu-img also compares them with the guest's own disk.
+func (d *Days) compareBackups(ctx context.Context) error {
+	chain, err := d.backUp(ctx, backups)
+	if err != nil {
+		return err
+	}
+	full, err := d.backUp(ctx, backups+"-full")
+	if err != nil {
+		return err
+	}
+	s, err := d.Status(ctx, "h3")
+	if err != nil {
+		return err
+	}
+	own := `$(virsh domblklist debian | awk '$1 == "vda" {print $2}')`
+	_, err = d.run(ctx, s.Protections[0].Primary, fmt.Sprintf("qemu-img check -q %[1]s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %s/vda.qcow2 && qemu-img compare %[1]s/vda.qcow2 %[3]s", chain.Dir, full.Dir, own))
+	if err != nil {
+		return err
+	}
+	d.Say("a backup program reads the same over NBD")
+	_, err = d.run(ctx, s.Protections[0].Spare.Node, "hamgr backup debian "+backups+"-nbd --nbd /run/debian.sock -- qemu-img compare 'nbd+unix:///vda?socket=/run/debian.sock' "+full.Dir+"/vda.qcow2")
+	return err
+}
+
+func (d *Days) start(ctx context.Context, off api.ProtectionStatus) error {
+	began := time.Now()
+	if _, err := d.run(ctx, off.Primary, "virsh start debian"); err != nil {
+		return err
+	}
+	p, err := d.debianProtected(ctx, "")
+	if err != nil {
+		return err
+	}
+	copied := ""
+	if p.Stats != nil {
+		copied = fmt.Sprintf("; %d MiB of its disk were copied", p.Stats.DiskCopied>>20)
+	}
+	d.Say(fmt.Sprintf("protected again after %.0f s, without a command: %s -> %s%s", time.Since(began).Seconds(), p.Primary, p.Backup, copied))
+	return nil
+}
+
+// BootBackup gives the guest up, and boots the backup that was taken under load. PostgreSQL must find no damage.
+func (d *Days) BootBackup(ctx context.Context) error {
+	p, err := d.debianProtected(ctx, "")
+	if err != nil {
+		return err
+	}
+	if _, err := d.run(ctx, p.Primary, "hamgr unprotect debian && virsh destroy debian"); err != nil {
+		return err
+	}
+	if _, err := d.run(ctx, p.Primary, "hamgr backup debian "+d.loaded.Dir+" --restore --yes && virsh start debian"); err != nil {
+		return err
+	}
+	if err := d.waitSSH(ctx, "pg_isready -q"); err != nil {
+		return err
+	}
+	if err := d.checkDatabase(ctx, d.rows); err != nil {
+		return err
+	}
+	d.Say(fmt.Sprintf("the backup has booted with its %d rows, and PostgreSQL finds no damage", d.rows))
+	return nil
+}

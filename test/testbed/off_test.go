@@ -1,0 +1,92 @@
+package testbed
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestOrderOutlivesShutdown: a guest is protected while it is off, is started, backed up, and ended right after a write. When its host
+// has died, it is booted on its backup with that write. Its disks go home, and the incremental backup brings it back.
+func TestOrderOutlivesShutdown(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	onHost(t, b, "h1", "virsh -q destroy g1; "+fillUnused)
+	if text := tell(t, b, "h2", "protect", "g1"); !strings.Contains(text, "g1 is off on h1") {
+		t.Error(text)
+	}
+	onHost(t, b, "h1", "virsh -q start g1")
+	r.quiet(t)
+	r.tell(t)
+	protectedNow(t, b)
+	full := backUp(t, b)
+
+	r.tell(t)
+	p := endedWhole(t, b)
+	tell(t, b, "h2", "status", "--check")
+	onHost(t, b, p.Primary, "virsh -q start g1")
+	tell(t, b, "h2", "protect", "g1") // as scripts do that were written for earlier releases
+	if p = protectedNow(t, b); p.Stats.DiskCopied > unused<<20/2 {
+		t.Errorf("after a start, %d MiB were copied", p.Stats.DiskCopied>>20)
+	}
+	r.quiet(t)
+	r.tell(t)
+
+	p = endedWhole(t, b)
+	powerOff(t, b, p.Primary)
+	until(t, b, func() error {
+		_, err := b.Hamgr(t.Context(), p.Spare.Node, "start", "g1")
+		return err
+	})
+	r.check(t)
+	r.quiet(t)
+	r.tell(t)
+	must(t, b.Host(p.Primary).Start())
+	at := protectedNow(t, b).Primary
+	if changes := backUp(t, b); changes.Since == "" || changes.Stored() > full.Stored()/2 {
+		t.Errorf("%+v after %+v", changes, full)
+	}
+
+	if text := tell(t, b, at, "unprotect", "g1", "--disks", "/var/lib/libvirt/images"); at != "h1" && !strings.Contains(text, "/var/lib/libvirt/images/g1-vda.qcow2 on "+at+" (qcow2)") {
+		t.Error(text)
+	}
+	onHost(t, b, at, "! virsh dumpxml --inactive g1 | grep "+replicaDisks)
+	r.check(t)
+	onHost(t, b, at, "virsh -q destroy g1 && hamgr backup g1 "+backups+" --restore --yes && virsh -q start g1")
+	r.check(t)
+	onHost(t, b, at, "rm -r "+backups)
+	b.endDisks(t)
+}
+
+// backUp makes an incremental backup of g1, or the first one.
+func backUp(t *testing.T, b *Bed) (made archive.Backup) {
+	t.Helper()
+	until(t, b, func() error { // a busy machine may have the guest lose its replica meanwhile
+		text, err := b.Host(b.awake(t)).Exec(t.Context(), "sh", "-c", "hamgr backup g1 "+backups+" --since last -o json 2>/tmp/said || { cat /tmp/said; exit 1; }")
+		if err != nil {
+			return fmt.Errorf("%s: %w", text, err)
+		}
+		return json.Unmarshal([]byte(text), &made)
+	})
+	return made
+}
+
+// quiet has a guest that has booted write nothing but records.
+func (r *told) quiet(t *testing.T) {
+	t.Helper()
+	r.ask(t, "/disk?writes_per_s=0")
+}
+
+// endedWhole ends g1, and waits until its replica has all of its writes.
+func endedWhole(t *testing.T, b *Bed) api.ProtectionStatus {
+	t.Helper()
+	onHost(t, b, protectedNow(t, b).Primary, "virsh -q destroy g1")
+	return await(t, b, "g1 is off, and its replica complete", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && g.Phase == core.Off && g.Spare.Complete
+	}).Protections[0]
+}

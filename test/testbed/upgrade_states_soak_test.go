@@ -1,0 +1,86 @@
+//go:build soak
+
+package testbed
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// lastWithoutOff is the last release in which a shutdown ends the protection.
+const lastWithoutOff = "f99879907c5be7a565b461c120cc8030832c1ac6"
+
+// TestUpgradeInEachState upgrades hosts whose guests are protected, solo, lost and shut down. One more is shut down between the two
+// versions. Afterwards an order of the older release outlives a shutdown, and its guest can be backed up.
+func TestUpgradeInEachState(t *testing.T) {
+	ctx := t.Context()
+	release, err := Released(ctx, lastWithoutOff)
+	if errors.Is(err, ErrNoRelease) {
+		t.Skip(err)
+	}
+	must(t, err)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Program: release.Program, Config: slowHosts}, 3)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{Format: "qcow2"}, {}}
+	must(t, b.Start(ctx, "h1", g))
+	c, r := protect(t, b), b.startRecorder(t)
+	var others []Ordered
+	for n, name := range []string{"restart", "solo", "lost", "before", "between"} {
+		others = append(others, Ordered{Guest: image.Guest{Name: name, Echo: true, MemoryMiB: image.EchoMiB, Disks: []image.Disk{{SizeMiB: 8}},
+			MAC: fmt.Sprintf("52:54:00:78:01:%02x", 150+n), IP: fmt.Sprintf("10.78.0.%d/24", 150+n)}})
+	}
+	others[0].Flags = []string{"--mode", "restart"}
+	must(t, b.ProtectEach(ctx, "h1", others))
+	want := map[string]core.Phase{"g1": core.Protected}
+	for _, o := range others {
+		want[o.Name] = core.Protected
+	}
+	asWanted := func(hosts ...string) {
+		t.Helper()
+		await(t, b, fmt.Sprint(want, " and the new version on ", hosts), func(s api.Status, _ *api.ProtectionStatus) bool {
+			is := map[string]core.Phase{}
+			for _, p := range s.Protections {
+				is[p.Domain] = p.Phase
+			}
+			return upgraded(s, hosts...) && maps.Equal(is, want)
+		})
+	}
+	asWanted()
+	onHost(t, b, "h1", "hamgr solo solo --for 1h && hamgr solo lost --for 1h && kill -KILL $(cat /run/libvirt/qemu/lost.pid) && virsh -q destroy before")
+	want["solo"], want["lost"] = core.Solo, core.Lost
+	delete(want, "before")
+	asWanted()
+
+	installNext(t, b)
+	onHost(t, b, "h1", "systemctl restart hamgr")
+	asWanted("h1")
+	onHost(t, b, "h1", "virsh -q destroy between")
+	delete(want, "between")
+	asWanted("h1")
+	onHost(t, b, "h2", "systemctl restart hamgr")
+	asWanted("h1", "h2")
+	onHost(t, b, "h3", "systemctl restart hamgr")
+	asWanted(b.hosts...)
+	must(t, b.SameState(ctx, Everything, b.hosts...))
+
+	onHost(t, b, "h1", "hamgr start lost && virsh -q start before && virsh -q start between && virsh -q destroy restart")
+	tell(t, b, "h1", "protect", "before", "between", "solo")
+	maps.Copy(want, map[string]core.Phase{"restart": core.Off, "solo": core.Protected, "lost": core.Protected, "before": core.Protected, "between": core.Protected})
+	asWanted()
+	tell(t, b, "h1", "start", "restart")
+	want["restart"] = core.Protected
+	asWanted()
+	until(t, b, func() error { return b.Answer(ctx, others) })
+	backUp(t, b)
+	waitAnswers(t, c, 20)
+	r.more(t, 10)
+	r.check(t)
+	verdict(t, c)
+}

@@ -1,0 +1,115 @@
+//go:build soak
+
+package testbed
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestLastWrites: in mode checkpoint nothing waits for a commit, so only the session after the shutdown brings the last record to the
+// replica. That replica survives a boot of its host, and is stale once somebody changes an image.
+func TestLastWrites(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	tell(t, b, "h1", "protect", "g1", "--mode", "checkpoint", "--epoch", "10s")
+	r.tell(t)
+	p := endedWhole(t, b)
+	powerOff(t, b, p.Spare.Node)
+	b.repair(t)
+	powerOff(t, b, p.Primary)
+	until(t, b, func() error {
+		_, err := b.Hamgr(t.Context(), p.Spare.Node, "start", "g1")
+		return err
+	})
+	r.check(t)
+	b.repair(t)
+
+	r.quiet(t)
+	p = endedWhole(t, b)
+	onHost(t, b, p.Primary, "dd if=/dev/urandom of=$(virsh domblklist g1 | awk '/vdb/ {print $2}') bs=1M seek=200 count=1 conv=notrunc")
+	await(t, b, "a stale replica", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && !g.Spare.Complete })
+	tell(t, b, "h1", "start", "g1")
+	if p = protectedNow(t, b); p.Stats.DiskCopied < 1<<20 {
+		t.Errorf("the change of the image was not copied: %d bytes", p.Stats.DiskCopied)
+	}
+	b.endDisks(t)
+}
+
+// TestOffGuestStartsWithItsHost: hamgr does for a guest that is off what its autostart would.
+func TestOffGuestStartsWithItsHost(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	onHost(t, b, "h1", "virsh -q autostart g1")
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	r.tell(t)
+	await(t, b, "autostart noted", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Autostart })
+	p := endedWhole(t, b)
+	powerOff(t, b, p.Primary)
+	b.repair(t)
+	protectedNow(t, b)
+	r.check(t)
+	b.endDisks(t)
+}
+
+// TestMoveToAnyHost: a client keeps its connection while the guest moves to a host without its replica.
+func TestMoveToAnyHost(t *testing.T) {
+	b, c := protectedGuest(t)
+	p := protectedNow(t, b)
+	to := slices.DeleteFunc(slices.Clone(b.hosts), func(h string) bool { return h == p.Primary || h == p.Backup })[0]
+	if text := order(t, b, "h1", "move", "g1", to); !strings.Contains(text, "g1 runs on "+to) {
+		t.Error(text)
+	}
+	waitAnswers(t, c, 20)
+	verdict(t, c)
+}
+
+// TestClientsNoticeABoot: a client that waits in silence is reset when the guest has booted on its backup.
+func TestClientsNoticeABoot(t *testing.T) {
+	b := use(t)
+	r := startForRestart(t, b, false)
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	p := protectedNow(t, b)
+	conn, err := b.dialFromClient(t.Context(), "tcp", guestAddr+":7000")
+	must(t, err)
+	defer conn.Close()
+	must(t, conn.(interface{ SetKeepAlive(bool) error }).SetKeepAlive(false))
+	awaitOn(t, b, p.Backup, fmt.Sprintf("grep -qr '%s' %s/connections", conn.LocalAddr(), DataDir))
+	r.losesHost(t, p)
+	answered := time.Now()
+	must(t, conn.SetDeadline(answered.Add(time.Minute)))
+	if _, err := io.ReadAll(conn); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the connection has ended with %v", err)
+	}
+	t.Logf("it was reset at most %v after the guest answered", time.Since(answered))
+	b.endDisks(t)
+}
+
+// TestHungGuestIsReset: a guest that does not answer is reset, as often as was ordered, and stays protected.
+func TestHungGuestIsReset(t *testing.T) {
+	b := running(t)
+	p := func() api.ProtectionStatus { return protectedNow(t, b) }
+	onHost(t, b, b.copies(t)[0], "ip addr replace 10.78.0.99/24 dev br0")
+	defer onHost(t, b, b.copies(t)[0], "ip addr del 10.78.0.99/24 dev br0")
+	tell(t, b, "h1", "protect", "g1", "--probe", "tcp://"+guestAddr+":7000", "--probe-interval", "500ms", "--on-failure", "restart", "--restart-after", "20s", "--max-restarts", "1")
+	onHost(t, b, p().Primary, `virsh -q qemu-monitor-command g1 --hmp "o /w 0xcf8 $((0x80000004 | `+cardAt("bus")+` << 16 | `+cardAt("slot")+` << 11))" &&
+virsh -q qemu-monitor-command g1 --hmp "o /h 0xcfc 0"`) // its network card is switched off on the PCI bus, until the next reset
+	awaitAlarm(t, b, "hamgr.guest.reset")
+	await(t, b, "that it answers again", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && len(g.Resets) == 1 && g.ProbeFailed == "" && g.Phase == core.Protected
+	})
+}
+
+// cardAt is a part of the PCI address of g1's network card, in a shell.
+func cardAt(part string) string {
+	return `$(virsh dumpxml g1 | sed -n "/<interface/,/<.interface/s/.* ` + part + `='\([0-9a-fx]*\)'.*/\1/p")`
+}
