@@ -21,6 +21,8 @@ var elsewhere = map[string]string{
 
 	"../../cmd/hamgr-dhcp": "it is no part of a node: it answers DHCP clients, and its own command on this host",
 
+	"../../cmd/hamgr/nbd.go": "it serves a backup program on a unix socket that only its user can open",
+
 	"../../cmd/internal/command/dashboard.go": "it serves browsers and monitors of this machine, which have no certificate",
 }
 

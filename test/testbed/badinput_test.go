@@ -68,13 +68,15 @@ func (r refusals) commandLine() {
 func (r refusals) domains() {
 	r.refused(3, `no domain "nosuch"`, "protect", "nosuch")
 	r.script("h1", `virsh dumpxml --inactive g1 | sed -e 's/>g1</>off</' -e '/<uuid>/d' -e 's/52:54:00:78:00:01/52:54:00:78:00:02/' > /tmp/off.xml && virsh -q define /tmp/off.xml`)
-	r.refused(4, "shut off", "protect", "off")
+	tell(r.T, r.Bed, r.host, "protect", "off")
+	r.refused(4, "is off", "move", "off")
 	// Only QEMU knows that it cannot migrate a guest with this device.
 	r.script("h1", `sed -e '/<uuid>/d' -e 's/>g1</>mtp</; s/g1-console/mtp-console/' -e '/<interface/,/<.interface>/d' -e "/type=.usb./s/none/qemu-xhci/" /opt/hamgr/guest/g1.xml > /tmp/mtp.xml && virsh -q create /tmp/mtp.xml`)
 	r.script("h1", `virsh -q qemu-monitor-command mtp '{"execute": "device_add", "arguments": {"driver": "usb-mtp", "id": "phone", "rootdir": "/tmp"}}'`)
 	r.refused(1, "QEMU cannot checkpoint it", "protect", "mtp")
 	r.script("h1", "virsh -q destroy mtp")
 	r.script("h1", "virsh -q undefine off")
+	await(r.T, r.Bed, "undefine has ended the protection", func(s api.Status, _ *api.ProtectionStatus) bool { return len(s.Protections) == 0 })
 }
 
 func (r refusals) backups() {
