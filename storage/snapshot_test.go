@@ -85,7 +85,7 @@ func TestSealedDisksOutliveABoot(t *testing.T) {
 	c := committer{Disks: makeDisks(t, dir)}
 	c.commit(t, data(0, 0, 1, 512))
 	check.Must(t, errors.Join(c.Seal(), c.Close()))
-	defer func(real func() string) { BootID = real }(BootID)
+	defer func(before func() string) { BootID = before }(BootID)
 	for _, boot := range []string{"second", "third"} {
 		BootID = func() string { return boot }
 		next := filepath.Join(filepath.Dir(dir), boot)

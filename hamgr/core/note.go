@@ -30,11 +30,10 @@ func (p Protection) RecentResets(now time.Time) []time.Time {
 
 // reset counts a reset, or refuses one beyond the limit. The count survives a failover and a restart of hamgr.
 func reset(_ *State, p *Protection, c Command) (Event, bool, error) {
-	recent := p.RecentResets(c.Time)
-	if len(recent) >= p.Probe.Restarts {
-		return Event{}, false, fmt.Errorf("%w: %q was reset %d times within an hour", ErrWrongPhase, p.Domain, len(recent))
+	if p.Resets = p.RecentResets(c.Time); len(p.Resets) >= p.Probe.Restarts {
+		return Event{}, false, fmt.Errorf("%w: %q was reset %d times within an hour", ErrWrongPhase, p.Domain, len(p.Resets))
 	}
-	p.Resets = append(recent, c.Time)
+	p.Resets = append(p.Resets, c.Time)
 	return Event{Node: p.Primary}, true, nil
 }
 

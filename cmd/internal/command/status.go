@@ -279,13 +279,14 @@ func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
 		rows = append(rows, []string{"refused by", n + ": " + p.Refused[n]})
 	}
-	if x := p.Stats; p.Phase == core.Off {
+	switch x := p.Stats; {
+	case p.Phase == core.Off:
 		rows = append(rows, []string{"without " + p.Primary, p.OffAdvice()})
-	} else if x == nil {
+	case x == nil:
 		rows = append(rows, []string{"measured", "nothing: " + p.Primary + " did not answer, or has only begun"})
-	} else if x.Function != nil {
+	case x.Function != nil:
 		rows = append(rows, functionRows(*x)...)
-	} else {
+	default:
 		rows = append(rows, measured(*x)...)
 		rows = append(rows, []string{"clock", clock(*x)})
 		if x.ReplicaDisk > 0 {
