@@ -44,7 +44,8 @@ const assignedWithin = 8 * time.Second
 func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protection) (any, error) {
 	otherInput := q.Input != nil && *q.Input != p.Input
 	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary) // after a failover the two have changed places
-	if otherInput || otherBackup || q.CopyShared && !p.CopyShared || p.Phase == core.Lost {
+	otherCopy := q.CopyShared && !p.CopyShared
+	if otherInput || otherBackup || otherCopy || p.Phase == core.Lost {
 		_, err := s.order(q, s.Cluster.State())
 		return nil, err
 	}
