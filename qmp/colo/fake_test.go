@@ -69,6 +69,8 @@ func (q *fakeQEMU) command(name string, args json.RawMessage, files []*os.File) 
 	switch name {
 	case "query-version":
 		return map[string]any{"qemu": map[string]int{"major": q.golden.Version.Major, "minor": q.golden.Version.Minor, "micro": q.golden.Version.Micro}}, nil
+	case "query-colo-status":
+		return map[string]string{"reason": "none"}, nil
 	case "query-kvm":
 		return map[string]bool{"enabled": q.kvm, "present": true}, nil
 	case "query-status":

@@ -172,7 +172,7 @@ func leave(ctx context.Context, c *qmp.Client) error {
 		case s.Status == inCOLO && (s.run == asleep || s.run == gaveUp):
 			return ErrStays
 		case s.Status == inCOLO:
-			refused = c.Execute(ctx, cmdHeartbeat, nil, nil)
+			refused = endSession(ctx, c, s)
 		case !s.Over():
 			refused = c.Execute(ctx, "migrate_cancel", nil, nil)
 		case ours:

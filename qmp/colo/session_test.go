@@ -293,7 +293,7 @@ func TestRecover(t *testing.T) {
 		"nothing":         {false, "none", "running", "running", nil},
 		"paused by user":  {false, "none", "paused", "paused", nil},
 		"other migration": {false, "active", "running", "running", nil},
-		"in its session":  {true, "colo", "colo", "running", []string{"x-colo-lost-heartbeat", "migrate-set-parameters", "set-action", "migrate-set-capabilities"}},
+		"in its session":  {true, "colo", "colo", "running", []string{"migrate-set-parameters", "x-colo-lost-heartbeat", "migrate-set-parameters", "set-action", "migrate-set-capabilities"}},
 		"first copy":      {true, "active", "running", "running", []string{"migrate_cancel", "migrate-set-parameters", "set-action", "migrate-set-capabilities"}},
 		"left stopped":    {true, "completed", "postmigrate", "running", []string{"cont", "migrate-set-parameters", "set-action", "migrate-set-capabilities"}},
 		"cleanup only":    {true, "failed", "running", "running", []string{"migrate-set-parameters", "set-action", "migrate-set-capabilities"}},

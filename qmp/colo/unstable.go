@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/internal/migrate"
 )
@@ -70,6 +71,31 @@ func enable(ctx context.Context, c *qmp.Client, v Version, o Options) error {
 		return joinCleanup(fmt.Errorf("%w: %w", ErrUnsupported, err), resetParameters(ctx, c))
 	}
 	return nil
+}
+
+// endSession takes QEMU out of its session. QEMU's COLO thread then frees the timer between checkpoints without the lock under which the
+// timer fires (migration/colo.c, read in 11.1.4), and QEMU dies if both meet. So the timer is first set far into the future.
+//
+// The thread makes that timer a moment after the session is reported, and both commands abort QEMU before that. After an earlier session
+// QEMU reports how that one ended until then. Before the first one it reports nothing, so a guest that has not run yet gets a pause.
+func endSession(ctx context.Context, c *qmp.Client, s status) error {
+	if s.run == "finish-migrate" {
+		if err := wait.For(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	var exit struct{ Reason string }
+	if err := c.Execute(ctx, "query-colo-status", nil, &exit); err != nil || exit.Reason != "none" {
+		return err
+	}
+	if err := setDelay(ctx, c, time.Hour); err != nil {
+		return err
+	}
+	return c.Execute(ctx, cmdHeartbeat, nil, nil)
+}
+
+func setDelay(ctx context.Context, c *qmp.Client, d time.Duration) error {
+	return c.Execute(ctx, "migrate-set-parameters", map[string]any{paramDelay: d.Milliseconds()}, nil)
 }
 
 // disable leaves QEMU fit for an ordinary migration. libvirt would not do it: it does not
