@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -60,7 +61,9 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 			}
 		}
 	}
-	if err := b.StartGuest(ctx, "h1", 128); err != nil {
+	g := testbed.G1(128)
+	g.Disks = []image.Disk{{SizeMiB: 8}} // for the README's backup
+	if err := b.Start(ctx, "h1", g); err != nil {
 		return 0, err
 	}
 	for _, line := range rest {
