@@ -168,6 +168,17 @@ func TestProtectRefusals(t *testing.T) {
 	}
 }
 
+// TestProtectAfterAStart: a leader that has not read its log yet does that first.
+func TestProtectAfterAStart(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.nodes["h1"].agent.domains["web1"] = running("web1")
+	w.set(func() { w.lagging["h1"], w.seen["h1"] = true, core.State{} })
+	defer time.AfterFunc(50*time.Millisecond, func() { w.set(func() { w.lagging["h1"] = false }) }).Stop()
+	if err := post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "web1"}, nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestLoneNode(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
 	w.nodes["h1"].agent.domains["web1"] = running("web1")
