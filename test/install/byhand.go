@@ -62,7 +62,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		}
 	}
 	g := testbed.G1(128)
-	g.Disks = []image.Disk{{SizeMiB: 8}} // for the README's backup
+	g.Disks = []image.Disk{{}} // for the README's backup
 	if err := b.Start(ctx, "h1", g); err != nil {
 		return 0, err
 	}
