@@ -29,7 +29,7 @@ const libvirtBackup = `cat >/tmp/backup.xml <<END
 END
 virsh -q backup-begin debian /tmp/backup.xml && while virsh domjobinfo debian | grep -q Backup; do sleep 0.2; done && virsh domjobinfo debian --completed | grep -q Completed`
 
-// backupLab is a lab with that guest on h1, and its replica on h2.
+// backupLab is a lab with that guest on h1, and its replica on h2. Its hosts are stock ones, as the files of others are in memory.
 type backupLab struct {
 	*run
 	*testbed.Bed
@@ -37,7 +37,7 @@ type backupLab struct {
 
 func measureBackups(ctx context.Context, r *run) error {
 	r.say("a lab of three hosts, and a Debian guest of virt-install's with %d GiB more", *backupGiB)
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard, Config: "sync_mib_per_s: 2000\n"})
+	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard, Config: "sync_mib_per_s: 2000\n"})
 	if err != nil {
 		return err
 	}
