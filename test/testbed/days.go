@@ -73,7 +73,9 @@ func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err er
 	if err == nil {
 		err = json.Unmarshal([]byte(manifest), &b)
 	}
-	b.Dir = path
+	if b.Dir = path; err == nil {
+		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && !g.Frozen })
+	}
 	return b, err
 }
 

@@ -175,7 +175,8 @@ func (j *Job) Lately() (x history.Sample, measured bool) {
 func mean(all time.Duration, of uint64) float32 { return float32(1000 * all.Seconds() / float64(of)) }
 
 // epochs is how many were committed.
-func (s *stats) epochs() (n uint64) {
-	s.note(func(now *Stats) { n = now.Epochs })
-	return n
+func (s *stats) epochs() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.all.epochs
 }

@@ -10,6 +10,15 @@ import (
 )
 
 // TestLately: each look has what was measured since the one before.
+// TestEpochsAreCounted: a thaw is reported some epochs after it.
+func TestEpochsAreCounted(t *testing.T) {
+	s := newStats()
+	s.epoch(time.Millisecond, time.Millisecond, false, &wire.Checkpoint{})
+	if n := s.epochs(); n != 1 {
+		t.Errorf("%d epochs", n)
+	}
+}
+
 func TestLately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStats()
