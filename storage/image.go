@@ -44,6 +44,7 @@ type bits []uint64
 
 func makeBits(n uint64) bits        { return make(bits, n/64+1) }
 func (b bits) set(at uint64)        { b[at/64] |= 1 << (at % 64) }
+func (b bits) clear(at uint64)      { b[at/64] &^= 1 << (at % 64) }
 func (b bits) isSet(at uint64) bool { return b[at/64]>>(at%64)&1 == 1 }
 
 // vectored is a file that takes many pieces in one call.

@@ -46,6 +46,7 @@ type Replica struct {
 	device    []byte // of the committed epoch
 	stage     stage
 	broken    error
+	forks     []*fork
 }
 
 // Create makes an empty replica. The file at ramPath, which exists, becomes the image of
@@ -111,6 +112,9 @@ func (r *Replica) apply(payload []byte) error {
 			if data = zeroPage[:]; p.Value != 0 {
 				data = bytes.Repeat([]byte{p.Value}, wire.PageSize)
 			}
+		}
+		for _, f := range r.forks {
+			f.save(i, p.Block, p.Offset/wire.PageSize)
 		}
 		i.written.set(p.Offset / wire.PageSize)
 		return w.add(i, p.Offset, data)

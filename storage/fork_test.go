@@ -1,0 +1,63 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// between has something happen after a fork has begun, and before it copies its first page.
+type between struct {
+	context.Context
+	once func()
+}
+
+func (b *between) Err() error {
+	if f := b.once; f != nil {
+		b.once = nil
+		f()
+	}
+	return nil
+}
+
+func forkOf(t *testing.T, r *Replica, meanwhile func()) (*Replica, string, error) {
+	t.Helper()
+	ram := filepath.Join(t.TempDir(), "ram")
+	check.Must(t, os.WriteFile(ram, nil, 0o600))
+	to, err := Create(t.TempDir(), r.id, r.layout, ram, r.layout.Blocks[r.main].Name)
+	check.Must(t, err)
+	t.Cleanup(func() { to.Discard() })
+	return to, ram, r.Fork(&between{t.Context(), meanwhile}, to, func() error { return nil })
+}
+
+// TestFork: a fork has the commit at which it began, whatever is committed meanwhile. A failover ends it.
+func TestFork(t *testing.T) {
+	r, ram := newReplica(t)
+	s, _, _ := connect(t, r, nil)
+	if _, _, err := forkOf(t, r, nil); !errors.Is(err, ErrEmpty) {
+		t.Errorf("before the first commit: %v", err)
+	}
+	check.Must(t, ship(t.Context(), s, checkpoint(1, map[int]byte{0: 1, 1: 2})))
+	before, err := os.ReadFile(ram)
+	check.Must(t, err)
+	state := bytes.Clone(r.DeviceState())
+	to, copied, err := forkOf(t, r, func() { check.Must(t, ship(t.Context(), s, checkpoint(2, map[int]byte{1: 7, 2: 8}))) })
+	check.Must(t, err)
+	got, err := os.ReadFile(copied)
+	check.Must(t, err)
+	if !bytes.Equal(got, before) || !bytes.Equal(to.DeviceState(), state) {
+		t.Error("the fork is not the first commit")
+	}
+	if now, err := os.ReadFile(ram); err != nil || now[wire.PageSize] != 7 {
+		t.Errorf("the replica lacks the second commit; %v", err)
+	}
+	if _, _, err := forkOf(t, r, func() { check.Must(t, r.Freeze(r.id.Generation+1)) }); !errors.Is(err, ErrReplicaEnded) {
+		t.Errorf("with a failover: %v", err)
+	}
+}
