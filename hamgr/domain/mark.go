@@ -13,10 +13,11 @@ const markSpace = "urn:hamgr:standby:1"
 
 // mark is hamgr's element in the metadata of a domain that is or was a standby.
 type mark struct {
-	Token    string // one standby's, of this host
-	State    string // waiting or active
-	Moves    bool   // it is the guest only while it runs
-	original *etree.Element
+	Token     string // one standby's, of this host
+	State     string // waiting or active
+	Moves     bool   // it is the guest only while it runs
+	Rehearsal bool   // it never is the guest
+	original  *etree.Element
 }
 
 const (
@@ -32,6 +33,7 @@ func markOf(t guestxml.Tree) *mark {
 	}
 	m := &mark{Token: e.SelectAttrValue("token", ""), State: e.SelectAttrValue("state", ""), original: e.SelectElement("original")}
 	m.Moves, _ = strconv.ParseBool(e.SelectAttrValue("moves", "false"))
+	m.Rehearsal = e.SelectAttr("rehearsal") != nil
 	if m.original == nil {
 		m.original = etree.NewElement("original")
 	}
@@ -46,6 +48,9 @@ func (m *mark) element() *etree.Element {
 	e.CreateAttr("state", m.State)
 	if m.Moves {
 		e.CreateAttr("moves", "true")
+	}
+	if m.Rehearsal {
+		e.CreateAttr("rehearsal", "true")
 	}
 	e.AddChild(m.original.Copy())
 	return e

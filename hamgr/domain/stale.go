@@ -34,6 +34,8 @@ func CleanStale(ctx context.Context, h *Host) error {
 	for _, l := range left {
 		is, err := h.RunState(ctx, l.name)
 		switch {
+		case l.mark.Rehearsal:
+			errs = append(errs, h.destroyStandby(ctx, l.name, l.mark.Token), removeRehearsalTPM())
 		case err != nil: // nobody knows what it is, or it has ended with its process
 			if _, gone := h.Lookup(ctx, l.name); !errors.Is(gone, ErrNoDomain) {
 				errs = append(errs, err)
@@ -61,7 +63,7 @@ func (h *Host) Standbys(ctx context.Context) ([]string, error) {
 	return gather(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (string, bool) {
 		name, nameErr := d.GetName()
 		m, err := liveMark(d)
-		return name, nameErr == nil && err == nil && m != nil && m.State == markWaiting
+		return name, nameErr == nil && err == nil && m != nil && m.State == markWaiting && !m.Rehearsal
 	})
 }
 

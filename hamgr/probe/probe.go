@@ -17,7 +17,17 @@ import (
 )
 
 // Target is a service to ask.
-type Target struct{ url *url.URL }
+type Target struct {
+	url  *url.URL
+	dial *dialer // nil: from this host
+}
+
+type dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Through is the target in another network.
+func (t Target) Through(dial dialer) Target {
+	return Target{t.url, &dial}
+}
 
 // Parse reads a target as an operator writes it.
 func Parse(text string) (Target, error) {
@@ -34,7 +44,7 @@ func Parse(text string) (Target, error) {
 	case u.User != nil:
 		return Target{}, errors.New("it must hold no password: everybody can see it")
 	}
-	return Target{u}, nil
+	return Target{url: u}, nil
 }
 
 // Try asks once. It returns within ctx, with nothing left behind.
@@ -42,16 +52,19 @@ func (t Target) Try(ctx context.Context) error {
 	if t.url.Scheme == "http" {
 		return t.get(ctx)
 	}
-	c, err := dial(ctx, "tcp", t.url.Host)
+	c, err := t.connect(ctx, "tcp", t.url.Host)
 	if err != nil {
 		return err
 	}
 	return c.Close()
 }
 
-// dial makes a plain connection: no keep-alives, which nobody would wait for, and no
+// connect makes a plain connection: no keep-alives, which nobody would wait for, and no
 // Multipath TCP, which a guest's firewall may not like.
-func dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (t Target) connect(ctx context.Context, network, addr string) (net.Conn, error) {
+	if t.dial != nil {
+		return (*t.dial)(ctx, network, addr)
+	}
 	d := net.Dialer{KeepAlive: -1}
 	d.SetMultipathTCP(false)
 	return d.DialContext(ctx, network, addr)
@@ -64,7 +77,7 @@ func (t Target) get(ctx context.Context) error {
 		return err
 	}
 	client := http.Client{
-		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true},
+		Transport:     &http.Transport{DialContext: t.connect, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	resp, err := client.Do(req)
