@@ -18,6 +18,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,12 +27,15 @@ import (
 
 // A host joins with a token, as with k3s or Docker Swarm: a secret that is good once, and a hash of the authority's
 // certificate. So the new host knows that it talks to the right cluster, and the cluster that the host was invited. A
-// token is for one name: with a stolen one nobody can pass for another node.
+// token is for one name, or for a number of hosts with names that no node has: with a stolen one nobody can pass for another node.
+
+// AnyName is the Node of a token for several hosts. No node can have that name.
+const AnyName = "+"
 
 // Token invites one host.
 type Token struct {
 	Host   string // host:port of a node that has the authority's key
-	Node   string // the name of the new node
+	Node   string // the name of the new node; the host replaces AnyName with its own before it joins
 	ID     string // of the host, if it is a node already and gets another certificate; not a part of String
 	hash   string // of the authority's certificate
 	secret string
@@ -58,6 +62,8 @@ func hashOf(cert []byte) string {
 type invitation struct {
 	Node    string    `json:"node"`
 	Expires time.Time `json:"expires"`
+	Hosts   int       `json:"hosts,omitempty"`  // for AnyName: how many may join
+	Joined  []string  `json:"joined,omitempty"` // and who has
 }
 
 // changeInvitations keeps others from tokensFile meanwhile: the command line, and the hamgr that runs.
@@ -87,29 +93,53 @@ func changeInvitations(dir string, change func(map[string]invitation) error) err
 // Invite makes a token for a node. The host of the directory, which others reach at host, must have the authority's
 // key. Errors: ErrNoAuthority.
 func Invite(dir, host, node string, lasts time.Duration) (Token, error) {
+	return invite(dir, host, invitation{Node: node}, lasts)
+}
+
+// InviteSeveral is Invite for a number of hosts, each of which says its name.
+func InviteSeveral(dir, host string, hosts int, lasts time.Duration) (Token, error) {
+	return invite(dir, host, invitation{Node: AnyName, Hosts: hosts}, lasts)
+}
+
+func invite(dir, host string, i invitation, lasts time.Duration) (Token, error) {
 	a, err := LoadAuthority(dir)
 	if err != nil {
 		return Token{}, err
 	}
-	t := Token{Host: host, Node: node, hash: hashOf(a.cert.Raw), secret: rand.Text()}
+	t := Token{Host: host, Node: i.Node, hash: hashOf(a.cert.Raw), secret: rand.Text()}
 	return t, changeInvitations(dir, func(all map[string]invitation) error {
 		now := time.Now()
 		maps.DeleteFunc(all, func(_ string, i invitation) bool { return now.After(i.Expires) })
-		all[hashOf([]byte(t.secret))] = invitation{node, now.Add(lasts)}
+		i.Expires = now.Add(lasts)
+		all[hashOf([]byte(t.secret))] = i
 		return nil
 	})
 }
 
-// redeem says whom a secret invites. It does so once.
-func redeem(dir, secret string) (node string, err error) {
-	err = changeInvitations(dir, func(all map[string]invitation) error {
-		key := hashOf([]byte(secret))
+// redeem says whom a secret invites. It does so once for each host.
+func (g Gate) redeem(q *request) (node string, err error) {
+	err = changeInvitations(g.Dir, func(all map[string]invitation) error {
+		key := hashOf([]byte(q.Secret))
 		i, ok := all[key]
 		if !ok || time.Now().After(i.Expires) {
 			return errors.New("the token is not known, was used before, or is too old; make a new one with hamgr token create")
 		}
-		delete(all, key)
-		node = i.Node
+		if delete(all, key); i.Node != AnyName {
+			node = i.Node
+			return nil
+		}
+		if g.Vacant == nil || q.Name == "" || q.Name == AnyName {
+			return errors.New("the token is for several hosts, which needs a newer hamgr on both")
+		}
+		if slices.Contains(i.Joined, q.Name) {
+			return fmt.Errorf("a host has joined as %s with this token; give --node with another name", q.Name)
+		}
+		if err := g.Vacant(q.Name); err != nil {
+			return err
+		}
+		if node, q.ID, i.Joined = q.Name, "", append(i.Joined, q.Name); len(i.Joined) < i.Hosts {
+			all[key] = i
+		}
 		return nil
 	})
 	return node, err
@@ -121,6 +151,7 @@ type request struct {
 	Addr   netip.Addr `json:"addr"` // of the new node
 	Key    []byte     `json:"key"`  // its public one
 	ID     string     `json:"id,omitempty"`
+	Name   string     `json:"name,omitempty"` // counts with a token for several hosts
 }
 
 type answer struct {
@@ -138,6 +169,19 @@ const (
 // Welcome answers one host that wants to join, and closes the connection. known is what it is told of the cluster. admit
 // tells the cluster the fingerprint of the node's certificate, before the node has it.
 func Welcome(conn net.Conn, dir string, known any, admit func(node, id, certificate string) error) (node string, err error) {
+	return Gate{Dir: dir, Known: known, Admit: admit}.Welcome(conn)
+}
+
+// Gate has the parameters of Welcome, and what a token for several hosts needs.
+type Gate struct {
+	Dir    string
+	Known  any
+	Admit  func(node, id, certificate string) error
+	Vacant func(name string) error // says why a host cannot choose this name; nil: none can
+}
+
+// Welcome is the function of that name.
+func (g Gate) Welcome(conn net.Conn) (node string, err error) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(askLimit))
 	var q request
@@ -146,30 +190,30 @@ func Welcome(conn net.Conn, dir string, known any, admit func(node, id, certific
 	}
 	conn.SetDeadline(time.Now().Add(joinLimit))
 	var a answer
-	if node, err = a.fill(dir, q, known, admit); err != nil {
+	if node, err = a.fill(g, q); err != nil {
 		a = answer{Error: err.Error()}
 	}
 	return node, errors.Join(err, json.NewEncoder(conn).Encode(a))
 }
 
-func (a *answer) fill(dir string, q request, known any, admit func(node, id, certificate string) error) (node string, err error) {
-	authority, err := LoadAuthority(dir)
+func (a *answer) fill(g Gate, q request) (node string, err error) {
+	authority, err := LoadAuthority(g.Dir)
 	if err != nil {
 		return "", err
 	}
 	if len(q.Key) != 32 || !q.Addr.IsValid() {
 		return "", errors.New("the request has no key, or no address")
 	}
-	if node, err = redeem(dir, q.Secret); err != nil {
+	if node, err = g.redeem(&q); err != nil {
 		return "", err
 	}
 	if a.signed, err = authority.sign(node, q.Addr, q.Key); err != nil {
 		return node, err
 	}
-	if a.Known, err = json.Marshal(known); err != nil {
+	if a.Known, err = json.Marshal(g.Known); err != nil {
 		return node, err
 	}
-	return node, admit(node, q.ID, hashOf(a.Node))
+	return node, g.Admit(node, q.ID, hashOf(a.Node))
 }
 
 // Join has this host become a node, and writes its identity into a directory. addr is the node's address; without one
@@ -193,7 +237,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 	conn := tls.Client(raw, t.config())
 	public, private := newKey()
-	if err := json.NewEncoder(conn).Encode(request{Secret: t.secret, Addr: addr, Key: public, ID: t.ID}); err != nil {
+	if err := json.NewEncoder(conn).Encode(request{Secret: t.secret, Addr: addr, Key: public, ID: t.ID, Name: t.Node}); err != nil {
 		return fmt.Errorf("%s: %w", t.Host, err)
 	}
 	var a answer

@@ -164,6 +164,7 @@ func instead(list []address, route netlink.Route) (addr netip.Addr, err error) {
 }
 
 // OnlyAddress is the one at which other hosts can reach this one for good, if there is no choice: an IPv4 address, or else an IPv6 address.
+// Of several it is the one on the device with the default route.
 func OnlyAddress() (addr netip.Addr, err error) {
 	list, err := addresses()
 	if err != nil {
@@ -173,8 +174,22 @@ func OnlyAddress() (addr netip.Addr, err error) {
 	if v4 := slices.DeleteFunc(slices.Clone(all), func(a address) bool { return a.Addr().Is6() }); len(v4) > 0 {
 		all = v4
 	}
+	if len(all) > 1 {
+		if routed := slices.DeleteFunc(slices.Clone(all), func(a address) bool { return !hasDefaultRoute(a) }); len(routed) == 1 {
+			all = routed
+		}
+	}
 	if len(all) != 1 {
 		return addr, fmt.Errorf("it is not clear at which address other hosts reach this one: it has %s", names(all))
 	}
 	return all[0].Addr(), nil
+}
+
+func hasDefaultRoute(a address) bool {
+	link, err := netlink.LinkByName(a.device)
+	if err != nil {
+		return false
+	}
+	routes, _ := netlink.RouteList(link, map[bool]int{true: netlink.FAMILY_V4, false: netlink.FAMILY_V6}[a.Addr().Is4()]) // none: people choose
+	return slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Dst == nil || r.Dst.IP.IsUnspecified() })
 }

@@ -68,6 +68,12 @@ func TestOnlyAddress(t *testing.T) {
 	if addr, err := OnlyAddress(); err == nil || !strings.Contains(err.Error(), "10.0.0.1 (eth0), 10.1.0.1 (eth1)") {
 		t.Errorf("two networks: %s, %v", addr, err)
 	}
+	eth1, err := netlink.LinkByName("eth1")
+	check.Must(t, err)
+	check.Must(t, netlink.RouteAdd(&netlink.Route{LinkIndex: eth1.Attrs().Index, Gw: []byte{10, 1, 0, 254}}))
+	if addr, err := OnlyAddress(); addr.String() != "10.1.0.1" || err != nil {
+		t.Errorf("with a default route: %s, %v", addr, err)
+	}
 	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err == nil || !strings.Contains(err.Error(), "not an address of this host") {
 		t.Errorf("another host's: %v", err)
 	}
