@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -38,6 +39,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 		return Event{}, err
 	}
 	p.clearForeign()
+	p.Home = cmp.Or(c.Home, p.Home)
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation - 1 // the generation of the stale replica that is booted
 	}
@@ -53,7 +55,7 @@ var owned = []struct {
 }{
 	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper = "" }},
 	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
-	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination = "" }},
+	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination, p.ReadyIn = "", "" }},
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded = false, "" }},
 	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart, p.Starting = false, false }},
 	{[]Phase{Off}, func(p *Protection) { p.Spare.Complete = p.Spare.Complete && p.BootsSpare(p.Primary) }},

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -173,7 +174,7 @@ func protect(s *State, c Command) (Event, error) {
 }
 
 func checkNew(s State, p Protection) error {
-	err := checkOrder(s, p)
+	err := cmp.Or(checkOrder(s, p), checkStartOrder(s, p))
 	for _, node := range []string{p.Pinned, p.Backup} {
 		if err == nil && node != "" {
 			err = checkBackup(s, p, node)

@@ -120,7 +120,7 @@ func (d *decider) afterFailure(p *Protection) decision {
 	switch {
 	case p.Phase == Off: // nothing runs
 	case primary.dead && p.Phase == Protected && !replicaGone:
-		return d.failOver(*p)
+		return d.inTurn(*p, d.failOver(*p))
 	case primary.dead:
 		return d.withoutReplica(*p)
 	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
@@ -209,9 +209,9 @@ func (d *decider) maintain(p Protection) (next decision) {
 	case Recovering:
 		next = recovering(p)
 	case Lost:
-		next = d.lost(p)
+		next = d.inTurn(p, d.lost(p))
 	case Off:
-		next = d.off(p)
+		next = d.inTurn(p, d.off(p))
 	}
 	if next.Kind == "" && !next.separating {
 		next.Command = d.reportTogether(p)
@@ -274,14 +274,14 @@ func (d *decider) protected(p Protection) decision {
 	canMove := d.view.alive(p.Backup) && !within(backoff, p.MoveFailedAt, d.view.Now)
 	switch {
 	case primary.Leaving && canMove: // there is no time for a better replica
-		return propose(p, Command{Kind: Move, Cause: p.Primary + " is about to stop"})
+		return d.evacuate(p, p.Primary+" is about to stop")
 	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
 	case p.Destination != "" && d.view.alive(p.Backup):
 		return propose(p, Command{Kind: Move, Cause: "it is to move to " + p.Destination})
 	case d.shouldSeparate(p):
 		return d.separate(p)
 	case !primary.Usable() && canMove:
-		return propose(p, Command{Kind: Move, Cause: p.Primary + " is drained"})
+		return d.evacuate(p, p.Primary+" is drained")
 	}
 	return decision{why: d.protectedReason(p)}
 }

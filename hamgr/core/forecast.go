@@ -35,6 +35,7 @@ type GuestDeath struct {
 // without is v as it will be seen once node has been dead for long enough.
 func (v View) without(node string) View {
 	out := v
+	out.forecast = true
 	out.Dead = func(n string) (bool, string) {
 		if n == node {
 			return true, node + " is dead"

@@ -37,6 +37,9 @@ var Since = map[string]int{
 	"Phase=off": 4, "Protection.was_off": 4, "Protection.starting": 4, "Spare.complete": 4,
 	"Protection.destination": 4, "Request.to": 4, "Protection.frozen": 4, "Protection.resets": 4, "Protection.origins": 4, "Origin.path": 4, "Origin.format": 4,
 	"Request.on_failure": 4, "Probe.agent": 4, "Probe.restart_after_ns": 4, "Probe.restarts_per_hour": 4,
+	"Protection.after": 4, "Protection.after_limit_ns": 4, "Options.after": 4, "Options.after_limit_ns": 4, "Request.after": 4, "Request.after_timeout_ms": 4, "Protection.ready_in": 4,
+	"Protection.prefer": 4, "Options.prefer": 4, "Request.prefer": 4, "Protection.home": 4, "Command.home": 4,
+	"Protection.rehearsed": 4, "Protection.rehearsal_failed": 4,
 	"Command.renews": 4, "Node.problem": 4,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
@@ -156,7 +159,7 @@ func (s State) Needs() int {
 	level := 1
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
-		p.DisksSince, p.Origins = 0, nil
+		p.DisksSince, p.Origins, p.Home = 0, nil, ""
 		level = max(level, needed(reflect.ValueOf(p)))
 	}
 	for _, g := range s.ScaleGroups {

@@ -37,6 +37,13 @@ func reset(_ *State, p *Protection, c Command) (Event, bool, error) {
 	return Event{Node: p.Primary}, true, nil
 }
 
+func noteRehearsal(_ *State, p *Protection, c Command) (Event, bool, error) {
+	if p.RehearsalFailed = c.Cause; c.Kind == RehearsalPassed {
+		p.Rehearsed, p.RehearsalFailed = c.Time, ""
+	}
+	return Event{Node: p.Primary, Target: c.Backup}, true, nil
+}
+
 func noteFrozen(_ *State, p *Protection, c Command) (Event, bool, error) {
 	p.Frozen = c.Kind == Freezing
 	return Event{}, false, nil

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"time"
@@ -14,6 +15,10 @@ type Options struct {
 	Probe        *Probe        `json:"probe,omitempty"`         // without a URL: none any more
 	AntiAffinity *string       `json:"anti_affinity,omitempty"` // empty: none any more
 	Alone        *time.Time    `json:"alone,omitempty"`         // the zero time: it is to have a replica
+
+	After      *[]string     `json:"after,omitempty"` // empty: none any more
+	AfterLimit time.Duration `json:"after_limit_ns,omitempty"`
+	Prefer     *string       `json:"prefer,omitempty"` // empty: none any more
 }
 
 // With is the protection with other options.
@@ -32,6 +37,15 @@ func (p Protection) With(o Options) Protection {
 	}
 	if o.Alone != nil {
 		p.Alone = *o.Alone
+	}
+	if o.After != nil {
+		p.After = append([]string(nil), *o.After...)
+	}
+	if o.AfterLimit != 0 {
+		p.AfterLimit = o.AfterLimit
+	}
+	if o.Prefer != nil {
+		p.Prefer = *o.Prefer
 	}
 	return p
 }
@@ -55,7 +69,7 @@ func changeOptions(s *State, p *Protection, c Command) (Event, bool, error) {
 	}
 	restarted := p.OnLoss == OnLossRestart
 	*p = p.With(*c.Options)
-	err := checkOptions(*p)
+	err := cmp.Or(checkOptions(*p), checkStartOrder(*s, *p))
 	if err == nil && restarted != (p.OnLoss == OnLossRestart) {
 		err = changeOnLoss(s, p, c.Definition)
 	}

@@ -87,12 +87,12 @@ func (pl *placement) best(p Protection) (string, bool) {
 	return "", false
 }
 
-// compare puts the node before to which p is to move, then one that is apart from p's group, then the one that has most of its disks, then the one with
-// fewer replicas.
+// compare puts the node before to which p is to move, then one that is apart from p's group, then the one that has most of its disks,
+// then its preferred host, then the one with fewer replicas.
 func (pl *placement) compare(p Protection, a, b string) int {
 	nearA, _ := pl.groups.near(p, a)
 	nearB, _ := pl.groups.near(p, b)
-	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), cmp.Compare(pl.replicas[a], pl.replicas[b]))
+	return cmp.Or(first(p.Destination, a, b), cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Prefer, a, b), cmp.Compare(pl.replicas[a], pl.replicas[b]))
 }
 
 // first orders two nodes so that the preferred one comes before any other.

@@ -199,6 +199,18 @@ func (w *world) do(line string) string {
 		return w.explain(a.pos[0])
 	case "limits":
 		return w.limits()
+	case "shortages":
+		var lines []string
+		for _, s := range Shortages(w.s, w.view()) {
+			lines = append(lines, s.String())
+		}
+		return or(strings.Join(lines, "\n"), "none")
+	case "balance":
+		return w.balance()
+	case "start-hamgr": // of this version, now
+		n := w.s.Nodes[a.pos[0]]
+		n.RunID, n.Started = NewRunID(fmt.Sprint(w.s.Index)), uint64(w.now)
+		return w.apply(Command{Kind: RegisterNode, Node: &n})
 	case "votes": // are changed one after the other, until nothing is to be changed
 		return w.votes()
 	case "decide", "obey":
@@ -255,6 +267,12 @@ func (w *world) options(a args) *Options {
 	if group, given := a.keys["group"]; given {
 		o.AntiAffinity = &group
 	}
+	if names, given := a.keys["after"]; given {
+		o.After = new(strings.FieldsFunc(names, func(c rune) bool { return c == ',' }))
+	}
+	if host, given := a.keys["prefer"]; given {
+		o.Prefer = &host
+	}
 	if until, given := a.keys["alone"]; given {
 		d, _ := time.ParseDuration(until)
 		o.Alone = new(time.Time)
@@ -276,6 +294,18 @@ func (w *world) protect(a args) string {
 		p.UUID = u
 	}
 	return w.apply(Command{Kind: Protect, Protection: &p, Definition: a.keys["xml"]})
+}
+
+func (w *world) balance() string {
+	var guests []Protection
+	for _, name := range slices.Sorted(maps.Keys(w.s.Protections)) {
+		guests = append(guests, w.s.Protections[name])
+	}
+	var lines []string
+	for _, h := range Balance(guests, func(host string) bool { return w.s.Nodes[host].Usable() && w.dead[host] == "" }) {
+		lines = append(lines, fmt.Sprintf("%s: %s -> %s, %s", h.Domain, h.From, h.To, or(h.Stays, "moves")))
+	}
+	return or(strings.Join(lines, "\n"), "all are at home")
 }
 
 func (w *world) ended(domain string) string {

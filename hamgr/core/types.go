@@ -81,6 +81,11 @@ type Order struct {
 	// goes before: a host beside another of the group is better than none.
 	AntiAffinity string `json:"anti_affinity,omitempty"`
 
+	After      []string      `json:"after,omitempty"`          // it starts after these guests, see startorder.go
+	AfterLimit time.Duration `json:"after_limit_ns,omitempty"` // 0: DefaultAfterLimit
+	Prefer     string        `json:"prefer,omitempty"`         // its home, whatever Home says
+	Home       string        `json:"home,omitempty"`           // where it was protected, or where an operator has moved it last
+
 	// What the guest was like when it was protected.
 	Memory      uint64 `json:"memory_bytes"`
 	Disks       bool   `json:"disks,omitempty"`        // it has writable disks: what is newest of them is on its primary alone
@@ -135,6 +140,11 @@ type Remarks struct {
 
 	Resets []time.Time `json:"resets,omitempty"` // because of its probe, within the hour before the last one
 	Frozen bool        `json:"frozen,omitempty"` // hamgr may have frozen its file systems, and its primary has to thaw them
+
+	ReadyIn string `json:"ready_in,omitempty"` // the Node.RunID in which its primary has seen it run, and answer its probe
+
+	Rehearsed       time.Time `json:"rehearsed,omitzero"`         // when its replica last passed a rehearsal
+	RehearsalFailed string    `json:"rehearsal_failed,omitempty"` // why the last one did not
 
 	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
 	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
@@ -253,6 +263,11 @@ const (
 	ProbePassed Kind = "probe-passed"
 	Reset       Kind = "reset" // its primary is about to reset it, as its probe says
 
+	Ready Kind = "ready" // it runs and answers its probe, so the guests that start after it may start
+
+	RehearsalPassed Kind = "rehearsal-passed"
+	RehearsalFailed Kind = "rehearsal-failed"
+
 	Together Kind = "together"
 	Apart    Kind = "apart"
 
@@ -366,6 +381,8 @@ type Command struct {
 	Planned    bool `json:"planned,omitempty"`   // of FailOver: the answer to Move
 	Stopped    bool `json:"stopped,omitempty"`   // of GiveBack, MarkLost: its primary says that no copy runs there
 
+	Home string `json:"home,omitempty"` // of Move, MoveTo: Order.Home from now on; empty: as before
+
 	LeavesNewer bool `json:"leaves_newer,omitempty"` // of Restart, BootSpare, DisksOlder: the guest is started from older disks than its newest, which stay
 }
 
@@ -463,6 +480,7 @@ func (s State) Clone() State {
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
+		p.After = slices.Clone(p.After)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)

@@ -31,6 +31,8 @@ type View struct {
 	MemoryFree map[string]uint64
 	// Unfit is the node's answer to Ask: why it cannot take the guest, or "" if it can. Nil: every node can.
 	Unfit func(p Protection, node string) (why string, known bool)
+
+	forecast bool // what happens in the end counts, so no guest waits for its dependencies
 }
 
 func (v View) alive(node string) bool        { return slices.Contains(v.Alive, node) }

@@ -1,0 +1,158 @@
+package core
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A guest may be ordered to start after others, its dependencies. Each wait has a limit, so a guest that can run does run.
+
+const (
+	// DefaultAfterLimit is how long a boot waits for a dependency, unless the order says otherwise.
+	DefaultAfterLimit = 5 * time.Minute
+	// restoreLimit is how long a guest that keeps its memory waits, counted from its host's death: its clients wait, too.
+	restoreLimit = 2 * time.Second
+	// bootReported is how long a host needs to report the guests that start with it.
+	bootReported = 30 * time.Second
+)
+
+// StartOrder sorts guests so that each comes after its dependencies, and otherwise keeps their order. Dependencies that are not among
+// them are left out. A circle is an error.
+func StartOrder(guests []string, after func(guest string) []string) (sorted []string, err error) {
+	done := map[string]bool{}
+	var visit func(path []string) error
+	visit = func(path []string) error {
+		guest := path[len(path)-1]
+		if first := slices.Index(path, guest); first < len(path)-1 {
+			return fmt.Errorf("the start order would be a circle: %s", strings.Join(path[first:], " after "))
+		}
+		if done[guest] {
+			return nil
+		}
+		for _, other := range after(guest) {
+			if err := visit(append(path, other)); err != nil {
+				return err
+			}
+		}
+		if done[guest] = true; slices.Contains(guests, guest) {
+			sorted = append(sorted, guest)
+		}
+		return nil
+	}
+	for _, guest := range guests {
+		if err := visit([]string{guest}); err != nil {
+			return nil, err
+		}
+	}
+	return sorted, nil
+}
+
+// CheckStartOrder refuses an order that would close a circle.
+func (s State) CheckStartOrder(p Protection) error {
+	_, err := StartOrder([]string{p.Domain}, func(guest string) []string {
+		if guest == p.Domain {
+			return p.After
+		}
+		return s.Protections[guest].After
+	})
+	return err
+}
+
+func checkStartOrder(s State, p Protection) error {
+	if err := s.CheckStartOrder(p); err != nil {
+		return fmt.Errorf("%w: %w", ErrBadCommand, err)
+	}
+	return nil
+}
+
+// Unreported are the guests of a host that are dependencies of others, and that it has not reported as Ready.
+func (s State) Unreported(host string) (list []Protection) {
+	seen := map[string]bool{}
+	for _, p := range s.Protections {
+		for _, name := range p.After {
+			if other := s.Protections[name]; !seen[name] && other.Primary == host && other.runs() && !s.isReady(other) {
+				list, seen[name] = append(list, other), true
+			}
+		}
+	}
+	return list
+}
+
+func (p Protection) runs() bool { return p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected }
+
+// isReady is false again when the host's hamgr is restarted. So after a power cut no guest counts as ready for what it was before.
+func (s State) isReady(p Protection) bool {
+	return p.ReadyIn != "" && p.ReadyIn == s.Nodes[p.Primary].RunID
+}
+
+func noteReady(s *State, p *Protection, _ Command) (Event, bool, error) {
+	if !p.runs() {
+		return Event{}, false, fmt.Errorf("%w: %q is %s", ErrWrongPhase, p.Domain, p.Phase)
+	}
+	p.ReadyIn = s.Nodes[p.Primary].RunID
+	return Event{}, false, nil
+}
+
+// afterLimit includes the limits of the dependencies. Otherwise a chain would start all at once when its first guest stays away.
+func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Duration {
+	if limit, ok := known[p.Domain]; ok || len(p.After) == 0 {
+		return limit
+	}
+	known[p.Domain] = 0 // a restored state may have a circle
+	var longest time.Duration
+	for _, name := range p.After {
+		longest = max(longest, s.afterLimit(s.Protections[name], known))
+	}
+	known[p.Domain] = longest + cmp.Or(p.AfterLimit, DefaultAfterLimit)
+	return known[p.Domain]
+}
+
+// inTurn returns a decision that starts the guest, or the reason why it has to wait for a dependency.
+func (d *decider) inTurn(p Protection, next decision) decision {
+	if len(p.After) == 0 || next.Kind == "" || d.view.forecast {
+		return next
+	}
+	limit, awaited := d.state.afterLimit(p, map[string]time.Duration{}), d.notReady
+	waited := d.sinceStartable(p)
+	if next.Kind == FailOver {
+		if waited = d.view.HostSilence(p.Primary); waited == 0 { // only its hamgr is gone
+			return next
+		}
+		if p.Mode != ModeRestart {
+			limit, awaited = restoreLimit, d.beingRestored
+		}
+	}
+	for _, name := range p.After {
+		if other, protected := d.state.Protections[name]; protected && waited < limit && awaited(other) {
+			return wait("waiting for %s, after which it starts; without it in %v", name, (limit - waited).Round(time.Second))
+		}
+	}
+	return next
+}
+
+// sinceStartable is the time since the guest was lost, or since its host is back. Other hosts' clocks may be ahead.
+func (d *decider) sinceStartable(p Protection) time.Duration {
+	return min(d.view.Now.Sub(p.Since).Abs(), d.sinceStarted(p.Primary))
+}
+
+func (d *decider) sinceStarted(host string) time.Duration {
+	return d.view.Now.Sub(time.Unix(0, int64(d.host(host).Started))).Abs()
+}
+
+// notReady reports whether a boot waits for this dependency. Nobody waits for one that its user has shut down.
+func (d *decider) notReady(p Protection) bool {
+	away := !d.view.alive(p.Primary) || d.host(p.Primary).dead || d.view.processGone(p.Primary)
+	if p.Phase == Off {
+		return p.Autostart && (p.Booted || away || d.sinceStarted(p.Primary) < bootReported)
+	}
+	return away || !d.state.isReady(p)
+}
+
+// beingRestored reports whether a dependency is about to continue with its memory.
+func (d *decider) beingRestored(p Protection) bool {
+	failsOver := p.Phase == Protected && d.host(p.Primary).dead
+	return p.Mode != ModeRestart && (failsOver || p.Phase == Recovering && !p.ColdStart)
+}
