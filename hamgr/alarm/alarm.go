@@ -41,7 +41,7 @@ type Notice struct {
 
 // severities are those of the types.
 var severities = func() map[string]string {
-	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
+	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
 			out[f.typ] = f.severity
@@ -135,7 +135,7 @@ func found(s core.State) map[string]Notice {
 			solo.Time = p.Since
 			add(solo)
 		}
-		for typ, cause := range map[string]string{OlderDisks: p.OlderDisks, Degraded: p.Degraded, Together: p.Together, Service: p.ProbeFailed} {
+		for typ, cause := range map[string]string{OlderDisks: p.OlderDisks, Degraded: p.Degraded, Together: p.Together, Service: p.ProbeFailed, Rehearsal: p.RehearsalFailed} {
 			if cause != "" {
 				add(with(typ, cause))
 			}
@@ -191,21 +191,23 @@ const (
 	Degraded   = "hamgr.protection.degraded"
 	Together   = "hamgr.protection.together" // with another of its anti-affinity group
 	Lost       = "hamgr.protection.lost"
-	Ended      = "hamgr.protection.ended"   // its guest was shut down, undefined or migrated
-	Service    = "hamgr.guest.service"      // does not answer its probe
-	Reset      = "hamgr.guest.reset"        // as it did not answer its probe
-	Trouble    = "hamgr.guest.trouble"      // of the guest's own; nothing was done
-	Restart    = "hamgr.protection.restart" // without its memory
-	OlderDisks = "hamgr.guest.older-disks"  // it goes back in time, or will at its next start: its definition names other disks than its newest
-	Copy       = "hamgr.guest.copy"         // another one runs, cut off from the network
-	Witness    = "hamgr.witness"            // is silent: the next failure of a host may stop guests
-	Reported   = "hamgr.host.reported"      // a monitor says that the host fails
-	Network    = "hamgr.host.network"       // between this host and others: a closed port, packets that are too large
-	Away       = "hamgr.host.away"          // does not answer, and had no guest whose failover would have reported that
-	Needed     = "hamgr.host.needed"        // protected guests would not survive its failure
-	Problem    = "hamgr.host.problem"       // somebody should correct its settings or its address; it does its work meanwhile
-	Member     = "hamgr.scale.member"       // of a scale group has ended, or is gone with its host: its flows are lost
-	Test       = "hamgr.test"               // somebody wants to see whether alarms arrive
+	Ended      = "hamgr.protection.ended"     // its guest was shut down, undefined or migrated
+	Service    = "hamgr.guest.service"        // does not answer its probe
+	Reset      = "hamgr.guest.reset"          // as it did not answer its probe
+	Trouble    = "hamgr.guest.trouble"        // of the guest's own; nothing was done
+	Restart    = "hamgr.protection.restart"   // without its memory
+	OlderDisks = "hamgr.guest.older-disks"    // it goes back in time, or will at its next start: its definition names other disks than its newest
+	Copy       = "hamgr.guest.copy"           // another one runs, cut off from the network
+	Witness    = "hamgr.witness"              // is silent: the next failure of a host may stop guests
+	Reported   = "hamgr.host.reported"        // a monitor says that the host fails
+	Network    = "hamgr.host.network"         // between this host and others: a closed port, packets that are too large
+	Away       = "hamgr.host.away"            // does not answer, and had no guest whose failover would have reported that
+	Needed     = "hamgr.host.needed"          // protected guests would not survive its failure
+	Room       = "hamgr.host.room"            // after its failure, no host would have memory for the new replicas
+	Rehearsal  = "hamgr.protection.rehearsal" // has failed: the guest may not serve after a failover
+	Problem    = "hamgr.host.problem"         // somebody should correct its settings or its address; it does its work meanwhile
+	Member     = "hamgr.scale.member"         // of a scale group has ended, or is gone with its host: its flows are lost
+	Test       = "hamgr.test"                 // somebody wants to see whether alarms arrive
 )
 
 // Alarm is one event of Doctor's list.
@@ -223,33 +225,34 @@ type form struct {
 
 // forms has the events that inspectors are told.
 var forms = map[core.Kind]form{
-	core.FailOver:       {Failover, "down", "MAJOR", Message}, // or HostDown
-	core.GiveBack:       {GivenBack, "down", "MAJOR", Message},
-	core.GoSolo:         {Solo, "down", "MAJOR", Begins},
-	core.Synced:         {Protected, "up", "CLEARED", Ends}, // the alarm of GoSolo
-	core.Degraded:       {Degraded, "down", "MINOR", Begins},
-	core.FullyProtected: {Degraded, "up", "CLEARED", Ends},
-	core.Together:       {Together, "down", "MINOR", Begins},
-	core.Apart:          {Together, "up", "CLEARED", Ends},
-	core.ProbeFailed:    {Service, "down", "MAJOR", Begins},
-	core.ProbePassed:    {Service, "up", "CLEARED", Ends},
-	core.Reset:          {Reset, "down", "MAJOR", Message},
-	core.Unprotect:      {Ended, "down", "MINOR", Message}, // not if it was ordered
-	core.ShutDown:       {Ended, "down", "MINOR", Message},
-	core.MarkLost:       {Lost, "down", "CRITICAL", Begins},
-	core.Trouble:        {Trouble, "up", "WARNING", Message},
-	core.Restart:        {Restart, "down", "CRITICAL", Message},
-	core.BootSpare:      {Restart, "down", "CRITICAL", Message},
-	core.DisksOlder:     {OlderDisks, "down", "MAJOR", Begins},
-	core.DisksNewest:    {OlderDisks, "up", "CLEARED", Ends},
-	core.CopyFound:      {Copy, "down", "MAJOR", Begins},
-	core.CopyGone:       {Copy, "up", "CLEARED", Ends},
-	core.WitnessSilent:  {Witness, "down", "MAJOR", Begins},
-	core.WitnessHeard:   {Witness, "up", "CLEARED", Ends},
-	core.HostReported:   {Reported, "down", "WARNING", Begins},
-	core.ReportOver:     {Reported, "up", "CLEARED", Ends},
-	core.ScaleLost:      {Member, "down", "MAJOR", Begins},
-	core.ScaleStarted:   {Member, "up", "CLEARED", Ends},
+	core.FailOver:        {Failover, "down", "MAJOR", Message}, // or HostDown
+	core.GiveBack:        {GivenBack, "down", "MAJOR", Message},
+	core.GoSolo:          {Solo, "down", "MAJOR", Begins},
+	core.Synced:          {Protected, "up", "CLEARED", Ends}, // the alarm of GoSolo
+	core.Degraded:        {Degraded, "down", "MINOR", Begins},
+	core.FullyProtected:  {Degraded, "up", "CLEARED", Ends},
+	core.Together:        {Together, "down", "MINOR", Begins},
+	core.Apart:           {Together, "up", "CLEARED", Ends},
+	core.ProbeFailed:     {Service, "down", "MAJOR", Begins},
+	core.ProbePassed:     {Service, "up", "CLEARED", Ends},
+	core.RehearsalFailed: {Rehearsal, "down", "MAJOR", Begins}, // it ends when the state has it no more
+	core.Reset:           {Reset, "down", "MAJOR", Message},
+	core.Unprotect:       {Ended, "down", "MINOR", Message}, // not if it was ordered
+	core.ShutDown:        {Ended, "down", "MINOR", Message},
+	core.MarkLost:        {Lost, "down", "CRITICAL", Begins},
+	core.Trouble:         {Trouble, "up", "WARNING", Message},
+	core.Restart:         {Restart, "down", "CRITICAL", Message},
+	core.BootSpare:       {Restart, "down", "CRITICAL", Message},
+	core.DisksOlder:      {OlderDisks, "down", "MAJOR", Begins},
+	core.DisksNewest:     {OlderDisks, "up", "CLEARED", Ends},
+	core.CopyFound:       {Copy, "down", "MAJOR", Begins},
+	core.CopyGone:        {Copy, "up", "CLEARED", Ends},
+	core.WitnessSilent:   {Witness, "down", "MAJOR", Begins},
+	core.WitnessHeard:    {Witness, "up", "CLEARED", Ends},
+	core.HostReported:    {Reported, "down", "WARNING", Begins},
+	core.ReportOver:      {Reported, "up", "CLEARED", Ends},
+	core.ScaleLost:       {Member, "down", "MAJOR", Begins},
+	core.ScaleStarted:    {Member, "up", "CLEARED", Ends},
 }
 
 // From makes Doctor's alarm of an event; ok: it is one that inspectors are told. Details has

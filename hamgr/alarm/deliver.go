@@ -69,9 +69,9 @@ const longestWait = 5 * time.Minute
 
 // deliver tells a receiver, in one request where it takes lists.
 func (s sources) deliver(ctx context.Context, list ...Notice) error {
-	if s.Type == "syslog" {
+	if send := map[string]func(context.Context, Notice) error{"syslog": s.syslog, "mail": s.mail}[s.Type]; send != nil {
 		for _, n := range list {
-			if err := s.syslog(ctx, n); err != nil {
+			if err := send(ctx, n); err != nil {
 				return err
 			}
 		}

@@ -30,10 +30,11 @@ const (
 
 // leader makes alarms of what the cluster agrees on, while this node leads.
 type leader struct {
-	senders []*sender
-	alive   func(host string) bool
-	network func() ([]core.Unfit, bool)   // see Alarms
-	limits  func(core.State) []core.Limit // nil: not known
+	senders   []*sender
+	alive     func(host string) bool
+	network   func() ([]core.Unfit, bool)      // see Alarms
+	limits    func(core.State) []core.Limit    // nil: not known
+	shortages func(core.State) []core.Shortage // likewise
 
 	mu        sync.Mutex           // guards what follows
 	since     map[string]time.Time // when it began, of alarms that have to last for a while; by their identity
@@ -98,6 +99,7 @@ func (l *leader) follow(s core.State) {
 	l.addNetwork(now)
 	since := map[string]time.Time{}
 	l.addNeeded(now, since, s)
+	l.addRoom(now, since, s)
 	l.addAway(now, since, s)
 	l.since = since
 	for _, n := range sorted(l.told) {
@@ -162,6 +164,21 @@ func (l *leader) addNeeded(now map[string]Notice, since map[string]time.Time, s 
 		for _, host := range limit.Nodes {
 			l.addAfter(neededAfter, now, since, Notice{Type: Needed, Host: host, Cause: limit.String(), Index: s.Index})
 		}
+	}
+}
+
+// addRoom adds hosts after whose failure guests would find no place. Until this leader looks, that is what the last one has told. The lock is held.
+func (l *leader) addRoom(now map[string]Notice, since map[string]time.Time, s core.State) {
+	if l.shortages == nil {
+		for id, n := range l.told {
+			if n.Type == Room {
+				now[id] = n
+			}
+		}
+		return
+	}
+	for _, short := range l.shortages(s) {
+		l.addAfter(neededAfter, now, since, Notice{Type: Room, Host: short.Node, Cause: short.String(), Index: s.Index})
 	}
 }
 
@@ -276,7 +293,7 @@ func (s sources) key() string {
 		u.User = nil
 		at = u.String()
 	}
-	sum := sha256.Sum256([]byte(s.Type + " " + at))
+	sum := sha256.Sum256([]byte(s.Type + " " + at + s.To))
 	return hex.EncodeToString(sum[:8])
 }
 

@@ -461,6 +461,24 @@ func TestHostIsAway(t *testing.T) {
 	})
 }
 
+// TestRoom: a shortage is an alarm when it lasts, and ends with it.
+func TestRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, shortages := newAgreed(t), []core.Shortage{{Node: "h1", Guests: []string{"web1"}}}
+		l := newLeader(c.State(), nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
+		l.shortages = func(core.State) []core.Shortage { return shortages }
+		for i, want := range []int{0, 1, 0} {
+			l.follow(c.State())
+			if got := l.lasting(); len(got) != want || want > 0 && got[0].ID != "hamgr.host.room/h1" {
+				t.Errorf("step %d: %+v", i, got)
+			}
+			if time.Sleep(neededAfter); want > 0 {
+				shortages = nil
+			}
+		}
+	})
+}
+
 // TestNeeded: people are told that guests depend on one host, when that lasts. The next leader does not tell it again.
 func TestNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

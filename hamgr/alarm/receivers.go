@@ -43,6 +43,8 @@ type Alarms struct {
 	// out; known: it has looked. They are set before Run; nil: nobody looks.
 	Limits  func(core.State) []core.Limit
 	Network func() (faults []core.Unfit, known bool)
+	// Shortages are failures after which guests would find no place (core.Shortages); likewise.
+	Shortages func(core.State) []core.Shortage
 
 	noteEvery time.Duration
 	tune      func(*sender) // for tests
@@ -87,7 +89,7 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	defer cancel()
 	senders := a.senders()
 	l := newLeader(s, senders, a.alive, a.Limits, a.log)
-	l.network = a.Network
+	l.network, l.shortages = a.Network, a.Shortages
 	for _, s := range senders {
 		wg.Go(func() { s.run(ctx) })
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/mail"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -18,13 +19,15 @@ type Receiver struct {
 	TokenFile string `yaml:"token_file,omitempty"` // has the token that the receiver wants, or the password of the URL's user; read for each alarm, so it may be renewed
 	CAFile    string `yaml:"ca_file,omitempty"`    // the authorities of the receiver's certificate; the system's if empty
 	Fenced    bool   `yaml:"fenced,omitempty"`     // of masakari: a host that is reported dead is switched off by somebody, so its other guests may be evacuated
+	To        string `yaml:"to,omitempty"`         // of mail: addresses, with commas
+	From      string `yaml:"from,omitempty"`       // of mail; empty: the first of To
 }
 
 // receiverSchemes has the types of receivers, with how their URLs may begin.
 var receiverSchemes = map[string][]string{
 	"doctor": web, "doctor-southbound": web, "vitrage": web, "masakari": web, "alertmanager": web, "cloudevents": web, "webhook": web,
 	"chat": web, "discord": web, "teams": web,
-	"syslog": {"udp", "tcp", "tls"},
+	"syslog": {"udp", "tcp", "tls"}, "mail": {"smtp", "smtps"},
 }
 
 var web = []string{"http", "https"}
@@ -53,7 +56,7 @@ func checkAlarms(c Config) (errs []error) {
 	seen := map[Receiver]bool{}
 	for i, r := range c.Alarms {
 		err := r.check()
-		if same := (Receiver{Type: r.Type, URL: r.URL}); err == nil && seen[same] {
+		if same := (Receiver{Type: r.Type, URL: r.URL, To: r.To}); err == nil && seen[same] {
 			err = fmt.Errorf("url: this one of %s is there twice", r.Name())
 		} else {
 			seen[same] = true
@@ -84,11 +87,31 @@ func (r Receiver) check() error {
 		}
 	}
 	switch {
+	case r.Type == "mail":
+		return r.checkMail(u)
+	case r.To != "" || r.From != "":
+		return errors.New("to, from: they are for type mail alone")
 	case r.Type == "syslog" && (r.TokenFile != "" || u.User != nil):
 		return errors.New("syslog has neither tokens nor passwords")
 	case r.CAFile != "" && u.Scheme != "https" && u.Scheme != "tls":
 		return fmt.Errorf("ca_file: %s is without TLS, so nobody shows a certificate", origin(r.URL))
 	case r.Fenced && r.Type != "masakari":
+		return errors.New("fenced: it is for type masakari alone")
+	}
+	return nil
+}
+
+func (r Receiver) checkMail(u *url.URL) error {
+	if _, err := mail.ParseAddressList(r.To); err != nil {
+		return fmt.Errorf("to: %q is not one or more addresses, such as ops@example.org, with commas", r.To)
+	}
+	if _, err := mail.ParseAddress(r.From); err != nil && r.From != "" {
+		return fmt.Errorf("from: %q is not an address", r.From)
+	}
+	if r.TokenFile != "" && u.User == nil {
+		return errors.New("token_file: it has the password of a user, and the URL names none; write smtp://USER@HOST")
+	}
+	if r.Fenced {
 		return errors.New("fenced: it is for type masakari alone")
 	}
 	return nil

@@ -181,8 +181,11 @@ func TestValidate(t *testing.T) {
 // TestReceivers: each mistake has one error, with its key.
 func TestReceivers(t *testing.T) {
 	for text, want := range map[string]string{
-		"{type: pager, url: 'http://x'}":                                                             `type: there is no "pager"; there are alertmanager, chat, cloudevents, discord,`,
-		"{type: webhook}":                                                                            `url: "" does not begin with http:// or https:// and a host`,
+		"{type: pager, url: 'http://x'}": `type: there is no "pager"; there are alertmanager, chat, cloudevents, discord,`,
+		"{type: webhook}":                `url: "" does not begin with http:// or https:// and a host`,
+		"{type: mail, url: 'smtp://x'}":  "is not one or more addresses",
+		"{type: mail, url: 'smtp://x', to: a@example.org, token_file: /token}":                       "the URL names none",
+		"{type: chat, url: 'https://x', to: a@example.org}":                                          "for type mail alone",
 		"{type: syslog, url: 'http://x'}":                                                            "does not begin with udp:// or tcp:// or tls:// and a host",
 		"{type: webhook, url: 'http://me:secr/et@x'}":                                                "url: it cannot be read; write / in a password as %2F",
 		"{type: syslog, url: 'tls://me:secret@x'}":                                                   "syslog has neither tokens nor passwords",

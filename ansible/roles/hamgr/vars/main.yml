@@ -5,6 +5,8 @@ hamgr_kinds:
   alarms:
     - ca_file: text
       fenced: switch
+      from: text
+      to: text
       token_file: text
       type: text
       url: text
@@ -57,4 +59,5 @@ hamgr_kinds:
   trace: text
 
 # What an inventory can set. Almost the same name is a typing error.
-hamgr_variables: [hamgr_package, hamgr_group, hamgr_node, hamgr_addr, hamgr_managers, hamgr_witness, hamgr_settings, hamgr_patience, hamgr_nodes]
+hamgr_variables: [hamgr_package, hamgr_group, hamgr_node, hamgr_addr, hamgr_managers, hamgr_witness, hamgr_settings, hamgr_patience, hamgr_nodes,
+                  hamgr_guests, hamgr_guests_prune, hamgr_reboot, hamgr_reboot_unprotected, hamgr_update, hamgr_update_qemu]
