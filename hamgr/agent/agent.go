@@ -53,6 +53,8 @@ type Agent struct {
 	told     core.State // the one that has been acted on last
 	guests   map[string]*primary.Job
 	settling map[string]bool // copies that an earlier process has left are being looked at
+
+	rehearsal *rehearsal // the last one; nil: none
 }
 
 // New makes an Agent; Run starts it.
@@ -95,6 +97,7 @@ func (a *Agent) Run(ctx context.Context, host *domain.Host, addOns ...func(conte
 	a.work.Go(func() { a.watchDomains(ctx) })
 	a.work.Go(func() { a.extendLeases(ctx) })
 	a.work.Go(func() { a.watchCopies(ctx) })
+	a.work.Go(func() { a.reportReady(ctx) })
 	a.work.Go(func() { a.mergeOverlays(ctx) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
 	for _, run := range addOns {

@@ -186,6 +186,9 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"ReadSnapshot": func(h hosts.Host) (any, error) {
 			return h.ReadSnapshot(ctx, name, client.SnapshotRead{Blocks: []uint64{7}})
 		},
+		"Rehearse": func(h hosts.Host) (any, error) {
+			return h.Rehearse(ctx, name, client.RehearsalRequest{ID: "7", Node: "h1"})
+		},
 		"NoteConnections": func(h hosts.Host) (any, error) { return nil, h.NoteConnections(ctx, name, nil) },
 		"Paths":           func(h hosts.Host) (any, error) { return h.Paths(ctx, []string{name, "h3"}) },
 		"Flows":           func(h hosts.Host) (any, error) { return h.Flows(ctx, name) },

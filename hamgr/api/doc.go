@@ -33,10 +33,11 @@
 //	POST   /v1/alarms/test                         operator []AlarmTest: who has taken a harmless one
 //	POST   /v1/guests/{domain}/tuning              operator TuneRequest -> Tuning; the guest's definition is changed, or was before
 //	POST   /v1/guests/{domain}/disks               operator DisksRequest -> GuestDisks; its next start takes them
-//	POST   /v1/protections                         operator ProtectRequest -> Protected; the first copy has begun
+//	POST   /v1/protections                         operator ProtectRequest -> Protected; the first copy has begun. ?keep-room: refused if a failure would then leave guests without a place
 //	PATCH  /v1/protections/{domain}                operator ChangeRequest -> core.Protection; a change of mode has begun, the others are in force
 //	DELETE /v1/protections/{domain}                operator core.Protection, which has ended; ?force: also while its host is not heard
-//	POST   /v1/protections/{domain}/failover       operator FailoverRequest -> core.Protection; it has begun
+//	POST   /v1/protections/{domain}/failover       operator FailoverRequest -> core.Protection; it has begun. ?home: the host to which it moves is its home from now on
+//	POST   /v1/protections/{domain}/rehearsal      operator RehearsalRequest -> Rehearsal of its replica. Ask again until that is done
 //	POST   /v1/nodes/{node}/drain                  operator DrainRequest -> core.Node; it has begun
 //	POST   /v1/nodes/{node}/undrain                operator core.Node, which may be used again
 //	DELETE /v1/nodes/{node}                        root     it is no node of the cluster any more

@@ -355,6 +355,10 @@ func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q client.Snapshot
 	return fmt.Appendf(nil, "\x00\xff%s %v", id, q.Blocks), a.broken
 }
 
+func (a *fakeAgent) Rehearse(_ context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error) {
+	return client.Rehearsal{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
+}
+
 func (a *fakeAgent) NoteConnections(context.Context, string, []client.Connection) error {
 	return a.broken
 }

@@ -17,6 +17,9 @@ var (
 	leaderDesc     = desc("leader", "1 if this node leads the managers.")
 	followsDesc    = desc("leader_known", "1 if this node leads the managers or follows the one that does: what it tells of the cluster is not of the past.")
 	neededDesc     = desc("node_needed", "1 if protected guests would not survive the failure of the node now, or there would be no failover without it. Only managers know it.", "node")
+	shortageDesc   = desc("node_failure_unplaced_guests", "Guests for whose new replicas no host would have memory after the failure of the node. Only managers know it.", "node")
+	rehearsalDesc  = desc("protection_rehearsal_failed", "1 if its replica failed its last rehearsal.", "domain")
+	rehearsedDesc  = desc("protection_rehearsed_timestamp_seconds", "When its replica last passed a rehearsal.", "domain")
 	nodeDesc       = desc("node_alive", "1 if heartbeats come from the node. Hosts that are not managers know it of the managers only.", "node")
 	witnessDesc    = desc("node_witness", "1 if the node is a witness, which has no guests.", "node")
 	suspectedDesc  = desc("node_suspicions_total", "How often this node has begun to suspect the node.", "node")
@@ -83,6 +86,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			needed[name] = true
 		}
 	}
+	unplaced := map[string]int{}
+	for _, short := range c.s.shortages(st) {
+		unplaced[short.Node] = len(short.Guests)
+	}
 	managersUp := 0
 	for _, n := range c.s.managersOf(st).Managers {
 		if n.State == alive {
@@ -107,6 +114,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(witnessDesc, yes(n.Witness), n.Name)
 		if _, manager := st.Managers[c.s.Node]; manager {
 			gauge(neededDesc, yes(needed[n.Name]), n.Name)
+			gauge(shortageDesc, float64(unplaced[n.Name]), n.Name)
 		}
 		counter(suspectedDesc, n.Suspicions, n.Name)
 	}
@@ -116,6 +124,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(degradedDesc, yes(p.Degraded != ""), name)
 		if p.Probe.URL != "" {
 			gauge(probeDesc, yes(p.ProbeFailed != ""), name)
+		}
+		gauge(rehearsalDesc, yes(p.RehearsalFailed != ""), name)
+		if !p.Rehearsed.IsZero() {
+			gauge(rehearsedDesc, float64(p.Rehearsed.Unix()), name)
 		}
 		gauge(togetherDesc, yes(p.Together != ""), name)
 		gauge(suspendedDesc, yes(p.Suspended), name)

@@ -52,7 +52,13 @@ func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protecti
 	if err := s.askAboutOlderDisks(r, p, q.LoseNewer); err != nil {
 		return nil, err
 	}
-	change := ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe}
+	change := ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	if len(q.After) > 0 {
+		change.After = &q.After
+	}
+	if q.Prefer != "" {
+		change.Prefer = &q.Prefer
+	}
 	if q.Mode != p.Mode && q.Mode != core.Buffer {
 		change.Mode = q.Mode
 	}

@@ -58,7 +58,7 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	if state := s.stateOf(p.Backup); state != alive {
 		return nil, Failure(CodeConflict, "see hamgr node list", "%s cannot move to its backup: %s is %s", p.Domain, p.Backup, state)
 	}
-	c := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation}
+	c := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Home: s.newHome(r, p.Backup)}
 	if q.Now {
 		c.Kind = core.FailOver
 	}
@@ -89,7 +89,15 @@ func (s *Server) moveTo(r *http.Request, p core.Protection, q FailoverRequest) (
 	if backup, why := s.bestBackup(r.Context(), st, there); backup == "" {
 		return nil, Failure(CodeRefused, "see to that, or name another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
 	}
-	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To})
+	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To, Home: s.newHome(r, q.To)})
+}
+
+// newHome is empty for a move that is only for a while, as those of hamgr chaos are.
+func (s *Server) newHome(r *http.Request, host string) string {
+	if !r.URL.Query().Has("home") {
+		return ""
+	}
+	return s.Cluster.State().AsHome(host)
 }
 
 // ordered has the cluster agree on what somebody has ordered for a guest, and returns its protection after that.
@@ -191,7 +199,7 @@ func (s *Server) mayChangeMode(ctx context.Context, p core.Protection, mode core
 
 // options are those of a request, checked together with those that stay.
 func (s *Server) options(p core.Protection, q ChangeRequest) (o core.Options, err error) {
-	o = core.Options{OnLoss: q.OnLoss, AntiAffinity: q.AntiAffinity}
+	o = core.Options{OnLoss: q.OnLoss, AntiAffinity: q.AntiAffinity, After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer}
 	if q.EpochMS != 0 || q.MaxPause != 0 {
 		o.Epoch, o.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
 	}
@@ -204,7 +212,14 @@ func (s *Server) options(p core.Protection, q ChangeRequest) (o core.Options, er
 		}
 	}
 	p = p.With(o)
-	if err := checkOptions(p); err != nil {
+	err = checkOptions(p)
+	if q.After != nil {
+		err = cmp.Or(err, checkAfter(s.Cluster.State(), p))
+	}
+	if q.Prefer != nil {
+		err = cmp.Or(err, checkPrefer(s.Cluster.State(), p.Prefer))
+	}
+	if err != nil {
 		return o, err
 	}
 	if q.Probe == nil {
@@ -259,6 +274,15 @@ func inWords(o core.Options) string {
 	}
 	if o.AntiAffinity != nil {
 		list = append(list, "anti-affinity "+cmp.Or(*o.AntiAffinity, "none"))
+	}
+	if o.After != nil {
+		list = append(list, "after "+cmp.Or(strings.Join(*o.After, " and "), "none"))
+	}
+	if o.AfterLimit != 0 {
+		list = append(list, "after-timeout "+o.AfterLimit.String())
+	}
+	if o.Prefer != nil {
+		list = append(list, "prefer "+cmp.Or(*o.Prefer, "none"))
 	}
 	if o.Alone != nil && o.Alone.IsZero() {
 		list = append(list, "it is to have a replica again")

@@ -17,11 +17,10 @@ import (
 )
 
 const (
-	minEpoch = 5 * time.Millisecond
-	maxEpoch = 10 * time.Second
-	maxGroup = 64
-	// defaultPause and mostPause are percent of a guest's time.
-	defaultPause, mostPause = 10, 50
+	minEpoch  = 5 * time.Millisecond
+	maxEpoch  = 10 * time.Second
+	maxGroup  = 64
+	mostPause = 50 // percent of a guest's time
 	// preflightTimeout is for all the questions of one protect; a probe of QEMU may take 10 s.
 	preflightTimeout = 15 * time.Second
 )
@@ -50,6 +49,10 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	shortages := inWordsEach(core.NewShortages(st, s.View(), p))
+	if len(shortages) > 0 && r.URL.Query().Has("keep-room") {
+		return nil, Failure(client.CodeNoRoom, "add memory or a host, or protect a guest in mode restart, whose replica takes no memory", "%s", strings.Join(shortages, "; "))
+	}
 	c := core.Command{Kind: core.Protect, Domain: p.Domain, Protection: &p, Cause: s.byUser(r)}
 	if p.OnLoss == core.OnLossRestart {
 		if c.Definition, err = s.host(p.Primary).Definition(ctx, p.Domain); err != nil {
@@ -69,8 +72,15 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 		return nil, err
 	}
 	agreed := s.Cluster.State()
-	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), info.Warnings, differs)
+	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, info.Warnings, differs)
 	return Protected{Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; ")}, nil
+}
+
+func inWordsEach(shortages []core.Shortage) (list []string) {
+	for _, s := range shortages {
+		list = append(list, s.String())
+	}
+	return list
 }
 
 // limitsOnce are the failures that a guest will not survive once its first copy is complete.
@@ -109,6 +119,7 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 	}
 	p.Shared, p.OwnNetworks = strings.Join(info.SharedDisks, ", "), strings.Join(info.OwnNetworks, ", ")
 	p.Primary, p.UUID, p.Memory, p.Disks = node, info.UUID, info.MemoryBytes, info.Disks
+	p.Home = st.AsHome(node)
 	if st.KnowsDisks() {
 		p.Origins = info.Origins
 	}
@@ -165,6 +176,7 @@ func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
 func (s *Server) order(q ProtectRequest, st core.State) (core.Protection, error) {
 	p := core.Protection{Order: core.Order{
 		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss, CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity,
+		After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer,
 	}}
 	p.Input = q.Input == nil || *q.Input
 	p.Epoch, p.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
@@ -175,7 +187,7 @@ func (s *Server) order(q ProtectRequest, st core.State) (core.Protection, error)
 		return p, Failure("already-protected", "hamgr status shows it, hamgr protect with options changes these, hamgr unprotect "+shell.Arg(q.Domain)+" ends it",
 			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup"))
 	}
-	err := checkOptions(p)
+	err := cmp.Or(checkOptions(p), checkAfter(st, p), checkPrefer(st, p.Prefer))
 	if err == nil {
 		p.Probe, err = probeOf(q.Probe, p.Epoch)
 	}
@@ -187,7 +199,7 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 	if ms != 0 {
 		return milliseconds(ms), pause
 	}
-	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, defaultPause)
+	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, client.MaxPause)
 }
 
 // checkOptions is for protect and for a change.
@@ -205,27 +217,18 @@ func checkOptions(p core.Protection) error {
 	case len(p.AntiAffinity) > maxGroup || strings.ContainsFunc(p.AntiAffinity, notPrinted):
 		return Failure(CodeBadRequest, "a word such as web", "%.80q cannot name an anti-affinity group: at most %d letters, digits and signs", p.AntiAffinity, maxGroup)
 	}
-	return nil
+	return checkAfterLimit(p.AfterLimit)
 }
 
 func notPrinted(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) }
 
 const (
-	probeInterval = 2 * time.Second
-	probeTimeout  = time.Second
-	probeFailures = 3
-	// restartAfter is longer than most guests need to reboot, during which they do not answer either.
-	restartAfter    = 2 * time.Minute
-	restartsPerHour = 3
-	maxRestarts     = 60
+	maxRestarts = 60
 
 	minProbeInterval = 100 * time.Millisecond
 	maxProbeInterval = time.Hour
 	maxProbeTimeout  = 10 * time.Second // of the time that a protect has for all its questions
 	maxProbeFailures = 100
-	// probeEpochs is how many epochs an answer may take: each of its packets waits for the
-	// end of one, and for the commit of that.
-	probeEpochs = 8
 )
 
 // probeOf is what was asked for, with defaults that allow for the epoch.
@@ -238,12 +241,12 @@ func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
 		return core.Probe{}, Failure(CodeBadRequest, "tcp://10.0.0.5:80, agent, or http://10.0.0.5/ready, which is to answer with a status below 400", "probe %.80q: %v", q.URL, err)
 	}
 	p := core.Probe{
-		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), probeInterval),
-		Timeout: cmp.Or(milliseconds(q.TimeoutMS), max(probeTimeout, probeEpochs*epoch)), Failures: cmp.Or(q.Failures, probeFailures), Agent: agent,
+		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), client.ProbeInterval),
+		Timeout: cmp.Or(milliseconds(q.TimeoutMS), client.ProbeTimeout(epoch)), Failures: cmp.Or(q.Failures, client.ProbeFailures), Agent: agent,
 	}
 	switch q.OnFailure {
 	case "restart":
-		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), restartAfter), cmp.Or(q.Restarts, restartsPerHour)
+		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), client.RestartAfter), cmp.Or(q.Restarts, client.RestartsPerHour)
 	case "", "alarm":
 	default:
 		return p, Failure(CodeBadRequest, "alarm only reports a guest that does not answer; restart also resets it", "there is no policy %.80q for a failed probe, only alarm and restart", q.OnFailure)
@@ -253,7 +256,7 @@ func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
 
 // checkProbe is for a new probe, and for one that stays while the epochs change.
 func checkProbe(p core.Probe, epoch time.Duration) error {
-	least := probeEpochs * epoch
+	least := client.ProbeEpochs * epoch
 	switch {
 	case p.URL == "":
 	case p.Interval < minProbeInterval || p.Interval > maxProbeInterval:

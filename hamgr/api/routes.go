@@ -48,10 +48,11 @@ func (s *Server) routes() []route {
 		{"POST /v1/alarms/test", Operator, s.onAnyLeader(s.testAlarms), "[]AlarmTest: who has taken a harmless one"},
 		{"POST /v1/guests/{domain}/tuning", Operator, answer(taking(s.tune)), "TuneRequest -> Tuning; the guest's definition is changed, or was before"},
 		{"POST /v1/guests/{domain}/disks", Operator, answer(taking(s.changeDisks)), "DisksRequest -> GuestDisks; its next start takes them"},
-		{"POST /v1/protections", Operator, s.onLeader(taking(s.protect)), "ProtectRequest -> Protected; the first copy has begun"},
+		{"POST /v1/protections", Operator, s.onLeader(taking(s.protect)), "ProtectRequest -> Protected; the first copy has begun. ?keep-room: refused if a failure would then leave guests without a place"},
 		{"PATCH /v1/protections/{domain}", Operator, s.onAnyLeader(taking(s.change)), "ChangeRequest -> core.Protection; a change of mode has begun, the others are in force"},
 		{"DELETE /v1/protections/{domain}", Operator, s.onLeader(s.unprotect), "core.Protection, which has ended; ?force: also while its host is not heard"},
-		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection; it has begun"},
+		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection; it has begun. ?home: the host to which it moves is its home from now on"},
+		{"POST /v1/protections/{domain}/rehearsal", Operator, answer(taking(s.rehearse)), "RehearsalRequest -> Rehearsal of its replica. Ask again until that is done"},
 		{"POST /v1/nodes/{node}/drain", Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node; it has begun"},
 		{"POST /v1/nodes/{node}/undrain", Operator, s.onAnyLeader(s.undrain), "core.Node, which may be used again"},
 

@@ -28,7 +28,7 @@ func (s *Server) ownStatus() Status {
 	leader, _ := s.Cluster.Leader()
 	out := Status{
 		Leader: leader, Index: st.Index, Nodes: s.nodeList(st), Protections: []ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
-		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st),
+		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st), Shortages: s.shortages(st),
 	}
 	var others sync.WaitGroup
 	others.Go(func() { s.addRoom(st, out.Nodes) })
@@ -54,6 +54,14 @@ func (s *Server) limits(st core.State) []core.Limit {
 		return nil
 	}
 	return core.Limits(st, s.View())
+}
+
+// shortages are likewise known to managers only.
+func (s *Server) shortages(st core.State) []core.Shortage {
+	if _, manager := st.Managers[s.Node]; !manager {
+		return nil
+	}
+	return core.Shortages(st, s.View())
 }
 
 // unprotected are the guests that run without the protection which they had when they were shut down.

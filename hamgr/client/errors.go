@@ -30,6 +30,7 @@ const (
 	CodeUnknown     = "outcome-unknown" // it was taken, the answer did not come
 	CodeNotLeader   = "not-leader"      // a forwarded request reached a node that does not lead
 	CodeLeads       = "leads"           // the node is to hand over first
+	CodeNoRoom      = "no-room"         // a failure would leave guests without a place
 )
 
 // codes are the HTTP status and the exit code of each.
@@ -44,6 +45,7 @@ var codes = map[string]struct{ HTTP, Exit int }{
 	CodeUnknown:     {http.StatusGatewayTimeout, 5},
 	CodeNotLeader:   {http.StatusServiceUnavailable, 5},
 	CodeLeads:       {http.StatusConflict, 4},
+	CodeNoRoom:      {http.StatusConflict, 4},
 
 	"bad-command":       {http.StatusBadRequest, 2},
 	"unknown-domain":    {http.StatusNotFound, 3},

@@ -53,6 +53,9 @@ func (s Status) Health(domain string) (Health, error) {
 		h.Problems = append(h.Problems, p.Remarks()...)
 	}
 	if domain == "" {
+		for _, short := range s.Shortages {
+			h.Problems = append(h.Problems, short.String())
+		}
 		for _, f := range s.Network {
 			h.Problems = append(h.Problems, "network: "+f.Why)
 		}
@@ -213,7 +216,7 @@ func (p ProtectionStatus) Remarks() (list []string) {
 	case p.Suspended:
 		list = append(list, fmt.Sprintf("%s is suspended: virsh resume %s lets it run again", p.Domain, shell.Guest(p.Domain, p.UUID)))
 	}
-	for _, but := range []string{p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(), p.ProbeFailed, p.Together, p.unreached()} {
+	for _, but := range []string{p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(), p.ProbeFailed, p.RehearsalFailed, p.Together, p.unreached()} {
 		if but != "" {
 			list = append(list, fmt.Sprintf("%s is %s, but: %s", p.Domain, p.Phase, but))
 		}

@@ -26,8 +26,27 @@ type ProtectRequest struct {
 
 	AntiAffinity string `json:"anti_affinity,omitempty"` // group of guests of which no two are to be on one host; empty: none
 
+	After          []string `json:"after,omitempty"`            // protected guests after which it starts
+	AfterTimeoutMS int      `json:"after_timeout_ms,omitempty"` // how long it waits for them; 0: five minutes
+	Prefer         string   `json:"prefer,omitempty"`           // its home; empty: where it was protected, or moved to
+
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // also a guest that runs from older disks than its newest
 }
+
+// The defaults of a ProtectRequest.
+const (
+	MaxPause      = 10 // percent
+	ProbeInterval = 2 * time.Second
+	ProbeFailures = 3
+	// RestartAfter is longer than most guests need to reboot, during which they do not answer either.
+	RestartAfter    = 2 * time.Minute
+	RestartsPerHour = 3
+	// ProbeEpochs is how many epochs an answer may take: each of its packets waits for the end of one, and for the commit of that.
+	ProbeEpochs = 8
+)
+
+// ProbeTimeout is the default for a guest with this epoch.
+func ProbeTimeout(epoch time.Duration) time.Duration { return max(time.Second, ProbeEpochs*epoch) }
 
 // Protected is the answer to a ProtectRequest.
 type Protected struct {
@@ -57,6 +76,10 @@ type ChangeRequest struct {
 	Probe        *ProbeRequest   `json:"probe,omitempty"`         // without a URL: the service is not asked any more
 	AntiAffinity *string         `json:"anti_affinity,omitempty"` // empty: it is in no group any more
 	SoloSeconds  *int            `json:"solo_s,omitempty"`        // for how long it is to run without a replica; 0: no more
+
+	After          *[]string `json:"after,omitempty"` // empty: it waits for none any more
+	AfterTimeoutMS int       `json:"after_timeout_ms,omitempty"`
+	Prefer         *string   `json:"prefer,omitempty"` // empty: none any more
 }
 
 // FailoverRequest moves a domain to its backup.
@@ -122,6 +145,7 @@ type Status struct {
 	Warning     string             `json:"warning,omitempty"`      // of Managers
 	Network     []core.Unfit       `json:"network,omitempty"`      // what is wrong between the nodes, and what helps
 	Limits      []core.Limit       `json:"limits,omitempty"`       // failures that would be too much, though guests are protected
+	Shortages   []core.Shortage    `json:"shortages,omitempty"`    // failures after which guests would find no place for a new replica
 }
 
 // Unprotected is a guest that runs again after it was shut down, which has ended its protection.

@@ -65,6 +65,8 @@ type Agent interface {
 	// SnapshotReplica begins a snapshot of the host's replica of a guest, and ReadSnapshot reads it.
 	SnapshotReplica(ctx context.Context, name string, generation uint64) (client.Snapshot, error)
 	ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (client.Octets, error)
+	// Rehearse begins a rehearsal of the host's replica of a guest, or says how far it is.
+	Rehearse(ctx context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error)
 	// NoteConnections tells a host that may have to boot a guest which TCP connections the guest has.
 	NoteConnections(ctx context.Context, name string, list []client.Connection) error
 

@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"time"
@@ -74,14 +75,25 @@ func (n *Node) answerManager(conn net.Conn) {
 
 // answerJoin gives a host its identity.
 func (n *Node) answerJoin(ctx context.Context, conn net.Conn) {
-	node, err := identity.Welcome(conn, n.Config.Identity, n.known(), func(node, id, certificate string) error {
+	node, err := identity.Gate{Dir: n.Config.Identity, Known: n.known(), Vacant: n.vacant, Admit: func(node, id, certificate string) error {
 		return n.admit(ctx, node, id, certificate)
-	})
+	}}.Welcome(conn)
 	if err != nil {
 		n.Log.Warn("a host could not join", "as", node, "from", conn.RemoteAddr(), "err", err)
 		return
 	}
 	n.Log.Info("a host has joined", "as", node, "from", conn.RemoteAddr())
+}
+
+// vacant refuses a name that a node has, also one that has joined and not started yet.
+func (n *Node) vacant(name string) error {
+	s, known := n.cluster.State(), n.known()
+	_, registered := s.Nodes[name]
+	listed := name == n.Config.Node || known.Managers[name] != "" || known.Others[name] != ""
+	if registered || listed || s.Certificates[name] != "" {
+		return fmt.Errorf("the cluster has a node %s; give --node with another name", name)
+	}
+	return config.CheckName(name)
 }
 
 // inherit returns once this node has the authority's key. A manager gets it from another one, so that the cluster can take in

@@ -207,6 +207,7 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 	}, n.Log)
 	n.alarms.Network = n.Network.Faults
 	n.alarms.Limits = func(s core.State) []core.Limit { return core.Limits(s, n.view()) }
+	n.alarms.Shortages = func(s core.State) []core.Shortage { return core.Shortages(s, n.view()) }
 	n.cluster.OnEvent(func(e core.Event) { logEvent(n.Log, e) })
 	part("detector", n.detector.Run)
 	part("alarms", func(ctx context.Context) error { n.alarms.Run(ctx); return nil })

@@ -11,6 +11,8 @@
 //	disks.go          the files with the guests' disks
 //	snapshots.go      what hamgr backup reads of them
 //	trial.go          a trial start that shows whether the guest can run here
+//	rehearsal.go      a copy of the guest that runs from its replica, isolated
+//	overlays.go       the disks of such a copy
 //	story.go          the failover record: what took how long
 //	input.go          copies of the guest's incoming packets, kept for a failover
 package backup
@@ -82,6 +84,7 @@ func New(n *node.Node, o Owner) *Backups {
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,
 // and every guest that was being restored runs.
 func (b *Backups) Serve(ctx context.Context, ln net.Listener) {
+	removeRehearsal(b.node) // an earlier process may have left one
 	each(ctx, ln, b.serve)
 	b.endSnapshots(func(*snapshot) bool { return true })
 	b.discard(func(*standby) bool { return true })

@@ -137,10 +137,7 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 		return "", err
 	}
 	epoch, _ := r.Committed()
-	image := colo.RestoreImage{Configuration: r.Layout().Configuration, Pages: r.OtherPages, DeviceState: r.DeviceState(), Run: true}
-	for _, b := range r.Layout().Blocks {
-		image.Blocks = append(image.Blocks, colo.Block{Name: b.Name, Size: b.Size})
-	}
+	image := restoreImage(r)
 	if o.Suspended {
 		if err := p.domain.StaySuspended(ctx); err != nil {
 			p.log.Warn("the guest was suspended, and will run", "err", err)
@@ -157,6 +154,14 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 	p.loaded = activated.Add(took.Taps + took.Stream)
 	p.set.node.Trace.Write(trace.Event{Kind: trace.Restored, Domain: p.hello.Domain, Generation: p.hello.Generation, Epoch: epoch})
 	return fmt.Sprintf("restored epoch %d in %d ms", epoch, time.Since(start).Milliseconds()), nil
+}
+
+func restoreImage(r *storage.Replica) colo.RestoreImage {
+	image := colo.RestoreImage{Configuration: r.Layout().Configuration, Pages: r.OtherPages, DeviceState: r.DeviceState(), Run: true}
+	for _, b := range r.Layout().Blocks {
+		image.Blocks = append(image.Blocks, colo.Block{Name: b.Name, Size: b.Size})
+	}
+	return image
 }
 
 // settle makes the restored guest an ordinary domain, and frees what it does not need any more.

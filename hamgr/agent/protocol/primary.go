@@ -200,6 +200,9 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 			g = Hung
 		}
 		why := cause.Error()
+		if StartsHere(o, g) && errors.Is(cause, errRestarted) && len(o.After) > 0 { // its host may have booted: the leader starts it in its turn
+			return core.Command{Kind: core.GoSolo, Domain: o.Domain, Generation: o.Generation, Cause: "it has ended on " + o.Primary + ", and starts after other guests"}, true
+		}
 		if StartsHere(o, g) && p.Machine.MayStart() && p.Machine.Start(o) == nil {
 			g, why = Running, "it had ended on "+o.Primary+", and was started there again"
 		}

@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// rehearsalDir has the files of a rehearsal, in DiskDir and in MemoryDir.
+const rehearsalDir = "rehearsal"
+
+// overlays are the disks of a rehearsal: empty images over a snapshot of the replica, which QEMU reads over NBD.
+type overlays struct {
+	ctx      context.Context
+	node     *node.Node
+	dir      string
+	socket   string
+	listener net.Listener
+	serving  sync.WaitGroup
+
+	snapshot *snapshot // its lock guards what follows, too
+	err      error     // of the first read that failed
+}
+
+// newOverlays makes them. They read as zeroes until over: a QEMU that waits for its state only guesses their geometry.
+func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, err error) {
+	o = &overlays{ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir), snapshot: &snapshot{hello: h, under: map[int]*domain.OpenImage{}}}
+	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(o.dir, 0o711)); err != nil {
+		return o, err
+	}
+	var exports []nbd.Export
+	for i, d := range h.Disks {
+		if domain.IsBeside(d.Target) {
+			continue
+		}
+		exports = append(exports, nbd.Export{Name: d.Target, Size: d.Size, Data: snapshotDisk{o, i}, Block: storage.Block})
+		if err := o.write(d.Target, func(f *os.File) error { return emptyImage(f, d.Size) }); err != nil {
+			return o, err
+		}
+	}
+	return o, o.serve(exports)
+}
+
+func emptyImage(f *os.File, size uint64) error {
+	w, err := qcow2.NewWriter(f, size, "")
+	if err != nil {
+		return err
+	}
+	return w.Close()
+}
+
+func (o *overlays) write(name string, fill func(*os.File) error) error {
+	f, err := os.OpenFile(filepath.Join(o.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fill(f), f.Close())
+}
+
+// serve listens where AppArmor lets QEMU connect. Only root can enter the directory until the socket has its mode.
+func (o *overlays) serve(exports []nbd.Export) error {
+	dir, err := os.MkdirTemp("/tmp", "hamgr-")
+	if err != nil {
+		return err
+	}
+	o.socket = filepath.Join(dir, "nbd")
+	if o.listener, err = net.Listen("unix", o.socket); err != nil {
+		return err
+	}
+	o.serving.Go(func() {
+		connections, end := context.WithCancel(o.ctx)
+		defer end()
+		for conn, err := o.listener.Accept(); err == nil; conn, err = o.listener.Accept() {
+			context.AfterFunc(connections, func() { conn.Close() })
+			go func() { _ = nbd.ServeExports(conn, exports) }() // a read that fails is noted in o.err
+		}
+	})
+	if err := os.Chmod(o.socket, 0o600); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o711)
+}
+
+// over puts them over the last commit.
+func (o *overlays) over(disks *storage.Disks) (err error) {
+	if len(o.snapshot.hello.Disks) == 0 {
+		return nil
+	}
+	s, err := disks.Snapshot()
+	o.snapshot.reading.Lock()
+	defer o.snapshot.reading.Unlock()
+	o.snapshot.Snapshot = s
+	return err
+}
+
+// copyBeside copies the UEFI variables and the TPM's state of a guest that boots.
+func (o *overlays) copyBeside() error {
+	for i, d := range o.snapshot.hello.Disks {
+		if !domain.IsBeside(d.Target) {
+			continue
+		}
+		err := o.write(d.Target, func(f *os.File) error {
+			_, err := io.Copy(f, io.NewSectionReader(snapshotDisk{o, i}, 0, int64(d.Size)))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *overlays) spec() domain.RehearsalSpec {
+	h := o.snapshot.hello
+	spec := domain.StandbySpec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]domain.Image{}, Beside: map[string]string{}}
+	for _, d := range h.Disks {
+		if path := filepath.Join(o.dir, d.Target); domain.IsBeside(d.Target) {
+			spec.Beside[d.Target] = path
+		} else {
+			spec.Disks[d.Target] = domain.Image{Path: path, Format: "qcow2"}
+		}
+	}
+	return domain.RehearsalSpec{StandbySpec: spec, Boot: h.Boot, Socket: o.socket, Dir: o.dir}
+}
+
+// failure is why the guest could not read its disks. That is no fault of the replica.
+func (o *overlays) failure() error {
+	o.snapshot.reading.Lock()
+	defer o.snapshot.reading.Unlock()
+	return o.err
+}
+
+func (o *overlays) close() {
+	if o.listener != nil {
+		o.listener.Close()
+	}
+	o.serving.Wait()
+	o.snapshot.close()
+	if o.socket != "" {
+		_ = os.RemoveAll(filepath.Dir(o.socket))
+	}
+	removeRehearsal(o.node)
+}
+
+func removeRehearsal(n *node.Node) {
+	for _, dir := range []string{n.DiskDir, n.MemoryDir} {
+		if dir != "" {
+			_ = os.RemoveAll(filepath.Join(dir, rehearsalDir))
+		}
+	}
+}
+
+// snapshotDisk is one disk of the snapshot.
+type snapshotDisk struct {
+	*overlays
+	disk int
+}
+
+func (d snapshotDisk) ReadAt(p []byte, at int64) (n int, err error) {
+	s := d.snapshot
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	if s.Snapshot == nil {
+		clear(p)
+		return len(p), nil
+	}
+	under, err := s.backing(d.ctx, d.node.Libvirt, d.disk)
+	var buf [storage.Block]byte
+	for n < len(p) && err == nil {
+		var block []byte
+		next := uint64(at) + uint64(n)
+		if block, err = s.Read(&buf, d.disk, next/storage.Block, under); err == nil && next%storage.Block >= uint64(len(block)) {
+			return n, io.EOF
+		} else if err == nil {
+			n += copy(p[n:], block[next%storage.Block:])
+		}
+	}
+	if d.err == nil {
+		d.err = err
+	}
+	return n, err
+}

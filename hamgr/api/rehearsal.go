@@ -1,0 +1,45 @@
+package api
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// longestRehearsal bounds the wait for a guest's answer, during which its copy takes memory.
+const longestRehearsal = time.Hour
+
+// rehearse asks the host with the replica.
+func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, error) {
+	st := s.Cluster.State()
+	if q.TimeoutS < 0 || q.TimeoutS > int(longestRehearsal/time.Second) {
+		return nil, Failure(CodeBadRequest, "", "a rehearsal that waits for %d s; it must be %v at most", q.TimeoutS, longestRehearsal)
+	}
+	if q.Node == s.Node {
+		return s.Agent.Rehearse(r.Context(), r.PathValue("domain"), q)
+	}
+	if q.Node == "" {
+		p, err := s.protection(r)
+		if err == nil {
+			err = s.outcome(r.Context(), st.Understood(core.Command{Kind: core.RehearsalPassed}))
+		}
+		switch name := shell.Arg(p.Domain); {
+		case err != nil:
+			return nil, err
+		case p.Function:
+			return nil, Failure(CodeRefused, "", "%s is a network function, and has no replica that could be started", p.Domain)
+		case p.Phase != core.Protected:
+			return nil, Failure(CodeConflict, "hamgr status --wait "+name+" waits until it has one", "%s is %s, and has no complete replica", p.Domain, p.Phase)
+		case p.Suspended || p.Frozen:
+			return nil, Failure(CodeConflict, "try again when it runs", "%s is suspended, or frozen for a backup", p.Domain)
+		}
+		q.Node = p.Backup
+	}
+	if _, known := st.Nodes[q.Node]; !known {
+		return nil, unknownNode(q.Node)
+	}
+	return s.host(q.Node).Rehearse(r.Context(), r.PathValue("domain"), q)
+}
