@@ -24,11 +24,12 @@ import (
 
 func (a *app) cluster() *cobra.Command {
 	var l member.Local
+	var hosts int
 	begin := &cobra.Command{
 		Use: "init", Short: "Make this host the first node of a new cluster", Args: cobra.NoArgs,
-		Long: `Makes the authority of a new cluster, which signs the certificates of its nodes, and this host's own certificate. This host
-can then invite others: hamgr token create.`,
-		Example: "  hamgr cluster init --addr 10.0.0.1",
+		Long: `Makes the authority of a new cluster, which signs the certificates of its nodes, and this host's own certificate, and starts
+the service. It prints the command for the other hosts. With -o json it invites none, unless --hosts is given.`,
+		Example: "  hamgr cluster init\n  hamgr cluster init --addr 10.0.0.1 --hosts 4",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := l.Configuration()
 			if err != nil {
@@ -41,7 +42,7 @@ can then invite others: hamgr token create.`,
 			if err := config.CheckName(cfg.Node); err != nil {
 				return api.Failure(api.CodeBadRequest, "give --node, such as --node h1", "%v", err)
 			}
-			if err := member.IsNew(cfg); err != nil {
+			if err := cmp.Or(checkHosts(hosts), member.IsNew(cfg)); err != nil {
 				return err
 			}
 			known := config.Known{Node: cfg.Node, Addr: addr.String(), Cluster: cfg.Cluster, Managers: map[string]string{cfg.Node: addr.String()}, Port: cfg.Port}
@@ -61,14 +62,46 @@ can then invite others: hamgr token create.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"node": cfg.Node}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is the first node of cluster %s, at %s.\n  start it:       systemctl enable --now hamgr\n  invite others:  hamgr token create NAME\n", cfg.Node, cfg.Cluster, addr)
-			})
+			if a.JSON() && !cmd.Flags().Changed("hosts") { // a script would leave a secret in its log
+				hosts = 0
+			}
+			cfg.Addr = addr.String()
+			return a.begun(cmd, l, cfg, hosts)
 		},
 	}
 	l.Add(begin)
+	l.AddStart(begin)
+	begin.Flags().IntVar(&hosts, "hosts", 2, "how many other hosts can join with the token that is printed")
 	begin.Flags().StringVar(&l.Node, "node", "", "name of this node (default: the host's)")
 	return command.Group(&cobra.Command{Use: "cluster", GroupID: "Cluster", Short: "Create a cluster, or recover it when most managers are gone"}, begin, a.recoverCluster())
+}
+
+// tokenLasts is the default of hamgr token create --ttl.
+const tokenLasts = time.Hour
+
+func checkHosts(n int) error {
+	if n < 0 || n > 1000 {
+		return api.Failure(api.CodeBadRequest, "", "--hosts %d; a token is for 1000 hosts at most", n)
+	}
+	return nil
+}
+
+// begun starts the first node, and invites the others.
+func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts int) error {
+	result, next := map[string]string{"node": cfg.Node}, "  invite others:  hamgr token create NAME\n"
+	if hosts > 0 {
+		t, err := identity.InviteSeveral(cfg.Identity, net.JoinHostPort(cfg.Addr, strconv.Itoa(cfg.Port)), hosts, tokenLasts)
+		if err != nil {
+			return err
+		}
+		result["token"], next = t.String(), fmt.Sprintf("Next, within an hour, run this on %d other hosts:\n  hamgr join %s\n", hosts, t)
+	}
+	if _, todo := l.Start(cmd.Context(), cfg); todo != "" {
+		next = "  start it:       " + todo + "\n" + next
+	}
+	return a.Print(result, func(w io.Writer) {
+		fmt.Fprintf(w, "%s is the first node of cluster %s, at %s.\n%s", cfg.Node, cfg.Cluster, cfg.Addr, next)
+	})
 }
 
 func (a *app) recoverCluster() *cobra.Command {
@@ -106,28 +139,40 @@ func noAuthority(cfg config.Config, err error) error {
 func (a *app) token() *cobra.Command {
 	var l member.Local
 	var lasts time.Duration
+	var hosts int
 	create := &cobra.Command{
-		Use: "create <node>", Short: "Create a token with which one host can join once", Args: cobra.ExactArgs(1),
-		Example: "  hamgr token create h2\n  hamgr token create h2 --ttl 24h",
+		Use: "create [<node>]", Short: "Create a token with which one host can join once, or several", Example: "  hamgr token create h2\n  hamgr token create --hosts 5 --ttl 24h",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if hosts != 0 && len(args) > 0 || hosts == 0 && len(args) == 0 {
+				return errors.New("name one host, or give --hosts with their number")
+			}
+			return cobra.MaximumNArgs(1)(cmd, args)
+		},
 		RunE: func(_ *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
-			if err != nil {
+			if err = cmp.Or(err, checkHosts(hosts)); err != nil {
 				return err
 			}
-			if err := config.CheckName(args[0]); err != nil {
-				return api.Failure(api.CodeBadRequest, "", "%v", err)
+			var t identity.Token
+			at, who := net.JoinHostPort(cfg.Addr, strconv.Itoa(cfg.Port)), fmt.Sprint(hosts, " hosts")
+			if hosts > 0 {
+				t, err = identity.InviteSeveral(cfg.Identity, at, hosts, lasts)
+			} else if who = args[0]; config.CheckName(who) != nil {
+				return api.Failure(api.CodeBadRequest, "", "%v", config.CheckName(who))
+			} else {
+				t, err = identity.Invite(cfg.Identity, at, who, lasts)
 			}
-			t, err := identity.Invite(cfg.Identity, net.JoinHostPort(cfg.Addr, strconv.Itoa(cfg.Port)), args[0], lasts)
 			if err != nil {
 				return noAuthority(cfg, err)
 			}
-			return a.Print(map[string]string{"node": args[0], "token": t.String()}, func(w io.Writer) {
-				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", args[0], lasts, t)
+			return a.Print(map[string]string{"node": t.Node, "token": t.String()}, func(w io.Writer) {
+				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", who, lasts, t)
 			})
 		},
 	}
+	create.Flags().IntVar(&hosts, "hosts", 0, "for so many hosts, each of which joins under its own name")
 	l.Add(create)
-	create.Flags().DurationVar(&lasts, "ttl", time.Hour, "how long the token is valid")
+	create.Flags().DurationVar(&lasts, "ttl", tokenLasts, "how long the token is valid")
 	command.Older(create, "lasts", "ttl")
 	return command.Group(&cobra.Command{Use: "token", GroupID: "Hosts", Short: "Invite hosts to this cluster"}, create)
 }

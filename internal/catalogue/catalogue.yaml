@@ -163,6 +163,30 @@
   undo: hamgr backup $domain /var/tmp/backups/$domain --since last; rm -rf $dir/backed-up /var/tmp/backups/$domain
   seen: test -e $dir/backed-up
 
+- name: guest-rehearsed
+  what: a guest's replica is rehearsed
+  hosts: [stock, container]
+  on: [primary, backup, other]
+  guest: true
+  lasts: [500ms, 3s]
+  with: [power-off, qemu-killed, hamgr-killed]
+  do: touch $dir/rehearsed && hamgr rehearse $domain
+  undo: rm $dir/rehearsed
+  seen: test -e $dir/rehearsed
+
+- name: guest-balanced
+  what: a guest gets this host as its home by hamgr apply, and hamgr balance moves it there
+  hosts: [stock, container]
+  on: [backup, other]
+  guest: true
+  lasts: [500ms, 3s]
+  ends: [replica]
+  do: |
+    touch $dir/balanced
+    { hamgr status $domain -o yaml | sed '/^    prefer:/d; s/ {}$//'; echo "    prefer: $(hostname)"; } | hamgr apply - && hamgr balance --timeout 1m $domain
+  undo: rm $dir/balanced
+  seen: test -e $dir/balanced
+
 - name: settings-broken
   what: hamgr's settings have a mistake, and it is restarted meanwhile
   hosts: [stock]

@@ -13,7 +13,7 @@
 #inspector_url: ""
 
 # Others who are told of alarms, such as [{type: alertmanager, url: "http://10.0.0.9:9093"}]. The types are alertmanager, chat (Slack,
-# Mattermost, Rocket.Chat, Google Chat), cloudevents, discord, doctor, doctor-southbound, masakari, syslog, teams, vitrage and webhook. The
+# Mattermost, Rocket.Chat, Google Chat), cloudevents, discord, doctor, doctor-southbound, mail, masakari, syslog, teams, vitrage and webhook. The
 # same on every host.
 #alarms: []
 

@@ -32,5 +32,5 @@ if [ -d /run/systemd/system ]; then
 fi
 
 if [ ! -e /var/lib/hamgr/identity/node.crt ]; then
-  echo "hamgr is installed. Next: hamgr cluster init on the first host, hamgr join TOKEN on each other one."
+  echo "hamgr is installed. Next: run hamgr cluster init on the first host. It prints the command for the others."
 fi

@@ -18,6 +18,8 @@ contents:
   - {src: cmd/hamgr/package/hamgr.service, dst: /usr/lib/systemd/system/hamgr.service, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr-backup@.service, dst: /usr/lib/systemd/system/hamgr-backup@.service, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr-backup@.timer, dst: /usr/lib/systemd/system/hamgr-backup@.timer, file_info: {mode: 0644}}
+  - {src: cmd/hamgr/package/hamgr-rehearse.service, dst: /usr/lib/systemd/system/hamgr-rehearse.service, file_info: {mode: 0644}}
+  - {src: cmd/hamgr/package/hamgr-rehearse.timer, dst: /usr/lib/systemd/system/hamgr-rehearse.timer, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr.yaml, dst: /etc/hamgr/hamgr.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr.yaml, dst: /usr/share/doc/hamgr/hamgr.yaml, file_info: {mode: 0644}}
   - {src: out/package/man/, dst: /usr/share/man/man1/, file_info: {mode: 0644}}

@@ -122,10 +122,11 @@ func (a *App) Root() *cobra.Command {
 		Long:         aboutHost + exitCodes,
 		Example:      "  hamgr check\n  hamgr protect web1\n  hamgr status --watch",
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
-		PersistentPreRunE: func(*cobra.Command, []string) error {
+		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			a.started = true
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
-			if a.format != "table" && a.format != "wide" && a.format != "json" {
+			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
+			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {
 				return client.Failure(client.CodeBadRequest, "use -o table, -o wide or -o json", "unknown output %q", a.format)
 			}
 			if a.as != "" && a.url == "" && !a.Elsewhere {
@@ -140,7 +141,7 @@ func (a *App) Root() *cobra.Command {
 	f.StringVarP(&a.format, "output", "o", "table", "table, wide (with all columns, as scripts get it) or json")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	help(c, a.Out)
-	c.AddCommand(a.protect(), a.unprotect(), a.move(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
+	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
 	if a.Elsewhere {
 		c.Long = aboutElsewhere + exitCodes
 		f.Lookup("url").Usage = "API of a host of the cluster, such as https://10.0.0.1:7400 (or $HAMGR_URL)"
@@ -150,6 +151,9 @@ func (a *App) Root() *cobra.Command {
 	}
 	return c
 }
+
+// writesYAML is the annotation of a command that has -o yaml.
+const writesYAML = "yaml"
 
 const (
 	aboutHost = `hamgr keeps a KVM virtual machine running, with its memory and its open connections,

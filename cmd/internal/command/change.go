@@ -32,7 +32,13 @@ func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, lim
 
 func (a *App) changeOptions(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration, protected error) error {
 	given := cmd.Flags().Changed
-	c := client.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe}
+	c := client.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	if given("after") {
+		c.After = new(append([]string{}, q.After...))
+	}
+	if given("prefer") {
+		c.Prefer = &q.Prefer
+	}
 	if given("mode") {
 		c.Mode = q.Mode
 	}

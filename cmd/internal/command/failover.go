@@ -33,7 +33,7 @@ does not answer. Without --now it does the same as hamgr move, or as hamgr start
 
 func (a *App) move() *cobra.Command {
 	var q client.FailoverRequest
-	return a.relocation(&q, &cobra.Command{
+	c := a.relocation(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", GroupID: "Guests", Short: "Move a guest to another host while it runs", Args: cobra.RangeArgs(1, 2),
 		Long: `Move a guest to its backup while it runs. Its host hands it over at a checkpoint, so no packet and no state is lost.
 
@@ -66,6 +66,8 @@ If you name another host, that gets the replica first. The guest has no other on
 			return nil
 		},
 	})
+	c.Flags().Bool("keep-home", false, "do not make that host its home, to which hamgr balance moves it")
+	return c
 }
 
 func (a *App) start() *cobra.Command {
@@ -125,7 +127,11 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 	c.ValidArgsFunction = a.completeDomains
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var p core.Protection
-		if err := a.Client().Do(cmd.Context(), http.MethodPost, protectionPath(args[0])+"/failover", q, &p); err != nil {
+		path := protectionPath(args[0]) + "/failover"
+		if keep, err := cmd.Flags().GetBool("keep-home"); err == nil && !keep { // only move has the flag
+			path += "?home"
+		}
+		if err := a.Client().Do(cmd.Context(), http.MethodPost, path, q, &p); err != nil {
 			return err
 		}
 		if p.Destination != "" && !cmd.Flags().Changed("timeout") {
@@ -133,11 +139,7 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 		defer cancel()
-		from := p.Primary
-		p, err := a.waitForDestination(ctx, p)
-		if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
-			p, err = a.waitUntilMoved(ctx, p)
-		}
+		p, err := a.waitUntilThere(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -147,6 +149,16 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 	}
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second, "how long to wait until it runs there; 10m more if that host needs a replica first")
 	return Confirmed(c)
+}
+
+// waitUntilThere takes the answer to a request for a failover.
+func (a *App) waitUntilThere(ctx context.Context, p core.Protection) (core.Protection, error) {
+	from := p.Primary
+	p, err := a.waitForDestination(ctx, p)
+	if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
+		p, err = a.waitUntilMoved(ctx, p)
+	}
+	return p, err
 }
 
 // copyLimit is how long commands wait for a first copy, unless they are told otherwise.

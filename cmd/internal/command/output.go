@@ -52,6 +52,9 @@ func (a *App) Print(v any, table func(io.Writer)) error {
 	return err
 }
 
+// JSON says that a script has asked.
+func (a *App) JSON() bool { return a.format == "json" }
+
 // Table aligns rows of cells under a head. An empty cell is shown as a dash.
 func Table(w io.Writer, head string, rows [][]string) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,7 @@ import (
 func (a *App) protect() *cobra.Command {
 	var q client.ProtectRequest
 	var ask probeFlags
-	var epoch, limit time.Duration
+	var epoch, limit, afterLimit time.Duration
 	var mode, input, loss string
 	var wait bool
 	c := &cobra.Command{
@@ -29,9 +30,9 @@ func (a *App) protect() *cobra.Command {
 		Long: `Keep a guest alive when its host dies. The order holds until hamgr unprotect or virsh undefine: a guest that is shut down, or is off
 now, is protected when it starts.
 
-For a guest that is already protected, this changes the options that are given: --epoch, --max-pause, --mode, --on-loss, --anti-affinity
-and --probe. The other options and the replica stay.`,
-		Example:           "  hamgr protect web1\n  hamgr protect web1 db1 mail\n  hamgr protect web1 --backup h2 --epoch 10ms\n  hamgr protect web2 --anti-affinity web\n  hamgr protect web1 --probe http://10.0.0.5/ready\n  hamgr protect web1 --probe agent --on-failure restart\n  hamgr protect web1 --wait=false\n  hamgr protect web1 --probe ''     # stop probing its service",
+For a guest that is already protected, this changes the options that are given: --epoch, --max-pause, --mode, --on-loss, --anti-affinity,
+--after, --prefer and --probe. The other options and the replica stay.`,
+		Example:           "  hamgr protect web1\n  hamgr protect web1 db1 mail\n  hamgr protect web1 --backup h2 --epoch 10ms\n  hamgr protect web2 --anti-affinity web\n  hamgr protect web1 --after db1 --prefer h1\n  hamgr protect web1 --probe http://10.0.0.5/ready\n  hamgr protect web1 --probe agent --on-failure restart\n  hamgr protect web1 --wait=false\n  hamgr protect web1 --probe ''     # stop probing its service",
 		ValidArgsFunction: a.completeUnprotected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			q.Mode, q.OnLoss = core.Mode(mode), core.LossPolicy(loss)
@@ -39,6 +40,9 @@ and --probe. The other options and the replica stay.`,
 				return client.Failure(client.CodeBadRequest, "25ms is usual", "an epoch of %s; give whole milliseconds", epoch)
 			}
 			q.EpochMS = int(epoch.Milliseconds())
+			if cmd.Flags().Changed("after-timeout") {
+				q.AfterTimeoutMS = max(1, int(afterLimit.Milliseconds())) // the API refuses what is too short
+			}
 			if q.Probe, err = ask.request(cmd); err != nil {
 				return err
 			}
@@ -69,6 +73,13 @@ and --probe. The other options and the replica stay.`,
 	f.StringVar(&loss, "on-loss", string(core.OnLossStop), "when no copy of its memory is left: stop leaves the guest off, restart boots it (with writable disks, on its last host only)")
 	f.BoolVar(&q.CopyShared, "copy-shared", false, "copy disks on shared storage as a whole: after a failover the shared image is stale (default: only new writes are copied, to an overlay)")
 	f.StringVar(&q.AntiAffinity, "anti-affinity", "", "group of guests that should be on different hosts, such as web; they share a host if there is no other, and status reports it")
+	f.StringSliceVar(&q.After, "after", nil, "protected guests that have to run, and answer their probes, before hamgr boots this one")
+	f.DurationVar(&afterLimit, "after-timeout", core.DefaultAfterLimit, "how long it waits for them; then it is booted without them")
+	f.StringVar(&q.Prefer, "prefer", "", "its home, to which hamgr balance moves it (default: where it was protected, or moved to last)")
+	_ = c.RegisterFlagCompletionFunc("prefer", a.CompleteNodes)
+	_ = c.RegisterFlagCompletionFunc("after", func(cmd *cobra.Command, _ []string, text string) ([]string, cobra.ShellCompDirective) {
+		return a.completeDomains(cmd, nil, text)
+	})
 	ask.add(c)
 	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false, "also if it runs from older disks than its newest, which stay on their host")
 	f.BoolVar(&wait, "wait", true, "wait until the first checkpoint is committed")
@@ -78,17 +89,12 @@ and --probe. The other options and the replica stay.`,
 	_ = c.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
 	_ = c.RegisterFlagCompletionFunc("on-loss", cobra.FixedCompletions([]string{string(core.OnLossStop), string(core.OnLossRestart)}, cobra.ShellCompDirectiveNoFileComp))
 	_ = c.RegisterFlagCompletionFunc("input", cobra.FixedCompletions([]string{"on", "off"}, cobra.ShellCompDirectiveNoFileComp))
-	return c
+	return Confirmed(c)
 }
 
 func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration) error {
 	ctx := cmd.Context()
-	var got client.Protected
-	err := a.Client().Do(ctx, http.MethodPost, "/v1/protections", q, &got)
-	if goesBack(cmd, &err) {
-		q.LoseNewer = true
-		err = a.Client().Do(ctx, http.MethodPost, "/v1/protections", q, &got)
-	}
+	got, err := a.order(cmd, &q)
 	if errors.Is(err, core.ErrAlreadyProtected) {
 		return a.change(cmd, q, wait, limit, err)
 	}
@@ -120,7 +126,30 @@ func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool,
 		if p.OwnNetworks != "" {
 			fmt.Fprintf(w, "Its connections through libvirt's network %s will end when it goes to another host: each host routes there by itself. Attach it to a bridge to keep them.\n", p.OwnNetworks)
 		}
+		if p.Phase == core.Protected && p.Generation == 1 && !p.Function { // one of the cluster's first guests
+			fmt.Fprintf(w, "Next: hamgr explain %[1]s says what happens if a host dies, and hamgr rehearse %[1]s tries its replica.\n", shell.Arg(p.Domain))
+		}
 	})
+}
+
+// order asks before a guest goes back in time, and before it takes the room for the next failure. A script is warned of the latter.
+func (a *App) order(cmd *cobra.Command, q *client.ProtectRequest) (got client.Protected, err error) {
+	const path = "/v1/protections?keep-room"
+	err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
+	if goesBack(cmd, &err) {
+		q.LoseNewer = true
+		err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
+	}
+	short, ok := errors.AsType[*client.Error](err)
+	if !ok || short.Code != client.CodeNoRoom {
+		return got, err
+	}
+	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, short.Message, short.Advice)
+	if err = Confirm(cmd, "%s takes the room for the next failure.", q.Domain); err == nil {
+		err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
+	}
+	got.Warning = strings.Trim(strings.Replace(got.Warning, short.Message, "", 1), "; ") // it was said
+	return got, err
 }
 
 // backToDefault reports whether a flag takes an option of a standing order back. A request to protect cannot say that.
@@ -129,6 +158,8 @@ func backToDefault(cmd *cobra.Command, q client.ProtectRequest, p core.Protectio
 		"mode":          q.Mode == core.Buffer && p.Mode != core.Buffer,
 		"on-loss":       q.OnLoss == core.OnLossStop && p.OnLoss == core.OnLossRestart,
 		"probe":         q.Probe == nil && p.Probe.URL != "",
+		"after":         len(q.After) == 0 && len(p.After) > 0,
+		"prefer":        q.Prefer == "" && p.Prefer != "",
 		"anti-affinity": q.AntiAffinity == "" && p.AntiAffinity != "",
 	} {
 		if differs && cmd.Flags().Changed(flag) {
@@ -204,12 +235,12 @@ func (p *probeFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&p.url, "probe", "", "ask the guest from its host, by tcp://10.0.0.5:80, http://10.0.0.5/ready or agent, and raise an alarm when it does not answer (default: do not ask)")
 	f.StringVar(&p.onFailure, "on-failure", "alarm", "when the probe fails: alarm, or restart, which also resets the guest")
-	f.DurationVar(&p.restartAfter, "restart-after", 2*time.Minute, "how long the guest has not answered before it is reset; give more than its reboot takes")
-	f.IntVar(&p.restarts, "max-restarts", 3, "how often it is reset within an hour at most")
+	f.DurationVar(&p.restartAfter, "restart-after", client.RestartAfter, "how long the guest has not answered before it is reset; give more than its reboot takes")
+	f.IntVar(&p.restarts, "max-restarts", client.RestartsPerHour, "how often it is reset within an hour at most")
 	_ = c.RegisterFlagCompletionFunc("on-failure", cobra.FixedCompletions([]string{"alarm", "restart"}, cobra.ShellCompDirectiveNoFileComp))
-	f.DurationVar(&p.interval, "probe-interval", 2*time.Second, "time between two probes")
+	f.DurationVar(&p.interval, "probe-interval", client.ProbeInterval, "time between two probes")
 	f.DurationVar(&p.timeout, "probe-timeout", 0, "how long a probe waits for the answer (default: 1s, or eight epochs if that is more)")
-	f.IntVar(&p.failures, "probe-failures", 3, "how many probes fail in a row before the alarm")
+	f.IntVar(&p.failures, "probe-failures", client.ProbeFailures, "how many probes fail in a row before the alarm")
 	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://", core.AgentProbe}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }
 

@@ -33,7 +33,10 @@ not drained, and each guest is protected without a "but" and would survive the f
 
 With --wait it waits until all guests are protected and no host is down that is not drained. Then the next host can be rebooted.
 
-With the name of a guest, both are about that guest alone.`,
+With the name of a guest, both are about that guest alone.
+
+With -o yaml it writes the guests and their options as a file for hamgr apply.`,
+		Annotations:       map[string]string{writesYAML: "yes"},
 		Example:           "  hamgr status\n  hamgr status web1\n  hamgr status --all\n  hamgr status --watch\n  hamgr status --check\n  hamgr status --wait --timeout 1h\n  hamgr status -o json",
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -45,6 +48,9 @@ With the name of a guest, both are about that guest alone.`,
 				if err := a.waitProtected(cmd.Context(), domain, limit); err != nil {
 					return err
 				}
+			}
+			if a.format == "yaml" && !check {
+				return a.showFile(cmd, args)
 			}
 			if check {
 				return a.checkStatus(cmd.Context(), domain)
@@ -127,6 +133,9 @@ func protections(w io.Writer, s everything, wide bool) {
 	}
 	for _, l := range s.Limits {
 		fmt.Fprintln(w, "warning:", l)
+	}
+	for _, short := range s.Shortages {
+		fmt.Fprintln(w, "warning:", short)
 	}
 	if s.Warning != "" && len(s.Limits) == 0 {
 		fmt.Fprintln(w, "warning:", s.Warning)
@@ -268,6 +277,7 @@ func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	}
 	for _, row := range [][]string{
 		{"only backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)}, {"but", p.CopyProblem()}, {"but", p.OlderDisks}, {"but", p.Degraded},
+		{"home", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"rehearsed", rehearsed(p)}, {"but", p.RehearsalFailed},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
@@ -310,6 +320,20 @@ func functionRows(x client.Stats) [][]string {
 		rows = append(rows, []string{"but", f.Problem})
 	}
 	return rows
+}
+
+func home(p client.ProtectionStatus) string {
+	if home := p.HomeHost(); home != "" && home != p.Primary {
+		return home + "; hamgr balance moves it there"
+	}
+	return p.Prefer
+}
+
+func rehearsed(p client.ProtectionStatus) string {
+	if p.Rehearsed.IsZero() {
+		return ""
+	}
+	return "passed at " + p.Rehearsed.Format(time.RFC3339)
 }
 
 // group is empty if the guest is in none.

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/netip"
 	"os"
-	"os/exec"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,6 +31,7 @@ type Local struct {
 	Addr     string
 	Identity string
 	DataDir  string // as Node
+	noStart  bool
 }
 
 // Add gives a command the flags.
@@ -88,9 +88,9 @@ func Join(a *command.App, onlyWitness bool) *cobra.Command {
 	witness, example := onlyWitness, "  hamgr join 10.0.0.1:7400/h2/3b7c.../WX5T..."
 	c := &cobra.Command{
 		Use: "join <token>", GroupID: "Hosts", Short: "Make this host a node of a cluster", Args: cobra.ExactArgs(1),
-		Long: `Makes this host a node of the cluster that has made the token (hamgr token create).
+		Long: `Makes this host a node of the cluster that has made the token (hamgr cluster init, hamgr token create), and starts the service.
 
-A witness is a machine without guests: the third vote (tie-breaker) of a cluster of two hosts. It starts at once.`,
+A witness is a machine without guests: the third vote (tie-breaker) of a cluster of two hosts.`,
 		Example: example,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
@@ -101,6 +101,14 @@ A witness is a machine without guests: the third vote (tie-breaker) of a cluster
 			if err != nil {
 				return client.Failure(client.CodeBadRequest, "", "%v", err)
 			}
+			if token.Node == identity.AnyName {
+				token.Node = cfg.Node
+				if err := config.CheckName(token.Node); err != nil {
+					return client.Failure(client.CodeBadRequest, "give --node, such as --node h2", "%v", err)
+				}
+			} else if l.Node != "" && l.Node != token.Node {
+				return client.Failure(client.CodeBadRequest, "leave --node out", "the token is for %s, and not for %s", token.Node, l.Node)
+			}
 			if host, _, _ := strings.Cut(cfg.Node, "."); host != token.Node && !witness {
 				if err := command.Confirm(cmd, "The token is for %s, and this host is called %s.", token.Node, cfg.Node); err != nil {
 					return err
@@ -110,17 +118,25 @@ A witness is a machine without guests: the third vote (tie-breaker) of a cluster
 			if err != nil {
 				return err
 			}
-			said := fmt.Sprintf("This host is now node %s of cluster %s.\n  start it:  systemctl enable --now hamgr\n", known.Node, known.Cluster)
+			said := fmt.Sprintf("This host is now node %s of cluster %s.\n", known.Node, known.Cluster)
+			s, todo := l.Start(cmd.Context(), cfg)
 			if witness {
 				said = fmt.Sprintf("This machine is now witness %s of cluster %s.\n", known.Node, known.Cluster)
-				if l.Path != config.DefaultPath || l.Identity != "" || !started(cmd.Context()) {
-					said += "  start it:  systemctl enable --now hamgr, or without systemd: hamgr witness\n"
-				}
+			}
+			switch {
+			case todo == "":
+				said += nextStep(s) + "\n"
+			case witness:
+				said += "  start it:  " + todo + ", or without systemd: hamgr witness\n"
+			default:
+				said += "  start it:  " + todo + "\n"
 			}
 			return a.Print(map[string]string{"node": known.Node, "cluster": known.Cluster}, func(w io.Writer) { fmt.Fprint(w, said) })
 		},
 	}
 	l.Add(c)
+	l.AddStart(c)
+	c.Flags().StringVar(&l.Node, "node", "", "name of this node, with a token for several hosts (default: the host's)")
 	if !onlyWitness {
 		c.Flags().BoolVar(&witness, "witness", false, "join as a witness: a vote without guests")
 	}
@@ -156,14 +172,6 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 		return known, client.Failure(client.CodeUnreachable, "does hamgr run there, and is its port open?", "%v", err)
 	}
 	return known, nil
-}
-
-// started has systemd run hamgr, now and when the machine boots. A witness needs nothing else before.
-func started(ctx context.Context) bool {
-	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		return false
-	}
-	return exec.CommandContext(ctx, "systemctl", "enable", "--now", "hamgr").Run() == nil
 }
 
 // Witness is the command that a witness runs.

@@ -121,6 +121,21 @@ groups:
           summary: "Protected guests would not survive the failure of {{ $labels.node }}"
           description: "hamgr status says why, and what helps. Often a host has no vote: hamgr manager auto."
 
+      - alert: HamgrNoRoomForFailure
+        expr: max by (job, node) (hamgr_node_failure_unplaced_guests > 0 and on (job, instance) hamgr:believed)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "After a failure of {{ $labels.node }}, guests would stay without a replica"
+          description: "No host would have memory for them. hamgr status names them. Add memory or a host."
+
+      - alert: HamgrRehearsalFailed
+        expr: max by (job, domain) (hamgr_protection_rehearsal_failed == 1 and on (job, instance) hamgr:believed)
+        labels: {severity: warning}
+        annotations:
+          summary: "The replica of {{ $labels.domain }} failed its rehearsal"
+          description: "hamgr status says why. The alert ends when hamgr rehearse passes."
+
       - alert: HamgrCheckpointsLate
         expr: max by (job, domain) (hamgr_checkpoint_commit_p99_seconds) > 0.5
         for: 10m

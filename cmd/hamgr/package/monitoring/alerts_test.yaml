@@ -86,6 +86,18 @@ tests:
       - {series: 'hamgr_node_needed{job="hamgr", instance="h1", node="h2"}', values: '0x90'}
     promql_expr_test: [{expr: 'sum by (alertname, node) (ALERTS{alertstate="firing"})', eval_time: 40m, exp_samples: [{labels: '{alertname="HamgrHostNeeded", node="h1"}', value: 1}]}]
 
+  - name: there is no room for the next failure, and a rehearsal has failed
+    interval: 30s
+    input_series:
+      - {series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '1x90'}
+      - {series: 'hamgr_node_failure_unplaced_guests{job="hamgr", instance="h1", node="h1"}', values: '2x90'}
+      - {series: 'hamgr_node_failure_unplaced_guests{job="hamgr", instance="h1", node="h2"}', values: '0x90'}
+      - {series: 'hamgr_protection_rehearsal_failed{job="hamgr", instance="h1", domain="web1"}', values: '1x90'}
+    promql_expr_test:
+      - expr: 'sum by (alertname, domain, node) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="HamgrNoRoomForFailure", node="h1"}', value: 1}, {labels: '{alertname="HamgrRehearsalFailed", domain="web1"}', value: 1}]
+
   - name: nobody leads
     interval: 30s
     input_series: [{series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '0x20'}, {series: 'hamgr_leader_known{job="hamgr", instance="h1"}', values: '0x20'}]

@@ -2,14 +2,14 @@
 
 import {get, guestPath} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, lasting, many, ms, ours, percent, rate, shape} from './words.js';
+import {bytes, lasting, many, ms, ours, percent, rate, shape, when} from './words.js';
 import {charts} from './charts.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest, remarks} from './picture.js';
 import {known, question} from './store.js';
 import {moveGuest, protectGuest, unprotectGuest} from './orders.js';
-import {toHost} from './routes.js';
+import {toGuest, toHost} from './routes.js';
 
 const find = (name) => known.status && known.status.protections.find((p) => p.domain === name);
 
@@ -57,6 +57,9 @@ function options(p) {
     ['Memory', p.memory_bytes && bytes(p.memory_bytes)],
     ['Only backup', p.pinned_backup && toHost(p.pinned_backup)],
     ['Group', p.anti_affinity && say`${p.anti_affinity}: no two of it are to be on one host`],
+    ['Home', (p.prefer || p.home) && [toHost(p.prefer || p.home), (p.prefer || p.home) !== p.primary && ': hamgr balance moves it there']],
+    ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
+    ['Last rehearsal', p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)]],
     ['Service', p.probe && p.probe.url && h('bdi', null, p.probe.url)],
     ['If all copies are lost', p.on_loss === 'restart' ? 'it is started again, without its memory' : 'it stays off until an operator starts it'],
     ['Shared disks', p.shared_disks && h('bdi', null, p.shared_disks)],

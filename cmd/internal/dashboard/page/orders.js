@@ -76,7 +76,7 @@ export function moveGuest(name) {
   ask(plan, async (tell, closed) => {
     const from = find(name).primary;
     tell('busy', say`${from} hands ${name} over.`);
-    await order('POST', guestPath(name) + '/failover', {});
+    await order('POST', guestPath(name) + '/failover?home', {});
     await each(guestPath(name), closed, (p) => {
       if (p.phase === 'lost') throw new Refusal({message: `${name} was lost: ${ours(p.reason || '')}`, advice: 'Its page says what happens next.'});
       if (p.primary !== from && p.phase !== 'recovering') {

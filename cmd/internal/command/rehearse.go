@@ -1,0 +1,86 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func (a *App) rehearse() *cobra.Command {
+	var all bool
+	var limit time.Duration
+	c := &cobra.Command{
+		Use: "rehearse <guest> ...", GroupID: "Guests", Short: "Start a guest's replica in an isolated network, and ask its probe",
+		Long: `Find out whether a guest would serve after a failover. A copy continues from its replica on the backup, in a network without any
+other machine, and is asked the guest's probe. In mode restart the copy boots. The guest and its replica stay as they are.
+
+The backup needs as much free memory as the guest has. A rehearsal that fails raises an alarm, which the next good one ends.`,
+		Example: "  hamgr rehearse web1\n  hamgr rehearse --all", ValidArgsFunction: a.completeDomains,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return cobra.NoArgs(cmd, args)
+			}
+			return cobra.MinimumNArgs(1)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, guests []string) (err error) {
+			if limit < 0 || limit%time.Second != 0 {
+				return client.Failure(client.CodeBadRequest, "", "--timeout %v; give whole seconds", limit)
+			}
+			if all {
+				if guests, err = a.runningGuests(cmd.Context()); err != nil {
+					return err
+				}
+			}
+			results, status := []client.Rehearsal{}, 0
+			for _, guest := range guests {
+				r, err := a.rehearseOne(cmd.Context(), guest, limit)
+				if err != nil {
+					status = cmp.Or(status, a.fail(err, cmd.CommandPath()))
+					continue
+				}
+				if results = append(results, r); r.Failed != "" {
+					status = cmp.Or(status, 1)
+				}
+				a.tell(func(w io.Writer) { fmt.Fprintln(w, r) })
+			}
+			if len(guests) == 1 && len(results) == 1 && !all {
+				return a.finish(results[0], status)
+			}
+			return a.finish(results, status)
+		},
+	}
+	c.Flags().BoolVar(&all, "all", false, "all protected guests that run, one after another")
+	c.Flags().DurationVar(&limit, "timeout", 0, "how long the copy may take to answer (default: 30s, and 5m in mode restart)")
+	return c
+}
+
+func (a *App) runningGuests(ctx context.Context) (names []string, err error) {
+	s, err := a.Client().Status(ctx)
+	for _, p := range s.Protections {
+		if !p.Function && p.Phase != core.Off && !p.Suspended {
+			names = append(names, p.Domain)
+		}
+	}
+	return names, cmp.Or(err, s.Known())
+}
+
+// rehearseOne asks until the host has a result, which has limits of its own.
+func (a *App) rehearseOne(ctx context.Context, guest string, limit time.Duration) (client.Rehearsal, error) {
+	for q := (client.RehearsalRequest{TimeoutS: int(limit / time.Second)}); ; {
+		r, err := a.Client().Rehearse(ctx, guest, q)
+		if err != nil || r.Done {
+			return r, err
+		}
+		if q.ID == "" && terminal(a.ErrOut) {
+			fmt.Fprintf(a.ErrOut, "%s: rehearsing on %s\n", guest, r.Node)
+		}
+		q.ID, q.Node = r.ID, r.Node
+	}
+}

@@ -1,0 +1,169 @@
+// Package guestfile is the file of hamgr apply: guests and their options, and how these differ from the orders in force. It has no
+// goroutines, and asks nobody.
+package guestfile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/yamlfile"
+)
+
+// File has the guests by their names.
+type File struct {
+	Guests map[string]Options `yaml:"guests"`
+}
+
+// Options are the flags of hamgr protect. What is left out has its default.
+type Options struct {
+	Mode          core.Mode       `yaml:"mode,omitempty"`
+	Backup        string          `yaml:"backup,omitempty"`
+	Prefer        string          `yaml:"prefer,omitempty"`
+	AntiAffinity  string          `yaml:"anti_affinity,omitempty"`
+	After         Names           `yaml:"after,omitempty,flow"`
+	AfterTimeout  time.Duration   `yaml:"after_timeout,omitempty"`
+	OnLoss        core.LossPolicy `yaml:"on_loss,omitempty"`
+	Epoch         time.Duration   `yaml:"epoch,omitempty"`
+	MaxPause      int             `yaml:"max_pause,omitempty"`
+	Input         *bool           `yaml:"input,omitempty"`
+	CopyShared    bool            `yaml:"copy_shared,omitempty"`
+	Probe         string          `yaml:"probe,omitempty"`
+	ProbeInterval time.Duration   `yaml:"probe_interval,omitempty"`
+	ProbeTimeout  time.Duration   `yaml:"probe_timeout,omitempty"`
+	ProbeFailures int             `yaml:"probe_failures,omitempty"`
+	OnFailure     string          `yaml:"on_failure,omitempty"`
+	RestartAfter  time.Duration   `yaml:"restart_after,omitempty"`
+	MaxRestarts   int             `yaml:"max_restarts,omitempty"`
+}
+
+// Names is a list, or one name.
+type Names []string
+
+// UnmarshalYAML is for package yaml.
+func (n *Names) UnmarshalYAML(node *yaml.Node) error {
+	if node.Kind == yaml.ScalarNode {
+		*n = Names{node.Value}
+		return nil
+	}
+	return node.Decode((*[]string)(n))
+}
+
+// maxSize is far more than ten thousand guests need.
+const maxSize = 4 << 20
+
+// Read reads a file and checks all that can be checked without a cluster. An error is one line.
+func Read(from io.Reader) (f File, err error) {
+	text, err := io.ReadAll(io.LimitReader(from, maxSize+1))
+	if err == nil && len(text) > maxSize {
+		err = fmt.Errorf("it has more than %d MiB", maxSize>>20)
+	}
+	if err == nil {
+		err = yamlfile.Decode(text, &f)
+	}
+	if err != nil {
+		return f, err
+	}
+	if f.Guests == nil { // with --prune, a file that was cut off would end all protections
+		return f, errors.New("it has no guests; write guests: {} if that is meant")
+	}
+	for _, name := range f.names() {
+		if err := f.Guests[name].check(); err != nil || name == "" {
+			return f, fmt.Errorf("line %d: %q: %w", yamlfile.Lines(text)["guests."+name], name, cmp.Or(err, errors.New("a guest needs a name")))
+		}
+	}
+	return f, nil
+}
+
+func (f File) names() []string { return slices.Sorted(maps.Keys(f.Guests)) }
+
+func (o Options) check() error {
+	for _, choice := range []struct {
+		key, is string
+		of      []string
+	}{{"mode", string(o.Mode), []string{"buffer", "checkpoint", "restart"}}, {"on_loss", string(o.OnLoss), []string{"stop", "restart"}}, {"on_failure", o.OnFailure, []string{"alarm", "restart"}}} {
+		if choice.is != "" && !slices.Contains(choice.of, choice.is) {
+			return fmt.Errorf("%s: there is no %q, only %v", choice.key, choice.is, choice.of)
+		}
+	}
+	for _, d := range []time.Duration{o.AfterTimeout, o.Epoch, o.ProbeInterval, o.ProbeTimeout, o.RestartAfter} {
+		if d < 0 || d%time.Millisecond != 0 {
+			return fmt.Errorf("%v is no time in whole milliseconds", d)
+		}
+	}
+	asks, resets := o.ProbeInterval+o.ProbeTimeout != 0 || o.ProbeFailures != 0, o.RestartAfter != 0 || o.MaxRestarts != 0
+	switch {
+	case o.Probe == "" && (asks || o.OnFailure != ""):
+		return errors.New("it has options of a probe, and no probe")
+	case resets && o.OnFailure != "restart":
+		return errors.New("restart_after and max_restarts need on_failure: restart")
+	}
+	return nil
+}
+
+// Of is the file of the orders in force.
+func Of(s client.Status) File {
+	f := File{Guests: map[string]Options{}}
+	for _, p := range s.Protections {
+		if !p.Function {
+			f.Guests[p.Domain] = optionsOf(p.Protection).brief(p.Epoch)
+		}
+	}
+	return f
+}
+
+// Write writes what Read reads.
+func (f File) Write(to io.Writer) error {
+	e := yaml.NewEncoder(to)
+	e.SetIndent(2)
+	return errors.Join(e.Encode(f), e.Close())
+}
+
+func optionsOf(p core.Protection) Options {
+	o := Options{
+		Mode: cmp.Or(p.WantedMode, p.Mode), Backup: p.Pinned, Prefer: p.Prefer, AntiAffinity: p.AntiAffinity, After: p.After, AfterTimeout: p.AfterLimit, OnLoss: p.OnLoss,
+		Epoch: p.Epoch, MaxPause: p.MaxPause, Input: &p.Input, CopyShared: p.CopyShared,
+		Probe: p.Probe.URL, ProbeInterval: p.Probe.Interval, ProbeTimeout: p.Probe.Timeout, ProbeFailures: p.Probe.Failures, RestartAfter: p.Probe.RestartAfter, MaxRestarts: p.Probe.Restarts,
+	}
+	if p.Probe.Restarts > 0 {
+		o.OnFailure = "restart"
+	}
+	if p.MaxPause != 0 && p.Epoch == core.DefaultEpoch {
+		o.Epoch = 0
+	}
+	return o
+}
+
+// brief leaves out the defaults of a guest with this epoch.
+func (o Options) brief(epoch time.Duration) Options {
+	omit(&o.Mode, core.Buffer)
+	omit(&o.AfterTimeout, core.DefaultAfterLimit)
+	omit(&o.OnLoss, core.OnLossStop)
+	omit(&o.ProbeInterval, client.ProbeInterval)
+	omit(&o.ProbeTimeout, client.ProbeTimeout(epoch))
+	omit(&o.ProbeFailures, client.ProbeFailures)
+	omit(&o.OnFailure, "alarm")
+	omit(&o.RestartAfter, client.RestartAfter)
+	omit(&o.MaxRestarts, client.RestartsPerHour)
+	if o.Epoch == 0 { // an epoch without it has a fixed length
+		omit(&o.MaxPause, client.MaxPause)
+	}
+	if o.Input != nil && *o.Input {
+		o.Input = nil
+	}
+	return o
+}
+
+func omit[T comparable](value *T, usual T) {
+	if *value == usual {
+		*value = *new(T)
+	}
+}

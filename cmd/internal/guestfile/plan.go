@@ -1,0 +1,180 @@
+package guestfile
+
+import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// Action is what is done for a guest.
+type Action string
+
+// The actions.
+const (
+	Protect   Action = "protect"
+	Change    Action = "change"
+	Unprotect Action = "unprotect"
+)
+
+// Step is what makes one guest as the file has it.
+type Step struct {
+	Guest       string       `json:"guest"`
+	Action      Action       `json:"action"`
+	Differences []Difference `json:"differences,omitempty"`
+	Failed      string       `json:"failed,omitempty"`
+
+	want Options
+}
+
+// Difference is one option. An empty value is its default.
+type Difference struct {
+	Key  string `json:"key"`
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
+}
+
+// Plan lists the steps, each guest after its dependencies. Protected guests that the file lacks are the others, unless they are pruned.
+func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, err error) {
+	steps, have := []Step{}, map[string]core.Protection{}
+	for _, p := range s.Protections {
+		if _, listed := f.Guests[p.Domain]; !listed && !p.Function && prune {
+			steps = append(steps, Step{Guest: p.Domain, Action: Unprotect})
+		} else if have[p.Domain] = p.Protection; !listed && !p.Function {
+			others = append(others, p.Domain)
+		}
+	}
+	sorted, err := core.StartOrder(f.names(), func(guest string) []string {
+		if o, listed := f.Guests[guest]; listed {
+			return o.After
+		}
+		return have[guest].After
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, name := range sorted {
+		p, protected := have[name]
+		step := Step{Guest: name, Action: Protect, want: f.Guests[name]}
+		if step.Differences = differences(Options{}, step.want); protected {
+			step.Action, step.Differences = Change, step.want.against(p)
+		}
+		if err := cmp.Or(f.checkNames(name, s, have), step.checkFixed()); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", name, err)
+		}
+		if !protected || len(step.Differences) > 0 {
+			steps = append(steps, step)
+		}
+	}
+	return steps, others, nil
+}
+
+func (f File) checkNames(guest string, s client.Status, have map[string]core.Protection) error {
+	o := f.Guests[guest]
+	for _, name := range o.After {
+		if _, listed := f.Guests[name]; !listed && have[name].Domain == "" {
+			return fmt.Errorf("after: %q is not in the file, and will not be protected", name)
+		}
+	}
+	for _, host := range []string{o.Backup, o.Prefer} {
+		if host != "" && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == host && !n.Witness }) {
+			return fmt.Errorf("there is no host %q", host)
+		}
+	}
+	return nil
+}
+
+// checkFixed refuses changes that would need a new replica.
+func (s Step) checkFixed() error {
+	for _, d := range s.Differences {
+		if s.Action == Change && slices.Contains([]string{"backup", "input", "copy_shared"}, d.Key) {
+			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", d.Key, shell.Arg(s.Guest))
+		}
+	}
+	return nil
+}
+
+// against compares the options with an order in force.
+func (o Options) against(p core.Protection) []Difference {
+	have := optionsOf(p)
+	if p.Pinned != "" && o.Backup == p.Primary { // the two hosts have changed places in a failover
+		have.Backup = o.Backup
+	}
+	if p.MaxPause != 0 && o.Epoch == 0 { // the hosts' configuration has the default
+		have.Epoch = 0
+	} else if o.Epoch != 0 {
+		have.Epoch = p.Epoch
+	}
+	return differences(have.brief(p.Epoch), o.brief(p.Epoch))
+}
+
+func differences(from, to Options) (list []Difference) {
+	was, is := reflect.ValueOf(from), reflect.ValueOf(to)
+	for i := range was.NumField() {
+		key, _, _ := strings.Cut(was.Type().Field(i).Tag.Get("yaml"), ",")
+		if d := (Difference{key, text(was.Field(i)), text(is.Field(i))}); d.From != d.To {
+			list = append(list, d)
+		}
+	}
+	return list
+}
+
+func text(v reflect.Value) string {
+	if names, ok := v.Interface().(Names); ok {
+		return strings.Join(slices.Sorted(slices.Values(names)), ", ")
+	}
+	if v.IsZero() {
+		return ""
+	}
+	return fmt.Sprint(reflect.Indirect(v).Interface())
+}
+
+// ProtectRequest is for a step that protects a guest.
+func (s Step) ProtectRequest() client.ProtectRequest {
+	o := s.want
+	q := client.ProtectRequest{
+		Domain: s.Guest, Backup: o.Backup, EpochMS: int(o.Epoch.Milliseconds()), MaxPause: o.MaxPause, Mode: o.Mode, Input: o.Input, OnLoss: o.OnLoss,
+		CopyShared: o.CopyShared, AntiAffinity: o.AntiAffinity, After: o.After, AfterTimeoutMS: int(o.AfterTimeout.Milliseconds()), Prefer: o.Prefer,
+	}
+	if o.Probe != "" {
+		q.Probe = &client.ProbeRequest{
+			URL: o.Probe, IntervalMS: int(o.ProbeInterval.Milliseconds()), TimeoutMS: int(o.ProbeTimeout.Milliseconds()), Failures: o.ProbeFailures,
+			OnFailure: o.OnFailure, RestartAfterMS: int(o.RestartAfter.Milliseconds()), Restarts: o.MaxRestarts,
+		}
+	}
+	return q
+}
+
+// ChangeRequest is for a step that changes one. It names only what differs.
+func (s Step) ChangeRequest() (c client.ChangeRequest) {
+	q := s.ProtectRequest()
+	for _, d := range s.Differences {
+		switch d.Key {
+		case "mode":
+			c.Mode = cmp.Or(q.Mode, core.Buffer)
+		case "prefer":
+			c.Prefer = &q.Prefer
+		case "anti_affinity":
+			c.AntiAffinity = &q.AntiAffinity
+		case "after":
+			c.After = new(append([]string{}, q.After...))
+		case "after_timeout":
+			c.AfterTimeoutMS = cmp.Or(q.AfterTimeoutMS, int(core.DefaultAfterLimit.Milliseconds()))
+		case "on_loss":
+			c.OnLoss = cmp.Or(q.OnLoss, core.OnLossStop)
+		case "epoch", "max_pause":
+			if c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause; q.EpochMS == 0 {
+				c.MaxPause = cmp.Or(q.MaxPause, client.MaxPause)
+			}
+			c.Probe = cmp.Or(c.Probe, q.Probe) // its default timeout depends on the epoch
+		default:
+			c.Probe = cmp.Or(q.Probe, &client.ProbeRequest{})
+		}
+	}
+	return c
+}

@@ -1,0 +1,57 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// startLimit bounds the wait until a new node has started and registered.
+const startLimit = 30 * time.Second
+
+// AddStart gives a command that makes a node the flag for Start.
+func (l *Local) AddStart(c *cobra.Command) {
+	c.Flags().BoolVar(&l.noStart, "no-start", false, "do not enable and start the service")
+}
+
+// Start has systemd run hamgr, now and when the machine boots, and returns the cluster as it is once this node is a part of it. todo
+// is what is left to people: the service would not find this node's files, or has not started.
+func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, todo string) {
+	const byHand = "systemctl enable --now hamgr"
+	if _, err := os.Stat("/run/systemd/system"); err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
+		return s, byHand
+	}
+	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	for _, args := range [][]string{{"enable", "hamgr"}, {"restart", "--no-block", "hamgr"}} { // it may run already, without an identity
+		if text, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
+			return s, fmt.Sprintf("%s, which has failed now: %s", byHand, strings.TrimSpace(string(text)))
+		}
+	}
+	for wait.For(ctx, 100*time.Millisecond) == nil {
+		s, _ = client.NewSocketClient(cfg.Socket).Status(ctx)
+		for _, n := range s.Nodes {
+			if n.Name == s.Node && s.Leader != "" {
+				return s, ""
+			}
+		}
+	}
+	return s, "it was started, and is no part of the cluster yet; journalctl -u hamgr says why"
+}
+
+// nextStep is for somebody who has just added a node.
+func nextStep(s client.Status) string {
+	if len(s.Nodes) < 3 {
+		return "Next: run hamgr join on a third host, or on a witness. Two nodes cannot decide a failover."
+	}
+	return "Next: hamgr protect GUEST, on any host. hamgr check says whether this host has all that it needs."
+}
