@@ -1,6 +1,6 @@
 namespace: hamgr
 name: hamgr
-version: 1.0.0
+version: 1.1.0
 readme: README.md
 authors: [The hamgr authors]
 description: Installs hamgr on KVM hosts, and keeps it. hamgr keeps virtual machines running when a host dies.

@@ -15,3 +15,7 @@ hamgr:
       # inspector_url: http://10.0.0.9:12345
       # alarms: [{type: alertmanager, url: "http://10.0.0.9:9093"}]
       # host_events: {compute.host.down: move}
+    # The guests to protect, as in hamgr apply --help:
+    # hamgr_guests:
+    #   db1: {probe: "tcp://10.0.0.5:5432", prefer: h1}
+    #   web1: {after: [db1]}

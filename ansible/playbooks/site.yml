@@ -35,3 +35,14 @@
         name: hamgr.hamgr.hamgr
         tasks_from: restart
       tags: [restart]
+
+- name: Protect the guests of the inventory
+  hosts: "{{ hamgr_group | default('hamgr') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Apply hamgr_guests
+      ansible.builtin.import_role:
+        name: hamgr.hamgr.hamgr
+        tasks_from: guests
+      tags: [guests]

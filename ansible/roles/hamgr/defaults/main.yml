@@ -7,3 +7,9 @@ hamgr_managers: 3
 hamgr_witness: false
 hamgr_settings: {}
 hamgr_patience: 3600
+hamgr_guests: {}
+hamgr_guests_prune: false
+hamgr_reboot: needed
+hamgr_reboot_unprotected: false
+hamgr_update: true
+hamgr_update_qemu: false

@@ -28,11 +28,36 @@ argument_specs:
       hamgr_patience:
         type: int
         description: For how many seconds a restart waits until all guests have their replicas again.
+      hamgr_guests:
+        type: dict
+        description: The guests to protect, by name, with their options as hamgr apply takes them. Empty means that people protect guests by hand.
+      hamgr_guests_prune:
+        type: bool
+        description: End the protection of guests that hamgr_guests lacks, unless that is empty.
+      hamgr_reboot:
+        type: str
+        choices: [needed, always]
+        description: Which hosts the playbook reboot takes. A host needs it if it has updates, a new kernel, or a package that asks for it.
+      hamgr_reboot_unprotected:
+        type: bool
+        description: Also reboot a host on which guests run that hamgr does not protect. They stop.
+      hamgr_update:
+        type: bool
+        description: The playbook reboot installs the updates of a host's packages.
+      hamgr_update_qemu:
+        type: bool
+        description: Those of QEMU, too. Guests that keep their memory then need a restart before they can have a replica on an updated host.
   check:
     short_description: Refuses an inventory that cannot work, before anything is installed
     options: *options
   restart:
     short_description: Restarts hamgr if its program or its configuration is newer; the host's guests move away first
+    options: *options
+  guests:
+    short_description: Protects the guests of hamgr_guests, with their options
+    options: *options
+  reboot:
+    short_description: Updates and reboots the host if it needs that; its guests move away, and return
     options: *options
   remove:
     short_description: Takes another host out of the cluster

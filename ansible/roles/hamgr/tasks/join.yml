@@ -12,7 +12,7 @@
 
     - name: Make it the first node
       ansible.builtin.command:
-        cmd: "hamgr cluster init --node {{ hamgr_self.name }} --addr {{ hamgr_self.addr }}"
+        cmd: "hamgr cluster init --node {{ hamgr_self.name }} --addr {{ hamgr_self.addr }} -o json" # which prints no token
         creates: /var/lib/hamgr/identity/node.crt
 
     - name: Start hamgr there
