@@ -80,6 +80,11 @@ test-install: deps ## packages and Ansible on stock hosts: install, upgrade the 
 	@$(OUT)/bin/install -new $(OUT)/hamgr_0.1.2_amd64.deb -witness $(OUT)/hamgr-witness_0.1.2_amd64.deb
 	@$(OUT)/bin/install $(if $(FROM),-old $(FROM)) -new $(OUT)/hamgr_0.1.2_amd64.deb
 
+test-reboot: deps ## before a release: hamgr_guests, and hamgr.hamgr.reboot on three hosts with six guests under load; into out/reboot
+	@$(MAKE) package VERSION=0.1.2
+	@$(GO) build -o $(OUT)/bin/install ./test/install
+	@$(OUT)/bin/install -reboot -out $(OUT)/reboot -new $(OUT)/hamgr_0.1.2_amd64.deb
+
 test-versions: deps ## before a release: install, protect and fail over on Debian 12, 13, its backports and testing, and upgrade QEMU and libvirt (ONLY=13: one target), into out/versions
 	@$(MAKE) package VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/versions ./test/versions
@@ -125,4 +130,4 @@ deps: ## what this machine needs to build: a C compiler for libvirt's binding
 clean: ## remove what was built and written here
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos soak test test-install test-versions lint deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos soak test test-install test-reboot test-versions lint deps clean

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -32,7 +33,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		return 0, err
 	}
 	_, text, _ := strings.Cut(string(readme), "**By hand:**")
-	first, others, rest, err := commands(text)
+	first, rest, err := commands(text)
 	if err != nil {
 		return 0, err
 	}
@@ -44,22 +45,22 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 			return 0, err
 		}
 	}
-	for _, line := range first[:len(first)-1] {
-		if _, err := r.run("h1", strings.ReplaceAll(line, "10.0.0.1", b.Host("h1").IP)); err != nil {
+	if says, _ := b.Host("h1").Exec(ctx, "hamgr", "check"); !strings.Contains(says, "hamgr cluster init") {
+		return 0, fmt.Errorf("hamgr check does not name the first step: %s", says)
+	}
+	// As most hosts have, and the lab's do not.
+	says, err := r.run("h1", "ip route add default dev $(ip -o addr show to "+b.Host("h1").IP+" | cut -d' ' -f2) && "+first[0])
+	if err != nil {
+		return 0, err
+	}
+	_, token, _ := strings.Cut(says, "hamgr join ")
+	for _, h := range []string{"h2", "h3"} {
+		if says, err = r.run(h, "hamgr join "+token); err != nil {
 			return 0, err
 		}
 	}
-	for _, h := range []string{"h2", "h3"} {
-		says, err := r.run("h1", strings.ReplaceAll(first[len(first)-1], "h2", h)) // hamgr token create
-		if err != nil {
-			return 0, err
-		}
-		_, join, _ := strings.Cut(says, "\n")
-		for _, line := range append([]string{join}, others[1:]...) {
-			if _, err := r.run(h, strings.ReplaceAll(line, "h2", h)); err != nil {
-				return 0, err
-			}
-		}
+	if !strings.Contains(says, "Next: hamgr protect") {
+		return 0, fmt.Errorf("hamgr join does not name the next step: %s", says)
 	}
 	g := testbed.G1(128)
 	g.Disks = []image.Disk{{}} // for the README's backup
@@ -75,7 +76,27 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		}
 	}
 	seconds = time.Since(begin).Seconds()
+	if err := r.seeFailover(); err != nil {
+		return 0, err
+	}
 	return seconds, r.remove()
+}
+
+// seeFailover follows the README's paragraph about that.
+func (r reader) seeFailover() error {
+	if _, err := r.Host("h1").PowerOff(); err != nil {
+		return err
+	}
+	_, err := r.WaitStatus(r.ctx, "h3", 2*time.Minute, "g1 is protected without h1", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && g.Primary != "h1" && g.Phase == core.Protected
+	})
+	if err == nil {
+		err = r.Host("h1").Start()
+	}
+	if err == nil {
+		_, err = r.run("h3", "hamgr events g1 && hamgr trace g1 && hamgr status --wait --timeout 3m && hamgr balance | grep 'g1 runs on h1'")
+	}
+	return err
 }
 
 // remove removes the packages, one after the other, while the guest is protected. It runs on as before hamgr: clients reach it, and it starts with
@@ -104,8 +125,8 @@ func (r reader) remove() error {
 	return err
 }
 
-// commands are the next three blocks of commands in a text: for the first host, for each of the others, and for any.
-func commands(text string) (first, others, rest []string, err error) {
+// commands are the next three blocks of commands in a text: for the first host, the one that it prints for the others, and for any.
+func commands(text string) (first, rest []string, err error) {
 	var blocks [][]string
 	inside := false
 	for line := range strings.Lines(text) {
@@ -118,10 +139,10 @@ func commands(text string) (first, others, rest []string, err error) {
 			blocks[len(blocks)-1] = append(blocks[len(blocks)-1], strings.TrimSpace(command))
 		}
 	}
-	if len(blocks) < 3 || !strings.HasPrefix(blocks[0][len(blocks[0])-1], "hamgr token create") || !strings.HasPrefix(blocks[1][0], "hamgr join") {
-		return nil, nil, nil, fmt.Errorf("README.md has other commands than this test expects: %q", blocks)
+	if len(blocks) < 3 || len(blocks[0])+len(blocks[1]) != 2 || !strings.HasPrefix(blocks[1][0], "hamgr join") {
+		return nil, nil, fmt.Errorf("README.md has other commands than this test expects: %q", blocks)
 	}
-	return blocks[0], blocks[1], blocks[2], nil
+	return blocks[0], blocks[2], nil
 }
 
 type reader struct {
@@ -134,6 +155,9 @@ func (r reader) run(host, command string) (string, error) {
 	text, err := r.Host(host).Exec(r.ctx, "sh", "-c", command)
 	if err != nil {
 		return "", fmt.Errorf("%s on %s: %w: %s", command, host, err, text)
+	}
+	if text = strings.TrimSpace(text); strings.Contains(command, "hamgr ") && !strings.Contains(command, "apt-get") {
+		fmt.Println(text)
 	}
 	return text, nil
 }

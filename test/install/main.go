@@ -48,11 +48,15 @@ func main() {
 	next := flag.String("new", "", "package to upgrade to")
 	quick := flag.Bool("by-hand", false, "only what README.md says, without Ansible")
 	witness := flag.String("witness", "", "package of a witness: only install that, and two hosts")
+	reboot := flag.Bool("reboot", false, "only a rolling reboot of three hosts with six guests")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	install := func() error { return withHosts(ctx, *out, *old, *next, *quick) }
 	if *witness != "" {
 		install = func() error { return withWitness(ctx, *out, *next, *witness) }
+	}
+	if *reboot {
+		install = func() error { return rollingReboot(ctx, *out, *next) }
 	}
 	err := install()
 	stop()

@@ -26,12 +26,17 @@ const answerLimit = 30 * time.Second
 
 // StartClient begins to ask the guest over one TCP connection, until it is stopped or ctx ends; the seed names the client.
 func (b *Bed) StartClient(ctx context.Context, interval time.Duration, seed uint64) *Client {
+	return b.StartClientOf(ctx, guestAddr, interval, seed)
+}
+
+// StartClientOf is StartClient for the guest at another address.
+func (b *Bed) StartClientOf(ctx context.Context, addr string, interval time.Duration, seed uint64) *Client {
 	ctx, stop := context.WithCancel(ctx)
 	c := &Client{stop: stop, done: make(chan struct{})}
 	go func() {
 		defer close(c.done)
 		c.result = client.Run(ctx, client.Options{
-			Dial: b.dialFromClient, Addr: guestAddr + ":7000", Name: fmt.Sprint("client", seed), Interval: interval, Seed: seed, Patience: b.patience * answerLimit,
+			Dial: b.dialFromClient, Addr: addr + ":7000", Name: fmt.Sprint("client", seed), Interval: interval, Seed: seed, Patience: b.patience * answerLimit,
 			Each: func(s client.Sample) {
 				c.mu.Lock()
 				defer c.mu.Unlock()

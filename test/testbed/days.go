@@ -11,12 +11,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
 // backups is where tests and demos put them.
 const backups = SharedStorage + "/backups"
 
-// Days is what happens to the protected Debian guest beside a failover: backups, a shutdown, and a start.
+// Days is what happens to the protected Debian guest beside a failover: backups, a rehearsal, a shutdown, and a start.
 type Days struct {
 	*Bed
 	Say func(what string)
@@ -33,6 +34,9 @@ func (d *Days) Run(ctx context.Context) error {
 	if err := d.backUpUnderLoad(ctx); err != nil {
 		return err
 	}
+	if err := d.rehearse(ctx); err != nil {
+		return err
+	}
 	if err := d.OutliveHost(ctx, d.Say); err != nil {
 		return err
 	}
@@ -47,6 +51,13 @@ func (d *Days) Run(ctx context.Context) error {
 		return err
 	}
 	return d.start(ctx, p)
+}
+
+// rehearse asks a copy of the guest through its agent, and then over the network.
+func (d *Days) rehearse(ctx context.Context) error {
+	const rehearse = " --probe-timeout 10s && hamgr rehearse debian --timeout 2m && "
+	_, err := d.run(ctx, "h1", "hamgr protect debian --probe agent"+rehearse+"hamgr protect debian --probe http://"+lab.DebianIP+"/"+rehearse+"hamgr protect debian --probe ''")
+	return err
 }
 
 // run runs a command as an operator would type it, and shows it with its answer.

@@ -15,7 +15,7 @@ import (
 
 // TestUEFIRestarted: a guest with UEFI and a TPM, as virt-install makes it, is booted on its backup by the boot entry that was made last, and its TPM
 // has what was written last. The first time that was while there was no backup. The second time its host loses its power as soon as the guest has said
-// that both are there, and hamgr dies on the backup. Between them the guest moves with its memory.
+// that both are there, and hamgr dies on the backup. Between them the guest moves with its memory. It is rehearsed in both modes.
 func TestUEFIRestarted(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true}, 3)
 	began := time.Now()
@@ -37,6 +37,8 @@ func TestUEFIRestarted(t *testing.T) {
 				tell(t, b, b.awake(t), "mode", "u1", mode)
 				p = protectedAfter(t, b, p.Generation)
 				step("protected in mode %s: %s -> %s", mode, p.Primary, p.Backup)
+				giveProbe(t, b, "u1")
+				step("%s", order(t, b, p.Primary, "rehearse", "u1"))
 			}
 			kill(t, b, p.Backup, agent) // what changes meanwhile is sent later
 			g.prefer(entry)

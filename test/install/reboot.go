@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// offerUpdates replaces a host's sources by a directory with a newer version of an installed package, and a newer QEMU.
+const offerUpdates = `set -e; mkdir -p /srv/updates && cd /srv/updates
+make() { mkdir -p d/DEBIAN && printf 'Package: %s\nVersion: %s\nArchitecture: %s\nMaintainer: nobody\nDescription: for a test\n' $1 $2 $3 >d/DEBIAN/control && dpkg-deb -b d $1.deb >/dev/null; }
+make news 1 all && dpkg -i news.deb && make news 2 all && make qemu-system-x86 9:99 amd64
+for p in news qemu-system-x86; do dpkg-deb -f $p.deb; echo "Filename: ./$p.deb"; echo "Size: $(stat -c %s $p.deb)"; echo "SHA256: $(sha256sum $p.deb | cut -d' ' -f1)"; echo; done >Packages
+rm -f /etc/apt/sources.list.d/* && echo 'deb [trusted=yes] file:/srv/updates ./' >/etc/apt/sources.list`
+
+// rollingReboot updates and reboots three hosts with two guests each. No client may lose its connection, and each guest has to return.
+func rollingReboot(ctx context.Context, out, pack string) error {
+	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
+	if err != nil {
+		return err
+	}
+	defer b.Down()
+	a, err := newAnsible(ctx, b, out)
+	if err == nil {
+		err = a.inventory(b.Nodes(), pack)
+	}
+	if err != nil {
+		return err
+	}
+	homes, err := sixGuests(ctx, a)
+	if err != nil {
+		return err
+	}
+	var clients []*testbed.Client
+	for i := range len(homes) {
+		clients = append(clients, b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
+	}
+	say("ansible-playbook hamgr.hamgr.reboot")
+	_, err = a.play(ctx, "reboot")
+	for i, c := range clients {
+		r := c.Stop()
+		say(fmt.Sprintf("the client of g%d: %d requests, %d lost", i+1, r.Requests, r.Lost+r.RolledBack))
+		if r.TCPReset || r.Error != "" || r.Requests == 0 || r.Lost+r.RolledBack > 0 {
+			err = errors.Join(err, fmt.Errorf("the client of g%d: %+v", i+1, r))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return rebooted(ctx, a, homes)
+}
+
+// sixGuests are protected by the inventory. It returns their hosts.
+func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err error) {
+	say("six guests, and hamgr_guests in the inventory")
+	homes = map[string]string{}
+	for i := range 6 {
+		g := image.Guest{Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: fmt.Sprintf("52:54:00:78:00:%02x", i+1), IP: fmt.Sprintf("10.78.0.%d/24", 201+i), Disks: []image.Disk{{}}}
+		homes[g.Name] = a.Nodes()[i%3]
+		if err := a.Start(ctx, homes[g.Name], g); err != nil {
+			return nil, err
+		}
+	}
+	const guests = `{"hamgr_guests": {"g1": {"after": ["g2"]}, "g2": {"prefer": "h2"}, "g3": null, "g4": {}, "g5": {"input": false}, "g6": {"max_pause": 20}}}`
+	if _, err := a.play(ctx, "site", "-e", guests); err != nil {
+		return nil, err
+	}
+	if changed, err := a.play(ctx, "site", "-e", guests, "--tags", "guests"); err != nil || changed > 0 {
+		return nil, fmt.Errorf("the same guests again: %d changes: %w", changed, err)
+	}
+	for _, h := range a.Nodes() {
+		if _, err := (reader{ctx, a.Bed}).run(h, offerUpdates+" && touch /run/before-reboot"); err != nil {
+			return nil, err
+		}
+	}
+	return homes, nil
+}
+
+func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
+	s, err := a.Status(ctx, "h1")
+	if err != nil || len(s.Protections) != len(homes) {
+		return fmt.Errorf("%d guests are protected: %w", len(s.Protections), err)
+	}
+	for _, p := range s.Protections {
+		if p.Phase != core.Protected || p.Primary != homes[p.Domain] || p.HomeHost() != p.Primary {
+			return fmt.Errorf("%s is %s on %s with the home %s, and ran on %s", p.Domain, p.Phase, p.Primary, p.HomeHost(), homes[p.Domain])
+		}
+	}
+	for _, h := range a.Nodes() {
+		if _, err := (reader{ctx, a.Bed}).run(h, "test ! -e /run/before-reboot && dpkg-query -W news | grep -q '2$' && ! dpkg-query -W qemu-system-x86 | grep 9:99"); err != nil {
+			return err
+		}
+	}
+	say("the same again, which finds nothing to do")
+	if changed, err := a.play(ctx, "reboot"); err != nil || changed > 0 {
+		return fmt.Errorf("%d changes: %w", changed, err)
+	}
+	say("a guest without protection stops the playbook")
+	if _, err := a.Hamgr(ctx, "h1", "unprotect", "g1"); err != nil {
+		return err
+	}
+	return a.refuses(ctx, "reboot", []string{"a reboot would stop g1 on h1"}, "-e", "hamgr_reboot=always")
+}
