@@ -1,12 +1,14 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // longestRehearsal bounds the wait for a guest's answer, during which its copy takes memory.
@@ -22,6 +24,7 @@ func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, erro
 		return s.Agent.Rehearse(r.Context(), r.PathValue("domain"), q)
 	}
 	if q.Node == "" {
+		s.awaitThaw(r.Context(), r.PathValue("domain"))
 		p, err := s.protection(r)
 		if err == nil {
 			err = s.outcome(r.Context(), st.Understood(core.Command{Kind: core.RehearsalPassed}))
@@ -42,4 +45,12 @@ func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, erro
 		return nil, unknownNode(q.Node)
 	}
 	return s.host(q.Node).Rehearse(r.Context(), r.PathValue("domain"), q)
+}
+
+// awaitThaw waits for some seconds: after a backup, the replica is frozen until the next checkpoints.
+func (s *Server) awaitThaw(ctx context.Context, domain string) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for s.Cluster.State().Protections[domain].Frozen && wait.For(ctx, leaderPoll) == nil {
+	}
 }
