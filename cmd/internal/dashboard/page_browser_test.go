@@ -379,7 +379,7 @@ func readsStory(t *testing.T, open opener) {
 }
 
 // unseen leave no event behind.
-var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Freezing, core.Thawed}
+var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
 
 func knowsAllKinds(t *testing.T, open opener) {
 	x := open(small(), desk, "#events")

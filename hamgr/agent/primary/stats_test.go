@@ -9,7 +9,6 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TestLately: each look has what was measured since the one before.
 // TestEpochsAreCounted: a thaw is reported some epochs after it.
 func TestEpochsAreCounted(t *testing.T) {
 	s := newStats()
@@ -19,6 +18,7 @@ func TestEpochsAreCounted(t *testing.T) {
 	}
 }
 
+// TestLately: each look has what was measured since the one before.
 func TestLately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStats()
