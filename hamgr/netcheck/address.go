@@ -190,6 +190,6 @@ func hasDefaultRoute(a address) bool {
 	if err != nil {
 		return false
 	}
-	routes, _ := netlink.RouteList(link, map[bool]int{true: netlink.FAMILY_V4, false: netlink.FAMILY_V6}[a.Addr().Is4()]) // none: people choose
+	routes, _ := rtnl.RouteList(link, map[bool]int{true: netlink.FAMILY_V4, false: netlink.FAMILY_V6}[a.Addr().Is4()]) // none: people choose
 	return slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Dst == nil || r.Dst.IP.IsUnspecified() })
 }

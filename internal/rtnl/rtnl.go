@@ -59,6 +59,11 @@ func AddrList(l netlink.Link) ([]netlink.Addr, error) {
 	return whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
 }
 
+// RouteList returns the routes of one family through a link.
+func RouteList(l netlink.Link, family int) ([]netlink.Route, error) {
+	return whole(func() ([]netlink.Route, error) { return netlink.RouteList(l, family) })
+}
+
 // LinkGetProtinfo is how a bridge treats a port.
 func LinkGetProtinfo(l netlink.Link) (netlink.Protinfo, error) {
 	return whole(func() (netlink.Protinfo, error) { return netlink.LinkGetProtinfo(l) })
