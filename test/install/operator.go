@@ -281,6 +281,7 @@ func (o *operator) replace(ctx context.Context) error {
 
 // remains looks for everything that has hamgr's name on it.
 const remains = `find / -xdev -iname '*hamgr*' -not -path '/opt/*' -not -path '/proc/*' -not -path '/sys/*' 2>/dev/null
+find /var/lib/hamgr -mindepth 1 2>/dev/null
 find /run /dev/shm -iname '*hamgr*' 2>/dev/null
 ip -o link | grep -i hamgr
 pgrep -a hamgr

@@ -5,6 +5,7 @@ if [ "$1" = purge ]; then
     rm -f "/var/lib/hamgr/identity/$file"
   done
   rm -rf /var/lib/hamgr/raft /var/lib/hamgr/node-id /var/lib/hamgr/node-id.new* /var/lib/hamgr/failovers.json /var/lib/hamgr/settings.yaml /var/lib/hamgr/address.yaml /var/lib/hamgr/disks/definitions /var/lib/hamgr/disks/newest /var/lib/hamgr/settings.yaml*
+  rm -f /var/lib/hamgr/connections/????????-????-????-????-???????????? /var/lib/hamgr/images/????????-????-????-????-???????????? # notes; people may keep files there
   [ -e /var/lib/hamgr/hamgr ] || rm -f /var/lib/hamgr/guests.json # remove.sh has left both for guests that wait
   getent group hamgr >/dev/null && groupdel hamgr
   sed -i '\|libvirt-qemu\.d/hamgr|d' /etc/apparmor.d/local/abstractions/libvirt-qemu 2>/dev/null
