@@ -63,7 +63,8 @@ func (h *Host) Standbys(ctx context.Context) ([]string, error) {
 	return gather(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (string, bool) {
 		name, nameErr := d.GetName()
 		m, err := liveMark(d)
-		return name, nameErr == nil && err == nil && m != nil && m.State == markWaiting && !m.Rehearsal
+		waits := m != nil && m.State == markWaiting
+		return name, nameErr == nil && err == nil && waits && !m.Rehearsal
 	})
 }
 
