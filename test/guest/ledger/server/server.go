@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/ledger/chain"
@@ -83,6 +84,7 @@ func (s *Server) listen(cfg Config) (err error) {
 	if s.udp, err = lc.ListenPacket(ctx, "udp", net.JoinHostPort(host, fmt.Sprint(port))); err != nil {
 		return fmt.Errorf("ledger: UDP: %w", err)
 	}
+	enlarge(s.udp.(*net.UDPConn))
 	if cfg.HTTP == "" {
 		return nil
 	}
@@ -90,6 +92,19 @@ func (s *Server) listen(cfg Config) (err error) {
 		return fmt.Errorf("ledger: HTTP: %w", err)
 	}
 	return nil
+}
+
+// udpBuffer holds the retransmissions of a minute. The kernel's default is full when a guest on a busy machine is two seconds behind, and a checker
+// cannot tell what a socket has dropped from what hamgr has lost.
+const udpBuffer = 8 << 20
+
+// enlarge has an effect for root only, as in a guest.
+func enlarge(c *net.UDPConn) {
+	if raw, err := c.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUFFORCE, udpBuffer)
+		})
+	}
 }
 
 // Addr is where TCP and UDP are served.
