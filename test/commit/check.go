@@ -24,9 +24,6 @@ type Options struct {
 	// Caught is an instant with which the guest has caught up: it has answered what was asked later. Requests whose time for
 	// an answer ends after it are left to the next check. Zero: the end of the capture.
 	Caught time.Time
-	// Busy says that the machine may starve the guest. A request that waits for longer than Answer while nothing fails shows that. If
-	// most of its transmissions are answered, the others are no gap then: queues on the way may have dropped them.
-	Busy bool
 	// Faults are what was done to the hosts.
 	Faults []Fault
 	// Clocks is by how much the clocks of network, primary and backup may differ, after

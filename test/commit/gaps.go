@@ -19,8 +19,7 @@ type UDP struct {
 	Withheld int `json:"answers_lost"`
 	Starting int `json:"lost_at_a_start"`
 	AtStop   int `json:"lost_at_a_stop"`
-	Starved  int `json:"lost_while_starved"` // see Options.Busy
-	Gaps     int `json:"gaps"`               // and wrongly
+	Gaps     int `json:"gaps"` // and wrongly
 }
 
 // transmissions are a request's, and what the guest made of them.
@@ -58,24 +57,11 @@ func (c *checker) gaps(words []word) {
 		for more := lacking > 0; more && lacking > 0; excuse(&u.AtStop) {
 			sent, more = useUp(sent, stops)
 		}
-		if c.Busy && lacking < len(t.seen) && c.starved(t.sent[0].at, last.at) {
-			u.Starved, lacking = u.Starved+lacking, 0
-		}
 		if u.Gaps += lacking; lacking > 0 {
 			c.report.violation(Gap, last.host, last.at.Add(c.Answer), "request %d of %s over UDP: sent %d times, %v to %v before, answered %d times; %d answers are missing",
 				id.number, id.client, len(t.sent), last.at.Sub(t.sent[0].at)+c.Answer, c.Answer, len(t.seen), lacking)
 		}
 	}
-}
-
-// starved says that a request was sent for longer than an answer may take, although there was neither a fault nor a restore near that time.
-func (c *checker) starved(first, last time.Time) bool {
-	near := func(from, until time.Time) bool {
-		return until.After(first.Add(-c.Answer)) && from.Before(last.Add(c.Answer))
-	}
-	fault := slices.ContainsFunc(c.Faults, func(f Fault) bool { return near(f.From, f.Until) })
-	restore := slices.ContainsFunc(c.timeline.events, func(e trace.Event) bool { return e.Kind == trace.Restored && near(e.Time, e.Time) })
-	return last.Sub(first) > c.Answer && !fault && !restore
 }
 
 // unanswered is how many transmissions of a request have no answer of their own, however the

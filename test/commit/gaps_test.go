@@ -62,25 +62,6 @@ func TestGuestIsBehind(t *testing.T) {
 	}
 }
 
-// TestStarvedGuest: on a busy machine, a guest that is seconds behind may miss a transmission. Near a failover it may not.
-func TestStarvedGuest(t *testing.T) {
-	for _, c := range []struct {
-		first float64
-		busy  bool
-		want  []Kind
-	}{{3000, true, nil}, {3000, false, []Kind{Gap}}, {330, true, []Kind{Gap}}} {
-		w := failover(t, 6)
-		w.ask(c.first, w.udp(false, ask+"\n"))
-		w.emit(331, 331.1, "h2", w.arp())
-		for _, at := range []float64{6000, 6100} {
-			w.ask(at, w.udp(false, ask+"\n"))
-			w.emit(at+1, at+1.1, "h2", reply(w))
-		}
-		w.ask(13000, w.udp(false, "later"))
-		w.want(w.check(Options{Faults: []Fault{{PowerOff, "h1", at(250), at(252)}}, Busy: c.busy}), c.want...)
-	}
-}
-
 // TestSlowAnswer: an answer that was lost with its host, and which the restored checkpoint contains, is
 // given again if its request came within an epoch of it.
 func TestSlowAnswer(t *testing.T) {

@@ -86,7 +86,7 @@ func (g *Guest) Record() *testbed.Records {
 // Check judges all that was seen of this guest from an instant on.
 func (g *Guest) Check(from time.Time) (commit.Report, error) { return g.check(from, time.Time{}) }
 
-// check has an instant for commit.Options.Caught. With one, it is for tests that have to pass on a busy machine.
+// check has an instant for commit.Options.Caught.
 func (g *Guest) check(from, caught time.Time) (commit.Report, error) {
 	frames, err := g.frames(from)
 	if err != nil {
@@ -97,7 +97,7 @@ func (g *Guest) check(from, caught time.Time) (commit.Report, error) {
 		return commit.Report{}, err
 	}
 	o := g.options(from)
-	o.Caught, o.Busy = caught, !caught.IsZero()
+	o.Caught = caught
 	return commit.Check(frames, events, o), nil
 }
 
