@@ -23,6 +23,8 @@ const (
 	forwardTimeout = preflightTimeout + 5*time.Second
 	// catchUpTimeout bounds the wait for a change that the leader has made to arrive here.
 	catchUpTimeout = 2 * time.Second
+	// startWait bounds the wait for the log after a start. Raft pauses for up to 10 s before it tries a node again that was away.
+	startWait = 12 * time.Second
 )
 
 // onLeader runs h on the leader: here, or by sending the request there.
@@ -67,7 +69,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 				return nil, Failure(CodeNotLeader, "try again", "%s is not the leader", s.Node)
 			}
 			if name, addr := s.Cluster.Leader(); addr != "" && name != s.Node {
-				if err := s.knownTo(name, in); err != nil {
+				if err := s.knownTo(r.Context(), name, in); err != nil {
 					return nil, err
 				}
 				out, err := s.forward(r, in, name, addr)
@@ -84,22 +86,47 @@ func (s *Server) lead(twice bool, h handler) handler {
 }
 
 // knownTo says that a leader runs an older hamgr, which would skip an option of the request and report success.
-func (s *Server) knownTo(leader string, in json.RawMessage) error {
+func (s *Server) knownTo(ctx context.Context, leader string, in json.RawMessage) error {
 	var options map[string]json.RawMessage
 	if json.Unmarshal(in, &options) != nil {
 		return nil // it has none
 	}
-	level := s.Cluster.State().Nodes[leader].Level()
 	var probe map[string]json.RawMessage
 	if json.Unmarshal(options["probe"], &probe) == nil {
 		maps.Copy(options, probe)
 	}
+	needed := 1
 	for name := range options {
-		if core.Since["Request."+name] > level {
-			return olderHost(core.OlderHosts(leader))
-		}
+		needed = max(needed, core.Since["Request."+name])
 	}
-	return nil
+	if needed == 1 {
+		return nil
+	}
+	st, err := s.caughtUp(ctx)
+	if err == nil && st.Nodes[leader].Level() < needed {
+		return olderHost(core.OlderHosts(leader))
+	}
+	return err
+}
+
+// caughtUp waits for the state. A hamgr that has just been started answers, and may lead, before it has read its log.
+func (s *Server) caughtUp(ctx context.Context) (core.State, error) {
+	s.catchUp(ctx, 1, cmp.Or(s.startWait, startWait))
+	st := s.Cluster.State()
+	if st.Index == 0 {
+		return st, Failure(CodeUnreachable, "try again in a moment", "%s has not caught up with the cluster yet", s.Node)
+	}
+	return st, nil
+}
+
+// afterCatchUp is answer for an order that depends on the state. An empty one would say that no guest is protected.
+func (s *Server) afterCatchUp(h handler) http.HandlerFunc {
+	return answer(func(r *http.Request, in json.RawMessage) (any, error) {
+		if _, err := s.caughtUp(r.Context()); err != nil {
+			return nil, err
+		}
+		return h(r, in)
+	})
 }
 
 // lookTimeout bounds the wait for a leader that is asked for what it sees.
@@ -135,7 +162,7 @@ func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string)
 		return nil, e
 	}
 	if err == nil {
-		s.catchUp(r.Context(), index)
+		s.catchUp(r.Context(), index, catchUpTimeout)
 	}
 	return out, err
 }
@@ -172,8 +199,8 @@ func (s *Server) watchLeader(ctx context.Context, name string, deposed context.C
 	}
 }
 
-func (s *Server) catchUp(ctx context.Context, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+func (s *Server) catchUp(ctx context.Context, index uint64, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	changed, stop := s.Cluster.Watch()
 	defer stop()

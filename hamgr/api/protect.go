@@ -29,10 +29,9 @@ const (
 func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
-	s.catchUp(ctx, 1) // a hamgr that has just been started may lead before it has read its log
-	st := s.Cluster.State()
-	if st.Index == 0 {
-		return nil, Failure(CodeUnreachable, "try again in a moment", "%s leads, but has not caught up with the cluster yet", s.Node)
+	st, err := s.caughtUp(ctx)
+	if err != nil {
+		return nil, err
 	}
 	if old := st.Protections[q.Domain]; old.WasOff {
 		return s.protectAgain(r, q, old)

@@ -154,7 +154,7 @@ func TestProtectRefusals(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, "h1", "h1", "h2", "h3")
-			w.nodes["h3"].server.leaderWait = 50 * time.Millisecond
+			w.nodes["h3"].server.leaderWait, w.nodes["h1"].server.startWait = 50*time.Millisecond, 50*time.Millisecond
 			w.nodes["h1"].agent.domains["web1"] = running("web1")
 			if c.with != nil {
 				c.with(w)

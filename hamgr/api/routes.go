@@ -52,7 +52,7 @@ func (s *Server) routes() []route {
 		{"PATCH /v1/protections/{domain}", Operator, s.onAnyLeader(taking(s.change)), "ChangeRequest -> core.Protection; a change of mode has begun, the others are in force"},
 		{"DELETE /v1/protections/{domain}", Operator, s.onLeader(s.unprotect), "core.Protection, which has ended; ?force: also while its host is not heard"},
 		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection; it has begun. ?home: the host to which it moves is its home from now on"},
-		{"POST /v1/protections/{domain}/rehearsal", Operator, answer(taking(s.rehearse)), "RehearsalRequest -> Rehearsal of its replica. Ask again until that is done"},
+		{"POST /v1/protections/{domain}/rehearsal", Operator, s.afterCatchUp(taking(s.rehearse)), "RehearsalRequest -> Rehearsal of its replica. Ask again until that is done"},
 		{"POST /v1/nodes/{node}/drain", Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node; it has begun"},
 		{"POST /v1/nodes/{node}/undrain", Operator, s.onAnyLeader(s.undrain), "core.Node, which may be used again"},
 
@@ -67,8 +67,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/state", onlyNodes, s.onAnyLeader(s.saveState), "the agreed state as a file (package saved), with secrets"},
 		{"POST /v1/state/restore", onlyNodes, s.decided(maxState, s.lead(false, taking(s.restoreState))), "RestoreRequest -> RestoreResult"},
 
-		{"POST /v1/guests/{domain}/disk-move", onlyNodes, answer(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove; its disks leave disk_dir. Ask again until that is done"},
-		{"POST /v1/guests/{domain}/snapshots", onlyNodes, answer(taking(s.snapshot)), "SnapshotRequest -> Snapshot of its replica, with secrets; it ends when nobody reads it"},
+		{"POST /v1/guests/{domain}/disk-move", onlyNodes, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove; its disks leave disk_dir. Ask again until that is done"},
+		{"POST /v1/guests/{domain}/snapshots", onlyNodes, s.afterCatchUp(taking(s.snapshot)), "SnapshotRequest -> Snapshot of its replica, with secrets; it ends when nobody reads it"},
 		{"POST /v1/snapshots/{id}", onlyNodes, answer(taking(s.readSnapshot)), "SnapshotRead -> the checksums and blocks, as octets; ?node=NAME: who has it"},
 
 		{"GET /v1/nodes/{node}/chaos", onlyNodes, s.atNode(s.chaos), "Chaos: what that host does to itself, and who would suffer there"},

@@ -49,6 +49,7 @@ type Server struct {
 
 	peer       func(addr string) *Client // of the node at a management address; tests replace it
 	leaderWait time.Duration             // leaderWait if 0
+	startWait  time.Duration             // startWait if 0
 	doer       doer                      // thisHost if it has nothing
 	claim      claim
 
