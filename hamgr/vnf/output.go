@@ -17,6 +17,7 @@ type output struct {
 
 	mu    sync.Mutex
 	ready []frame // the backup has what they need
+	free  bool    // some of ready need no lease
 	held  []frame
 	acked uint64        // records that the backup has
 	until time.Duration // the backup does not serve before; see now
@@ -41,6 +42,7 @@ func (o *output) add(needs uint64, packets [][]byte, done chan error) {
 	if needs <= o.acked {
 		queue = &o.ready
 	}
+	o.free = o.free || needs == 0
 	for _, p := range packets {
 		*queue = append(*queue, frame{needs: needs, packet: p})
 	}
@@ -70,8 +72,21 @@ func (o *output) take() (ask bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	leased := o.now() < o.until
-	waiting := o.ready[:0]
 	o.leaving = o.leaving[:0]
+	if leased || o.free { // else none can leave, and to look at each for every packet takes seconds
+		o.takeReady(leased)
+	}
+	n := 0
+	for leased && n < len(o.held) && o.held[n].needs <= o.acked {
+		n++
+	}
+	o.leaving = append(o.leaving, o.held[:n]...)
+	o.held = o.held[n:]
+	return len(o.ready) > 0 || !leased && len(o.held) > 0 && o.held[0].needs <= o.acked
+}
+
+func (o *output) takeReady(leased bool) {
+	waiting := o.ready[:0]
 	for _, f := range o.ready {
 		if leased || f.needs == 0 {
 			o.leaving = append(o.leaving, f)
@@ -79,14 +94,7 @@ func (o *output) take() (ask bool) {
 			waiting = append(waiting, f)
 		}
 	}
-	o.ready = waiting
-	n := 0
-	for leased && n < len(o.held) && o.held[n].needs <= o.acked {
-		n++
-	}
-	o.leaving = append(o.leaving, o.held[:n]...)
-	o.held = o.held[n:]
-	return len(waiting) > 0 || !leased && len(o.held) > 0 && o.held[0].needs <= o.acked
+	o.ready, o.free = waiting, false
 }
 
 // acknowledge notes what the backup has, and for how long it will not serve.
