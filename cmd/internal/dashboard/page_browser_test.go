@@ -383,7 +383,7 @@ var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, 
 
 func knowsAllKinds(t *testing.T, open opener) {
 	x := open(small(), desk, "#events")
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../hamgr/core/types.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "../../../hamgr/core/kinds.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
