@@ -24,6 +24,7 @@ type cluster struct {
 	state   core.State
 	dead    map[string]bool
 	other   []client.HostGuest // guests that nobody protects
+	free    map[string]uint64  // memory of hosts, as the managers know it
 	refuse  *client.Error      // the answer to every order
 	away    bool               // nobody answers
 	asked   []string           // orders
@@ -74,7 +75,7 @@ func (c *cluster) protect(name, host, backup string, change ...func(*core.Protec
 }
 
 func (c *cluster) view() core.View {
-	v := core.View{Now: c.now, Self: c.leader(), HostSilence: func(n string) time.Duration {
+	v := core.View{Now: c.now, MemoryFree: c.free, Self: c.leader(), HostSilence: func(n string) time.Duration {
 		if c.dead[n] {
 			return time.Hour
 		}
@@ -150,6 +151,7 @@ func (c *cluster) sorted() (list []core.Protection) {
 
 func (c *cluster) status() client.Status {
 	s := client.Status{Node: "h1", Leader: c.leader(), Index: c.state.Index, Nodes: []client.NodeStatus{}, Protections: []client.ProtectionStatus{}}
+	s.Shortages = core.Shortages(c.state, c.view())
 	used := map[string]uint64{}
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory

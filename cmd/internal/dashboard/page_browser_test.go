@@ -65,6 +65,8 @@ func TestPage(t *testing.T) {
 		"the story of a failover":        readsStory,
 		"times in the reader's zone":     readsLocalTimes,
 		"every kind of event has words":  knowsAllKinds,
+		"home, start order, rehearsal":   seesSiteOptions,
+		"no room for the next failure":   seesShortage,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
