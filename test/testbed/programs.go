@@ -17,6 +17,7 @@ import (
 // is kept in the lab's cache: the go command links only what has changed.
 func buildAll(ctx context.Context, out string, p lab.Paths, o Options) error {
 	os.RemoveAll(filepath.Join(out, "logs"))
+	os.RemoveAll(filepath.Join(out, "guest", filepath.Base(SharedStorage))) // of the lab before
 	if o.Tags != "" {
 		return build(ctx, out, p, o)
 	}

@@ -153,10 +153,10 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 	switch {
 	case o.Distribution != nil:
 		prepare = o.Distribution.Prepare
+	case o.Debian: // without what Ansible needs
+		prepare = lab.PrepareDebian
 	case o.Empty:
 		prepare = lab.PrepareManaged
-	case o.Debian:
-		prepare = lab.PrepareDebian
 	}
 	hosts, err := prepare(ctx, o.Progress)
 	if err != nil || o.Kind != lab.KVM {
