@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -258,7 +259,7 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 	add("libvirt", err, "answers", "start libvirtd, or give --libvirt another URI")
 	settings, err := domain.Unsuited()
 	if err != nil || len(settings) == 0 {
-		add("settings", err, "libvirt's suit hamgr", "let hamgr read the file")
+		add("settings", err, "libvirt's settings suit hamgr", "let hamgr read the file")
 	}
 	for _, s := range settings {
 		out = append(out, client.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
@@ -288,14 +289,15 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 	add("output buffer", unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK), buffer, "modprobe tun, and sch_plug and ifb if there are")
 	add("input handler", input.Probe(), "copies of a guest's input can go to its backup", "modprobe vxlan cls_bpf sch_ingress; or protect with --input=off")
 	if a.node.EncryptInput {
-		add("encryption", input.ProbeESP(), "this kernel can encrypt these copies", "modprobe esp4 esp6; or set encrypt_input: false on all hosts, if nobody else is on their network")
+		add("encryption", input.ProbeESP(), "this kernel can encrypt these copies",
+			"modprobe esp4 esp6. Or, if nobody else is on the hosts' network: on each, set encrypt_input: false"+config.InFile)
 	}
 	if len(a.node.Switches) > 0 {
 		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "they can divide the flows of scale groups", "correct switches in the configuration, or the switch")
 	}
 	out = append(out, checkBridges(ctx)...)
 	add("memory", a.node.CheckMemory(64<<20), "there is room for replicas", "free some; "+a.node.MemoryDir+" must be on a tmpfs")
-	add("disks", a.checkDisks(ctx), a.node.DiskDir+" can have the disks of replicas", "set disk_dir in the configuration")
+	add("disks", a.checkDisks(ctx), a.node.DiskDir+" can have the disks of replicas", "set disk_dir"+config.InFile)
 	return out
 }
 

@@ -18,6 +18,9 @@ import (
 // DefaultPath is where hamgr serve looks for its configuration.
 const DefaultPath = "/etc/hamgr/hamgr.yaml"
 
+// InFile ends the advice to change a setting.
+const InFile = " in " + DefaultPath + ", and run systemctl restart hamgr"
+
 // Config is all that one node can be told. Durations are written as in 25ms or 8s.
 type Config struct {
 	Node     string            `yaml:"node"`        // this node's name; the host name if empty

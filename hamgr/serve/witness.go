@@ -151,7 +151,7 @@ func (w noGuests) Check(context.Context) []api.CheckResult {
 	for range diskTries {
 		began := time.Now()
 		if err := durable.Replace(file, []byte("hamgr check")); err != nil {
-			return []api.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some room there, or set data_dir to another disk"}}
+			return []api.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some room there, or set data_dir to another disk" + config.InFile}}
 		}
 		slowest = max(slowest, time.Since(began))
 	}

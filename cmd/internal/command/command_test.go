@@ -350,7 +350,7 @@ func TestEvents(t *testing.T) {
 	later := e
 	later.Index, later.Kind = 4, core.Restored
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}}
-	row := fmt.Sprintf("%-28s  web1          failover          2  h1 -> h2: no heartbeat\n", e.Time.Format(exactly))
+	row := fmt.Sprintf("%-28s  web1          failover             2  h1 -> h2: no heartbeat\n", e.Time.Format(exactly))
 	n.Want(t, 0, row, "", "events")
 	n.Want(t, 0, row, "", "events", "web1")
 	if _, out, _ := n.Hamgr(t, "events", "web2"); strings.Contains(out, "web1") {

@@ -19,7 +19,7 @@ const (
 	// pollWait is how long one request of --follow stays open.
 	pollWait = 20 * time.Second
 	// eventRow is for a list that grows: columns of fixed width.
-	eventRow = "%-28s  %-12s  %-13s  %4s  %s\n"
+	eventRow = "%-28s  %-12s  %-16s  %4s  %s\n"
 )
 
 func (a *App) events() *cobra.Command {

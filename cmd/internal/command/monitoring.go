@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/config"
 )
 
 func (a *App) alarm() *cobra.Command {
@@ -52,7 +53,7 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		return err
 	}
 	if len(list) == 0 {
-		return client.Failure(client.CodeFailed, "set alarms in /etc/hamgr/hamgr.yaml on all hosts", "no receiver of alarms is configured")
+		return client.Failure(client.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
 	}
 	var rows [][]string
 	failed := 0

@@ -15,8 +15,12 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// startLimit bounds the wait until a new node has started and registered.
-const startLimit = 30 * time.Second
+const (
+	// startLimit bounds the wait until a new node has started and registered.
+	startLimit = 30 * time.Second
+	// voteLimit bounds the wait for the votes that the cluster gives then. Until they count, hamgr check warns.
+	voteLimit = 5 * time.Second
+)
 
 // AddStart gives a command that makes a node the flag for Start.
 func (l *Local) AddStart(c *cobra.Command) {
@@ -37,15 +41,26 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 			return s, fmt.Sprintf("%s, which has failed now: %s", byHand, strings.TrimSpace(string(text)))
 		}
 	}
+	c := client.NewSocketClient(cfg.Socket)
 	for wait.For(ctx, 100*time.Millisecond) == nil {
-		s, _ = client.NewSocketClient(cfg.Socket).Status(ctx)
+		s, _ = c.Status(ctx)
 		for _, n := range s.Nodes {
 			if n.Name == s.Node && s.Leader != "" {
+				awaitVotes(ctx, c, s)
 				return s, ""
 			}
 		}
 	}
 	return s, "it was started, and is no part of the cluster yet; journalctl -u hamgr says why"
+}
+
+// awaitVotes waits until the third node has made a failover possible.
+func awaitVotes(ctx context.Context, c *client.Client, s client.Status) {
+	ctx, cancel := context.WithTimeout(ctx, voteLimit)
+	defer cancel()
+	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.For(ctx, 100*time.Millisecond) == nil {
+		s, _ = c.Status(ctx)
+	}
 }
 
 // nextStep is for somebody who has just added a node.
