@@ -38,6 +38,10 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	if err != nil {
 		return err
 	}
+	say("ansible-playbook hamgr.hamgr.reboot --check")
+	if changed, err := a.play(ctx, "reboot", "--check"); err != nil || changed > 0 {
+		return fmt.Errorf("--check: %d changes: %w", changed, err)
+	}
 	var clients []*testbed.Client
 	for i := range len(homes) {
 		clients = append(clients, b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
