@@ -165,17 +165,49 @@ func (g *guest) wantRunningFree(t *testing.T) {
 	g.waitCount(t, g.count(t))
 }
 
-// compare checks a replica's main RAM against a guest that stands still.
-func (g *guest) compare(t *testing.T, ram []byte) {
+// stale lists the pages of a replica's main RAM that differ from those of a guest that stands still.
+func (g *guest) stale(t *testing.T, ram []byte) (pages []int) {
 	t.Helper()
-	for _, r := range [][2]int{{0, lowMemory}, {1 << 20, len(ram)}} {
+	for _, r := range [][2]int{{0, min(lowMemory, len(ram))}, {1 << 20, len(ram)}} {
+		if r[0] >= r[1] {
+			continue
+		}
 		real := g.memory(t, r[0], r[1])
 		for a := 0; a < len(real); a += PageSize {
 			if !bytes.Equal(real[a:a+PageSize], ram[r[0]+a:r[0]+a+PageSize]) {
-				t.Fatalf("page %#x of the replica differs from the guest's", r[0]+a)
+				pages = append(pages, r[0]+a)
 			}
 		}
 	}
+	return pages
+}
+
+func (g *guest) compare(t *testing.T, ram []byte) {
+	t.Helper()
+	if pages := g.stale(t, ram); len(pages) > 0 {
+		t.Fatalf("%d pages of the replica differ from the guest's, the first is %#x", len(pages), pages[0])
+	}
+}
+
+// compareFirst is compare for the first copy and the first checkpoint. Under emulation QEMU may miss one page that the guest writes
+// (decisions.md, "Trust emulated guests less").
+func (g *guest) compareFirst(t *testing.T, ram []byte) {
+	t.Helper()
+	pages := g.stale(t, ram)
+	written := len(pages) == 1 && pages[0] >= counterFirst && pages[0] < counterEnd
+	if _, accel := emulator(t); accel == "tcg" && written {
+		t.Logf("QEMU has missed a write to page %#x", pages[0])
+		return
+	}
+	g.compare(t, ram)
+}
+
+// firstCheckpoint checks it, and has the guest write all pages before and after it. So every later checkpoint has to be exact.
+func (g *guest) firstCheckpoint(t *testing.T, s *Session, sink Sink, ram []byte) {
+	t.Helper()
+	g.waitCount(t, g.count(t)+1)
+	g.epochs(t, s, sink, 1, func([]byte) { g.compareFirst(t, ram) })
+	g.waitCount(t, g.count(t)+1)
 }
 
 func (m *memory) main() []byte {

@@ -42,10 +42,11 @@ func TestRealEpochs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.compare(t, m.main())
+		g.compareFirst(t, m.main())
 		if err := s.Ready(); err != nil {
 			t.Fatal(err)
 		}
+		g.firstCheckpoint(t, s, m, m.main())
 		last, n := g.count(t), 0
 		g.epochs(t, s, m, 24, func([]byte) {
 			now, err := checkCounters(m.main())
@@ -104,7 +105,7 @@ func TestRealNoWriteMissed(t *testing.T) {
 	for round := range 10 {
 		m := &lowest{}
 		s := g.session(t, m)
-		g.waitCount(t, g.count(t))
+		g.firstCheckpoint(t, s, m, m.ram[:])
 		g.epochs(t, s, m, 2, func([]byte) {
 			now, err := checkCounters(m.ram[:])
 			if reg, rerr := register(g.Ctx, g.client); err != nil || rerr != nil || reg != now && reg != now+1 {
@@ -201,6 +202,7 @@ func TestRealRestore(t *testing.T) {
 func secondLife(t *testing.T, g *guest) {
 	m := &memory{limit: 1 << 30}
 	s := g.session(t, m)
+	g.firstCheckpoint(t, s, m, m.main())
 	g.epochs(t, s, m, 10, func([]byte) {
 		if _, err := checkCounters(m.main()); err != nil {
 			t.Fatal(err)
@@ -307,7 +309,7 @@ func TestRealAfterSnapshot(t *testing.T) {
 			t.Errorf("after %s: %v", before, err)
 			continue
 		}
-		g.compare(t, m.main())
+		g.compareFirst(t, m.main())
 		if err := s.Ready(); err != nil {
 			t.Fatal(err)
 		}
