@@ -22,7 +22,8 @@ var must = check.Must
 const hostsVariable = "HAMGR_TEST_HOSTS"
 
 // shared is the lab of three hosts that most tests use, one after another. A test that fails
-// takes it down, and the next one gets a new one.
+// takes it down, and the next one gets a new one. Tests run in the order of their files. A boot of g1 takes
+// half a minute, so one that ends it is best before one that starts its own.
 var shared struct {
 	*Bed
 	user  *testing.T // the test that has it now
