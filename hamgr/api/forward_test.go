@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestOrderAfterStart: a host that has just booted does not answer from its empty state, by which the leader would be older, and no guest protected.
+// TestOrderAfterStart: a host that has just booted waits for the state. From an empty one it would take the leader for an older version.
 func TestOrderAfterStart(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.upgrade(t)

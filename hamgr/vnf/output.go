@@ -73,7 +73,7 @@ func (o *output) take() (ask bool) {
 	defer o.mu.Unlock()
 	leased := o.now() < o.until
 	o.leaving = o.leaving[:0]
-	if leased || o.free { // else none can leave, and to look at each for every packet takes seconds
+	if leased || o.free { // otherwise none can leave, and a scan for each new packet takes quadratic time
 		o.takeReady(leased)
 	}
 	n := 0

@@ -190,7 +190,7 @@ func (g *guest) compare(t *testing.T, ram []byte) {
 }
 
 // compareFirst is compare for the first copy and the first checkpoint. Under emulation QEMU may miss one page that the guest writes
-// (decisions.md, "Trust emulated guests less").
+// (decisions.md, "Protect emulated guests for tests only").
 func (g *guest) compareFirst(t *testing.T, ram []byte) {
 	t.Helper()
 	pages := g.stale(t, ram)

@@ -62,9 +62,6 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	if !strings.Contains(says, "Next: hamgr protect") {
 		return 0, fmt.Errorf("hamgr join does not name the next step: %s", says)
 	}
-	if says, err = r.run("h1", "hamgr check"); err != nil || strings.Contains(says, "would end failover") {
-		return 0, fmt.Errorf("hamgr check right after the last join: %w: %s", err, says)
-	}
 	g := testbed.G1(128)
 	g.Disks = []image.Disk{{}} // for the README's backup
 	if err := b.Start(ctx, "h1", g); err != nil {

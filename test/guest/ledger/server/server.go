@@ -94,7 +94,7 @@ func (s *Server) listen(cfg Config) (err error) {
 	return nil
 }
 
-// udpBuffer holds the retransmissions of a minute. The kernel's default is full when a guest on a busy machine is two seconds behind, and a checker
+// udpBuffer is the socket's receive buffer. The default holds 168 requests, which retransmissions fill within seconds on a busy machine. A checker
 // cannot tell what a socket has dropped from what hamgr has lost.
 const udpBuffer = 8 << 20
 
