@@ -25,6 +25,20 @@ func TestOutputWithoutLease(t *testing.T) {
 	}
 }
 
+// TestNoScanWithoutLease: the cost of a packet does not grow with the queue. A scan would find the planted packet, and send it.
+func TestNoScanWithoutLease(t *testing.T) {
+	var sent bytes.Buffer
+	o := output{to: &sent, start: time.Now(), acked: 1}
+	o.add(0, [][]byte{{'a'}}, nil)
+	o.release()
+	o.ready = append(o.ready, frame{packet: []byte("planted")})
+	o.add(1, [][]byte{{'b'}}, nil)
+	o.release()
+	if sent.String() != "a" {
+		t.Errorf("%q have left", &sent)
+	}
+}
+
 // BenchmarkOutputWithoutLease is the cost of a packet while as many wait as may.
 func BenchmarkOutputWithoutLease(b *testing.B) {
 	o := output{start: time.Now(), acked: 1}

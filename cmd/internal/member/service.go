@@ -46,7 +46,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 		s, _ = c.Status(ctx)
 		for _, n := range s.Nodes {
 			if n.Name == s.Node && s.Leader != "" {
-				awaitVotes(ctx, c, s)
+				awaitVotes(ctx, s, c.Status)
 				return s, ""
 			}
 		}
@@ -55,11 +55,11 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 }
 
 // awaitVotes waits until the third node has made a failover possible.
-func awaitVotes(ctx context.Context, c *client.Client, s client.Status) {
+func awaitVotes(ctx context.Context, s client.Status, status func(context.Context) (client.Status, error)) {
 	ctx, cancel := context.WithTimeout(ctx, voteLimit)
 	defer cancel()
 	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.For(ctx, 100*time.Millisecond) == nil {
-		s, _ = c.Status(ctx)
+		s, _ = status(ctx)
 	}
 }
 

@@ -1,0 +1,42 @@
+package member
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestAwaitVotes: the third node waits until the votes count, and not without a limit. No other node waits.
+func TestAwaitVotes(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes         int
+		voted, waited time.Duration
+	}{
+		"second node":    {2, time.Hour, 0},
+		"third node":     {3, time.Second, time.Second},
+		"votes at once":  {3, 0, 0},
+		"votes too late": {3, time.Hour, voteLimit},
+		"fourth node":    {4, time.Hour, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start := time.Now()
+				now := func() client.Status {
+					s := client.Status{Nodes: make([]client.NodeStatus, c.nodes)}
+					if time.Since(start) < c.voted {
+						s.Limits = make([]core.Limit, 1)
+					}
+					return s
+				}
+				awaitVotes(t.Context(), now(), func(context.Context) (client.Status, error) { return now(), nil })
+				if waited := time.Since(start); waited != c.waited {
+					t.Errorf("waited %v, not %v", waited, c.waited)
+				}
+			})
+		})
+	}
+}
