@@ -115,6 +115,30 @@ func TestSilentSinceBefore(t *testing.T) {
 	b.want("a new flow", "stays", detoured(decide, first))
 }
 
+// TestSilentDuringSplit: the new member's host does not adopt a silent flow, even if it learns of the split after the old member's host.
+func TestSilentDuringSplit(t *testing.T) {
+	middle := packet(client, server, 6, tcp(1000, 80, ack)...)
+	a, b := watch(t, nil), watch(t, asMember(1))
+	a.owner(1, 0)
+	b.owner(0, 0)
+	a.want("at the old member", "to 1", middle)
+	_, sent := run(t, a.toGuest, middle)
+	b.want("at the new member, whose host is late", "to 0", sent)
+	_, returned := run(t, b.toGuest, sent)
+	a.want("when it comes back", "stays", returned)
+	b.owner(1, 0)
+	b.want("after the split", "to 0", sent)
+
+	first := packet(client2, server, 6, tcp(1000, 80, syn)...)
+	copy(first, mac(1))
+	b.owner(0, 0)
+	b.want("a new flow at a late host", "stays", detoured(decide, first))
+
+	// Now the sender is late: the slot has gone on to a third member, and the flow may be this one's.
+	b.owner(2, 1)
+	b.want("at the previous owner", "stays", sent)
+}
+
 // TestKnownElsewhere: a flow that the member's own host does not know, as a backup was not told of it, is known to who has sent on its first packet.
 func TestKnownElsewhere(t *testing.T) {
 	a, b := watch(t, nil), watch(t, asMember(1))

@@ -383,7 +383,10 @@ inline int serve(struct packet *p, const struct frame *f, const struct state *s,
 
 	// Nobody here knows the flow.
 	__u8 owner = s->owner[slot], prev = s->prev[slot];
-	if (detoured && (todo != DECIDE || owner != t->member)) {
+	bool foreign = owner != t->member && prev != t->member && !(p->is & CAN_BEGIN); // the middle of a flow in another member's slot
+	if (detoured && todo == DECIDE && foreign) {
+		todo = KEEP; // the other host knows of a split before this one, and the flow began before it
+	} else if (detoured && (todo != DECIDE || owner != t->member)) {
 		owner = t->member; // or nobody has told the other host yet that the slot is another member's
 	} else if (!detoured && s->hidden && !s->informed && !(p->is & BEGINS)) {
 		owner = prev; // nobody has heard a hidden member: this was sent to a wrong address, and may be of any age
