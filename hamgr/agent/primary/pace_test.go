@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,6 +26,10 @@ func program(t *testing.T, name, path string, args ...string) (pid int) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Process.Kill(); _ = c.Wait() })
+	check.Until(t, "the program has its name", func() bool { // the kernel may set it after Start has returned
+		comm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", c.Process.Pid))
+		return string(comm) == name+"\n"
+	})
 	return c.Process.Pid
 }
 
