@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -167,40 +168,30 @@ func TestLogOutlivesACutOffIndex(t *testing.T) {
 
 // TestDiskHangs: the process ends when one write lasts too long, and not when the disk is slow.
 func TestDiskHangs(t *testing.T) {
-	ended := make(chan string, 1)
-	d := &disk{dir: "/some/dir", end: func(why string) { ended <- why }}
-	tick, stop, over := make(chan time.Time), make(chan struct{}), make(chan struct{})
-	go func() { defer close(over); d.watch(stop, tick) }()
-	// write lasts for some ticks, if the process does not end before.
-	write := func(ticks int) {
-		_ = d.writes.During(func() error {
-			for range ticks {
-				select {
-				case tick <- time.Time{}:
-				case <-over:
-				}
-			}
-			return nil
-		})
-	}
-	for range 3 {
-		write(hangTicks)
-		for range 2 * hangTicks { // nothing is written
-			tick <- time.Time{}
+	synctest.Test(t, func(t *testing.T) { // its clock goes on only when the watch has dealt with a tick
+		ended := make(chan string, 1)
+		d := &disk{dir: "/some/dir", end: func(why string) { ended <- why }}
+		go d.watch(t.Context().Done(), time.Tick(hangTick))
+		time.Sleep(hangTick / 2) // writes begin and end between two ticks
+		write := func(ticks time.Duration) {
+			_ = d.writes.During(func() error { time.Sleep(ticks * hangTick); return nil })
 		}
-	}
-	if len(ended) > 0 {
-		t.Fatalf("a slow disk has ended the process: %s", check.Receive(t, ended, "the reason"))
-	}
-	write(hangTicks + 2) // the last tick comes only if the process does not end before
-	close(stop)
-	check.Receive(t, over, "the end of the watch")
-	if len(ended) == 0 {
-		t.Fatal("the process goes on though its disk hangs")
-	}
-	if why := check.Receive(t, ended, "the reason"); !strings.Contains(why, "/some/dir has not returned for 30s") {
-		t.Error(why)
-	}
+		for range 3 {
+			write(hangTicks)
+			write(hangTicks)
+			time.Sleep(2 * hangTicks * hangTick) // nothing is written
+		}
+		if len(ended) > 0 {
+			t.Fatalf("a slow disk has ended the process: %s", check.Receive(t, ended, "the reason"))
+		}
+		write(hangTicks + 1)
+		if len(ended) == 0 {
+			t.Fatal("the process goes on though its disk hangs")
+		}
+		if why := check.Receive(t, ended, "the reason"); !strings.Contains(why, "/some/dir has not returned for 30s") {
+			t.Error(why)
+		}
+	})
 }
 
 // TestWritesAreWatched: all those that Raft waits for.
