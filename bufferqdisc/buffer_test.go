@@ -231,7 +231,7 @@ func TestBoundaryUnderLoad(t *testing.T) {
 		var last uint32
 		var ended Epoch
 		for epoch := range 60 {
-			run <- struct{}{}
+			check.Send(t, run, struct{}{}, "the guest runs")
 			if epoch > 0 { // commit and release the epoch before while the guest runs
 				must(t, b.Release(ended, whenever))
 			}

@@ -113,7 +113,7 @@ func (b bench) tryOut(t *testing.T, f catalogue.Fault) {
 	for during == before { // as long as the test may take
 		select {
 		case err := <-ended:
-			ended <- err
+			check.Send(t, ended, err, "the result is put back")
 			during = b.look(ctx, f, id+"-0")
 			for end := time.Now().Add(extra); lasts == 0 && during == before && time.Now().Before(end); { // a killed process may have yet to be run, to end
 				during = b.look(ctx, f, id+"-0")

@@ -52,6 +52,16 @@ func Within[T any](t Test, limit time.Duration, from <-chan T, what string) (val
 	return value
 }
 
+// Send ends a test whose value is not received, and says what the test has waited for.
+func Send[T any](t Test, to chan<- T, value T, what string) {
+	t.Helper()
+	select {
+	case to <- value:
+	case <-time.After(Patience):
+		t.Fatal("not within " + Patience.String() + ": " + what)
+	}
+}
+
 // Until returns when ok holds, and ends a test for which it does not.
 func Until(t Test, what string, ok func() bool) {
 	t.Helper()

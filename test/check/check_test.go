@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestNoEndlessWait: a test that receives from a channel outside of a select hangs when the other side has failed, and nobody learns what it has waited for. So
+// TestNoEndlessWait: a test that uses a channel outside of a select hangs when the other side has failed, and nobody learns what it has waited for. So
 // does one that asks a server with http.DefaultClient.
 func TestNoEndlessWait(t *testing.T) {
 	Must(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
@@ -24,9 +24,9 @@ func TestNoEndlessWait(t *testing.T) {
 			return err
 		}
 		for _, d := range file.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok && hasTest(f) {
-				for _, at := range endless(f) {
-					t.Errorf("%s: this wait has no limit: use check.Receive, or check.Web", set.Position(at))
+			if f, ok := d.(*ast.FuncDecl); ok && hasTest(f.Type) {
+				for _, at := range append(endless(f), endlessSends(f)...) {
+					t.Errorf("%s: this wait has no limit: use check.Receive, check.Send or check.Web", set.Position(at))
 				}
 			}
 		}
@@ -35,8 +35,8 @@ func TestNoEndlessWait(t *testing.T) {
 }
 
 // hasTest leaves out what a test has fakes do. They wait for the test, which has limits.
-func hasTest(f *ast.FuncDecl) bool {
-	return slices.ContainsFunc(f.Type.Params.List, func(p *ast.Field) bool {
+func hasTest(f *ast.FuncType) bool {
+	return slices.ContainsFunc(f.Params.List, func(p *ast.Field) bool {
 		pointer, ok := p.Type.(*ast.StarExpr)
 		if !ok {
 			return false
@@ -64,6 +64,22 @@ func endless(f *ast.FuncDecl) (all []token.Pos) {
 			}
 		case *ast.UnaryExpr:
 			if n.Op == token.ARROW && !inCase[n] && !endsAlone(n.X) {
+				all = append(all, n.Pos())
+			}
+		}
+		return true
+	})
+	return all
+}
+
+// endlessSends finds the sends of the test's own goroutine that are in no case of a select. Other goroutines and callbacks send their results to the test, which has limits.
+func endlessSends(f *ast.FuncDecl) (all []token.Pos) {
+	ast.PreorderStack(f, nil, func(n ast.Node, parents []ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.FuncLit:
+			return hasTest(n.Type)
+		case *ast.SendStmt:
+			if c, ok := parents[len(parents)-1].(*ast.CommClause); !ok || c.Comm != n {
 				all = append(all, n.Pos())
 			}
 		}
