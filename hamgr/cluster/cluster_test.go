@@ -256,6 +256,37 @@ func TestStaysRegistered(t *testing.T) {
 	}
 }
 
+// TestProblemDuringReplay: a node that starts replays its log, which begins with managers of no known level. It registers with its problem all the same.
+func TestProblemDuringReplay(t *testing.T) {
+	l := newLab(t, nil)
+	l.start("h1", "h2", "h3")
+	c := l.hosts["h3"]
+	c.Report("a mistake")
+	l.leader()
+	l.until("the first entry", func() bool { return len(c.machine.state.Load().Managers) > 0 })
+	if got := c.node().Problem; got != "a mistake" {
+		t.Errorf("it registers with the problem %q", got)
+	}
+}
+
+// TestProblemAndOlderHost: a problem stays out of the log while a host would not understand it.
+func TestProblemAndOlderHost(t *testing.T) {
+	l := newLab(t, nil)
+	l.start("h1", "h2", "h3")
+	l.register("h1", "h2", "h3")
+	register := func(name, runID string) core.Node {
+		l.must(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: name, ID: name, Addr: address(name), RunID: runID, Problem: "a mistake"}})
+		_, leader := l.leader()
+		return leader.State().Nodes[name]
+	}
+	if n := register("h4", "older/3"); n.Problem == "" {
+		t.Errorf("all that were there understand it: %+v", n)
+	}
+	if n := register("h5", core.NewRunID("new")); n.Name == "" || n.Problem != "" {
+		t.Errorf("h4 would not understand it: %+v", n)
+	}
+}
+
 // TestWitnessIsFirst: it waits for a moment until the other managers have said which hamgr they run.
 func TestWitnessIsFirst(t *testing.T) {
 	l := newLab(t, func(c *Config) { c.Witness = c.Node == "h3" })

@@ -291,11 +291,15 @@ func (c *Cluster) register(ctx context.Context, forward forwarder) error {
 	return err
 }
 
-// node is what this process tells the cluster of itself. Older nodes do not know of problems.
+// node is what this process tells the cluster of itself. Older nodes do not know of problems. Until this node has caught up, its log does not
+// say whether there are any, and the leader decides.
 func (c *Cluster) node() core.Node {
 	n := core.Node{Name: c.cfg.Node, ID: c.cfg.ID, Addr: c.cfg.Endpoint.Addr, Second: c.cfg.Second, RunID: c.runID, Started: c.cfg.Started, Boot: c.cfg.Boot, Version: c.cfg.Version, Certificate: c.cfg.certificate(), Witness: c.cfg.Witness}
-	if problem := c.problem.Load(); problem != nil && c.machine.state.Load().Level() >= core.Since["Node.problem"] {
+	if problem := c.problem.Load(); problem != nil && c.knowsProblems() {
 		n.Problem = *problem
 	}
 	return n
 }
+
+// knowsProblems is false if a node is known not to understand core.Node.Problem.
+func (c *Cluster) knowsProblems() bool { return c.State().Level() >= core.Since["Node.problem"] }

@@ -63,6 +63,10 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 		return c.notLeader()
 	}
 	c.warnOfOlder(cmd)
+	if cmd.Kind == core.RegisterNode && cmd.Node != nil && !c.knowsProblems() {
+		n := *cmd.Node
+		n.Problem, cmd.Node = "", &n
+	}
 	if cmd.Time.IsZero() {
 		cmd.Time = time.Now().UTC()
 	}
