@@ -32,6 +32,8 @@ const (
 	addressEvery = time.Second
 	// renewEvery is much less than a kept address lasts.
 	renewEvery = 10 * time.Second
+
+	keptAdvice = "; hamgr keeps it for itself. If the host is to have another one, run there: hamgr node set-address"
 )
 
 // atCertificate has this node use the address in its certificate, at which the others reach it, whatever its settings say. problem is for people;
@@ -56,7 +58,8 @@ type ownAddress struct {
 	place address.Place
 	log   *slog.Logger
 
-	renewed time.Time // zero: the host has the address itself
+	kept    bool      // by this process or an earlier one; false: the host has the address itself
+	renewed time.Time // by this process
 
 	beside map[netip.Addr]bool // nodes of another network that are on the same wire
 	looked time.Time           // for these
@@ -113,6 +116,16 @@ func awaitSecond(ctx context.Context, second string) (problem string) {
 	return ""
 }
 
+// resume takes over an address that an earlier process has kept, and returns the problem that look will find. It does not probe, so
+// the node can register with that problem at once.
+func (a *ownAddress) resume() (problem string) {
+	if _, has, err := address.Find(a.addr); err != nil || has || a.place.Interface == "" {
+		return ""
+	}
+	a.kept = true
+	return a.gone() + keptAdvice
+}
+
 // look keeps the address if the host has lost it. problem is for people; empty: the host has it.
 func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem string, err error) {
 	place, has, err := address.Find(a.addr)
@@ -120,11 +133,11 @@ func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem stri
 	case err != nil:
 		return "", err
 	case has:
-		if !a.renewed.IsZero() {
+		if a.kept {
 			a.log.Info("this host has its address again", "addr", a.addr)
 			err = a.place.Drop(a.addr)
 		}
-		a.renewed = time.Time{}
+		a.kept, a.renewed = false, time.Time{}
 		if place != a.place {
 			err = errors.Join(err, a.note(place))
 		}
@@ -132,10 +145,7 @@ func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem stri
 	case a.place.Interface == "": // one that no interface has, such as 127.0.0.2
 		return "", nil
 	}
-	problem = fmt.Sprintf("its address %s is gone from %s", a.addr, a.place.Interface)
-	if now := a.place.Others(); now != "" {
-		problem += ", which has " + now
-	}
+	problem = a.gone()
 	if time.Since(a.renewed) >= renewEvery {
 		if err := a.place.Keep(ctx, a.addr, peers); err != nil {
 			return problem + fmt.Sprintf("; hamgr cannot keep it: %v", err), err
@@ -143,9 +153,18 @@ func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem stri
 		if a.renewed.IsZero() {
 			a.log.Warn("this host has lost its address; hamgr keeps it for itself", "addr", a.addr, "interface", a.place.Interface)
 		}
-		a.renewed = time.Now()
+		a.kept, a.renewed = true, time.Now()
 	}
-	return problem + "; hamgr keeps it for itself. If the host is to have another one, run there: hamgr node set-address", nil
+	return problem + keptAdvice, nil
+}
+
+// gone says that the host has lost the address, for people.
+func (a *ownAddress) gone() string {
+	text := fmt.Sprintf("its address %s is gone from %s", a.addr, a.place.Interface)
+	if now := a.place.Others(); now != "" {
+		text += ", which has " + now
+	}
+	return text
 }
 
 func (a *ownAddress) note(place address.Place) error {
@@ -161,7 +180,7 @@ func (a *ownAddress) note(place address.Place) error {
 
 // reach finds silent nodes that have an address of another network. It looks for them now and then.
 func (a *ownAddress) reach(ctx context.Context, silent []netip.Addr) {
-	if !a.renewed.IsZero() || time.Since(a.looked) < renewEvery {
+	if a.kept || time.Since(a.looked) < renewEvery {
 		return
 	}
 	a.looked = time.Now()
@@ -176,7 +195,7 @@ func (a *ownAddress) reach(ctx context.Context, silent []netip.Addr) {
 	}
 }
 
-// follow looks again and again until ctx ends, and reports what is wrong when that changes.
+// follow looks again and again until ctx ends, and reports what is wrong each time.
 func (a *ownAddress) follow(ctx context.Context, nodes func() (all, silent []netip.Addr), report func(problem string)) {
 	for said := ""; ; {
 		all, silent := nodes()
@@ -184,10 +203,8 @@ func (a *ownAddress) follow(ctx context.Context, nodes func() (all, silent []net
 		if err != nil && problem != said && ctx.Err() == nil {
 			a.log.Warn("the address of this host needs attention", "addr", a.addr, "err", err)
 		}
-		if problem != said {
-			said = problem
-			report(problem)
-		}
+		said = problem
+		report(problem)
 		a.reach(ctx, silent)
 		if wait.For(ctx, addressEvery) != nil {
 			return

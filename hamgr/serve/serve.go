@@ -81,6 +81,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		n.report("settings", cfg.Mistake)
 	}
 	n.report("addr", otherAddress)
+	n.report("address", own.resume())
 	n.report("second_addr", onePath)
 	endpoint.SetAdmits(n.cluster.Admits)
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.State, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}

@@ -10,24 +10,30 @@ import (
 )
 
 // TestLostAddress: DHCP gives a host no address any more, or somebody has renumbered the network. The other hosts still reach it at the old
-// one, and say what to do, until it is back.
+// one, and say what to do, until it is back. A restart of hamgr does not interrupt that.
 func TestLostAddress(t *testing.T) {
 	b := use(t)
-	says := func(problem string) {
+	h3 := func(what string, ok func(api.NodeStatus) bool) (found api.NodeStatus) {
 		t.Helper()
-		await(t, b, "what is wrong: "+problem, func(s api.Status, _ *api.ProtectionStatus) bool {
+		await(t, b, "h3 "+what, func(s api.Status, _ *api.ProtectionStatus) bool {
 			return s.Leader != "" && slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool {
-				return n.Name == "h3" && n.State == "alive" && (n.Problem == "") == (problem == "") && strings.Contains(n.Problem, problem)
+				found = n
+				return n.Name == "h3" && n.State == "alive" && ok(n)
 			})
 		})
+		return found
 	}
 	awaitOn(t, b, "h3", "test -s "+DataDir+"/address.yaml")
 	onHost(t, b, "h3", "ip addr del 10.77.0.3/24 dev eth0 && ip addr add 192.168.7.3/24 dev eth0")
-	says("10.77.0.3 is gone from eth0, which has 192.168.7.3")
+	lost := h3("has lost its address", func(n api.NodeStatus) bool {
+		return strings.Contains(n.Problem, "10.77.0.3 is gone from eth0, which has 192.168.7.3") && strings.Contains(n.Problem, "hamgr node set-address")
+	})
 	onHost(t, b, "h3", "systemctl restart hamgr")
-	says("hamgr node set-address")
+	if n := h3("is restarted", func(n api.NodeStatus) bool { return n.RunID != lost.RunID }); n.Problem != lost.Problem {
+		t.Errorf("after a restart the problem is %q", n.Problem)
+	}
 	onHost(t, b, "h3", "ip addr del 192.168.7.3/24 dev eth0; ip addr add 10.77.0.3/24 dev eth0")
-	says("")
+	h3("has its address again", func(n api.NodeStatus) bool { return n.Problem == "" })
 	onHost(t, b, "h3", "test $(ip -4 -o addr show dev eth0 | wc -l) = 1")
 }
 
