@@ -35,7 +35,7 @@ func TestReleasedWithoutCluster(t *testing.T) {
 	order(t, b, at, "release", "--yes", "g1")
 	c = startClient(t, b)
 	waitAnswers(t, c, 20)
-	onHost(t, b, at, "virsh dominfo g1 | grep 'Autostart.*enable'; test -z \"$("+strings.TrimSuffix(leftovers, "\ntrue")+")\"")
+	onHost(t, b, at, "virsh dominfo g1 | grep 'Autostart.*enable' && test -z \"$("+strings.TrimSuffix(leftovers, "\ntrue")+")\"")
 	for _, h := range others {
 		must(t, b.Host(h).Start())
 	}
@@ -59,7 +59,7 @@ func TestReleasedByCluster(t *testing.T) {
 		t.Errorf("%s has its replica: %s, %v", p.Backup, text, err)
 	}
 	order(t, b, p.Primary, "release", "g1")
-	onHost(t, b, p.Primary, "virsh dominfo g1 | grep 'Autostart.*enable'; virsh -q autostart --disable g1")
+	onHost(t, b, p.Primary, "virsh dominfo g1 | grep 'Autostart.*enable' && virsh -q autostart --disable g1")
 	waitAnswers(t, c, 20)
 	verdict(t, c)
 }
