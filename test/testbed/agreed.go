@@ -48,6 +48,9 @@ func (b *Bed) agreed(ctx context.Context, host string) (a agreed, err error) {
 		}
 	}
 	for _, p := range s.Protections {
+		if p.Phase == core.Solo { // the first release shows the stored reason, and later ones show this
+			p.Reason = core.State{Events: a.Events}.Because(p.Protection)
+		}
 		a.Protections = append(a.Protections, p.Protection)
 	}
 	return a, err
