@@ -1,0 +1,258 @@
+// Package volume provides a real file system whose storage can be made to fail: ext4 on a loop device that is backed by
+// memory. A volume can lose power, fail write-back with EIO, and run out of space as a thin-provisioned device does.
+//
+// The file system is never attached to the caller's mount namespace. It exists only as long as a file descriptor refers
+// to it, so the kernel releases the mount, the loop device and the memory when the process exits or is killed.
+//
+// The package needs root, mkfs.ext4 and Linux 5.8. It starts no goroutines.
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	blockSize = 4096
+
+	// MinSize is the size of the smallest volume, in bytes.
+	MinSize = 32 << 20
+
+	// releaseTimeout limits the wait for the last user of the file system to close its files.
+	releaseTimeout = 30 * time.Second
+
+	// EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH stops the file system without writing data or the journal.
+	ioctlShutdown = 0x8004587d
+	noLogFlush    = 2
+)
+
+// Volume is an ext4 file system with injectable faults. It is safe for concurrent use.
+type Volume struct {
+	size     int64
+	metadata int64 // length of the journal and the tables, which are at the start of the device
+	dir      string
+
+	mu     sync.Mutex
+	pool   *os.File // mount of the tmpfs that holds the image
+	device *device
+	root   *os.File // mount of the file system; its descriptor number is part of dir
+}
+
+// New creates and mounts an empty volume of the given size in bytes. It uses memory only for the blocks that are
+// written. The caller must close it.
+func New(size int64) (*Volume, error) {
+	if size < MinSize {
+		return nil, fmt.Errorf("create volume: size is %d bytes, want at least %d", size, MinSize)
+	}
+	v := &Volume{size: size / blockSize * blockSize}
+	if err := v.create(); err != nil {
+		return nil, errors.Join(fmt.Errorf("create volume: %w", err), v.Close())
+	}
+	return v, nil
+}
+
+func (v *Volume) create() (err error) {
+	if v.pool, err = mount("tmpfs", "size", v.poolSize()); err != nil {
+		return err
+	}
+	image, err := os.Create(pathOf(v.pool) + "/image")
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	if err := image.Truncate(partitionStart + v.size); err != nil {
+		return err
+	}
+	if v.device, err = newDevice(image, v.size); err != nil {
+		return err
+	}
+	if err := format(v.device.path); err != nil {
+		return err
+	}
+	if v.root, err = v.mountDevice(); err != nil {
+		return err
+	}
+	v.dir = pathOf(v.root)
+
+	// The faults spare the journal and the tables. Otherwise ext4 would turn read-only at the first error, which is far
+	// easier to notice than data that was silently dropped.
+	var stat unix.Statfs_t
+	if err := unix.Statfs(v.dir, &stat); err != nil {
+		return fmt.Errorf("statfs: %w", err)
+	}
+	v.metadata = v.size - int64(stat.Bfree)*blockSize
+	if err := unix.Fallocate(int(image.Fd()), 0, partitionStart, v.metadata); err != nil {
+		return fmt.Errorf("allocate the metadata: %w", err)
+	}
+	if err := os.Remove(v.dir + "/lost+found"); err != nil {
+		return err
+	}
+	return v.Sync()
+}
+
+func format(device string) error {
+	out, err := exec.Command("mkfs.ext4", "-q", "-b", strconv.Itoa(blockSize), "-m", "0", "-J", "size=8", "-N", "8192",
+		"-O", "^resize_inode,sparse_super2",
+		"-E", "packed_meta_blocks=1,num_backup_sb=0,nodiscard,lazy_itable_init=0", device).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("mkfs.ext4: %w: %s", err, out)
+	}
+	return nil
+}
+
+// Dir returns the root directory of the file system. The path is below /proc, stays the same after a power cut, and is
+// valid for every root process in the caller's PID namespace. Do not resolve its symbolic links.
+func (v *Volume) Dir() string { return v.dir }
+
+// Mount returns another mount of the file system, for a process in another mount namespace to pass to Attach. Close
+// the file afterwards. A mount does not survive a power cut.
+func (v *Volume) Mount() (*os.File, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.mountDevice()
+}
+
+func (v *Volume) mountDevice() (*os.File, error) { return mount("ext4", "source", v.device.path) }
+
+// Attach makes a mount visible at dir. Call it only in a private mount namespace, which takes the mount with it when
+// its last process exits.
+func Attach(mount *os.File, dir string) error {
+	if err := unix.MoveMount(int(mount.Fd()), "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH); err != nil {
+		return fmt.Errorf("attach volume at %s: %w", dir, err)
+	}
+	return nil
+}
+
+// Sync makes everything durable that was written to the volume.
+func (v *Volume) Sync() error {
+	return v.withRoot("sync", unix.Syncfs)
+}
+
+// CutPower discards everything that has not reached the device. All further I/O fails until PowerOn.
+func (v *Volume) CutPower() error {
+	return v.withRoot("shut down", func(fd int) error { return unix.IoctlSetPointerInt(fd, ioctlShutdown, noLogFlush) })
+}
+
+func (v *Volume) withRoot(operation string, call func(fd int) error) error {
+	dir, err := os.Open(v.dir)
+	if err == nil {
+		defer dir.Close()
+		err = call(int(dir.Fd()))
+	}
+	if err != nil {
+		return fmt.Errorf("%s volume: %w", operation, err)
+	}
+	return nil
+}
+
+// PowerOn heals the device and mounts the file system again, which replays its journal and empties the page cache. It
+// waits until all files on the volume are closed and all other mounts are gone. Without a preceding CutPower it is an
+// orderly reboot.
+func (v *Volume) PowerOn() error {
+	if err := v.Heal(); err != nil {
+		return err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	placeholder, err := os.Open(os.DevNull)
+	if err != nil {
+		return err
+	}
+	if err := v.replaceRoot(placeholder); err != nil {
+		return err
+	}
+	if err := v.device.waitUnused(releaseTimeout); err != nil {
+		return err
+	}
+	root, err := v.mountDevice()
+	if err != nil {
+		return err
+	}
+	return v.replaceRoot(root)
+}
+
+// replaceRoot moves f to the descriptor that Dir refers to.
+func (v *Volume) replaceRoot(f *os.File) error {
+	defer f.Close()
+	if err := unix.Dup3(int(f.Fd()), int(v.root.Fd()), unix.O_CLOEXEC); err != nil {
+		return fmt.Errorf("replace the mount of the volume: %w", err)
+	}
+	return nil
+}
+
+// FailIO makes the device return EIO for all file data until Heal. A write still succeeds into the page cache, and is
+// lost at write-back. Reads fail unless they are served from the page cache.
+func (v *Volume) FailIO() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.device.resize(v.metadata)
+}
+
+// FillPool makes the device behave like a thin volume whose pool is full, until Heal. The file system still reports
+// free space, and write and fallocate succeed, but write-back fails for every block that was never written before.
+func (v *Volume) FillPool() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var err error
+	for range 100 { // concurrent write-back can use more space between the two calls
+		var stat unix.Statfs_t
+		if err = unix.Fstatfs(int(v.pool.Fd()), &stat); err != nil {
+			break
+		}
+		used := int64(stat.Blocks-stat.Bfree) * stat.Bsize
+		if err = reconfigure(v.pool, "size", strconv.FormatInt(used, 10)); !errors.Is(err, unix.EINVAL) {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("fill the pool of the volume: %w", err)
+	}
+	return nil
+}
+
+// Heal ends FailIO and FillPool. Data that was lost in the meantime stays lost.
+func (v *Volume) Heal() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return errors.Join(v.device.resize(v.size), reconfigure(v.pool, "size", v.poolSize()))
+}
+
+func (v *Volume) poolSize() string { return strconv.FormatInt(2*v.size, 10) }
+
+// Close releases the volume. The kernel frees it as soon as no file on it is open and no other mount is left.
+func (v *Volume) Close() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	var errs []error
+	files := []*os.File{v.root, v.pool}
+	if v.device != nil {
+		files = append(files, v.device.loop)
+	}
+	for _, f := range files {
+		if f != nil {
+			errs = append(errs, f.Close())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Evict drops the clean pages of a file from the page cache, as memory pressure would. The next read then shows what
+// the device really holds.
+func Evict(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		return fmt.Errorf("evict %s: %w", path, err)
+	}
+	return nil
+}
