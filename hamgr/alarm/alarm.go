@@ -181,33 +181,90 @@ func (n Notice) lasts(s core.State, now map[string]Notice, back func(host string
 	return lasts
 }
 
-// The types of alarms.
+// The types of alarms. Their comments are the text of docs/reference/alarms.md: the meaning, then "Action:" and what
+// the operator should do.
 const (
-	HostDown   = "compute.host.down" // Doctor's own: takes the host out of service
-	Failover   = "hamgr.protection.failover"
-	GivenBack  = "hamgr.protection.given-back" // the failover did not succeed, the guest goes on where it was
-	Solo       = "hamgr.protection.solo"
-	Protected  = "hamgr.protection.protected"
-	Degraded   = "hamgr.protection.degraded"
-	Together   = "hamgr.protection.together" // with another of its anti-affinity group
-	Lost       = "hamgr.protection.lost"
-	Ended      = "hamgr.protection.ended"     // its guest was shut down, undefined or migrated
-	Service    = "hamgr.guest.service"        // does not answer its probe
-	Reset      = "hamgr.guest.reset"          // as it did not answer its probe
-	Trouble    = "hamgr.guest.trouble"        // of the guest's own; nothing was done
-	Restart    = "hamgr.protection.restart"   // without its memory
-	OlderDisks = "hamgr.guest.older-disks"    // it goes back in time, or will at its next start: its definition names other disks than its newest
-	Copy       = "hamgr.guest.copy"           // another one runs, cut off from the network
-	Witness    = "hamgr.witness"              // is silent: the next failure of a host may stop guests
-	Reported   = "hamgr.host.reported"        // a monitor says that the host fails
-	Network    = "hamgr.host.network"         // between this host and others: a closed port, packets that are too large
-	Away       = "hamgr.host.away"            // does not answer, and had no guest whose failover would have reported that
-	Needed     = "hamgr.host.needed"          // protected guests would not survive its failure
-	Room       = "hamgr.host.room"            // after its failure, no host would have memory for the new replicas
-	Rehearsal  = "hamgr.protection.rehearsal" // has failed: the guest may not serve after a failover
-	Problem    = "hamgr.host.problem"         // somebody should correct its settings or its address; it does its work meanwhile
-	Member     = "hamgr.scale.member"         // of a scale group has ended, or is gone with its host: its flows are lost
-	Test       = "hamgr.test"                 // somebody wants to see whether alarms arrive
+	// A host has failed, and its protected guests were failed over.
+	// Action: Repair and start the host. It rejoins automatically.
+	HostDown = "compute.host.down"
+	// A guest moved although its previous host is up, because QEMU crashed or an operator moved it.
+	// Action: If the move was not planned, read `/var/log/libvirt/qemu/GUEST.log` on the previous host.
+	Failover = "hamgr.protection.failover"
+	// The backup host could not resume the guest, so it continues on its previous host.
+	// Action: Find the reason in `hamgr events GUEST`.
+	GivenBack = "hamgr.protection.given-back"
+	// The guest has no replica, and would not survive a host failure.
+	// Action: hamgr normally creates a new replica automatically. If it does not, run `hamgr explain GUEST`.
+	Solo = "hamgr.protection.solo"
+	// The guest has a replica again. Only receivers in the Doctor format get this type; the others see the solo alarm
+	// end.
+	// Action: No action is needed.
+	Protected = "hamgr.protection.protected"
+	// The guest is protected, but copies of its incoming packets do not reach the backup host, other hosts cannot
+	// reach the guest, or (in restart mode) the backup host could not boot it now.
+	// Action: Run `hamgr status GUEST` for the reason and a fix.
+	Degraded = "hamgr.protection.degraded"
+	// Guests of one anti-affinity group share a host, or would after one failure.
+	// Action: Add a host, or move one of the guests.
+	Together = "hamgr.protection.together"
+	// No copy of the guest's memory is left, or its kernel has panicked. In restart mode, no other host has all of its
+	// disks.
+	// Action: Do not start the guest yet. Run `hamgr explain GUEST` to find out which host has its newest disks.
+	Lost = "hamgr.protection.lost"
+	// The guest was shut down, saved, undefined or migrated outside hamgr.
+	// Action: No action is needed if `hamgr status` shows the guest as off. It is protected again when it starts.
+	Ended = "hamgr.protection.ended"
+	// The guest's health probe is failing.
+	// Action: Check the service inside the guest.
+	Service = "hamgr.guest.service"
+	// hamgr reset the guest because its health probe kept failing.
+	// Action: Look for the cause in the guest's own logs.
+	Reset = "hamgr.guest.reset"
+	// The guest's watchdog fired, or its QEMU process is not responding. hamgr took no action.
+	// Action: Check the guest, and the disks of its host.
+	Trouble = "hamgr.guest.trouble"
+	// The guest was booted from its disks, and the contents of its memory were lost.
+	// Action: Check that its services have started.
+	Restart = "hamgr.protection.restart"
+	// The guest runs from outdated disks, or will at its next start, because its definition does not point to its
+	// newest disks.
+	// Action: Run `hamgr disks GUEST`.
+	OlderDisks = "hamgr.guest.older-disks"
+	// A protected guest was started a second time. The duplicate is isolated from the network.
+	// Action: Run `virsh destroy GUEST` on the host that the alarm names.
+	Copy = "hamgr.guest.copy"
+	// The witness is unreachable. If a host fails now, there is no quorum for a failover.
+	// Action: Start the witness, or repair its network.
+	Witness = "hamgr.witness"
+	// An external monitor reports that the host is failing.
+	// Action: Check the host's hardware.
+	Reported = "hamgr.host.reported"
+	// Nodes cannot reach each other properly: a TCP or UDP port is unreachable, large packets are lost, or the host's
+	// address is temporary.
+	// Action: Run `hamgr check` on the host for the likely cause and a fix.
+	Network = "hamgr.host.network"
+	// A host that ran no protected guest has been unreachable for 2 minutes, or for 15 minutes after a shutdown.
+	// Action: Repair and start the host. Run `hamgr drain HOST` before planned downtime.
+	Away = "hamgr.host.away"
+	// Protected guests would not survive a failure of this host, because too few managers would remain for a quorum.
+	// Action: Follow the advice in the alarm or in `hamgr status`.
+	Needed = "hamgr.host.needed"
+	// The cluster has lost its N+1 capacity: if this host failed, no host would have enough memory for the new
+	// replicas.
+	// Action: Add memory or another host.
+	Room = "hamgr.host.room"
+	// The replica failed its rehearsal, so the guest might not work after a failover.
+	// Action: Fix the cause that the alarm reports, then run `hamgr rehearse GUEST`.
+	Rehearsal = "hamgr.protection.rehearsal"
+	// The host's configuration file is invalid, or the host has lost its address. hamgr keeps working in the meantime.
+	// Action: Run `hamgr status` for the details. Fix the file, or run `hamgr node set-address`.
+	Problem = "hamgr.host.problem"
+	// A member of a scale group has stopped or its host has failed. Its flows are lost.
+	// Action: Run `hamgr scale status`, and start the member again if you need it.
+	Member = "hamgr.scale.member"
+	// An operator ran `hamgr alarm test`.
+	// Action: No action is needed.
+	Test = "hamgr.test"
 )
 
 // Alarm is one event of Doctor's list.

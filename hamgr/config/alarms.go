@@ -14,13 +14,23 @@ import (
 
 // Receiver is somebody who is told of alarms.
 type Receiver struct {
-	Type      string `yaml:"type"`                 // the format that it wants, one of receiverSchemes
-	URL       string `yaml:"url"`                  // without the path that the type has by itself; may have a user and a password
-	TokenFile string `yaml:"token_file,omitempty"` // has the token that the receiver wants, or the password of the URL's user; read for each alarm, so it may be renewed
-	CAFile    string `yaml:"ca_file,omitempty"`    // the authorities of the receiver's certificate; the system's if empty
-	Fenced    bool   `yaml:"fenced,omitempty"`     // of masakari: a host that is reported dead is switched off by somebody, so its other guests may be evacuated
-	To        string `yaml:"to,omitempty"`         // of mail: addresses, with commas
-	From      string `yaml:"from,omitempty"`       // of mail; empty: the first of To
+	// The receiver's format: alertmanager, chat, cloudevents, discord, doctor, doctor-southbound, mail, masakari,
+	// syslog, teams, vitrage or webhook.
+	Type string `yaml:"type"`
+	// The receiver's URL, which can include a user name and password. Omit the standard API path of the type.
+	URL string `yaml:"url"`
+	// File that contains the receiver's token, or the password of the user in the URL. It is read for every alarm, so
+	// it can be replaced at any time.
+	TokenFile string `yaml:"token_file,omitempty"`
+	// CA certificates for verifying the receiver. The system's CAs are used by default.
+	CAFile string `yaml:"ca_file,omitempty"`
+	// For masakari: allow the evacuation of a failed host's other guests. Enable this only if something else powers
+	// failed hosts off.
+	Fenced bool `yaml:"fenced,omitempty"`
+	// For mail: comma-separated recipient addresses.
+	To string `yaml:"to,omitempty"`
+	// For mail: the sender address. It defaults to the first recipient.
+	From string `yaml:"from,omitempty"`
 }
 
 // receiverSchemes has the types of receivers, with how their URLs may begin.

@@ -21,50 +21,81 @@ const DefaultPath = "/etc/hamgr/hamgr.yaml"
 // InFile ends the advice to change a setting.
 const InFile = " in " + DefaultPath + ", and run systemctl restart hamgr"
 
-// Config is all that one node can be told. Durations are written as in 25ms or 8s.
+// Config is the configuration of one node. The comments on its fields are the text of
+// docs/reference/configuration.md and hamgr.yaml(5).
 type Config struct {
-	Node     string            `yaml:"node"`        // this node's name; the host name if empty
-	Addr     string            `yaml:"addr"`        // this node's management address, an IP without port
-	Second   string            `yaml:"second_addr"` // its address on a network of other switches (the guests', storage's), for heartbeats; may be empty
-	Managers map[string]string `yaml:"managers"`    // name to address of the 1, 3 or 5 managers that a new cluster begins with, and where a node finds it; the same on every node
-	Cluster  string            `yaml:"cluster"`     // keeps apart clusters that share a network
+	// This node's name. It is set when the node joins a cluster, and defaults to the short host name.
+	Node string `yaml:"node"`
+	// This node's IP address on the management network, without a port. It is set when the node joins a cluster.
+	Addr string `yaml:"addr"`
+	// This node's IP address on a second network with separate switches, used for heartbeats. A host that is still
+	// reachable there gets heartbeat.second_path_timeout before it is failed over.
+	Second string `yaml:"second_addr"`
+	// Names and addresses of the 1, 3 or 5 initial managers. It is set when the node joins a cluster. Use the same
+	// value on every node.
+	Managers map[string]string `yaml:"managers"`
+	// The cluster's name, which separates clusters that share a network. It is set when the node joins a cluster.
+	Cluster string `yaml:"cluster"`
 
-	DataDir    string `yaml:"data_dir"`    // the log of the cluster; on a disk that keeps its word at a sync
-	Identity   string `yaml:"identity"`    // the directory with what this node proves with that it is one (package identity)
-	Socket     string `yaml:"socket"`      // the API for this host's root, a unix socket
-	LibvirtURI string `yaml:"libvirt_uri"` // where this host's guests are
-	MemoryDir  string `yaml:"memory_dir"`  // a tmpfs for what a replica has beside its main memory
-	RunDir     string `yaml:"run_dir"`     // what ends with a reboot: on a tmpfs
-	DiskDir    string `yaml:"disk_dir"`    // replicas of guests' disks, and the disks of guests that were restored here
+	// Directory for the Raft log. Its disk must not lose writes that it has acknowledged.
+	DataDir string `yaml:"data_dir"`
+	// Directory for this node's certificate and private keys.
+	Identity string `yaml:"identity"`
+	// Unix socket on which the local command line reaches the daemon.
+	Socket string `yaml:"socket"`
+	// URI of this host's libvirt daemon.
+	LibvirtURI string `yaml:"libvirt_uri"`
+	// Directory for the memory regions of replicas other than their main RAM. It must be on a tmpfs.
+	MemoryDir string `yaml:"memory_dir"`
+	// Directory for runtime state that must not survive a reboot. It must be on a tmpfs.
+	RunDir string `yaml:"run_dir"`
+	// Directory for the disks of replicas, and of guests that have failed over to this host.
+	DiskDir string `yaml:"disk_dir"`
 
-	// SharedStorage are directories and devices that all hosts reach under the same name, such as a volume of a storage
-	// network. File systems like NFS and CephFS are recognised without it.
+	// Directories and devices that all hosts reach under the same path, such as a SAN volume. Disks there are not
+	// replicated. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
 	SharedStorage []string `yaml:"shared_storage"`
 
-	// Switches are those between clients and the members of scale groups. They send flows straight to who serves them.
+	// Switches between clients and scale groups. hamgr programs them to send each flow directly to the member that
+	// serves it. Use the same value on every node.
 	Switches []switches.Config `yaml:"switches"`
 
-	Trace        string `yaml:"trace"`         // a file for the moments of each epoch (package trace); none if empty
-	InspectorURL string `yaml:"inspector_url"` // a receiver of alarms, of type doctor; none if empty
+	// File to which hamgr writes the timing of every checkpoint, for debugging.
+	Trace string `yaml:"trace"`
+	// Short form for one alarm receiver of type doctor. Use the same value on every node.
+	InspectorURL string `yaml:"inspector_url"`
 
-	Alarms []Receiver `yaml:"alarms"` // the other receivers; see Receivers
+	// Receivers that are notified of alarms. Use the same value on every node.
+	Alarms []Receiver `yaml:"alarms"`
 
-	HostEvents HostEvents `yaml:"host_events"` // what is done when a monitor says that a host fails
+	// What to do when an external monitor reports a failing host, by event type. The key "*" matches all other types.
+	// The policies are ignore, warn (raise an alarm; the default), move (also drain the host) and dead (also fail over
+	// without waiting for the host). Use the same value on every node.
+	HostEvents HostEvents `yaml:"host_events"`
 
-	Epoch     time.Duration `yaml:"epoch"`          // between two checkpoints, for protections that ask for nothing else
-	SyncMiB   uint64        `yaml:"sync_mib_per_s"` // what the first copy of a guest's memory to its backup may take of the network
-	Heartbeat Heartbeat     `yaml:"heartbeat"`
-	Port      int           `yaml:"port"` // TCP between nodes, and UDP for their heartbeats; the same on every node
+	// Default checkpoint interval in checkpoint mode. In buffer mode, hamgr aims to hold outgoing packets for no more
+	// than four times this value.
+	Epoch time.Duration `yaml:"epoch"`
+	// Bandwidth limit for the initial sync of a guest's memory, in MiB/s. The default suits 10 Gbit/s; use 80 for 1
+	// Gbit/s.
+	SyncMiB uint64 `yaml:"sync_mib_per_s"`
+	// Settings for failure detection. They must be the same on all nodes at all times, so stop hamgr everywhere to
+	// change them.
+	Heartbeat Heartbeat `yaml:"heartbeat"`
+	// TCP port for connections between nodes, and UDP port for heartbeats. It must be the same on all nodes at all
+	// times, so set it before you create the cluster.
+	Port int `yaml:"port"`
 
-	// QuietEpoch is the longest time between two checkpoints of a guest that sends nothing. What it has done since the last one is
-	// done again after a failover.
+	// Longest interval between checkpoints while a guest sends no packets. After a failover, the guest repeats the
+	// work since its last checkpoint.
 	QuietEpoch time.Duration `yaml:"quiet_epoch"`
 
-	// EncryptInput has the kernels encrypt the copies of what is sent to a guest. Without it, they are readable on the network.
+	// Encrypt the copies of a guest's incoming packets with ESP. A host that does not support ESP then sends no
+	// copies. Disable this only on a trusted network. Use the same value on every node.
 	EncryptInput bool `yaml:"encrypt_input"`
 
-	// ElectionTimeout is for how long a manager waits for the leader until it stands for
-	// election. A longer one survives a slower disk. If heartbeats say that the leader's host is dead, nobody waits.
+	// How long a manager waits for the leader before it starts an election. A higher value tolerates slower disks.
+	// Managers do not wait when heartbeats show that the leader's host is down. Use the same value on every node.
 	ElectionTimeout time.Duration `yaml:"election_timeout"`
 
 	Witness bool `yaml:"-"` // it has joined as a witness, and has no guests
@@ -84,10 +115,15 @@ type Config struct {
 
 // Heartbeat is how nodes watch each other.
 type Heartbeat struct {
-	Interval          time.Duration `yaml:"interval"`            // between two
-	Timeout           time.Duration `yaml:"timeout"`             // of silence until a host is suspected
-	SecondPathTimeout time.Duration `yaml:"second_path_timeout"` // the same, for a host that is still heard at its second_addr
-	RestartGrace      time.Duration `yaml:"restart_grace"`       // for hamgr to be restarted on a host that lives
+	// Time between two heartbeats.
+	Interval time.Duration `yaml:"interval"`
+	// Time without heartbeats after which a host is suspected to be down. hamgr adapts the actual limit to the delays
+	// that it observes.
+	Timeout time.Duration `yaml:"timeout"`
+	// Replaces heartbeat.timeout for a host that is still reachable at its second_addr.
+	SecondPathTimeout time.Duration `yaml:"second_path_timeout"`
+	// Time that the daemon may take to restart on a running host before its guests are failed over.
+	RestartGrace time.Duration `yaml:"restart_grace"`
 
 	olderHeartbeat `yaml:",inline"`
 }

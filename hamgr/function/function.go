@@ -51,9 +51,9 @@ func (AddOn) Order(q client.ProtectRequest, d client.DomainInfo, p *core.Protect
 }
 
 var (
-	entriesDesc     = addon.Desc("function_entries", "What a network function remembers, in entries of its tables.", "domain")
-	requestsDesc    = addon.Desc("function_requests_total", "Requests and packets that a network function has handled.", "domain")
-	acknowledgeDesc = addon.Desc("function_acknowledge_seconds", "How long the newest answer of a network function has waited for its backup.", "domain")
+	entriesDesc     = addon.Desc("function_entries", "Number of entries in the network function's replicated tables.", "domain")
+	requestsDesc    = addon.Desc("function_requests_total", "Requests and packets that the network function has handled.", "domain")
+	acknowledgeDesc = addon.Desc("function_acknowledge_seconds", "Time that the network function's latest response waited for the backup host.", "domain")
 )
 
 // Metrics are those of the functions that serve here.

@@ -39,11 +39,11 @@ func (AddOn) Order(client.ProtectRequest, client.DomainInfo, *core.Protection) e
 // Routes are what people order and see.
 func (AddOn) Routes(a addon.Server, add func(string, client.Role, http.Handler, string)) {
 	s := server{a}
-	add("GET /v1/scale-groups", client.Viewer, s.Answer(s.all), "[]ScaleGroup, each with what its hosts measure")
-	add("GET /v1/scale-groups/{group}", client.Viewer, s.Answer(s.get), "ScaleGroup")
-	add("POST /v1/scale-groups", client.Operator, s.OnLeader(addon.Taking(s.create)), "ScaleCreateRequest -> ScaleGroup; its copies are being started")
-	add("PATCH /v1/scale-groups/{group}", client.Operator, s.OnLeader(addon.Taking(s.order)), "ScaleRequest -> ScaleGroup; it has begun")
-	add("DELETE /v1/scale-groups/{group}", client.Operator, s.OnLeader(s.remove), "core.ScaleGroup, which has ended; its last member runs on")
+	add("GET /v1/scale-groups", client.Viewer, s.Answer(s.all), "[]ScaleGroup: List the scale groups with their statistics.")
+	add("GET /v1/scale-groups/{group}", client.Viewer, s.Answer(s.get), "ScaleGroup: Get a scale group.")
+	add("POST /v1/scale-groups", client.Operator, s.OnLeader(addon.Taking(s.create)), "ScaleCreateRequest -> ScaleGroup: Create a scale group. Its members start in the background.")
+	add("PATCH /v1/scale-groups/{group}", client.Operator, s.OnLeader(addon.Taking(s.order)), "ScaleRequest -> ScaleGroup: Start a change to a scale group.")
+	add("DELETE /v1/scale-groups/{group}", client.Operator, s.OnLeader(s.remove), "core.ScaleGroup: Delete a scale group. Its last member keeps running.")
 }
 
 type server struct{ addon.Server }
@@ -312,12 +312,12 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]clie
 }
 
 var (
-	memberDesc    = addon.Desc("scale_member_info", "1; the place and state of a scale group's member are the labels.", "group", "domain", "node", "state")
-	shareDesc     = addon.Desc("scale_new_flows_ratio", "The part of the new flows that the member gets.", "group", "domain")
-	flowsDesc     = addon.Desc("scale_flows", "Flows that the member serves.", "domain")
-	oldFlowsDesc  = addon.Desc("scale_old_flows", "Of these, those that would go to another member today.", "domain")
-	deliveredDesc = addon.Desc("scale_delivered_packets_total", "Packets that the member got.", "domain")
-	sentOnDesc    = addon.Desc("scale_sent_on_packets_total", "Packets that came to the member's host for others, and were sent on.", "domain")
+	memberDesc    = addon.Desc("scale_member_info", "Always 1. The labels are the host and state of a scale group member.", "group", "domain", "node", "state")
+	shareDesc     = addon.Desc("scale_new_flows_ratio", "Fraction of new flows that go to the member.", "group", "domain")
+	flowsDesc     = addon.Desc("scale_flows", "Number of flows that the member serves.", "domain")
+	oldFlowsDesc  = addon.Desc("scale_old_flows", "Number of the member's flows that would go to another member if they were new.", "domain")
+	deliveredDesc = addon.Desc("scale_delivered_packets_total", "Packets delivered to the member.", "domain")
+	sentOnDesc    = addon.Desc("scale_sent_on_packets_total", "Packets that arrived at the member's host and were forwarded to another member.", "domain")
 )
 
 // Metrics are those of all groups, and of the members that run here.

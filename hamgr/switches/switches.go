@@ -26,12 +26,16 @@ const Lifetime = time.Minute
 
 // Config is a switch, as hamgr.yaml describes it.
 type Config struct {
-	Kind    string `yaml:"kind"`
-	Address string `yaml:"address"` // as the kind wants it
-	// The files by which the switch and this host know each other, where the address asks for TLS.
-	Key         string `yaml:"key,omitempty"`
+	// The type of switch. Only openvswitch is supported.
+	Kind string `yaml:"kind"`
+	// The switch's OpenFlow address, such as tcp:10.0.0.9:6653.
+	Address string `yaml:"address"`
+	// File with this host's private key, if the address uses TLS.
+	Key string `yaml:"key,omitempty"`
+	// File with this host's certificate, if the address uses TLS.
 	Certificate string `yaml:"certificate,omitempty"`
-	CA          string `yaml:"ca,omitempty"`
+	// File with the CA certificate for verifying the switch, if the address uses TLS.
+	CA string `yaml:"ca,omitempty"`
 }
 
 // kinds are all that there are. Each checks what it is given, and connects to nothing.

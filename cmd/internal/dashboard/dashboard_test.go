@@ -160,13 +160,15 @@ func TestKey(t *testing.T) {
 
 // TestPassedOn: nothing that the API documents as root's, or not at all.
 func TestPassedOn(t *testing.T) {
-	text, err := os.ReadFile("../../../hamgr/api/doc.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	least := map[string]string{}
-	for _, l := range regexp.MustCompile(`(?m)^//\t(\S+) +(/v1/\S+) +(viewer|operator|root) `).FindAllStringSubmatch(string(text), -1) {
-		least[l[1]+" "+l[2]] = l[3]
+	for _, table := range []string{"api/routes.go", "scale/groups.go"} {
+		text, err := os.ReadFile("../../../hamgr/" + table)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, l := range regexp.MustCompile(`"([A-Z]+ /v1/\S+)", (?:client\.)?(\w+),`).FindAllStringSubmatch(string(text), -1) {
+			least[l[1]] = strings.ToLower(l[2])
+		}
 	}
 	for _, request := range passedOn {
 		if who := least[request]; who != "viewer" && who != "operator" {
