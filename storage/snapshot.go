@@ -190,11 +190,17 @@ func (f *diskFile) readBlock(data []byte, block uint64) (has sectors, err error)
 		if _, err := f.ReadAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
 			return has, err
 		}
-		for i := 0; i*tableEntry < len(entries); i++ {
-			has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
-		}
+		has = sectorsIn(entries)
 	}
 	return has, readSparse(f.File, data, f.place(block*Block))
+}
+
+// sectorsIn decodes the entries that an overlay's table has for one block.
+func sectorsIn(entries []byte) (has sectors) {
+	for i := 0; i*tableEntry < len(entries); i++ {
+		has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
+	}
+	return has
 }
 
 // readSparse does not read holes, which would fill the page cache with zeroes.

@@ -135,7 +135,7 @@ func found(s core.State) map[string]Notice {
 			solo.Time = p.Since
 			add(solo)
 		}
-		for typ, cause := range map[string]string{OlderDisks: p.OlderDisks, Degraded: p.Degraded, Together: p.Together, Service: p.ProbeFailed, Rehearsal: p.RehearsalFailed} {
+		for typ, cause := range map[string]string{OlderDisks: p.OlderDisks, Degraded: p.Degraded, Together: p.Together, Service: p.ProbeFailed, Rehearsal: p.RehearsalFailed, Mismatch: p.Mismatch} {
 			if cause != "" {
 				add(with(typ, cause))
 			}
@@ -256,6 +256,9 @@ const (
 	// The replica failed its rehearsal, so the guest might not work after a failover.
 	// Action: Fix the cause that the alarm reports, then run `hamgr rehearse GUEST`.
 	Rehearsal = "hamgr.protection.rehearsal"
+	// A verification found blocks in which the replica's disks differed from the guest's. hamgr copies them again.
+	// Action: Check the storage of both hosts, then run `hamgr verify GUEST`. A clean result ends the alarm.
+	Mismatch = "hamgr.protection.mismatch"
 	// The host's configuration file is invalid, or the host has lost its address. hamgr keeps working in the meantime.
 	// Action: Run `hamgr status` for the details. Fix the file, or run `hamgr node set-address`.
 	Problem = "hamgr.host.problem"
@@ -293,6 +296,7 @@ var forms = map[core.Kind]form{
 	core.ProbeFailed:     {Service, "down", "MAJOR", Begins},
 	core.ProbePassed:     {Service, "up", "CLEARED", Ends},
 	core.RehearsalFailed: {Rehearsal, "down", "MAJOR", Begins}, // it ends when the state has it no more
+	core.ReplicaMismatch: {Mismatch, "down", "MAJOR", Begins},  // it ends with the next clean verification
 	core.Reset:           {Reset, "down", "MAJOR", Message},
 	core.Unprotect:       {Ended, "down", "MINOR", Message}, // not if it was ordered
 	core.ShutDown:        {Ended, "down", "MINOR", Message},

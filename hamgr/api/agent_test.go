@@ -186,6 +186,12 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"ReadSnapshot": func(h hosts.Host) (any, error) {
 			return h.ReadSnapshot(ctx, name, client.SnapshotRead{Blocks: []uint64{7}})
 		},
+		"Verify": func(h hosts.Host) (any, error) {
+			return h.Verify(ctx, name, client.VerifyRequest{ID: "7", Node: "h1"})
+		},
+		"ReplicaChecksums": func(h hosts.Host) (any, error) {
+			return h.ReplicaChecksums(ctx, name, client.ChecksumRequest{Generation: 7, Count: 3})
+		},
 		"Rehearse": func(h hosts.Host) (any, error) {
 			return h.Rehearse(ctx, name, client.RehearsalRequest{ID: "7", Node: "h1"})
 		},

@@ -355,6 +355,14 @@ func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q client.Snapshot
 	return fmt.Appendf(nil, "\x00\xff%s %v", id, q.Blocks), a.broken
 }
 
+func (a *fakeAgent) Verify(_ context.Context, name string, q client.VerifyRequest) (client.Verification, error) {
+	return client.Verification{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
+}
+
+func (a *fakeAgent) ReplicaChecksums(_ context.Context, name string, q client.ChecksumRequest) (client.Octets, error) {
+	return client.Octets(fmt.Sprint(name, q)), a.broken
+}
+
 func (a *fakeAgent) Rehearse(_ context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error) {
 	return client.Rehearsal{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
 }

@@ -37,6 +37,10 @@ var (
 	copiesDesc     = desc("protection_other_copies", "Number of duplicate instances of the guest on other hosts. They are isolated from the network.", "domain")
 	endedDesc      = desc("protection_ended", "1 if the guest runs unprotected because a shutdown ended its protection. Absent otherwise.", "domain", "primary")
 
+	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification found that the replica's disks differed, until a later one finds no difference.", "domain")
+	verifiedDesc   = desc("protection_verified_timestamp_seconds", "Unix time at which the last verification of the replica's disks ended.", "domain")
+	verifiedOKDesc = desc("protection_verification_clean", "1 if the last verification compared everything and found no difference.", "domain")
+
 	epochsDesc = desc("epochs_total", "Number of committed checkpoints.", "domain")
 	bytesDesc  = desc("checkpoint_bytes_total", "Bytes sent to the backup host.", "domain")
 	pagesDesc  = desc("checkpoint_pages_total", "Dirty memory pages in checkpoints, including zero pages.", "domain")
@@ -128,6 +132,11 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(rehearsalDesc, yes(p.RehearsalFailed != ""), name)
 		if !p.Rehearsed.IsZero() {
 			gauge(rehearsedDesc, float64(p.Rehearsed.Unix()), name)
+		}
+		gauge(mismatchDesc, yes(p.Mismatch != ""), name)
+		if !p.Verified.Time.IsZero() {
+			gauge(verifiedDesc, float64(p.Verified.Time.Unix()), name)
+			gauge(verifiedOKDesc, yes(p.Verified.Clean()), name)
 		}
 		gauge(togetherDesc, yes(p.Together != ""), name)
 		gauge(suspendedDesc, yes(p.Suspended), name)

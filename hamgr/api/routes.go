@@ -54,6 +54,7 @@ func (s *Server) routes() []route {
 		{"DELETE /v1/protections/{domain}", Operator, s.onLeader(s.unprotect), "core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
 		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the destination the guest's preferred host."},
 		{"POST /v1/protections/{domain}/rehearsal", Operator, s.afterCatchUp(taking(s.rehearse)), "RehearsalRequest -> Rehearsal: Test a guest's replica. Repeat the request until the rehearsal is done."},
+		{"POST /v1/protections/{domain}/verification", Operator, s.afterCatchUp(taking(s.verify)), "VerifyRequest -> Verification: Compare the replica's disks with the guest's, and repair differences. Repeat the request with the ID and node of the response until it is done."},
 		{"POST /v1/nodes/{node}/drain", Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node: Start moving all protected guests off a host."},
 		{"POST /v1/nodes/{node}/undrain", Operator, s.onAnyLeader(s.undrain), "core.Node: Return a drained host to service."},
 
@@ -86,6 +87,7 @@ func (s *Server) routes() []route {
 		{"POST /v1/agent/backup-check", onlyNodes, answer(taking(s.backupCheck)), "GuestNeeds -> []string: Check whether this host can be a guest's backup host. Lists what would differ for the guest. ?try: Also start a test replica briefly."},
 		{"POST /v1/agent/domains/{name}/replica", onlyNodes, answer(taking(s.followGuest)), "GuestChange -> []string: Apply a change of the guest to its replica. Lists the remaining differences."},
 		{"POST /v1/agent/domains/{name}/replica/snapshots", onlyNodes, answer(s.snapshotReplica), "Snapshot: Take a snapshot of the replica on this host. ?generation=N: The expected generation."},
+		{"POST /v1/agent/domains/{name}/replica/checksums", onlyNodes, answer(taking(s.replicaChecksums)), "ChecksumRequest -> octets: Read block checksums of this host's replica, bypassing the page cache."},
 		{"PUT /v1/agent/domains/{name}/connections", onlyNodes, answer(taking(s.noteConnections)), "[]Connection -> nothing: Store the TCP connections to reset if this host boots the guest."},
 		{"GET /v1/agent/domains/{name}/bridges", onlyNodes, ofGuest(s.Agent.Bridges), "[]Bridge: List a running guest's bridges. They send probes to other hosts for a few seconds."},
 		{"POST /v1/agent/bridges", onlyNodes, answer(taking(s.compareBridges)), "BridgeCheck -> []string: List how this host's bridges differ from a guest's current ones."},

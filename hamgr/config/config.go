@@ -90,6 +90,11 @@ type Config struct {
 	// work since its last checkpoint.
 	QuietEpoch time.Duration `yaml:"quiet_epoch"`
 
+	// The time between automatic verifications of each replica's disks. 0s turns them off.
+	VerifyInterval time.Duration `yaml:"verify_interval"`
+	// The rate at which a verification reads a guest's disks and its replica, in MiB per second.
+	VerifyMiB uint64 `yaml:"verify_mib_per_s"`
+
 	// Encrypt the copies of a guest's incoming packets with ESP. A host that does not support ESP then sends no
 	// copies. Disable this only on a trusted network. Use the same value on every node.
 	EncryptInput bool `yaml:"encrypt_input"`
@@ -141,6 +146,8 @@ func Default() Config {
 		ElectionTimeout: 500 * time.Millisecond,
 		Port:            7400,
 		EncryptInput:    true,
+		VerifyInterval:  30 * 24 * time.Hour,
+		VerifyMiB:       50,
 	}
 }
 

@@ -143,6 +143,12 @@ func checkNumbers(c Config) (errs []error) {
 	if c.SyncMiB == 0 || c.SyncMiB > 1<<20 {
 		errs = append(errs, fmt.Errorf("sync_mib_per_s: %d MiB/s cannot be; 400 is usual, and it should be less than what the network carries", c.SyncMiB))
 	}
+	if c.VerifyMiB == 0 || c.VerifyMiB > 1<<20 {
+		errs = append(errs, fmt.Errorf("verify_mib_per_s: %d is not between 1 and %d", c.VerifyMiB, 1<<20))
+	}
+	if c.VerifyInterval != 0 {
+		least("verify_interval", c.VerifyInterval, time.Second)
+	}
 	least("epoch", c.Epoch, time.Millisecond)
 	least("quiet_epoch", c.QuietEpoch, time.Millisecond)
 	if c.QuietEpoch > longestEpoch {

@@ -83,6 +83,8 @@ func init() { // a table that is initialized with its declaration must not name 
 		Ready:             {apply: ofGuest(noteReady), since: 4},
 		RehearsalPassed:   {apply: ofGuest(noteRehearsal), since: 4},
 		RehearsalFailed:   {apply: ofGuest(noteRehearsal), since: 4},
+		Verified:          {apply: ofGuest(noteVerification), since: 5},
+		ReplicaMismatch:   {apply: ofGuest(noteVerification), since: 5},
 		Together:          {apply: ofGuest(note), urgency: 14},
 		Apart:             {apply: ofGuest(note), urgency: 15},
 		Suspended:         {apply: ofGuest(noteSuspended)},

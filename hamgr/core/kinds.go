@@ -58,6 +58,10 @@ const (
 	RehearsalPassed Kind = "rehearsal-passed"
 	RehearsalFailed Kind = "rehearsal-failed"
 
+	// The result of comparing the replica's disks with the guest's.
+	Verified        Kind = "verified"
+	ReplicaMismatch Kind = "replica-mismatch"
+
 	Together Kind = "together"
 	Apart    Kind = "apart"
 
@@ -160,6 +164,8 @@ type Command struct {
 	Alarms string `json:"alarms,omitempty"` // of AlarmsTold: for State.Alarms
 
 	Report *Report `json:"report,omitempty"` // of HostReported, ReportOver
+
+	Verification *Verification `json:"verification,omitempty"` // of Verified, ReplicaMismatch
 
 	Spare *Spare `json:"spare,omitempty"` // SpareFound; GiveBack: the copy from which the guest did not boot; BootSpare: set if the former host has it
 

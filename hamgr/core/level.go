@@ -40,6 +40,9 @@ var Since = map[string]int{
 	"Protection.after": 4, "Protection.after_limit_ns": 4, "Options.after": 4, "Options.after_limit_ns": 4, "Request.after": 4, "Request.after_timeout_ms": 4, "Protection.ready_in": 4,
 	"Protection.prefer": 4, "Options.prefer": 4, "Request.prefer": 4, "Protection.home": 4, "Command.home": 4,
 	"Protection.rehearsed": 4, "Protection.rehearsal_failed": 4,
+	"Command.verification": 5, "Protection.verified": 5, "Protection.replica_mismatch": 5,
+	"Verification.time": 5, "Verification.backup": 5, "Verification.bytes": 5, "Verification.incomplete": 5,
+	"Verification.mismatched_blocks": 5, "Verification.repaired_blocks": 5,
 	"Command.renews": 4, "Node.problem": 4,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }

@@ -146,6 +146,9 @@ type Remarks struct {
 	Rehearsed       time.Time `json:"rehearsed,omitzero"`         // when its replica last passed a rehearsal
 	RehearsalFailed string    `json:"rehearsal_failed,omitempty"` // why the last one did not
 
+	Verified Verification `json:"verified,omitzero"`          // the last comparison of the replica's disks with the guest's
+	Mismatch string       `json:"replica_mismatch,omitempty"` // the last difference that one has found, until one is clean
+
 	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
 	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
 

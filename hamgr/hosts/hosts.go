@@ -67,6 +67,10 @@ type Agent interface {
 	ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (client.Octets, error)
 	// Rehearse begins a rehearsal of the host's replica of a guest, or says how far it is.
 	Rehearse(ctx context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error)
+	// Verify starts, follows or stops a verification of the replica of a guest that runs on the host.
+	Verify(ctx context.Context, name string, q client.VerifyRequest) (client.Verification, error)
+	// ReplicaChecksums returns checksums of the host's replica of a guest, one after another.
+	ReplicaChecksums(ctx context.Context, name string, q client.ChecksumRequest) (client.Octets, error)
 	// NoteConnections tells a host that may have to boot a guest which TCP connections the guest has.
 	NoteConnections(ctx context.Context, name string, list []client.Connection) error
 

@@ -65,6 +65,11 @@ func (r remote) ReadSnapshot(ctx context.Context, id string, q client.SnapshotRe
 	return r.Client.ReadSnapshot(ctx, "", id, q)
 }
 
+func (r remote) ReplicaChecksums(ctx context.Context, name string, q client.ChecksumRequest) (sums client.Octets, err error) {
+	err = r.Do(ctx, http.MethodPost, of(name, "/replica/checksums"), q, &sums)
+	return sums, err
+}
+
 func (r remote) NoteConnections(ctx context.Context, name string, list []client.Connection) error {
 	return r.Do(ctx, http.MethodPut, of(name, "/connections"), list, nil)
 }

@@ -32,6 +32,10 @@
 # What the first copy of a guest's memory may take of the network, in MiB/s. 400 is for 10 Gbit/s, 80 for 1 Gbit/s.
 #sync_mib_per_s: 400
 
+# How often hamgr compares each replica's disks with the guest's (0s: never), and how many MiB per second it reads.
+#verify_interval: 720h0m0s
+#verify_mib_per_s: 50
+
 # In mode buffer, a quarter of the longest time that an answer of a guest waits for its checkpoint. In mode checkpoint, the time
 # between two checkpoints.
 #epoch: 25ms

@@ -141,7 +141,7 @@ func (a *App) Root() *cobra.Command {
 	f.StringVarP(&a.format, "output", "o", "table", "table, wide (with all columns, as scripts get it) or json")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	help(c, a.Out)
-	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
+	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
 	if a.Elsewhere {
 		c.Long = aboutElsewhere + exitCodes
 		f.Lookup("url").Usage = "API of a host of the cluster, such as https://10.0.0.1:7400 (or $HAMGR_URL)"

@@ -56,7 +56,7 @@ func (a *App) name() string {
 }
 
 // ordered are the commands in a text that hamgr-client has, too.
-var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|start|failover|drain|undrain|mode|solo|scale|status|explain|trace|node|manager|event|events|alarm|check|tune|disks|dashboard|version)\b`)
+var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|verify|protect|unprotect|move|start|failover|drain|undrain|mode|solo|scale|status|explain|trace|node|manager|event|events|alarm|check|tune|disks|dashboard|version)\b`)
 
 // named has a text say how the commands in it are typed on this machine.
 func (a *App) named(text string) string {

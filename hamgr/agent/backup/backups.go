@@ -64,6 +64,7 @@ type Backups struct {
 	all       map[string]*standby
 	starting  map[string]*start    // standbys that are being started
 	snapshots map[string]*snapshot // by ID
+	views     map[string]*snapshot // of verifications
 
 	trial chan struct{} // one slot, taken by Try
 

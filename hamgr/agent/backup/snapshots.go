@@ -27,6 +27,7 @@ type snapshot struct {
 	hello wire.Hello
 	lease *time.Timer
 	own   *storage.Disks // of a guest that is off, which has no standby; else nil
+	view  *storage.View  // replaces Snapshot for a verification
 
 	reading sync.Mutex                // held during a request; guards under
 	under   map[int]*domain.OpenImage // the backing images of overlays, by disk
@@ -127,6 +128,9 @@ func (s *snapshot) close() {
 			image.Close()
 		}
 		s.under = nil
+		if s.view != nil {
+			s.view.Close()
+		}
 	}()
 }
 

@@ -47,6 +47,10 @@ type Config struct {
 	EncryptInput  bool          // copies of what is sent to guests travel encrypted, or not at all
 	QuietEpoch    time.Duration // between two checkpoints of a guest that sends nothing, at most
 	SyncBandwidth uint64        // of the first copy of one guest, bytes a second; 0: QEMU's own bound
+
+	VerifyInterval time.Duration // between automatic verifications of a replica; 0: there are none
+	VerifyRate     uint64        // of a verification, in bytes per second
+
 	// Lease is until when this host may emit what nothing holds, by a state that it has acted on
 	// and no newer one. nil: it never may.
 	Lease    func(known core.State) time.Time
@@ -66,6 +70,9 @@ type Node struct {
 
 	// Copies holds an entry for each guest whose first copy is under way from this host.
 	Copies chan struct{}
+
+	// Verifying is held during an automatic verification, so that only one at a time reads this host's disks.
+	Verifying sync.Mutex
 
 	// Reached has the URLs of probes that have answered this host.
 	Reached sync.Map

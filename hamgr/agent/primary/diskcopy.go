@@ -104,6 +104,8 @@ var errCopyStall = errors.New("the copy of the disks gets no further; is the bac
 // read has QEMU serve the disks to read, with what was written since a mark. each gets one after another, and send
 // for the parts that the backup is to have.
 func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reader, send func(offset, length uint64) error) error) error {
+	d.exporting.Lock()
+	defer d.exporting.Unlock()
 	s, began, sent := d.session, time.Now(), 0.0
 	stall := time.AfterFunc(mirrorStall, func() { s.end(errCopyStall) })
 	defer stall.Stop()
@@ -216,7 +218,7 @@ func (m *marks) next(d *disks, c *qmp.Client) {
 	defer d.queue.relax()
 	err := mirror.Unmark(ctx, c, func(name string) bool {
 		moment, ok := momentOf(name)
-		return ok && moment.Session == m.session && moment.Epoch >= m.last
+		return mirror.IsExported(name) || ok && moment.Session == m.session && moment.Epoch >= m.last
 	})
 	var epoch uint64
 	if err == nil {

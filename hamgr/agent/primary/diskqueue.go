@@ -26,17 +26,19 @@ const (
 // diskQueue has what a guest has written to its disks, by epoch, on its way to the backup. A write is
 // taken by one goroutine for each disk, and sent by one for all.
 type diskQueue struct {
-	ctx context.Context // of the session
-	end func(error)     // ends it
+	ctx     context.Context // of the session
+	end     func(error)     // ends it
+	session *session        // for other goroutines, from when the queue is serving
 
-	mu      sync.Mutex // guards what follows; never held while waiting
-	batches []batch    // the last is the open epoch's
-	queued  int        // bytes in them
-	sending uint64     // the epoch of what is being sent; 0: nothing is
-	urgent  int        // reasons: the guest is being stopped, or its disks are, and QEMU waits for each write before that
-	failed  error      // no write is taken any more
-	reading *piece     // of a disk, that is being read; nil: nothing is
-	tail    tail       // what the backup has not acknowledged
+	mu      sync.Mutex  // guards what follows; never held while waiting
+	batches []batch     // the last is the open epoch's
+	queued  int         // bytes in them
+	sending uint64      // the epoch of what is being sent; 0: nothing is
+	urgent  int         // reasons: the guest is being stopped, or its disks are, and QEMU waits for each write before that
+	failed  error       // no write is taken any more
+	reading *piece      // of a disk, that is being read; nil: nothing is
+	watch   *writeWatch // of a verification; may be nil
+	tail    tail        // what the backup has not acknowledged
 	changed chan struct{}
 	wrote   chan struct{} // gets one entry when the open epoch has a write
 	full    chan struct{} // gets one entry when the open epoch has epochMost
@@ -144,6 +146,7 @@ func (q *diskQueue) put(w wire.DiskWrite) error {
 		if p := q.reading; p != nil && p.has(w) {
 			p.newer = append(p.newer, w)
 		}
+		q.watch.note(w)
 		return w
 	})
 	if err != nil {

@@ -46,6 +46,8 @@ type disks struct {
 	serving atomic.Pointer[diskQueue] // queue, for other goroutines, while the backup gets each write
 	atExit  <-chan []image            // see watchExit
 	last    *lastWrites               // of the last session; nil: its QEMU has outlived it
+
+	exporting sync.Mutex // held while QEMU exports the disks: it has only one NBD server
 }
 
 // Ready copies the disks, or what the backup lacks of them. From its return on the backup gets each write.
@@ -92,6 +94,7 @@ func (d *disks) Ready(o core.Protection) error {
 	d.log.Info("the backup has the disks", "sent", copied, "all", rest == nil)
 	d.marks.begin(s.ctx)
 	d.atExit = d.watchExit()
+	d.queue.session = s
 	d.serving.Store(d.queue)
 	return nil
 }

@@ -11,6 +11,7 @@
 //
 //	machine.go      the guest's copy on this host, through libvirt
 //	snapshot.go     freezes it for a backup
+//	verify.go       compares its disks with the replica; verifydisk.go gives package verify access to them
 //	connections.go  its TCP connections, which are tickled after a boot
 //	degraded.go     what a protected guest lacks, for the cluster
 //
@@ -53,6 +54,7 @@ type Job struct {
 	machine  *machine
 	stream   *stream
 	freezer  freezer
+	verifier *verifier
 
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
@@ -67,6 +69,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.reporter = &reporter{of: g, silence: j.network.silence}
 	j.input = &inputCopies{guest: g, network: j.network}
 	j.disks = &disks{guest: g}
+	j.verifier = &verifier{guest: g, disks: j.disks}
 	j.degraded = &degradation{guest: g, report: j.reporter, network: j.network, input: j.input}
 	j.machine = &machine{guest: g, network: j.network, input: j.input}
 	j.stream = &stream{guest: g, report: j.reporter, machine: j.machine, network: j.network, input: j.input, disks: j.disks, degraded: j.degraded}
@@ -106,6 +109,7 @@ func (j *Job) Start(ctx context.Context) {
 			excused: j.excused, reset: func(ctx context.Context) error { return j.node.Libvirt.Reset(ctx, j.domain) },
 		}
 		observers.Go(func() { j.thawLeftovers(ctx) })
+		observers.Go(func() { j.verifier.schedule(ctx) })
 		observers.Go(func() { j.watchConnections(ctx, j.UUID) })
 		observers.Go(func() { prober.run(ctx) })
 		observers.Go(func() { j.clock.run(ctx) })

@@ -57,6 +57,8 @@ hamgr_kinds:
       kind: text
   sync_mib_per_s: number
   trace: text
+  verify_interval: time
+  verify_mib_per_s: number
 
 # What an inventory can set. Almost the same name is a typing error.
 hamgr_variables: [hamgr_package, hamgr_group, hamgr_node, hamgr_addr, hamgr_managers, hamgr_witness, hamgr_settings, hamgr_patience, hamgr_nodes,

@@ -1,0 +1,85 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// Checksums returns checksums of this host's replica of a guest, read from the device, for the guest's host to compare.
+// The error has the code CodeConflict while the replica is not ready for that yet.
+func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumRequest) (client.Octets, error) {
+	id := fmt.Sprintf("verify/%s/%d", name, q.Generation)
+	b.mu.Lock()
+	s := b.views[id]
+	b.mu.Unlock()
+	if q.End {
+		b.endView(id)
+		return nil, nil
+	}
+	if s == nil {
+		var err error
+		if s, err = b.openView(id, name, q.Generation); err != nil {
+			return nil, err
+		}
+	}
+	if q.Count > client.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks) {
+		return nil, client.Failure(client.CodeBadRequest, "", "ask for at most %d checksums of an existing disk", client.MaxSums)
+	}
+	s.lease.Reset(client.SnapshotLease)
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)
+	if err != nil {
+		return nil, err
+	}
+	sums, err := s.view.Sums(q.Disk, q.First, q.Count, under)
+	var data client.Octets
+	for _, sum := range sums {
+		data = append(data, sum[:]...)
+	}
+	return data, err
+}
+
+// openView opens the files of a verification. They are closed when it ends, or when it has not read for a while.
+func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error) {
+	standby := b.of(name)
+	if standby == nil || standby.hello.Generation != generation {
+		return nil, fmt.Errorf("%s has no replica of %s in generation %d", b.node.Name, name, generation)
+	}
+	view, err := standby.disks.View()
+	if errors.Is(err, storage.ErrMerging) {
+		return nil, client.Failure(client.CodeConflict, "try again later", "%s is still merging a resync", b.node.Name)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open the replica of %s: %w", name, err)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if other := b.views[id]; other != nil {
+		view.Close()
+		return other, nil
+	}
+	s := &snapshot{hello: standby.hello, view: view, under: map[int]*domain.OpenImage{}}
+	s.lease = time.AfterFunc(client.SnapshotLease, func() { b.endView(id) })
+	if b.views == nil {
+		b.views = map[string]*snapshot{}
+	}
+	b.views[id] = s
+	return s, nil
+}
+
+func (b *Backups) endView(id string) {
+	b.mu.Lock()
+	s := b.views[id]
+	delete(b.views, id)
+	b.mu.Unlock()
+	if s != nil {
+		s.close()
+	}
+}

@@ -1,0 +1,25 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+)
+
+// Verify starts, follows or stops a verification of the replica of a guest that runs on this host.
+func (a *Agent) Verify(ctx context.Context, name string, q client.VerifyRequest) (client.Verification, error) {
+	job := a.job(name)
+	if job == nil {
+		return client.Verification{}, client.Failure(client.CodeConflict, "try again when it is protected",
+			"%s is no longer replicated from %s", name, a.node.Name)
+	}
+	return job.Verify(ctx, q)
+}
+
+// ReplicaChecksums returns checksums of this host's replica of a guest.
+func (a *Agent) ReplicaChecksums(ctx context.Context, name string, q client.ChecksumRequest) (client.Octets, error) {
+	if err := a.up(ctx); err != nil {
+		return nil, err
+	}
+	return a.backups.Checksums(ctx, name, q)
+}

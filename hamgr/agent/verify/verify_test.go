@@ -1,0 +1,201 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const diskSize = (blocksPerStep+3)*BlockSize + 1536
+
+type write struct {
+	offset uint64
+	data   []byte
+}
+
+// model is a guest with a replica. A write reaches the guest's disk first, then replication, and then the replica. With a
+// source of random numbers, the guest writes and each stage advances at random between any two operations.
+type model struct {
+	random           *rand.Rand
+	hot              []uint64 // the blocks that the guest writes to
+	primary, replica []byte
+	inFlight, queued []write
+	written          map[uint64]bool
+	resent           int
+
+	dropsRepairs bool
+	fail         map[string]error // by the name of the method
+}
+
+func newModel() *model {
+	m := &model{primary: make([]byte, diskSize), written: map[uint64]bool{}}
+	for at := 0; at < diskSize; at += 3 * BlockSize {
+		m.primary[at] = 1
+	}
+	m.replica = bytes.Clone(m.primary)
+	return m
+}
+
+func (m *model) advance() {
+	if m.random == nil {
+		return
+	}
+	for range m.random.IntN(3) {
+		w := write{m.hot[m.random.IntN(len(m.hot))] * BlockSize, []byte{byte(m.random.Uint32()), byte(m.random.Uint32())}}
+		copy(m.primary[w.offset:], w.data)
+		m.inFlight = append(m.inFlight, w)
+	}
+	if m.random.IntN(8) == 0 {
+		m.receive()
+	}
+	if m.random.IntN(8) == 0 {
+		m.commit()
+	}
+}
+
+func (m *model) receive() {
+	for _, w := range m.inFlight {
+		m.written[w.offset/BlockSize] = true
+	}
+	m.queued, m.inFlight = append(m.queued, m.inFlight...), nil
+}
+
+func (m *model) commit() {
+	for _, w := range m.queued {
+		copy(m.replica[w.offset:], w.data)
+	}
+	m.queued = nil
+}
+
+func (m *model) Read(data []byte, offset uint64) error {
+	m.advance()
+	copy(data, m.primary[offset:])
+	return m.fail["Read"]
+}
+
+func (m *model) ReplicaSums(_ context.Context, first, count uint64) (sums []wire.Sum, err error) {
+	m.advance()
+	for block := range slices.Chunk(m.replica[first*BlockSize:min((first+count)*BlockSize, diskSize)], BlockSize) {
+		sums = append(sums, wire.SumOf(block))
+	}
+	return sums, m.fail["ReplicaSums"]
+}
+
+func (m *model) Watch(_, _ uint64) func(uint64) bool {
+	m.advance()
+	clear(m.written)
+	return func(block uint64) bool { return m.written[block] }
+}
+
+func (m *model) Commit(context.Context) error {
+	m.commit()
+	m.advance()
+	return m.fail["Commit"]
+}
+
+func (m *model) Drain(context.Context) error {
+	m.receive()
+	m.advance()
+	return m.fail["Drain"]
+}
+
+func (m *model) Resend(offset, length uint64) error {
+	m.resent++
+	if !m.dropsRepairs {
+		m.queued = append(m.queued, write{offset, bytes.Clone(m.primary[offset:][:length])})
+	}
+	return m.fail["Resend"]
+}
+
+// run returns the blocks that were reported, and checks that a successful run has covered the whole disk.
+func (m *model) run(t *testing.T) (reported []uint64, repaired int, err error) {
+	t.Helper()
+	var compared uint64
+	repaired, err = Run(t.Context(), m, diskSize, Observer{
+		Compared: func(bytes, _ uint64) error {
+			compared += bytes
+			return m.fail["Compared"]
+		},
+		Mismatched: func(blocks []uint64) error {
+			reported = append(reported, blocks...)
+			return nil
+		},
+	})
+	if err == nil && compared != diskSize {
+		t.Errorf("compared %d bytes, want %d", compared, diskSize)
+	}
+	return reported, repaired, err
+}
+
+// TestWhileTheGuestWrites checks that writes on their way never count as mismatches, that damage in other blocks always
+// does, and that all damage is gone afterwards, also in blocks that the guest writes to all the time.
+func TestWhileTheGuestWrites(t *testing.T) {
+	const last = diskSize / BlockSize
+	for seed := range uint64(100) {
+		m := newModel()
+		m.random, m.hot = rand.New(rand.NewPCG(seed, 0)), []uint64{2, 3, blocksPerStep}
+		damaged := [][]uint64{nil, {0, 4, last}, {2, 3}}[seed%3]
+		for _, block := range damaged {
+			m.replica[block*BlockSize+1000] ^= 4
+		}
+		reported, repaired, err := m.run(t)
+		if err != nil || repaired != len(reported) {
+			t.Fatalf("seed %d: repaired %d of %v, error %v; want all, and no error", seed, repaired, reported, err)
+		}
+		for block := range uint64(last + 1) {
+			got, want := slices.Contains(reported, block), slices.Contains(damaged, block)
+			mayBeBusy := want && slices.Contains(m.hot, block)
+			if got != want && !mayBeBusy {
+				t.Fatalf("seed %d: reported blocks %v, want %v", seed, reported, damaged)
+			}
+		}
+		m.receive()
+		m.commit()
+		if !bytes.Equal(m.primary, m.replica) {
+			t.Fatalf("seed %d: the replica still differs", seed)
+		}
+	}
+}
+
+func TestRepairThatDoesNotHold(t *testing.T) {
+	m := newModel()
+	m.replica[5*BlockSize] ^= 1
+	m.dropsRepairs = true
+	reported, repaired, err := m.run(t)
+	if !errors.Is(err, ErrNotRepaired) || repaired != 0 || !slices.Equal(reported, []uint64{5}) {
+		t.Errorf("got blocks %v, %d repaired, error %v; want block 5, none repaired, ErrNotRepaired", reported, repaired, err)
+	}
+}
+
+// TestFailureIsNoAnswer checks that a failed operation ends the run. In particular, a guest's disk that cannot be read
+// must not overwrite the replica.
+func TestFailureIsNoAnswer(t *testing.T) {
+	for _, c := range []struct {
+		method  string
+		err     error
+		resends int
+	}{
+		{"Read", syscall.EIO, 0},
+		{"ReplicaSums", syscall.EHOSTUNREACH, 0},
+		{"Commit", context.DeadlineExceeded, 0},
+		{"Drain", context.Canceled, 0},
+		{"Resend", syscall.ENOSPC, 1},
+		{"Compared", context.Canceled, 1},
+	} {
+		t.Run(c.method, func(t *testing.T) {
+			m := newModel()
+			m.replica[0] ^= 1
+			m.fail = map[string]error{c.method: c.err}
+			reported, _, err := m.run(t)
+			if !errors.Is(err, c.err) || m.resent != c.resends || len(reported) != c.resends {
+				t.Errorf("got error %v, %d resends, blocks %v; want %v and %d of each", err, m.resent, reported, c.err, c.resends)
+			}
+		})
+	}
+}

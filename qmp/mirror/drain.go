@@ -1,0 +1,16 @@
+package mirror
+
+import (
+	"context"
+
+	"github.com/hamgr/hamgr/qmp"
+)
+
+// Drain returns when every disk request that the guest has started is complete, including its mirrored write. QEMU waits
+// for that at the start of any transaction, even an empty one.
+func Drain(ctx context.Context, c *qmp.Client) error {
+	return c.Execute(ctx, "transaction", map[string]any{"actions": []action{}}, nil)
+}
+
+// IsExported reports whether a mark is the bitmap that ReadChanges serves. QEMU refuses to remove it while it does.
+func IsExported(mark string) bool { return mark == changes }

@@ -1,0 +1,153 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// directAlignment is what O_DIRECT requires of offsets, lengths and buffers on any common device, in bytes.
+const directAlignment = 4096
+
+// unreadable is the checksum of a block that the device cannot read. In practice no data has this checksum, so the block
+// differs from the guest's and is written again.
+var unreadable = wire.Sum{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+
+// View reads a replica's disks from their device, bypassing the page cache. Unlike a Snapshot, it shows later commits, so
+// a block that is being committed may read as a mixture of old and new data. It is safe for concurrent use.
+type View struct {
+	of *Disks
+
+	mu     sync.Mutex // guards what follows
+	files  []*os.File
+	buffer []byte // one block, aligned to a page; nil after Close
+}
+
+// View opens a view of the disks. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
+func (d *Disks) View() (*View, error) {
+	if err := d.viewable(); err != nil {
+		return nil, err
+	}
+	buffer, err := unix.Mmap(-1, 0, Block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return nil, fmt.Errorf("allocate a buffer for direct reads: %w", err)
+	}
+	v := &View{of: d, buffer: buffer}
+	for i := range d.disks {
+		f, err := os.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
+		if errors.Is(err, unix.EINVAL) { // The file system has no direct I/O, such as tmpfs before Linux 6.6.
+			f, err = os.Open(d.Path(i))
+		}
+		if err != nil {
+			v.Close()
+			return nil, err
+		}
+		v.files = append(v.files, f)
+	}
+	return v, nil
+}
+
+// viewable returns an error unless the files contain the last commit.
+func (d *Disks) viewable() error {
+	if _, err := d.Committed(); err != nil {
+		return err
+	}
+	if merged, _ := d.Merged(); !merged { // Committed has returned the same error.
+		return ErrMerging
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ended {
+		return ErrReplicaEnded
+	}
+	return nil
+}
+
+// Sums returns the checksums of consecutive blocks of a disk. For an overlay, under is its backing image.
+func (v *View) Sums(disk int, first, count uint64, under io.ReaderAt) ([]wire.Sum, error) {
+	if disk < 0 || disk >= len(v.of.disks) {
+		return nil, fmt.Errorf("the replica has no disk %d", disk)
+	}
+	d := v.of.disks[disk]
+	if total := divideUp(d.Size, Block); first > total || count > total-first {
+		return nil, fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", count, first, d.Target)
+	}
+	if err := v.of.viewable(); err != nil {
+		return nil, err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.buffer == nil {
+		return nil, os.ErrClosed
+	}
+	sums := make([]wire.Sum, 0, count)
+	for block := first; block < first+count; block++ {
+		data, has, err := v.readBlock(disk, block)
+		if errors.Is(err, unix.EIO) {
+			sums = append(sums, unreadable)
+			continue
+		}
+		if err == nil && d.Backing != nil {
+			err = fillIn(data, has, under, int64(block*Block))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
+		}
+		sums = append(sums, wire.SumOf(data))
+	}
+	return sums, nil
+}
+
+// readBlock returns a block in v.buffer. For an overlay it also reports which sectors the overlay contains.
+func (v *View) readBlock(disk int, block uint64) (data []byte, has sectors, err error) {
+	d, at := v.of.disks[disk], block*Block
+	length := min(Block, d.Size-at)
+	if d.Backing != nil {
+		l := layoutOf(d.Size)
+		entries, err := v.read(disk, l.l2*cluster+block*uint64(len(has))*tableEntry, divideUp(length, cluster)*tableEntry)
+		if err != nil {
+			return nil, has, err
+		}
+		has = sectorsIn(entries)
+		at += l.data * cluster
+	}
+	data, err = v.read(disk, at, length)
+	return data, has, err
+}
+
+// read returns a part of a file in v.buffer. What lies beyond the end of the file reads as zeroes.
+func (v *View) read(disk int, at, length uint64) ([]byte, error) {
+	skip := at % directAlignment
+	aligned := v.buffer[:divideUp(skip+length, directAlignment)*directAlignment]
+	for {
+		// ReadAt would follow a short read at the end of the file with a second one, which is not aligned.
+		n, err := unix.Pread(int(v.files[disk].Fd()), aligned, int64(at-skip))
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		clear(aligned[n:])
+		return aligned[skip:][:length], nil
+	}
+}
+
+// Close ends the view. It waits for a read that is in progress.
+func (v *View) Close() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, f := range v.files {
+		f.Close()
+	}
+	if v.buffer != nil {
+		_ = unix.Munmap(v.buffer) // It fails only for memory that Mmap has not returned.
+	}
+	v.files, v.buffer = nil, nil
+}

@@ -1,0 +1,77 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// TestViewFollowsCommits checks that a view has the checksums of the last commit, for raw disks and for overlays.
+func TestViewFollowsCommits(t *testing.T) {
+	const size = 3*Block + 5*sector
+	rapid.Check(t, func(r *rapid.T) {
+		disk, now := wire.Disk{Target: "vda", Size: size}, make([]byte, size)
+		if rapid.Bool().Draw(r, "overlay") {
+			disk.Backing, now = &wire.Image{File: "/srv/vda.img", Format: "raw"}, bytes.Repeat([]byte{9}, size)
+		}
+		under := bytes.NewReader(bytes.Clone(now))
+		d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{disk})
+		check.Must(t, err)
+		defer d.Discard()
+		c := committer{Disks: d}
+		c.commit(t, wire.DiskWrite{})
+		v, err := d.View()
+		check.Must(t, err)
+		defer v.Close()
+		for range rapid.IntRange(1, 4).Draw(r, "epochs") {
+			at := rapid.IntRange(0, size/sector-1).Draw(r, "sector") * sector
+			length := rapid.IntRange(1, (size-at)/sector).Draw(r, "sectors") * sector
+			w := data(0, uint64(at), rapid.ByteRange(0, 3).Draw(r, "value"), length)
+			copy(now[at:], w.Data)
+			c.commit(t, w)
+			var want []wire.Sum
+			for block := range slices.Chunk(now, Block) {
+				want = append(want, wire.SumOf(block))
+			}
+			if got, err := v.Sums(0, 0, 4, under); err != nil || !slices.Equal(got, want) {
+				r.Fatalf("got checksums %x and error %v, want %x", got, err, want)
+			}
+		}
+	})
+}
+
+func TestViewErrors(t *testing.T) {
+	d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{{Target: "vda", Size: 2 * Block}})
+	check.Must(t, err)
+	defer d.Discard()
+	if _, err := d.View(); !errors.Is(err, ErrEmpty) {
+		t.Errorf("before the first commit: got %v, want ErrEmpty", err)
+	}
+	(&committer{Disks: d}).commit(t, data(0, 0, 1, sector))
+	v, err := d.View()
+	check.Must(t, err)
+	for _, q := range []struct {
+		disk         int
+		first, count uint64
+	}{{1, 0, 1}, {-1, 0, 1}, {0, 1, 2}, {0, 3, 0}, {0, 1, 1<<64 - 1}} {
+		if _, err := v.Sums(q.disk, q.first, q.count, nil); err == nil {
+			t.Errorf("request %+v: got no error, want one", q)
+		}
+	}
+	v.Close()
+	if _, err := v.Sums(0, 0, 1, nil); !errors.Is(err, os.ErrClosed) {
+		t.Errorf("after Close: got %v, want ErrClosed", err)
+	}
+	check.Must(t, d.Freeze(0))
+	if _, err := v.Sums(0, 0, 1, nil); !errors.Is(err, ErrReplicaEnded) {
+		t.Errorf("after a failover: got %v, want ErrReplicaEnded", err)
+	}
+}
