@@ -28,13 +28,16 @@ func (a *app) setAddress() *cobra.Command {
 	var l member.Local
 	var token string
 	c := &cobra.Command{
-		Use: "set-address [address]", Short: "Give this host another address in the cluster", Args: cobra.MaximumNArgs(1),
-		Long: `Give this host another address in the cluster, after it was moved to another network or renumbered. Its guests keep running. hamgr gets a new
-certificate and is restarted. Without an address, it takes the one that the host has now where it had the old one.
+		Use: "set-address [address]", Short: "Change this host's address in the cluster", Args: cobra.MaximumNArgs(1),
+		Long: `Change this host's address in the cluster, after it was renumbered or moved to another network. hamgr obtains
+a new certificate and restarts. The guests keep running.
 
-If all hosts have new addresses, run this on one after the other: until then hamgr keeps the old addresses for itself.
+If you omit the address, hamgr uses the current address of the interface that had the old one.
 
-A host that is no manager needs a token: run hamgr token create on a manager, with the name of this host.`,
+If all hosts were renumbered, run the command on one host at a time. Until then, hamgr keeps the old addresses working
+for its own traffic.
+
+A host that is not a manager needs --token. To get a token, run hamgr token create with this host's name on a manager.`,
 		Example: "  hamgr node set-address\n  hamgr node set-address 192.168.7.1\n  hamgr node set-address --token 10.0.0.1:7400/h4/3b7c.../WX5T...",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
@@ -42,26 +45,28 @@ A host that is no manager needs a token: run hamgr token create on a manager, wi
 				return err
 			}
 			if at := cfg.Place("addr"); at != "" {
-				return api.Failure(api.CodeConflict, "remove it there, and repeat this: the host knows its address from its cluster", "%saddr is set", at)
+				return api.Failure(api.CodeConflict, "remove addr from the configuration file and try again",
+					"%saddr overrides the address stored by the cluster", at)
 			}
 			old := cfg.Addr
 			others := serve.OtherAddresses(cfg)
 			switch cfg.Addr = cmp.Or(strings.Join(args, ""), others); {
 			case cfg.Addr == "" || cfg.Addr == old:
-				return api.Failure(api.CodeBadRequest, "name the new one: hamgr node set-address 10.0.0.1", "this host has no other address than %s there", old)
+				return api.Failure(api.CodeBadRequest, specifyAddress, "found no address other than %s on this host's interface", old)
 			case len(args) == 0 && strings.Contains(others, ","):
-				return api.Failure(api.CodeBadRequest, "name one: hamgr node set-address 10.0.0.1", "this host has several addresses: %s", others)
+				return api.Failure(api.CodeBadRequest, specifyAddress, "this host has several addresses: %s", others)
 			}
 			addr, err := netip.ParseAddr(cfg.Addr)
 			if err == nil {
 				err = transport.Usable(addr)
 			}
 			if err != nil || addr.IsUnspecified() {
-				return api.Failure(api.CodeBadRequest, "name an address of this host: hamgr node set-address 10.0.0.1", "%s cannot be used here: %v", cfg.Addr, err)
+				return api.Failure(api.CodeBadRequest, specifyAddress, "%s is not a usable address of this host: %v", cfg.Addr, err)
 			}
 			if token == "" {
 				if err := awaitKept(cmd.Context(), old); err != nil {
-					return api.Failure(api.CodeUnreachable, elsewhere(cfg.Node), "hamgr does not run here, or cannot keep the old address %s: %v", old, err)
+					return api.Failure(api.CodeUnreachable, elsewhere(cfg.Node),
+						"the local daemon is not running or could not keep the old address %s: %v", old, err)
 				}
 				t, err := identity.Invite(cfg.Identity, net.JoinHostPort(old, fmt.Sprint(cfg.Port)), cfg.Node, time.Minute)
 				if err != nil {
@@ -71,7 +76,7 @@ A host that is no manager needs a token: run hamgr token create on a manager, wi
 			}
 			t, err := identity.ParseToken(token)
 			if err == nil && t.Node != cfg.Node {
-				err = fmt.Errorf("the token is for %s, and this host is %s", t.Node, cfg.Node)
+				err = fmt.Errorf("the token is for %s, but this host is %s", t.Node, cfg.Node)
 			}
 			if err != nil {
 				return api.Failure(api.CodeBadRequest, "", "%v", err)
@@ -90,22 +95,26 @@ A host that is no manager needs a token: run hamgr token create on a manager, wi
 				return api.Failure(api.CodeUnreachable, elsewhere(cfg.Node), "%v", err)
 			}
 			if text, err := exec.CommandContext(cmd.Context(), "systemctl", "restart", "hamgr").CombinedOutput(); err != nil {
-				return api.Failure(api.CodeFailed, "restart it", "%s has its new address, which counts once hamgr is restarted: %s", cfg.Node, text)
+				return api.Failure(api.CodeFailed, "restart hamgr to start using the new address",
+					"the address of %s was changed, but hamgr could not be restarted: %s", cfg.Node, text)
 			}
 			return a.Print(map[string]string{"node": cfg.Node, "addr": addr.String()}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s has the address %s in the cluster\n", cfg.Node, addr)
+				fmt.Fprintf(w, "%s now uses the address %s\n", cfg.Node, addr)
 			})
 		},
 	}
 	c.Flags().StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
-	c.Flags().StringVar(&l.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
-	c.Flags().StringVar(&token, "token", "", "from hamgr token create; a manager needs none")
+	c.Flags().StringVar(&l.Identity, "identity", "",
+		"directory with this node's certificate and key (default /var/lib/hamgr/identity)")
+	c.Flags().StringVar(&token, "token", "", "token from hamgr token create (not needed on a manager)")
 	return c
 }
 
+const specifyAddress = "specify the new address, such as hamgr node set-address 10.0.0.1"
+
 // elsewhere is what helps a host that cannot invite itself.
 func elsewhere(node string) string {
-	return "run hamgr token create " + node + " on another manager, and this with --token and what that prints"
+	return "run hamgr token create " + node + " on another manager, and pass the token with --token"
 }
 
 // keptLimit is for how long this host's hamgr may take to keep an address that the host has lost a moment ago.

@@ -27,17 +27,20 @@ func (a *app) chaos() *cobra.Command {
 	var yes bool
 	var file string
 	c := &cobra.Command{
-		Use: "chaos <guest>...", GroupID: "Cluster", Short: "Test failover: make hosts fail, and count what clients lose", Args: cobra.MinimumNArgs(1),
-		Long: `Let the hosts of protected guests fail on purpose, one after another, while a client asks the guests' services all the time
-and counts what it loses. Without --yes nothing is done: the command says what it would do, and what it leaves out.
+		Use: "chaos <guest>...", GroupID: "Cluster", Short: "Test failover by injecting host failures", Args: cobra.MinimumNArgs(1),
+		Long: `Inject failures into the hosts of protected guests, one at a time, while a client continuously sends requests
+to the guests and records lost requests and connections. Without --yes, the command only shows its plan.
 
-Only the guests that are named may feel it. What a whole host feels is done only where nothing of another guest is, protected or not.
-The next failure waits until all is well. Each host undoes by itself what was done to it, also when this command ends in the middle.
-Run it as root on a host that has a way into the guests' network.`,
+Only the guests that you name are put at risk. Failures that affect a whole host are skipped if the host has any other
+guest or replica. hamgr waits for the cluster to become healthy before each failure. Each host reverts its injected
+failure automatically, even if this command is interrupted.
+
+Run the command as root on a cluster host that can reach the guests' network.`,
 		Example: "  hamgr chaos web1\n  hamgr chaos web1 --yes --for 10m\n  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432", ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if url := cmd.Flag("url").Value.String(); url != "" {
-				return api.Failure(api.CodeBadRequest, "run it on a host of the cluster, without --url and $HAMGR_URL", "%s is another host: this one might fail under the command", url)
+				return api.Failure(api.CodeBadRequest, "run it on a host of the cluster, without --url and $HAMGR_URL",
+					"chaos testing cannot be run through the remote host %s", url)
 			}
 			s, err := a.Client().Status(cmd.Context())
 			if err != nil {
@@ -62,9 +65,9 @@ Run it as root on a host that has a way into the guests' network.`,
 				}
 				return a.Print(plan, func(w io.Writer) {
 					plan.Write(w, o)
-					fmt.Fprint(w, "\nNothing was done. --yes does it")
+					fmt.Fprint(w, "\nThis was a dry run. To run the test, add --yes")
 					if findable(o) != nil {
-						fmt.Fprint(w, ", with --probe and the address of the guest's service")
+						fmt.Fprint(w, " and --probe with the address of the guest's service")
 					}
 					fmt.Fprintln(w, ".")
 				})
@@ -75,7 +78,7 @@ Run it as root on a host that has a way into the guests' network.`,
 			var page *os.File
 			if file != "" { // a place where nothing can be written is told before anything fails
 				if page, err = os.Create(file); err != nil {
-					return api.Failure(api.CodeBadRequest, "give another --report", "%v", err)
+					return api.Failure(api.CodeBadRequest, "", "cannot write the report: %v", err)
 				}
 				defer page.Close()
 			}
@@ -91,23 +94,28 @@ Run it as root on a host that has a way into the guests' network.`,
 				return err
 			}
 			if !report.OK() {
-				return api.Failure(api.CodeFailed, "hamgr trace and hamgr events say more", "clients have lost something, or not all is well")
+				return api.Failure(api.CodeFailed, "run hamgr trace and hamgr events for details",
+					"the test failed: clients saw losses, or the cluster did not recover")
 			}
 			return nil
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&yes, "yes", false, "do it")
-	f.DurationVar(&o.For, "for", 10*time.Minute, "after that no other failure begins")
-	f.DurationVar(&o.Patience, "timeout", 10*time.Minute, "how long to wait after a failure until all is well again")
+	f.BoolVar(&yes, "yes", false, "inject the failures")
+	f.Bool("dry-run", false, "show the plan without injecting failures (the default without --yes)")
+	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
+	f.DurationVar(&o.For, "for", 10*time.Minute, "how long to keep injecting failures")
+	f.DurationVar(&o.Patience, "timeout", 10*time.Minute, "how long to wait for recovery after each failure")
 	command.Older(c, "patience", "timeout")
-	f.StringArrayVar(&probes, "probe", nil, "where a client finds the guest: http://10.0.0.5/ or tcp://10.0.0.5:5432, and not SSH, which shuts such clients out; with several guests web1=http://10.0.0.5/\n(default: the probe of its protection)")
-	f.StringVar(&file, "report", "", "also write the report as a page to this file, such as chaos.html")
-	f.StringVar(&o.Power, "power", "", "hosts lose their power, too: they boot at once by themselves, or by a command, as --power='my-pdu cycle {}'")
+	f.StringArrayVar(&probes, "probe", nil, "service to test, such as http://10.0.0.5/ or tcp://10.0.0.5:5432; "+
+		"with several guests, use web1=URL; avoid SSH, which blocks such clients (default: the guest's health probe)")
+	f.StringVar(&file, "report", "", "also write an HTML report to this file")
+	f.StringVar(&o.Power, "power", "",
+		"include power failures: reset hosts immediately, or run a command such as --power='my-pdu cycle {}'")
 	f.Lookup("power").NoOptDefVal = chaos.Sysrq
-	f.StringSliceVar(&o.Only, "only", nil, "only these failures, with commas: "+strings.Join(chaos.Names(), ", "))
+	f.StringSliceVar(&o.Only, "only", nil, "comma-separated failures to inject: "+strings.Join(chaos.Names(), ", "))
 	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(chaos.Names(), cobra.ShellCompDirectiveNoFileComp))
-	f.Uint64Var(&o.Seed, "seed", 0, "for the same order again (default: another each time)")
+	f.Uint64Var(&o.Seed, "seed", 0, "random seed, to repeat a sequence of failures (default: random)")
 	return c
 }
 
@@ -126,7 +134,8 @@ func probesOf(s client.Status, guests, given []string) (map[string]string, error
 		if _, known := probes[name]; !ok || !known {
 			name, url = guests[0], text
 			if len(guests) > 1 {
-				return nil, api.Failure(api.CodeBadRequest, "--probe "+guests[0]+"=http://10.0.0.5/", "--probe %s does not say which guest it is for", text)
+				return nil, api.Failure(api.CodeBadRequest, "use the form --probe "+guests[0]+"=http://10.0.0.5/",
+					"--probe %s does not name a guest", text)
 			}
 		}
 		probes[name] = url
@@ -138,7 +147,8 @@ func probesOf(s client.Status, guests, given []string) (map[string]string, error
 func findable(o chaos.Options) error {
 	for _, name := range o.Guests {
 		if o.Probes[name] == "" {
-			return api.Failure(api.CodeBadRequest, "give --probe http://10.0.0.5/ or tcp://10.0.0.5:5432, the address of its service", "it is not known where clients find %s", name)
+			return api.Failure(api.CodeBadRequest, "add --probe http://10.0.0.5/ or --probe tcp://10.0.0.5:5432",
+				"no service address is known for %s", name)
 		}
 	}
 	return nil

@@ -103,7 +103,7 @@ func TestAddressIsFinal(t *testing.T) {
 // TestChaosCommand: without --yes nothing is ordered, and what is missing is told before anything fails.
 func TestChaosCommand(t *testing.T) {
 	n := newNode(t)
-	n.Want(t, 2, "", "this one might fail under the command", "chaos", "web1")
+	n.Want(t, 2, "", "cannot be run through the remote host", "chaos", "web1")
 	socket := filepath.Join(t.TempDir(), "hamgr.sock")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -132,14 +132,14 @@ func TestChaosCommand(t *testing.T) {
 		args []string
 	}{
 		{3, "web9 is not protected", []string{"web9"}},
-		{2, "it is not known where clients find web1", []string{"web1", "--yes"}},
-		{0, "with --probe and the address", []string{"web1"}},
-		{2, "does not say which guest it is for", []string{"web1", "db1", "--probe", "tcp://127.0.0.1:1"}},
+		{2, "no service address is known for web1", []string{"web1", "--yes"}},
+		{0, "and --probe with the address", []string{"web1"}},
+		{2, "does not name a guest", []string{"web1", "db1", "--probe", "tcp://127.0.0.1:1"}},
 		{2, `there is no failure "nonsense"`, []string{"db1", "--only", "nonsense"}},
 		{2, "hosts keep their power", []string{"db1", "--only", "power-cut"}},
 		{2, "more than nothing", []string{"db1", "--yes", "--for", "0s"}},
 		{0, "others would feel it: web1", []string{"db1"}},
-		{0, "Nothing was done. --yes does it.", []string{"web1", "db1", "--probe", "web1=tcp://127.0.0.1:1"}},
+		{0, "To run the test, add --yes.", []string{"web1", "db1", "--probe", "web1=tcp://127.0.0.1:1"}},
 		{2, "no such file", []string{"db1", "--yes", "--report", "/nonsense/report.html"}},
 		{1, "db1 does not answer at http://127.0.0.1:1/", []string{"db1", "--yes"}},
 	} {

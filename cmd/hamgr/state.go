@@ -20,19 +20,18 @@ import (
 )
 
 func (a *app) state() *cobra.Command {
-	return command.Group(&cobra.Command{Use: "state", GroupID: "Cluster", Short: "Save the agreed state of the cluster, and restore it"}, a.saveState(), a.restoreState())
+	return command.Group(&cobra.Command{Use: "state", GroupID: "Cluster", Short: "Save and restore the cluster state"}, a.saveState(), a.restoreState())
 }
 
 func (a *app) saveState() *cobra.Command {
 	var dir, path string
 	c := &cobra.Command{
-		Use: "save <file>", Short: "Save the agreed state", Args: cobra.ExactArgs(1),
-		Long: `Save what the cluster has agreed on, as it is at this moment, in a file that only its owner
-may read: it has the definitions of guests that are restarted when they are lost, with
-their secrets. The file - is the standard output.
+		Use: "save <file>", Short: "Save the cluster state to a file", Args: cobra.ExactArgs(1),
+		Long: `Save the current cluster state to a file, or to standard output if the file is "-". Only the owner can read
+the file, because it contains guest definitions, including their secrets.
 
-With --data it comes from the directory of a hamgr that is stopped: when most managers are
-lost, the last one has no quorum, but knows what must be restored.`,
+If the cluster has lost its quorum permanently, stop hamgr on a remaining manager and use --data to read the state
+directly from its data directory.`,
 		Example: "  hamgr state save /var/backups/hamgr.json\n  hamgr state save - | gpg -e -r ops > hamgr.json.gpg\n  hamgr state save --data /var/lib/hamgr hamgr.json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			get := a.agreed
@@ -56,12 +55,13 @@ lost, the last one has no quorum, but knows what must be restored.`,
 			}
 			said := map[string]any{"file": args[0], "cluster": s.Cluster, "index": s.Index, "protections": len(s.State.Protections)}
 			return a.Print(said, func(w io.Writer) {
-				fmt.Fprintf(w, "%s has the state of %s at index %d, with %d protections\n", args[0], s.Cluster, s.Index, len(s.State.Protections))
+				fmt.Fprintf(w, "Saved the state of cluster %s to %s (index %d, protected guests: %d)\n",
+					s.Cluster, args[0], s.Index, len(s.State.Protections))
 			})
 		},
 	}
-	c.Flags().StringVar(&dir, "data", "", "data directory of the hamgr that is stopped on this host, instead of asking one that runs")
-	c.Flags().StringVar(&path, "config", config.DefaultPath, "its configuration file, with --data")
+	c.Flags().StringVar(&dir, "data", "", "read the state from the data directory of a stopped daemon")
+	c.Flags().StringVar(&path, "config", config.DefaultPath, "configuration file, used with --data")
 	return c
 }
 
@@ -73,7 +73,7 @@ func (a *app) agreed(ctx context.Context) (saved.State, error) {
 	}
 	s, err := saved.Decode(data)
 	if err != nil {
-		return s, api.Failure(api.CodeFailed, "is that hamgr, and of the same version?", "the answer is %v", err)
+		return s, api.Failure(api.CodeFailed, "check that the daemon has the same version", "the response is %v", err)
 	}
 	return s, nil
 }
@@ -91,13 +91,16 @@ func stoppedState(dir, path string) (saved.State, error) {
 func (a *app) restoreState() *cobra.Command {
 	var q api.RestoreRequest
 	c := &cobra.Command{
-		Use: "restore <file>", Short: "Restore protections from a saved state", Args: cobra.ExactArgs(1),
-		Long: `Restore protections from a saved state, when the disks of the managers are lost. Stop hamgr on
-all nodes, remove data_dir/raft there, start it again: guests run on meanwhile, and what
-was protected waits with its output. Then restore; the file may be old. It says what was to be
-protected; where each guest is now, the hosts say. A guest comes back if it runs and no
-other host can have been given it since; any other is left as it is and named.
-A node that is gone for good has to be named. The file - is the standard input.`,
+		Use: "restore <file>", Short: "Restore protection policies from a saved state", Args: cobra.ExactArgs(1),
+		Long: `Restore the protection policies from a file written by hamgr state save, or from standard input if the file
+is "-". Use this when the managers' disks have been lost.
+
+First stop hamgr on all nodes, remove data_dir/raft on each, and start hamgr again. The guests keep running meanwhile,
+but the outgoing packets of protected guests are held. Then run this command. List any permanently lost nodes with
+--without.
+
+The file does not have to be recent, because hamgr asks the hosts where each guest is now. A guest is protected again if
+it is running and cannot have been failed over to another host. All other guests are reported and left untouched.`,
 		Example: "  hamgr state restore /var/backups/hamgr.json\n  hamgr state restore hamgr.json --without h3",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if q.File, err = readState(cmd.InOrStdin(), args[0]); err != nil {
@@ -113,7 +116,8 @@ A node that is gone for good has to be named. The file - is the standard input.`
 			return notRestored(r)
 		},
 	}
-	c.Flags().StringSliceVar(&q.Without, "without", nil, "nodes that are gone for good, with commas; guests that ran there are not restored, those that had a backup there are")
+	c.Flags().StringSliceVar(&q.Without, "without", nil,
+		"comma-separated nodes that are permanently lost; guests that were running on them are not restored")
 	_ = c.RegisterFlagCompletionFunc("without", a.CompleteNodes)
 	return c
 }
@@ -134,20 +138,20 @@ func readState(stdin io.Reader, path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if _, err := saved.Decode(data); err != nil {
-		return nil, api.Failure(api.CodeRefused, "take another file of hamgr state save", "%s is %v", path, err)
+		return nil, api.Failure(api.CodeRefused, "use a file written by hamgr state save", "%s is %v", path, err)
 	}
 	return data, nil
 }
 
 func restored(w io.Writer, r api.RestoreResult) {
 	for _, p := range r.Restored {
-		fmt.Fprintf(w, "%s is on %s, and gets a backup next\n", p.Domain, p.Primary)
+		fmt.Fprintf(w, "%s is on %s and will be protected again\n", p.Domain, p.Primary)
 	}
 	for _, l := range r.Left {
-		fmt.Fprintf(w, "%s is not restored: %s\n", l.Domain, l.Why)
+		fmt.Fprintf(w, "%s was not restored: %s\n", l.Domain, l.Why)
 	}
 	for _, n := range r.Drained {
-		fmt.Fprintf(w, "%s was drained when this was saved, and is used now; hamgr drain %s empties it\n", n, n)
+		fmt.Fprintf(w, "%s was drained but is now in service; run hamgr drain %s to drain it again\n", n, n)
 	}
 }
 
@@ -159,6 +163,7 @@ func notRestored(r api.RestoreResult) error {
 	for _, l := range r.Left {
 		names = append(names, l.Domain)
 	}
-	return api.Failure(api.CodeFailed, "see to the copies of each, and hamgr protect it", "%d of %d guests were not restored: %s",
+	return api.Failure(api.CodeFailed, "make sure that each guest runs on only one host, then run hamgr protect",
+		"%d of %d guests were not restored: %s",
 		len(names), len(names)+len(r.Restored), strings.Join(names, ", "))
 }

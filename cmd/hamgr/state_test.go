@@ -34,7 +34,7 @@ func TestStateSave(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/state"] = []any{json.RawMessage(stateFile(t))}
 	path := filepath.Join(t.TempDir(), "state.json")
-	n.Want(t, 0, path+" has the state of hamgr at index 7, with 1 protections\n", "", "state", "save", path)
+	n.Want(t, 0, "cluster hamgr to "+path+" (index 7, protected guests: 1)\n", "", "state", "save", path)
 	st, err := os.Stat(path)
 	if err != nil || st.Mode().Perm() != 0o600 {
 		t.Fatalf("%v, %v", st, err)
@@ -48,13 +48,13 @@ func TestStateSave(t *testing.T) {
 	}
 	n.Want(t, 1, "", "not a directory", "state", "save", filepath.Join(path, "x"))
 	n.Answers["GET /v1/state"] = []any{map[string]any{}}
-	n.Want(t, 1, "", "the answer is not a saved state", "state", "save", path)
+	n.Want(t, 1, "", "the response is not a saved state", "state", "save", path)
 	if data, _ := os.ReadFile(path); !bytes.Equal(data, stateFile(t)) {
 		t.Errorf("a failure has changed the file: %s", data)
 	}
 	n.Answers["GET /v1/state"] = []any{api.Failure(api.CodeUnreachable, "wait", "nobody leads")}
 	n.Want(t, 5, "", "nobody leads\n  wait\n", "state", "save", path)
-	n.Want(t, 2, "", "accepts 1 arg", "state", "save")
+	n.Want(t, 2, "", "missing argument", "state", "save")
 }
 
 func TestStateRestore(t *testing.T) {
@@ -67,11 +67,11 @@ func TestStateRestore(t *testing.T) {
 	some := all
 	some.Left = []api.LeftGuest{{Domain: "web2", Why: "it runs on no host"}}
 	n.Answers["POST /v1/state/restore"] = []any{all, some}
-	n.Want(t, 0, "web1 is on h1, and gets a backup next\n", "", "state", "restore", path, "--without", "h3,h4")
+	n.Want(t, 0, "web1 is on h1 and will be protected again\n", "", "state", "restore", path, "--without", "h3,h4")
 	if asked := n.Asked[0]; !strings.Contains(asked, `"hamgr_state":1`) || !strings.HasSuffix(asked, `"without":["h3","h4"]}`) {
 		t.Errorf("asked %s", asked)
 	}
-	n.Want(t, 1, "web2 is not restored: it runs on no host\n", "1 of 2 guests were not restored: web2\n  see to the copies", "state", "restore", path)
+	n.Want(t, 1, "web2 was not restored: it runs on no host\n", "1 of 2 guests were not restored: web2\n  make sure that each", "state", "restore", path)
 	n.Answers["POST /v1/state/restore"] = []any{api.Failure(api.CodeConflict, "", "this cluster protects web1 already")}
 	n.Want(t, 4, "", "protects web1 already", "state", "restore", path)
 
@@ -81,7 +81,7 @@ func TestStateRestore(t *testing.T) {
 	}
 	n.Want(t, 1, "", path+" is not a saved state, or cut short", "state", "restore", path)
 	n.Want(t, 1, "", "no such file", "state", "restore", path+".none")
-	n.Want(t, 2, "", "accepts 1 arg", "state", "restore")
+	n.Want(t, 2, "", "missing argument", "state", "restore")
 	if len(n.Asked) > before {
 		t.Errorf("asked with a wrong file: %v", n.Asked[before:])
 	}
@@ -127,7 +127,7 @@ func TestStateSaveOfAStoppedNode(t *testing.T) {
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if code, text := save(); code != 0 || !strings.Contains(text, "has the state of east at index") {
+	if code, text := save(); code != 0 || !strings.Contains(text, "Saved the state of cluster east to") {
 		t.Fatalf("%d: %s", code, text)
 	}
 	data, _ := os.ReadFile(file)

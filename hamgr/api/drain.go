@@ -29,7 +29,7 @@ func (s *Server) setDrained(r *http.Request, kind core.Kind, leaving bool) (any,
 	}
 	cause := s.byUser(r)
 	if leaving {
-		cause = "until its hamgr is started again, " + cause
+		cause = "until its daemon restarts, " + cause
 	}
 	err := s.agree(r.Context(), core.Command{Kind: kind, Node: &core.Node{Name: name, Leaving: leaving}, Cause: cause})
 	if err != nil {
@@ -62,15 +62,15 @@ func (s *Server) mustStay(ctx context.Context, st core.State, e hostEvent, now t
 	case age > freshFor:
 		return fmt.Sprintf("the event is %v old", age)
 	case age < -freshFor:
-		return fmt.Sprintf("the event is from %v ahead; set the monitor's clock", -age)
+		return fmt.Sprintf("the event is dated %v in the future; check the monitor's clock", -age)
 	case e.Time.Before(time.Unix(0, int64(host.Started))): // an inspector may repeat what has ended with a reboot
-		return "hamgr on " + e.Host + " was started since"
+		return "hamgr on " + e.Host + " has restarted since the event"
 	case host.Witness:
-		return e.Host + " is a witness, and has none"
+		return e.Host + " is a witness and has no guests"
 	case host.Reported:
 		return "" // it has begun
 	case host.Drained:
-		return "somebody has drained " + e.Host + " already"
+		return e.Host + " is already drained"
 	}
 	live := s.Liveness()
 	for _, name := range slices.Sorted(maps.Keys(st.Nodes)) {
@@ -79,7 +79,7 @@ func (s *Server) mustStay(ctx context.Context, st core.State, e hostEvent, now t
 		case name != s.Node && live[name].State != alive:
 			return name + " is " + stateName(live[name])
 		case !other.Usable() && !other.Witness:
-			return name + " is drained or about to stop, too"
+			return name + " is drained or shutting down"
 		}
 	}
 	v := s.View()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -27,7 +28,8 @@ type found = addon.Found
 // asked at once.
 func (s *Server) find(ctx context.Context, st core.State, name string) (string, DomainInfo, error) {
 	if st.Index == 0 {
-		return "", DomainInfo{}, Failure(CodeUnreachable, "try again in a moment", "%s does not know yet what the managers have agreed on", s.Node)
+		return "", DomainInfo{}, Failure(CodeUnreachable, "try again in a moment",
+			"%s has not loaded the cluster state yet", s.Node)
 	}
 	if p, ok := st.Protections[name]; ok {
 		info, err := s.findProtected(ctx, p, len(s.reached(st, []string{p.Primary})) > 0)
@@ -42,7 +44,8 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 		case f.Err == nil && f.Info.Running:
 			running = append(running, f)
 		case f.Err == nil:
-			off, advice = append(off, f.Node+", but "+f.Info.State), client.Wake(name, f.Info.State)+" there"
+			off = append(off, fmt.Sprintf("%s (%s)", f.Node, f.Info.State))
+			advice = "run " + client.Wake(name, f.Info.State) + " on that host"
 		case isCode(f.Err, CodeNotFound):
 			without = append(without, f.Node)
 			if e := client.AsError(f.Err); e.Advice != "" { // its host knows where else it is
@@ -62,30 +65,37 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 	case len(running) == 1:
 		return running[0].Node, running[0].Info, nil
 	case len(running) > 1:
-		return "", DomainInfo{}, Failure(CodeConflict, "two guests cannot share a name; stop or rename one", "%s runs on both %s and %s", name, running[0].Node, running[1].Node)
+		return "", DomainInfo{}, Failure(CodeConflict, "guest names must be unique in the cluster; stop or rename one",
+			"%s is running on both %s and %s", name, running[0].Node, running[1].Node)
 	case len(off) > 0 && unknown != "":
-		return "", DomainInfo{}, Failure(CodeConflict, "make sure that it does not run on the others before you start it", "%s is defined on %s; not known: %s", name, strings.Join(off, "; on "), unknown)
+		return "", DomainInfo{}, Failure(CodeConflict, "make sure that it is not running on another host before you start it",
+			"%s is not running on %s, and some hosts could not be checked: %s", name, strings.Join(off, ", "), unknown)
 	case len(off) > 0:
-		return "", DomainInfo{}, Failure(CodeConflict, advice, "%s is defined on %s", name, strings.Join(off, "; on "))
+		return "", DomainInfo{}, Failure(CodeConflict, advice,
+			"%s is not running; it is defined on %s", name, strings.Join(off, ", "))
 	case elsewhere != nil:
 		return "", DomainInfo{}, elsewhere
 	case len(failed) > 0:
-		return "", DomainInfo{}, Failure(CodeFailed, "see hamgr check and the log of hamgr there", "%s was not found, but not all nodes could say: %s", name, unknown)
+		return "", DomainInfo{}, Failure(CodeFailed, "run hamgr check and journalctl -u hamgr on those hosts",
+			"%s was not found, but some hosts could not be checked: %s", name, unknown)
 	case len(skipped) > 0:
-		return "", DomainInfo{}, Failure(CodeNotFound, "see hamgr node list", "no domain %q on %s; not asked: %s", name, strings.Join(without, ", "), unknown)
+		return "", DomainInfo{}, Failure(CodeNotFound, "run hamgr node list to see which hosts are down",
+			"no guest named %q on %s; not checked: %s", name, strings.Join(without, ", "), unknown)
 	}
-	return "", DomainInfo{}, Failure(CodeNotFound, "see virsh list --all on its host, and hamgr node list", "no domain %q on %s", name, strings.Join(without, ", "))
+	return "", DomainInfo{}, Failure(CodeNotFound, "run hamgr status --all to list all guests",
+		"no guest named %q on %s", name, strings.Join(without, ", "))
 }
 
 // findProtected asks the host that has a protected guest. Others may have copies of it.
 func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable bool) (info DomainInfo, err error) {
-	advice := "see hamgr explain " + shell.Arg(p.Domain)
+	advice := "run hamgr explain " + shell.Arg(p.Domain) + " for details"
 	if !reachable {
-		return info, Failure(CodeUnreachable, advice, "%s is %s, and its host %s cannot be reached", p.Domain, p.Phase, p.Primary)
+		return info, Failure(CodeUnreachable, advice, "%s is %s, and its host %s is unreachable", p.Domain, p.Phase, p.Primary)
 	}
 	info, err = s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err == nil && !info.Running {
-		err = Failure(CodeConflict, advice, "%s is %s, and %s on %s", p.Domain, p.Phase, info.State, p.Primary)
+		err = Failure(CodeConflict, advice, "%s is %s, and libvirt on %s reports it as %s",
+			p.Domain, p.Phase, p.Primary, info.State)
 	}
 	return info, err
 }
@@ -136,7 +146,7 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	if domain == "" {
-		return nil, Failure(CodeBadRequest, "name it as in virsh list", "check: the guest's name is empty")
+		return nil, Failure(CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
 	}
 	st := s.Cluster.State()
 	node, info, err := s.find(ctx, st, domain)
@@ -147,17 +157,17 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	add := func(name string, ok bool, detail, advice string) {
 		rows = append(rows, CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
 	}
-	runs, again := "runs on "+node, ""
+	runs, again := "running on "+node, ""
 	var refused error // what protect would say, beside the problems that have a row each
 	if p, ok := st.Protections[domain]; ok {
-		runs += ", and is " + string(p.Phase)
+		runs += ", " + string(p.Phase)
 		if !st.Knows(core.ShutDown) {
-			again = "; then protect it again, as a shutdown ends that"
+			again = "; then run hamgr protect again, because a shutdown removes the protection"
 		}
 	} else if len(info.Problems) == 0 {
 		var backup string
 		if backup, refused = s.wouldProtect(ctx, st, domain, node, info); refused == nil {
-			runs += ", and " + backup + " can take its replica"
+			runs += ", can be replicated to " + backup
 		}
 	}
 	add(client.GuestRow(domain), true, runs, "")
@@ -170,10 +180,12 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 		add("protection", false, what, do)
 	}
 	if info.OnlyCopied && refused == nil {
-		add("disks", true, "QEMU reaches some over a network: "+strings.Join(info.SharedDisks, ", "), "hamgr protect --copy-shared copies them to the disks of the backup")
+		add("disks", true, "QEMU accesses these disks over the network: "+strings.Join(info.SharedDisks, ", "),
+			"use hamgr protect --copy-shared to replicate them to local storage on the backup host")
 	}
 	if len(info.OwnNetworks) > 0 {
-		add("network", true, "its connections through libvirt's network "+strings.Join(info.OwnNetworks, ", ")+" end when it goes to another host", "attach it to a bridge to keep them")
+		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
+			"attach the guest to a bridge to keep them")
 	}
 	for _, text := range info.Warnings {
 		what, do := halves(text)
@@ -184,14 +196,15 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	}
 	if len(info.SlowDevices) > 0 {
 		if t, err := s.host(node).Tune(ctx, domain, nil); err == nil && t.Gain != "" {
-			add("pauses", true, t.Gain, "hamgr tune "+shell.Arg(domain)+" shows what it would change")
+			add("pauses", true, t.Gain, "run hamgr tune "+shell.Arg(domain)+" to preview the changes")
 		}
 	}
 	if info.SlowDevices == nil {
-		add("checkpoints", true, "hamgr on "+node+" is of an older version, which does not know what makes them slow", "upgrade hamgr on "+node)
+		add("checkpoints", true, "hamgr on "+node+" is too old to detect slow devices", "upgrade hamgr on "+node)
 	}
 	if len(info.Problems)+len(info.SlowDevices) > 0 {
-		add("definition", true, "what virsh edit "+shell.Arg(domain)+" changes on "+node+" counts when the guest starts anew", "shut it down after that, and start it"+again)
+		add("definition", true, "changes made with virsh edit "+shell.Arg(domain)+" on "+node+" take effect at the next start",
+			"after editing, shut the guest down and start it"+again)
 	}
 	return rows, nil
 }

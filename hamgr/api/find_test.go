@@ -25,25 +25,25 @@ func TestCheckGuest(t *testing.T) {
 	bad.OnlyCopied, bad.SharedDisks = true, []string{"vda (rbd)"}
 	w.nodes["h2"].agent.domains = map[string]DomainInfo{"fast": fast, "slow": slow, "bad": bad, "old": old}
 	for name, want := range map[string][]string{
-		"fast": {"guest fast, true: runs on h2, and h1 can take its replica | "},
+		"fast": {"guest fast, true: running on h2, can be replicated to h1 | "},
 		"slow": {
-			"guest slow, true: runs on h2, and h1 can take its replica | ",
-			"network, true: its connections through libvirt's network default end when it goes to another host | attach it to a bridge to keep them",
+			"guest slow, true: running on h2, can be replicated to h1 | ",
+			"network, true: a failover drops connections through the libvirt network default | attach the guest to a bridge to keep them",
 			"protection, true: lock_manager = sanlock: nothing refuses a second start | take it out",
 			"protection, true: what it writes to its console goes to the network at once | attach that to a pty",
 			"graphics card, true: a fifth | vga",
-			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | hamgr tune slow shows what it would change",
-			"definition, true: what virsh edit slow changes on h2 counts when the guest starts anew | shut it down after that, and start it",
+			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | run hamgr tune slow to preview the changes",
+			"definition, true: changes made with virsh edit slow on h2 take effect at the next start | after editing, shut the guest down and start it",
 		},
 		"bad": {
-			"guest bad, true: runs on h2 | ",
+			"guest bad, true: running on h2 | ",
 			"protection, false: it has a vsock | take <vsock> out",
-			"disks, true: QEMU reaches some over a network: vda (rbd) | hamgr protect --copy-shared copies them to the disks of the backup",
-			"definition, true: what virsh edit bad changes on h2 counts when the guest starts anew | shut it down after that, and start it",
+			"disks, true: QEMU accesses these disks over the network: vda (rbd) | use hamgr protect --copy-shared to replicate them to local storage on the backup host",
+			"definition, true: changes made with virsh edit bad on h2 take effect at the next start | after editing, shut the guest down and start it",
 		},
 		"old": {
-			"guest old, true: runs on h2, and h1 can take its replica | ",
-			"checkpoints, true: hamgr on h2 is of an older version, which does not know what makes them slow | upgrade hamgr on h2",
+			"guest old, true: running on h2, can be replicated to h1 | ",
+			"checkpoints, true: hamgr on h2 is too old to detect slow devices | upgrade hamgr on h2",
 		},
 	} {
 		rows, err := w.client("h3").CheckGuest(t.Context(), name)
@@ -71,7 +71,7 @@ func TestCheckGuest(t *testing.T) {
 		t.Error("something was decided")
 	}
 	_, err := w.client("h3").CheckGuest(t.Context(), "nobody")
-	wantError(t, err, CodeNotFound, 3, `no domain "nobody" on h1, h2, h3`)
+	wantError(t, err, CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
 	w.nodes["h2"].agent.broken = Failure(CodeNotFound, "define it there", "annsvm is in the own libvirt session of the user ann")
 	_, err = w.client("h3").CheckGuest(t.Context(), "annsvm")
 	wantError(t, err, CodeNotFound, 3, "h2: annsvm is in the own libvirt session of the user ann", "define it there")
@@ -81,7 +81,7 @@ func TestCheckGuest(t *testing.T) {
 
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	got, err := w.client("h1").CheckGuest(t.Context(), "slow")
-	if err != nil || got[0].Detail != "runs on h2, and is syncing" || got[len(got)-1].Advice != "shut it down after that, and start it; then protect it again, as a shutdown ends that" {
+	if err != nil || got[0].Detail != "running on h2, syncing" || got[len(got)-1].Advice != "after editing, shut the guest down and start it; then run hamgr protect again, because a shutdown removes the protection" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -96,7 +96,7 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		at.behind, w.nodes["h3"].agent.domains["web1"] = true, DomainInfo{State: "waiting"}
-		if got, err := w.client("h1").CheckGuest(t.Context(), "web1"); err != nil || got[0].Detail != "runs on h2, and is syncing" {
+		if got, err := w.client("h1").CheckGuest(t.Context(), "web1"); err != nil || got[0].Detail != "running on h2, syncing" {
 			t.Errorf("%+v, %v", got, err)
 		}
 		at.behind = false
@@ -107,7 +107,7 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "off", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h3"}}})
 	at.domains["off"] = DomainInfo{State: "shut off"}
 	_, err := w.client("h1").CheckGuest(t.Context(), "off")
-	wantError(t, err, CodeConflict, 4, "off is syncing, and shut off on h2", "hamgr explain off")
+	wantError(t, err, CodeConflict, 4, "off is syncing, and libvirt on h2 reports it as shut off", "hamgr explain off")
 }
 
 // TestCheckGuestFromNoManager: a host that is no manager hears the managers only, and finds the guests of all hosts.
@@ -141,9 +141,9 @@ func TestTune(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	_, err := w.client("h2").Tune(t.Context(), "twice", &client.TuneRequest{})
-	wantError(t, err, CodeConflict, 4, "twice is defined on h1")
+	wantError(t, err, CodeConflict, 4, "twice is not running; it is defined on h1")
 	_, err = w.client("h3").Tune(t.Context(), "nobody", nil)
-	wantError(t, err, CodeNotFound, 3, `no domain "nobody" on h1, h2, h3`)
+	wantError(t, err, CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
 	_, err = w.client("h3").Tune(t.Context(), "", nil)
 	wantError(t, err, CodeBadRequest, 2, "name is empty")
 

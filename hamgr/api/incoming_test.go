@@ -122,7 +122,7 @@ func TestEventsDrain(t *testing.T) {
 	w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
 	before := doctors("h1", "down", "1", 2*time.Second)
 	before.Details.Monitor = "vitrage"
-	if got := w.tell(t, before); got.Done != client.EventNoted || got.Why != "its guests stay: hamgr on h1 was started since" {
+	if got := w.tell(t, before); got.Done != client.EventNoted || got.Why != "its guests stay: hamgr on h1 has restarted since the event" {
 		t.Errorf("an event from before its restart: %+v", got)
 	}
 	late := doctors("h1", "down", "1", 2*freshFor)

@@ -97,19 +97,19 @@ func TestProtectRefusals(t *testing.T) {
 		words []string
 	}{
 		{"no name", ProtectRequest{}, nil, CodeBadRequest, 2, []string{"no domain is named"}},
-		{"unknown domain", ProtectRequest{Domain: "nosuch"}, nil, CodeNotFound, 3, []string{`no domain "nosuch" on h1, h2, h3`}},
-		{"odd name", ProtectRequest{Domain: "a/b ?x"}, nil, CodeNotFound, 3, []string{`no domain "a/b ?x" on h1, h2, h3`}},
+		{"unknown domain", ProtectRequest{Domain: "nosuch"}, nil, CodeNotFound, 3, []string{`no guest named "nosuch" on h1, h2, h3`}},
+		{"odd name", ProtectRequest{Domain: "a/b ?x"}, nil, CodeNotFound, 3, []string{`no guest named "a/b ?x" on h1, h2, h3`}},
 		{"unknown domain, a node silent", ProtectRequest{Domain: "nosuch"}, func(w *world) { w.live["h3"] = "silent" },
-			CodeNotFound, 3, []string{`on h1, h2; not asked: h3 is silent`}},
+			CodeNotFound, 3, []string{`on h1, h2; not checked: h3 is silent`}},
 		{"a node cannot say", ProtectRequest{Domain: "nosuch"}, func(w *world) { w.nodes["h2"].agent.broken = errors.New("no libvirt") },
 			CodeFailed, 1, []string{"h2: no libvirt"}},
 		{"shut off", ProtectRequest{Domain: "off"}, func(w *world) { w.nodes["h3"].agent.domains["off"] = DomainInfo{State: "shut off"} },
-			CodeConflict, 4, []string{"defined on h3, but shut off", "virsh start off there"}},
+			CodeConflict, 4, []string{"defined on h3 (shut off)", "virsh start off on that host"}},
 		{"suspended", ProtectRequest{Domain: "off"}, func(w *world) { w.nodes["h3"].agent.domains["off"] = DomainInfo{State: "paused"} },
-			CodeConflict, 4, []string{"virsh resume off there"}},
+			CodeConflict, 4, []string{"virsh resume off on that host"}},
 		{"shut off, and perhaps running elsewhere", ProtectRequest{Domain: "off"}, func(w *world) {
 			w.nodes["h3"].agent.domains["off"], w.live["h2"] = DomainInfo{State: "shut off"}, "silent"
-		}, CodeConflict, 4, []string{"defined on h3, but shut off; not known: h2 is silent", "make sure that it does not run on the others"}},
+		}, CodeConflict, 4, []string{"not running on h3 (shut off), and some hosts could not be checked: h2 is silent", "make sure that it is not running on another host"}},
 		{"runs twice", ProtectRequest{Domain: "web1"}, func(w *world) { w.nodes["h3"].agent.domains["web1"] = running("web1") },
 			CodeConflict, 4, []string{"both h1 and h3"}},
 		{"cannot do COLO", ProtectRequest{Domain: "web1"}, func(w *world) {

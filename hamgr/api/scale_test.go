@@ -91,7 +91,7 @@ func TestScaleRefused(t *testing.T) {
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Own: map[string][]string{"fw1": {"::1"}, "fw2": {"0::1"}}}, CodeBadRequest, 2,
 			[]string{"::1 cannot be an address that only fw1 has, and only fw2"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Least: 1, Most: 3}, "bad-command", 2, []string{"1 to 3 of 2 members"}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw2", "fw1"}}, CodeConflict, 4, []string{"fw2 is defined on h2, but shut off"}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw2", "fw1"}}, CodeConflict, 4, []string{"fw2 is not running; it is defined on h2 (shut off)"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw9"}}, CodeNotFound, 3, []string{`"fw9"`, "virt-clone"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "twice"}}, CodeConflict, 4, []string{"both h2 and h3"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2", "fw2"}}, CodeConflict, 4, []string{"fw2 is named twice"}},

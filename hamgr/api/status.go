@@ -127,7 +127,7 @@ func (s *Server) gatherStats(st core.State) map[string]map[string]Stats {
 
 // events answers with the events after ?since; with ?wait, not before there is one.
 func (s *Server) events(r *http.Request, _ json.RawMessage) (any, error) {
-	since, err := number(r, "since", "give the index of an event, as in hamgr events -o json")
+	since, err := number(r, "since", "use an index from hamgr events -o json")
 	if err != nil {
 		return nil, err
 	}

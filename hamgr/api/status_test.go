@@ -198,11 +198,11 @@ func TestMetrics(t *testing.T) {
 
 func TestClientErrors(t *testing.T) {
 	_, err := NewClient("http://127.0.0.1:1", nil).Status(t.Context())
-	wantError(t, err, CodeUnreachable, 5, "does not answer")
+	wantError(t, err, CodeUnreachable, 5, "cannot connect")
 	_, err = NewSocketClient(filepath.Join(t.TempDir(), "none.sock")).Status(t.Context())
 	wantError(t, err, CodeUnreachable, 5, "none.sock")
 	_, err = NewClient("http://[::1", nil).Status(t.Context())
-	wantError(t, err, CodeBadRequest, 2, "https://address:port")
+	wantError(t, err, CodeBadRequest, 2, "https://ADDRESS:PORT")
 
 	for _, c := range []struct {
 		answer http.HandlerFunc
@@ -210,9 +210,9 @@ func TestClientErrors(t *testing.T) {
 		exit   int
 		words  string
 	}{
-		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, CodeUnknown, 5, "took the request"},
+		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, CodeUnknown, 5, "no response"},
 		{func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "who are you", http.StatusTeapot) }, CodeFailed, 1, "who are you"},
-		{func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("<html>")) }, CodeFailed, 1, "makes no sense"},
+		{func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("<html>")) }, CodeFailed, 1, "invalid response"},
 	} {
 		srv := httptest.NewServer(c.answer)
 		_, err := NewClient(srv.URL, nil).Status(t.Context())

@@ -121,7 +121,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
-		return 0, Failure(CodeBadRequest, "a URL is https://address:port", "%v", err)
+		return 0, Failure(CodeBadRequest, "use the form https://ADDRESS:PORT", "invalid URL: %v", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set(OrderedBy, c.User)
@@ -132,7 +132,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	if err != nil {
 		err = unanswered(ctx, err)
 		if e, ok := errors.AsType[*Error](err); ok && c.plain && e.Code == CodeUnknown {
-			e.Advice += "; hamgr's own port is for https://"
+			e.Advice += "; if this is hamgr's own port, use https://"
 		}
 		return 0, err
 	}
@@ -154,7 +154,8 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 		return index, nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return index, Failure(CodeFailed, "is that hamgr, and of the same version?", "%s %s: the answer makes no sense: %v", method, c.base+path, err)
+		return index, Failure(CodeFailed, "check that the address belongs to a hamgr host with a compatible version",
+			"%s %s: invalid response: %v", method, c.base+path, err)
 	}
 	return index, nil
 }
@@ -171,12 +172,14 @@ func unanswered(ctx context.Context, err error) error {
 		return e // whoever gives the identity knows better what is wrong with it
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return Failure(CodeForbidden, "use sudo", "only root may talk to hamgr, and members of the group hamgr")
+		return Failure(CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
-		return Failure(CodeUnreachable, "see journalctl -u hamgr there; a new host first needs hamgr cluster init, or hamgr join", "hamgr does not answer: %v", err)
+		return Failure(CodeUnreachable, "check that the host is up and that hamgr is running on it (systemctl status hamgr)",
+			"cannot connect to hamgr: %v", err)
 	}
-	return Failure(CodeUnknown, "hamgr status shows what has come of it", "hamgr took the request but does not answer: %v", err)
+	return Failure(CodeUnknown, "the request may have taken effect; check hamgr status before you retry",
+		"no response from hamgr: %v", err)
 }
 
 func decodeError(status string, data []byte) *Error {
@@ -231,7 +234,7 @@ type guestPart[Q, A any] struct{ command, path, to string }
 // ask only looks if q is nil.
 func (p guestPart[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
 	if domain == "" {
-		return answer, Failure(CodeBadRequest, "name it as in virsh list", "%s: the guest's name is empty", p.command)
+		return answer, Failure(CodeBadRequest, "use the name shown by virsh list", "%s: the guest's name is empty", p.command)
 	}
 	method := http.MethodGet
 	if q != nil {
@@ -250,7 +253,7 @@ func (c *Client) tooOld(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	return Failure(CodeFailed, "upgrade hamgr on "+s.Node+" first", "hamgr on %s is of an older version, which cannot %s a guest", s.Node, to)
+	return Failure(CodeFailed, "upgrade hamgr on "+s.Node+" first", "hamgr on %s is too old to %s a guest", s.Node, to)
 }
 
 // Managers asks for them.

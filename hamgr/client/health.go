@@ -70,7 +70,7 @@ func (s Status) Health(domain string) (Health, error) {
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
 		on := slices.DeleteFunc(slices.Clone(s.Protections), func(p ProtectionStatus) bool { return p.Phase == core.Off })
-		h.Text = fmt.Sprintf("all is well; protected guests: %d", len(on))
+		h.Text = fmt.Sprintf("healthy; protected guests: %d", len(on))
 		if off := len(s.Protections) - len(on); off > 0 {
 			h.Text += fmt.Sprintf("; off: %d", off)
 		}
@@ -120,7 +120,7 @@ func (s Status) Known() error {
 	if s.Index > 0 {
 		return nil
 	}
-	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s does not know yet what the managers have agreed on", s.Node)
+	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s has not loaded the cluster state yet", s.Node)
 }
 
 // Guest finds a protected guest.
@@ -143,12 +143,12 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 			return ProtectionStatus{}, Failure(CodeNotFound, "", "%s", u)
 		}
 	}
+	var names []string
 	for _, p := range s.Protections {
-		if strings.EqualFold(p.Domain, domain) {
-			return ProtectionStatus{}, Failure(CodeNotFound, "did you mean "+p.Domain+"? Capital letters count", "%s is not protected", domain)
-		}
+		names = append(names, p.Domain)
 	}
-	return ProtectionStatus{}, Failure(CodeNotFound, "hamgr protect "+shell.Arg(domain)+" protects it; hamgr status shows those that are protected", "%s is not protected", domain)
+	advice := "run hamgr protect " + shell.Arg(domain) + " to protect it, or hamgr status --all to list all guests"
+	return ProtectionStatus{}, Failure(CodeNotFound, cmp.Or(DidYouMean(domain, names), advice), "%s is not protected", domain)
 }
 
 // SyncStep is in percent: how far a copy is, is told in such steps where each is a line.
@@ -160,13 +160,14 @@ func (s Status) notProtected(asked bool) (list []string) {
 		return []string{err.Error()}
 	}
 	if s.Leader == "" {
-		list = append(list, "no manager leads")
+		list = append(list, "the cluster has no leader")
 	}
 	for _, p := range s.Protections {
 		switch {
 		case p.Phase == core.Protected, p.Phase == core.Off && !asked:
 		case p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent >= SyncStep:
-			list = append(list, fmt.Sprintf("%s is syncing: more than %d %% are copied", p.Domain, min(p.Stats.SyncPercent, 99)/SyncStep*SyncStep))
+			percent := min(p.Stats.SyncPercent, 99) / SyncStep * SyncStep
+			list = append(list, fmt.Sprintf("%s is syncing: more than %d%% copied", p.Domain, percent))
 		case p.Reason != "":
 			list = append(list, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
 		default:
@@ -182,11 +183,11 @@ func (s Status) away() (list []string) {
 		switch {
 		case n.Drained && !n.Reported:
 		case n.unheard():
-			list = append(list, n.Name+" is "+n.State)
+			list = append(list, n.Name+" is "+n.Condition())
 		case n.Reported:
-			list = append(list, n.Name+" is drained, as a monitor reports that it fails")
+			list = append(list, n.Name+" is drained because a monitor reported a failure")
 		case n.Leaving:
-			list = append(list, n.Name+" is stopping, or is not back yet")
+			list = append(list, n.Name+" is shutting down or rebooting")
 		}
 	}
 	return list
@@ -202,6 +203,23 @@ func (s Status) NodeProblems() (list []string) {
 	return list
 }
 
+// Condition describes the node's State in words that complete the sentence "h2 is ...".
+func (n NodeStatus) Condition() string {
+	switch n.State {
+	case "alive":
+		return "up"
+	case "silent":
+		return "unreachable"
+	case "deaf":
+		return "not receiving heartbeats"
+	case "second-path":
+		return "reachable only on its second network"
+	case "process-down":
+		return "up, but its hamgr daemon is not running"
+	}
+	return n.State
+}
+
 // unheard is false for a host that the one that answers does not listen to.
 func (n NodeStatus) unheard() bool { return n.State != "alive" && n.State != "unknown" }
 
@@ -209,19 +227,32 @@ func (n NodeStatus) unheard() bool { return n.State != "alive" && n.State != "un
 func (p ProtectionStatus) Remarks() (list []string) {
 	switch {
 	case p.Stats != nil && p.Stats.Asleep:
-		list = append(list, fmt.Sprintf("%s is asleep (suspended to its memory): virsh dompmwakeup %s on %s wakes it up", p.Domain, shell.Guest(p.Domain, p.UUID), p.Primary))
+		list = append(list, fmt.Sprintf("%s is asleep (suspended to RAM); to wake it, run virsh dompmwakeup %s on %s",
+			p.Domain, shell.Guest(p.Domain, p.UUID), p.Primary))
 	case p.Stats != nil && p.Stats.Panicked:
-		guest := shell.Guest(p.Domain, p.UUID)
-		list = append(list, fmt.Sprintf("%s is paused, as its kernel has panicked: virsh reset %s and then virsh resume %s on %s boot it again", p.Domain, guest, guest, p.Primary))
+		list = append(list, fmt.Sprintf("%s is paused after a kernel panic; to reboot it, "+
+			"run virsh reset %s and virsh resume %[2]s on %[3]s", p.Domain, shell.Guest(p.Domain, p.UUID), p.Primary))
 	case p.Suspended:
-		list = append(list, fmt.Sprintf("%s is suspended: virsh resume %s lets it run again", p.Domain, shell.Guest(p.Domain, p.UUID)))
+		list = append(list, fmt.Sprintf("%s is suspended; to continue, run virsh resume %s",
+			p.Domain, shell.Guest(p.Domain, p.UUID)))
 	}
-	for _, but := range []string{p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(), p.ProbeFailed, p.RehearsalFailed, p.Together, p.unreached()} {
-		if but != "" {
-			list = append(list, fmt.Sprintf("%s is %s, but: %s", p.Domain, p.Phase, but))
+	for _, problem := range p.Problems() {
+		if p.Phase == core.Protected {
+			list = append(list, p.Domain+" is degraded: "+problem)
+		} else {
+			list = append(list, p.Domain+": "+problem)
 		}
 	}
 	return list
+}
+
+// Problems returns the faults of a guest that its phase does not show.
+func (p ProtectionStatus) Problems() []string {
+	all := []string{
+		p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(),
+		p.ProbeFailed, p.RehearsalFailed, p.Together, p.unreached(),
+	}
+	return slices.DeleteFunc(all, func(problem string) bool { return problem == "" })
 }
 
 // unreached is why clients do not reach it. While it is protected, the cluster knows that, too.
@@ -238,7 +269,7 @@ func (p ProtectionStatus) unreached() string {
 
 // String is for a user who may take the guest for protected.
 func (u Unprotected) String() string {
-	return fmt.Sprintf("%s runs on %s, and is no longer protected: it was shut down or saved at %s; run: hamgr protect %s",
+	return fmt.Sprintf("%s is running unprotected on %s: it was shut down or saved at %s; run hamgr protect %s",
 		u.Domain, u.Node, u.ShutDown.Format(time.RFC3339), shell.Arg(u.Domain))
 }
 
@@ -322,7 +353,7 @@ func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 	}
 	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(n NodeStatus) bool { return n.Name == node || n.State != "alive" || !n.Usable() })
 	if stops && s.Leader == node && slices.ContainsFunc(others, func(n NodeStatus) bool { return n.Manager }) {
-		left, moves = append(left, "it leads the managers"), true
+		left, moves = append(left, "transferring cluster leadership"), true
 	}
 	return left, moves && len(others) > 0
 }
@@ -336,7 +367,7 @@ func (p ProtectionStatus) remaining(node string) string {
 	case p.Moving, p.Former == node:
 		return p.Domain + " is moving"
 	case p.Phase == core.Protected:
-		return p.Domain + " waits to move"
+		return p.Domain + " is waiting to move"
 	}
 	return fmt.Sprintf("%s is %s", p.Domain, p.Phase)
 }

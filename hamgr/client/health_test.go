@@ -40,25 +40,25 @@ func TestHealth(t *testing.T) {
 	}{
 		{s: guests(core.Protected, nil)},
 		{s: guests(core.Protected, host("unknown", core.Node{}, ""))}, // a host that is no manager hears the managers alone
-		{s: guests(core.Protected, host("silent", core.Node{}, "")), all: "h2 is silent", missing: 1},
+		{s: guests(core.Protected, host("silent", core.Node{}, "")), all: "h2 is unreachable", missing: 1},
 		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, ""))},
-		{s: guests(core.Protected, host("silent", core.Node{Leaving: true}, "")), all: "h2 is silent", missing: 1}, // it was shut down, and did not come back
-		{s: guests(core.Protected, host("alive", core.Node{Leaving: true}, "")), all: "h2 is stopping, or is not back yet", missing: 1},
+		{s: guests(core.Protected, host("silent", core.Node{Leaving: true}, "")), all: "h2 is unreachable", missing: 1}, // it was shut down, and did not come back
+		{s: guests(core.Protected, host("alive", core.Node{Leaving: true}, "")), all: "h2 is shutting down or rebooting", missing: 1},
 		{s: guests(core.Protected, host("silent", core.Node{Drained: true}, "no more may fail")), all: "no more may fail"},
 		{s: guests(core.Protected, host("alive", core.Node{}, "no more may fail"))}, // a cluster with two managers is meant to be so
-		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Leader = "" }), all: "no manager leads", one: "no manager leads", missing: 1},
-		{s: Status{Node: "h3", Leader: "h1"}, all: "hamgr on h3 does not know yet", one: "hamgr on h3 does not know yet", missing: 1},
+		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Leader = "" }), all: "the cluster has no leader", one: "the cluster has no leader", missing: 1},
+		{s: Status{Node: "h3", Leader: "h1"}, all: "hamgr on h3 has not loaded", one: "hamgr on h3 has not loaded", missing: 1},
 		{s: guests(core.Solo, func(_ *Status, p *ProtectionStatus) { p.Reason = "no heartbeat\nfrom h2" }), all: "web1 is solo: no heartbeat from h2", one: "web1 is solo", missing: 1},
-		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 60} }), all: "more than 50 % are copied", one: "50 %", missing: 1},
-		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 100} }), all: "more than 75 % are copied", one: "75 %", missing: 1},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Degraded = "no input" }), all: "web1 is protected, but: no input", one: "no input"},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Suspended = true }), all: "virsh resume web1 lets it run again", one: "is suspended"},
-		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{Panicked: true} }), all: "virsh reset web1", one: "panicked"},
-		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Unprotected = []Unprotected{{Domain: "web2", Node: "h1"}} }), all: "web2 runs on h1, and is no longer protected"},
+		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 60} }), all: "more than 50% copied", one: "50%", missing: 1},
+		{s: guests(core.Syncing, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{SyncPercent: 100} }), all: "more than 75% copied", one: "75%", missing: 1},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Degraded = "no input" }), all: "web1 is degraded: no input", one: "no input"},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Suspended = true }), all: "run virsh resume web1", one: "is suspended"},
+		{s: guests(core.Protected, func(_ *Status, p *ProtectionStatus) { p.Stats = &Stats{Panicked: true} }), all: "virsh reset web1", one: "kernel panic"},
+		{s: guests(core.Protected, func(s *Status, _ *ProtectionStatus) { s.Unprotected = []Unprotected{{Domain: "web2", Node: "h1"}} }), all: "web2 is running unprotected on h1"},
 	} {
 		for domain, wrong := range map[string]string{"": c.all, "web1": c.one} {
 			h, err := c.s.Health(domain)
-			if err != nil || h.OK != (wrong == "") || !strings.Contains(h.Text, wrong) || h.OK && h.Text != "all is well; protected guests: 1" {
+			if err != nil || h.OK != (wrong == "") || !strings.Contains(h.Text, wrong) || h.OK && h.Text != "healthy; protected guests: 1" {
 				t.Errorf("%d, of %q: %+v, %v; want %q", i, domain, h, err, wrong)
 			}
 			if domain == "" && len(h.Missing) != c.missing {
@@ -108,14 +108,14 @@ func TestDrained(t *testing.T) {
 			s              Status
 			drained, stops string
 		}{
-			{on(core.Protected, "h1", "h2", ""), "web1 waits to move", "web1 waits to move"},
+			{on(core.Protected, "h1", "h2", ""), "web1 is waiting to move", "web1 is waiting to move"},
 			{on(core.Solo, "h1", "", ""), "web1 is solo", "web1 is solo"},
 			{on(core.Protected, "h2", "h1", ""), "replica of web1", "replica of web1"},
 			{on(core.Recovering, "h2", "", "h1"), "web1 is moving", "web1 is moving"}, // until it runs there, this node may have the only copy
 			{on(core.Lost, "h2", "", "h1"), "the last copy of web1", "the last copy of web1"},
 			{on(core.Lost, "h1", "", ""), "", "a copy of web1"},
 			{on(core.Protected, "h2", "h3", ""), "", "a copy of web1"},
-			{Status{Index: 9, Leader: "h1", Nodes: hosts}, "", "it leads the managers"},
+			{Status{Index: 9, Leader: "h1", Nodes: hosts}, "", "transferring cluster leadership"},
 			{Status{Index: 9, Leader: "h1", Nodes: hosts[:1]}, "", "a copy of web1"}, // and nobody else could lead
 		} {
 			for stops, want := range map[bool]string{false: c.drained, true: c.stops} {

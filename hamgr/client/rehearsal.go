@@ -31,14 +31,15 @@ type Rehearsal struct {
 
 // String is the result, on one line.
 func (r Rehearsal) String() string {
-	did := fmt.Sprintf("%s %s from its replica of %s on %s", r.Domain, map[bool]string{true: "booted", false: "continued"}[r.Boots], r.Of.Format(time.RFC3339), r.Node)
+	verb := map[bool]string{true: "booted", false: "resumed"}[r.Boots]
+	did := fmt.Sprintf("%s %s from its replica of %s on %s", r.Domain, verb, r.Of.Format(time.RFC3339), r.Node)
 	switch {
 	case r.Failed != "":
 		return fmt.Sprintf("%s failed its rehearsal on %s: %s", r.Domain, r.Node, r.Failed)
 	case r.Probe == "":
-		return did + "; it has no probe, so only its QEMU was asked"
+		return did + "; it has no health probe, so only QEMU was checked"
 	}
-	return fmt.Sprintf("%s, and answered after %.1f s", did, r.AnsweredMS/1000)
+	return fmt.Sprintf("%s and passed its probe after %.1f s", did, r.AnsweredMS/1000)
 }
 
 // Rehearse returns when the rehearsal is done, or after some seconds. Ask again then, with its ID and its node.

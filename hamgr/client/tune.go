@@ -64,7 +64,7 @@ func (t *Tuning) Expect(pause float64, percent int) {
 		t.ExpectedMS = pause * float64(100-percent) / 100
 		by = fmt.Sprintf(" from %.1f to about %.0f ms", pause, t.ExpectedMS)
 	case percent > 0:
-		by = fmt.Sprintf(" by about %d %%", percent)
+		by = fmt.Sprintf(" by about %d%%", percent)
 	}
 	if !t.Done {
 		t.Gain = "hamgr tune " + shell.Arg(t.Domain) + " would shorten its pauses" + by

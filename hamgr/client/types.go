@@ -167,7 +167,8 @@ func (o OlderDisks) String() string { return fmt.Sprintf("%s on %s: %s", o.Domai
 
 // String is for those who look for what takes room.
 func (k KeptDisks) String() string {
-	return fmt.Sprintf("has disks of %s that no guest uses and no other copy replaces (%d MiB, written until %s); if nobody needs them, remove %s",
+	return fmt.Sprintf("holds unused disks of %s that may contain data found nowhere else (%d MiB, last written %s); "+
+		"if you do not need them, remove %s",
 		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339), k.Dir)
 }
 

@@ -62,11 +62,11 @@ func (r refusals) commandLine() {
 	r.refused(3, "not protected", "unprotect", "g1")
 	r.refused(3, "not protected", "failover", "g1")
 	r.refused(3, "not protected", "mode", "g1", "checkpoint")
-	r.refused(5, "does not answer", "status", "--url", "http://10.77.0.3:1")
+	r.refused(5, "cannot connect", "status", "--url", "http://10.77.0.3:1")
 }
 
 func (r refusals) domains() {
-	r.refused(3, `no domain "nosuch"`, "protect", "nosuch")
+	r.refused(3, `no guest named "nosuch"`, "protect", "nosuch")
 	r.script("h1", `virsh dumpxml --inactive g1 | sed -e 's/>g1</>off</' -e '/<uuid>/d' -e 's/52:54:00:78:00:01/52:54:00:78:00:02/' > /tmp/off.xml && virsh -q define /tmp/off.xml`)
 	tell(r.T, r.Bed, r.host, "protect", "off")
 	r.refused(4, "is off", "move", "off")

@@ -26,7 +26,7 @@ func TestChaos(t *testing.T) {
 	ctx := t.Context()
 	must(t, b.StartGuest(ctx, "h1", 128))
 	tell(t, b, "h1", "protect", "g1")
-	if text, err := b.Hamgr(ctx, "h3", "chaos", "g1", "--yes"); err == nil || !strings.Contains(text, "it is not known where clients find g1") {
+	if text, err := b.Hamgr(ctx, "h3", "chaos", "g1", "--yes"); err == nil || !strings.Contains(text, "no service address is known for g1") {
 		t.Error(text, err)
 	}
 	onHost(t, b, "h3", "mkdir -p "+SharedStorage)

@@ -13,7 +13,7 @@ func TestRehearsal(t *testing.T) {
 	b, c := protectedGuest(t)
 	p := protectedNow(t, b)
 	giveProbe(t, b, "g1")
-	if text := order(t, b, "h1", "rehearse", "g1", "--timeout", "5m"); !strings.Contains(text, "g1 continued from its replica") || !strings.Contains(text, "answered after") {
+	if text := order(t, b, "h1", "rehearse", "g1", "--timeout", "5m"); !strings.Contains(text, "g1 resumed from its replica") || !strings.Contains(text, "passed its probe after") {
 		t.Error(text)
 	}
 	if left := saidOn(t, b, p.Backup, leftOfRehearsal); left != "" {

@@ -18,7 +18,7 @@ import (
 
 // TestRehearsalsTouchNothing: in both modes a copy runs from the guest's disks. Afterwards the replica has all that the guest wrote.
 func TestRehearsalsTouchNothing(t *testing.T) {
-	for mode, did := range map[string]string{"buffer": "continued", "restart": "booted"} {
+	for mode, did := range map[string]string{"buffer": "resumed", "restart": "booted"} {
 		t.Run(mode, func(t *testing.T) {
 			b := use(t)
 			r := startForRestart(t, b, false)
@@ -29,7 +29,7 @@ func TestRehearsalsTouchNothing(t *testing.T) {
 			}
 			r.tell(t)
 			text := order(t, b, "h2", "rehearse", "--all")
-			if t.Log(text); !strings.Contains(text, "g1 "+did) || !strings.Contains(text, "answered after") {
+			if t.Log(text); !strings.Contains(text, "g1 "+did) || !strings.Contains(text, "passed its probe after") {
 				t.Error(text)
 			}
 			r.tell(t)

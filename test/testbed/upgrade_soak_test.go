@@ -116,7 +116,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	owner := protectedNow(t, b).Primary
 	wipe(t, b, owner)
 	must(t, b.WaitCluster(ctx))
-	if text, _ := b.Hamgr(ctx, "h1", "state", "restore", file); !strings.Contains(text, "g1 is on "+owner) || !strings.Contains(text, "o1 is not restored") {
+	if text, _ := b.Hamgr(ctx, "h1", "state", "restore", file); !strings.Contains(text, "g1 is on "+owner) || !strings.Contains(text, "o1 was not restored") {
 		t.Fatal(text)
 	}
 	protectedAfter(t, b, core.GenerationGap)

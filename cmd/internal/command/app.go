@@ -53,7 +53,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	if err == nil {
 		return 0
 	}
-	return a.fail(err, c.CommandPath())
+	return a.fail(plainUsageError(c, err), c.CommandPath())
 }
 
 // exitStatus is that of a command which was run for its user, or why it was not run.
@@ -91,7 +91,7 @@ func (a *App) fail(err error, command string) int {
 	case coded && e.Advice != "":
 		fmt.Fprintln(a.ErrOut, "  "+a.named(ours(e.Advice)))
 	case !a.started:
-		fmt.Fprintln(a.ErrOut, "  see", command, "--help")
+		fmt.Fprintf(a.ErrOut, "  run '%s --help' for usage\n", command)
 	}
 	switch {
 	case coded:
@@ -102,23 +102,19 @@ func (a *App) fail(err error, command string) int {
 	return 2
 }
 
-// oneLine is for errors of several lines. One of cobra's has a list of commands that may be meant.
+// oneLine joins the lines of an error with semicolons.
 func oneLine(text string) string {
 	lines := strings.FieldsFunc(text, func(c rune) bool { return c == '\n' })
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
 	}
-	text = strings.Join(lines, "; ")
-	if what, meant, ok := strings.Cut(text, "; Did you mean this?; "); ok {
-		return what + "; did you mean " + strings.ReplaceAll(meant, "; ", " or ") + "?"
-	}
-	return text
+	return strings.Join(lines, "; ")
 }
 
 // Root is the program's command, with those of this package.
 func (a *App) Root() *cobra.Command {
 	c := &cobra.Command{
-		Use: a.name(), Short: "Keep virtual machines running when their host dies",
+		Use: a.name(), Short: "Fault tolerance and high availability for KVM guests",
 		Long:         aboutHost + exitCodes,
 		Example:      "  hamgr check\n  hamgr protect web1\n  hamgr status --watch",
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
@@ -127,27 +123,30 @@ func (a *App) Root() *cobra.Command {
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
 			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {
-				return client.Failure(client.CodeBadRequest, "use -o table, -o wide or -o json", "unknown output %q", a.format)
+				return client.Failure(client.CodeBadRequest, "use -o table, -o wide or -o json",
+					"unknown output format %q", a.format)
 			}
 			if a.as != "" && a.url == "" && !a.Elsewhere {
-				return client.Failure(client.CodeBadRequest, "give --url, too, such as --url https://10.0.0.1:7400", "%s is for another machine's hamgr", a.as)
+				return client.Failure(client.CodeBadRequest, "add the address of a host, such as --url https://10.0.0.1:7400",
+					"the client certificate %s can only be used with --url", a.as)
 			}
 			return nil
 		},
 	}
 	f := c.PersistentFlags()
-	f.StringVar(&a.url, "url", os.Getenv("HAMGR_URL"), "another node's API instead, such as https://10.0.0.1:7400 (or $HAMGR_URL)")
-	f.StringVar(&a.as, "as", os.Getenv("HAMGR_AS"), "key file of a user, from hamgr user create (or $HAMGR_AS)")
-	f.StringVarP(&a.format, "output", "o", "table", "table, wide (with all columns, as scripts get it) or json")
+	f.StringVar(&a.url, "url", os.Getenv("HAMGR_URL"),
+		"connect to a remote host, such as https://10.0.0.1:7400 (or $HAMGR_URL)")
+	f.StringVar(&a.as, "as", os.Getenv("HAMGR_AS"), "client certificate file from hamgr user create (or $HAMGR_AS)")
+	f.StringVarP(&a.format, "output", "o", "table", "output format: table, wide (all columns) or json")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	help(c, a.Out)
 	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
 	if a.Elsewhere {
 		c.Long = aboutElsewhere + exitCodes
-		f.Lookup("url").Usage = "API of a host of the cluster, such as https://10.0.0.1:7400 (or $HAMGR_URL)"
 		a.rename(c)
 	} else {
-		f.StringVar(&a.Socket, "socket", "", "unix socket of this node's hamgr (default: the configuration's, /run/hamgr/hamgr.sock)")
+		f.StringVar(&a.Socket, "socket", "",
+			"Unix socket of the local daemon (default: as configured, /run/hamgr/hamgr.sock)")
 	}
 	return c
 }
@@ -156,17 +155,19 @@ func (a *App) Root() *cobra.Command {
 const writesYAML = "yaml"
 
 const (
-	aboutHost = `hamgr keeps a KVM virtual machine running, with its memory and its open connections,
-when the host under it dies. hamgr serve runs on each host; the other commands work on
-any of them.
+	aboutHost = `hamgr keeps a KVM guest running when its host fails. It continuously replicates the guest's memory and
+disks to a backup host, which takes over without a reboot and without dropping connections.
+
+Each host runs the daemon, hamgr serve. You can manage the cluster from any host.
 `
-	aboutElsewhere = `hamgr keeps a KVM virtual machine running, with its memory and its open connections,
-when the host under it dies. hamgr-client has its commands for machines that are not hosts.
-It connects to $HAMGR_URL with the key file $HAMGR_AS, which hamgr user create makes on a
-manager.
+	aboutElsewhere = `hamgr keeps a KVM guest running when its host fails. hamgr-client manages a cluster from a machine
+that is not part of it, such as your laptop.
+
+Set $HAMGR_URL to the address of a host and $HAMGR_AS to your client certificate. To get a certificate, run hamgr user
+create on a manager.
 `
 	exitCodes = `
-Exit codes: 0 done, 1 failed or refused, 2 usage, 3 not found, 4 conflict, 5 unreachable.`
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 conflict, 5 cluster unreachable.`
 )
 
 // Client talks to the node that was asked for, or to this one.
@@ -177,7 +178,8 @@ func (a *App) Client() *client.Client {
 		c = client.NewClient(a.url, a.identity)
 	case a.Elsewhere:
 		c = client.NewClient("https://none", func() (*identity.Identity, error) {
-			return nil, client.Failure(client.CodeBadRequest, "set HAMGR_URL to that of any host, such as https://10.0.0.1:7400, and HAMGR_AS to a file that hamgr user create has made there",
+			return nil, client.Failure(client.CodeBadRequest,
+				"set HAMGR_URL to any host, such as https://10.0.0.1:7400, and HAMGR_AS to a certificate from hamgr user create",
 				"the address of the cluster is not set")
 		})
 	case a.Socket != "":
@@ -200,7 +202,9 @@ func (a *App) identity() (i *identity.Identity, err error) {
 		i, err = identity.Load(config.Default().Identity)
 	}
 	if err != nil {
-		return nil, client.Failure(client.CodeUnreachable, "give --as, or HAMGR_AS, the file that hamgr user create has made on a manager", "%v", err)
+		return nil, client.Failure(client.CodeUnreachable,
+			"create one with hamgr user create on a manager, and pass it with --as or HAMGR_AS",
+			"cannot load the client certificate: %v", err)
 	}
 	return i, nil
 }

@@ -23,8 +23,9 @@ func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, lim
 	given := cmd.Flags().Changed
 	for _, flag := range []string{"backup", "input", "copy-shared"} {
 		if given(flag) {
-			return client.Failure(client.CodeConflict, "leave it out to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
-				"%v; --%s cannot be changed then", protected, flag)
+			return client.Failure(client.CodeConflict,
+				"omit the flag to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
+				"%v, so --%s cannot be changed", protected, flag)
 		}
 	}
 	return a.changeOptions(cmd, q, wait, limit, protected)
@@ -76,16 +77,25 @@ func (a *App) changeOptions(cmd *cobra.Command, q client.ProtectRequest, wait bo
 	return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s: options updated\n", p.Domain) })
 }
 
-const modeHelp = "buffer: output waits for its checkpoint; checkpoint: it does not, and a failover may undo what clients have seen; " +
-	"restart: only the disks are copied, and after a failure the guest is rebooted from them, with every write that it had acknowledged"
+const aboutModes = `Change the protection mode of a guest. The guest keeps running.
+
+In buffer mode (the default), memory and disks are replicated, and outgoing packets are held until the backup host has
+the next checkpoint. Clients never see a result that a failover would undo.
+
+In checkpoint mode, memory and disks are replicated, but packets are sent immediately. Latency is lower, but a failover
+can roll back work that clients have already seen.
+
+In restart mode, only the disks are replicated. After a host failure the guest reboots on its backup host, with every
+write that it had acknowledged.`
 
 var modes = []string{string(core.Buffer), string(core.Checkpoint), string(core.ModeRestart)}
 
 func (a *App) mode() *cobra.Command {
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "mode <guest> <buffer|checkpoint|restart>", GroupID: "Guests", Short: "Change the mode of a protection while the guest runs", Args: cobra.ExactArgs(2),
-		Long:    modeHelp + ".",
+		Use: "mode <guest> <buffer|checkpoint|restart>", GroupID: "Guests", Args: cobra.ExactArgs(2),
+		Short:   "Change the protection mode of a running guest",
+		Long:    aboutModes,
 		Example: "  hamgr mode web1 checkpoint\n  hamgr mode web1 buffer",
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 1 {
@@ -103,10 +113,10 @@ func (a *App) mode() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is in mode %s\n", p.Domain, p.Mode) })
+			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is now in %s mode\n", p.Domain, p.Mode) })
 		},
 	}
-	c.Flags().DurationVar(&limit, "timeout", changeLimit, "how long to wait for the primary to change")
+	c.Flags().DurationVar(&limit, "timeout", changeLimit, "how long to wait for the new mode to take effect")
 	return c
 }
 
@@ -118,14 +128,15 @@ func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed, "see hamgr events, and the log of hamgr on "+p.Primary,
-				"%s is still in mode %s: %s has not changed it yet", p.Domain, p.Mode, p.Primary)
+			return p, client.Failure(client.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
+				"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
 		case err != nil:
 			return p, err
 		}
 		p = now.Protection
 		if p.WantedMode == "" && p.Mode != want {
-			return p, client.Failure(client.CodeRefused, "see hamgr events", "%s stays in mode %s: %s could not change it", p.Domain, p.Mode, p.Primary)
+			return p, client.Failure(client.CodeRefused, seeEvents,
+				"%s remains in %s mode: %s could not apply the change", p.Domain, p.Mode, p.Primary)
 		}
 	}
 	return p, nil

@@ -38,14 +38,14 @@ func protection(phase core.Phase, generation uint64, change func(*client.Protect
 func TestUsage(t *testing.T) {
 	n := newNode(t)
 	n.Want(t, 2, "", "unknown command", "dance")
-	n.Want(t, 2, "", "unknown flag: --fast\n  see hamgr protect --help", "protect", "x", "--fast")
-	n.Want(t, 2, "", "requires at least 1 arg", "protect")
+	n.Want(t, 2, "", "unknown flag: --fast\n  run 'hamgr protect --help' for usage", "protect", "x", "--fast")
+	n.Want(t, 2, "", "missing argument; usage: hamgr protect <guest>", "protect")
 	n.Want(t, 2, "", "unknown command", "node", "lisst")
-	n.Want(t, 2, "", "unknown output \"xml\"\n  use -o table", "status", "-o", "xml")
-	n.Want(t, 2, "", "an epoch of 500µs; give whole", "protect", "x", "--epoch", "500us")
-	n.Want(t, 2, "", "an epoch of 0s", "protect", "x", "--epoch", "0")
-	n.Want(t, 2, "", "a probe every 0s that waits for 0s and counts after 3", "protect", "x", "--probe", "tcp://x:1", "--probe-interval", "0")
-	n.Want(t, 2, "", "--probe-failures without --probe", "protect", "x", "--probe-failures", "2")
+	n.Want(t, 2, "", "unknown output format \"xml\"\n  use -o table", "status", "-o", "xml")
+	n.Want(t, 2, "", "invalid --epoch 500µs: must be a whole number", "protect", "x", "--epoch", "500us")
+	n.Want(t, 2, "", "invalid --epoch 0s", "protect", "x", "--epoch", "0")
+	n.Want(t, 2, "", "invalid --probe-interval 0s", "protect", "x", "--probe", "tcp://x:1", "--probe-interval", "0")
+	n.Want(t, 2, "", "--probe-failures requires --probe", "protect", "x", "--probe-failures", "2")
 	n.Want(t, 0, "hamgr protect web1 --backup h2", "", "protect", "--help")
 	n.Want(t, 0, "bash completion", "", "completion", "bash")
 	n.Want(t, 0, "hamgr ", "", "version")
@@ -68,7 +68,7 @@ func TestErrors(t *testing.T) {
 		}
 	}
 	var out, errOut bytes.Buffer
-	if code := run(t.Context(), []string{"status", "--socket", filepath.Join(t.TempDir(), "s")}, &out, &errOut); code != 5 || !strings.Contains(errOut.String(), "does not answer") {
+	if code := run(t.Context(), []string{"status", "--socket", filepath.Join(t.TempDir(), "s")}, &out, &errOut); code != 5 || !strings.Contains(errOut.String(), "cannot connect") {
 		t.Error(code, errOut.String())
 	}
 }
@@ -79,7 +79,7 @@ func TestProtect(t *testing.T) {
 	n.Answers["POST /v1/protections"] = []any{protection(core.Syncing, 1, nil).Protections[0].Protection}
 	n.Answers["GET /v1/status"] = []any{protection(core.Syncing, 1, nil), syncing, syncing,
 		client.Failure(client.CodeUnreachable, "", "a moment"), protection(core.Protected, 1, nil)}
-	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60 %\n",
+	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60%\n",
 		"protect", "web1", "--backup", "h2", "--epoch", "10ms")
 	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop"}`; n.Asked[0] != want {
 		t.Errorf("asked %s", n.Asked[0])
@@ -97,7 +97,7 @@ func TestProtect(t *testing.T) {
 	if got := n.Asked[len(n.Asked)-1]; !strings.Contains(got, `"probe":{"url":"tcp://web1:80","interval_ms":2000,"timeout_ms":3000,"failures":3}`) {
 		t.Error(got)
 	}
-	n.Want(t, 2, "", "--input perhaps; give on or off", "protect", "web1", "--input", "perhaps")
+	n.Want(t, 2, "", "invalid --input perhaps: must be on or off", "protect", "web1", "--input", "perhaps")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","on_loss":"stop"}` {
 		t.Errorf("asked %s", got)
@@ -114,12 +114,12 @@ func TestProtectFails(t *testing.T) {
 		message string
 		undone  int
 	}{
-		"solo": {protection(core.Solo, 2, refused), "web1 could not be protected by h2: its tmpfs is full\n  it keeps running, unprotected", 1},
+		"solo": {protection(core.Solo, 2, refused), "cannot replicate web1 to h2: its tmpfs is full\n  the guest is still running, unprotected", 1},
 		"the next backup is tried already": {protection(core.Syncing, 3, func(p *client.ProtectionStatus) { refused(p); p.Backup = "h3" }),
-			"web1 could not be protected by h2: its tmpfs is full", 1},
+			"cannot replicate web1 to h2: its tmpfs is full", 1},
 		"the host died": {protection(core.Lost, 2, func(p *client.ProtectionStatus) { p.Reason = "no heartbeat from h1" }),
 			"web1 was lost before it was protected: no heartbeat from h1", 0},
-		"the guest was shut down": {client.Status{Index: 9}, "the protection of web1 has ended before its first checkpoint: the guest was shut down\n", 0},
+		"the guest was shut down": {client.Status{Index: 9}, "protection of web1 was removed before the first checkpoint: the guest was shut down\n", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
@@ -148,7 +148,7 @@ func TestProtectTimesOut(t *testing.T) {
 		check.Until(t, "the copy is being followed", func() bool { return n.Count("GET") > asked })
 	}()
 	var out, errOut bytes.Buffer
-	if code := run(ctx, []string{"protect", "web1", "--url", n.URL}, &out, &errOut); code != 1 || !strings.Contains(errOut.String(), "hamgr: interrupted; the copy of web1 continues\n  to end it, run hamgr unprotect web1\n") {
+	if code := run(ctx, []string{"protect", "web1", "--url", n.URL}, &out, &errOut); code != 1 || !strings.Contains(errOut.String(), "hamgr: interrupted; the copy of web1 continues in the background\n  to cancel it, run hamgr unprotect web1\n") {
 		t.Error(code, errOut.String())
 	}
 	if n.Count("DELETE") > 0 {
@@ -173,9 +173,9 @@ func TestPlannedFailover(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{moving, there}
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "failover", "web1")
 	n.Answers["GET /v1/status"] = []any{moving, protection(core.Protected, 1, nil)}
-	n.Want(t, 1, "", "web1 stays on h1; its host could not hand it over", "failover", "web1")
+	n.Want(t, 1, "", "web1 stays on h1: the handover failed", "failover", "web1")
 	n.Answers["GET /v1/status"] = []any{moving}
-	n.Want(t, 1, "", "not on another host yet", "failover", "web1", "--timeout", "30ms")
+	n.Want(t, 1, "", "has not moved yet", "failover", "web1", "--timeout", "30ms")
 }
 
 // TestMoveAndStart: each says why it is not for this guest, before anything is ordered.
@@ -185,10 +185,10 @@ func TestMoveAndStart(t *testing.T) {
 	there := protection(core.Protected, 1, nil)
 	there.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h3"}}}
 	n.Answers["GET /v1/status"] = []any{there}
-	n.Want(t, 3, "", "there is no host \"h9\"\n  hamgr node list has the names\n", "move", "web1", "h9")
-	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Capital letters count\n", "status", "Web1")
-	n.Want(t, 4, "", "web1 cannot move to h3: it runs on h1, and its replica is on h2\n  upgrade hamgr on all hosts first", "move", "web1", "h3")
-	n.Want(t, 4, "", "web1 is not lost: it is protected on h1\n", "start", "web1")
+	n.Want(t, 3, "", "no host named \"h9\"\n", "move", "web1", "h9")
+	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Names are case-sensitive.\n", "status", "Web1")
+	n.Want(t, 4, "", "cannot move web1 from h1 to h3: older hosts can only move a guest to its backup host (h2)\n  upgrade hamgr on all hosts first", "move", "web1", "h3")
+	n.Want(t, 4, "", "cannot start web1: it is already protected on h1\n", "start", "web1")
 	n.Want(t, 3, "", "web2 is not protected", "start", "web2")
 	if n.Count("POST") > 0 {
 		t.Error("ordered:", n.Asked)
@@ -196,7 +196,7 @@ func TestMoveAndStart(t *testing.T) {
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "move", "web1", "h2")
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1", "--lose-newer-writes")
 	n.Answers["GET /v1/status"] = []any{protection(core.Lost, 1, nil)}
-	n.Want(t, 4, "", "web1 is lost, and does not run\n  hamgr start web1 starts it\n", "move", "web1")
+	n.Want(t, 4, "", "cannot move web1: it is lost and not running\n  run hamgr start web1 to start it\n", "move", "web1")
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "start", "web1")
 	if want := []string{"{}", `{"lose_newer_writes":true}`, "{}"}; n.Count("POST") != 3 || !slices.Equal(bodies(n.Asked), want) {
 		t.Errorf("asked %q", n.Asked)
@@ -219,9 +219,9 @@ func TestModeCommand(t *testing.T) {
 	wanted := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode, p.WantedMode = core.Buffer, core.Checkpoint })
 	n.Answers["PATCH /v1/protections/web1"] = []any{wanted.Protections[0].Protection}
 	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode = core.Checkpoint })}
-	n.Want(t, 0, "web1 is in mode checkpoint\n", "", "mode", "web1", "checkpoint")
+	n.Want(t, 0, "web1 is now in checkpoint mode\n", "", "mode", "web1", "checkpoint")
 	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode = core.Buffer })}
-	n.Want(t, 1, "", "web1 stays in mode buffer", "mode", "web1", "checkpoint")
+	n.Want(t, 1, "", "web1 remains in buffer mode", "mode", "web1", "checkpoint")
 }
 
 // TestProtectChanges: of a guest that is protected already, what is given changes, and nothing else.
@@ -244,8 +244,8 @@ func TestProtectChanges(t *testing.T) {
 		n.Asked = nil
 	}
 	n.Want(t, 4, "", "web1 is already protected\n  do that", "protect", "web1")
-	n.Want(t, 4, "", "--backup cannot be changed then", "protect", "web1", "--backup", "h3", "--epoch", "10ms")
-	n.Want(t, 2, "", "--max-pause 0; give", "protect", "web1", "--max-pause", "0")
+	n.Want(t, 4, "", "--backup cannot be changed", "protect", "web1", "--backup", "h3", "--epoch", "10ms")
+	n.Want(t, 2, "", "invalid --max-pause 0", "protect", "web1", "--max-pause", "0")
 	if n.Count("PATCH") > 0 {
 		t.Error("changed:", n.Asked)
 	}
@@ -257,12 +257,12 @@ func TestExplainCommand(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Phase: core.Solo, Because: "h2 is silent",
 		Next: "to copy its memory to h3", IfDead: []core.Death{{Node: "h1", Outcome: "lost"}}, Unfit: []core.Unfit{{Node: "h2", Why: "there is no bridge br0"}}, Events: []core.Event{{Kind: core.GoSolo, Node: "h2"}}}}
-	n.Want(t, 0, "web1 is solo, for", "", "explain", "web1")
-	n.Want(t, 0, "next: to copy its memory to h3\n\nshould a host die now:\n  h1            lost\n", "", "explain", "web1")
-	n.Want(t, 0, "cannot be its backup:\n  h2            there is no bridge br0\n", "", "explain", "web1")
+	n.Want(t, 0, "web1 has been solo for", "", "explain", "web1")
+	n.Want(t, 0, "Next step: to copy its memory to h3\n\nIf a host fails now:\n  h1            lost\n", "", "explain", "web1")
+	n.Want(t, 0, "Unsuitable as backup host:\n  h2            there is no bridge br0\n", "", "explain", "web1")
 	n.Want(t, 0, `"outcome": "lost"`, "", "explain", "web1", "-o", "json")
 	n.Answers["GET /v1/if-dead"] = []any{[]core.HostDeath{{Node: "h1", Guests: []core.GuestDeath{{Domain: "db1", Outcome: "lost"}, {Domain: "web1", Outcome: "runs on"}}}, {Node: "h2"}}}
-	n.Want(t, 0, "should a host die now:\n  h1            db1: lost\n                web1: runs on\n  h2            no protected guest has anything there\n", "", "explain")
+	n.Want(t, 0, "If a host fails now:\n  h1            db1: lost\n                web1: runs on\n  h2            no protected guests or replicas on this host\n", "", "explain")
 }
 
 func TestDrainCommand(t *testing.T) {
@@ -272,7 +272,7 @@ func TestDrainCommand(t *testing.T) {
 		protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Moving = true }),
 		protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "" }),
 	}
-	n.Want(t, 0, "h1 has no protected guest and no replica\n", "h1: web1 is moving\n", "drain", "h1")
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: web1 is moving\n", "drain", "h1")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "h1" })}
 	n.Want(t, 1, "", "h1 is not empty yet: replica of web1", "drain", "h1", "--timeout", "3s")
 }
@@ -287,13 +287,13 @@ func TestDrainUntilRestart(t *testing.T) {
 			{Node: core.Node{Name: "h1"}, Manager: true, State: "alive"}, {Node: core.Node{Name: "h2"}, Manager: true, State: other}}}
 	}
 	n.Answers["GET /v1/status"] = []any{status("h1", "alive"), status("h1", "alive"), status("h2", "alive")}
-	n.Want(t, 0, "h1 has no protected guest and no replica\n", "h1: it leads the managers\n", "drain", "--until-restart")
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: transferring cluster leadership\n", "drain", "--until-restart")
 
 	moved := status("h2", "alive")
 	moved.Protections = []client.ProtectionStatus{{Protection: core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Phase: core.Solo}}}}
 	n.Answers["GET /v1/status"] = []any{moved}
 	n.Answers["GET /v1/agent/domains/web1"] = []any{client.DomainInfo{State: "paused"}, client.DomainInfo{State: "shut off"}}
-	n.Want(t, 0, "h1 has no protected guest and no replica\n", "h1: a copy of web1\n", "drain", "--until-restart")
+	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: a copy of web1\n", "drain", "--until-restart")
 }
 
 func TestNodeList(t *testing.T) {
@@ -318,11 +318,11 @@ func TestManagerCommands(t *testing.T) {
 	n.Answers["DELETE /v1/managers/h9"] = []any{client.Failure(client.CodeConflict, "see hamgr manager list", "h9 is not a manager")}
 	n.Want(t, 0, "MANAGER  ADDRESS   STATE  HEARD  ROLE\nh1       10.0.0.1  alive  -      leader\nh2       10.0.0.2  alive  -      manager\n", "", "manager", "list")
 	n.Want(t, 0, `"majority": 2`, "", "manager", "list", "-o", "json")
-	n.Want(t, 0, "h4 is a manager\nMANAGER", "warning: 4 managers survive no more failures than 3\n", "manager", "add", "h4")
+	n.Want(t, 0, "h4 is now a manager\nMANAGER", "warning: 4 managers survive no more failures than 3\n", "manager", "add", "h4")
 	n.Want(t, 0, `"warning": "4 managers`, "warning: 4", "manager", "add", "h4", "-o", "json")
 	n.Want(t, 0, "h1 is no longer a manager\nMANAGER", "", "manager", "remove", "h1")
 	n.Want(t, 4, "", "h9 is not a manager\n  see hamgr manager list", "manager", "remove", "h9")
-	n.Want(t, 2, "", "accepts 1 arg", "manager", "add")
+	n.Want(t, 2, "", "missing argument", "manager", "add")
 	n.Want(t, 2, "", "unknown command", "manager", "lisst")
 	n.Want(t, 0, "hamgr manager remove h1", "", "manager", "add", "--help")
 }
@@ -330,18 +330,18 @@ func TestManagerCommands(t *testing.T) {
 func TestCheck(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "qemu", OK: true, Detail: "11.1.3"}, {Name: "memory", Detail: "no tmpfs", Advice: "mount one"}}}
-	n.Want(t, 1, "memory  FAILED  no tmpfs  mount one", "1 of 2 checks failed, the first is memory: no tmpfs\n  mount one", "check")
+	n.Want(t, 1, "memory  FAILED  no tmpfs  mount one", "1 of 2 checks failed, starting with memory: no tmpfs\n  mount one", "check")
 	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "qemu", OK: true}}}
 	n.Want(t, 0, "qemu   ok", "", "check")
 	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "settings", OK: true, Detail: "lock_manager", Advice: "take it out"}}}
 	n.Want(t, 0, "settings  warning  lock_manager  take it out", "", "check")
 
 	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h2"}}
-	n.Want(t, 1, "", "hamgr on h2 is of an older version, which cannot check a guest\n  upgrade hamgr on h2 first", "check", "web1")
+	n.Want(t, 1, "", "hamgr on h2 is too old to check a guest\n  upgrade hamgr on h2 first", "check", "web1")
 	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "guest web1", OK: true, Detail: "runs on h1"}, {Name: "protection", Detail: "it has a vsock", Advice: "take it out"}}}
-	n.Want(t, 1, "guest web1  ok      runs on h1      -\nprotection  FAILED  it has a vsock  take it out", "1 of 2 checks failed, the first is protection: it has a vsock\n  take it out", "check", "web1")
+	n.Want(t, 1, "guest web1  ok      runs on h1      -\nprotection  FAILED  it has a vsock  take it out", "1 of 2 checks failed, starting with protection: it has a vsock\n  take it out", "check", "web1")
 	n.Want(t, 1, `"name": "guest web1"`, "", "check", "web1", "-o", "json")
-	n.Want(t, 2, "", "accepts at most 1 arg", "check", "web1", "web2")
+	n.Want(t, 2, "", "too many arguments", "check", "web1", "web2")
 }
 
 func TestEvents(t *testing.T) {
@@ -377,6 +377,7 @@ func TestCompletion(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/guests"] = []any{[]client.HostGuest{{Domain: "web1", Running: true, Protected: true}, {Domain: "web2", Running: true}, {Domain: "web3"}}}
 	for want, args := range map[string][]string{"web2\nweb3\n:": {"protect", ""}, "web1\n:": {"move", ""}, "h1\nh2\n": {"protect", "x", "--backup", ""}, "web\n": {"protect", "x", "--anti-affinity", ""},
+		"h2\n:4": {"move", "web1", ""}, "web1\nweb2\nweb3\n:": {"tune", ""},
 		"h1\n:": {"manager", "remove", ""}, "h2\n:": {"manager", "add", ""}, "tcp://\nhttp://\n": {"protect", "x", "--probe", ""}} {
 		var out, errOut bytes.Buffer
 		run(t.Context(), append([]string{"__complete", "--url", n.URL}, args...), &out, &errOut)

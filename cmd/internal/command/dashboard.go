@@ -26,18 +26,21 @@ func (a *App) dashboard() *cobra.Command {
 	var listen string
 	var onNetwork, noBrowser bool
 	c := &cobra.Command{
-		Use: "dashboard", GroupID: "Cluster", Short: "Show the cluster in a browser", Args: cobra.NoArgs,
-		Long: `Show the cluster in a browser, until Ctrl-C.
+		Use: "dashboard", GroupID: "Cluster", Short: "Open the web dashboard", Args: cobra.NoArgs,
+		Long: `Serve the web dashboard and open it in a browser. Press Ctrl-C to stop.
 
-The page is served on this machine only. Anybody with the printed address has your rights there, up to those of an operator. To see it on
-another machine, forward its port with ssh, or run hamgr-client dashboard there.`,
+By default the dashboard accepts connections from this machine only. To use it from another machine, forward the port
+with ssh -L, or run hamgr-client dashboard on that machine.
+
+The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
-			others := client.Failure(client.CodeBadRequest, "forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
-				"other machines reach %s, and the page is not encrypted", listen)
+			others := client.Failure(client.CodeBadRequest,
+				"forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
+				"refusing to listen on %s: other machines can reach it, and the dashboard is not encrypted", listen)
 			if onNetwork {
 				others = nil
 			}
@@ -48,10 +51,12 @@ another machine, forward its port with ssh, or run hamgr-client dashboard there.
 			key := rand.Text()
 			at, elsewhere := *ln.Addr().(*net.TCPAddr), ""
 			if at.IP.IsUnspecified() {
-				at.IP, elsewhere = net.IPv4(127, 0, 0, 1), "On other machines, write this one's name or address instead of 127.0.0.1.\n"
+				at.IP = net.IPv4(127, 0, 0, 1)
+				elsewhere = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
 			}
 			url := fmt.Sprintf("http://%s/?key=%s", &at, key)
-			if err := a.Print(map[string]string{"url": url}, func(w io.Writer) { fmt.Fprintf(w, "%s\n%sCtrl-C ends it\n", url, elsewhere) }); err != nil {
+			show := func(w io.Writer) { fmt.Fprintf(w, "%s\n%sPress Ctrl-C to stop.\n", url, elsewhere) }
+			if err := a.Print(map[string]string{"url": url}, show); err != nil {
 				return err
 			}
 			if !noBrowser {
@@ -60,9 +65,10 @@ another machine, forward its port with ssh, or run hamgr-client dashboard there.
 			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("dashboard")), dashboard.Handler(a.Client(), key))
 		},
 	}
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7401", "address and port of the page; port 0: any free one")
-	c.Flags().BoolVar(&onNetwork, "on-network", false, "allow --listen an address that other machines reach; the page and its key are not encrypted")
-	c.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7401", "address and port to listen on (port 0 picks a free port)")
+	c.Flags().BoolVar(&onNetwork, "on-network", false,
+		"allow a --listen address that other machines can reach; traffic and access key are not encrypted")
+	c.Flags().BoolVar(&noBrowser, "no-browser", false, "print the URL without opening a browser")
 	return c
 }
 
@@ -70,14 +76,16 @@ another machine, forward its port with ssh, or run hamgr-client dashboard there.
 func listenHere(listen, usual string, others *client.Error) (net.Listener, error) {
 	at, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
-		return nil, client.Failure(client.CodeBadRequest, "give an address and a port, such as --listen "+usual, "--listen %s: %v", listen, err)
+		return nil, client.Failure(client.CodeBadRequest, "specify an address and a port, such as --listen "+usual,
+			"invalid --listen %s: %v", listen, err)
 	}
 	if !at.IP.IsLoopback() && others != nil {
 		return nil, others
 	}
 	ln, err := net.ListenTCP("tcp", at)
 	if err != nil {
-		return nil, client.Failure(client.CodeFailed, "--listen 127.0.0.1:0 takes a free port", "--listen %s cannot be used: %v", listen, err)
+		return nil, client.Failure(client.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
+			"cannot listen on %s: %v", listen, err)
 	}
 	return ln, nil
 }
@@ -106,7 +114,8 @@ func (a *App) sayRefused(command string) func(id int) {
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
 		}
-		fmt.Fprintf(a.ErrOut, "%s: refused user %s of this machine; each user can run %[1]s %[3]s\n", a.name(), name, command)
+		fmt.Fprintf(a.ErrOut, "%s: rejected a connection from local user %s, who must run their own %[1]s %[3]s\n",
+			a.name(), name, command)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestDashboard(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/nodes"] = []any{[]client.NodeStatus{}}
 	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1"}}
-	n.Want(t, 2, "", "other machines reach 192.0.2.1:7401, and the page is not encrypted", "dashboard", "--no-browser", "--listen", "192.0.2.1:7401")
+	n.Want(t, 2, "", "refusing to listen on 192.0.2.1:7401: other machines can reach it", "dashboard", "--no-browser", "--listen", "192.0.2.1:7401")
 	n.Want(t, 2, "", "--listen 7401:", "dashboard", "--no-browser", "--listen", "7401")
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -59,7 +59,8 @@ func TestSayRefused(t *testing.T) {
 	for _, user := range []int{0, 4_000_000, 0} {
 		refused(user)
 	}
-	want := "hamgr: refused user root of this machine; each user can run hamgr dashboard\nhamgr: refused user 4000000 of this machine; each user can run hamgr dashboard\n"
+	want := "hamgr: rejected a connection from local user root, who must run their own hamgr dashboard\n" +
+		"hamgr: rejected a connection from local user 4000000, who must run their own hamgr dashboard\n"
 	if errOut.String() != want {
 		t.Error(errOut.String())
 	}

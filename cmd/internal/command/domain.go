@@ -15,7 +15,13 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
+
+// seeEvents is the advice for failures whose cause is in the event log.
+const seeEvents = "run hamgr events for details"
+
+func seeExplain(guest string) string { return "run hamgr explain " + shell.Arg(guest) + " for details" }
 
 // protectionPath is a protection's place in the API; a domain's name may hold anything.
 func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }
@@ -67,6 +73,45 @@ func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (
 		}
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeGuests offers all guests, whether they are protected or not.
+func (a *App) completeGuests(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
+	defer cancel()
+	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveError
+	}
+	return guestNames(all), cobra.ShellCompDirectiveNoFileComp
+}
+
+// guestNames returns the sorted names of guests, each name once.
+func guestNames(guests []client.HostGuest) (names []string) {
+	for _, g := range guests {
+		names = append(names, g.Domain)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// completeMove offers a protected guest, and then the hosts to which it can move.
+func (a *App) completeMove(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
+	if len(args) != 1 {
+		return a.completeDomains(cmd, args, text)
+	}
+	return a.complete(cmd, func(s client.Status) (names []string) {
+		p, _ := s.Guest(args[0]) // For an unknown guest, all hosts are offered.
+		for _, n := range s.Nodes {
+			if n.Usable() && n.Name != p.Primary {
+				names = append(names, n.Name)
+			}
+		}
+		return names
+	})
 }
 
 // CompleteNodes offers the names of the nodes to a shell.

@@ -25,7 +25,8 @@ const (
 func (a *App) events() *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
-		Use: "events [guest]", GroupID: "When something is wrong", Short: "List the cluster's decisions with their causes", Args: cobra.MaximumNArgs(1),
+		Use: "events [guest]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
+		Short:   "Show the cluster's event log",
 		Example: "  hamgr events\n  hamgr events web1\n  hamgr events --follow\n  hamgr events -o json", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			list, err := a.Client().Events(cmd.Context(), 0, 0)
@@ -39,7 +40,7 @@ func (a *App) events() *cobra.Command {
 			return a.Print(list, func(w io.Writer) { eventHead(w); eventRows(w, list) })
 		},
 	}
-	c.Flags().BoolVarP(&follow, "follow", "f", false, "and those to come, until interrupted; with -o json one a line")
+	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events (with -o json, one object per line)")
 	return c
 }
 

@@ -12,8 +12,12 @@ import (
 
 func (a *App) explain() *cobra.Command {
 	return &cobra.Command{
-		Use: "explain [<guest>]", GroupID: "When something is wrong", Short: "Explain a guest's state, and what each host's death would do", Args: cobra.MaximumNArgs(1),
-		Long:    "Say why a protection is as it is, and what each host's death would do. Without a domain: what it would do to all guests there.",
+		Use: "explain [<guest>]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
+		Short: "Explain a guest's state and what a host failure would do",
+		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest if
+each host failed.
+
+Without a guest name, list the effect of each host's failure on all protected guests.`,
 		Example: "  hamgr explain web1\n  hamgr explain\n  hamgr explain web1 -o json", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -33,10 +37,10 @@ func (a *App) explain() *cobra.Command {
 }
 
 func deaths(w io.Writer, hosts []core.HostDeath) {
-	fmt.Fprintln(w, "should a host die now:")
+	fmt.Fprintln(w, "If a host fails now:")
 	for _, h := range hosts {
 		if len(h.Guests) == 0 {
-			fmt.Fprintf(w, "  %-12s  no protected guest has anything there\n", h.Node)
+			fmt.Fprintf(w, "  %-12s  no protected guests or replicas on this host\n", h.Node)
 		}
 		name := h.Node
 		for _, g := range h.Guests {
@@ -47,21 +51,25 @@ func deaths(w io.Writer, hosts []core.HostDeath) {
 }
 
 func explanation(w io.Writer, e core.Explanation) {
-	fmt.Fprintf(w, "%s is %s, for %s", e.Domain, e.Phase, since(e.Since))
+	fmt.Fprintf(w, "%s has been %s for %s", e.Domain, e.Phase, since(e.Since))
 	if e.Because != "" {
-		fmt.Fprintf(w, ", because: %s", e.Because)
+		fmt.Fprintf(w, "\nReason: %s", e.Because)
 	}
 	if e.Scale != "" {
 		fmt.Fprintf(w, "\n%s", e.Scale)
 	}
-	fmt.Fprintf(w, "\nnext: %s\n\nshould a host die now:\n", e.Next)
+	fmt.Fprintf(w, "\nNext step: %s\n\nIf a host fails now:\n", e.Next)
 	for _, d := range e.IfDead {
 		fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)
 	}
 	for _, part := range []struct {
 		title string
 		hosts []core.Unfit
-	}{{"cannot be its backup", e.Unfit}, {"not the same for it", e.Differ}, {"wrong with the network between the hosts", e.Network}} {
+	}{
+		{"Unsuitable as backup host", e.Unfit},
+		{"Configuration differences between hosts", e.Differ},
+		{"Network problems between hosts", e.Network},
+	} {
 		if len(part.hosts) > 0 {
 			fmt.Fprintf(w, "\n%s:\n", part.title)
 		}
@@ -69,7 +77,7 @@ func explanation(w io.Writer, e core.Explanation) {
 			fmt.Fprintf(w, "  %-12s  %s\n", u.Node, u.Why)
 		}
 	}
-	fmt.Fprintln(w, "\nhow it came to this:")
+	fmt.Fprintln(w, "\nRecent events:")
 	for _, x := range e.Events {
 		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(exactly), x.Kind, describe(x))
 	}

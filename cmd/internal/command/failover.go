@@ -19,14 +19,18 @@ import (
 func (a *App) failover() *cobra.Command {
 	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
-		Use: "failover <guest>", GroupID: "When something is wrong", Short: "Fail a guest over to its backup", Args: cobra.ExactArgs(1),
-		Long: `Fail a guest over to its backup. With --now the backup takes over from the last checkpoint, whatever the primary does: for a host that
-does not answer. Without --now it does the same as hamgr move, or as hamgr start for a lost guest.`,
+		Use: "failover <guest>", GroupID: "When something is wrong", Args: cobra.ExactArgs(1),
+		Short: "Fail a guest over to its backup host",
+		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need this
+command.
+
+With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
+that host is not responding. Without --now, this is the same as hamgr move, or as hamgr start for a lost guest.`,
 		Example: "  hamgr failover web1 --now",
 		PreRunE: func(cmd *cobra.Command, args []string) error { return confirmLoss(cmd, args[0], q) },
 	})
-	c.Flags().BoolVar(&q.Now, "now", false, "from the last checkpoint, without its primary's help")
-	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "as of hamgr start")
+	c.Flags().BoolVar(&q.Now, "now", false, "resume from the last checkpoint without waiting for the current host")
+	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "same as for hamgr start")
 	_ = c.Flags().MarkHidden("lose-newer-writes")
 	return c
 }
@@ -34,10 +38,12 @@ does not answer. Without --now it does the same as hamgr move, or as hamgr start
 func (a *App) move() *cobra.Command {
 	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
-		Use: "move <guest> [<host>]", GroupID: "Guests", Short: "Move a guest to another host while it runs", Args: cobra.RangeArgs(1, 2),
-		Long: `Move a guest to its backup while it runs. Its host hands it over at a checkpoint, so no packet and no state is lost.
+		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
+		Short: "Live-migrate a guest to another host",
+		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or state
+are lost.
 
-If you name another host, that gets the replica first. The guest has no other one during this copy.`,
+If you name a different host, hamgr first copies the guest to that host. The guest is not protected during this copy.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.Client().Status(cmd.Context())
@@ -49,38 +55,48 @@ If you name another host, that gets the replica first. The guest has no other on
 			case err != nil:
 				return err
 			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == args[1] }):
-				return client.Failure(client.CodeNotFound, "hamgr node list has the names", "there is no host %q", args[1])
+				return s.NoSuchHost(args[1])
 			case p.Phase == core.Lost:
-				return client.Failure(client.CodeConflict, "hamgr start "+name+" starts it", "%s is lost, and does not run", p.Domain)
+				return client.Failure(client.CodeConflict, "run hamgr start "+name+" to start it",
+					"cannot move %s: it is lost and not running", p.Domain)
 			case p.Phase == core.Off:
-				return client.Failure(client.CodeConflict, "hamgr start "+name+" starts it", "%s is off, and only a guest that runs can move", p.Domain)
+				return client.Failure(client.CodeConflict, "run hamgr start "+name+" to start it",
+					"cannot move %s: it is off", p.Domain)
 			case len(args) > 1 && args[1] != p.Backup:
 				if slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }) { // it would move the guest to its backup
-					return client.Failure(client.CodeConflict, "upgrade hamgr on all hosts first", "%s cannot move to %s: it runs on %s, and its replica is on %s", p.Domain, args[1], p.Primary, cmp.Or(p.Backup, "no host"))
+					return client.Failure(client.CodeConflict, "upgrade hamgr on all hosts first",
+						"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
+						p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
 				}
 				q.To = args[1]
 			}
 			if p.Mode == core.ModeRestart {
-				return Confirm(cmd, "%s is rebooted on %s if QEMU cannot migrate it while it runs.", p.Domain, cmp.Or(q.To, p.Backup))
+				return Confirm(cmd, "If live migration is not possible, %s will be rebooted on %s.",
+					p.Domain, cmp.Or(q.To, p.Backup))
 			}
 			return nil
 		},
 	})
-	c.Flags().Bool("keep-home", false, "do not make that host its home, to which hamgr balance moves it")
+	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
+	c.ValidArgsFunction = a.completeMove
 	return c
 }
 
 func (a *App) start() *cobra.Command {
 	var q client.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
-		Use: "start <guest>", GroupID: "Guests", Short: "Start a guest that is off or lost, from its newest copy", Args: cobra.ExactArgs(1),
-		Long: `Start a guest that is off. If its host is down, it is booted on its backup, with every write. Switch that host off before.
+		Use: "start <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
+		Short: "Start a protected guest that is off or lost",
+		Long: `Start a protected guest that is off or lost, using its most recent disks.
 
-Start a lost guest on the host that has its newest copy. If that host does not answer, the guest is not started, and the error names the
-host.
+A guest that is off starts on its own host. If that host is down, the guest boots on its backup host without losing any
+writes. Power off the failed host first, because hamgr cannot tell whether it is dead or only disconnected.
 
-Another host may have a stale copy of its disks: hamgr status says so. With --lose-newer-writes the guest is booted from that copy. It lacks
-every write since then, also those that the guest had acknowledged. Switch its last host off before.`,
+A lost guest starts on the host that has its most recent disks. If that host is unreachable, the command fails and names
+the host.
+
+hamgr status reports when another host has a stale copy of the disks. Use --lose-newer-writes to boot from that copy.
+This discards all later writes, even acknowledged ones. Power off the guest's last host first.`,
 		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			p, err := a.find(cmd.Context(), args[0])
@@ -88,7 +104,8 @@ every write since then, also those that the guest had acknowledged. Switch its l
 				return a.confirmElsewhere(cmd, p.Protection)
 			}
 			if err == nil && p.Phase != core.Lost && !q.LoseNewer { // after a power cut it takes some seconds until it counts as lost
-				err = client.Failure(client.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is not lost: it is %s on %s", p.Domain, p.Phase, p.Primary)
+				err = client.Failure(client.CodeConflict, seeExplain(p.Domain),
+					"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 			}
 			if err != nil {
 				return err
@@ -96,7 +113,8 @@ every write since then, also those that the guest had acknowledged. Switch its l
 			return confirmLoss(cmd, p.Domain, q)
 		},
 	})
-	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "boot it from a stale copy of its disks, without the writes since then")
+	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
+		"boot from a stale copy of the disks, discarding all later writes")
 	return c
 }
 
@@ -107,16 +125,18 @@ func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
 	if err != nil || !silent || !p.Spare.Complete {
 		return err
 	}
-	return Confirm(cmd, "%s does not answer, so %s is booted on %s. Nobody must have started it on %[1]s since.", p.Primary, p.Domain, p.Spare.Node)
+	return Confirm(cmd, "%s is unreachable, so %s will boot on %s. Make sure that it is not running on %[1]s.",
+		p.Primary, p.Domain, p.Spare.Node)
 }
 
 // confirmLoss is for requests after which the guest lacks something.
 func confirmLoss(cmd *cobra.Command, guest string, q client.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
-		return Confirm(cmd, "%s is booted from a stale copy of its disks, without the writes since then. Its last host must be switched off.", guest)
+		return Confirm(cmd, "%s will boot from a stale copy of its disks and lose all later writes. "+
+			"Its last host must be powered off.", guest)
 	case q.Now:
-		return Confirm(cmd, "%s loses what it has computed since its last checkpoint.", guest)
+		return Confirm(cmd, "%s will lose all work done since its last checkpoint.", guest)
 	}
 	return nil
 }
@@ -147,7 +167,8 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 			fmt.Fprintf(w, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
 		})
 	}
-	c.Flags().DurationVar(&limit, "timeout", 30*time.Second, "how long to wait until it runs there; 10m more if that host needs a replica first")
+	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
+		"how long to wait for the guest to run; 10m is added to the default if it must be copied first")
 	return Confirmed(c)
 }
 
@@ -175,14 +196,17 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed, "it moves when the copy is complete; see hamgr status", "%s has no replica of %s yet", to, p.Domain)
+			return p, client.Failure(client.CodeFailed,
+				"the guest will move when the copy completes; run hamgr status to follow it",
+				"%s is still being copied to %s", p.Domain, to)
 		case err != nil:
 			return p, err
 		}
 		p = now.Protection
 	}
 	if p.Primary != to && p.Backup != to {
-		return p, client.Failure(client.CodeRefused, "see hamgr events", "%s is %s on %s: %s", p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], to+" could not take it"))
+		return p, client.Failure(client.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
+			p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], to+" rejected it"))
 	}
 	return p, nil
 }
@@ -190,9 +214,9 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 // whyStays says who could not take a guest, or that its primary could not hand it over.
 func whyStays(p core.Protection) string {
 	for node, why := range p.Refused {
-		return fmt.Sprintf(", %s could not take it: %s", node, why)
+		return fmt.Sprintf("%s rejected it: %s", node, why)
 	}
-	return "; its host could not hand it over, and hamgr failover --now does not wait for it"
+	return "the handover failed; use hamgr failover --now to fail over without a handover"
 }
 
 // waitUntilMoved waits until the domain runs elsewhere.
@@ -207,18 +231,19 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 	for q := a.guest(p.Domain); ; {
 		switch {
 		case p.Phase == core.Lost:
-			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s was lost: %s", p.Domain, p.Reason)
+			return p, client.Failure(client.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
 		case p.Phase == core.Off:
-			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s is off: %s", p.Domain, p.Reason)
+			return p, client.Failure(client.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
 		case p.Primary != from && p.Phase != core.Recovering:
 			return p, nil
 		case p.Primary == from && !p.Moving:
-			return p, client.Failure(client.CodeRefused, "see hamgr events", "%s stays on %s%s", p.Domain, from, whyStays(p))
+			return p, client.Failure(client.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from, whyStays(p))
 		}
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed, "see hamgr events", "%s is not on another host yet: %s on %s", p.Domain, p.Phase, p.Primary)
+			return p, client.Failure(client.CodeFailed, seeEvents,
+				"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		case err != nil:
 			return p, err
 		}

@@ -31,7 +31,8 @@ func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
 // help has groups of commands, and lines of the terminal's width. Indented lines, such as those of a table, stay.
 func help(root *cobra.Command, out io.Writer) {
 	for _, name := range []string{"Guests", "Hosts", "Cluster", "When something is wrong", "Network functions"} {
-		root.AddGroup(&cobra.Group{ID: name, Title: name + ":"})
+		title := strings.Replace(name, "When something is wrong", "Troubleshooting", 1)
+		root.AddGroup(&cobra.Group{ID: name, Title: title + ":"})
 	}
 	columns := 80 // for a pager
 	if f, ok := out.(*os.File); ok {
@@ -56,7 +57,9 @@ func (a *App) name() string {
 }
 
 // ordered are the commands in a text that hamgr-client has, too.
-var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|verify|protect|unprotect|move|start|failover|drain|undrain|mode|solo|scale|status|explain|trace|node|manager|event|events|alarm|check|tune|disks|dashboard|version)\b`)
+var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|failover|` +
+	`drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|event|events|alarm|check|tune|disks|` +
+	`verify|dashboard|version)\b`)
 
 // named has a text say how the commands in it are typed on this machine.
 func (a *App) named(text string) string {
@@ -93,7 +96,7 @@ func (a *App) Version() string {
 
 func (a *App) version() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show the version of this command", Args: cobra.NoArgs, Example: "  hamgr version",
+		Use: "version", Short: "Print the version", Args: cobra.NoArgs, Example: "  hamgr version",
 		RunE: func(*cobra.Command, []string) error {
 			v := map[string]string{"version": a.Version(), "go": runtime.Version()}
 			return a.Print(v, func(w io.Writer) { fmt.Fprintf(w, "%s %s (%s)\n", a.name(), v["version"], v["go"]) })

@@ -57,12 +57,12 @@ func TestElsewhere(t *testing.T) {
 	n := commandtest.New(t, elsewhere)
 	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1", Leader: "h1", Index: 1}}
 	n.Answers["POST /v1/protections/web1/failover"] = []any{client.Failure(client.CodeConflict, "see hamgr events, or the log of hamgr on h1", "wait until hamgr status says protected")}
-	n.Want(t, 0, "no protected guests; run: hamgr-client protect GUEST\n", "", "status")
+	n.Want(t, 0, "To protect one, run hamgr-client protect GUEST.\n", "", "status")
 	n.Want(t, 4, "", "hamgr-client: wait until hamgr-client status says protected\n  see hamgr-client events, or the log of hamgr on h1\n", "failover", "web1")
-	n.Want(t, 2, "", "name the host: this machine is not one\n  hamgr-client node list", "drain")
+	n.Want(t, 2, "", "this machine is not part of the cluster\n  run hamgr-client node list", "drain")
 	n.Want(t, 0, "hamgr-client protect web1 --backup h2", "", "protect", "--help")
 	n.Want(t, 0, "hamgr-client ", "", "version")
-	n.Want(t, 2, "", "unknown flag: --socket\n  see hamgr-client status --help", "status", "--socket", "/run/s")
+	n.Want(t, 2, "", "unknown flag: --socket\n  run 'hamgr-client status --help'", "status", "--socket", "/run/s")
 	for _, c := range (&App{Elsewhere: true}).Root().Commands() {
 		if !ordered.MatchString("hamgr " + c.Name()) {
 			t.Errorf("texts say hamgr %s, which is hamgr-client %[1]s here: add it to the pattern", c.Name())
@@ -81,9 +81,9 @@ func TestWhomToAsk(t *testing.T) {
 		exit int
 		want string
 	}{
-		{[]string{"status"}, 2, "hamgr-client: the address of the cluster is not set\n  set HAMGR_URL to that of any host, such as https://10.0.0.1:7400, and HAMGR_AS"},
+		{[]string{"status"}, 2, "hamgr-client: the address of the cluster is not set\n  set HAMGR_URL to any host, such as https://10.0.0.1:7400, and HAMGR_AS"},
 		{[]string{"status", "--as", none}, 2, "the address of the cluster is not set"},
-		{[]string{"status", "--as", none, "--url", node}, 5, "none.pem: no such file or directory\n  give --as"},
+		{[]string{"status", "--as", none, "--url", node}, 5, "none.pem: no such file or directory\n  create one with hamgr user create"},
 	} {
 		var errOut strings.Builder
 		if code := elsewhere(t.Context(), c.args, io.Discard, &errOut); code != c.exit || !strings.Contains(errOut.String(), c.want) {

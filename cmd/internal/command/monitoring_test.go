@@ -42,7 +42,7 @@ func TestEventSend(t *testing.T) {
 	n.Want(t, 0, "h2: alarm receivers are notified; its guests stay: h3 is silent\n", "", "event", "send", "h2")
 	n.Want(t, 3, "", "there is no host h2 in this cluster", "event", "send", "h2")
 	n.Want(t, 0, "h2 is back in service\n", "", "event", "send", "h2", "--over")
-	n.Want(t, 2, "", "accepts 1 arg(s)", "event", "send")
+	n.Want(t, 2, "", "missing argument", "event", "send")
 	n.Want(t, 0, "h2 is back in service\n", "", "node", "report", "h2", "--recovered")
 	n.Want(t, 2, "", "give --failing or --recovered", "node", "report", "h2")
 }

@@ -17,8 +17,8 @@ import (
 )
 
 func (a *App) node() *cobra.Command {
-	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "The nodes of the cluster"}, &cobra.Command{
-		Use: "list", Short: "List the nodes", Args: cobra.NoArgs, Example: "  hamgr node list",
+	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "List and manage the cluster's nodes"}, &cobra.Command{
+		Use: "list", Short: "List the hosts and witnesses", Args: cobra.NoArgs, Example: "  hamgr node list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			nodes, err := a.Client().Nodes(cmd.Context())
 			if err != nil {
@@ -33,9 +33,12 @@ func (a *App) node() *cobra.Command {
 			})
 		},
 	}, &cobra.Command{
-		Use: "remove <node>", Short: "Remove a node from the cluster for good", Args: cobra.ExactArgs(1), Example: "  hamgr drain h4\n  hamgr node remove h4",
-		Long: `Remove a node from the cluster for good. The other nodes then refuse its certificate, so this is also for a stolen host. It must not be a
-manager, and must have no protected guest and no replica.`, ValidArgsFunction: a.CompleteNodes,
+		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to lock
+out one that was stolen.
+
+Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run hamgr manager remove.`,
+		Example: "  hamgr drain h4\n  hamgr node remove h4", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, "/v1/nodes/"+url.PathEscape(args[0]), nil, nil); err != nil {
 				return err
@@ -72,22 +75,23 @@ func role(n client.NodeStatus) string {
 		text += ", drained"
 	}
 	if n.Reported {
-		text += " as it is reported to fail"
+		text += " after a failure report"
 	}
 	if n.Leaving {
-		text += ", about to stop"
+		text += ", shutting down"
 	}
 	return text
 }
 
 func (a *App) check() *cobra.Command {
 	return &cobra.Command{
-		Use: "check [guest]", GroupID: "Guests", Short: "Check this host, or whether a guest can be protected", Args: cobra.MaximumNArgs(1),
-		Long: `Check whether this host has what hamgr needs.
+		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
+		Short: "Check that this host or a guest meets hamgr's requirements",
+		Long: `Check that this host meets hamgr's requirements.
 
-With the name of a running guest, on any host, check what prevents its protection, and which of its devices make checkpoints slow. Nothing
-is changed.`,
-		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeDomains,
+With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
+guest must be running, on any host of the cluster. The command changes nothing.`,
+		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var results []client.CheckResult
 			if len(args) > 0 {
@@ -103,7 +107,8 @@ is changed.`,
 			}
 			bad := slices.DeleteFunc(slices.Clone(results), func(r client.CheckResult) bool { return r.OK })
 			if len(bad) > 0 {
-				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, the first is %s: %s", len(bad), len(results), bad[0].Name, bad[0].Detail)
+				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
+					len(bad), len(results), bad[0].Name, bad[0].Detail)
 			}
 			return nil
 		},
@@ -133,12 +138,15 @@ func release(n client.NodeStatus, all []client.NodeStatus) string {
 }
 
 func (a *App) manager() *cobra.Command {
-	return Group(&cobra.Command{Use: "manager", GroupID: "Cluster", Short: "The managers, whose quorum decides which host runs each guest",
-		Long: `The managers decide by quorum which host runs each guest: 3 managers survive the failure of one, 5 of two.
+	return Group(&cobra.Command{Use: "manager", GroupID: "Cluster", Short: "List and change the cluster's voting members",
+		Long: `Managers are the nodes that vote on which host runs each guest. A majority of them (a quorum) must be
+available. Three managers tolerate one failure, and five tolerate two.
 
-The cluster chooses them by itself: its first three hosts, and five from seven hosts on. A manager that is drained, or does not answer for a
-minute, is replaced if another host can vote. That ends when somebody adds or removes one. Clusters of earlier releases, and those with
-managers in their configuration, begin so.`}, &cobra.Command{
+By default the cluster selects its managers automatically: the first three hosts, or five once there are seven hosts. It
+replaces a manager that is drained or has been unreachable for a minute, if another host is available.
+
+Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that were created by an
+earlier release or that list managers in their configuration. Run hamgr manager auto to turn it on.`}, &cobra.Command{
 		Use: "list", Short: "List the managers", Args: cobra.NoArgs, Example: "  hamgr manager list\n  hamgr manager list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().Managers(cmd.Context())
@@ -147,26 +155,26 @@ managers in their configuration, begin so.`}, &cobra.Command{
 			}
 			return a.PrintManagers(m, "")
 		},
-	}, a.managerChange("add", "Give a node a vote",
-		`Make a node of the cluster a manager, too. To replace one, add the new one first.`,
-		"  hamgr manager add h4     # then: hamgr manager remove h1", (*client.Client).AddManager, "is a manager"),
-		a.chooseManagers(), a.managerChange("remove", "Take the vote of a manager",
-			`Make a manager an ordinary node: its guests and replicas stay as they are. One that
-leads hands over first. A majority of those that are left must be alive.`,
+	}, a.managerChange("add", "Make a node a manager",
+		`Make a node a voting member of the cluster. To replace a manager, add the new one before you remove the old one.`,
+		"  hamgr manager add h4     # then: hamgr manager remove h1", (*client.Client).AddManager, "is now a manager"),
+		a.chooseManagers(), a.managerChange("remove", "Make a manager an ordinary node",
+			`Remove a node from the voting members. Its guests and replicas are not affected. If it is the leader, it
+transfers leadership first. A majority of the remaining managers must be up.`,
 			"  hamgr manager remove h1", (*client.Client).RemoveManager, "is no longer a manager"))
 }
 
 func (a *App) chooseManagers() *cobra.Command {
 	return &cobra.Command{
-		Use: "auto", Short: "Have the cluster choose its managers", Args: cobra.NoArgs, Example: "  hamgr manager auto",
-		Long: `Have the cluster choose its managers by itself from now on: its first three hosts, and five from seven hosts on. Those that are managers stay
-it while they answer and are not drained.`,
+		Use: "auto", Short: "Select managers automatically", Args: cobra.NoArgs, Example: "  hamgr manager auto",
+		Long: `Let the cluster select its managers automatically: the first three hosts, or five once there are seven hosts.
+Current managers keep their role as long as they are reachable and not drained.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().ChooseManagers(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return a.PrintManagers(m, "the cluster chooses its managers from now on")
+			return a.PrintManagers(m, "Managers are now selected automatically.")
 		},
 	}
 }
@@ -212,7 +220,10 @@ func (a *App) PrintManagers(m client.Managers, done string) error {
 		}
 		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
 		if done == "" && !a.wide {
-			fmt.Fprintln(w, map[bool]string{true: "chosen by the cluster", false: "chosen by hand; hamgr manager auto has the cluster choose them"}[m.Automatic])
+			fmt.Fprintln(w, map[bool]string{
+				true:  "Managers are selected automatically.",
+				false: "Managers are selected manually. Run hamgr manager auto to let the cluster select them.",
+			}[m.Automatic])
 		}
 	})
 	if err == nil && m.Warning != "" {
@@ -225,12 +236,15 @@ func (a *App) drain() *cobra.Command {
 	var limit time.Duration
 	var q client.DrainRequest
 	c := &cobra.Command{
-		Use: "drain [<node>]", GroupID: "Hosts", Short: "Move all guests and replicas away from a host", Args: cobra.MaximumNArgs(1),
-		Long: `Move all protected guests and replicas away from a host (default: this one). The guests keep running, and the host gets no new ones until
-hamgr undrain. The command waits until the host is empty. If it is interrupted, the guests still move.
+		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
+		Short: "Move all guests and replicas off a host for maintenance",
+		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The host
+receives no new guests or replicas until you run hamgr undrain.
 
-With --until-restart, the host is back in service as soon as its hamgr is started again. The service hamgr does this when its host is shut
-down or rebooted.`,
+The command waits until the host is empty. If you interrupt it, the drain continues.
+
+With --until-restart, the host returns to service as soon as its daemon restarts. The hamgr service uses this when the
+host shuts down or reboots.`,
 		Example: "  hamgr drain h1\n  hamgr undrain h1\n  hamgr drain --until-restart h1", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			node, err := a.nodeOr(cmd.Context(), args)
@@ -238,7 +252,7 @@ down or rebooted.`,
 				return err
 			}
 			if len(args) == 0 {
-				if err := Confirm(cmd, "All guests and replicas are moved away from %s.", node); err != nil {
+				if err := Confirm(cmd, "All protected guests and replicas will be moved off %s.", node); err != nil {
 					return err
 				}
 			}
@@ -251,18 +265,18 @@ down or rebooted.`,
 				return err
 			}
 			return a.Print(map[string]string{"node": node, "state": "drained"}, func(w io.Writer) {
-				fmt.Fprintln(w, node, "has no protected guest and no replica")
+				fmt.Fprintln(w, node, "is drained: no protected guests or replicas remain")
 			})
 		},
 	}
-	c.Flags().DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait until the host is empty")
-	c.Flags().BoolVar(&q.UntilRestart, "until-restart", false, "until the hamgr of the host is started again")
+	c.Flags().DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait")
+	c.Flags().BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	return Confirmed(c)
 }
 
 func (a *App) undrain() *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain <node>", GroupID: "Hosts", Short: "Put a drained host back into service", Args: cobra.ExactArgs(1),
+		Use: "undrain <node>", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.ExactArgs(1),
 		Example: "  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
@@ -281,7 +295,8 @@ func (a *App) nodeOr(ctx context.Context, args []string) (string, error) {
 		return args[0], nil
 	}
 	if a.Elsewhere {
-		return "", client.Failure(client.CodeBadRequest, "hamgr node list has the names", "name the host: this machine is not one")
+		return "", client.Failure(client.CodeBadRequest, "run hamgr node list to see the hosts",
+			"specify the host to drain: this machine is not part of the cluster")
 	}
 	s, err := a.Client().Status(ctx)
 	return s.Node, err
@@ -304,13 +319,16 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 		d, err := q.next(ctx)
 		switch text := strings.Join(d.Left, ", "); {
 		case ctx.Err() != nil:
-			return client.Failure(client.CodeFailed, "see hamgr explain of each; hamgr undrain "+node+" takes it back", "%s is not empty yet: %s", node, said)
+			return client.Failure(client.CodeFailed,
+				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
+				"%s is not empty yet: %s", node, said)
 		case err != nil:
 			return err
 		case d.Empty:
 			return nil
 		case d.Stuck:
-			return client.Failure(client.CodeFailed, "see hamgr explain of each", "no other node takes what is on %s: %s", node, text)
+			return client.Failure(client.CodeFailed, "run hamgr explain for each guest",
+				"cannot drain %s, because no other host is available: %s", node, text)
 		case text != said:
 			said = text
 			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
@@ -318,7 +336,7 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 		for _, why := range d.Stays {
 			if !stays[why] {
 				stays[why] = true
-				fmt.Fprintf(a.ErrOut, "%s: %s; hamgr undrain %s takes the drain back\n", node, why, shell.Arg(node))
+				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))
 			}
 		}
 	}

@@ -103,7 +103,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 		if strings.EqualFold(text, "y") || strings.EqualFold(text, "yes") {
 			return nil
 		}
-		return client.Failure(client.CodeFailed, "", "not confirmed: nothing was changed")
+		return client.Failure(client.CodeFailed, "", "cancelled; nothing was changed")
 	}
 }
 

@@ -29,7 +29,7 @@ func TestZone(t *testing.T) {
 	n.Want(t, 0, "without a replica until 2027-01-01 00:30:00 CET\n", "", "events")
 	n.Want(t, 0, `"time": "2026-12-31T23:30:00Z"`, "", "events", "-o", "json")
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Phase: core.Solo, Since: at, Next: "nothing until 2026-12-31T18:30:00-05:00: x", Events: []core.Event{e}}}
-	n.Want(t, 0, "next: nothing until 2027-01-01 00:30:00 CET: x\n", "", "explain", "web1")
+	n.Want(t, 0, "Next step: nothing until 2027-01-01 00:30:00 CET: x\n", "", "explain", "web1")
 	n.Want(t, 0, "\n  2027-01-01 00:30:00.000 CET  solo", "", "explain", "web1")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason = e.Cause })}
 	n.Want(t, 0, "until 2027-01-01 00:30:00 CET\n", "", "status")
@@ -47,15 +47,15 @@ func TestConfirm(t *testing.T) {
 		order string // the request that must not come after "no"
 		args  []string
 	}{
-		{"n\n", 1, "moved away from h3. Continue? [y/N]", "POST /v1/nodes/h3/drain", []string{"drain"}},
-		{"\n", 1, "moved away from h3", "POST /v1/nodes/h3/drain", []string{"drain", "--until-restart"}},
-		{"y\n", 0, "moved away from h3", "POST /v1/nodes/h3/drain", []string{"drain"}},
+		{"n\n", 1, "moved off h3. Continue? [y/N]", "POST /v1/nodes/h3/drain", []string{"drain"}},
+		{"\n", 1, "moved off h3", "POST /v1/nodes/h3/drain", []string{"drain", "--until-restart"}},
+		{"y\n", 0, "moved off h3", "POST /v1/nodes/h3/drain", []string{"drain"}},
 		{"", 0, "", "POST /v1/nodes/h3/drain", []string{"drain", "--yes"}},
 		{"", 0, "", "POST /v1/nodes/h3/drain", []string{"drain", "h3"}},
 		{"n\n", 1, "since its last checkpoint", "POST /v1/protections/web1/failover", []string{"failover", "web1", "--now"}},
 		{"n\n", 1, "stale copy of its disks", "POST /v1/protections/web1/failover", []string{"failover", "web1", "--lose-newer-writes"}},
-		{"n\n", 1, "may be its only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1", "--force"}},
-		{"n\n", 1, "may be its only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1"}},
+		{"n\n", 1, "may be the only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1", "--force"}},
+		{"n\n", 1, "may be the only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1"}},
 	} {
 		person, tty, err := pty.Open()
 		if err != nil {

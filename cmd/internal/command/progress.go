@@ -18,7 +18,7 @@ type Progress struct {
 	open  bool
 }
 
-// Progress begins one.
+// Progress starts a progress bar and returns it.
 func (a *App) Progress(text string) *Progress {
 	p := &Progress{out: a.ErrOut, text: text}
 	if !terminal(p.out) {
@@ -34,10 +34,10 @@ func (p *Progress) Set(done, total uint64) {
 	switch filled := percent * barWidth / 100; {
 	case terminal(p.out):
 		p.open = true
-		fmt.Fprintf(p.out, "\r%s [%s%s] %d %%", p.text, strings.Repeat("#", filled), strings.Repeat(" ", barWidth-filled), percent)
+		fmt.Fprintf(p.out, "\r%s [%s%s] %d%%", p.text, strings.Repeat("#", filled), strings.Repeat(" ", barWidth-filled), percent)
 	case percent >= p.shown+client.SyncStep && percent < 100:
 		p.shown = percent
-		fmt.Fprintf(p.out, "%s, %d %%\n", p.text, percent)
+		fmt.Fprintf(p.out, "%s, %d%%\n", p.text, percent)
 	}
 }
 

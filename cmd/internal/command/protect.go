@@ -26,18 +26,31 @@ func (a *App) protect() *cobra.Command {
 	var mode, input, loss string
 	var wait bool
 	c := &cobra.Command{
-		Use: "protect <guest> ...", GroupID: "Guests", Short: "Keep guests running when their host dies", Args: cobra.MinimumNArgs(1),
-		Long: `Keep a guest alive when its host dies. The order holds until hamgr unprotect or virsh undefine: a guest that is shut down, or is off
-now, is protected when it starts.
+		Use: "protect <guest> ...", GroupID: "Guests", Args: cobra.MinimumNArgs(1),
+		Short: "Protect guests against host failure",
+		Long: `Replicate a guest to a backup host, so that it keeps running if its host fails. Use the guest's libvirt name.
 
-For a guest that is already protected, this changes the options that are given: --epoch, --max-pause, --mode, --on-loss, --anti-affinity,
---after, --prefer and --probe. The other options and the replica stay.`,
-		Example:           "  hamgr protect web1\n  hamgr protect web1 db1 mail\n  hamgr protect web1 --backup h2 --epoch 10ms\n  hamgr protect web2 --anti-affinity web\n  hamgr protect web1 --after db1 --prefer h1\n  hamgr protect web1 --probe http://10.0.0.5/ready\n  hamgr protect web1 --probe agent --on-failure restart\n  hamgr protect web1 --wait=false\n  hamgr protect web1 --probe ''     # stop probing its service",
+The guest stays protected until you run hamgr unprotect or virsh undefine. If it is shut off, replication begins when it
+starts.
+
+Run the command again to change the options of a protected guest. You can change --epoch, --max-pause, --mode,
+--on-loss, --anti-affinity, --after, --prefer and --probe. Options that you omit keep their values, and the replica is
+kept.`,
+		Example: `  hamgr protect web1
+  hamgr protect web1 db1 mail
+  hamgr protect web1 --backup h2 --epoch 10ms
+  hamgr protect web2 --anti-affinity web
+  hamgr protect web1 --after db1 --prefer h1
+  hamgr protect web1 --probe http://10.0.0.5/ready
+  hamgr protect web1 --probe agent --on-failure restart
+  hamgr protect web1 --wait=false
+  hamgr protect web1 --probe ''     # remove the health probe`,
 		ValidArgsFunction: a.completeUnprotected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			q.Mode, q.OnLoss = core.Mode(mode), core.LossPolicy(loss)
 			if cmd.Flags().Changed("epoch") && (epoch < time.Millisecond || epoch%time.Millisecond != 0) { // 0 is the default, and the API would round
-				return client.Failure(client.CodeBadRequest, "25ms is usual", "an epoch of %s; give whole milliseconds", epoch)
+				return client.Failure(client.CodeBadRequest, "a typical value is 25ms",
+					"invalid --epoch %s: must be a whole number of milliseconds, at least 1ms", epoch)
 			}
 			q.EpochMS = int(epoch.Milliseconds())
 			if cmd.Flags().Changed("after-timeout") {
@@ -47,16 +60,18 @@ For a guest that is already protected, this changes the options that are given: 
 				return err
 			}
 			if input != "on" && input != "off" {
-				return client.Failure(client.CodeBadRequest, "on is usual", "--input %s; give on or off", input)
+				return client.Failure(client.CodeBadRequest, "", "invalid --input %s: must be on or off", input)
 			}
 			if cmd.Flags().Changed("input") {
 				q.Input = new(input == "on")
 			}
 			if cmd.Flags().Changed("max-pause") && q.MaxPause == 0 {
-				return client.Failure(client.CodeBadRequest, "10 is usual", "--max-pause 0; give the percentage of its time for which the guest may be paused")
+				return client.Failure(client.CodeBadRequest, "a typical value is 10",
+					"invalid --max-pause 0: must be a percentage greater than 0")
 			}
 			if len(args) > 1 && q.Probe != nil && q.Probe.URL != core.AgentProbe {
-				return client.Failure(client.CodeBadRequest, "protect them one by one, or give --probe agent", "--probe %s is the service of one guest", q.Probe.URL)
+				return client.Failure(client.CodeBadRequest, "protect the guests one at a time, or use --probe agent",
+					"--probe %s cannot be used for several guests", q.Probe.URL)
 			}
 			return a.each(cmd, args, func(a *App, guest string) error {
 				q.Domain = guest
@@ -65,25 +80,35 @@ For a guest that is already protected, this changes the options that are given: 
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&q.Backup, "backup", "", "the only host that may hold the replica (default: any)")
-	f.DurationVar(&epoch, "epoch", 0, "take checkpoints at this interval, and not when the guest sends packets; half of it is added to the latency")
-	f.IntVar(&q.MaxPause, "max-pause", 0, "percentage of its time for which a busy guest may be paused; checkpoints follow its output within 100ms (default 10)")
-	f.StringVar(&mode, "mode", string(core.Buffer), modeHelp)
-	f.StringVar(&input, "input", "on", "copy incoming packets to the backup, which delivers them after a failover: on or off")
-	f.StringVar(&loss, "on-loss", string(core.OnLossStop), "when no copy of its memory is left: stop leaves the guest off, restart boots it (with writable disks, on its last host only)")
-	f.BoolVar(&q.CopyShared, "copy-shared", false, "copy disks on shared storage as a whole: after a failover the shared image is stale (default: only new writes are copied, to an overlay)")
-	f.StringVar(&q.AntiAffinity, "anti-affinity", "", "group of guests that should be on different hosts, such as web; they share a host if there is no other, and status reports it")
-	f.StringSliceVar(&q.After, "after", nil, "protected guests that have to run, and answer their probes, before hamgr boots this one")
-	f.DurationVar(&afterLimit, "after-timeout", core.DefaultAfterLimit, "how long it waits for them; then it is booted without them")
-	f.StringVar(&q.Prefer, "prefer", "", "its home, to which hamgr balance moves it (default: where it was protected, or moved to last)")
+	f.StringVar(&q.Backup, "backup", "", "always keep the replica on this host (default: any suitable host)")
+	f.DurationVar(&epoch, "epoch", 0, "take checkpoints at this fixed interval instead of when the guest sends packets; "+
+		"adds about half the interval to latency")
+	f.IntVar(&q.MaxPause, "max-pause", 0, "percentage of time that a busy guest may be paused for checkpoints; "+
+		"a checkpoint still starts within 100ms of outgoing packets (default 10)")
+	f.StringVar(&mode, "mode", string(core.Buffer), "protection mode: buffer (no data loss), checkpoint (lower latency, "+
+		"but a failover can roll back recent work) or restart (disks only, reboots after a failure)")
+	f.StringVar(&input, "input", "on", "copy incoming packets to the backup host for replay after a failover: on or off")
+	f.StringVar(&loss, "on-loss", string(core.OnLossStop), "what to do if all copies of the guest's memory are lost: "+
+		"stop (leave it off) or restart (boot it; a guest with writable disks boots only on its last host)")
+	f.BoolVar(&q.CopyShared, "copy-shared", false, "replicate disks on shared storage in full, which leaves the shared "+
+		"image stale after a failover (default: replicate only new writes, in an overlay)")
+	f.StringVar(&q.AntiAffinity, "anti-affinity", "",
+		"run the guests of this group on different hosts where possible; hamgr status warns if they share one")
+	f.StringSliceVar(&q.After, "after", nil,
+		"protected guests that must be running and pass their probes before hamgr boots this one")
+	f.DurationVar(&afterLimit, "after-timeout", core.DefaultAfterLimit,
+		"how long to wait for the --after guests before booting anyway")
+	f.StringVar(&q.Prefer, "prefer", "",
+		"preferred host, used by hamgr balance (default: the host where the guest was protected or last moved)")
 	_ = c.RegisterFlagCompletionFunc("prefer", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("after", func(cmd *cobra.Command, _ []string, text string) ([]string, cobra.ShellCompDirective) {
 		return a.completeDomains(cmd, nil, text)
 	})
 	ask.add(c)
-	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false, "also if it runs from older disks than its newest, which stay on their host")
-	f.BoolVar(&wait, "wait", true, "wait until the first checkpoint is committed")
-	f.DurationVar(&limit, "timeout", copyLimit, "how long to wait; the copy continues after that")
+	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false,
+		"protect the guest even if it is running from outdated disks; the newer disks are kept on their host")
+	f.BoolVar(&wait, "wait", true, "wait until the guest is protected")
+	f.DurationVar(&limit, "timeout", copyLimit, "how long to wait; the copy continues in the background afterwards")
 	_ = c.RegisterFlagCompletionFunc("backup", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("anti-affinity", a.completeGroups)
 	_ = c.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
@@ -124,10 +149,12 @@ func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool,
 			a.showGain(ctx, w, p)
 		}
 		if p.OwnNetworks != "" {
-			fmt.Fprintf(w, "Its connections through libvirt's network %s will end when it goes to another host: each host routes there by itself. Attach it to a bridge to keep them.\n", p.OwnNetworks)
+			fmt.Fprintf(w, "Connections through the libvirt network %s will be dropped by a failover, because that "+
+				"network is local to each host. Attach the guest to a bridge to keep them.\n", p.OwnNetworks)
 		}
 		if p.Phase == core.Protected && p.Generation == 1 && !p.Function { // one of the cluster's first guests
-			fmt.Fprintf(w, "Next: hamgr explain %[1]s says what happens if a host dies, and hamgr rehearse %[1]s tries its replica.\n", shell.Arg(p.Domain))
+			fmt.Fprintf(w, "Run hamgr explain %[1]s to see what a host failure would do, "+
+				"or hamgr rehearse %[1]s to test the replica.\n", shell.Arg(p.Domain))
 		}
 	})
 }
@@ -145,7 +172,7 @@ func (a *App) order(cmd *cobra.Command, q *client.ProtectRequest) (got client.Pr
 		return got, err
 	}
 	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, short.Message, short.Advice)
-	if err = Confirm(cmd, "%s takes the room for the next failure.", q.Domain); err == nil {
+	if err = Confirm(cmd, "Protecting %s will use up the cluster's N+1 capacity.", q.Domain); err == nil {
 		err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
 	}
 	got.Warning = strings.Trim(strings.Replace(got.Warning, short.Message, "", 1), "; ") // it was said
@@ -172,11 +199,13 @@ func backToDefault(cmd *cobra.Command, q client.ProtectRequest, p core.Protectio
 func (a *App) unprotect() *cobra.Command {
 	force, dir := false, ""
 	cmd := &cobra.Command{
-		Use: "unprotect <guest>", GroupID: "Guests", Short: "End the protection of a guest, which keeps running", Args: cobra.ExactArgs(1), Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
-		Long: `End the protection of a guest, which keeps running.
+		Use: "unprotect <guest>", GroupID: "Guests", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
+		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
+		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
 
-After a failover or a move a guest runs from raw files in hamgr's disk_dir. With --disks they go to a directory of its host while it runs, with the
-names and the format that they had. No file there is replaced.`,
+After a failover or a move, a guest runs from raw images in hamgr's disk_dir. Use --disks to move these images to another
+directory while the guest is running. They get their original names and formats back. Existing files are never
+overwritten.`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
@@ -184,7 +213,7 @@ names and the format that they had. No file there is replaced.`,
 				path += "?force"
 			}
 			if force || interactive(cmd) && a.isLost(cmd.Context(), args[0]) {
-				if err := Confirm(cmd, "The replica of %s is deleted, which may be its only copy.", args[0]); err != nil {
+				if err := Confirm(cmd, "The replica of %s will be deleted. It may be the only copy.", args[0]); err != nil {
 					return err
 				}
 			}
@@ -200,7 +229,7 @@ names and the format that they had. No file there is replaced.`,
 			if dir != "" {
 				var err error
 				if moved, err = a.moveDisks(cmd.Context(), p.Domain, dir); err != nil {
-					return fmt.Errorf("%s is no longer protected, but: %w", p.Domain, err)
+					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
 				}
 			}
 			return a.Print(p, func(w io.Writer) {
@@ -211,13 +240,15 @@ names and the format that they had. No file there is replaced.`,
 					a.showOwnDisks(cmd.Context(), w, p.Domain)
 				}
 				if p.Shared != "" && !p.CopyShared {
-					fmt.Fprintf(w, "What it has written to %s is being merged into the shared images. Until virsh domblklist shows those again, it needs its host.\n", p.Shared)
+					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
+						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
 				}
 			})
 		},
 	}
-	cmd.Flags().StringVar(&dir, "disks", "", "move its disks out of hamgr's disk_dir, into this directory of its host")
-	cmd.Flags().BoolVar(&force, "force", false, "also while its host is unreachable; this deletes the replica, which may be the only copy")
+	cmd.Flags().StringVar(&dir, "disks", "", "move the guest's disks from hamgr's disk_dir to this directory on its host")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"proceed even if the guest's host is unreachable; the deleted replica may be the only copy")
 	return Confirmed(cmd)
 }
 
@@ -233,14 +264,17 @@ type probeFlags struct {
 
 func (p *probeFlags) add(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&p.url, "probe", "", "ask the guest from its host, by tcp://10.0.0.5:80, http://10.0.0.5/ready or agent, and raise an alarm when it does not answer (default: do not ask)")
-	f.StringVar(&p.onFailure, "on-failure", "alarm", "when the probe fails: alarm, or restart, which also resets the guest")
-	f.DurationVar(&p.restartAfter, "restart-after", client.RestartAfter, "how long the guest has not answered before it is reset; give more than its reboot takes")
-	f.IntVar(&p.restarts, "max-restarts", client.RestartsPerHour, "how often it is reset within an hour at most")
+	f.StringVar(&p.url, "probe", "",
+		"health probe, run from the guest's host: tcp://10.0.0.5:80, http://10.0.0.5/ready or agent (default: none)")
+	f.StringVar(&p.onFailure, "on-failure", "alarm",
+		"what to do when the probe fails: alarm, or restart (raise the alarm and reset the guest)")
+	f.DurationVar(&p.restartAfter, "restart-after", client.RestartAfter,
+		"how long the probe must fail before the guest is reset; must be longer than a reboot")
+	f.IntVar(&p.restarts, "max-restarts", client.RestartsPerHour, "maximum number of resets per hour")
 	_ = c.RegisterFlagCompletionFunc("on-failure", cobra.FixedCompletions([]string{"alarm", "restart"}, cobra.ShellCompDirectiveNoFileComp))
-	f.DurationVar(&p.interval, "probe-interval", client.ProbeInterval, "time between two probes")
-	f.DurationVar(&p.timeout, "probe-timeout", 0, "how long a probe waits for the answer (default: 1s, or eight epochs if that is more)")
-	f.IntVar(&p.failures, "probe-failures", client.ProbeFailures, "how many probes fail in a row before the alarm")
+	f.DurationVar(&p.interval, "probe-interval", client.ProbeInterval, "time between probes")
+	f.DurationVar(&p.timeout, "probe-timeout", 0, "timeout of each probe (default: 1s or eight epochs, whichever is longer)")
+	f.IntVar(&p.failures, "probe-failures", client.ProbeFailures, "number of consecutive failures that raises the alarm")
 	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://", core.AgentProbe}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }
 
@@ -249,20 +283,33 @@ func (p *probeFlags) request(c *cobra.Command) (*client.ProbeRequest, error) {
 	if p.url == "" {
 		for _, flag := range []string{"probe-interval", "probe-timeout", "probe-failures", "on-failure", "restart-after", "max-restarts"} {
 			if c.Flags().Changed(flag) {
-				return nil, client.Failure(client.CodeBadRequest, "say what to ask, with --probe", "--%s without --probe", flag)
+				return nil, client.Failure(client.CodeBadRequest, "", "--%s requires --probe", flag)
 			}
 		}
 		return nil, nil
 	}
-	if p.interval%time.Millisecond != 0 || p.timeout%time.Millisecond != 0 || p.interval <= 0 || p.failures <= 0 {
-		return nil, client.Failure(client.CodeBadRequest, "2s, 1s and 3 are usual", "a probe every %v that waits for %v and counts after %d failures; give whole milliseconds, and more than none", p.interval, p.timeout, p.failures)
+	switch {
+	case p.interval <= 0 || p.interval%time.Millisecond != 0:
+		return nil, client.Failure(client.CodeBadRequest, "a typical value is 2s",
+			"invalid --probe-interval %v: must be a whole number of milliseconds, at least 1ms", p.interval)
+	case p.timeout%time.Millisecond != 0:
+		return nil, client.Failure(client.CodeBadRequest, "a typical value is 1s",
+			"invalid --probe-timeout %v: must be a whole number of milliseconds", p.timeout)
+	case p.failures <= 0:
+		return nil, client.Failure(client.CodeBadRequest, "a typical value is 3",
+			"invalid --probe-failures %d: must be at least 1", p.failures)
 	}
 	q := &client.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}
 	switch given := c.Flags().Changed; {
 	case p.onFailure == "alarm" && (given("restart-after") || given("max-restarts")):
-		return nil, client.Failure(client.CodeBadRequest, "give --on-failure restart, too", "--restart-after and --max-restarts are for a guest that is restarted")
-	case p.restartAfter < time.Second || p.restarts <= 0:
-		return nil, client.Failure(client.CodeBadRequest, "2m and 3 are usual", "a restart after %v, %d times an hour; give 1s or more, and more than none", p.restartAfter, p.restarts)
+		return nil, client.Failure(client.CodeBadRequest, "",
+			"--restart-after and --max-restarts require --on-failure restart")
+	case p.restartAfter < time.Second:
+		return nil, client.Failure(client.CodeBadRequest, "a typical value is 2m",
+			"invalid --restart-after %v: must be at least 1s", p.restartAfter)
+	case p.restarts <= 0:
+		return nil, client.Failure(client.CodeBadRequest, "a typical value is 3",
+			"invalid --max-restarts %d: must be at least 1", p.restarts)
 	case p.onFailure != "alarm":
 		q.OnFailure, q.RestartAfterMS, q.Restarts = p.onFailure, int(p.restartAfter.Milliseconds()), p.restarts
 	}
@@ -280,7 +327,8 @@ type follower struct {
 }
 
 func (f *follower) run(ctx context.Context) (core.Protection, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, client.Failure(client.CodeFailed, "the copy continues; see hamgr status",
+	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, client.Failure(client.CodeFailed,
+		"the copy continues in the background; run hamgr status to follow it",
 		"%s was not protected within %s", f.want.Domain, f.limit))
 	defer cancel()
 	f.say(0)
@@ -291,7 +339,8 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 			f.endLine()
 			cause := context.Cause(ctx)
 			if errors.Is(cause, context.Canceled) {
-				cause = client.Failure(client.CodeFailed, "to end it, run hamgr unprotect "+shell.Arg(f.want.Domain), "interrupted; the copy of %s continues", f.want.Domain)
+				cause = client.Failure(client.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.want.Domain),
+					"interrupted; the copy of %s continues in the background", f.want.Domain)
 			}
 			return f.want, cause
 		case err != nil:
@@ -309,7 +358,8 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 			f.say(0)
 			q = f.question()
 		case client.CopyLost:
-			return f.want, client.Failure(client.CodeFailed, "see hamgr events", "%s was lost before it was protected: %s", f.want.Domain, c.Cause)
+			return f.want, client.Failure(client.CodeFailed, seeEvents,
+				"%s was lost before it was protected: %s", f.want.Domain, c.Cause)
 		case client.CopyFailed:
 			return f.want, f.undo(ctx, c.Cause)
 		default:
@@ -332,13 +382,13 @@ func (f *follower) question() *question[client.FirstCopy] {
 }
 
 func (f *follower) undo(ctx context.Context, cause string) error {
-	advice := "it keeps running, unprotected"
+	advice := "the guest is still running, unprotected"
 	if f.want.WasOff { // the order was in force before
-		advice = "it keeps running, and hamgr tries again; see hamgr explain " + shell.Arg(f.want.Domain)
+		advice = "the guest is still running, and hamgr will retry; " + seeExplain(f.want.Domain)
 	} else if err := f.Client().Do(ctx, http.MethodDelete, protectionPath(f.want.Domain), nil, nil); err != nil && exitCode(err) != 3 {
-		advice = fmt.Sprintf("end the attempt with hamgr unprotect %s, which failed now: %v", shell.Arg(f.want.Domain), err)
+		advice = fmt.Sprintf("cleanup failed too (%v); run hamgr unprotect %s to finish it", err, shell.Arg(f.want.Domain))
 	}
-	return client.Failure(client.CodeRefused, advice, "%s could not be protected by %s: %s", f.want.Domain, f.want.Backup, cause)
+	return client.Failure(client.CodeRefused, advice, "cannot replicate %s to %s: %s", f.want.Domain, f.want.Backup, cause)
 }
 
 // whyEnded looks for the reason why the protection has ended under us.
@@ -349,7 +399,8 @@ func (f *follower) whyEnded(ctx context.Context, err error) error {
 	events, _ := f.Client().Events(ctx, 0, 0)
 	for i := len(events) - 1; i >= 0; i-- {
 		if e := events[i]; e.Kind == core.Unprotect && e.Domain == f.want.Domain {
-			return client.Failure(client.CodeFailed, "see hamgr events", "the protection of %s has ended before its first checkpoint: %s", e.Domain, e.Cause)
+			return client.Failure(client.CodeFailed, seeEvents,
+				"protection of %s was removed before the first checkpoint: %s", e.Domain, e.Cause)
 		}
 	}
 	return err
@@ -360,13 +411,13 @@ func (f *follower) say(percent int) {
 	text := fmt.Sprintf("%s: copying %s from %s to %s", f.want.Domain, f.want.Mode.Copies(), f.want.Primary, f.want.Backup)
 	switch {
 	case terminal(f.ErrOut):
-		fmt.Fprintf(f.ErrOut, "\r%s, %d %%  ", text, percent)
+		fmt.Fprintf(f.ErrOut, "\r%s, %d%%  ", text, percent)
 	case percent == 0 && f.shown == 0:
 		fmt.Fprintln(f.ErrOut, text)
 		f.shown = 1
 	case percent >= f.shown+client.SyncStep-1:
 		f.shown = percent
-		fmt.Fprintf(f.ErrOut, "%s, %d %%\n", text, percent)
+		fmt.Fprintf(f.ErrOut, "%s, %d%%\n", text, percent)
 	}
 }
 

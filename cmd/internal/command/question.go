@@ -100,7 +100,7 @@ func (a *App) guest(domain string) *question[client.Guest] {
 }
 
 // errNotWell is the exit code alone: what is wrong was printed, where programs like Nagios read it.
-var errNotWell = errors.New("not all is well")
+var errNotWell = errors.New("the cluster is not healthy")
 
 // settledAfter is for how long all has to look well. A test does not wait for as long.
 var settledAfter = client.SettledAfter
@@ -144,7 +144,8 @@ func (a *App) waitProtected(ctx context.Context, domain string, limit time.Durat
 		case errors.Is(ctx.Err(), context.Canceled):
 			return ctx.Err()
 		case ctx.Err() != nil:
-			return client.Failure(client.CodeFailed, "see hamgr explain of each guest, and hamgr node list", "still waiting after %s: %s", limit, said)
+			return client.Failure(client.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
+				"timed out after %s: %s", limit, said)
 		case err != nil:
 			return err
 		case h.Settled:

@@ -33,10 +33,10 @@ func TestAskedOnce(t *testing.T) {
 			client.FirstCopy{State: client.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
 		}, "web1 is protected: h1 -> h2\n", "web1: the copy to h2 failed: its tmpfs is full\n", []string{"protect", "web1"}},
 		{"GET /v1/nodes/h1/drain", []any{client.Drained{Left: []string{"web1 is moving"}, AsOf: "1"}, client.Drained{Empty: true, AsOf: "2"}},
-			"h1 has no protected guest and no replica\n", "h1: web1 is moving\n", []string{"drain", "h1"}},
+			"h1 is drained: no protected guests or replicas remain\n", "h1: web1 is moving\n", []string{"drain", "h1"}},
 		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
 			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1"}},
-		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is in mode checkpoint\n", "", []string{"mode", "web1", "checkpoint"}},
+		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is now in checkpoint mode\n", "", []string{"mode", "web1", "checkpoint"}},
 		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
 			"web1 runs without a replica until", "", []string{"solo", "web1"}},
 		{"GET /v1/health", []any{client.Health{OK: true, Text: "all is well"}}, "all is well\n", "", []string{"status", "--check"}},
@@ -59,7 +59,7 @@ func TestAsksAnOlderNode(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/health"] = []any{client.Failure(client.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
-	n.Want(t, 0, "all is well; protected guests: 1\n", "", "status", "--check")
+	n.Want(t, 0, "healthy; protected guests: 1\n", "", "status", "--check")
 }
 
 // TestStatusCheck: a script learns from the exit code alone whether somebody has to look.
@@ -73,9 +73,9 @@ func TestStatusCheck(t *testing.T) {
 		allSays string
 		one     int
 	}{
-		{protection(core.Protected, 1, nil), 0, "all is well; protected guests: 1\n", 0},
-		{away, 1, "h2 is silent\n", 0},
-		{client.Status{Node: "h3", Leader: "h1"}, 1, "does not know yet", 1},
+		{protection(core.Protected, 1, nil), 0, "healthy; protected guests: 1\n", 0},
+		{away, 1, "h2 is unreachable\n", 0},
+		{client.Status{Node: "h3", Leader: "h1"}, 1, "has not loaded", 1},
 		{protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
 	} {
 		n.Answers["GET /v1/status"] = []any{c.s}
@@ -86,8 +86,8 @@ func TestStatusCheck(t *testing.T) {
 	n.Want(t, 0, "nobody can reach it\n", "", "status", "web1")
 	again := client.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []client.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
 	n.Answers["GET /v1/status"] = []any{again}
-	text := "web1 runs on h1, and is no longer protected: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(moment) + "; run: hamgr protect web1\n"
-	n.Want(t, 0, "no protected guests; run: hamgr protect GUEST\n"+text, "", "status")
+	text := "web1 is running unprotected on h1: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(moment) + "; run hamgr protect web1\n"
+	n.Want(t, 0, "run hamgr protect GUEST.\n"+text, "", "status")
 	n.Want(t, 3, "", text, "status", "web1")
 	n.Want(t, 1, text, "", "status", "--check")
 	n.Want(t, 1, text, "", "status", "--check", "web1")
@@ -104,12 +104,12 @@ func TestStatusWait(t *testing.T) {
 	syncing := protection(core.Syncing, 1, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{SyncPercent: 60} })
 	done := protection(core.Protected, 1, nil)
 	n.Answers["GET /v1/status"] = []any{begun, syncing, client.Failure(client.CodeUnreachable, "", "a moment"), done}
-	n.Want(t, 0, "web1    h1       h2      protected", "does not know yet what the managers have agreed on\nweb1 is syncing: more than 50 % are copied\n", "status", "--wait", "1h")
+	n.Want(t, 0, "web1    h1       h2      protected", "has not loaded the cluster state yet\nweb1 is syncing: more than 50% copied\n", "status", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{syncing, done}
 	n.Want(t, 0, "domain      web1", "", "status", "web1", "--wait", "1h")
 	n.Want(t, 3, "", "web2 is not protected", "status", "web2", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, nil)}
-	n.Want(t, 1, "", "still waiting after 3s: web1 is solo\n  see hamgr explain", "status", "--wait", "3s")
+	n.Want(t, 1, "", "timed out after 3s: web1 is solo\n  run hamgr explain", "status", "--wait", "3s")
 }
 
 func quickLooks(t *testing.T) {

@@ -17,11 +17,13 @@ func (a *App) rehearse() *cobra.Command {
 	var all bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "rehearse <guest> ...", GroupID: "Guests", Short: "Start a guest's replica in an isolated network, and ask its probe",
-		Long: `Find out whether a guest would serve after a failover. A copy continues from its replica on the backup, in a network without any
-other machine, and is asked the guest's probe. In mode restart the copy boots. The guest and its replica stay as they are.
+		Use: "rehearse <guest> ...", GroupID: "Guests", Short: "Test a guest's replica without failing over",
+		Long: `Test whether a guest would work after a failover. hamgr starts a temporary copy of the replica on the backup
+host, in an isolated network, and runs the guest's health probe against it. In restart mode, the copy boots from the
+replicated disks. The guest and its replica are not affected.
 
-The backup needs as much free memory as the guest has. A rehearsal that fails raises an alarm, which the next good one ends.`,
+The backup host needs enough free memory for the copy. A failed rehearsal raises an alarm, which the next successful
+rehearsal clears.`,
 		Example: "  hamgr rehearse web1\n  hamgr rehearse --all", ValidArgsFunction: a.completeDomains,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if all {
@@ -31,7 +33,7 @@ The backup needs as much free memory as the guest has. A rehearsal that fails ra
 		},
 		RunE: func(cmd *cobra.Command, guests []string) (err error) {
 			if limit < 0 || limit%time.Second != 0 {
-				return client.Failure(client.CodeBadRequest, "", "--timeout %v; give whole seconds", limit)
+				return client.Failure(client.CodeBadRequest, "", "invalid --timeout %v: must be a whole number of seconds", limit)
 			}
 			if all {
 				if guests, err = a.runningGuests(cmd.Context()); err != nil {
@@ -56,8 +58,9 @@ The backup needs as much free memory as the guest has. A rehearsal that fails ra
 			return a.finish(results, status)
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "all protected guests that run, one after another")
-	c.Flags().DurationVar(&limit, "timeout", 0, "how long the copy may take to answer (default: 30s, and 5m in mode restart)")
+	c.Flags().BoolVar(&all, "all", false, "rehearse all running protected guests, one at a time")
+	c.Flags().DurationVar(&limit, "timeout", 0,
+		"how long to wait for the copy to pass the probe (default: 30s, or 5m in restart mode)")
 	return c
 }
 

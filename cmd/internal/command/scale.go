@@ -19,20 +19,21 @@ import (
 
 func (a *App) scale() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale", GroupID: "Network functions", Short: "Replace a firewall, or share its load, and keep all connections",
-		Long: `Replace a firewall, router or server in a VM, or share its load with copies of it, without breaking a connection.
+		Use: "scale", GroupID: "Network functions", Short: "Replace or scale out a firewall without dropping connections",
+		Long: `Replace a virtual firewall, router or server, or spread its load over several copies, without dropping
+connections.
 
-Such a guest keeps a state for each flow, which no other guest has. So a flow stays where it began, and new ones go where you want them.
-Nothing is changed in the guests, the clients or the switches.
+Such a guest keeps per-flow state that its copies do not have. hamgr therefore keeps each existing flow on the guest
+that first handled it, and redirects only new flows. Guests, clients and switches need no changes.
 
-You make the copy: the same addresses and settings, and MACs of its own, on any host of the cluster, shut off. virt-clone does that.
-hamgr starts it isolated from the network, so both can have the same addresses.`,
+Create the copy yourself, for example with virt-clone, on any host of the cluster. It needs the same IP addresses and
+settings as the original but its own MAC addresses, and it must be shut off.
+hamgr starts the copy isolated from the network, so the addresses do not conflict.`,
 		Example: "  hamgr scale replace fw1 fw2              # fw2 takes over from fw1, which is shut down after its last flow\n" +
 			"  hamgr scale create fw fw1 fw2            # step by step: fw2 is started, isolated\n  hamgr scale share fw fw1 fw2             # both get new flows\n" +
 			"  hamgr scale status fw\n  hamgr scale cancel fw                    # back to the active guest",
 	}
-	c.AddCommand(a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(), a.scaleRemove())
-	return c
+	return Group(c, a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(), a.scaleRemove())
 }
 
 // scaleOptions are those of a new group.
@@ -44,10 +45,13 @@ type scaleOptions struct {
 }
 
 func (o *scaleOptions) flags(c *cobra.Command) {
-	c.Flags().DurationVar(&o.watch, "observe", client.DefaultScaleWatch*time.Second, "how long flows are watched before new ones go elsewhere; a flow that is silent for longer, but for TCP, counts as ended")
+	c.Flags().DurationVar(&o.watch, "observe", client.DefaultScaleWatch*time.Second,
+		"how long to observe existing flows before redirecting new ones; also the idle timeout of non-TCP flows")
 	Older(c, "watch", "observe")
-	c.Flags().StringArrayVar(&o.own, "own", nil, "an address that only one guest has, such as fw2=192.0.2.7; it is reached there at any time")
-	c.Flags().StringVar(&o.q.ClientSide, "nat", "", "the guests translate addresses, and their clients are on this bridge; each guest has an outside address of its own, which --own names")
+	c.Flags().StringArrayVar(&o.own, "own", nil,
+		"address that belongs to a single guest and always reaches it, such as fw2=192.0.2.7")
+	c.Flags().StringVar(&o.q.ClientSide, "nat", "",
+		"client-side bridge, for guests that perform NAT; specify each guest's external address with --own")
 }
 
 func (o *scaleOptions) request(group string, members []string) (client.ScaleCreateRequest, error) {
@@ -57,13 +61,13 @@ func (o *scaleOptions) request(group string, members []string) (client.ScaleCrea
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
-			return q, client.Failure(client.CodeBadRequest, "write it as fw2=192.0.2.7", "--own %q does not say whose address it is", text)
+			return q, client.Failure(client.CodeBadRequest, "", "invalid --own %q: must be GUEST=ADDRESS, such as fw2=192.0.2.7", text)
 		}
 		q.Own[guest] = append(q.Own[guest], address)
 	}
 	if o.auto != "" {
 		if n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most); n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
-			return q, client.Failure(client.CodeBadRequest, "write it as 1..3", "--auto %q does not say how many guests should be active", o.auto)
+			return q, client.Failure(client.CodeBadRequest, "", "invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
 		}
 	}
 	return q, nil
@@ -72,12 +76,14 @@ func (o *scaleOptions) request(group string, members []string) (client.ScaleCrea
 func (a *App) scaleCreate() *cobra.Command {
 	var o scaleOptions
 	c := &cobra.Command{
-		Use: "create <group> <guest> <copy>...", Short: "Start copies of a guest, isolated from the network", Args: cobra.MinimumNArgs(3),
-		Long: `Create a scale group of a running guest and copies of it. Each copy is started on the host where it is defined, isolated from the network,
-because it has the addresses of the first guest. Check it on its console, or at an address of its own (--own), and then run hamgr scale
-replace or hamgr scale share.
+		Use: "create <group> <guest> <copy>...", Short: "Create a scale group from a guest and its copies",
+		Args: cobra.MinimumNArgs(3),
+		Long: `Create a scale group from a running guest and one or more copies. Each copy starts on the host where it is
+defined. It is isolated from the network, because it has the same addresses as the original.
 
-With --auto 1..3, copies are started while the active guests are busy.`,
+Verify each copy on its console or through its --own address. Then run hamgr scale replace or hamgr scale share.
+
+With --auto 1..3, hamgr starts more copies automatically when the active guests are busy.`,
 		Example: "  hamgr scale create fw fw1 fw2\n  hamgr scale create fw fw1 fw2 fw3 --auto 1..3\n  hamgr scale create nat nat1 nat2 --nat br-lan --own nat1=192.0.2.7 --own nat2=192.0.2.8",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := a.createGroup(cmd.Context(), o, args[0], args[1:])
@@ -88,7 +94,7 @@ With --auto 1..3, copies are started while the active guests are busy.`,
 		},
 	}
 	o.flags(c)
-	c.Flags().StringVar(&o.auto, "auto", "", "how many guests should be active, depending on their load, such as 1..3")
+	c.Flags().StringVar(&o.auto, "auto", "", "scale automatically between MIN..MAX active guests, such as 1..3")
 	return c
 }
 
@@ -104,12 +110,14 @@ func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, mem
 func (a *App) scaleReplace() *cobra.Command {
 	var o scaleOptions
 	c := a.scaleOrder(&cobra.Command{
-		Use: "replace <group or guest> <copy>", Short: "Replace a guest by a copy of it", Args: cobra.ExactArgs(2),
-		Long: `Replace a guest by a copy of it, without breaking a connection: the copy is started, isolated from the network, and gets the new flows. When
-the last old flow has ended, the copy is announced on the network, and the replaced guest is shut down.
+		Use: "replace <group or guest> <copy>", Short: "Replace a guest with a copy", Args: cobra.ExactArgs(2),
+		Long: `Replace a guest with a copy, without dropping connections. hamgr starts the copy and sends all new flows to it.
+When the last existing flow has finished, hamgr announces the copy on the network and shuts down the original.
 
-The command waits and shows what is left. If it is interrupted, the replacement continues; hamgr scale cancel cancels it. Some flows never
-end (tunnels, NTP): --deadline cuts them.`,
+The command shows progress until the replacement is complete. If you interrupt it, the replacement continues. To abort
+the replacement, run hamgr scale cancel.
+
+Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them after a while.`,
 		Example: "  hamgr scale replace fw1 fw2 --deadline 4h\n  hamgr scale status fw1\n  hamgr scale cancel fw1",
 	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		group, copied := args[0], args[1]
@@ -126,13 +134,14 @@ end (tunnels, NTP): --deadline cuts them.`,
 func (a *App) scaleShare() *cobra.Command {
 	var more, less bool
 	c := a.scaleOrder(&cobra.Command{
-		Use: "share <group> [guest]...", Short: "Balance new flows between these guests", Args: cobra.MinimumNArgs(1),
-		Long: `Divide new flows evenly among these guests of a scale group. Others of the group are shut down when their last flow has ended.
+		Use: "share <group> [guest]...", Short: "Balance new flows across several guests", Args: cobra.MinimumNArgs(1),
+		Long: `Distribute new flows evenly across the named guests of a scale group. The group's other guests are shut down
+when their last flow has finished.
 
-With --more or --less instead of names, one more or one less serves, on the host that suits best. A program that watches the load can ask for
-that: PATCH /v1/scale-groups/fw with {"more": 1}.
+Use --more or --less instead of names to add or remove one guest. hamgr picks the most suitable host. An external
+autoscaler can do the same with PATCH /v1/scale-groups/fw and the body {"more": 1}.
 
-Connections that such a guest opens itself from a shared address may fail: give it an address of its own for them.`,
+Outgoing connections from a shared address may fail. If a guest opens connections itself, give it an --own address.`,
 		Example: "  hamgr scale share fw fw1 fw2\n  hamgr scale share fw fw1\n  hamgr scale share fw --more",
 	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
@@ -144,20 +153,21 @@ Connections that such a guest opens itself from a shared address may fail: give 
 		case less:
 			q.More = -1
 		case len(q.Serve) == 0:
-			err = client.Failure(client.CodeBadRequest, "name them, or give --more or --less", "no guest of %s is named that should be active", args[0])
+			err = client.Failure(client.CodeBadRequest, "list the guests, or use --more or --less",
+				"no guests specified for scale group %s", args[0])
 		}
 		return g, q, err
 	})
-	c.Flags().BoolVar(&more, "more", false, "one guest more")
-	c.Flags().BoolVar(&less, "less", false, "one guest less")
+	c.Flags().BoolVar(&more, "more", false, "add one active guest")
+	c.Flags().BoolVar(&less, "less", false, "remove one active guest")
 	c.MarkFlagsMutuallyExclusive("more", "less")
 	return c
 }
 
 func (a *App) scaleCancel() *cobra.Command {
 	return a.scaleOrder(&cobra.Command{
-		Use: "cancel <group>", Short: "Cancel a replacement or sharing", Args: cobra.ExactArgs(1),
-		Long:    "Send all new flows to the active guest again. Copies are shut down when their flows have ended.",
+		Use: "cancel <group>", Short: "Cancel a replacement or stop sharing the load", Args: cobra.ExactArgs(1),
+		Long:    "Send all new flows to the active guest again. The copies are shut down when their flows have finished.",
 		Example: "  hamgr scale cancel fw",
 	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
@@ -167,7 +177,8 @@ func (a *App) scaleCancel() *cobra.Command {
 
 func (a *App) scaleRemove() *cobra.Command {
 	return &cobra.Command{
-		Use: "remove <group>", Short: "Remove a scale group of which one guest runs", Args: cobra.ExactArgs(1), Example: "  hamgr scale remove fw",
+		Use: "remove <group>", Short: "Remove a scale group that has only one running guest", Args: cobra.ExactArgs(1),
+		Example: "  hamgr scale remove fw",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var g core.ScaleGroup
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, client.ScalePath(args[0]), nil, &g); err != nil {
@@ -181,13 +192,13 @@ func (a *App) scaleRemove() *cobra.Command {
 func (a *App) scaleStatus() *cobra.Command {
 	var watch bool
 	c := &cobra.Command{
-		Use: "status [group]", Short: "Show the members of scale groups, and their flows", Args: cobra.MaximumNArgs(1),
+		Use: "status [group]", Short: "Show scale groups and their flows", Args: cobra.MaximumNArgs(1),
 		Example: "  hamgr scale status\n  hamgr scale status fw --watch\n  hamgr scale status fw -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return again(cmd.Context(), watch, func() error { return a.showScale(cmd.Context(), args, watch) })
 		},
 	}
-	c.Flags().BoolVarP(&watch, "watch", "w", false, "again each second, until interrupted")
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
 	return c
 }
 
@@ -210,7 +221,7 @@ func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 	}
 	return a.Print(out, func(w io.Writer) {
 		if len(groups) == 0 {
-			fmt.Fprintln(w, "no scale groups; run: hamgr scale replace GUEST COPY")
+			fmt.Fprintln(w, "No scale groups. To create one, run hamgr scale replace GUEST COPY.")
 		}
 		for _, g := range groups {
 			scaleGroup(w, g)
@@ -248,15 +259,16 @@ func scaleGroup(w io.Writer, g client.ScaleGroup) {
 // scaleProgress says what the group waits for; empty: it has come to rest.
 func scaleProgress(g client.ScaleGroup) string {
 	if g.Waits != "" {
-		return "new flows wait: " + g.Waits
+		return "waiting to redirect new flows: " + g.Waits
 	}
 	var list []string
 	for _, m := range g.Members {
 		switch {
 		case m.Draining && m.Stats != nil && m.Stats.Old > 0:
-			list = append(list, fmt.Sprintf("%s: %s left, the longest for %s", m.Domain, plural(m.Stats.Old, "old flow"), time.Duration(m.Stats.OldestSeconds)*time.Second))
+			list = append(list, fmt.Sprintf("%s: %s left (oldest: %s)",
+				m.Domain, plural(m.Stats.Old, "old flow"), time.Duration(m.Stats.OldestSeconds)*time.Second))
 		case m.Draining:
-			list = append(list, m.Domain+": its old flows end")
+			list = append(list, m.Domain+": waiting for old flows to finish")
 		case m.Phase == core.MemberStopping:
 			list = append(list, m.Domain+" is being shut down")
 		case m.Phase == core.MemberStarting:
@@ -289,9 +301,9 @@ func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args 
 		q.DeadlineSeconds = int(deadline / time.Second)
 		return a.followScale(cmd.Context(), g, q, follow && !detach)
 	}
-	c.Flags().DurationVar(&deadline, "deadline", 0, "cut the old flows that are left after this time, such as 4h (default: never)")
-	c.Flags().BoolVar(&follow, "wait", true, "wait for the end")
-	c.Flags().BoolVar(&detach, "detach", false, "as --wait=false")
+	c.Flags().DurationVar(&deadline, "deadline", 0, "drop remaining old flows after this time, such as 4h (default: never)")
+	c.Flags().BoolVar(&follow, "wait", true, "wait until the change is complete")
+	c.Flags().BoolVar(&detach, "detach", false, "same as --wait=false")
 	_ = c.Flags().MarkHidden("detach")
 	return c
 }
@@ -311,8 +323,9 @@ func (a *App) followScale(ctx context.Context, g client.ScaleGroup, q client.Sca
 			fmt.Fprintln(a.ErrOut, text)
 		}
 		if wait.For(ctx, watchInterval) != nil {
-			advice := fmt.Sprintf("hamgr scale status %s shows it; hamgr scale cancel %[1]s cancels it", shell.Arg(g.Name))
-			return client.Failure(client.CodeFailed, advice, "interrupted; it continues")
+			advice := fmt.Sprintf("run hamgr scale status %s to follow it, or hamgr scale cancel %[1]s to cancel it",
+				shell.Arg(g.Name))
+			return client.Failure(client.CodeFailed, advice, "interrupted; the change continues in the background")
 		}
 		now, err := a.Client().ScaleGroup(ctx, g.Name)
 		switch {
@@ -338,9 +351,9 @@ func (a *App) replaced(ctx context.Context, g client.ScaleGroup, q client.ScaleR
 			continue
 		}
 		if len(q.Serve) > 0 && !slices.Contains(q.Serve, e.Target) {
-			return client.Failure(client.CodeFailed, "see hamgr events", "%s is the only active guest: %s", e.Target, e.Cause)
+			return client.Failure(client.CodeFailed, seeEvents, "%s is the only active guest: %s", e.Target, e.Cause)
 		}
 		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) { fmt.Fprintf(w, "%s is the only active guest now\n", e.Target) })
 	}
-	return client.Failure(client.CodeFailed, "see hamgr events", "the scale group %s has ended, and nothing is known of how", g.Name)
+	return client.Failure(client.CodeFailed, seeEvents, "scale group %s no longer exists, and no event explains why", g.Name)
 }

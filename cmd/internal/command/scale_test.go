@@ -35,7 +35,7 @@ func TestReplace(t *testing.T) {
 	n.Answers["GET /v1/scale-groups/fw1"] = []any{none}
 	n.Answers["GET /v1/scale-groups/fw"] = []any{client.Failure(client.CodeUnreachable, "", "a moment"), drains, none}
 	n.Answers["GET /v1/events"] = []any{last("fw2", "fw1 was shut down")}
-	n.Want(t, 0, "fw2 is the only active guest now\n", "new flows wait: fw2 does not run yet\nfw1: 1204 old flows left, the longest for 3h0m0s\n", "scale", "replace", "fw1", "fw2", "--own", "fw2=192.0.2.7", "--deadline", "4h")
+	n.Want(t, 0, "fw2 is the only active guest now\n", "waiting to redirect new flows: fw2 does not run yet\nfw1: 1204 old flows left (oldest: 3h0m0s)\n", "scale", "replace", "fw1", "fw2", "--own", "fw2=192.0.2.7", "--deadline", "4h")
 	for _, want := range []string{
 		`POST /v1/scale-groups {"group":"fw1","members":["fw1","fw2"],"own":{"fw2":["192.0.2.7"]},"watch_s":300}`,
 		`PATCH /v1/scale-groups/fw {"serve":["fw2"],"replace":true,"deadline_s":14400}`,
@@ -53,7 +53,7 @@ func TestReplace(t *testing.T) {
 // TestScaleUsage: what cannot be is refused before anything is asked.
 func TestScaleUsage(t *testing.T) {
 	n := newNode(t)
-	n.Want(t, 2, "", `--own "192.0.2.7" does not say whose`, "scale", "create", "fw", "fw1", "fw2", "--own", "192.0.2.7")
+	n.Want(t, 2, "", `--own "192.0.2.7": must be GUEST=ADDRESS`, "scale", "create", "fw", "fw1", "fw2", "--own", "192.0.2.7")
 	n.Want(t, 2, "", `--auto "3..1"`, "scale", "create", "fw", "fw1", "fw2", "--auto", "3..1")
 	if len(n.Asked) > 0 {
 		t.Error(n.Asked)

@@ -25,17 +25,19 @@ func (a *App) status() *cobra.Command {
 	var watch, check, all bool
 	var limit, timeout time.Duration
 	c := &cobra.Command{
-		Use: "status [guest]", GroupID: "Guests", Short: "Show the protected guests, or one in full", Args: cobra.MaximumNArgs(1),
-		Long: `Show the protected guests, or one in full.
+		Use: "status [guest]", Aliases: []string{"list"}, GroupID: "Guests", Args: cobra.MaximumNArgs(1),
+		Short: "List protected guests, or show one in detail",
+		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
 
-With --check it says in one line whether all is well, and ends with 1 if it is not. All is well when a manager leads, no host is down that is
-not drained, and each guest is protected without a "but" and would survive the failure of any host.
+On a terminal, the table has only the main columns. A protected guest is marked "at risk" if it would not survive the
+next host failure, and "degraded" if it has another problem. In a pipe, or with -o wide, the table has all columns and
+no marks. Use -o yaml to export the guests and their options for hamgr apply.
 
-With --wait it waits until all guests are protected and no host is down that is not drained. Then the next host can be rebooted.
+With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
+has a leader, all of its hosts are up or drained, and all of its guests are protected without warnings.
 
-With the name of a guest, both are about that guest alone.
-
-With -o yaml it writes the guests and their options as a file for hamgr apply.`,
+With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
+host. If you name a guest, --check and --wait consider only that guest.`,
 		Annotations:       map[string]string{writesYAML: "yes"},
 		Example:           "  hamgr status\n  hamgr status web1\n  hamgr status --all\n  hamgr status --watch\n  hamgr status --check\n  hamgr status --wait --timeout 1h\n  hamgr status -o json",
 		ValidArgsFunction: a.completeDomains,
@@ -58,12 +60,12 @@ With -o yaml it writes the guests and their options as a file for hamgr apply.`,
 			return again(cmd.Context(), watch, func() error { return a.showStatus(cmd, args, watch, all) })
 		},
 	}
-	c.Flags().BoolVarP(&watch, "watch", "w", false, "again each second, until interrupted")
-	c.Flags().BoolVarP(&all, "all", "a", false, "also list the guests of all hosts that are not protected")
-	c.Flags().BoolVar(&check, "check", false, "say in one line whether all is well, and end with 1 if it is not")
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
+	c.Flags().BoolVarP(&all, "all", "a", false, "also list unprotected guests")
+	c.Flags().BoolVar(&check, "check", false, "print a one-line health summary, and exit with 1 if there is a problem")
 	c.Flags().DurationVar(&limit, "wait", 0, "wait until all guests are protected and no host is down")
 	c.Flags().Lookup("wait").NoOptDefVal = "30m"
-	c.Flags().DurationVar(&timeout, "timeout", 30*time.Minute, "how long to wait; then the command ends with 1")
+	c.Flags().DurationVar(&timeout, "timeout", 30*time.Minute, "how long --wait waits before it exits with 1")
 	c.MarkFlagsMutuallyExclusive("watch", "check")
 	c.MarkFlagsMutuallyExclusive("all", "check")
 	return c
@@ -129,7 +131,7 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 // protections is the table, and below it what needs a word of explanation.
 func protections(w io.Writer, s everything, wide bool) {
 	if s.Leader == "" {
-		fmt.Fprintf(w, "no manager leads: this is what %s knew last\n", s.Node)
+		fmt.Fprintf(w, "warning: the cluster has no leader; showing the last state known to %s\n", s.Node)
 	}
 	for _, l := range s.Limits {
 		fmt.Fprintln(w, "warning:", l)
@@ -144,7 +146,7 @@ func protections(w io.Writer, s everything, wide bool) {
 		fmt.Fprintln(w, "warning:", problem)
 	}
 	if len(s.Protections) == 0 {
-		fmt.Fprintln(w, "no protected guests; run: hamgr protect GUEST")
+		fmt.Fprintln(w, "No guests are protected. To protect one, run hamgr protect GUEST.")
 	}
 	var rows [][]string
 	var notes []string
@@ -155,19 +157,26 @@ func protections(w io.Writer, s everything, wide bool) {
 		} else if x != nil && x.Epochs > 0 {
 			pause, dirty, held = fmt.Sprintf("%.1fms", x.PauseP50), fmt.Sprint(x.DirtyP50), fmt.Sprint(x.Held)
 		}
-		rows = append(rows, []string{p.Domain, p.Primary, p.Backup, phase(p), fmt.Sprint(p.Generation), epoch(p),
-			pause, dirty, held, since(p.Since)})
+		if wide {
+			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, phase(p), fmt.Sprint(p.Generation), epoch(p),
+				pause, dirty, held, since(p.Since)})
+		} else {
+			marked := markedPhase(p, s.LimitsOf(p.Domain))
+			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, marked, string(p.Mode), since(p.Since)})
+		}
 		notes = append(notes, p.Remarks()...)
 		if x := p.Stats; x != nil && x.ClockProblem != "" && slow(*x) >= slowMatters {
-			notes = append(notes, fmt.Sprintf("the clock of %s loses up to %.1f s a minute: install qemu-guest-agent in it, or chrony", p.Domain, slow(*x)))
+			notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
+				"install qemu-guest-agent or chrony in the guest", p.Domain, slow(*x)))
 		}
 		if p.Phase == core.Off {
-			notes = append(notes, fmt.Sprintf("%s is off, and is protected again when it starts; without %s, %s", p.Domain, p.Primary, p.OffAdvice()))
+			notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
+				p.Domain, p.Primary, p.OffAdvice()))
 		} else if p.Phase != core.Protected && p.Reason != "" {
 			notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
 		}
 		if p.Phase == core.Lost {
-			notes = append(notes, fmt.Sprintf("hamgr explain %s says what happens next, and how to start it", shell.Arg(p.Domain)))
+			notes = append(notes, fmt.Sprintf("run hamgr explain %s to see how to recover it", shell.Arg(p.Domain)))
 		}
 	}
 	for _, u := range s.Unprotected {
@@ -184,7 +193,7 @@ func protections(w io.Writer, s everything, wide bool) {
 		}
 	}
 	for _, g := range s.ScaleGroups {
-		notes = append(notes, fmt.Sprintf("there is a scale group %s: hamgr scale status %s", g, shell.Arg(g)))
+		notes = append(notes, fmt.Sprintf("scale group %s: run hamgr scale status %s for details", g, shell.Arg(g)))
 	}
 	for _, f := range s.Network {
 		notes = append(notes, "network: "+f.Why)
@@ -194,16 +203,15 @@ func protections(w io.Writer, s everything, wide bool) {
 			notes = append(notes, text)
 		}
 	}
-	for _, g := range s.Guests {
-		if state := map[bool]string{true: "unprotected", false: "off"}[g.Running]; !g.Protected {
-			rows = append(rows, []string{g.Domain, g.Node, "", state, "", "", "", "", "", ""})
-		}
-	}
 	head := "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR"
 	if !wide {
-		head = "GUEST\tSTATE\tHOST\tBACKUP\tFOR"
-		for i, r := range rows {
-			rows[i] = []string{r[0], r[3], r[1], r[2], r[9]}
+		head = "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
+	}
+	for _, g := range s.Guests {
+		if state := map[bool]string{true: "unprotected", false: "off"}[g.Running]; !g.Protected {
+			row := make([]string, strings.Count(head, "\t")+1)
+			copy(row, []string{g.Domain, g.Node, "", state})
+			rows = append(rows, row)
 		}
 	}
 	if len(rows) > 0 {
@@ -218,13 +226,13 @@ func protections(w io.Writer, s everything, wide bool) {
 func hostNote(n client.NodeStatus) string {
 	var is []string
 	if n.State != "alive" && n.State != "unknown" || n.Witness {
-		is = append(is, n.State)
+		is = append(is, n.Condition())
 	}
 	if n.Drained {
 		is = append(is, "drained")
 	}
 	if n.Leaving {
-		is = append(is, "about to stop, or not back yet")
+		is = append(is, "shutting down or rebooting")
 	}
 	if len(is) == 0 {
 		return ""
@@ -254,46 +262,62 @@ func phase(p client.ProtectionStatus) string {
 	return string(p.Phase)
 }
 
+// markedPhase qualifies the phase "protected" if the guest would not survive the next failure or has a problem.
+func markedPhase(p client.ProtectionStatus, limits []core.Limit) string {
+	switch {
+	case p.Phase != core.Protected:
+		return phase(p)
+	case len(limits) > 0:
+		return "protected (at risk)"
+	case len(p.Problems()) > 0:
+		return "protected (degraded)"
+	}
+	return phase(p)
+}
+
 // since is clipped at zero: the time is another host's.
 func since(t time.Time) string { return max(0, time.Since(t)).Round(time.Second).String() }
 
 func epochs(p client.ProtectionStatus) string {
 	if p.Mode == core.ModeRestart {
-		return "its disks are copied, and after a failure it is booted from them"
+		return "disks only, reboots after a host failure"
 	}
 	if p.MaxPause > 0 && p.Mode == core.Buffer {
-		return fmt.Sprintf("a checkpoint when the guest has sent something, within %d %% of its time or %s", p.MaxPause, core.LongWait*p.Epoch)
+		return fmt.Sprintf("checkpoints on demand (paused at most %d%% of the time, started within %s)",
+			p.MaxPause, core.LongWait*p.Epoch)
 	}
-	return "an epoch is " + p.Epoch.String()
+	return "a checkpoint every " + p.Epoch.String()
 }
 
 func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	rows := [][]string{
-		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup}, {"phase", phase(p) + ", for " + since(p.Since)},
-		{"because", p.Reason}, {"generation", fmt.Sprint(p.Generation)},
+		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
+		{"phase", markedPhase(p, limits) + ", for " + since(p.Since)},
+		{"reason", p.Reason}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {
 		rows = append(rows, []string{"mode", mode(p) + ", " + epochs(p)}, []string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
 	}
 	for _, row := range [][]string{
-		{"only backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)}, {"but", p.CopyProblem()}, {"but", p.OlderDisks}, {"but", p.Degraded},
-		{"home", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"rehearsed", rehearsed(p)}, {"but", p.RehearsalFailed},
+		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
+		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
+		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
 		}
 	}
 	for _, l := range limits {
-		rows = append(rows, []string{"but", l.String()})
+		rows = append(rows, []string{"warning", l.String()})
 	}
 	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
-		rows = append(rows, []string{"refused by", n + ": " + p.Refused[n]})
+		rows = append(rows, []string{"rejected by", n + ": " + p.Refused[n]})
 	}
 	switch x := p.Stats; {
 	case p.Phase == core.Off:
-		rows = append(rows, []string{"without " + p.Primary, p.OffAdvice()})
+		rows = append(rows, []string{"if " + p.Primary + " fails", p.OffAdvice()})
 	case x == nil:
-		rows = append(rows, []string{"measured", "nothing: " + p.Primary + " did not answer, or has only begun"})
+		rows = append(rows, []string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
 	case x.Function != nil:
 		rows = append(rows, functionRows(*x)...)
 	default:
@@ -310,21 +334,21 @@ func functionRows(x client.Stats) [][]string {
 	f := *x.Function
 	rows := [][]string{
 		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
-		{"requests", fmt.Sprintf("%d since its program was started, %d dropped", f.Turns, x.Dropped)},
-		{"sent", fmt.Sprintf("%.1f MiB to backups; the last answer came after %.2f ms", float64(x.BytesSent)/(1<<20), f.DelayMS)},
+		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, x.Dropped)},
+		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms", float64(x.BytesSent)/(1<<20), f.DelayMS)},
 	}
 	if f.Address != "" {
 		rows = append(rows, []string{"address", f.Address})
 	}
 	if f.Problem != "" {
-		rows = append(rows, []string{"but", f.Problem})
+		rows = append(rows, []string{"warning", f.Problem})
 	}
 	return rows
 }
 
 func home(p client.ProtectionStatus) string {
 	if home := p.HomeHost(); home != "" && home != p.Primary {
-		return home + "; hamgr balance moves it there"
+		return home + " (run hamgr balance to move it back)"
 	}
 	return p.Prefer
 }
@@ -342,7 +366,7 @@ func group(p client.ProtectionStatus) string {
 	case p.AntiAffinity == "":
 		return ""
 	case p.Together != "":
-		return fmt.Sprintf("group %s, but: %s", p.AntiAffinity, p.Together)
+		return fmt.Sprintf("group %s (violated: %s)", p.AntiAffinity, p.Together)
 	}
 	return "group " + p.AntiAffinity
 }
@@ -352,16 +376,17 @@ func probed(p client.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
-	text := fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "answers"))
+	text := fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
 	if p.Probe.RestartAfter > 0 {
-		text += fmt.Sprintf("; it is reset after %s of silence, and was %d of %d times in the last hour", p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)
+		text += fmt.Sprintf("; reset after failing for %s (%d of %d resets used in the last hour)",
+			p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)
 	}
 	return text
 }
 
 func mode(p client.ProtectionStatus) string {
 	if p.WantedMode != "" {
-		return fmt.Sprintf("%s, to be %s", p.Mode, p.WantedMode)
+		return fmt.Sprintf("%s (changing to %s)", p.Mode, p.WantedMode)
 	}
 	return string(p.Mode)
 }
@@ -373,9 +398,10 @@ func measured(x client.Stats) [][]string {
 	}
 	return [][]string{
 		{"epochs", fmt.Sprint(x.Epochs)},
-		{"pause", fmt.Sprintf("%.1f ms, 99 %%: %.1f ms; in all %.1f %% of its time, %.1f %% when it had work", x.PauseP50, x.PauseP99, x.Stood, x.Lost)},
-		{"commit", fmt.Sprintf("%.1f ms, 99 %%: %.1f ms", x.CommitP50, x.CommitP99)},
-		{"dirty pages", fmt.Sprintf("%d an epoch, %.0f %% of all were zero", x.DirtyP50, zero)},
+		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",
+			x.PauseP50, x.PauseP99, x.Stood, x.Lost)},
+		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", x.CommitP50, x.CommitP99)},
+		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", x.DirtyP50, zero)},
 		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(x.BytesSent)/(1<<20), x.Rate/(1<<20))},
 		{"output", output(x)},
 		{"input", input(x)},
@@ -386,11 +412,11 @@ func measured(x client.Stats) [][]string {
 func clock(x client.Stats) string {
 	switch {
 	case x.ClockKept:
-		return fmt.Sprintf("gets its pauses back from the guest's agent, %.0f ms behind", x.ClockBehind)
+		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
 	case x.ClockProblem == "":
-		return "not compared yet"
+		return "not measured yet"
 	}
-	return fmt.Sprintf("loses up to %.1f s a minute: %s", slow(x), x.ClockProblem)
+	return fmt.Sprintf("loses up to %.1f s per minute: %s", slow(x), x.ClockProblem)
 }
 
 // slow is how many seconds a minute the guest's clock loses if nothing corrects it.
@@ -404,13 +430,13 @@ func output(x client.Stats) string {
 	case x.Backend != "":
 		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
 		if x.OutputP50 > 0 {
-			text += fmt.Sprintf("; protection delays it by %.1f ms, 99 %%: %.1f ms", x.OutputP50, x.OutputP99)
+			text += fmt.Sprintf("; added latency %.1f ms median, %.1f ms p99", x.OutputP50, x.OutputP99)
 		}
 		return text
 	case x.Leased:
-		return fmt.Sprintf("not held, by this host's lease; %d packets dropped without one", x.Dropped)
+		return fmt.Sprintf("not buffered, host lease valid; %d packets dropped without a lease", x.Dropped)
 	}
-	return fmt.Sprintf("not held; %d packets dropped without a lease", x.Dropped)
+	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
 }
 
 func input(x client.Stats) string {
@@ -418,14 +444,15 @@ func input(x client.Stats) string {
 	case x.InputProblem != "":
 		return x.InputProblem
 	case x.InputCopied == 0:
-		return "nothing copied to the backup"
+		return "no packets copied to the backup host"
 	}
-	text := fmt.Sprintf("%d packets copied to the backup, %d kept, %d lost", x.InputCopied, x.InputKept, x.InputDropped+x.InputMissing)
+	text := fmt.Sprintf("%d packets copied to the backup host, %d stored, %d lost",
+		x.InputCopied, x.InputKept, x.InputDropped+x.InputMissing)
 	if x.InputLapse != "" {
-		text += "; none should QEMU die and its host live: " + x.InputLapse
+		text += "; packets that arrive after a QEMU crash cannot be copied: " + x.InputLapse
 	}
 	if given := x.InputReplayed + x.InputHeard; given > 0 {
-		text += fmt.Sprintf("; %d delivered after the last failover", given)
+		text += fmt.Sprintf("; %d replayed after the last failover", given)
 	}
 	return text
 }

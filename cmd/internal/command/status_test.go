@@ -25,7 +25,11 @@ func TestStatusColumns(t *testing.T) {
 	n.Want(t, 0, `"domain": "web3"`, "", "status", "--all", "-o", "json")
 	var short strings.Builder
 	protections(&short, everything{s, guests}, false)
-	if want := "GUEST  STATE        HOST  BACKUP  FOR\nweb1   protected    h1    h2      0s\nweb2   unprotected  h2    -       -\nweb3   off          h3    -       -\n"; short.String() != want {
+	if want := `DOMAIN  PRIMARY  BACKUP  PHASE        MODE    FOR
+web1    h1       h2      protected    buffer  0s
+web2    h2       -       unprotected  -       -
+web3    h3       -       off          -       -
+`; short.String() != want {
 		t.Errorf("%s\nwant\n%s", short.String(), want)
 	}
 }
@@ -33,37 +37,37 @@ func TestStatusColumns(t *testing.T) {
 func TestStatus(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h3", Leader: "h1"}}
-	n.Want(t, 0, "no protected guests; run: hamgr protect GUEST\n", "", "status")
+	n.Want(t, 0, "No guests are protected. To protect one, run hamgr protect GUEST.\n", "", "status")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *client.ProtectionStatus) {
 		p.Since = time.Now().Add(time.Hour) // by another clock
 		p.Stats = &client.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
 	})}
 	n.Want(t, 0, "DOMAIN  PRIMARY  BACKUP  PHASE      GEN  EPOCH  PAUSE  DIRTY  HELD  FOR\nweb1    h1       h2      protected  4    25ms   1.5ms  77     3     0s\n", "", "status")
-	n.Want(t, 0, "25 % of all were zero", "", "status", "web1")
+	n.Want(t, 0, "25% zero pages", "", "status", "web1")
 	n.Want(t, 0, "5120 MiB on h2", "", "status", "web1")
 	n.Want(t, 0, `"generation": 4`, "", "status", "web1", "-o", "json")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *client.ProtectionStatus) {
 		p.Stats = &client.Stats{InputCopied: 9, InputLapse: "libvirt takes vnet0 out of Open vSwitch then"}
 	})}
-	n.Want(t, 0, "0 lost; none should QEMU die and its host live: libvirt takes vnet0 out", "", "status", "web1")
-	n.Want(t, 3, "", "web2 is not protected\n  hamgr protect web2 protects it", "status", "web2")
+	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
+	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 5, func(p *client.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
 	n.Want(t, 0, "web1 is solo: no heartbeat from h2\n", "", "status")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) {
 		p.AntiAffinity, p.Together = "web", "web2 of its group web runs on h1, too"
 	})}
-	n.Want(t, 0, "web1 is protected, but: web2 of its group web runs on h1, too\n", "", "status")
-	n.Want(t, 0, "anti-affinity  group web, but: web2 of its group", "", "status", "web1")
+	n.Want(t, 0, "web1 is degraded: web2 of its group web runs on h1, too\n", "", "status")
+	n.Want(t, 0, "anti-affinity  group web (violated: web2 of its group", "", "status", "web1")
 	probed := core.Probe{URL: "tcp://web1:80", Interval: 2 * time.Second}
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Probe = probed })}
-	n.Want(t, 0, "tcp://web1:80, every 2s: answers", "", "status", "web1")
+	n.Want(t, 0, "tcp://web1:80, every 2s: passing", "", "status", "web1")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Probe, p.ProbeFailed = probed, "its service has not answered" })}
-	n.Want(t, 0, "web1 is protected, but: its service has not answered\n", "", "status")
+	n.Want(t, 0, "web1 is degraded: its service has not answered\n", "", "status")
 	n.Want(t, 0, "every 2s: its service has not answered", "", "status", "web1")
 	s := protection(core.Protected, 1, nil)
 	s.Leader, s.Warning = "", "1 of 3 managers are alive"
 	n.Answers["GET /v1/status"] = []any{s}
-	n.Want(t, 0, "no manager leads: this is what h3 knew last\nwarning: 1 of 3 managers are alive\nDOMAIN", "", "status")
+	n.Want(t, 0, "warning: the cluster has no leader; showing the last state known to h3\nwarning: 1 of 3 managers are alive\nDOMAIN", "", "status")
 }
 
 // TestStatusClock: who protects a guest hears that its clock loses time, when nobody makes up for that.
@@ -73,9 +77,9 @@ func TestStatusClock(t *testing.T) {
 		x         client.Stats
 		list, one string
 	}{
-		{client.Stats{Stood: 4.1, ClockProblem: "no agent"}, "the clock of web1 loses up to 2.5 s a minute: install qemu-guest-agent", "clock        loses up to 2.5 s a minute: no agent\n"},
-		{client.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        gets its pauses back from the guest's agent, 120 ms behind\n"},
-		{client.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s a minute: no agent\n"},
+		{client.Stats{Stood: 4.1, ClockProblem: "no agent"}, "web1: the guest's clock loses up to 2.5 s per minute; install qemu-guest-agent", "clock        loses up to 2.5 s per minute: no agent\n"},
+		{client.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        corrected through the guest agent, 120 ms behind\n"},
+		{client.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s per minute: no agent\n"},
 	} {
 		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Stats = &c.x })}
 		n.Want(t, 0, c.list, "", "status")
@@ -94,7 +98,7 @@ func TestTune(t *testing.T) {
 		{What: "no memory balloon"}, {What: "no random number device", Was: `<rng model="virtio"><backend>/dev/urandom</backend></rng>`}}}
 	could.Expect(10.6, 50)
 	n.Answers["GET /v1/guests/web1/tuning"] = []any{could}
-	n.Want(t, 0, `web1 pauses for 10.6 ms at each checkpoint. From its next start on, about 5 ms, with these changes to its definition:
+	n.Want(t, 0, `web1 pauses for 10.6 ms at each checkpoint. These changes would reduce that to about 5 ms:
   serial controller: 3 ports instead of 31
   no memory balloon, no random number device
 To apply them, run: hamgr tune web1 --yes
@@ -110,28 +114,28 @@ To apply them, run: hamgr tune web1 --yes
 	done := could
 	done.Done = true
 	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
-	n.Want(t, 0, "the definition of web1 is changed. From its next start on, its pauses are about 50 % shorter:\n", "", "tune", "web1", "--yes")
+	n.Want(t, 0, "Updated the definition of web1. These changes make its pauses about 50% shorter:\n", "", "tune", "web1", "--yes")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {}` {
 		t.Errorf("asked %s", got)
 	}
 	done.Left = []string{"video: VGA instead of virtio"}
 	n.Answers["POST /v1/guests/web1/tuning"] = []any{done}
-	n.Want(t, 0, "kept, as it was edited since: video: VGA instead of virtio\n", "", "tune", "web1", "--undo")
+	n.Want(t, 0, "Not reverted, because it was edited later: video: VGA instead of virtio\n", "", "tune", "web1", "--undo")
 	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/guests/web1/tuning {"undo":true}` {
 		t.Errorf("asked %s", got)
 	}
-	n.Want(t, 1, "", "none of the others can be", "tune", "web1", "--undo", "--yes")
+	n.Want(t, 1, "", "--undo and --yes cannot be used together", "tune", "web1", "--undo", "--yes")
 
 	n.Answers["GET /v1/guests/web1/tuning"] = []any{client.Failure(client.CodeNotFound, "is the other side of another version?", "there is no GET /v1/guests/web1/tuning in this API")}
 	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1", Index: 1}}
-	n.Want(t, 1, "", "hamgr on h1 is of an older version, which cannot tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
+	n.Want(t, 1, "", "hamgr on h1 is too old to tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
 }
 
 func TestTrace(t *testing.T) {
 	n := newNode(t)
 	const path = "GET /v1/protections/web1/failovers"
 	n.Answers[path] = []any{[]client.Failover{}}
-	n.Want(t, 3, "", "no host remembers that web1 has moved\n  see hamgr events", "trace", "web1")
+	n.Want(t, 3, "", "no failover of web1 is on record\n  run hamgr events", "trace", "web1")
 
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := client.Failover{Domain: "web1", Generation: 2, From: "h1", To: "h2", Cause: "no heartbeat from h1 for 100ms; <b>", Result: "restored epoch 7 in 90 ms"}
@@ -142,14 +146,14 @@ func TestTrace(t *testing.T) {
 	later.Add(client.Decided, start)
 	n.Answers[path] = []any{[]client.Failover{f, later}}
 	n.Want(t, 0, "web1: h2 -> h3, failover 4", "", "trace", "web1")
-	n.Want(t, 2, "", `"x" is not the number`, "trace", "web1", "x")
-	n.Want(t, 3, "", "web1 has no failover 3\n  there are: 2, 4", "trace", "web1", "3")
+	n.Want(t, 2, "", `invalid failover number "x"`, "trace", "web1", "x")
+	n.Want(t, 3, "", "web1 has no failover 3\n  recorded failovers: 2, 4", "trace", "web1", "3")
 	n.Want(t, 0, `"what": "last heartbeat"`, "", "trace", "web1", "2", "-o", "json")
 	n.Want(t, 0, `
     AFTER       TOOK  WHAT
-   0.0 ms     0.0 ms  last heartbeat of h1
+   0.0 ms     0.0 ms  last heartbeat from h1
  100.0 ms   100.0 ms  decided                   ####################
- 105.0 ms     5.0 ms  order received                                #
+ 105.0 ms     5.0 ms  command received                              #
  200.0 ms    95.0 ms  running on h2                                  ###################
 `, "", "trace", "web1", "2")
 

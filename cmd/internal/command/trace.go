@@ -19,7 +19,8 @@ func (a *App) trace() *cobra.Command {
 	var svg string
 	c := &cobra.Command{
 		Use: "trace <guest> [number]", GroupID: "When something is wrong", Short: "Show how long each step of a failover took", Args: cobra.RangeArgs(1, 2),
-		Long:    `Show how long each step of a guest's last failover took, or of the one with this number. hamgr events has the numbers in the column GEN.`,
+		Long: `Show a timeline of a guest's most recent failover. To see an earlier one, pass its number from the GEN column
+of hamgr events.`,
 		Example: "  hamgr trace web1\n  hamgr trace web1 2\n  hamgr trace web1 --svg failover.svg\n  hamgr trace web1 -o json", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var list []client.Failover
@@ -38,21 +39,22 @@ func (a *App) trace() *cobra.Command {
 			return a.Print(f, func(w io.Writer) { story(w, f) })
 		},
 	}
-	c.Flags().StringVar(&svg, "svg", "", "also write a picture of it to this file")
+	c.Flags().StringVar(&svg, "svg", "", "also write the timeline to this SVG file")
 	return c
 }
 
 // chosen is the last failover, or the one whose number was given.
 func chosen(list []client.Failover, args []string) (client.Failover, error) {
 	if len(list) == 0 {
-		return client.Failover{}, client.Failure(client.CodeNotFound, "see hamgr events", "no host remembers that %s has moved", args[0])
+		return client.Failover{}, client.Failure(client.CodeNotFound, seeEvents, "no failover of %s is on record", args[0])
 	}
 	if len(args) == 1 {
 		return list[len(list)-1], nil
 	}
 	number, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
-		return client.Failover{}, client.Failure(client.CodeBadRequest, "hamgr events has the numbers in the column GEN", "%q is not the number of a failover", args[1])
+		return client.Failover{}, client.Failure(client.CodeBadRequest, "use a number from the GEN column of hamgr events",
+			"invalid failover number %q", args[1])
 	}
 	var known []string
 	for _, f := range list {
@@ -61,7 +63,8 @@ func chosen(list []client.Failover, args []string) (client.Failover, error) {
 		}
 		known = append(known, strconv.FormatUint(f.Generation, 10))
 	}
-	return client.Failover{}, client.Failure(client.CodeNotFound, "there are: "+strings.Join(known, ", "), "%s has no failover %d", args[0], number)
+	return client.Failover{}, client.Failure(client.CodeNotFound, "recorded failovers: "+strings.Join(known, ", "),
+		"%s has no failover %d", args[0], number)
 }
 
 // step is the time between two moments of a failover.
@@ -77,8 +80,12 @@ func steps(f client.Failover) (list []step, total time.Duration) {
 		p := step{ends: m.What, after: max(total, m.Time.Sub(f.Moments[0].Time))}
 		p.took = p.after - total
 		switch m.What {
+		case client.Ordered:
+			p.ends = "requested"
+		case client.Received:
+			p.ends = "command received"
 		case client.LastHeartbeat:
-			p.ends += " of " + f.From
+			p.ends += " from " + f.From
 		case client.Running:
 			p.ends += " on " + f.To
 		}
@@ -156,7 +163,7 @@ func Picture(f client.Failover) string {
 	}
 	if total > 0 {
 		y += row
-		line(16, y, `font-weight="bold"`, "in all")
+		line(16, y, `font-weight="bold"`, "total")
 		line(left, y, `font-weight="bold"`, inMS(total))
 	}
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="14">`+"\n"+`<rect width="100%%" height="100%%" fill="#fff"/>`+"\n%s</svg>\n", width, y+20, b.String())

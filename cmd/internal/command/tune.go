@@ -17,12 +17,13 @@ import (
 func (a *App) tune() *cobra.Command {
 	var yes, undo, diff bool
 	c := &cobra.Command{
-		Use: "tune <guest>", GroupID: "Guests", Short: "Shorten the pauses of a guest's checkpoints", Args: cobra.ExactArgs(1),
-		Long: `Shorten the pauses of a guest's checkpoints by changes to its definition. They take effect when the guest was shut down and started again.
+		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses", Args: cobra.ExactArgs(1),
+		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply them.
+They take effect after a full shutdown and start.
 
-Without --yes, the changes are only shown. Devices that the guest uses stay, and so do the names of its disks and network cards. Windows sees
-no new hardware.`,
-		Example: "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo", ValidArgsFunction: a.completeDomains,
+Devices that the guest uses are kept, as are the names of its disks and network interfaces. Windows does not detect any
+new hardware.`,
+		Example: "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo", ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *client.TuneRequest
 			if yes || undo {
@@ -36,10 +37,13 @@ no new hardware.`,
 		},
 	}
 	f := c.Flags()
-	f.BoolVarP(&yes, "yes", "y", false, "change the definition")
-	f.BoolVar(&undo, "undo", false, "undo the changes of --yes, except what was edited since")
-	f.BoolVar(&diff, "diff", false, "show the XML that changes")
+	f.BoolVarP(&yes, "yes", "y", false, "apply the changes")
+	f.Bool("dry-run", false, "show the changes without applying them (the default without --yes)")
+	f.BoolVar(&undo, "undo", false, "revert the changes made by --yes, except for parts that were edited later")
+	f.BoolVar(&diff, "diff", false, "show the changes as XML")
 	c.MarkFlagsMutuallyExclusive("yes", "undo")
+	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
+	c.MarkFlagsMutuallyExclusive("undo", "dry-run")
 	return c
 }
 
@@ -47,19 +51,20 @@ func tuning(w io.Writer, t client.Tuning, undo, diff bool) {
 	name := shell.Arg(t.Domain)
 	switch {
 	case undo && len(t.Changes) == 0:
-		fmt.Fprintf(w, "nothing to undo in the definition of %s\n", t.Domain)
+		fmt.Fprintf(w, "Nothing to undo for %s.\n", t.Domain)
 	case undo:
-		fmt.Fprintf(w, "the definition of %s is as it was before:\n", t.Domain)
+		fmt.Fprintf(w, "Restored the previous definition of %s:\n", t.Domain)
 	case t.Waits:
-		fmt.Fprintf(w, "%s has a better definition already, which counts from its next start on: shut it down, and start it\n", t.Domain)
+		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
 	case len(t.Changes) == 0:
-		fmt.Fprintf(w, "no change of its definition would shorten the pauses of %s\n", t.Domain)
+		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
 	case t.Done:
-		fmt.Fprintf(w, "the definition of %s is changed. From its next start on, its pauses are %s:\n", t.Domain, shorter(t))
+		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, shorter(t))
 	case t.ExpectedMS > 0:
-		fmt.Fprintf(w, "%s pauses for %.1f ms at each checkpoint. From its next start on, about %.0f ms, with these changes to its definition:\n", t.Domain, t.PauseMS, t.ExpectedMS)
+		fmt.Fprintf(w, "%s pauses for %.1f ms at each checkpoint. These changes would reduce that to about %.0f ms:\n",
+			t.Domain, t.PauseMS, t.ExpectedMS)
 	default:
-		fmt.Fprintf(w, "%s can have pauses that are %s, from its next start on, with these changes to its definition:\n", t.Domain, shorter(t))
+		fmt.Fprintf(w, "These changes would make the pauses of %s %s:\n", t.Domain, shorter(t))
 	}
 	for _, line := range summary(t.Changes, undo) {
 		fmt.Fprintln(w, " ", line)
@@ -71,21 +76,19 @@ func tuning(w io.Writer, t client.Tuning, undo, diff bool) {
 		}
 	}
 	for _, what := range t.Left {
-		fmt.Fprintf(w, "kept, as it was edited since: %s\n", what)
+		fmt.Fprintf(w, "Not reverted, because it was edited later: %s\n", what)
 	}
 	for _, c := range t.LeftOut {
-		fmt.Fprintf(w, "left out, as this host's QEMU does not start with it: %s (%s)\n", c.What, c.Why)
+		fmt.Fprintf(w, "Skipped, because QEMU on this host does not support it: %s (%s)\n", c.What, c.Why)
 	}
 	switch {
-	case t.Done && t.PauseMS > 0: // it is protected
-		fmt.Fprintf(w, "This counts when it was shut down and started again. A shutdown ends its protection: then hamgr protect %s\n", name)
-	case t.Done && t.Running:
-		fmt.Fprintln(w, "This counts when it was shut down and started again.")
+	case t.Done && (t.Running || t.PauseMS > 0):
+		fmt.Fprintln(w, "The changes take effect after a full shutdown and start.")
 	case !t.Done && len(t.Changes) > 0:
 		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", name)
 	}
 	if t.Advice != "" && !t.Done && !undo {
-		fmt.Fprintln(w, "Besides,", t.Advice)
+		fmt.Fprintln(w, "Tip:", t.Advice)
 	}
 }
 
@@ -93,7 +96,7 @@ func shorter(t client.Tuning) string {
 	if t.Saves == 0 {
 		return "shorter"
 	}
-	return fmt.Sprintf("about %d %% shorter", t.Saves)
+	return fmt.Sprintf("about %d%% shorter", t.Saves)
 }
 
 // summary has the devices that are taken out on one line.
@@ -111,7 +114,7 @@ func summary(changes []client.Change, undo bool) (lines []string) {
 	}
 	if undo {
 		for i := range lines {
-			lines[i] = "taken back: " + lines[i]
+			lines[i] = "reverted: " + lines[i]
 		}
 	}
 	return lines

@@ -103,7 +103,7 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 		})
 	}
 	about(core.ProbeFailed, "web2", "http://10.0.0.5 does not answer")
-	x.untilText("h1", "web2 is protected, but: http://10.0.0.5 does not answer")
+	x.untilText("h1", "web2 is degraded: http://10.0.0.5 does not answer")
 	about(core.GoSolo, "cache", "no room")
 	x.untilText("h1", "cache has no replica: if its host dies, it dies, too.")
 	about(core.MarkLost, "web1", "both of its hosts have lost their power")
@@ -366,7 +366,7 @@ func readsStory(t *testing.T, open opener) {
 	c := small()
 	c.do(func() { c.dead["h1"] = true; c.settle() })
 	x := open(c, desk, "#guest/web1")
-	x.untilText(".steps", "last heartbeat of h1 0.0 ms")
+	x.untilText(".steps", "last heartbeat from h1 0.0 ms")
 	x.untilText(".facts", "hamgr tune web1 would shorten its pauses from 10.6 to about 5 ms")
 	api := httptest.NewServer(c)
 	defer api.Close()

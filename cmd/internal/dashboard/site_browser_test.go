@@ -22,7 +22,7 @@ func seesSiteOptions(_ *testing.T, open opener) {
 	x.untilText(".events", "The replica of shop on h2 has passed its rehearsal.")
 	rehearse(core.RehearsalFailed, "it failed its rehearsal on h2: its probe got no answer")
 	x.untilText(".events", "The replica of shop on h2 has failed its rehearsal.")
-	open(c, desk, "").untilText("h1", "shop is protected, but: it failed its rehearsal on h2: its probe got no answer")
+	open(c, desk, "").untilText("h1", "shop is degraded: it failed its rehearsal on h2: its probe got no answer")
 }
 
 func seesShortage(_ *testing.T, open opener) {

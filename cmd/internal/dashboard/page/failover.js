@@ -11,8 +11,8 @@ function steps(f) {
     const after = Math.max(total, Date.parse(m.time) - Date.parse(f.moments[0].time) + micro(m.time) - micro(f.moments[0].time));
     const took = after - total;
     total = after;
-    const who = {'last heartbeat': ` of ${f.from}`, running: ` on ${f.to}`}[m.what] || '';
-    return {ends: m.what + who, after, took};
+    const who = {'last heartbeat': ` from ${f.from}`, running: ` on ${f.to}`}[m.what] || '';
+    return {ends: ({ordered: 'requested', 'order received': 'command received'}[m.what] || m.what) + who, after, took};
   });
   return {list, total};
 }

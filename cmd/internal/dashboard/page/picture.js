@@ -22,7 +22,7 @@ let redraw = () => {};
 export function remarks(health) {
   const out = new Map();
   for (const text of health.problems) {
-    const found = text.match(/^([^]*?) is (?:protected, but: |suspended: )([^]*)$/);
+    const found = text.match(/^([^]*?) is (?:degraded: |suspended; )([^]*)$/);
     if (found) out.set(found[1], (out.has(found[1]) ? out.get(found[1]) + '; ' : '') + found[2]);
   }
   return out;

@@ -1,0 +1,115 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+)
+
+// cobra has no error types, so its usage errors can only be recognized by their text.
+var (
+	argumentCount  = regexp.MustCompile(`^(?:accepts|requires)\D*(\d+)\D.*received (\d+)$`)
+	unknownCommand = regexp.MustCompile(`^unknown command ("(?:[^"\\]|\\.)*") for `)
+	exclusiveFlags = regexp.MustCompile(`none of the others can be; \[(.*)\] were all set$`)
+	requiredFlags  = regexp.MustCompile(`^required flag\(s\) "(.*)" not set$`)
+)
+
+// expectedValue describes the valid values of each flag type.
+var expectedValue = map[string]string{
+	"bool":     "true or false",
+	"duration": "a duration with a unit, such as 500ms, 30s or 10m",
+	"float64":  "a number",
+	"int":      "a whole number",
+	"int64":    "a whole number",
+	"uint":     "a whole number that is not negative",
+	"uint64":   "a whole number that is not negative",
+}
+
+// plainUsageError rewords an error that cobra or pflag returned for command c. Other errors are returned unchanged.
+func plainUsageError(c *cobra.Command, err error) error {
+	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		want := "must be " + expectedValue[e.GetFlag().Value.Type()]
+		if want == "must be " || errors.Is(e, strconv.ErrRange) {
+			want = strings.TrimPrefix(innermost(e).Error(), "value ")
+		}
+		return fmt.Errorf("invalid --%s %q: %s", e.GetFlag().Name, e.GetValue(), want)
+	}
+	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
+		return fmt.Errorf("--%s requires a value", e.GetFlag().Name)
+	}
+	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && e.GetSpecifiedShortnames() == "" {
+		return suggest(err.Error(), client.DidYouMean("--"+e.GetSpecifiedName(), flagNames(c)))
+	}
+	if _, coded := errors.AsType[*client.Error](err); coded {
+		return err
+	}
+	text := err.Error()
+	if m := argumentCount.FindStringSubmatch(text); m != nil {
+		bound, _ := strconv.Atoi(m[1])
+		given, _ := strconv.Atoi(m[2])
+		if given < bound {
+			return fmt.Errorf("missing argument; usage: %s", c.UseLine())
+		}
+		return fmt.Errorf("too many arguments; usage: %s", c.UseLine())
+	}
+	if m := unknownCommand.FindStringSubmatch(text); m != nil {
+		return unknownWord(c, m[1])
+	}
+	if m := exclusiveFlags.FindStringSubmatch(text); m != nil {
+		return fmt.Errorf("--%s cannot be used together", strings.ReplaceAll(m[1], " ", " and --"))
+	}
+	if m := requiredFlags.FindStringSubmatch(text); m != nil {
+		return fmt.Errorf("missing required flag --%s", strings.ReplaceAll(m[1], `", "`, " and --"))
+	}
+	return err
+}
+
+// unknownWord reports a quoted word that is neither a subcommand nor an argument of c.
+func unknownWord(c *cobra.Command, quoted string) error {
+	if !c.HasSubCommands() {
+		return fmt.Errorf("unexpected argument %s; usage: %s", quoted, c.UseLine())
+	}
+	var names []string
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(append(names, sub.Name()), sub.Aliases...)
+		}
+	}
+	word := strings.Trim(quoted, `"`)
+	hint := client.DidYouMean(word, names)
+	if similar := c.SuggestionsFor(word); len(similar) > 0 {
+		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
+	}
+	return suggest("unknown command "+quoted, hint)
+}
+
+func suggest(problem, hint string) error {
+	if hint == "" {
+		return errors.New(problem)
+	}
+	return errors.New(problem + "; " + hint)
+}
+
+func flagNames(c *cobra.Command) (names []string) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, "--"+f.Name)
+		}
+	})
+	return names
+}
+
+func innermost(err error) error {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
+}

@@ -1,0 +1,34 @@
+package command
+
+import "testing"
+
+func TestUsageErrorsArePlain(t *testing.T) {
+	n := newNode(t)
+	for want, args := range map[string][]string{
+		`invalid --max-pause "ten": must be a whole number`:        {"protect", "x", "--max-pause", "ten"},
+		`invalid --max-pause "99999999999999999999": out of range`: {"protect", "x", "--max-pause", "99999999999999999999"},
+		`invalid --timeout "5": must be a duration with a unit`:    {"drain", "h1", "--timeout", "5"},
+		`invalid --wait "maybe": must be true or false`:            {"protect", "x", "--wait=maybe"},
+		`unknown flag: --bakup; did you mean --backup?`:            {"protect", "x", "--bakup", "h2"},
+		`unknown command "stauts"; did you mean status?`:           {"stauts"},
+		`unknown command "lisst"; did you mean list?`:              {"node", "lisst"},
+		`unknown command "replcae"; did you mean replace?`:         {"scale", "replcae"},
+		`unexpected argument "h1"; usage: hamgr node list`:         {"node", "list", "h1"},
+		`missing argument; usage: hamgr mode <guest>`:              {"mode", "web1"},
+		`too many arguments; usage: hamgr move <guest> [<host>]`:   {"move", "web1", "h1", "h2"},
+	} {
+		n.Want(t, 2, "", want, args...)
+	}
+	if len(n.Asked) > 0 {
+		t.Errorf("got requests %q, want none", n.Asked)
+	}
+}
+
+func TestAliases(t *testing.T) {
+	root := (&App{}).Root()
+	for alias, want := range map[string]string{"list": "status", "migrate": "move"} {
+		if c, _, err := root.Find([]string{alias}); err != nil || c.Name() != want {
+			t.Errorf("%s: got %s (%v), want %s", alias, c.Name(), err, want)
+		}
+	}
+}
