@@ -31,6 +31,7 @@ package: deps ## out/hamgr_VERSION_amd64.deb and hamgr-VERSION.x86_64.rpm, the s
 	$(GO) build $(RELEASE) -o $(OUT)/package/hamgr ./cmd/hamgr
 	CGO_ENABLED=0 $(GO) build $(RELEASE) -o $(OUT)/package/ ./cmd/hamgr-client ./cmd/hamgr-dhcp ./cmd/hamgr-nat
 	@$(OUT)/package/hamgr manual $(OUT)/package/man && gzip -9n $(OUT)/package/man/*
+	@gzip -9nc docs/reference/hamgr.yaml.5 > $(OUT)/package/hamgr.yaml.5.gz
 	@for c in hamgr hamgr-client hamgr-dhcp hamgr-nat; do \
 	  for shell in bash zsh fish; do $(OUT)/package/$$c completion $$shell > $(OUT)/package/$$c.$$shell || exit 1; done; done
 	@for c in hamgr hamgr-client hamgr-functions; do \

@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/cobra/doc"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
@@ -56,11 +55,7 @@ func (a *app) manual() *cobra.Command {
 	return &cobra.Command{
 		Use: "manual <directory>", Short: "Write the manual pages into a directory", Args: cobra.ExactArgs(1), Hidden: true, Example: "  hamgr manual /tmp/man",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return err
-			}
-			cmd.Root().DisableAutoGenTag = true
-			return doc.GenManTree(cmd.Root(), &doc.GenManHeader{Title: "HAMGR", Section: "1", Source: "hamgr " + a.Version(), Manual: "hamgr"}, args[0])
+			return writeManPages(cmd.Root(), a.Version(), args[0])
 		},
 	}
 }

@@ -75,7 +75,7 @@ func (s *Server) routes() []route {
 
 		{"GET /v1/nodes/{node}/chaos", onlyNodes, s.atNode(s.chaos), "Chaos: Get the fault that is active on a host, and the guests that a fault would affect."},
 		{"PUT /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.claimChaos)), "ChaosClaim -> Chaos: Reserve a host for one chaos campaign for 30 seconds."},
-		{"POST /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.beginChaos)), "ChaosOrder -> object: Inject a fault on a host. The host reverts the fault automatically."},
+		{"POST /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.beginChaos)), "ChaosOrder -> nothing: Inject a fault on a host. The host reverts the fault automatically."},
 
 		{"POST /v1/propose", onlyNodes, s.onLeader(taking(s.propose)), "core.Command -> nothing: Commit a command to the Raft log (internal)."},
 		{"POST /v1/hand-over", onlyNodes, answer(s.handOver), "nothing: Transfer leadership to another manager (internal)."},

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
 // commands builds hamgr's commands so that each prints what it is instead of doing its work, and lists that.
@@ -51,6 +53,12 @@ func (l *list) commands() error {
 			if at, ok := strings.CutPrefix(line, "at\t"); ok {
 				path, position, _ := strings.Cut(at, "\t")
 				l.output(path, position)
+			} else if text, ok := strings.CutPrefix(line, inside.ReportPrefix); ok {
+				var report inside.Report
+				if err := json.Unmarshal([]byte(text), &report); err != nil {
+					return fmt.Errorf("read the report of %s: %w", b.Name(), err)
+				}
+				l.programs[b.Name()] = report
 			} else {
 				l.add("%s", line)
 			}
@@ -66,7 +74,7 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 	if err != nil {
 		return err
 	}
-	var metrics, codes []string
+	var metrics, codes, severities []string
 	for _, d := range f.Decls {
 		if d, ok := d.(*ast.GenDecl); ok && d.Tok == token.VAR {
 			for _, spec := range d.Specs {
@@ -77,6 +85,8 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 						metrics = append(metrics, id.Name)
 					case v.Type().String() == "map[string]struct{HTTP int; Exit int}":
 						codes = append(codes, id.Name)
+					case s.Path() == module+"/hamgr/alarm" && id.Name == "severities":
+						severities = append(severities, id.Name)
 					}
 				}
 			}
@@ -96,7 +106,7 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 		}
 		return true
 	})
-	if len(metrics)+len(codes) == 0 && len(text) == old {
+	if len(metrics)+len(codes)+len(severities) == 0 && len(text) == old {
 		return nil
 	}
 	var b bytes.Buffer
@@ -107,6 +117,9 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 	}
 	for _, c := range codes {
 		fmt.Fprintf(&b, "inside.Codes(%s)\n", c)
+	}
+	for _, name := range severities {
+		fmt.Fprintf(&b, "inside.Severities(%s)\n", name)
 	}
 	fmt.Fprintln(&b, "}")
 	overlay[path] = filepath.Join(tmp, strconv.Itoa(len(overlay))+".go")

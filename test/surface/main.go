@@ -3,44 +3,59 @@
 // the sources and asks the commands, and prints one item in a line.
 //
 // released.txt is that list of the last release. The test of this package fails when something in it is gone.
+//
+// With -reference, the command writes docs/reference from the same sources instead.
 package main
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
 	"log"
 	"maps"
-	"os"
 	"slices"
 	"strings"
+
+	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
 func main() {
-	dir := "."
-	if len(os.Args) > 1 {
-		dir = os.Args[1]
-	}
-	lines, err := surface(dir)
+	reference := flag.Bool("reference", false, "regenerate "+referenceDir)
+	flag.Parse()
+	l, err := collect(cmp.Or(flag.Arg(0), "."))
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(strings.Join(lines, "\n"))
+	if !*reference {
+		fmt.Println(strings.Join(l.sorted(), "\n"))
+		return
+	}
+	if err := l.writeReference(); err != nil {
+		log.Fatal(err)
+	}
 }
 
 // list is the surface of a tree, as far as it is known.
 type list struct {
 	*tree
 	lines map[string]bool
+
+	programs map[string]inside.Report // what each program reported about itself, by the name of its binary
+	rows     []routeRow               // the rows of the API's route tables
 }
 
 func (l *list) add(format string, args ...any) { l.lines[fmt.Sprintf(format, args...)] = true }
 
-// surface is that of the hamgr whose go.mod is in dir.
-func surface(dir string) ([]string, error) {
+// sorted returns the lines in the order of released.txt.
+func (l *list) sorted() []string { return slices.Sorted(maps.Keys(l.lines)) }
+
+// collect reads the surface of the hamgr whose go.mod is in dir.
+func collect(dir string) (*list, error) {
 	t, err := load(dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &list{t, map[string]bool{}}
+	l := &list{tree: t, lines: map[string]bool{}, programs: map[string]inside.Report{}}
 	if err := l.commands(); err != nil {
 		return nil, err
 	}
@@ -51,5 +66,5 @@ func surface(dir string) ([]string, error) {
 	if err := l.ansible(); err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(l.lines)), nil
+	return l, nil
 }

@@ -17,7 +17,7 @@ var (
 	indented = regexp.MustCompile(`(?m)^(?: {4}|\t).*$`)
 	inline   = regexp.MustCompile("`[^`\n]+`")
 	called   = regexp.MustCompile("(?:^(?:`|\\s+(?:[#$] )?)|&& )((?:hamgr(?:-client|-dhcp|-nat)?|make) [^`|&;#()'\n]*)")
-	flag     = regexp.MustCompile(`^--?[a-z][a-z-]*`)
+	flagName = regexp.MustCompile(`^--?[a-z][a-z-]*`)
 	goFile   = regexp.MustCompile("`([a-z/-]+\\.go)`")
 	folder   = regexp.MustCompile("`((?:cmd|hamgr|qmp|bufferqdisc|detector|storage|test|internal)(?:/[a-z0-9-]+)+)`")
 )
@@ -63,7 +63,7 @@ func wrong(call string, known map[string]string) string {
 		case word == "--": // what follows is another command's
 			return ""
 		case strings.HasPrefix(word, "-"):
-			name := flag.FindString(word)
+			name := flagName.FindString(word)
 			kind, found := known["flag "+path+" "+name]
 			if name != "" && !found {
 				return "no flag " + name

@@ -21,6 +21,7 @@ func (l *list) routes() {
 				}
 				if pattern := constant.StringVal(s.Types[text].Value); route.MatchString(pattern) {
 					l.route(s, pattern, around[len(around)-1])
+					l.noteRow(s, pattern, around[len(around)-1])
 				}
 				return true
 			})

@@ -11,8 +11,17 @@ import (
 //go:embed released.txt
 var released string
 
-// today is the surface of this tree.
-var today = sync.OnceValues(func() ([]string, error) { return surface("../..") })
+// collected is shared by the tests, because collecting builds every program.
+var collected = sync.OnceValues(func() (*list, error) { return collect("../..") })
+
+// today returns the surface of this tree.
+func today() ([]string, error) {
+	l, err := collected()
+	if err != nil {
+		return nil, err
+	}
+	return l.sorted(), nil
+}
 
 // TestNothingIsGone: what people have built on the last release goes on working.
 func TestNothingIsGone(t *testing.T) {

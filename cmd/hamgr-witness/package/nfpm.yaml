@@ -18,6 +18,7 @@ contents:
   - {src: cmd/hamgr-witness/package/hamgr.service, dst: /usr/lib/systemd/system/hamgr.service, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr.yaml, dst: /usr/share/doc/hamgr/hamgr.yaml, file_info: {mode: 0644}}
   - {src: out/package/man/hamgr-witness.1.gz, dst: /usr/share/man/man1/hamgr-witness.1.gz, file_info: {mode: 0644}}
+  - {src: out/package/hamgr.yaml.5.gz, dst: /usr/share/man/man5/hamgr.yaml.5.gz, file_info: {mode: 0644}}
   - {src: out/package/hamgr.bash, dst: /usr/share/bash-completion/completions/hamgr, file_info: {mode: 0644}}
   - {dst: /etc/hamgr, type: dir, file_info: {mode: 0755}}
   - {dst: /var/lib/hamgr, type: dir, file_info: {mode: 0711}}

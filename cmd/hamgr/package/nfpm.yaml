@@ -23,6 +23,7 @@ contents:
   - {src: cmd/hamgr/package/hamgr.yaml, dst: /etc/hamgr/hamgr.yaml, type: config|noreplace, file_info: {mode: 0644}}
   - {src: cmd/hamgr/package/hamgr.yaml, dst: /usr/share/doc/hamgr/hamgr.yaml, file_info: {mode: 0644}}
   - {src: out/package/man/, dst: /usr/share/man/man1/, file_info: {mode: 0644}}
+  - {src: out/package/hamgr.yaml.5.gz, dst: /usr/share/man/man5/hamgr.yaml.5.gz, file_info: {mode: 0644}}
   - {src: out/package/hamgr.bash, dst: /usr/share/bash-completion/completions/hamgr, file_info: {mode: 0644}}
   - {src: out/package/hamgr.zsh, dst: /usr/share/zsh/site-functions/_hamgr, file_info: {mode: 0644}}
   - {src: out/package/hamgr.fish, dst: /usr/share/fish/vendor_completions.d/hamgr.fish, file_info: {mode: 0644}}

@@ -22,6 +22,9 @@ func Commands(root *cobra.Command) error {
 	root.InitDefaultCompletionCmd()
 	root.InitDefaultVersionFlag()
 	commands(root)
+	if err := printReport(root); err != nil {
+		return err
+	}
 	os.Exit(0)
 	return nil
 }
@@ -49,14 +52,15 @@ func commands(c *cobra.Command) {
 	}
 }
 
-var described = regexp.MustCompile(`^Desc\{fqName: "(.*?)", .*, variableLabels: \{(.*)\}\}$`)
+var described = regexp.MustCompile(`^Desc\{fqName: "(.*?)", help: ("(?:[^"\\]|\\.)*"), .*variableLabels: \{(.*)\}\}$`)
 
 // Metrics prints those that a package has.
 func Metrics(list ...*prometheus.Desc) {
 	for _, d := range list {
 		m := described.FindStringSubmatch(d.String())
 		fmt.Println("metric", m[1])
-		for label := range strings.SplitSeq(m[2], ",") {
+		noteMetric(m[1], m[2], m[3])
+		for label := range strings.SplitSeq(m[3], ",") {
 			if label != "" {
 				fmt.Printf("metric %s{%s}\n", m[1], label)
 			}
@@ -67,6 +71,7 @@ func Metrics(list ...*prometheus.Desc) {
 // Codes prints the HTTP status and the exit code of each code of an error.
 func Codes(m any) {
 	for i := reflect.ValueOf(m).MapRange(); i.Next(); {
+		report.Errors = append(report.Errors, ErrorCode{i.Key().String(), int(i.Value().FieldByName("HTTP").Int())})
 		fmt.Printf("error %s, HTTP status: %v\n", i.Key(), i.Value().FieldByName("HTTP"))
 		fmt.Printf("error %s, exit code: %v\n", i.Key(), i.Value().FieldByName("Exit"))
 	}

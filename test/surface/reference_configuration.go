@@ -1,0 +1,148 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"go/types"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+)
+
+// setting is a key of hamgr.yaml. A key within the items of a list has a path such as alarms[].url.
+type setting struct{ path, kind, standard, meaning string }
+
+// configurationIntro is the introduction of both the page and the man page.
+var configurationIntro = []string{
+	"hamgr reads its settings from `" + config.DefaultPath + "`. Every key is optional, and a host that has joined a " +
+		"cluster needs none. Unknown keys are errors. Write durations with a unit, as in `25ms` or `8s`.",
+	"A dot in a name on this page stands for nesting, and `[]` for an item of a list.",
+	"Run `hamgr serve --check` to validate the file. To apply a change, run " +
+		"`hamgr drain --until-restart && systemctl restart hamgr` on one host at a time.",
+}
+
+const configurationExample = `second_addr: 192.168.1.11
+sync_mib_per_s: 80
+alarms:
+  - type: alertmanager
+    url: http://10.0.0.9:9093`
+
+// settings returns the keys of hamgr.yaml with their defaults and the comments on their fields.
+func (l *list) settings() ([]setting, error) {
+	defaults := config.Default()
+	defaults.Node = "" // It is the name of this machine.
+	all := l.settingsOf("", l.pkg("hamgr/config").Scope().Lookup("Config").Type(), reflect.ValueOf(defaults))
+	var errs []error
+	for _, s := range all {
+		if s.meaning == "" {
+			errs = append(errs, fmt.Errorf("configuration key %s: add a comment to its field", s.path))
+		}
+	}
+	return all, errors.Join(errs...)
+}
+
+// settingsOf lists the keys of a struct. Inlined structs contain the deprecated keys, and are left out.
+func (l *list) settingsOf(prefix string, t types.Type, defaults reflect.Value) (all []setting) {
+	fields := t.Underlying().(*types.Struct)
+	for i := range fields.NumFields() {
+		field := fields.Field(i)
+		name, _, _ := strings.Cut(reflect.StructTag(fields.Tag(i)).Get("yaml"), ",")
+		if name == "" || name == "-" {
+			continue
+		}
+		value := defaults.FieldByName(field.Name())
+		s := setting{path: prefix + name, kind: yamlKind(value.Type()), meaning: l.comment(field.Pos())}
+		switch {
+		case value.Kind() == reflect.Struct:
+			all = append(all, s)
+			all = append(all, l.settingsOf(s.path+".", field.Type(), value)...)
+		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Struct:
+			item := field.Type().Underlying().(*types.Slice).Elem()
+			all = append(all, s)
+			all = append(all, l.settingsOf(s.path+"[].", item, reflect.Zero(value.Type().Elem()))...)
+		default:
+			if !value.IsZero() || value.Kind() == reflect.Bool {
+				s.standard = fmt.Sprint(value.Interface())
+			}
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func yamlKind(t reflect.Type) string {
+	if t == reflect.TypeFor[time.Duration]() {
+		return "duration"
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return yamlKind(t.Elem())
+	case reflect.String:
+		return "string"
+	case reflect.Bool:
+		return "boolean"
+	case reflect.Struct:
+		return "section"
+	case reflect.Slice:
+		return "list of " + yamlKind(t.Elem()) + "s"
+	case reflect.Map:
+		return "map of " + yamlKind(t.Elem()) + "s"
+	case reflect.Float32, reflect.Float64:
+		return "number"
+	default:
+		return "integer"
+	}
+}
+
+// facts returns the type and the default as sentences.
+func (s setting) facts() string {
+	if s.standard == "" {
+		return "Type: " + s.kind + "."
+	}
+	return "Type: " + s.kind + ". Default: " + codeSpan(s.standard) + "."
+}
+
+func configurationPage(settings []setting) string {
+	m := newMarkdown("Configuration reference")
+	m.block(strings.Join(configurationIntro, "\n\n"))
+	m.code("yaml", configurationExample)
+	var rows [][]string
+	for _, s := range settings {
+		if s.kind != "section" && !strings.Contains(s.path, "[]") {
+			rows = append(rows, []string{linkTo(s.path), s.kind, cmp.Or(codeSpan(s.standard), "none")})
+		}
+	}
+	m.table([]string{"Key", "Type", "Default"}, rows)
+	for _, s := range settings {
+		m.block("##" + strings.Repeat("#", strings.Count(s.path, ".")) + " " + s.path)
+		m.block(escape(s.meaning))
+		m.block(s.facts())
+	}
+	return m.String()
+}
+
+func configurationManPage(settings []setting) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, ".\\\" %s\n", generatedBy)
+	b.WriteString(".TH HAMGR.YAML 5 \"\" hamgr \"hamgr manual\"\n.nh\n.ad l\n")
+	b.WriteString(".SH NAME\nhamgr.yaml \\- configuration file of hamgr\n.SH DESCRIPTION\n")
+	b.WriteString(roff(strings.Join(configurationIntro, "\n.PP\n")) + "\n.SH KEYS\n")
+	for _, s := range settings {
+		fmt.Fprintf(&b, ".TP\n.B %s\n\\&%s\n.br\n%s\n", s.path, roff(s.meaning), roff(s.facts()))
+	}
+	fmt.Fprintf(&b, ".SH EXAMPLE\n.EX\n%s\n.EE\n", roff(configurationExample))
+	b.WriteString(".SH SEE ALSO\n.BR hamgr (1),\n.BR hamgr\\-serve (1)\n")
+	return b.String()
+}
+
+// roff escapes text for a man page, and sets code spans in bold.
+func roff(text string) string {
+	parts := strings.Split(strings.NewReplacer(`\`, `\e`, "-", `\-`).Replace(text), "`")
+	for i := 1; i < len(parts); i += 2 {
+		parts[i] = `\fB` + parts[i] + `\fR`
+	}
+	return strings.Join(parts, "")
+}
