@@ -40,6 +40,8 @@ type Agent struct {
 	orders  map[string]trace.Event
 	caring  atomic.Bool // see othersFirst
 
+	early atomic.Pointer[domain.Host] // see Connect
+
 	relocations sync.Map // *relocation by domain
 
 	lookingAtDisks atomic.Bool // a goroutine is in careForDisks

@@ -38,7 +38,7 @@ func (a *Agent) up(ctx context.Context) error {
 	case <-a.ready:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s has no connection to libvirt yet; is libvirtd running there?", a.node.Name)
+		return a.notStarted()
 	}
 }
 
@@ -137,10 +137,11 @@ func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
 
 // Guests are all of this host, also those that nobody protects. The managers know which these are.
 func (a *Agent) Guests(ctx context.Context) ([]client.HostGuest, error) {
-	if err := a.up(ctx); err != nil {
+	libvirt, err := a.connection(ctx)
+	if err != nil {
 		return nil, err
 	}
-	here, err := a.node.Libvirt.Guests(ctx)
+	here, err := libvirt.Guests(ctx)
 	for i := range here {
 		here[i].Node = a.node.Name
 	}
@@ -249,9 +250,9 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 	}
 	wait, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	err := a.up(wait)
+	libvirt, err := a.connection(wait)
 	if err == nil {
-		_, err = a.node.Libvirt.Lookup(ctx, "hamgr-check")
+		_, err = libvirt.Lookup(ctx, "hamgr-check")
 	}
 	if errors.Is(err, domain.ErrNoDomain) {
 		err = nil
@@ -272,7 +273,7 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 		}
 	}
 	r := colo.Report{Advice: "install QEMU, and restart libvirtd"}
-	emulator, err := a.node.Libvirt.Emulator(ctx, kvm)
+	emulator, err := findEmulator(ctx, libvirt, kvm)
 	if err == nil {
 		r, err = a.probes.probe(ctx, emulator, kvm)
 	}

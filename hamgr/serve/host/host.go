@@ -84,6 +84,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 			return err
 		}
 		libvirt.Images, libvirt.Log = domain.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
+		a.Connect(libvirt)
 		agent.Rescue(ctx, libvirt, h.log)
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
