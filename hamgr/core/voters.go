@@ -69,15 +69,13 @@ func (d *decider) electorate() (e electorate) {
 }
 
 // nextVote is the next change, if one is needed. A dead manager goes before its successor comes, as the successor may die, too; one that lives
-// stays until then. An even number of managers survives no more failures than one less, so it only lasts until the next change.
+// stays until then. While a manager is unreachable, the only change is the removal of one that is gone: the unreachable
+// manager would miss any other change, and may be needed for the next election. An even number of managers survives no more failures than one less, so it only lasts until the next change.
 func (d *decider) nextVote() (c Command) {
 	e := d.electorate()
 	total, even := len(e.voters), len(e.voters)%2 == 0
 	want := d.state.ManagersWanted()
 	add := func(why string) Command {
-		if e.alive+1 < Majority(total+1) {
-			return Command{}
-		}
 		return Command{Kind: ManagerAdded, Node: &Node{Name: e.candidates[0]}, Cause: why}
 	}
 	remove := func(name string, left int, why string) Command {
@@ -89,6 +87,7 @@ func (d *decider) nextVote() (c Command) {
 	switch spare := len(e.candidates) > 0; {
 	case e.gone != "" && (spare || even):
 		return remove(e.gone, e.alive, e.gone+" does not answer, and another host can vote")
+	case e.alive < total:
 	case total < want && (spare && even || len(e.candidates) > 1):
 		return add(fmt.Sprintf("the cluster has %d hosts, and %d managers are enough", len(d.state.Hosts()), want))
 	case e.drained != "" && even:
