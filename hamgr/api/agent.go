@@ -145,7 +145,7 @@ func (s *Server) host(name string) hosts.Host {
 	if name == s.Node {
 		return s.Agent
 	}
-	return hosts.Over(s.peer(s.Cluster.State().Nodes[name].Addr))
+	return hosts.Over(s.peer(s.lastKnown().Nodes[name].Addr))
 }
 
 func (s *Server) reachableNodes(st core.State) (ask, skipped []string) {
@@ -174,19 +174,19 @@ func fromHosts[T any](s *Server, st core.State, names []string, ask func(host st
 
 // addOn is what the server does for add-ons.
 func (s *Server) addOn() addon.Server {
-	return addon.Server{Answer: answer, OnLeader: s.onLeader, State: func() core.State { return s.Cluster.State() }, Agree: s.agree, ByUser: s.byUser,
+	return addon.Server{Answer: answer, OnLeader: s.onLeader, State: s.lastKnown, Agree: s.agree, ByUser: s.byUser,
 		Find: s.find, Ask: s.ask, Reached: s.reached, Host: s.host}
 }
 
 // failovers puts together what the managers' events tell of a guest's failovers, and what its hosts have kept: these know more of each, and
 // remember them for longer. A host that does not answer is left out.
 func (s *Server) failovers(r *http.Request, _ json.RawMessage) (any, error) {
-	name, st := r.PathValue("domain"), s.Cluster.State()
+	name, st := r.PathValue("domain"), s.lastKnown()
 	kept := []client.Failover{}
 	for _, list := range fromHosts(s, st, st.Hosts(), func(host string) ([]client.Failover, error) { return s.host(host).Failovers(name) }) {
 		kept = append(kept, list...)
 	}
-	kept = append(kept, client.Failovers(st.Events, name)...)
+	kept = append(kept, client.Failovers(st.History(), name)...)
 	slices.SortStableFunc(kept, func(a, b client.Failover) int { return cmp.Compare(a.Generation, b.Generation) })
 	return slices.CompactFunc(kept, func(a, b client.Failover) bool { return a.Generation == b.Generation }), nil
 }
@@ -196,7 +196,7 @@ const historyAfter = time.Second
 
 // history puts together what the hosts have measured: a guest that has moved has a part of its past on each.
 func (s *Server) history(r *http.Request, _ json.RawMessage) (any, error) {
-	domain, st := r.URL.Query().Get("domain"), s.Cluster.State()
+	domain, st := r.URL.Query().Get("domain"), s.lastKnown()
 	hosts := fromHosts(s, st, st.Hosts(), func(host string) (client.History, error) { return s.host(host).History(domain), nil })
 	return history.Merge(time.Now().Add(-historyAfter), slices.Collect(maps.Values(hosts))), nil
 }
@@ -205,7 +205,7 @@ func (s *Server) history(r *http.Request, _ json.RawMessage) (any, error) {
 func (s *Server) guests(r *http.Request, _ json.RawMessage) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), othersTime)
 	defer cancel()
-	st := s.Cluster.State()
+	st := s.lastKnown()
 	hosts := fromHosts(s, st, st.Hosts(), func(host string) ([]client.HostGuest, error) { return s.host(host).Guests(ctx) })
 	return eachOnce(st, slices.Concat(slices.Collect(maps.Values(hosts))...)), nil
 }

@@ -59,7 +59,7 @@ func guarded(m *http.ServeMux, routes map[string]route) http.HandlerFunc {
 
 func (s *Server) users(*http.Request, json.RawMessage) (any, error) {
 	all := []User{}
-	for id, certificate := range s.Cluster.State().Certificates {
+	for id, certificate := range s.lastKnown().Certificates {
 		if identity.IsUser(id) && certificate != "" {
 			role, name, _ := strings.Cut(id, "/")
 			all = append(all, User{Name: name, Role: Role(role)})

@@ -44,6 +44,9 @@ func (s *Server) removeNode(r *http.Request, _ json.RawMessage) (any, error) {
 	if st := s.Cluster.State(); st.Nodes[name].Name == "" && st.Certificates[name] == "" {
 		return nil, unknownNode(name)
 	}
+	if err := s.releaseVote(r, name); err != nil {
+		return nil, err
+	}
 	return nil, s.agree(r.Context(), core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: name}, Cause: s.byUser(r)})
 }
 

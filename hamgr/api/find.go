@@ -148,7 +148,10 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	if domain == "" {
 		return nil, Failure(CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
 	}
-	st := s.Cluster.State()
+	st, err := s.caughtUp(ctx)
+	if err != nil {
+		return nil, err
+	}
 	node, info, err := s.find(ctx, st, domain)
 	if err != nil {
 		return nil, err
@@ -262,8 +265,11 @@ func onItsHost[Q, A any](s *Server, r *http.Request, ask func(hosts.Host, contex
 	defer cancel()
 	name, node := r.PathValue("domain"), s.Node
 	if !r.URL.Query().Has("here") {
-		var err error
-		if node, err = s.hostOf(ctx, s.Cluster.State(), name); err != nil {
+		st, err := s.caughtUp(ctx)
+		if err != nil {
+			return *new(A), err
+		}
+		if node, err = s.hostOf(ctx, st, name); err != nil {
 			return *new(A), err
 		}
 	}

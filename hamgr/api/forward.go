@@ -79,7 +79,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 				why = name + " led last: " + err.Error()
 			}
 			if wait.For(ctx, leaderPoll) != nil {
-				return nil, Failure(CodeUnreachable, "more than half of the managers must run and reach each other; see hamgr node list", "%s", why)
+				return nil, s.noLeader(why)
 			}
 		}
 	}
@@ -111,6 +111,9 @@ func (s *Server) knownTo(ctx context.Context, leader string, in json.RawMessage)
 
 // caughtUp waits for the state. A hamgr that has just been started answers, and may lead, before it has read its log.
 func (s *Server) caughtUp(ctx context.Context) (core.State, error) {
+	if stale := s.leaderless(); stale != nil && stale.Needed > 0 && s.Cluster.State().Index == 0 {
+		return core.State{}, Failure(CodeUnreachable, "hamgr status shows the last known state", "%s", stale.Reason)
+	}
 	s.catchUp(ctx, 1, cmp.Or(s.startWait, startWait))
 	st := s.Cluster.State()
 	if st.Index == 0 {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -26,7 +27,9 @@ const twoHosts = "the cluster has two hosts and no third vote, so no guest survi
 func onlyTwoHosts(st core.State) bool { return len(st.Nodes) == 2 && len(st.Hosts()) == 2 }
 
 func (s *Server) managers(*http.Request, json.RawMessage) (any, error) {
-	return s.managersOf(s.Cluster.State()), nil
+	out := s.managersOf(s.lastKnown())
+	out.Stale = s.stale()
+	return out, nil
 }
 
 func (s *Server) managersOf(st core.State) Managers {
@@ -107,7 +110,7 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 	if err := s.waitUntilFollowed(r.Context(), n, st.Index); err != nil {
 		return nil, err
 	}
-	stay := slices.DeleteFunc(slices.Clone(after), func(n string) bool { return st.Nodes[n].Drained })
+	stay := slices.DeleteFunc(slices.Clone(after), func(n string) bool { return st.Nodes[n].Drained || s.isDown(n) })
 	if len(stay) > st.ManagersWanted() && !r.URL.Query().Has("unasked") {
 		if err := s.chosenByHand(r); err != nil {
 			return nil, err
@@ -119,15 +122,17 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.managersOf(s.Cluster.State()), nil
 }
 
-// removeVote takes a node's vote away, unless it is this one's. A cluster that chooses its managers does the same with a host that is drained, and goes on to choose. It does not
-// give the vote back to one that is about to stop.
+// removeVote takes the vote from a node other than this one. Automatic selection stays on if the host is drained,
+// stopping or down, because the cluster would not give such a host its vote back.
 func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 	name, st := r.PathValue("node"), s.Cluster.State()
-	drained := st.AutoManagers && (st.Nodes[name].Drained || st.Nodes[name].Leaving)
-	if _, manager := st.Managers[name]; !manager && drained {
+	n, known := st.Nodes[name]
+	unavailable := n.Drained || n.Leaving || known && s.isDown(name)
+	staysAutomatic := st.AutoManagers && unavailable
+	if _, manager := st.Managers[name]; !manager && staysAutomatic {
 		return s.managersOf(st), nil // it was faster
 	} else if !manager {
-		if _, known := st.Nodes[name]; !known {
+		if !known {
 			return nil, unknownNode(name)
 		}
 		return nil, Failure(CodeConflict, "see hamgr manager list", "%s is not a manager", name)
@@ -142,7 +147,7 @@ func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 	if name == s.Node {
 		return nil, Failure(client.CodeLeads, "hamgr manager remove it again", "%s leads", name)
 	}
-	if !drained {
+	if !staysAutomatic {
 		if err := s.chosenByHand(r); err != nil {
 			return nil, err
 		}
@@ -151,6 +156,27 @@ func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 		return nil, s.changeFailed(r.Context(), err)
 	}
 	return s.managersOf(s.Cluster.State()), nil
+}
+
+// releaseVote prepares the removal of a node. If the cluster selects its managers and the node is down, it loses its
+// vote now. A node that still has guests or replicas keeps its vote, because its removal will be refused.
+func (s *Server) releaseVote(r *http.Request, name string) error {
+	st := s.Cluster.State()
+	if _, manager := st.Managers[name]; !manager || !st.AutoManagers || !s.isDown(name) {
+		return nil
+	}
+	if st.Busy()[name] {
+		return Failure(CodeConflict, "wait until they run on other hosts, or unprotect them; see hamgr status",
+			"%s still has guests or replicas", name)
+	}
+	_, err := s.removeVote(r, nil)
+	return err
+}
+
+// isDown reports whether a node's hamgr is known not to respond.
+func (s *Server) isDown(name string) bool {
+	state := s.stateOf(name)
+	return state == silent || state == string(detector.ProcessDown)
 }
 
 // removeManager takes a node's vote away, on the leader. If the leader itself is to be removed,

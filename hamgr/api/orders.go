@@ -39,6 +39,9 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	if p.Phase == core.Off {
 		return s.start(r, p, q)
 	}
+	if q == (FailoverRequest{}) && s.waitsForDependency(p) {
+		return s.startWaiting(r, p)
+	}
 	if q.LoseNewer {
 		p = s.awaitSpare(r.Context(), p)
 	}

@@ -35,7 +35,7 @@ func (s *Server) routes() []route {
 		{"GET /v1/guests/{domain}/disks", Viewer, answer(s.disks), "GuestDisks: Get the disk files that a guest last ran from. ?here: Look only on this host."},
 		{"GET /v1/protections/{domain}", Viewer, answer(s.judged(s.guest)), "Guest: Get the status of a protected guest."},
 		{"GET /v1/protections/{domain}/copy", Viewer, answer(s.judged(s.firstCopy)), "FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST /v1/protections. ?backup=NODE: The backup host returned by that request."},
-		{"GET /v1/protections/{domain}/explain", Viewer, s.onAnyLeader(s.explain), "core.Explanation: Explain a guest's state and what hamgr will do next."},
+		{"GET /v1/protections/{domain}/explain", Viewer, s.orStale(s.explain, s.explainStale), "core.Explanation: Explain a guest's state and what hamgr will do next."},
 		{"GET /v1/protections/{domain}/failovers", Viewer, answer(s.failovers), "[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not be protected any more."},
 		{"GET /v1/nodes/{node}/drain", Viewer, answer(s.judged(s.drained)), "Drained: Get the progress of a drain. ?until-restart: Also check that the host can be shut down."},
 		{"GET /metrics", Viewer, promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{}), "text: Get metrics in the Prometheus format."},
@@ -111,7 +111,7 @@ func (s *Server) routes() []route {
 			all = append(all, route{pattern, least, h, does})
 		})
 	}
-	return all
+	return s.markingStale(all)
 }
 
 // allows says whether a user with a role may make the request. What a monitor may do, an operator may do as well, and a viewer not.

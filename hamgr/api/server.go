@@ -176,6 +176,9 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	if !managers.OK {
 		managers.Detail = "no manager leads"
 		managers.Advice = "more than half of the managers must run hamgr serve and reach each other"
+		if stale := s.leaderless(); stale != nil {
+			managers.Advice = stale.Reason
+		}
 	}
 	for _, l := range s.look().Limits {
 		managers.Advice = cmp.Or(managers.Advice, l.Do, "see hamgr explain")

@@ -24,10 +24,12 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 }
 
 func (s *Server) ownStatus() Status {
-	st := s.Cluster.State()
 	leader, _ := s.Cluster.Leader()
+	index, stale := s.Cluster.State().Index, s.stale()
+	st := s.lastKnown()
 	out := Status{
-		Leader: leader, Index: st.Index, Nodes: s.nodeList(st), Protections: []ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
+		Stale: stale, EventsSince: st.EventsSince(),
+		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st), Shortages: s.shortages(st),
 	}
 	var others sync.WaitGroup
@@ -45,12 +47,13 @@ func (s *Server) ownStatus() Status {
 		}
 		out.Protections = append(out.Protections, p)
 	}
+	s.markWaiting(st, out.Protections)
 	return out
 }
 
 // limits are the failures that would be too much, as this node sees the cluster. Only a manager knows which hosts are alive.
 func (s *Server) limits(st core.State) []core.Limit {
-	if _, manager := st.Managers[s.Node]; !manager {
+	if !s.seesAll() {
 		return nil
 	}
 	return core.Limits(st, s.View())
@@ -58,7 +61,7 @@ func (s *Server) limits(st core.State) []core.Limit {
 
 // shortages are likewise known to managers only.
 func (s *Server) shortages(st core.State) []core.Shortage {
-	if _, manager := st.Managers[s.Node]; !manager {
+	if !s.seesAll() {
 		return nil
 	}
 	return core.Shortages(st, s.View())
@@ -86,8 +89,8 @@ func olderDisksOf(st core.State) (list []client.OlderDisks) {
 
 func (s *Server) nodes(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.asManagersSee(r, func() (any, error) {
-		st := s.Cluster.State()
-		list := s.nodeList(st)
+		st := s.lastKnown()
+		list := s.lastKnownNodes(st, s.stale())
 		s.addRoom(st, list)
 		return list, nil
 	})
@@ -102,7 +105,7 @@ func (s *Server) nodeList(st core.State) []NodeStatus {
 		l := live[name]
 		_, manager := st.Managers[name]
 		n := NodeStatus{Node: st.Nodes[name], Manager: manager, State: cmp.Or(l.State, unknown), Leader: name == leader, Suspicions: l.Suspicions}
-		if _, seesAll := st.Managers[s.Node]; seesAll && (n.Drained || n.Leaving) {
+		if s.seesAll() && (n.Drained || n.Leaving) {
 			n.Stays = core.Stays(st, s.View(), name)
 		}
 		if !l.LastHeard.IsZero() {
@@ -133,8 +136,7 @@ func (s *Server) events(r *http.Request, _ json.RawMessage) (any, error) {
 	}
 	list := []core.Event{}
 	err = s.until(r, func() (bool, error) {
-		news, _ := s.Cluster.State().EventsAfter(since)
-		list = append(list, news...)
+		list = append(list, s.lastKnown().HistoryAfter(since)...)
 		return len(list) > 0, nil
 	})
 	return list, err

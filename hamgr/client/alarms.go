@@ -11,6 +11,7 @@ type Alarm struct {
 	Host     string    `json:"host,omitempty"`
 	Guest    string    `json:"guest,omitempty"` // or scale group
 	Cause    string    `json:"cause,omitempty"`
+	Stale    bool      `json:"stale,omitempty"` // it comes from the last known state, and may be over
 }
 
 // AlarmTest says whether a receiver has taken a test.

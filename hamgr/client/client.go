@@ -38,6 +38,8 @@ const (
 // open to a host that has died since would swallow the next request without a word.
 type Client struct {
 	User string // who asks, for the cluster's events
+	// OnStale, if set, is called with the warning of each answer that comes from the last known state.
+	OnStale func(warning string)
 
 	base  string
 	plain bool // at an http URL
@@ -144,6 +146,9 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	data := answer.Bytes()
 	if resp.StatusCode != http.StatusOK {
 		return 0, decodeError(resp.Status, data)
+	}
+	if warning := resp.Header.Get(StaleHeader); warning != "" && c.OnStale != nil {
+		c.OnStale(warning)
 	}
 	index, _ = strconv.ParseUint(resp.Header.Get(IndexSeen), 10, 64)
 	if out == nil {

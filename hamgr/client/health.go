@@ -25,6 +25,8 @@ type Health struct {
 	Missing  []string       `json:"missing,omitempty"` // of these: guests that would not outlive their host now, and hosts that are not there
 	Settled  bool           `json:"settled"`           // nothing is missing, and that has lasted: the next host may be rebooted. Only who waits is told
 	AsOf     `json:"as_of"` // differs when Missing or Settled does
+
+	Stale *Stale `json:"stale,omitempty"` // as in Status
 }
 
 // SettledAfter is for how long nothing must be missing. A host that was told to reboot says so within a second, and until then
@@ -40,7 +42,7 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 		s.Protections, s.Nodes, s.Unprotected, s.OlderDisks, s.Limits = []ProtectionStatus{p}, nil, nil, nil, s.LimitsOf(domain)
 	}
-	h := Health{Missing: append(s.notProtected(domain != ""), s.away()...)}
+	h := Health{Missing: append(s.notProtected(domain != ""), s.away()...), Stale: s.Stale}
 	h.Problems = append([]string{}, h.Missing...)
 	for _, l := range s.Limits {
 		h.Problems = append(h.Problems, l.String())
@@ -53,6 +55,7 @@ func (s Status) Health(domain string) (Health, error) {
 		h.Problems = append(h.Problems, p.Remarks()...)
 	}
 	if domain == "" {
+		h.Problems = append(h.Problems, s.AlarmProblems...)
 		for _, short := range s.Shortages {
 			h.Problems = append(h.Problems, short.String())
 		}
@@ -120,6 +123,9 @@ func (s Status) Known() error {
 	if s.Index > 0 {
 		return nil
 	}
+	if s.Stale != nil && s.Leader == "" {
+		return Failure(CodeUnreachable, "hamgr status shows the last known state", "%s", s.Stale.Reason)
+	}
 	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s has not loaded the cluster state yet", s.Node)
 }
 
@@ -162,8 +168,13 @@ func (s Status) notProtected(asked bool) (list []string) {
 	if s.Leader == "" {
 		list = append(list, "the cluster has no leader")
 	}
+	if s.Stale != nil && s.Stale.Needed > 0 {
+		list = append(list, s.Stale.StartAdvice())
+	}
 	for _, p := range s.Protections {
 		switch {
+		case p.Waiting != "":
+			list = append(list, p.Domain+": "+p.Waiting)
 		case p.Phase == core.Protected, p.Phase == core.Off && !asked:
 		case p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent >= SyncStep:
 			percent := min(p.Stats.SyncPercent, 99) / SyncStep * SyncStep

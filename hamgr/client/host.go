@@ -132,6 +132,10 @@ type LogStatus struct {
 	Last     uint64            `json:"last"`     // the end of its log; 0: it has none, 1: it has begun one and nothing more
 	Applied  uint64            `json:"applied"`  // up to where it has followed
 	Managers map[string]string `json:"managers"` // those it was configured with
+
+	LastTerm uint64            `json:"last_term,omitempty"` // of the last log entry
+	Voters   map[string]string `json:"voters,omitempty"`    // the managers at the end of its log, with their addresses
+	Leader   string            `json:"leader,omitempty"`    // the leader that it follows
 }
 
 // History is what hosts have measured in the last hour, in steps, the oldest first. nil: nothing was measured. Of several guests it has

@@ -105,6 +105,7 @@ type NodeStatus struct {
 	Suspicions  uint64 `json:"suspicions"` // how often the answering node has begun to suspect it
 	// Stays is why a host that is drained cannot be emptied now.
 	Stays []string `json:"stays,omitempty"`
+	Stale bool     `json:"stale,omitempty"` // it comes from the last known state
 	*Room          // nil: it has not said, or has no guests
 }
 
@@ -130,6 +131,8 @@ type KeptDisks struct {
 type ProtectionStatus struct {
 	core.Protection
 	Stats *Stats `json:"stats,omitempty"`
+	// Waiting is set while the guest is down and cannot be started yet. It says what the guest waits for.
+	Waiting string `json:"waiting,omitempty"`
 }
 
 // Status is the cluster as one node sees it.
@@ -146,6 +149,13 @@ type Status struct {
 	Network     []core.Unfit       `json:"network,omitempty"`      // what is wrong between the nodes, and what helps
 	Limits      []core.Limit       `json:"limits,omitempty"`       // failures that would be too much, though guests are protected
 	Shortages   []core.Shortage    `json:"shortages,omitempty"`    // failures after which guests would find no place for a new replica
+
+	// Stale is set if the host has no current state. Without a leader, the other fields show its last known state.
+	Stale *Stale `json:"stale,omitempty"`
+	// AlarmProblems lists the receivers that fail, and the managers that lack receivers.
+	AlarmProblems []string `json:"alarm_problems,omitempty"`
+	// EventsSince is the time before which routine events have been discarded. Failovers are kept longer.
+	EventsSince time.Time `json:"events_since,omitzero"`
 }
 
 // Unprotected is a guest that runs again after it was shut down, which has ended its protection.
@@ -179,6 +189,8 @@ type Managers struct {
 	Warning  string       `json:"warning,omitempty"` // what an operator should know about them
 
 	Automatic bool `json:"automatic,omitempty"` // the cluster chooses them
+
+	Stale *Stale `json:"stale,omitempty"` // as in Status
 }
 
 // RecoverRequest names hosts that are gone for good.

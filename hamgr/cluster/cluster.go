@@ -32,6 +32,7 @@ type Cluster struct {
 	machine      *machine
 	store        *store
 	events       events
+	outage       outage
 	manager      *lead.Manager
 	runID        string      // this process's mark in its registration
 	present      atomic.Bool // that has been seen here
@@ -78,6 +79,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 	c.wg.Go(c.watchDisk)
 	c.wg.Go(func() { c.events.run(c.ctx) })
 	c.wg.Go(c.updateServers)
+	c.wg.Go(c.watchOutage)
 	if c.emptyLog {
 		c.wg.Go(c.join)
 	} else {
@@ -101,15 +103,16 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.transport = &peers{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	c.transport = newPeers(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stream, MaxPool: 3, Timeout: c.cfg.RPC, Logger: log,
 		MaxRPCsInFlight: 1, // with more, a leader that is deposed may wait for itself for ever, and so would Close
-	})}
+	}), stream.open.Done())
 	r, err := raft.NewRaft(c.cfg.raft(log), c.machine, c.store.logs, c.store.wal, c.store.snapshots, c.transport)
 	if err != nil {
 		c.transport.Close()
 		return nil, fmt.Errorf("cluster: start raft: %w", err)
 	}
+	c.transport.raft.Store(r)
 	return r, nil
 }
 

@@ -15,7 +15,8 @@
 // existing one, and must not vote twice. So it asks the others before it takes part (join).
 //
 // Goroutines, all ended by Close: those of hashicorp/raft; updateServers (Raft's servers and their
-// addresses), watchDisk, join, the event queue, and one for each Propose, change of the managers or
+// addresses), watchDisk, watchOutage, the relay of incoming RPCs, join, the event queue,
+// and one for each Propose, change of the managers or
 // question to possible backups under way.
 //
 // On disk, under Config.Dir: lock (one process per directory), wal/ (raft-wal: log, term

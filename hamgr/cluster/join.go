@@ -31,11 +31,6 @@ type Peer interface {
 	ReportLostLog(ctx context.Context, n core.Node) error
 }
 
-// LogStatus is this node's.
-func (c *Cluster) LogStatus() client.LogStatus {
-	return client.LogStatus{Last: c.raft.LastIndex(), Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers}
-}
-
 // ReportLostLog is for a node that starts without a log, on the leader. A manager's votes and
 // what it has acknowledged are on its disk. A manager that has lost the disk could vote twice, so
 // it becomes an ordinary node. Errors: those of RemoveManager, core.ErrNodeNameTaken.

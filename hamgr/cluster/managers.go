@@ -256,6 +256,9 @@ func (c *Cluster) remove(ctx context.Context, gone []string, cause string) error
 type peers struct {
 	*raft.NetworkTransport
 	absent atomic.Pointer[absent] // nil, but during Recover
+
+	incoming chan raft.RPC             // see votes.go
+	raft     atomic.Pointer[raft.Raft] // nil until Raft has started
 }
 
 // absent are hosts that are gone for good. They seem to vote for this node if all that live do: one of these may

@@ -70,7 +70,7 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	if cmd.Time.IsZero() {
 		cmd.Time = time.Now().UTC()
 	}
-	data, err := json.Marshal(cmd)
+	data, err := json.Marshal(c.machine.state.Load().WithHistory(cmd))
 	if err != nil {
 		return fmt.Errorf("cluster: %s: %w", cmd.Kind, err)
 	}

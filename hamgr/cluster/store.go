@@ -280,16 +280,24 @@ func (s *store) readLog(m *machine, after uint64) error {
 		return fmt.Errorf("the log begins with entry %d, the snapshot ends with %d", first, after)
 	}
 	for i := after + 1; i <= last; i++ {
-		var entry raft.Log
-		if err := s.wal.GetLog(i, &entry); err != nil {
-			return fmt.Errorf("log entry %d: %w", i, err)
+		if err := m.replay(s.wal, i); err != nil {
+			return err
 		}
-		switch entry.Type {
-		case raft.LogCommand:
-			m.Apply(&entry) // what was refused then is refused now
-		case raft.LogConfiguration:
-			m.StoreConfiguration(i, raft.DecodeConfiguration(entry.Data))
-		}
+	}
+	return nil
+}
+
+// replay applies one entry of a log, whether it was committed or not.
+func (m *machine) replay(logs raft.LogStore, index uint64) error {
+	var entry raft.Log
+	if err := logs.GetLog(index, &entry); err != nil {
+		return fmt.Errorf("log entry %d: %w", index, err)
+	}
+	switch entry.Type {
+	case raft.LogCommand:
+		m.Apply(&entry) // what was refused then is refused now
+	case raft.LogConfiguration:
+		m.StoreConfiguration(index, raft.DecodeConfiguration(entry.Data))
 	}
 	return nil
 }

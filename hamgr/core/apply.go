@@ -32,6 +32,9 @@ func Apply(s *State, index uint64, c Command) error {
 		}
 		event.Index, event.Time, event.Kind, event.Cause, event.HostDown = index, c.Time, c.Kind, c.Cause, c.HostDown
 		next.Events = appended(s.Events, event)
+		if c.Keep {
+			next.keep(c, event)
+		}
 	}
 	*s = next
 	return nil

@@ -22,6 +22,8 @@ type Explanation struct {
 	Network []Unfit   `json:"network,omitempty"` // what is wrong between the nodes, and what helps. Whoever asks Explain adds it
 	Scale   string    `json:"scale,omitempty"`   // what it does in its scale group
 	Events  []Event   `json:"events"`            // the decisions about this domain, oldest first
+
+	Stale bool `json:"stale,omitempty"` // there is no leader, and this comes from the last known state
 }
 
 // NextBackups are the nodes of which an explanation says that they will get a replica.
@@ -50,7 +52,7 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
-	for _, x := range s.Events {
+	for _, x := range s.History() {
 		if x.Domain == domain || e.Scale != "" && x.Target == domain {
 			e.Events = append(e.Events, x)
 		}

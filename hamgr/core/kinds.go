@@ -177,6 +177,8 @@ type Command struct {
 	Planned    bool `json:"planned,omitempty"`   // of FailOver: the answer to Move
 	Stopped    bool `json:"stopped,omitempty"`   // of GiveBack, MarkLost: its primary says that no copy runs there
 
+	Keep bool `json:"keep,omitempty"` // its event outlives routine events, see history.go
+
 	Home string `json:"home,omitempty"` // of Move, MoveTo: Order.Home from now on; empty: as before
 
 	LeavesNewer bool `json:"leaves_newer,omitempty"` // of Restart, BootSpare, DisksOlder: the guest is started from older disks than its newest, which stay

@@ -20,6 +20,8 @@ import (
 // A node that skips a command, or an option of it, has another state than the others from then on. So a command is proposed only
 // when all nodes understand it (State.Understood). How it is applied never depends on levels.
 var Since = map[string]int{
+	"Command.keep": 5,
+
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2, "ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,
 	"ScaleGroup.name": 2, "ScaleGroup.members": 2, "ScaleGroup.serve": 2, "ScaleGroup.slots": 2, "ScaleGroup.before": 2, "ScaleGroup.heard": 2,

@@ -112,25 +112,34 @@ func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Dur
 
 // inTurn returns a decision that starts the guest, or the reason why it has to wait for a dependency.
 func (d *decider) inTurn(p Protection, next decision) decision {
-	if len(p.After) == 0 || next.Kind == "" || d.view.forecast {
-		return next
+	if name, left := d.awaited(p, next); name != "" {
+		return wait("waiting for %s, after which it starts; without it in %v", name, left.Round(time.Second))
 	}
-	limit, awaited := d.state.afterLimit(p, map[string]time.Duration{}), d.notReady
+	return next
+}
+
+// awaited returns the dependency that delays a decision to start the guest, and the longest remaining delay. The
+// name is empty if the guest does not have to wait.
+func (d *decider) awaited(p Protection, next decision) (name string, left time.Duration) {
+	if len(p.After) == 0 || next.Kind == "" || d.view.forecast {
+		return "", 0
+	}
+	limit, delays := d.state.afterLimit(p, map[string]time.Duration{}), d.notReady
 	waited := d.sinceStartable(p)
 	if next.Kind == FailOver {
 		if waited = d.view.HostSilence(p.Primary); waited == 0 { // only its hamgr is gone
-			return next
+			return "", 0
 		}
 		if p.Mode != ModeRestart {
-			limit, awaited = restoreLimit, d.beingRestored
+			limit, delays = restoreLimit, d.beingRestored
 		}
 	}
 	for _, name := range p.After {
-		if other, protected := d.state.Protections[name]; protected && waited < limit && awaited(other) {
-			return wait("waiting for %s, after which it starts; without it in %v", name, (limit - waited).Round(time.Second))
+		if other, protected := d.state.Protections[name]; protected && waited < limit && delays(other) {
+			return name, limit - waited
 		}
 	}
-	return next
+	return "", 0
 }
 
 // sinceStartable is the time since the guest was lost, or since its host is back. Other hosts' clocks may be ahead.

@@ -224,6 +224,10 @@ type State struct {
 	Protections map[string]Protection `json:"protections"`
 	Events      []Event               `json:"events"` // the newest eventsKept
 
+	// Failures and Moves keep the events of failovers longer than Events does, see history.go.
+	Failures []Event `json:"failures,omitempty"`
+	Moves    []Event `json:"moves,omitempty"`
+
 	// Certificates are the fingerprints of those that count, by node or user; empty: none does (Admits).
 	Certificates map[string]string `json:"certificates,omitempty"`
 
@@ -327,6 +331,7 @@ func (s State) Clone() State {
 		s.ScaleGroups[name] = g.clone()
 	}
 	s.Events, s.Reports = slices.Clone(s.Events), slices.Clone(s.Reports)
+	s.Failures, s.Moves = slices.Clone(s.Failures), slices.Clone(s.Moves)
 	return s
 }
 

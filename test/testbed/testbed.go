@@ -361,6 +361,9 @@ func exitStatus(err error) int {
 // Status asks one host.
 func (b *Bed) Status(ctx context.Context, host string) (s api.Status, err error) {
 	err = b.json(ctx, &s, host, "status", "-o", "json")
+	if s.Index == 0 { // what a host knew before its restart must not end a wait
+		s.Nodes, s.Protections = nil, nil
+	}
 	return s, err
 }
 

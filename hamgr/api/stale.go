@@ -1,0 +1,121 @@
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/cluster"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// remembering is a Cluster that can report its last known state while it has no leader.
+type remembering interface {
+	LastKnown() core.State
+	Stale() *client.Stale
+}
+
+var _ remembering = (*cluster.Cluster)(nil)
+
+// stale says why this node has no current state. It returns nil if the state is current.
+func (s *Server) stale() *client.Stale {
+	if c, ok := s.Cluster.(remembering); ok {
+		return c.Stale()
+	}
+	return nil
+}
+
+// leaderless is stale while this node knows no leader, and nil otherwise.
+func (s *Server) leaderless() *client.Stale {
+	if leader, _ := s.Cluster.Leader(); leader != "" {
+		return nil
+	}
+	return s.stale()
+}
+
+// lastKnown returns the state for read requests. Without a leader it may be outdated, so no decision may rely on it.
+func (s *Server) lastKnown() core.State {
+	if c, ok := s.Cluster.(remembering); ok && s.leaderless() != nil {
+		return c.LastKnown()
+	}
+	return s.Cluster.State()
+}
+
+// seesAll reports whether View can be used: this node is a manager, and has caught up since it started.
+func (s *Server) seesAll() bool {
+	_, manager := s.Cluster.State().Managers[s.Node]
+	return manager
+}
+
+// markingStale adds client.StaleHeader to the answers of all read routes while there is no leader.
+func (s *Server) markingStale(routes []route) []route {
+	for i, r := range routes {
+		if !strings.HasPrefix(r.pattern, "GET /v1/") || strings.HasPrefix(r.pattern, "GET /v1/agent/") {
+			continue
+		}
+		routes[i].handler = http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+			if stale := s.leaderless(); stale != nil {
+				w.Header().Set(client.StaleHeader, stale.String())
+			}
+			r.handler.ServeHTTP(w, q)
+		})
+	}
+	return routes
+}
+
+// staleHandler answers a read request from the last known state.
+type staleHandler func(r *http.Request, st core.State, stale *client.Stale) (any, error)
+
+// orStale has the leader answer a read request. Without a leader, this node answers with fallback. It waits for an
+// election first, unless too few managers are running for one.
+func (s *Server) orStale(h handler, fallback staleHandler) http.HandlerFunc {
+	onLeader := s.lead(true, h)
+	return s.decided(maxRequest, func(r *http.Request, in json.RawMessage) (any, error) {
+		stale := s.leaderless()
+		if stale == nil || stale.Needed == 0 || r.Header.Get(forwarded) != "" {
+			out, err := onLeader(r, in)
+			if stale = s.leaderless(); stale == nil || !isCode(err, CodeUnreachable) {
+				return out, err
+			}
+		}
+		return fallback(r, s.lastKnown(), stale)
+	})
+}
+
+// explainStale explains a guest without a leader. It makes no forecast, because no failover can be decided.
+func (s *Server) explainStale(r *http.Request, st core.State, stale *client.Stale) (any, error) {
+	name := r.PathValue("domain")
+	p, known := st.Protections[name]
+	if !known {
+		return nil, Failure(CodeUnreachable, stale.Reason, "%s is not protected in the last state that %s knows", name, s.Node)
+	}
+	e := core.Explanation{
+		Domain: name, Phase: p.Phase, Since: p.Since, Because: st.Because(p), Stale: true,
+		Next: "nothing can be decided; " + stale.String(), IfDead: []core.Death{}, Events: []core.Event{},
+	}
+	for _, event := range st.History() {
+		if event.Domain == name {
+			e.Events = append(e.Events, event)
+		}
+	}
+	return e, nil
+}
+
+// noLeader is the error for a request that needs a leader. why describes the last attempt.
+func (s *Server) noLeader(why string) error {
+	advice := "more than half of the managers must run and reach each other; see hamgr node list"
+	if stale := s.leaderless(); stale != nil && stale.Needed > 0 {
+		advice = "more than half of the managers must run and reach each other: " + stale.StartAdvice()
+	}
+	return Failure(CodeUnreachable, advice, "%s", why)
+}
+
+// lastKnownNodes lists the nodes of the last known state, and marks them if it is stale.
+func (s *Server) lastKnownNodes(st core.State, stale *client.Stale) []NodeStatus {
+	list := s.nodeList(st)
+	for i := range list {
+		list[i].Stale = stale != nil
+	}
+	return list
+}

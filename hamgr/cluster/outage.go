@@ -1,0 +1,155 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// surveyEvery is how often a node without a leader asks the other nodes what they know.
+const surveyEvery = time.Second
+
+// outage is what a node can tell its operator while it has no leader. Nothing in it is used for decisions.
+type outage struct {
+	survey atomic.Pointer[client.Stale] // nil while there is a leader, and until the first survey has finished
+
+	mu       sync.Mutex // guards the fields below
+	replayed core.State
+	upTo     uint64 // the last log entry in replayed
+}
+
+// LogStatus reports how far this node has followed the log, and the membership that its log ends with.
+func (c *Cluster) LogStatus() client.LogStatus {
+	leader, _ := c.Leader()
+	term, _ := strconv.ParseUint(c.raft.Stats()["last_log_term"], 10, 64) // 0 sorts before every real term
+	return client.LogStatus{
+		Last: c.raft.LastIndex(), LastTerm: term, Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers,
+		Voters: voters(c.raft.GetConfiguration().Configuration()), Leader: leader,
+	}
+}
+
+// LastKnown returns State once this node has caught up. Before that it returns the state at the end of the local log,
+// which may be outdated or contain entries that were never committed. It is for display only.
+func (c *Cluster) LastKnown() core.State {
+	applied := c.machine.state.Load()
+	if c.caughtUp(applied) {
+		return *applied
+	}
+	o := &c.outage
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	last := c.raft.LastIndex()
+	if last == o.upTo {
+		return o.replayed
+	}
+	m := newMachine(func(uint64, core.Event) {})
+	m.publish(applied)
+	for i := applied.Index + 1; i <= last; i++ {
+		// Entries between the last command and a snapshot may have been compacted. They do not change the state.
+		if err := m.replay(c.store.logs, i); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+			return *m.state.Load()
+		}
+	}
+	o.replayed, o.upTo = *m.state.Load(), last
+	return o.replayed
+}
+
+// Stale says why this node has no current state. It returns nil if the node follows a leader and has caught up.
+func (c *Cluster) Stale() *client.Stale {
+	leader, _ := c.Leader()
+	if leader != "" && c.State().Index > 0 {
+		return nil
+	}
+	if leader != "" {
+		return &client.Stale{Reason: c.cfg.Node + " is starting and has not caught up with the cluster yet"}
+	}
+	stale := client.Stale{Reason: "no leader: more than half of the managers must be running and reach each other"}
+	if surveyed := c.outage.survey.Load(); surveyed != nil {
+		stale = *surveyed
+	}
+	if events := c.LastKnown().Events; len(events) > 0 {
+		stale.LastChange = events[len(events)-1].Time
+	}
+	return &stale
+}
+
+// QuorumLost says why this node has no leader. It returns "" while it has one.
+func (c *Cluster) QuorumLost() string {
+	stale := c.Stale()
+	if leader, _ := c.Leader(); leader != "" || stale == nil {
+		return ""
+	}
+	return stale.Reason
+}
+
+// watchOutage surveys the other nodes for as long as there is no leader. The local log is not enough: votes may have
+// moved to other hosts while this one was off.
+func (c *Cluster) watchOutage() {
+	var learned map[string]string // managers that this node's log may not contain
+	for wait.For(c.ctx, surveyEvery) == nil {
+		if leader, _ := c.Leader(); leader != "" || c.cfg.Peer == nil {
+			c.outage.survey.Store(nil)
+			continue
+		}
+		addrs := c.Known()
+		maps.Copy(addrs, learned)
+		delete(addrs, c.cfg.Node)
+		replies := c.askAll(addrs)
+		replies[c.cfg.Node] = reply{LogStatus: c.LogStatus()}
+		learned = newestVoters(c.cfg.Node, replies)
+		c.outage.survey.Store(diagnose(c.cfg.Node, learned, replies))
+	}
+}
+
+// newestVoters returns the voters of the most up-to-date log. Older releases do not report theirs.
+func newestVoters(self string, replies map[string]reply) map[string]string {
+	newest := replies[self]
+	for _, r := range replies {
+		later := r.LastTerm > newest.LastTerm || r.LastTerm == newest.LastTerm && r.Last > newest.Last
+		if r.err == nil && len(r.Voters) > 0 && later {
+			newest = r
+		}
+	}
+	if len(newest.Voters) == 0 { // no log yet
+		return newest.Managers
+	}
+	return newest.Voters
+}
+
+// diagnose explains from the replies of a survey why self has no leader.
+func diagnose(self string, managers map[string]string, replies map[string]reply) *client.Stale {
+	s := &client.Stale{Managers: slices.Sorted(maps.Keys(managers))}
+	for _, name := range s.Managers {
+		if r, asked := replies[name]; !asked || r.err != nil {
+			s.Down = append(s.Down, name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(replies)) {
+		if r := replies[name]; r.err == nil && r.Leader != "" && r.Leader != self {
+			s.Reason = fmt.Sprintf("%s has no contact with the leader, %s; check the network between them", self, r.Leader)
+			return s
+		}
+	}
+	majority, list := core.Majority(len(s.Managers)), strings.Join(s.Managers, ", ")
+	s.Needed = max(0, majority-(len(s.Managers)-len(s.Down)))
+	if s.Needed == 0 {
+		s.Reason = fmt.Sprintf("no leader: a majority of the managers (%s) is running but has not elected one yet; "+
+			"if this lasts, see journalctl -u hamgr on them", list)
+		return s
+	}
+	s.Reason = fmt.Sprintf("no leader: %d of the managers (%s) must be running and reachable; %s",
+		majority, list, s.StartAdvice())
+	return s
+}

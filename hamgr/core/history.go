@@ -1,0 +1,54 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// State.Events holds the newest eventsKept events of any kind, and one reboot of a busy host replaces them all. The
+// events that an operator looks for afterwards are therefore also copied to State.Failures or State.Moves. There are
+// two lists so that planned moves cannot push out a failure.
+
+// memorable are the kinds of events that outlive routine events.
+var memorable = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState}
+
+// WithHistory returns the command as the leader proposes it. The flag that keeps its event is left out while any
+// node runs an older release, which would ignore the flag and compute a different state.
+func (s State) WithHistory(c Command) Command {
+	c.Keep = slices.Contains(memorable, c.Kind) && s.Level() >= Since["Command.keep"]
+	return c
+}
+
+// keep copies the event of a command with Command.Keep to the long-term history.
+func (s *State) keep(c Command, e Event) {
+	if c.Planned {
+		s.Moves = appended(s.Moves, e)
+	} else {
+		s.Failures = appended(s.Failures, e)
+	}
+}
+
+// History returns all events that the state still contains, oldest first.
+func (s State) History() []Event {
+	all := slices.Concat(s.Failures, s.Moves, s.Events)
+	slices.SortFunc(all, func(a, b Event) int { return cmp.Compare(a.Index, b.Index) })
+	return slices.CompactFunc(all, func(a, b Event) bool { return a.Index == b.Index })
+}
+
+// HistoryAfter returns the events of History that follow a log index.
+func (s State) HistoryAfter(index uint64) []Event {
+	if recent, complete := s.EventsAfter(index); complete {
+		return recent
+	}
+	return slices.DeleteFunc(s.History(), func(e Event) bool { return e.Index <= index })
+}
+
+// EventsSince returns the time before which routine events have been discarded. It is zero while there is room for
+// all events.
+func (s State) EventsSince() time.Time {
+	if len(s.Events) < eventsKept {
+		return time.Time{}
+	}
+	return s.Events[0].Time
+}
