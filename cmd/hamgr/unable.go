@@ -33,7 +33,7 @@ const (
 
 // unable is called when hamgr cannot run on this host, and returns why, with what becomes of its guests.
 func unable(ctx context.Context, cfg config.Config, why error) error {
-	if why == nil || ctx.Err() != nil || len(waitingFor(cfg)) == 0 {
+	if why == nil || errors.Is(why, serve.ErrClone) || ctx.Err() != nil || len(waitingFor(cfg)) == 0 {
 		return why
 	}
 	ctx, cancel := context.WithTimeout(ctx, unableLimit)

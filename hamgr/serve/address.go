@@ -30,6 +30,8 @@ const (
 	// addressLimit bounds the wait at a start. systemd starts hamgr again then.
 	addressLimit = time.Minute
 	addressEvery = time.Second
+	// clonePause keeps systemd from restarting a refused clone in a tight loop.
+	clonePause = 5 * time.Second
 	// renewEvery is much less than a kept address lasts.
 	renewEvery = 10 * time.Second
 
@@ -57,6 +59,7 @@ type ownAddress struct {
 	file  string // where the host had it last
 	place address.Place
 	log   *slog.Logger
+	guard cloneGuard
 
 	kept    bool      // by this process or an earlier one; false: the host has the address itself
 	renewed time.Time // by this process
@@ -67,6 +70,7 @@ type ownAddress struct {
 
 func newOwnAddress(cfg config.Config, log *slog.Logger) *ownAddress {
 	a := &ownAddress{file: filepath.Join(cfg.DataDir, "address.yaml"), log: log, beside: map[netip.Addr]bool{}}
+	a.guard = cloneGuard{node: cfg.Node, dataDir: cfg.DataDir, witness: cfg.Witness}
 	a.addr, _ = netip.ParseAddr(cfg.Addr) // it was validated
 	text, err := os.ReadFile(a.file)
 	if err == nil {
@@ -78,14 +82,40 @@ func newOwnAddress(cfg config.Config, log *slog.Logger) *ownAddress {
 	return a
 }
 
-// await returns when the address can be used.
+// admitMachine refuses a clone of this node, and otherwise records the machine for the next start.
+func (a *ownAddress) admitMachine(ctx context.Context, hasAddress bool) error {
+	a.guard.now = thisMachine()
+	was, err := a.guard.recorded()
+	if err != nil {
+		a.log.Warn("cannot check whether this machine is a clone", "err", err)
+	}
+	if err := a.guard.check(was, hasAddress); err != nil {
+		_ = wait.For(ctx, clonePause) // the refusal stands if ctx ends first
+		return err
+	}
+	if !hasAddress {
+		return nil
+	}
+	if err := a.guard.record(was); err != nil {
+		a.log.Warn("a clone of this machine may not be recognised", "err", err)
+	}
+	return nil
+}
+
+// await returns when the address can be used. It returns ErrClone before a clone could claim the address.
 func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
 	for began := time.Now(); ; {
 		err := transport.Usable(a.addr)
 		if err == nil {
-			return nil
+			return a.admitMachine(ctx, true)
 		}
-		if a.place.Interface != "" && time.Since(began) > addressGrace {
+		overdue := time.Since(began) > addressGrace
+		if overdue || a.place.Interface == "" {
+			if err := a.admitMachine(ctx, false); err != nil {
+				return err
+			}
+		}
+		if a.place.Interface != "" && overdue {
 			if _, keep := a.look(ctx, peers); keep != nil {
 				err = keep
 			} else if err = transport.Usable(a.addr); err == nil {

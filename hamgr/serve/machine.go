@@ -1,0 +1,131 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/rtnl"
+)
+
+// ErrClone means that the data directory was copied from another machine. The guests that it mentions belong to the
+// original, and must not be started here.
+var ErrClone = errors.New("this machine appears to be a clone")
+
+// machine describes what a copy of the system disk does not take with it. /etc/machine-id is of no use, because it
+// is copied too.
+type machine struct {
+	Hostname string   `yaml:"hostname"`
+	UUID     string   `yaml:"product_uuid,omitempty"` // from the firmware
+	MACs     []string `yaml:"macs,omitempty"`
+}
+
+// thisMachine leaves out what it cannot read. A missing value never counts as a difference.
+func thisMachine() machine {
+	var m machine
+	m.Hostname, _ = os.Hostname()
+	if text, err := os.ReadFile("/sys/class/dmi/id/product_uuid"); err == nil {
+		m.UUID = strings.TrimSpace(string(text))
+	}
+	links, err := rtnl.LinkList()
+	if err != nil {
+		return m
+	}
+	// Bridges and bonds derive their addresses from /etc/machine-id. A container has only a veth.
+	byType := map[string][]string{}
+	for _, link := range links {
+		mac := link.Attrs().PermHWAddr
+		if len(mac) == 0 {
+			mac = link.Attrs().HardwareAddr
+		}
+		if len(mac) > 0 && link.Attrs().Flags&net.FlagLoopback == 0 {
+			byType[link.Type()] = append(byType[link.Type()], mac.String())
+		}
+	}
+	if m.MACs = byType["device"]; len(m.MACs) == 0 {
+		m.MACs = byType["veth"]
+	}
+	slices.Sort(m.MACs)
+	return m
+}
+
+// otherHardware reports whether two descriptions are of different machines.
+func (m machine) otherHardware(was machine) bool {
+	if m.UUID != "" && was.UUID != "" {
+		if m.UUID != was.UUID {
+			return true
+		}
+		if m.Hostname == was.Hostname { // only the network cards may be new
+			return false
+		}
+	}
+	shared := slices.ContainsFunc(m.MACs, func(mac string) bool { return slices.Contains(was.MACs, mac) })
+	return len(m.MACs) > 0 && len(was.MACs) > 0 && !shared
+}
+
+// cloneGuard recognises a copy of a node's disk. Different hardware alone is accepted, because that is also what a
+// repaired host looks like. A clone has its own address or its own name as well.
+type cloneGuard struct {
+	node    string
+	dataDir string
+	witness bool // it may run in a container, which gets a new name and MAC address whenever it is recreated
+	now     machine
+}
+
+func (g cloneGuard) file() string { return filepath.Join(g.dataDir, "machine.yaml") }
+
+// recorded returns the zero machine if there is no record, as after an upgrade from an older release.
+func (g cloneGuard) recorded() (was machine, err error) {
+	text, err := os.ReadFile(g.file())
+	if errors.Is(err, fs.ErrNotExist) {
+		return was, nil
+	}
+	if err == nil {
+		err = yaml.Unmarshal(text, &was)
+	}
+	if err != nil {
+		return machine{}, fmt.Errorf("read %s: %w", g.file(), err)
+	}
+	return was, nil
+}
+
+// check returns ErrClone for a clone. hasAddress says whether this machine has the node's address.
+func (g cloneGuard) check(was machine, hasAddress bool) error {
+	var difference string
+	switch {
+	case !g.now.otherHardware(was):
+		return nil
+	case !hasAddress:
+		difference = "does not have the node's address"
+	case g.now.Hostname != was.Hostname && !g.witness:
+		difference = fmt.Sprintf("is called %s instead of %s", g.now.Hostname, was.Hostname)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w of %s: it has different hardware and %s. To add it as a new host, undefine the copied "+
+		"guests, empty %s and run hamgr join. If it replaces %[2]s for good, delete %[5]s",
+		ErrClone, g.node, difference, g.dataDir, g.file())
+}
+
+// record notes this machine as the node's own.
+func (g cloneGuard) record(was machine) error {
+	if g.now.Hostname == was.Hostname && g.now.UUID == was.UUID && slices.Equal(g.now.MACs, was.MACs) {
+		return nil
+	}
+	text, err := yaml.Marshal(g.now)
+	if err == nil {
+		err = durable.Replace(g.file(), text)
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", g.file(), err)
+	}
+	return nil
+}
