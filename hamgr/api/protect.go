@@ -49,8 +49,10 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 		return nil, err
 	}
 	shortages := inWordsEach(core.NewShortages(st, s.View(), p))
-	if len(shortages) > 0 && r.URL.Query().Has("keep-room") {
-		return nil, Failure(client.CodeNoRoom, "add memory or a host, or protect a guest in mode restart, whose replica takes no memory", "%s", strings.Join(shortages, "; "))
+	if r.URL.Query().Has("keep-room") {
+		if err := s.checkCapacity(ctx, st, p); err != nil {
+			return nil, err
+		}
 	}
 	c := core.Command{Kind: core.Protect, Domain: p.Domain, Protection: &p, Cause: s.byUser(r)}
 	if p.OnLoss == core.OnLossRestart {

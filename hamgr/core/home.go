@@ -35,10 +35,16 @@ type Homecoming struct {
 
 // Balance lists the guests that are away from home, in the order of guests. usable says which hosts can take one.
 func Balance(guests []Protection, usable func(host string) bool) []Homecoming {
+	return BalanceExcept(guests, usable, nil)
+}
+
+// BalanceExcept is Balance for a plan in which some guests are known to stay. refused has the reason for each of them.
+func BalanceExcept(guests []Protection, usable func(host string) bool, refused map[string]string) []Homecoming {
 	list, moves := []Homecoming{}, map[string]string{}
 	for _, p := range guests {
 		if home := p.HomeHost(); home != "" && home != p.Primary {
 			h := Homecoming{Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart, Stays: p.whyAway(usable)}
+			h.Stays = cmp.Or(h.Stays, refused[p.Domain])
 			if list = append(list, h); h.Stays == "" {
 				moves[p.Domain] = home
 			}

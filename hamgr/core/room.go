@@ -12,11 +12,18 @@ type Shortage struct {
 	Node   string   `json:"node"`
 	Guests []string `json:"guests"`
 	Memory uint64   `json:"memory_bytes"` // of these guests
+	// Unfit names a host that has enough memory but cannot run one of the guests, and says why.
+	Unfit string `json:"unfit,omitempty"`
 }
 
 // Shortages places new replicas as Decide would after each host's death. With fewer than three usable hosts there is never a place, and
 // more memory would not help: that is no shortage. Nor is a guest with a pinned backup part of one.
-func Shortages(s State, v View) (list []Shortage) {
+func Shortages(s State, v View) []Shortage {
+	v.Unfit = nil
+	return shortages(s, v)
+}
+
+func shortages(s State, v View) (list []Shortage) {
 	hosts := slices.DeleteFunc(s.Hosts(), func(n string) bool { return !s.Nodes[n].Usable() || !v.alive(n) })
 	if len(hosts) < 3 {
 		return nil
@@ -35,22 +42,38 @@ func Shortages(s State, v View) (list []Shortage) {
 	return list
 }
 
-// shortageAfter asks no host, and looks at memory alone.
+// shortageAfter asks no host. It assumes that a host can run a guest unless the view knows otherwise.
 func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	short := Shortage{Node: dead}
 	if len(guests) == 0 {
 		return short
 	}
 	v = v.without(dead)
-	v.Unfit, v.Dead = nil, func(n string) (bool, string) { return n == dead, "" }
+	asked := v
+	v.Dead = func(n string) (bool, string) { return n == dead, "" }
+	v.Unfit = func(p Protection, node string) (string, bool) {
+		why, _ := asked.unfit(p, node)
+		return why, true
+	}
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
+	for _, p := range s.Protections {
+		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // it boots on its backup host
+			pl.promised[p.Backup] += p.Memory
+		}
+	}
 	for _, p := range guests {
 		if p.Primary == dead {
 			p.Primary = p.Backup
 		}
 		p.Backup, p.Remarks = "", Remarks{}
-		if _, ok := pl.choose(p); !ok {
-			short.Guests, short.Memory = append(short.Guests, p.Domain), short.Memory+p.Memory
+		if _, ok := pl.choose(p); ok {
+			continue
+		}
+		short.Guests, short.Memory = append(short.Guests, p.Domain), short.Memory+p.Memory
+		for _, node := range pl.nodes {
+			if why, _ := v.unfit(p, node); why != "" && pl.whyNot(p, node) == "" {
+				short.Unfit = fmt.Sprintf("%s cannot run %s: %s", node, p.Domain, why)
+			}
 		}
 	}
 	return short
@@ -58,10 +81,16 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 
 // NewShortages are those that a new order would cause, or make worse. It has its primary and its backup.
 func NewShortages(s State, v View, p Protection) []Shortage {
-	before := Shortages(s, v)
+	v.Unfit = nil
+	return NewShortagesOnHosts(s, v, p)
+}
+
+// NewShortagesOnHosts is NewShortages without the hosts that have said that they cannot run a guest (View.Unfit).
+func NewShortagesOnHosts(s State, v View, p Protection) []Shortage {
+	before := shortages(s, v)
 	p.Phase = Syncing
 	s.Protections = with(s.Protections, p.Domain, p)
-	return slices.DeleteFunc(Shortages(s, v), func(now Shortage) bool {
+	return slices.DeleteFunc(shortages(s, v), func(now Shortage) bool {
 		return slices.ContainsFunc(before, func(was Shortage) bool { return was.Node == now.Node && len(was.Guests) >= len(now.Guests) })
 	})
 }
@@ -71,6 +100,9 @@ func (s Shortage) String() string {
 	names := strings.Join(s.Guests[:min(len(s.Guests), namesMost)], ", ")
 	if more := len(s.Guests) - namesMost; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
+	}
+	if s.Unfit != "" {
+		return fmt.Sprintf("after a failure of %s, no host could take a new replica of %s (%s)", s.Node, names, s.Unfit)
 	}
 	return fmt.Sprintf("after a failure of %s, no host would have memory for a new replica of %s (%d MiB)", s.Node, names, s.Memory>>20)
 }

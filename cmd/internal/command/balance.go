@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -19,21 +18,32 @@ import (
 type balanced struct {
 	Moves  []core.Homecoming `json:"moves"`
 	Moved  []string          `json:"moved"`
+	Failed []failedMove      `json:"failed,omitempty"`
 	DryRun bool              `json:"dry_run,omitempty"`
+}
+
+// failedMove is a move of the plan that did not complete.
+type failedMove struct {
+	Domain string `json:"domain"`
+	Error  string `json:"error"`
 }
 
 func (a *App) balance() *cobra.Command {
 	out := balanced{Moved: []string{}}
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "balance [<guest> ...]", GroupID: "Guests", Short: "Move guests back to their home hosts",
-		Long: `Show which guests are away from home, and move them back one after another. It stops when a guest is not protected again.
+		Use: "balance [<guest> ...]", GroupID: "Guests", Short: "Move guests back to their preferred hosts",
+		Long: `Move guests back to their preferred hosts, one at a time.
 
-A guest's home is the host that hamgr protect --prefer names. Otherwise it is where the guest was protected, or where hamgr move has
-brought it last. A drain, a reboot and a failover do not change it.`,
+The whole plan is checked against the hosts first. A guest stays where it is if its preferred host cannot run it or
+has too little memory. If a move fails, the command continues with the next guest and exits with an error at the
+end. It stops early only if a guest is left without a replica.
+
+The preferred host is set with hamgr protect --prefer. By default it is the host on which the guest was protected,
+or the target of its last hamgr move. Drains, reboots and failovers do not change it.`,
 		Example: "  hamgr balance --dry-run\n  hamgr balance\n  hamgr balance web1", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if out.Moves, err = a.homecomings(cmd.Context(), args); err != nil {
+			if out.Moves, err = a.planBalance(cmd.Context(), args); err != nil {
 				return err
 			}
 			a.tell(func(w io.Writer) { showMoves(w, out.Moves) })
@@ -44,14 +54,8 @@ brought it last. A drain, a reboot and a failover do not change it.`,
 			if err := Confirm(cmd, "A guest has no other replica while one is copied to its home."); err != nil {
 				return err
 			}
-			for _, h := range moves {
-				if err := a.bringHome(cmd.Context(), h, limit); err != nil {
-					return a.finish(out, a.fail(err, cmd.CommandPath()))
-				}
-				out.Moved = append(out.Moved, h.Domain)
-				a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
-			}
-			return a.finish(out, 0)
+			status := a.runBalance(cmd, moves, limit, &out)
+			return a.finish(out, status)
 		},
 	}
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
@@ -59,27 +63,48 @@ brought it last. A drain, a reboot and a failover do not change it.`,
 	return Confirmed(c)
 }
 
-// homecomings are those of the named guests, or of all.
-func (a *App) homecomings(ctx context.Context, names []string) ([]core.Homecoming, error) {
-	s, err := a.Client().Status(ctx)
-	if err = cmp.Or(err, s.Known()); err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		if _, err := s.Guest(name); err != nil {
-			return nil, err
+// runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
+// move, unless that guest is left without a replica: the next move would put a second guest at risk.
+func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time.Duration, out *balanced) (status int) {
+	for _, h := range moves {
+		protected, err := a.tryMove(cmd.Context(), h, limit, len(out.Failed) > 0)
+		if err == nil {
+			out.Moved = append(out.Moved, h.Domain)
+			a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
+			continue
+		}
+		out.Failed = append(out.Failed, failedMove{h.Domain, client.AsError(err).Message})
+		status = a.fail(err, cmd.CommandPath())
+		if !protected {
+			fmt.Fprintf(a.ErrOut, "stopped, because %s is not known to be protected\n", h.Domain)
+			break
 		}
 	}
-	var guests []core.Protection
-	for _, p := range s.Protections {
-		if len(names) > 0 && !slices.Contains(names, p.Domain) {
-			p.Prefer, p.Home = "", ""
-		}
-		guests = append(guests, p.Protection)
+	return status
+}
+
+// tryMove moves one guest, and reports whether the guest is protected afterwards, wherever it runs.
+func (a *App) tryMove(ctx context.Context, h core.Homecoming, limit time.Duration, recheck bool) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var err error
+	if recheck {
+		err = a.recheckMove(ctx, h)
 	}
-	return core.Balance(guests, func(host string) bool {
-		return slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == host && n.State == "alive" && n.Usable() })
-	}), nil
+	if err == nil {
+		err = a.bringHome(ctx, h)
+	}
+	return err == nil || a.awaitProtected(ctx, h.Domain) == nil, err
+}
+
+// recheckMove checks a move again after an earlier one has failed. The plan assumed that the other guest would make
+// room, or leave the host to another member of its anti-affinity group.
+func (a *App) recheckMove(ctx context.Context, h core.Homecoming) error {
+	moves, err := a.planBalance(ctx, []string{h.Domain})
+	if err == nil && len(moves) > 0 && moves[0].Stays != "" {
+		return client.Failure(client.CodeRefused, "", "%s stays on %s: %s", h.Domain, h.From, moves[0].Stays)
+	}
+	return err
 }
 
 func showMoves(w io.Writer, moves []core.Homecoming) {
@@ -99,9 +124,7 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 }
 
 // bringHome returns when the guest runs there and has a replica again.
-func (a *App) bringHome(ctx context.Context, h core.Homecoming, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+func (a *App) bringHome(ctx context.Context, h core.Homecoming) error {
 	var p core.Protection
 	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", client.FailoverRequest{To: h.To}, &p); err != nil {
 		return err
@@ -109,13 +132,26 @@ func (a *App) bringHome(ctx context.Context, h core.Homecoming, limit time.Durat
 	if _, err := a.waitUntilThere(ctx, p); err != nil {
 		return err
 	}
-	for q := a.guest(h.Domain); ; {
+	err := a.awaitProtected(ctx, h.Domain)
+	if ctx.Err() != nil {
+		return client.Failure(client.CodeFailed, "see hamgr status", "%s runs on %s, and has no new replica yet", h.Domain, h.To)
+	}
+	return err
+}
+
+// awaitProtected waits until a guest has a replica and is not moving.
+func (a *App) awaitProtected(ctx context.Context, guest string) error {
+	for q := a.guest(guest); ; {
 		now, err := q.next(ctx)
-		if ctx.Err() != nil {
-			return client.Failure(client.CodeFailed, "see hamgr status", "%s runs on %s, and has no new replica yet", h.Domain, h.To)
-		}
-		if err != nil || now.Phase == core.Protected {
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
 			return err
+		case now.Phase == core.Lost:
+			return client.Failure(client.CodeFailed, "see hamgr events", "%s was lost: %s", guest, now.Reason)
+		case now.Phase == core.Off, now.Phase == core.Protected && !now.Moving:
+			return nil
 		}
 	}
 }
