@@ -42,6 +42,7 @@ type Notice struct {
 // severities are those of the types.
 var severities = func() map[string]string {
 	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
+	out[Quorum], out[Waiting] = "CRITICAL", "MAJOR"
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
 			out[f.typ] = f.severity
@@ -265,6 +266,13 @@ const (
 	// A member of a scale group has stopped or its host has failed. Its flows are lost.
 	// Action: Run `hamgr scale status`, and start the member again if you need it.
 	Member = "hamgr.scale.member"
+	// The host has had no leader for 30 seconds. No failover is possible, and the output of a guest that has lost its
+	// backup host is held. Every host that is still running sends this alarm.
+	// Action: Start the managers that the alarm or `hamgr status` names, or repair the network between them.
+	Quorum = "hamgr.cluster.quorum"
+	// The guest is down and has been waiting for another guest to start first for more than 10 seconds.
+	// Action: Check the other guest. Run `hamgr start GUEST` to start without waiting.
+	Waiting = "hamgr.guest.waiting"
 	// An operator ran `hamgr alarm test`.
 	// Action: No action is needed.
 	Test = "hamgr.test"

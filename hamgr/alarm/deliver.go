@@ -37,6 +37,7 @@ type format struct {
 type sources struct {
 	config.Receiver
 	Cluster, Node string
+	allTo         string // the configured recipients of a mail receiver; To is one of them
 }
 
 var formats = map[string]format{
@@ -66,6 +67,12 @@ type errBusy struct {
 
 // longestWait is for receivers that ask for more.
 const longestWait = 5 * time.Minute
+
+// wants reports whether the receiver's format has a message for a notice.
+func (s sources) wants(n Notice) bool {
+	f, listed := formats[s.Type]
+	return !listed || f.body(n, s) != nil
+}
 
 // deliver tells a receiver, in one request where it takes lists.
 func (s sources) deliver(ctx context.Context, list ...Notice) error {

@@ -22,6 +22,8 @@ const (
 	neededAfter = 30 * time.Second
 	// awayAfter is for how long a host must be silent, which had no guest to fail over; and one that was shut down, as for a reboot.
 	awayAfter, rebootedAfter = 2 * time.Minute, 15 * time.Minute
+	// waitingAfter is how long a guest may be down and wait for another guest before an alarm is raised.
+	waitingAfter = 10 * time.Second
 	// freshFor is how old an event may be that is told by the first leader of all, who has no memo.
 	freshFor = 30 * time.Second
 	// eventsUnnoted is after how many events there is a new memo, whatever they were: the state keeps only some hundred.
@@ -32,9 +34,10 @@ const (
 type leader struct {
 	senders   []*sender
 	alive     func(host string) bool
-	network   func() ([]core.Unfit, bool)      // see Alarms
-	limits    func(core.State) []core.Limit    // nil: not known
-	shortages func(core.State) []core.Shortage // likewise
+	network   func() ([]core.Unfit, bool)           // see Alarms
+	limits    func(core.State) []core.Limit         // nil: not known
+	shortages func(core.State) []core.Shortage      // likewise
+	waits     func(core.State) map[string]core.Wait // likewise
 
 	mu        sync.Mutex           // guards what follows
 	since     map[string]time.Time // when it began, of alarms that have to last for a while; by their identity
@@ -63,6 +66,9 @@ func newLeader(s core.State, senders []*sender, alive func(string) bool, limits 
 	for _, to := range senders {
 		to.lasting, to.delivered = l.lasting, l.delivered
 		behind, ok := m.Behind[to.key()]
+		if !ok {
+			behind, ok = m.Behind[to.sharedKey()]
+		}
 		if !ok {
 			behind = m.Index + 1
 		}
@@ -101,6 +107,7 @@ func (l *leader) follow(s core.State) {
 	l.addNeeded(now, since, s)
 	l.addRoom(now, since, s)
 	l.addAway(now, since, s)
+	l.addWaiting(now, since, s)
 	l.since = since
 	for _, n := range sorted(l.told) {
 		if !n.lasts(s, now, l.back) {
@@ -179,6 +186,24 @@ func (l *leader) addRoom(now map[string]Notice, since map[string]time.Time, s co
 	}
 	for _, short := range l.shortages(s) {
 		l.addAfter(neededAfter, now, since, Notice{Type: Room, Host: short.Node, Cause: short.String(), Index: s.Index})
+	}
+}
+
+// addWaiting adds the guests that are down and wait for another guest. Until this leader can tell, the alarms of the
+// previous leader stay. The lock is held.
+func (l *leader) addWaiting(now map[string]Notice, since map[string]time.Time, s core.State) {
+	if l.waits == nil {
+		for id, n := range l.told {
+			if n.Type == Waiting {
+				now[id] = n
+			}
+		}
+		return
+	}
+	for name, w := range l.waits(s) {
+		if w.For != "" {
+			l.addAfter(waitingAfter, now, since, Notice{Type: Waiting, Guest: name, Cause: w.Why, Index: s.Index})
+		}
 	}
 }
 
@@ -295,6 +320,12 @@ func (s sources) key() string {
 	}
 	sum := sha256.Sum256([]byte(s.Type + " " + at + s.To))
 	return hex.EncodeToString(sum[:8])
+}
+
+// sharedKey is the key under which older releases note all recipients of a mail receiver together.
+func (s sources) sharedKey() string {
+	s.To = s.allTo
+	return s.key()
 }
 
 // memo is taken with the leader's lock held.

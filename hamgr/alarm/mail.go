@@ -6,33 +6,71 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	netmail "net/mail"
 	"net/url"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/wneessen/go-mail"
+
+	"github.com/hamgr/hamgr/hamgr/config"
 )
 
 const (
 	longestSubject = 150
-	// mailAgain is the pause after a server has refused a login or a mail for now. Many lock out who tries all the time.
+	// mailAgain is the pause after a server has refused a login, or has deferred a mail. Many servers lock out
+	// clients that keep trying.
 	mailAgain = time.Minute
 )
 
-// mail sends one message for a notice.
+// perRecipient splits a mail receiver into one receiver for each address, so that an unknown or full mailbox neither
+// drops nor delays the alarms of the others. Other receivers are returned as they are.
+func perRecipient(r config.Receiver) []config.Receiver {
+	addresses, err := netmail.ParseAddressList(r.To)
+	if err != nil || len(addresses) < 2 {
+		return []config.Receiver{r}
+	}
+	var list []config.Receiver
+	for _, to := range addresses {
+		one := r
+		one.To = to.String()
+		list = append(list, one)
+	}
+	return list
+}
+
+// firstAddress returns the first address of a list without its display name, or "" if there is none.
+func firstAddress(list string) string {
+	addresses, err := netmail.ParseAddressList(list)
+	if err != nil || len(addresses) == 0 {
+		return ""
+	}
+	return addresses[0].Address
+}
+
+// mail sends one message for a notice. The default sender is the first configured recipient. Servers that verify
+// senders reject that address once its mailbox is closed, so the recipient's own address is tried next.
 func (s sources) mail(ctx context.Context, n Notice) error {
-	m, err := s.message(n)
+	own := firstAddress(s.To)
+	from := cmp.Or(s.From, firstAddress(s.allTo), own)
+	err := s.mailFrom(ctx, from, n)
+	if errors.Is(err, errRefused) && s.From == "" && from != own {
+		return s.mailFrom(ctx, own, n)
+	}
+	return err
+}
+
+func (s sources) mailFrom(ctx context.Context, from string, n Notice) error {
+	m, err := s.message(from, n)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errRefused, err)
 	}
-	c, err := s.mailClient()
-	if err != nil {
-		return err
+	err = s.submit(ctx, m, plainOrLogin)
+	if errors.Is(err, errNoPlainAuth) {
+		err = s.submit(ctx, m, anyMechanism)
 	}
-	err = c.DialAndSendWithContext(ctx, m)
 	refusal, answered := errors.AsType[*mail.SendError](err)
 	switch {
 	case err == nil || m.IsDelivered():
@@ -45,14 +83,14 @@ func (s sources) mail(ctx context.Context, n Notice) error {
 	return err
 }
 
-func (s sources) message(n Notice) (*mail.Msg, error) {
+func (s sources) message(from string, n Notice) (*mail.Msg, error) {
 	m := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	to, err := netmail.ParseAddressList(s.To)
 	if err != nil {
 		return nil, err
 	}
 	m.ToMailAddress(to...)
-	if err := m.From(cmp.Or(s.From, to[0].Address)); err != nil {
+	if err := m.From(from); err != nil {
 		return nil, err
 	}
 	state := map[Stage]string{Ends: "OK"}[n.Stage]
@@ -64,56 +102,96 @@ func (s sources) message(n Notice) (*mail.Msg, error) {
 	m.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834: no out-of-office replies
 	var body strings.Builder
 	fmt.Fprintf(&body, "%s\n\n", n.text())
-	for _, row := range [][2]string{{"Cluster", s.Cluster}, {"Time", n.Time.UTC().Format(time.RFC3339)}, {"Guest", n.Guest}, {"Host", n.Host}, {"Alarm", n.ID}, {"Sent by", s.Node}} {
+	for _, row := range [][2]string{
+		{"Cluster", s.Cluster}, {"Time", n.Time.UTC().Format(time.RFC3339)}, {"Guest", n.Guest}, {"Host", n.Host},
+		{"Alarm", n.ID}, {"Sent by", s.Node},
+	} {
 		if row[1] != "" {
 			fmt.Fprintf(&body, "%-8s %s\n", row[0]+":", row[1])
 		}
 	}
-	body.WriteString("\nhamgr status shows how the cluster is now.\n")
+	body.WriteString("\nRun hamgr status to see the current state of the cluster.\n")
 	m.SetBodyString(mail.TypeTextPlain, body.String())
 	return m, nil
 }
 
-// mailClient sends a password over verified TLS only. Without one it takes the TLS that the server offers, as mail servers do (RFC 7435):
-// the certificate of a local relay is usually self-signed.
-func (s sources) mailClient() (*mail.Client, error) {
+// submit sends a message over a connection of its own. It dials itself, because the library leaves the connection
+// open after some errors, and because the name for EHLO depends on the local address.
+//
+// A password is sent over verified TLS only. Without a password, TLS is opportunistic, as between mail servers
+// (RFC 7435): the certificate of a local relay is usually self-signed.
+func (s sources) submit(ctx context.Context, m *mail.Msg, login loginMethod) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
-		return nil, err
+		return errors.New("the URL of the mail server is invalid") // err would repeat the password
 	}
 	trust, err := s.tls()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	trust = cmp.Or(trust, &tls.Config{})
 	trust.ServerName = u.Hostname()
-	usual, options := "587", []mail.Option{mail.WithTLSConfig(trust), mail.WithTLSPolicy(mail.TLSMandatory)}
+	port, options := "587", []mail.Option{mail.WithTLSConfig(trust), mail.WithTLSPolicy(mail.TLSMandatory)}
 	switch {
 	case u.Scheme == "smtps":
-		usual, options = "465", append(options, mail.WithSSL())
+		port, options = "465", append(options, mail.WithSSL())
 	case u.User == nil:
-		if usual = "25"; s.CAFile == "" {
-			trust.InsecureSkipVerify, options = true, append(options, mail.WithTLSPolicy(mail.TLSOpportunistic))
+		port = "25"
+		if s.CAFile == "" {
+			trust.InsecureSkipVerify = true
+			options = append(options, mail.WithTLSPolicy(mail.TLSOpportunistic))
 		}
 	}
 	if u.User != nil {
-		password, _ := u.User.Password()
-		if s.TokenFile != "" {
-			text, err := os.ReadFile(s.TokenFile)
-			if err != nil {
-				return nil, fmt.Errorf("token_file: %w", err)
-			}
-			password = strings.TrimSpace(string(text))
+		password, err := s.password(u.User)
+		if err != nil {
+			return err
 		}
-		options = append(options, mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover), mail.WithUsername(u.User.Username()), mail.WithPassword(password))
+		options = append(options, login(u.User.Username(), password)...)
 	}
-	port, err := strconv.Atoi(cmp.Or(u.Port(), usual))
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	host := u.Hostname()
-	if strings.Contains(host, ":") {
-		host = "[" + host + "]"
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	session := conn
+	if u.Scheme == "smtps" {
+		session = tls.Client(conn, trust)
 	}
-	return mail.NewClient(host, append(options, mail.WithPort(port))...)
+	hostname, _ := os.Hostname() // without one, the address is used
+	options = append(options,
+		mail.WithHELO(heloName(hostname, conn.LocalAddr())),
+		mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return session, nil }),
+	)
+	c, err := mail.NewClient(u.Hostname(), options...)
+	if err != nil {
+		return err
+	}
+	return c.DialAndSendWithContext(ctx, m)
+}
+
+func (s sources) password(user *url.Userinfo) (string, error) {
+	if s.TokenFile == "" {
+		password, _ := user.Password()
+		return password, nil
+	}
+	text, err := os.ReadFile(s.TokenFile)
+	if err != nil {
+		return "", fmt.Errorf("token_file: %w", err)
+	}
+	return strings.TrimSpace(string(text)), nil
+}
+
+// heloName returns the name for EHLO. RFC 5321, section 4.1.4, requires a fully qualified name or an address literal,
+// and servers such as Postfix can be set to reject a bare host name.
+func heloName(hostname string, local net.Addr) string {
+	if strings.Contains(hostname, ".") {
+		return hostname
+	}
+	ip := local.(*net.TCPAddr).AddrPort().Addr().Unmap().WithZone("")
+	if ip.Is6() {
+		return "[IPv6:" + ip.String() + "]"
+	}
+	return "[" + ip.String() + "]"
 }

@@ -31,8 +31,8 @@ const (
 	clusterTimeout = 2 * time.Second
 )
 
-// Alarms tells the receivers of one node's configuration while that node leads. Each has a queue and a goroutine of its own, so none
-// waits for another.
+// Alarms notifies the receivers in one node's configuration while that node is the leader, and when it has lost
+// quorum. Each receiver has its own queue and goroutine, so none waits for another.
 type Alarms struct {
 	config  config.Config
 	log     *slog.Logger
@@ -45,24 +45,40 @@ type Alarms struct {
 	Network func() (faults []core.Unfit, known bool)
 	// Shortages are failures after which guests would find no place (core.Shortages); likewise.
 	Shortages func(core.State) []core.Shortage
+	// Waits returns the guests that are down and waiting (core.Waits). It may be nil.
+	Waits func(core.State) map[string]core.Wait
+	// QuorumLost says why this node has no leader, or returns "" if it has one. It may be nil.
+	QuorumLost func() string
 
-	noteEvery time.Duration
-	tune      func(*sender) // for tests
+	noteEvery   time.Duration
+	lookEvery   time.Duration
+	quorumAfter time.Duration
+	tune        func(*sender) // for tests
 
-	leader atomic.Pointer[leader] // nil while another node leads
+	leader   atomic.Pointer[leader] // nil while another node leads
+	quorum   atomic.Pointer[Notice] // nil unless this node has raised its quorum alarm
+	failures failures
 }
 
 // New makes the alarms of a node. alive says whether it hears a host.
 func New(c config.Config, cluster Cluster, alive func(host string) bool, log *slog.Logger) *Alarms {
-	return &Alarms{config: c, cluster: cluster, alive: alive, log: log, noteEvery: noteEvery, tune: func(*sender) {}}
+	return &Alarms{
+		config: c, cluster: cluster, alive: alive, log: log,
+		noteEvery: noteEvery, lookEvery: lookEvery, quorumAfter: quorumAfter, tune: func(*sender) {},
+	}
 }
 
 // Run tells the receivers until ctx ends.
 func (a *Alarms) Run(ctx context.Context) {
 	changed, stop := a.cluster.Watch()
 	defer stop()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(a.lookEvery)
 	defer tick.Stop()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if a.QuorumLost != nil {
+		wg.Go(func() { a.watchQuorum(ctx) })
+	}
 	for {
 		if a.cluster.IsLeader() {
 			a.lead(ctx, changed, tick.C)
@@ -89,7 +105,7 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	defer cancel()
 	senders := a.senders()
 	l := newLeader(s, senders, a.alive, a.Limits, a.log)
-	l.network, l.shortages = a.Network, a.Shortages
+	l.network, l.shortages, l.waits = a.Network, a.Shortages, a.Waits
 	for _, s := range senders {
 		wg.Go(func() { s.run(ctx) })
 	}
@@ -110,9 +126,12 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 // senders are new ones for all receivers, with empty queues.
 func (a *Alarms) senders() (out []*sender) {
 	for _, r := range a.config.Receivers() {
-		s := newSender(sources{Receiver: r, Cluster: a.config.Cluster, Node: a.config.Node}, a.log)
-		a.tune(s)
-		out = append(out, s)
+		for _, one := range perRecipient(r) {
+			s := newSender(sources{Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allTo: r.To}, a.log)
+			s.outcome = func(err error) { a.failures.note(s.key(), err) }
+			a.tune(s)
+			out = append(out, s)
+		}
 	}
 	return out
 }
@@ -136,39 +155,24 @@ func (a *Alarms) note(ctx context.Context, l *leader) {
 	}
 }
 
-// testTimeout is for how long a receiver may take for a test, while somebody waits.
-const testTimeout = 5 * time.Second
-
-// Active are the alarms that have begun and are not over, the oldest first; ok: this node leads, and knows them.
+// Active returns the alarms that have not ended, oldest first. ok is false unless this node is the leader.
 func (a *Alarms) Active() (list []client.Alarm, ok bool) {
 	l := a.leader.Load()
 	if l == nil {
 		return nil, false
 	}
 	for _, n := range l.lasting() {
-		if n.Type == HostDown { // it has that of one of its guests
-			n.Guest = ""
-		}
-		list = append(list, client.Alarm{ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause})
+		list = append(list, n.listed())
 	}
 	return list, true
 }
 
-// Test tells every receiver something harmless, all at once, and says who has taken it.
-func (a *Alarms) Test(ctx context.Context, cause string) []client.AlarmTest {
-	n := Notice{Type: Test, Stage: Message, Time: time.Now().UTC(), Host: a.config.Node, Cause: cause}.identified()
-	senders := a.senders()
-	out := make([]client.AlarmTest, len(senders))
-	var wg sync.WaitGroup
-	for i, s := range senders {
-		s.tryTimeout = testTimeout
-		wg.Go(func() {
-			out[i].Receiver = s.Name()
-			if err := s.try(ctx, n); err != nil {
-				out[i].Problem = err.Error()
-			}
-		})
+// listed converts a notice for the API.
+func (n Notice) listed() client.Alarm {
+	if n.Type == HostDown { // the notice comes from the failover of one of the host's guests
+		n.Guest = ""
 	}
-	wg.Wait()
-	return out
+	return client.Alarm{
+		ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause,
+	}
 }

@@ -277,7 +277,7 @@ func TestAway(t *testing.T) {
 	if got := slow.Taken(); got[0]["cause"] != "first" || got[1]["cause"] != "second" {
 		t.Errorf("%v", got)
 	}
-	news.Await(t, "that is said", func() bool { return strings.Contains(l.String(), "takes alarms again") })
+	news.Await(t, "that is said", func() bool { return strings.Contains(l.String(), "accepts alarms again") })
 }
 
 // TestBusy: a chat that asks for a pause gets it. Some shut out who does not wait.

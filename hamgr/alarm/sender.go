@@ -19,6 +19,7 @@ type sender struct {
 
 	lasting   func() []Notice // the alarms that are not over
 	delivered func()          // is called after each notice
+	outcome   func(error)     // is told of a failure that operators should see, and with nil of a success
 
 	tryTimeout time.Duration // of one request
 	firstWait  time.Duration // before the second; doubles up to maxWait
@@ -30,8 +31,8 @@ type sender struct {
 
 func newSender(s sources, log *slog.Logger) *sender {
 	return &sender{
-		sources: s, log: log.With("receiver", s.Name()), queue: newQueue(),
-		lasting: func() []Notice { return nil }, delivered: func() {},
+		sources: s, log: log.With("receiver", s.label()), queue: newQueue(),
+		lasting: func() []Notice { return nil }, delivered: func() {}, outcome: func(error) {},
 		tryTimeout: 10 * time.Second, firstWait: 50 * time.Millisecond, maxWait: 2 * time.Second, patience: 30 * time.Second, repeatEvery: repeatEvery,
 	}
 }
@@ -65,7 +66,7 @@ func (s *sender) run(ctx context.Context) {
 			if !ok {
 				break
 			}
-			if !s.late(n) && !s.shared(n) {
+			if s.wants(n) && !s.late(n) && !s.shared(n) {
 				s.tell(ctx, n)
 			}
 			if repeat != nil && n.Stage == Ends {
@@ -100,18 +101,25 @@ func (s *sender) shared(n Notice) bool {
 // tell tries until the receiver takes the notice, or surely never will. One that is away is waited for.
 func (s *sender) tell(ctx context.Context, n Notice) {
 	began, said := time.Now(), false
+	defer func() {
+		if said && ctx.Err() != nil { // the next leader retries, and reports its own failures
+			s.outcome(nil)
+		}
+	}()
 	for next := s.firstWait; ; next = min(2*next, s.maxWait) {
 		err := s.try(ctx, n)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
+			s.outcome(nil)
 			if said {
-				s.log.Info("the receiver takes alarms again")
+				s.log.Info("the receiver accepts alarms again")
 			}
 			return
 		case errors.Is(err, errRefused), errors.Is(err, errFailed) && time.Since(began) > s.patience:
 			s.log.Warn("alarm not delivered", "alarm", n.ID, "err", err)
+			s.outcome(err)
 			return
 		}
 		pause := next
@@ -120,6 +128,7 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 		}
 		if !said && pause >= s.maxWait {
 			s.log.Warn("alarms wait for a receiver", "err", err)
+			s.outcome(err)
 			said = true
 		}
 		if wait.For(ctx, pause) != nil {

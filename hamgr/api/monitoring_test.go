@@ -85,10 +85,6 @@ func TestAlarms(t *testing.T) {
 	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].ID != "h3" {
 		t.Errorf("%+v, %v", list, err)
 	}
-	var tests []client.AlarmTest
-	if err := w.client("h1").Do(t.Context(), http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 1 || tests[0].Receiver != "h3" || tests[0].Problem != "a test, asked by operator on h1" {
-		t.Errorf("%+v, %v", tests, err)
-	}
 }
 
 // TestReady: a node is ready when it knows the cluster, is in it, and somebody leads.

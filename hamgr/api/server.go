@@ -58,6 +58,8 @@ type Server struct {
 	stats   sharedBy[map[string]Stats]
 	copies  sharedBy[[]string] // copiesOn
 	rooms   shared[map[string]*client.Room]
+
+	receivers shared[map[string][]client.AlarmReceiver]
 }
 
 const (
@@ -75,6 +77,7 @@ func (s *Server) Handler() http.Handler {
 		s.doer = thisHost
 	}
 	s.rooms.lasts = roomLasts
+	s.receivers.lasts = receiversLast
 	if s.Registry == nil {
 		s.Registry = prometheus.NewRegistry()
 	}

@@ -34,6 +34,7 @@ func (s *Server) ownStatus() Status {
 	}
 	var others sync.WaitGroup
 	others.Go(func() { s.addRoom(st, out.Nodes) })
+	others.Go(func() { out.AlarmProblems = s.alarmProblems(st) })
 	stats := s.gatherStats(st)
 	others.Wait()
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {

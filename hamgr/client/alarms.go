@@ -14,10 +14,19 @@ type Alarm struct {
 	Stale    bool      `json:"stale,omitempty"` // it comes from the last known state, and may be over
 }
 
-// AlarmTest says whether a receiver has taken a test.
+// AlarmTest says whether a receiver has accepted a test from one manager.
 type AlarmTest struct {
-	Receiver string `json:"receiver"`
-	Problem  string `json:"problem,omitempty"` // why it has not
+	Node     string `json:"node,omitempty"`    // the manager that sent the test
+	Receiver string `json:"receiver"`          // empty if the manager could not be asked
+	Problem  string `json:"problem,omitempty"` // why the test failed
+	Skipped  string `json:"skipped,omitempty"` // why the manager sent no test
+}
+
+// AlarmReceiver is a receiver in the configuration of one node.
+type AlarmReceiver struct {
+	Name     string `json:"name"`
+	Audience string `json:"audience"`          // its type, and for mail its address; managers are compared by this
+	Problem  string `json:"problem,omitempty"` // why the last delivery failed
 }
 
 // HostEvent is what a monitor says of a host, as OPNFV Doctor has it.

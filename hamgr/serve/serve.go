@@ -207,6 +207,8 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 		return host == n.Config.Node || n.detector.Status()[host].State == detector.Alive
 	}, n.Log)
 	n.alarms.Network = n.Network.Faults
+	n.alarms.QuorumLost = n.cluster.QuorumLost
+	n.alarms.Waits = func(s core.State) map[string]core.Wait { return core.Waits(s, n.view()) }
 	n.alarms.Limits = func(s core.State) []core.Limit { return core.Limits(s, n.view()) }
 	n.alarms.Shortages = func(s core.State) []core.Shortage { return core.Shortages(s, n.view()) }
 	n.cluster.OnEvent(func(e core.Event) { logEvent(n.Log, e) })

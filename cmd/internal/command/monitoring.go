@@ -28,8 +28,11 @@ func (a *App) alarm() *cobra.Command {
 		},
 	}, &cobra.Command{
 		Use: "test", Short: "Send a test alarm to every receiver", Args: cobra.NoArgs,
-		Long: `Send a test alarm, of type hamgr.test, to every receiver in the configuration of the leader, and show which ones have accepted it.
-A syslog server at a udp:// URL never answers: check its log.`,
+		Long: `Send a test alarm of type hamgr.test from every manager to each of its receivers, and show the results.
+
+Any manager may become the leader, so the test fails if a manager lacks a receiver that another manager has. A
+successful test clears the delivery failures that hamgr status reports. A syslog server at a udp:// URL never
+responds, so check its log.`,
 		Example: "  hamgr alarm test",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.testAlarms(cmd) },
 	})
@@ -52,24 +55,30 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 	if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/alarms/test", nil, &list); err != nil {
 		return err
 	}
-	if len(list) == 0 {
-		return client.Failure(client.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
-	}
 	var rows [][]string
-	failed := 0
+	tested, failed := 0, 0
 	for _, x := range list {
 		result := "accepted"
-		if x.Problem != "" {
+		switch {
+		case x.Skipped != "":
+			result = "skipped"
+		case x.Problem != "":
 			result = "FAILED"
 			failed++
 		}
-		rows = append(rows, []string{x.Receiver, result, x.Problem})
+		if x.Skipped == "" {
+			tested++
+		}
+		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
-	if err := a.Print(list, func(w io.Writer) { Table(w, "RECEIVER\tRESULT\tWHY", rows) }); err != nil {
+	if tested == 0 {
+		return client.Failure(client.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
+	}
+	if err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) }); err != nil {
 		return err
 	}
 	if failed > 0 {
-		return client.Failure(client.CodeFailed, "", "%d of %d receivers did not accept it", failed, len(list))
+		return client.Failure(client.CodeFailed, "", "%d of %d tests failed", failed, tested)
 	}
 	return nil
 }

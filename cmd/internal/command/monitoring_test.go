@@ -27,7 +27,7 @@ func TestAlarmCommands(t *testing.T) {
 	}
 	n.Want(t, 1, "", "no receiver of alarms is configured\n  set alarms in", "alarm", "test")
 	n.Want(t, 0, "webhook http://a  accepted  -\n", "", "alarm", "test")
-	n.Want(t, 1, "vitrage http://b  FAILED    it answers 401 Unauthorized\n", "1 of 2 receivers did not accept it", "alarm", "test")
+	n.Want(t, 1, "vitrage http://b  FAILED    it answers 401 Unauthorized\n", "1 of 2 tests failed", "alarm", "test")
 }
 
 func TestEventSend(t *testing.T) {

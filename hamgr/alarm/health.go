@@ -1,0 +1,82 @@
+package alarm
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+// testTimeout is how long a receiver may take to accept a test.
+const testTimeout = 5 * time.Second
+
+// failures remembers why the last delivery to each receiver failed. The zero value is ready to use.
+type failures struct{ byReceiver sync.Map }
+
+// note records the outcome of a delivery. A success clears an earlier failure.
+func (f *failures) note(receiver string, err error) {
+	if err == nil {
+		f.byReceiver.Delete(receiver)
+		return
+	}
+	f.byReceiver.Store(receiver, describe(err))
+}
+
+func (f *failures) of(receiver string) string {
+	value, _ := f.byReceiver.Load(receiver)
+	text, _ := value.(string)
+	return text
+}
+
+// describe makes an error fit for display. It may quote the receiver's response.
+func describe(err error) string { return safetext.Line(err.Error(), 300) }
+
+// label names the receiver for operators. It leaves out the parts of the URL that may be secret.
+func (s sources) label() string {
+	if s.allTo != s.To && s.allTo != "" {
+		return s.Name() + " to " + firstAddress(s.To)
+	}
+	return s.Name()
+}
+
+// audience says whom the receiver notifies. It leaves out the server, because hosts may use different relays.
+func (s sources) audience() string {
+	if s.Type == "mail" {
+		return "mail to " + firstAddress(s.To)
+	}
+	return s.Type
+}
+
+// Receivers lists the receivers in this node's configuration, and whether the last delivery to each one failed.
+func (a *Alarms) Receivers() []client.AlarmReceiver {
+	list := []client.AlarmReceiver{}
+	for _, s := range a.senders() {
+		list = append(list, client.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key())})
+	}
+	return list
+}
+
+// Test sends a harmless alarm from this node to all of its receivers in parallel, and reports which ones accepted it.
+func (a *Alarms) Test(ctx context.Context, cause string) []client.AlarmTest {
+	n := Notice{Type: Test, Stage: Message, Time: time.Now().UTC(), Host: a.config.Node, Cause: cause}.identified()
+	senders := a.senders()
+	out := make([]client.AlarmTest, len(senders))
+	var wg sync.WaitGroup
+	for i, s := range senders {
+		s.tryTimeout = testTimeout
+		wg.Go(func() {
+			out[i] = client.AlarmTest{Node: a.config.Node, Receiver: s.label()}
+			err := s.try(ctx, n)
+			if err != nil {
+				out[i].Problem = describe(err)
+			}
+			if ctx.Err() == nil {
+				s.outcome(err)
+			}
+		})
+	}
+	wg.Wait()
+	return out
+}

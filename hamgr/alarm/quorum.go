@@ -1,0 +1,93 @@
+package alarm
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// quorumAfter is how long a node must be without a leader before it raises an alarm. It is much longer than an
+// election or a restart of hamgr takes.
+const quorumAfter = 30 * time.Second
+
+// watchQuorum raises an alarm while this node has no leader. There is nobody to agree with on who sends it, so every
+// remaining node sends its own.
+func (a *Alarms) watchQuorum(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	senders := a.senders()
+	for _, s := range senders {
+		s.lasting = a.quorumAlarms
+		wg.Go(func() { s.run(ctx) })
+	}
+	var w quorumWatch
+	for wait.For(ctx, a.lookEvery) == nil {
+		n, changed := w.step(a.config.Node, a.QuorumLost(), time.Now(), a.quorumAfter)
+		a.quorum.Store(w.active)
+		if !changed {
+			continue
+		}
+		if n.Stage == Begins {
+			a.log.Error("quorum lost: no failover is possible", "reason", n.Cause)
+		}
+		for _, s := range senders {
+			s.add(n)
+		}
+	}
+}
+
+// quorumWatch tracks the quorum alarm of one node.
+type quorumWatch struct {
+	lostAt time.Time // zero while there is a leader
+	active *Notice   // nil while no alarm is raised
+}
+
+// step takes the reason why there is no leader, or "" if there is one. It returns a notice when the alarm begins or ends.
+func (w *quorumWatch) step(node, reason string, now time.Time, after time.Duration) (n Notice, changed bool) {
+	if reason == "" {
+		active := w.active
+		*w = quorumWatch{}
+		if active == nil {
+			return Notice{}, false
+		}
+		n = *active
+		n.Stage, n.Time, n.Cause = Ends, now.UTC(), ""
+		return n, true
+	}
+	if w.lostAt.IsZero() {
+		w.lostAt = now
+	}
+	if w.active != nil || now.Sub(w.lostAt) < after {
+		return Notice{}, false
+	}
+	n = Notice{Type: Quorum, Stage: Begins, Time: w.lostAt.UTC(), Host: node, Cause: reason}.identified()
+	w.active = &n
+	return n, true
+}
+
+func (a *Alarms) quorumAlarms() []Notice {
+	if n := a.quorum.Load(); n != nil {
+		return []Notice{*n}
+	}
+	return nil
+}
+
+// LastKnown returns the alarms for a node without a leader: those that the last leader noted in s, marked as stale,
+// and this node's quorum alarm.
+func (a *Alarms) LastKnown(s core.State) []client.Alarm {
+	list := []client.Alarm{}
+	m, _ := readMemo(s)
+	for _, n := range m.Lasting {
+		noted := n.listed()
+		noted.Stale = true
+		list = append(list, noted)
+	}
+	for _, n := range a.quorumAlarms() {
+		list = append(list, n.listed())
+	}
+	return list
+}

@@ -1,0 +1,178 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+const (
+	// receiversLast is how long the managers' answers about their receivers are reused.
+	receiversLast = 2 * time.Second
+	// receiversTimeout bounds the question for them, which delays hamgr status.
+	receiversTimeout = time.Second
+	// alarmTestTimeout is longer than a manager waits for its receivers.
+	alarmTestTimeout = 8 * time.Second
+)
+
+// Alarms is what this node knows of alarms.
+type Alarms interface {
+	// Active returns the alarms that have not ended. ok is false unless this node is the leader.
+	Active() (list []client.Alarm, ok bool)
+	// Test sends a harmless alarm to this node's receivers.
+	Test(ctx context.Context, cause string) []client.AlarmTest
+}
+
+// localAlarms is an Alarms that also answers on a node that is not the leader.
+type localAlarms interface {
+	Receivers() []client.AlarmReceiver
+	LastKnown(core.State) []client.Alarm
+}
+
+func (s *Server) activeAlarms(*http.Request, json.RawMessage) (any, error) {
+	list, ok := s.Alarms.Active()
+	if !ok {
+		return nil, Failure(CodeNotLeader, "try again", "%s has not taken over the alarms yet", s.Node)
+	}
+	return append([]client.Alarm{}, list...), nil
+}
+
+func (s *Server) staleAlarms(_ *http.Request, st core.State, stale *client.Stale) (any, error) {
+	if local, ok := s.Alarms.(localAlarms); ok {
+		return local.LastKnown(st), nil
+	}
+	return nil, s.noLeader(stale.Reason)
+}
+
+func (s *Server) ownReceivers() []client.AlarmReceiver {
+	if local, ok := s.Alarms.(localAlarms); ok {
+		return local.Receivers()
+	}
+	return nil
+}
+
+// receiversOf asks the managers that are alive for their receivers. A manager that does not answer, or that runs an
+// older release, is left out.
+func (s *Server) receiversOf(st core.State) map[string][]client.AlarmReceiver {
+	ctx, cancel := context.WithTimeout(context.Background(), receiversTimeout)
+	defer cancel()
+	up := slices.DeleteFunc(st.Voters(), func(name string) bool { return s.stateOf(name) != alive })
+	return hosts.Ask(up, func(name string) ([]client.AlarmReceiver, error) {
+		if name == s.Node {
+			return s.ownReceivers(), nil
+		}
+		return client.Get[[]client.AlarmReceiver](ctx, s.peer(st.Managers[name]), "/v1/agent/receivers")
+	})
+}
+
+// alarmProblems lists what would keep an alarm from reaching people. Any manager may become the leader, so each one
+// needs all receivers.
+func (s *Server) alarmProblems(st core.State) (problems []string) {
+	if _, ok := s.Alarms.(localAlarms); !ok {
+		return nil
+	}
+	all := s.receivers.get(st.ManagersIndex, func() map[string][]client.AlarmReceiver { return s.receiversOf(st) })
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if missing := missingReceivers(name, all); len(missing) > 0 {
+			problems = append(problems, fmt.Sprintf("%s lacks alarm receivers that other managers have (%s); %s",
+				name, strings.Join(missing, ", "), copyReceivers))
+		}
+		for _, r := range all[name] {
+			if r.Problem != "" {
+				problems = append(problems, fmt.Sprintf("%s cannot deliver alarms to %s: %s; "+
+					"fix this, then run hamgr alarm test", name, r.Name, r.Problem))
+			}
+		}
+	}
+	return problems
+}
+
+const copyReceivers = "copy the alarms setting to its hamgr.yaml and restart hamgr there"
+
+// missingReceivers returns the audiences for which another manager has more receivers than the named one.
+func missingReceivers(name string, all map[string][]client.AlarmReceiver) []string {
+	count := func(list []client.AlarmReceiver) map[string]int {
+		n := map[string]int{}
+		for _, r := range list {
+			n[r.Audience]++
+		}
+		return n
+	}
+	own, missing := count(all[name]), map[string]bool{}
+	for _, other := range all {
+		for audience, n := range count(other) {
+			if n > own[audience] {
+				missing[audience] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(missing))
+}
+
+// testOwnAlarms sends a test from this node on behalf of another one.
+func (s *Server) testOwnAlarms(r *http.Request, _ json.RawMessage) (any, error) {
+	return append([]client.AlarmTest{}, s.Alarms.Test(r.Context(), "a test, "+s.byUser(r))...), nil
+}
+
+// testAlarms has every manager send a test, because each has its own configuration and its own network path to the
+// receivers. It needs no leader.
+func (s *Server) testAlarms(r *http.Request, _ json.RawMessage) (any, error) {
+	st := s.lastKnown()
+	managers := st.Voters()
+	if len(managers) == 0 {
+		managers = []string{s.Node}
+	}
+	results := hosts.Ask(managers, func(name string) ([]client.AlarmTest, error) {
+		return s.testFrom(r, name, st.Managers[name]), nil
+	})
+	receivers := s.receiversOf(st)
+	list := []client.AlarmTest{}
+	for _, name := range managers {
+		for _, result := range results[name] {
+			result.Node = name
+			list = append(list, result)
+		}
+		if _, answered := receivers[name]; !answered {
+			continue
+		}
+		for _, audience := range missingReceivers(name, receivers) {
+			list = append(list, client.AlarmTest{Node: name, Receiver: audience, Problem: "not configured; " + copyReceivers})
+		}
+	}
+	return list, nil
+}
+
+// testFrom has one manager send a test. If the manager cannot be asked, the result says why.
+func (s *Server) testFrom(r *http.Request, name, addr string) []client.AlarmTest {
+	ctx, cancel := context.WithTimeout(r.Context(), alarmTestTimeout)
+	defer cancel()
+	if name == s.Node {
+		return s.Alarms.Test(ctx, "a test, "+s.byUser(r))
+	}
+	var list []client.AlarmTest
+	peer := s.peer(addr)
+	peer.User = s.user(r)
+	_, err := peer.SendOn(ctx, http.MethodPost, "/v1/agent/alarm-test", nil, &list)
+	if leader, _ := s.Cluster.Leader(); isCode(err, CodeNotFound) && name == leader {
+		_, err = peer.SendOn(ctx, http.MethodPost, "/v1/alarms/test", nil, &list) // an older release tests only as the leader
+	}
+	switch {
+	case err == nil:
+		return list
+	case isCode(err, CodeNotFound):
+		return []client.AlarmTest{{Skipped: "it runs an older hamgr"}}
+	case s.isDown(name):
+		return []client.AlarmTest{{Skipped: "it is down"}}
+	}
+	return []client.AlarmTest{{Problem: cmp.Or(client.AsError(err).Message, "it did not answer")}}
+}
