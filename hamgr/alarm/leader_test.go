@@ -288,7 +288,7 @@ func TestShow(t *testing.T) {
 		t.Errorf("%+v", list)
 	}
 	got := a.Test(t.Context(), "asked by alice")
-	if len(got) != 2 || got[0] != (client.AlarmTest{Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
+	if len(got) != 2 || got[0] != (client.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
 		t.Errorf("%+v", got)
 	}
 }
