@@ -5,11 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/internal/member"
 	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/serve/host"
+	"github.com/hamgr/hamgr/internal/logs"
 )
 
 func (a *app) serve() *cobra.Command {
@@ -32,6 +34,7 @@ func (a *app) serve() *cobra.Command {
 				return cfg, err
 			}
 			err := config.Run(cmd.Context(), path, cmp.Or(flags.DataDir, config.Default().DataDir), load, func(cfg config.Config) error {
+				logs.RedirectGlobals(serve.Log(cfg))
 				if cfg.Witness {
 					return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 				}
@@ -53,6 +56,7 @@ func (a *app) serve() *cobra.Command {
 	f.StringVar(&flags.MemoryDir, "memory-dir", "", "a tmpfs for what replicas have beside their main memory (default /dev/shm/hamgr)")
 	f.StringVar(&flags.DiskDir, "disk-dir", "", "directory for the disks of replicas, and of guests that were restored here (default /var/lib/hamgr/disks)")
 	f.StringVar(&flags.InspectorURL, "inspector", "", "URL of an inspector that takes OPNFV Doctor's events")
+	f.StringVar(&flags.LogLevel, "log-level", "", member.LogLevelUsage)
 	f.StringVar(&flags.Trace, "trace", "", "file for the times of each epoch, to look into problems (default: none)")
 	return c
 }
@@ -85,6 +89,7 @@ func configuration(path, managers string, flags config.Config) (config.Config, e
 	cfg.MemoryDir = cmp.Or(flags.MemoryDir, cfg.MemoryDir)
 	cfg.DiskDir = cmp.Or(flags.DiskDir, cfg.DiskDir)
 	cfg.InspectorURL = cmp.Or(flags.InspectorURL, cfg.InspectorURL)
+	cfg.LogLevel = cmp.Or(flags.LogLevel, cfg.LogLevel)
 	cfg.Trace = cmp.Or(flags.Trace, cfg.Trace)
 	if managers != "" {
 		if cfg.Managers, err = config.ParseManagers(managers); err != nil {

@@ -85,7 +85,7 @@ func stoppedState(dir, path string) (saved.State, error) {
 		return saved.State{}, err
 	}
 	st, err := serve.StoppedState(dir)
-	return saved.State{Cluster: cfg.Cluster, Index: st.Index, Time: time.Now().UTC(), State: st}, err
+	return saved.State{Cluster: cfg.Cluster, Index: st.Index, Time: time.Now().UTC(), State: serve.Unsealed(st, cfg.Identity)}, err
 }
 
 func (a *app) restoreState() *cobra.Command {

@@ -63,7 +63,7 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 	c := core.Command{Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name}, Cause: "it would be started from its newest disks"}
 	now := ""
 	if problem := g.Problem(); problem != "" {
-		now = problem + "; " + g.Advice()
+		now = core.CleanText(problem + "; " + g.Advice())
 		c.Kind, c.Cause = core.DisksOlder, now
 	}
 	c.LeavesNewer = g.Replaced || g.RunsOlder() && !noted

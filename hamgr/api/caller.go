@@ -9,12 +9,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
-// caller is who makes a request, if that is neither root on a node nor a node: these may do everything.
+// caller is a local or remote user who makes a request. Root and other nodes have none; access.go limits nodes.
 type caller struct {
 	role Role
 	name string // of a user from elsewhere; empty: a local one
@@ -27,42 +28,62 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 	if id, local := transport.UserOf(conn); local && id != 0 {
 		return context.WithValue(ctx, callerKey{}, caller{role: Viewer})
 	}
-	if peer := transport.PeerOf(conn); identity.IsUser(peer) {
-		role, name, _ := strings.Cut(peer, "/")
+	who, remote := transport.CredentialOf(conn)
+	if !remote {
+		return ctx
+	}
+	ctx = context.WithValue(ctx, credentialKey{}, who)
+	if role, name, user := strings.Cut(who.Name, "/"); user {
 		return context.WithValue(ctx, callerKey{}, caller{Role(role), name})
 	}
 	return ctx
 }
 
-// guarded refuses callers what is not for them.
-func guarded(m *http.ServeMux, routes map[string]route) http.HandlerFunc {
+// guarded passes a request on only if its caller may use the route.
+func (s *Server) guarded(m *http.ServeMux, routes map[string]route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		c, limited := r.Context().Value(callerKey{}).(caller)
 		_, pattern := m.Handler(r)
-		allowed := routes[pattern].allows(c.role)
-		switch {
-		case !limited:
-		case c.name == "" && !allowed:
-			reply(w, nil, Failure(CodeForbidden, "use sudo", "only root may do this; members of the group hamgr may look"))
+		err := authorizeUser(w, r, routes[pattern])
+		if err == nil {
+			err = s.authorizePeer(w, r, routes[pattern])
+		}
+		if err != nil {
+			s.logDenied(r, routes[pattern].pattern, err)
+			reply(w, nil, err)
 			return
-		case !allowed:
-			reply(w, nil, Failure(CodeForbidden, "on a node, root may do it", "%s is a user with the role %s, which may not do this", c.name, c.role))
-			return
-		case c.name != "": // the certificate says who it is, and not the request
-			w.Header().Set("Connection", "close") // a certificate is looked at when a connection begins
-			r.Header.Set(orderedBy, c.name)
-			r.Header.Del(forwarded)
 		}
 		m.ServeHTTP(w, r)
 	}
 }
 
+// authorizeUser checks the role of a local or remote user, and overrides the headers that only nodes may set.
+func authorizeUser(w http.ResponseWriter, r *http.Request, rt route) error {
+	c, limited := r.Context().Value(callerKey{}).(caller)
+	switch {
+	case !limited:
+		return nil
+	case c.name == "" && !rt.allows(c.role):
+		return Failure(CodeForbidden, "use sudo", "only root may do this; members of the group hamgr have read-only access")
+	case !rt.allows(c.role):
+		return Failure(CodeForbidden, "run the command as root on a host", "%s is a user with the role %s, which may not do this", c.name, c.role)
+	case c.name != "":
+		w.Header().Set("Connection", "close") // the expiry date is only checked when a connection is opened
+		r.Header.Set(orderedBy, c.name)
+		r.Header.Del(forwarded)
+	}
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		r.Body = http.MaxBytesReader(w, r.Body, maxReadOnlyBody)
+	}
+	return nil
+}
+
 func (s *Server) users(*http.Request, json.RawMessage) (any, error) {
 	all := []User{}
-	for id, certificate := range s.lastKnown().Certificates {
+	st := s.lastKnown()
+	for id, certificate := range st.Certificates {
 		if identity.IsUser(id) && certificate != "" {
 			role, name, _ := strings.Cut(id, "/")
-			all = append(all, User{Name: name, Role: Role(role)})
+			all = append(all, User{Name: name, Role: Role(role), Expires: st.Expiries[certificate]})
 		}
 	}
 	slices.SortFunc(all, func(a, b User) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Role, b.Role)) })
@@ -71,10 +92,12 @@ func (s *Server) users(*http.Request, json.RawMessage) (any, error) {
 
 // addUser has a certificate count. An earlier one of the same user counts no more, whatever its role.
 func (s *Server) addUser(r *http.Request, u User) (any, error) {
-	if !slices.Contains(Roles, u.Role) || u.Name == "" || u.Certificate == "" {
-		return nil, Failure(CodeBadRequest, "", "a user has a name, a role (viewer, operator or monitor) and a certificate")
+	if !slices.Contains(Roles, u.Role) || config.CheckName(u.Name) != nil || u.Certificate == "" {
+		return nil, Failure(CodeBadRequest, "", "a user needs a valid name, a role (viewer, operator or monitor) and a certificate")
 	}
-	return nil, s.agree(r.Context(), core.Command{Kind: core.AddUser, Node: &core.Node{Name: u.ID()}, Certificate: u.Certificate, Cause: s.byUser(r)})
+	return nil, s.agree(r.Context(), core.Command{
+		Kind: core.AddUser, Node: &core.Node{Name: u.ID()}, Certificate: u.Certificate, Expires: u.Expires.UTC(), Cause: s.byUser(r),
+	})
 }
 
 // removeUser ends all that a user may do.

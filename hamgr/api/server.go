@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,9 +21,11 @@ import (
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/saved"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
 )
 
 // Server answers for one node. Node, Cluster, Agent, Liveness, View, Candidates, Alarms and Network must be set before
@@ -45,6 +48,10 @@ type Server struct {
 	HostEvents config.HostEvents   // what is done when a monitor says that a host fails
 	AddOns     []addon.AddOn       // what hosts do besides protecting guests
 
+	Standing func(identity.Credential) identity.Standing // how far a remote caller is trusted; nil: completely
+	CAKey    func() CAKeyStatus                          // whether this node has the CA key; nil: it does not
+	Log      *slog.Logger                                // receives a warning for each denied request; may be nil
+
 	Registry *prometheus.Registry // where /metrics comes from; one of its own if nil
 
 	peer       func(addr string) *Client // of the node at a management address; tests replace it
@@ -52,6 +59,7 @@ type Server struct {
 	startWait  time.Duration             // startWait if 0
 	doer       doer                      // thisHost if it has nothing
 	claim      claim
+	denials    logs.Throttle
 
 	waiting atomic.Int64 // requests that wait (enter)
 	looks   shared[Status]
@@ -89,7 +97,7 @@ func (s *Server) Handler() http.Handler {
 		routes[r.pattern] = r
 	}
 	m.HandleFunc("/", answer(noRoute))
-	return http.NewCrossOriginProtection().Handler(guarded(m, routes)) // an operator's browser is no way in
+	return http.NewCrossOriginProtection().Handler(s.guarded(m, routes)) // an operator's browser is no way in
 }
 
 type handler = addon.Handler
@@ -138,7 +146,7 @@ func number(r *http.Request, name, advice string) (uint64, error) {
 	text := r.URL.Query().Get(name)
 	n, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 64)
 	if err != nil {
-		return 0, Failure(CodeBadRequest, advice, "%s=%s is not a number", name, text)
+		return 0, Failure(CodeBadRequest, advice, "%s=%.80s is not a number", name, text)
 	}
 	return n, nil
 }
@@ -209,7 +217,10 @@ func (s *Server) propose(r *http.Request, c core.Command) (any, error) {
 }
 
 // agree proposes. What core did not refuse may yet take effect, and says so.
-func (s *Server) agree(ctx context.Context, c core.Command) error {
+func (s *Server) agree(ctx context.Context, c core.Command) (err error) {
+	if c.Definition, err = s.seal(c.Domain, c.Definition); err != nil {
+		return err
+	}
 	return s.outcome(ctx, s.Cluster.Propose(ctx, c))
 }
 

@@ -37,7 +37,7 @@ func waitQuery(r *http.Request) (wait time.Duration, err error) {
 	q := r.URL.Query()
 	if text := q.Get("wait"); text != "" {
 		if wait, err = time.ParseDuration(text); err != nil {
-			return 0, Failure(CodeBadRequest, "", "wait=%s is not a time such as 10s", text)
+			return 0, Failure(CodeBadRequest, "", "wait=%.80s is not a duration such as 10s", text)
 		}
 	} else if q.Has("wait") {
 		wait = waitLimit
@@ -49,7 +49,7 @@ func waitQuery(r *http.Request) (wait time.Duration, err error) {
 func (s *Server) enter() (leave func(), err error) {
 	if s.waiting.Add(1) > waitsMost {
 		s.waiting.Add(-1)
-		return nil, Failure(CodeUnreachable, "ask without wait, or later", "%d requests wait at %s already", waitsMost, s.Node)
+		return nil, Failure(CodeUnreachable, "try again later, or without wait", "%d requests wait at %s already", waitsMost, s.Node)
 	}
 	return func() { s.waiting.Add(-1) }, nil
 }
@@ -155,6 +155,9 @@ func (s *Server) firstCopy(r *http.Request) (judge, error) {
 func (s *Server) drained(r *http.Request) (judge, error) {
 	node := r.PathValue("node")
 	watch := client.WatchDrained(node, r.URL.Query().Has("until-restart"), func(st Status) []string {
+		if !slices.ContainsFunc(st.Nodes, func(n NodeStatus) bool { return n.Name == node }) {
+			return nil // caching by an unchecked name would let a caller fill the memory
+		}
 		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
 	})
 	return func(st Status) (client.Stamped, bool, error) {

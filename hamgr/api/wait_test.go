@@ -72,7 +72,7 @@ func TestJudgements(t *testing.T) {
 		t.Errorf("%+v, %v", d, err)
 	}
 	for path, want := range map[string]string{
-		"/v1/health?domain=web2": "web2 is not protected", "/v1/health?domain=": "name is empty", "/v1/health?wait=long": "wait=long is not a time",
+		"/v1/health?domain=web2": "web2 is not protected", "/v1/health?domain=": "name is empty", "/v1/health?wait=long": "wait=long is not a duration",
 		"/v1/protections/web2": "web2 is not protected", "/v1/protections/web2/copy": "web2 is not protected",
 		"/v1/protections/web1/copy?generation=x": "generation=x is not a number", "/v1/nodes/h9/drain": `no node "h9"`,
 	} {
@@ -125,7 +125,7 @@ func TestWaitsAreBounded(t *testing.T) {
 	go func() { gone <- w.client("h1").Do(ctx, http.MethodGet, "/v1/events?since=99&wait", nil, nil) }()
 	check.Until(t, "the last request that may wait does so", func() bool { return s.waiting.Load() == waitsMost })
 	for _, path := range []string{"/v1/health?wait=1h", "/v1/events?since=99&wait=1h"} {
-		wantError(t, get(t, w.client("h1"), path, nil), CodeUnreachable, 5, "256 requests wait at h1 already", "ask without wait")
+		wantError(t, get(t, w.client("h1"), path, nil), CodeUnreachable, 5, "256 requests wait at h1 already", "or without wait")
 	}
 	if err := get(t, w.client("h1"), "/v1/health", nil); err != nil {
 		t.Error(err)

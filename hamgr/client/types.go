@@ -237,6 +237,9 @@ type User struct {
 
 	// Certificate is the fingerprint of the one that is to count, in a request.
 	Certificate string `json:"certificate,omitempty"`
+
+	// Expires is when the certificate expires. It is missing for users created by an older version.
+	Expires time.Time `json:"expires,omitzero"`
 }
 
 // ID is the name in the user's certificate.

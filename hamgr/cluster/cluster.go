@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -19,8 +20,8 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/cluster/lead"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
 )
 
 // Cluster is one node's part in the managers' agreement.
@@ -33,6 +34,7 @@ type Cluster struct {
 	store        *store
 	events       events
 	outage       outage
+	roster       roster
 	manager      *lead.Manager
 	runID        string      // this process's mark in its registration
 	present      atomic.Bool // that has been seen here
@@ -64,7 +66,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 		return nil, err
 	}
 	c := &Cluster{cfg: cfg, runID: core.NewRunID(uuid.NewString()), joined: make(chan struct{}), reported: make(chan struct{}, 1), down: make(chan struct{}), events: events{waiting: make(chan core.Event, eventsWaiting)}}
-	c.log = hclog.New(&hclog.LoggerOptions{Name: "raft", Level: hclog.Warn, Output: cfg.Log})
+	c.log = logs.HCLog(cfg.Logger, "cluster", nil)
 	c.machine = newMachine(c.applied)
 	c.machine.log = c.log
 	if c.store, err = openStore(cfg.Dir, c.log); err != nil {
@@ -74,9 +76,11 @@ func Open(cfg Config) (_ *Cluster, err error) {
 		c.store.close()
 		return nil, err
 	}
+	c.loadRoster()
 	c.manager = c.newManager()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.wg.Go(c.watchDisk)
+	c.wg.Go(c.keepRoster)
 	c.wg.Go(func() { c.events.run(c.ctx) })
 	c.wg.Go(c.updateServers)
 	c.wg.Go(c.watchOutage)
@@ -97,7 +101,7 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: read the log: %w", err)
 	}
-	log := quiet(c.cfg.Log)
+	log := quiet(c.cfg.Logger)
 	c.emptyLog = !known
 	stream, err := listen(c.cfg.Endpoint, c.joined)
 	if err != nil {
@@ -183,23 +187,6 @@ func (c *Cluster) caughtUp(s *core.State) bool {
 	return c.present.Load()
 }
 
-// Admits says that a certificate, by its fingerprint, is that of a node. This node may have missed that another one was given a new
-// certificate. It hears of that from the one that leads, which may be just that node. And the managers may have lost their disks:
-// then the nodes that this one remembers register again.
-func (c *Cluster) Admits(node, certificate string) bool {
-	s := c.machine.state.Load()
-	if identity.IsUser(node) {
-		return s.Admits(node, certificate)
-	}
-	if _, noted := s.Certificates[node]; !noted && c.cfg.Others[node] != "" {
-		return true
-	}
-	if leader, _ := c.Leader(); leader == "" && s.Certificates[node] != "" {
-		return true
-	}
-	return s.Admits(node, certificate)
-}
-
 // Watch pulses after changes of State, several in one pulse if the reader is slow; stop
 // ends the subscription. Each subscriber has a channel of its own.
 func (c *Cluster) Watch() (changed <-chan struct{}, stop func()) { return c.machine.watch() }
@@ -249,7 +236,8 @@ type Config struct {
 	Managers map[string]string   // name to address, without port, that a new cluster begins with; the same on every node
 	Others   map[string]string   // more nodes that may know of a cluster, by name; a node without a log asks them, too
 	Dir      string              // of the log and the snapshots; made if missing
-	Log      io.Writer           // for warnings and worse; os.Stderr if nil
+	Log      io.Writer           // where log messages go if Logger is nil; os.Stderr if nil
+	Logger   *slog.Logger        // receives all log messages, including Raft's
 
 	// Peer is how to ask the node at a management address; needed if there are others.
 	Peer func(addr string) Peer
@@ -285,6 +273,9 @@ func (c *Config) setDefaults() {
 	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, 30*time.Second)
 	if c.Log == nil {
 		c.Log = os.Stderr
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.NewTextHandler(c.Log, nil))
 	}
 }
 
@@ -341,9 +332,9 @@ func (c Config) raft(log hclog.Logger) *raft.Config {
 const quietFor = time.Minute
 
 // quiet is the log of Raft's own.
-func quiet(out io.Writer) hclog.Logger {
+func quiet(log *slog.Logger) hclog.Logger {
 	r := repeats{said: map[string]time.Time{}}
-	return hclog.New(&hclog.LoggerOptions{Name: "raft", Level: hclog.Warn, Output: out, Exclude: r.again})
+	return logs.HCLog(log, "raft", r.again)
 }
 
 // repeats knows what Raft has said lately.

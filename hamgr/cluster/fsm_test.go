@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -89,7 +90,7 @@ func TestNotUnderstood(t *testing.T) {
 // TestRaftIsQuiet: a node that is away for days does not fill the log, and hides no other.
 func TestRaftIsQuiet(t *testing.T) {
 	var out bytes.Buffer
-	log := quiet(&out)
+	log := quiet(slog.New(slog.NewTextHandler(&out, nil)))
 	for i := range 100 {
 		log.Error("failed to heartbeat to", "peer", "10.0.0.2", "backoff time", time.Duration(i))
 	}

@@ -56,6 +56,7 @@ func (c *Cluster) notLeader() error {
 // the leader. A zero cmd.Time becomes now. Errors: *NotLeaderError, those of core.Apply
 // (core.Refused: final), core.ErrOlderHost, ErrOutcomeUnknown, also when ctx ends first.
 func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
+	cmd = c.machine.state.Load().WithRevocation(cmd.Sanitised())
 	if err := c.Understood(cmd); err != nil {
 		return err
 	}

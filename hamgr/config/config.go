@@ -103,6 +103,9 @@ type Config struct {
 	// Managers do not wait when heartbeats show that the leader's host is down. Use the same value on every node.
 	ElectionTimeout time.Duration `yaml:"election_timeout"`
 
+	// LogLevel is the least severe level that the daemon logs: debug, info, warn or error.
+	LogLevel string `yaml:"log_level"`
+
 	Witness bool `yaml:"-"` // it has joined as a witness, and has no guests
 
 	Others map[string]string `yaml:"-"` // nodes that are no managers, as the cluster has told the node
@@ -145,6 +148,7 @@ func Default() Config {
 		// Nobody waits for it when the leader's host has died: see package cluster.
 		ElectionTimeout: 500 * time.Millisecond,
 		Port:            7400,
+		LogLevel:        "info",
 		EncryptInput:    true,
 		VerifyInterval:  30 * 24 * time.Hour,
 		VerifyMiB:       50,

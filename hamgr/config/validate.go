@@ -23,7 +23,7 @@ var keyOf = regexp.MustCompile(`^[a-z_.]+`)
 // Validate says all that is wrong, each with what to do, joined; nil if nothing is.
 func (c Config) Validate() error {
 	var errs []error
-	for _, check := range []func(Config) []error{checkNode, checkManagers, checkPaths, checkNumbers, checkSwitches, checkAlarms, checkHostEvents} {
+	for _, check := range []func(Config) []error{checkNode, checkManagers, checkPaths, checkNumbers, checkSwitches, checkAlarms, checkHostEvents, checkLogLevel} {
 		for _, err := range check(c) {
 			errs = append(errs, fmt.Errorf("%s%w", c.Place(keyOf.FindString(err.Error())), err))
 		}

@@ -159,6 +159,9 @@ type Command struct {
 	Renews      bool   `json:"renews,omitempty"` // of Admit: the host with Node.ID is a node already
 	Mode        Mode   `json:"mode,omitempty"`   // WantMode, SetMode
 
+	Revokes bool      `json:"revokes,omitempty"` // Admit, RemoveNode: add the node's old certificate to State.Revoked
+	Expires time.Time `json:"expires,omitzero"`  // AddUser: when the certificate expires
+
 	Scale *ScaleStep `json:"scale,omitempty"` // of the kinds that begin with Scale; Domain is the group
 
 	Alarms string `json:"alarms,omitempty"` // of AlarmsTold: for State.Alarms

@@ -46,6 +46,7 @@ var Since = map[string]int{
 	"Verification.time": 5, "Verification.backup": 5, "Verification.bytes": 5, "Verification.incomplete": 5,
 	"Verification.mismatched_blocks": 5, "Verification.repaired_blocks": 5,
 	"Command.renews": 4, "Node.problem": 4,
+	"Command.revokes": 5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
 

@@ -31,6 +31,7 @@ func admit(s *State, c Command) (Event, bool, error) {
 	if known && (!c.Renews || old.ID != c.Node.ID) {
 		return Event{}, false, fmt.Errorf("%w: %q is the host at %s; if that is gone, remove it first (hamgr node remove)", ErrNodeNameTaken, old.Name, old.Addr)
 	}
+	revoke(s, c)
 	s.Certificates = with(s.Certificates, c.Node.Name, c.Certificate)
 	return Event{Node: c.Node.Name}, !known, nil
 }
@@ -52,6 +53,7 @@ func removeNode(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; hamgr drain it first, and hamgr unprotect guests that are off or were lost there", ErrNodeBusy, name)
 	}
 	s.overruled(name)
+	revoke(s, c)
 	s.Certificates = with(s.Certificates, name, "")
 	s.Nodes = maps.Clone(s.Nodes)
 	delete(s.Nodes, name)
@@ -80,6 +82,7 @@ func changeUser(s *State, c Command) (Event, bool, error) {
 	if c.Certificate != "" {
 		s.Certificates = with(s.Certificates, name, c.Certificate)
 	}
+	noteExpiry(s, c)
 	return Event{Node: name}, true, nil
 }
 

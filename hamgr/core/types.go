@@ -231,6 +231,12 @@ type State struct {
 	// Certificates are the fingerprints of those that count, by node or user; empty: none does (Admits).
 	Certificates map[string]string `json:"certificates,omitempty"`
 
+	// Revoked lists the fingerprints of the last RevokedKept node certificates that were removed or replaced.
+	Revoked []string `json:"revoked,omitempty"`
+
+	// Expiries records when each user's certificate expires, by fingerprint.
+	Expiries map[string]time.Time `json:"expiries,omitempty"`
+
 	// Definitions are libvirt's XML, with secrets, of the guests that are to be restarted
 	// when they are lost. They stay out of what the API shows.
 	Definitions map[string]string `json:"definitions,omitempty"`
@@ -319,6 +325,7 @@ func (s State) Clone() State {
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)
+	s.Revoked, s.Expiries = slices.Clone(s.Revoked), maps.Clone(s.Expiries)
 	s.Definitions = maps.Clone(s.Definitions)
 	s.Ended = maps.Clone(s.Ended)
 	for name, e := range s.Ended {

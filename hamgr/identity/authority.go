@@ -19,9 +19,6 @@ import (
 	"time"
 )
 
-// valid is for how long certificates are: longer than a host is in use.
-const valid = 20 * 365 * 24 * time.Hour
-
 // Authority signs the certificates of a cluster's nodes.
 type Authority struct {
 	cert       *x509.Certificate
@@ -56,7 +53,7 @@ func template(name string) *x509.Certificate {
 	rand.Read(serial[:])
 	return &x509.Certificate{
 		SerialNumber: new(big.Int).SetBytes(serial[:]), Subject: pkix.Name{CommonName: name},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(valid), // a node's clock may be far behind
+		NotBefore: time.Unix(0, 0), NotAfter: never, // a node's clock may be far behind
 	}
 }
 
@@ -72,7 +69,7 @@ func LoadAuthority(dir string) (*Authority, error) {
 	pair, err := tls.X509KeyPair(files[1], files[0])
 	key, ok := pair.PrivateKey.(ed25519.PrivateKey)
 	if err == nil && !ok {
-		err = errors.New("it is no Ed25519 key")
+		err = errors.New("not an Ed25519 key")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("identity: %s is not the key of %s in %s: %w", authorityKey, authorityFile, dir, err)
@@ -81,7 +78,7 @@ func LoadAuthority(dir string) (*Authority, error) {
 }
 
 // ErrNoAuthority: only a host with the authority's key can invite others. The managers have it.
-var ErrNoAuthority = errors.New("this host does not have the key of the cluster's authority, as it is no manager")
+var ErrNoAuthority = errors.New("this host does not have the cluster's CA key, because it is not a manager")
 
 // Share gives the authority's key to the other end of a connection, which has to be a manager's.
 func Share(conn net.Conn, dir string) error {
@@ -120,10 +117,32 @@ func (a *Authority) Save(dir string) error {
 	return write(dir, []file{{authorityKey, toPEM("PRIVATE KEY", der)}})
 }
 
+// DeleteAuthority deletes the CA key and this host's tokens. It first stores the host key, which is derived from the
+// CA key. The caller must have confirmed that another host has the CA key.
+func (i *Identity) DeleteAuthority() error {
+	key, err := i.HostKey()
+	if err == nil {
+		err = i.SaveHostKey(key)
+	}
+	if err != nil {
+		return err
+	}
+	return remove(i.dir, tokensFile, authorityKey)
+}
+
+// checkExpiry refuses to use a CA whose certificate has expired, because no node would accept what it signs.
+func (a *Authority) checkExpiry() error {
+	if now := time.Now(); now.After(a.cert.NotAfter) {
+		return fmt.Errorf("%s; check this host's clock, or replace the CA",
+			ExpiryWarning("the cluster's CA certificate", a.cert.NotAfter, now))
+	}
+	return nil
+}
+
 // Enroll gives a node its identity, in a directory.
 func (a *Authority) Enroll(dir, node string, addr netip.Addr) error {
 	public, private := newKey()
-	s, err := a.sign(node, addr, public)
+	s, err := a.sign(node, addr, public, false)
 	if err != nil {
 		return err
 	}
@@ -133,7 +152,7 @@ func (a *Authority) Enroll(dir, node string, addr netip.Addr) error {
 // Identity is one that is in no directory.
 func (a *Authority) Identity(node string, addr netip.Addr) (*Identity, error) {
 	public, private := newKey()
-	s, err := a.sign(node, addr, public)
+	s, err := a.sign(node, addr, public, false)
 	if err != nil {
 		return nil, err
 	}
@@ -141,8 +160,14 @@ func (a *Authority) Identity(node string, addr netip.Addr) (*Identity, error) {
 }
 
 // sign makes the certificate of a node. Its name and its address are what others check.
-func (a *Authority) sign(node string, addr netip.Addr, key ed25519.PublicKey) (signed, error) {
+func (a *Authority) sign(node string, addr netip.Addr, key ed25519.PublicKey, witness bool) (signed, error) {
+	if err := a.checkExpiry(); err != nil {
+		return signed{}, err
+	}
 	about := template(node)
+	if witness {
+		about.Subject.OrganizationalUnit = []string{witnessUnit}
+	}
 	about.KeyUsage = x509.KeyUsageDigitalSignature
 	about.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	about.IPAddresses = append(about.IPAddresses, addr.AsSlice())
@@ -162,6 +187,9 @@ func IsUser(peer string) bool { return strings.Contains(peer, "/") }
 // User makes the certificate of a user, named role/name, with its key: a PEM file as curl and Prometheus take it, too. Whoever has it
 // is that user.
 func (a *Authority) User(name string, lasts time.Duration) (file []byte, fingerprint string, err error) {
+	if err := a.checkExpiry(); err != nil {
+		return nil, "", err
+	}
 	public, private := newKey()
 	about := template(name)
 	about.NotAfter = time.Now().Add(lasts)
@@ -186,10 +214,15 @@ func LoadUser(path string) (*Identity, error) {
 	}
 	pair, err := tls.X509KeyPair(text, text)
 	if err == nil && len(pair.Certificate) != 2 {
-		err = errors.New("it should have two certificates")
+		err = errors.New("expected two certificates")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a file that hamgr user create has made: %w", path, err)
+		return nil, fmt.Errorf("%s is not a client certificate from hamgr user create: %w", path, err)
 	}
-	return newIdentity(pair, nil)
+	i, err := newIdentity(pair, nil)
+	if now := time.Now(); err == nil && now.After(i.Expires) {
+		return nil, fmt.Errorf("%s; run hamgr user create on a manager to get a new one",
+			ExpiryWarning("the client certificate "+path, i.Expires, now))
+	}
+	return i, err
 }

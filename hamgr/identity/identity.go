@@ -4,6 +4,10 @@
 //	identity.go   what a node is known by, for TLS and for heartbeats
 //	authority.go  the cluster's own authority
 //	token.go      how a host becomes a node
+//	invitations.go listing and revoking tokens
+//	standing.go   how far a certificate is trusted
+//	seal.go       encryption that hides guest definitions from witnesses
+//	expiry.go     when certificates expire
 //
 // Everything is in one directory that only root reads. The package has no goroutines.
 package identity
@@ -20,6 +24,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -32,6 +37,7 @@ const (
 	nodeKey       = "node.key"
 	heartbeatKey  = "heartbeat.key" // all nodes have the same
 	tokensFile    = "tokens.json"   // beside authorityKey
+	hostKeyFile   = "host.key"      // only on hosts; see seal.go
 )
 
 // ErrNone: the host is no node of a cluster yet.
@@ -45,6 +51,10 @@ type Identity struct {
 	// Certificate is the fingerprint of the node's.
 	Certificate string
 
+	// Expires is when the certificate or the CA's certificate expires, whichever comes first.
+	Expires time.Time
+
+	dir      string // empty if the identity is not stored in a directory
 	cert     tls.Certificate
 	roots    *x509.CertPool
 	sessions tls.ClientSessionCache
@@ -63,7 +73,11 @@ func Load(dir string) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("identity: %s, %s and %s in %s: %w", nodeFile, authorityFile, nodeKey, dir, err)
 	}
-	return newIdentity(pair, files[3])
+	i, err := newIdentity(pair, files[3])
+	if err == nil {
+		i.dir = dir
+	}
+	return i, err
 }
 
 // newIdentity is that of a certificate with its key, and with the authority's: whoever joins looks for that in its token.
@@ -79,7 +93,8 @@ func newIdentity(pair tls.Certificate, heartbeats []byte) (*Identity, error) {
 	roots.AddCert(root)
 	return &Identity{
 		Name: pair.Leaf.Subject.CommonName, Heartbeats: heartbeats, Certificate: hashOf(pair.Leaf.Raw),
-		cert: pair, roots: roots, sessions: tls.NewLRUClientSessionCache(0),
+		Expires: slices.MinFunc([]time.Time{pair.Leaf.NotAfter, root.NotAfter}, time.Time.Compare),
+		cert:    pair, roots: roots, sessions: tls.NewLRUClientSessionCache(0),
 	}, nil
 }
 
@@ -197,4 +212,14 @@ func write(dir string, files []file) error {
 		}
 	}
 	return nil
+}
+
+// remove deletes those of the named files that exist.
+func remove(dir string, names ...string) error {
+	for _, name := range names {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("identity: %w", err)
+		}
+	}
+	return durable.SyncDir(dir)
 }

@@ -126,7 +126,7 @@ func TestJoin(t *testing.T) {
 	refused("a name that the cluster does not give", taken, "h4 is there already")
 	old, err := Invite(first, host, "h3", -time.Second)
 	must(t, err)
-	refused("an old token", old, "too old")
+	refused("an old token", old, "has expired")
 	wrong, err := Invite(founded(t, "x1"), host, "h3", time.Hour)
 	must(t, err)
 	refused("a token of another cluster", wrong, strangers)

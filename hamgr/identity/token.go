@@ -34,9 +34,12 @@ const AnyName = "+"
 
 // Token invites one host.
 type Token struct {
-	Host   string // host:port of a node that has the authority's key
-	Node   string // the name of the new node; the host replaces AnyName with its own before it joins
-	ID     string // of the host, if it is a node already and gets another certificate; not a part of String
+	Host string // host:port of a node that has the authority's key
+	Node string // the name of the new node; the host replaces AnyName with its own before it joins
+	ID   string // of the host, if it is a node already and gets another certificate; not a part of String
+	// Witness asks for the certificate of a witness. It is not a part of String.
+	Witness bool
+
 	hash   string // of the authority's certificate
 	secret string
 }
@@ -48,7 +51,7 @@ func (t Token) String() string { return strings.Join([]string{t.Host, t.Node, t.
 func ParseToken(text string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(text), "/")
 	if len(parts) != 4 || parts[3] == "" {
-		return Token{}, errors.New("this is no token; hamgr token create prints one, with three slashes in it")
+		return Token{}, errors.New("not a valid join token; copy the whole token that hamgr token create prints")
 	}
 	return Token{Host: parts[0], Node: parts[1], hash: parts[2], secret: parts[3]}, nil
 }
@@ -62,8 +65,17 @@ func hashOf(cert []byte) string {
 type invitation struct {
 	Node    string    `json:"node"`
 	Expires time.Time `json:"expires"`
-	Hosts   int       `json:"hosts,omitempty"`  // for AnyName: how many may join
-	Joined  []string  `json:"joined,omitempty"` // and who has
+	Hosts   int       `json:"hosts,omitempty"`   // for AnyName: how many may join
+	Joined  []string  `json:"joined,omitempty"`  // and who has
+	Witness bool      `json:"witness,omitempty"` // only a witness can join
+}
+
+func readInvitations(dir string) (map[string]invitation, error) {
+	all := map[string]invitation{}
+	if err := durable.ReadJSON(filepath.Join(dir, tokensFile), &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("identity: %s: %w", tokensFile, err)
+	}
+	return all, nil
 }
 
 // changeInvitations keeps others from tokensFile meanwhile: the command line, and the hamgr that runs.
@@ -71,14 +83,14 @@ func changeInvitations(dir string, change func(map[string]invitation) error) err
 	f, err := os.OpenFile(filepath.Join(dir, tokensFile+".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err == nil {
 		defer f.Close()
-		err = lock(f) // each holds it for a few writes
+		err = lock(f) // held for a few writes, or while the cluster admits one node
 	}
 	if err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
-	all := map[string]invitation{}
-	if err := durable.ReadJSON(filepath.Join(dir, tokensFile), &all); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("identity: %s: %w", tokensFile, err)
+	all, err := readInvitations(dir)
+	if err != nil {
+		return err
 	}
 	if err := change(all); err != nil {
 		return err
@@ -94,6 +106,11 @@ func changeInvitations(dir string, change func(map[string]invitation) error) err
 // key. Errors: ErrNoAuthority.
 func Invite(dir, host, node string, lasts time.Duration) (Token, error) {
 	return invite(dir, host, invitation{Node: node}, lasts)
+}
+
+// InviteWitness is like Invite, but the token can only be used to join as a witness.
+func InviteWitness(dir, host, node string, lasts time.Duration) (Token, error) {
+	return invite(dir, host, invitation{Node: node, Witness: true}, lasts)
 }
 
 // InviteSeveral is Invite for a number of hosts, each of which says its name.
@@ -116,33 +133,43 @@ func invite(dir, host string, i invitation, lasts time.Duration) (Token, error) 
 	})
 }
 
-// redeem says whom a secret invites. It does so once for each host.
-func (g Gate) redeem(q *request) (node string, err error) {
+// redeem calls admit for the node that a token invites. The token is only used up if admit succeeds, so a host can
+// try again after a failure, for example when there was no leader.
+func (g Gate) redeem(q *request, admit func(node string) error) (node string, err error) {
 	err = changeInvitations(g.Dir, func(all map[string]invitation) error {
 		key := hashOf([]byte(q.Secret))
 		i, ok := all[key]
 		if !ok || time.Now().After(i.Expires) {
-			return errors.New("the token is not known, was used before, or is too old; make a new one with hamgr token create")
+			return errors.New("the token is not known, was used before, was revoked or has expired")
 		}
-		if delete(all, key); i.Node != AnyName {
-			node = i.Node
-			return nil
+		q.Witness = q.Witness || i.Witness
+		name := i.Node
+		if name == AnyName {
+			if err := g.checkChosenName(i, q.Name); err != nil {
+				return err
+			}
+			name, q.ID = q.Name, ""
 		}
-		if g.Vacant == nil || q.Name == "" || q.Name == AnyName {
-			return errors.New("the token is for several hosts, which needs a newer hamgr on both")
-		}
-		if slices.Contains(i.Joined, q.Name) {
-			return fmt.Errorf("a host has joined as %s with this token; give --node with another name", q.Name)
-		}
-		if err := g.Vacant(q.Name); err != nil {
-			return err
-		}
-		if node, q.ID, i.Joined = q.Name, "", append(i.Joined, q.Name); len(i.Joined) < i.Hosts {
+		node = name
+		if i.Joined = append(i.Joined, name); len(i.Joined) < i.Hosts {
 			all[key] = i
+		} else {
+			delete(all, key)
 		}
-		return nil
+		return admit(name)
 	})
 	return node, err
+}
+
+// checkChosenName checks the name that a host has chosen, with a token for several hosts.
+func (g Gate) checkChosenName(i invitation, name string) error {
+	if g.Vacant == nil || name == "" || name == AnyName {
+		return errors.New("the token is for several hosts, which needs a newer hamgr on both")
+	}
+	if slices.Contains(i.Joined, name) {
+		return fmt.Errorf("a host has joined as %s with this token; choose another name with --node", name)
+	}
+	return g.Vacant(name)
 }
 
 // request and answer are the only messages of a host that joins, in JSON.
@@ -152,6 +179,8 @@ type request struct {
 	Key    []byte     `json:"key"`  // its public one
 	ID     string     `json:"id,omitempty"`
 	Name   string     `json:"name,omitempty"` // counts with a token for several hosts
+
+	Witness bool `json:"witness,omitempty"` // it asks for the certificate of a witness
 }
 
 type answer struct {
@@ -178,6 +207,10 @@ type Gate struct {
 	Known  any
 	Admit  func(node, id, certificate string) error
 	Vacant func(name string) error // says why a host cannot choose this name; nil: none can
+
+	// Check can refuse a node, for example because another node has its address. witness reports that the node is
+	// known to be a witness, whatever it asks for. Check may be nil.
+	Check func(node, id string, addr netip.Addr) (witness bool, err error)
 }
 
 // Welcome is the function of that name.
@@ -204,16 +237,21 @@ func (a *answer) fill(g Gate, q request) (node string, err error) {
 	if len(q.Key) != 32 || !q.Addr.IsValid() {
 		return "", errors.New("the request has no key, or no address")
 	}
-	if node, err = g.redeem(&q); err != nil {
+	if a.Known, err = json.Marshal(g.Known); err != nil {
 		return "", err
 	}
-	if a.signed, err = authority.sign(node, q.Addr, q.Key); err != nil {
-		return node, err
-	}
-	if a.Known, err = json.Marshal(g.Known); err != nil {
-		return node, err
-	}
-	return node, g.Admit(node, q.ID, hashOf(a.Node))
+	return g.redeem(&q, func(node string) (err error) {
+		var witness bool
+		if g.Check != nil {
+			if witness, err = g.Check(node, q.ID, q.Addr); err != nil {
+				return err
+			}
+		}
+		if a.signed, err = authority.sign(node, q.Addr, q.Key, witness || q.Witness); err != nil {
+			return err
+		}
+		return g.Admit(node, q.ID, hashOf(a.Node))
+	})
 }
 
 // Join has this host become a node, and writes its identity into a directory. addr is the node's address; without one
@@ -237,7 +275,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 	conn := tls.Client(raw, t.config())
 	public, private := newKey()
-	if err := json.NewEncoder(conn).Encode(request{Secret: t.secret, Addr: addr, Key: public, ID: t.ID, Name: t.Node}); err != nil {
+	if err := json.NewEncoder(conn).Encode(request{Secret: t.secret, Addr: addr, Key: public, ID: t.ID, Name: t.Node, Witness: t.Witness}); err != nil {
 		return fmt.Errorf("%s: %w", t.Host, err)
 	}
 	var a answer
@@ -248,7 +286,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 		return fmt.Errorf("%s %w: %s", t.Host, ErrRefused, a.Error)
 	}
 	if hashOf(a.Authority) != t.hash {
-		return fmt.Errorf("%s has sent the certificate of another authority", t.Host)
+		return fmt.Errorf("%s sent the certificate of a different CA", t.Host)
 	}
 	if err := keep(addr, a.Known); err != nil {
 		return fmt.Errorf("what %s says of the cluster: %w", t.Host, err)
@@ -257,7 +295,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 }
 
 // ErrRefused is Join's when the cluster does not take the token.
-var ErrRefused = errors.New("refuses")
+var ErrRefused = errors.New("refused the request")
 
 // Joining is the protocol of a host that has no identity yet.
 const Joining = "hamgr-join"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/cluster"
@@ -13,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -22,18 +24,10 @@ const (
 	// admitTimeout bounds the wait for the managers to take a node in.
 	admitTimeout = 5 * time.Second
 	admitAgain   = 50 * time.Millisecond
-	// inheritEvery is the time between two tries to get the authority's key.
-	inheritEvery = 5 * time.Second
 )
 
-// welcome lets hosts with a token become nodes, once this one has the key of the cluster's authority.
+// welcome lets hosts with a token become nodes, and gives the CA key to new managers. Both need the CA key.
 func (n *Node) welcome(ctx context.Context) error {
-	if err := n.inherit(ctx); err != nil {
-		if ctx.Err() == nil {
-			n.Log.Warn("this host cannot invite others", "err", err)
-		}
-		return nil
-	}
 	ln, err := n.Endpoint.Listen(transport.Join)
 	if err != nil {
 		return err
@@ -46,7 +40,7 @@ func (n *Node) welcome(ctx context.Context) error {
 			return nil // it was closed
 		}
 		if transport.PeerOf(conn) != "" {
-			go n.answerManager(conn)
+			go n.shareCAKey(conn)
 			continue
 		}
 		select {
@@ -62,27 +56,29 @@ func (n *Node) welcome(ctx context.Context) error {
 	}
 }
 
-// answerManager gives a manager the authority's key.
-func (n *Node) answerManager(conn net.Conn) {
-	peer, s := transport.PeerOf(conn), n.cluster.State()
-	if s.Managers[peer] == "" || s.Nodes[peer].Witness {
-		conn.Close()
-		n.Log.Warn("a node that is no manager, or a witness, has asked for the authority's key", "node", peer)
-	} else if err := identity.Share(conn, n.Config.Identity); err != nil {
-		n.Log.Warn("a manager could not get the authority's key", "node", peer, "err", err)
+// answerJoin gives a host its identity.
+func (n *Node) answerJoin(ctx context.Context, conn net.Conn) {
+	node, err := identity.Gate{
+		Dir: n.Config.Identity, Known: n.known(), Vacant: n.vacant, Check: n.checkJoiner,
+		Admit: func(node, id, certificate string) error { return n.admit(ctx, node, id, certificate) },
+	}.Welcome(conn)
+	if err == nil {
+		n.Log.Info("a node has joined", "as", node, "from", conn.RemoteAddr())
+	} else if from, _, _ := net.SplitHostPort(conn.RemoteAddr().String()); n.joinFailures.Allow(from) {
+		n.Log.Warn("a node could not join", "as", node, "from", from, "err", safetext.Line(err.Error(), safetext.MaxCause))
 	}
 }
 
-// answerJoin gives a host its identity.
-func (n *Node) answerJoin(ctx context.Context, conn net.Conn) {
-	node, err := identity.Gate{Dir: n.Config.Identity, Known: n.known(), Vacant: n.vacant, Admit: func(node, id, certificate string) error {
-		return n.admit(ctx, node, id, certificate)
-	}}.Welcome(conn)
-	if err != nil {
-		n.Log.Warn("a host could not join", "as", node, "from", conn.RemoteAddr(), "err", err)
-		return
+// checkJoiner refuses a certificate for the address of another node, with which its owner could pose as that node. A
+// witness that renews its certificate stays a witness.
+func (n *Node) checkJoiner(node, id string, addr netip.Addr) (witness bool, err error) {
+	s := n.State()
+	for name, other := range s.Nodes {
+		if name != node && other.Addr == addr.Unmap().String() {
+			return false, fmt.Errorf("%s is the address of node %s; if that node is gone, run hamgr node remove %s", addr, name, name)
+		}
 	}
-	n.Log.Info("a host has joined", "as", node, "from", conn.RemoteAddr())
+	return id != "" && s.Nodes[node].Witness, nil
 }
 
 // vacant refuses a name that a node has, also one that has joined and not started yet.
@@ -91,48 +87,9 @@ func (n *Node) vacant(name string) error {
 	_, registered := s.Nodes[name]
 	listed := name == n.Config.Node || known.Managers[name] != "" || known.Others[name] != ""
 	if registered || listed || s.Certificates[name] != "" {
-		return fmt.Errorf("the cluster has a node %s; give --node with another name", name)
+		return fmt.Errorf("the cluster has a node %s; choose another name with --node", name)
 	}
 	return config.CheckName(name)
-}
-
-// inherit returns once this node has the authority's key. A manager gets it from another one, so that the cluster can take in
-// hosts whichever manager is lost.
-func (n *Node) inherit(ctx context.Context) error {
-	changed, stop := n.cluster.Watch()
-	defer stop()
-	for {
-		_, err := identity.LoadAuthority(n.Config.Identity)
-		if !errors.Is(err, identity.ErrNoAuthority) {
-			return err
-		}
-		var again <-chan time.Time
-		if managers := n.cluster.State().Managers; managers[n.Config.Node] != "" {
-			if n.askAuthority(ctx, managers) {
-				continue
-			}
-			again = time.After(inheritEvery)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-changed:
-		case <-again:
-		}
-	}
-}
-
-func (n *Node) askAuthority(ctx context.Context, managers map[string]string) bool {
-	for name, addr := range managers {
-		if name == n.Config.Node {
-			continue
-		}
-		conn, err := n.Endpoint.Dial(ctx, transport.Join, addr)
-		if err == nil && identity.Inherit(conn, n.Config.Identity) == nil {
-			return true
-		}
-	}
-	return false
 }
 
 // admit has the cluster count a new node's certificate, and no other of its name. A host that is a node already says its id.
@@ -176,6 +133,6 @@ func (n *Node) known() config.Known {
 // remember keeps who the nodes are, so that this node finds them whoever has been replaced meanwhile.
 func (n *Node) remember(k config.Known) {
 	if err := config.Remember(n.Config.Identity, k); err != nil {
-		n.Log.Warn("this node may not find the cluster when it is started again", "err", err)
+		n.Log.Warn("cannot save the list of nodes; this node may not find the cluster after a restart", "err", err)
 	}
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/scale"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -49,7 +50,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		return fmt.Errorf("%w; run hamgr cluster init on the first host of a cluster, and hamgr join on the others", err)
 	}
 	if who.Name != cfg.Node {
-		return fmt.Errorf("this node is %s, and its identity in %s is that of %s; have it join under its name", cfg.Node, cfg.Identity, who.Name)
+		return fmt.Errorf("this node is named %s, but the certificate in %s belongs to %s; correct the name, or join again", cfg.Node, cfg.Identity, who.Name)
 	}
 	otherAddress := atCertificate(&cfg, who)
 	if otherAddress != "" {
@@ -64,26 +65,30 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		log.Warn(onePath)
 		cfg.Second = ""
 	}
-	endpoint := &transport.Endpoint{Addr: cfg.Addr, Port: cfg.Port, Identity: who}
+	endpoint := &transport.Endpoint{Addr: cfg.Addr, Port: cfg.Port, Identity: who, Log: log}
 	n := &Node{Config: cfg, Endpoint: endpoint, Log: log, started: uint64(time.Now().UnixNano())}
 	n.candidates = cluster.NewCandidates(hosts.At(n.Host))
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
-		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Log: logOutput(), Peer: func(addr string) cluster.Peer { return api.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
+		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return api.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {
 		return err
 	}
 	defer n.cluster.Close()
+	n.witness = of.Witness
+	if !n.witness && (who.Credential().Witness || n.cluster.Standing(who.Credential()) == identity.Witness) {
+		return api.WitnessAsHost(cfg.Node)
+	}
 	if cfg.Mistake != "" {
-		log.Error("the settings of this host have a mistake", "err", cfg.Mistake)
+		log.Error("the configuration file has an error", "err", cfg.Mistake)
 		n.report("settings", cfg.Mistake)
 	}
 	n.report("addr", otherAddress)
 	n.report("address", own.resume())
 	n.report("second_addr", onePath)
-	endpoint.SetAdmits(n.cluster.Admits)
+	endpoint.SetStanding(n.cluster.Standing)
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.State, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
 	defer n.watch()()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -104,15 +109,19 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		own.follow(ctx, n.addresses, func(problem string) { n.report("address", problem) })
 		return nil
 	})
-	if !of.Witness {
+	if !n.witness {
 		part("join", n.welcome)
 	}
+	part("keys", n.manageKeys)
+	part("certificates", n.watchExpiry)
 	a, err := role.Start(n, part)
 	if err != nil {
 		return err
 	}
+	a = api.Unsealing(a, who)
 	n.agent.Store(&a)
 	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Agent: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
+		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log,
 		AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}}
 	part("api", func(ctx context.Context) error { return n.serveAPI(ctx, srv.Handler()) })
 	<-ctx.Done()
@@ -126,6 +135,15 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 // cluster.ReadState.
 func StoppedState(dataDir string) (core.State, error) { return cluster.ReadState(RaftDir(dataDir)) }
 
+// Unsealed decrypts the guest definitions in a state with the identity in dir, as far as that is possible.
+func Unsealed(s core.State, dir string) core.State {
+	who, err := identity.Load(dir)
+	if err != nil {
+		return s // a host of the same cluster can still restore it
+	}
+	return api.UnsealState(s, who)
+}
+
 // RaftDir has the cluster's log, in a node's data directory.
 func RaftDir(dataDir string) string { return filepath.Join(dataDir, "raft") }
 
@@ -137,6 +155,7 @@ type Node struct {
 	Network  *netcheck.Network
 
 	started  uint64 // tells this process from earlier ones
+	witness  bool
 	cluster  *cluster.Cluster
 	detector *detector.Detector
 	alarms   *alarm.Alarms
@@ -144,6 +163,9 @@ type Node struct {
 	agent      atomic.Pointer[api.Agent] // of this node, when it has started
 	check      atomic.Value              // func(), which returns if the node does not hang
 	candidates *cluster.Candidates
+
+	deletingKey  atomic.Bool // see deleteCAKey
+	joinFailures logs.Throttle
 
 	reporting sync.Mutex // guards problems
 	problems  map[string]string
@@ -170,7 +192,7 @@ func (n *Node) Join(ctx context.Context) error {
 		return nil
 	}
 	if err := n.Config.Works(); err != nil {
-		n.Log.Warn("a mistake in the configuration would stop hamgr at its next start, as this one could not be kept", "err", err)
+		n.Log.Warn("cannot save a copy of the working configuration; an error in the file would stop hamgr at its next start", "err", err)
 	}
 	return nil
 }
@@ -189,7 +211,7 @@ func (n *Node) report(subject, problem string) {
 			all = append(all, text)
 		}
 	}
-	n.cluster.Report(strings.Join(all, "; "))
+	n.cluster.Report(core.CleanText(strings.Join(all, "; ")))
 }
 
 // watchPeers starts what the cluster needs to live, before libvirt is asked for anything.
@@ -323,7 +345,7 @@ func (n *Node) Propose(ctx context.Context, c core.Command) error {
 	if err := n.cluster.Understood(c); err != nil {
 		return err
 	}
-	return n.forward(ctx, c)
+	return n.forward(ctx, c.Sanitised()) // an older leader would not, and no leader accepts more than 1 MiB
 }
 
 func (n *Node) serveAPI(ctx context.Context, h http.Handler) error {
@@ -336,12 +358,12 @@ func (n *Node) serveAPI(ctx context.Context, h http.Handler) error {
 		unix.Close()
 		return err
 	}
-	srv := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second, ConnContext: api.ConnContext}
+	srv := api.NewHTTPServer(h, n.Log)
 	ended := make(chan error, 2)
 	go func() { ended <- srv.Serve(unix) }()
 	go func() { ended <- srv.Serve(tcp) }()
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil { // systemctl start returns then, and hamgr status works
-		n.Log.Warn("systemd was not told that hamgr has started", "err", err)
+		n.Log.Warn("cannot notify systemd that hamgr has started", "err", err)
 	}
 	select {
 	case <-ctx.Done():

@@ -18,7 +18,7 @@ import (
 
 // Log is the log of a node's process.
 func Log(cfg config.Config) *slog.Logger {
-	return slog.New(slog.NewTextHandler(logOutput(), nil)).With("node", cfg.Node)
+	return slog.New(slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: cfg.Level()})).With("node", cfg.Node)
 }
 
 // logOutput is where this process writes its log: the standard error.
@@ -32,14 +32,14 @@ func logOutput() io.Writer {
 // priorities writes lines with their priority before them, for journalctl -p: see sd-daemon(3).
 type priorities struct{ to io.Writer }
 
-// lineLevel finds the level after the time, as slog writes it, and as Raft's logger does.
-var lineLevel = regexp.MustCompile(`^\S+ (?:level=|\[)(ERROR|WARN)`)
+// lineLevel finds the level after the time, as slog writes it.
+var lineLevel = regexp.MustCompile(`^\S+ level=(ERROR|WARN|DEBUG)`)
 
-// Write takes one line, as both loggers give it.
+// Write takes one line.
 func (p priorities) Write(line []byte) (int, error) {
 	priority := "<6>"
 	if m := lineLevel.FindSubmatch(line); m != nil {
-		priority = map[string]string{"ERROR": "<3>", "WARN": "<4>"}[string(m[1])]
+		priority = map[string]string{"ERROR": "<3>", "WARN": "<4>", "DEBUG": "<7>"}[string(m[1])]
 	}
 	n, err := p.to.Write(append([]byte(priority), line...))
 	return max(0, n-len(priority)), err
@@ -86,7 +86,7 @@ func watchdog(ctx context.Context, log *slog.Logger, check func()) {
 	for {
 		check()
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyWatchdog); err != nil {
-			log.Warn("systemd was not told that hamgr goes on, and may end it", "err", err)
+			log.Warn("cannot notify systemd's watchdog, which may restart hamgr", "err", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -13,9 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -27,9 +26,9 @@ func TestPriorities(t *testing.T) {
 	log.Error("broken")
 	logEvent(log, core.Event{Kind: core.Synced, Domain: "web1"})
 	logEvent(log, core.Event{Kind: core.GoSolo, Domain: "web1", Node: "h2", Cause: "no heartbeat"})
-	hclog.New(&hclog.LoggerOptions{Name: "raft", Output: priorities{&out}}).Warn("slow disk")
+	logs.HCLog(log, "raft", nil).Warn("slow disk")
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-	for i, want := range []string{"<6>time=", "<3>time=", "<6>time=", "<4>time=", "<4>2"} {
+	for i, want := range []string{"<6>time=", "<3>time=", "<6>time=", "<4>time=", "<4>time="} {
 		if i >= len(lines) || !strings.HasPrefix(lines[i], want) {
 			t.Fatalf("line %d does not begin with %s:\n%s", i, want, out.String())
 		}

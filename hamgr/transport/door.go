@@ -12,12 +12,15 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 const (
 	// strangersMost is how many connections of one address may be open before it is known whose they are, so that nobody can
 	// use up what this node has for others.
 	strangersMost = 32
+	// maxStrangerAddresses limits the addresses with such connections. One IPv6 machine can use any number of them.
+	maxStrangerAddresses = 256
 	// strangerTimeout is how long a connection has to say whose it is.
 	strangerTimeout = 5 * time.Second
 	// acceptAgain is the pause after an error, such as too many open files.
@@ -101,12 +104,26 @@ func (e *Endpoint) accept(ln net.Listener, config *tls.Config) {
 func (d *door) enter(from string, raw net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.strangers[from] == nil && len(d.strangers) >= maxStrangerAddresses {
+		d.evictAddress()
+	}
 	all := append(d.strangers[from], raw)
 	if len(all) > strangersMost {
 		all[0].Close()
 		all = slices.Delete(all, 0, 1)
 	}
 	d.strangers[from] = all
+}
+
+// evictAddress closes the unauthenticated connections of an arbitrary address. The caller holds d.mu.
+func (d *door) evictAddress() {
+	for from, conns := range d.strangers {
+		for _, conn := range conns {
+			conn.Close()
+		}
+		delete(d.strangers, from)
+		return
+	}
 }
 
 func (d *door) leave(from string, raw net.Conn) {
@@ -124,16 +141,20 @@ func (e *Endpoint) recognise(raw net.Conn, config *tls.Config) (conn Conn, to *s
 	defer cancel()
 	below := &wide{Conn: raw}
 	c := tls.Server(below, config)
-	if c.HandshakeContext(ctx) != nil {
+	if err := c.HandshakeContext(ctx); err != nil {
+		if invalid, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+			e.logRefusal(raw, invalid.UnverifiedCertificates[0].Subject.CommonName, invalid.Err.Error())
+		}
 		return conn, nil
 	}
 	state := c.ConnectionState()
 	conn = Conn{Conn: c, Peer: identity.Peer(state)}
-	s := Service(state.NegotiatedProtocol)
-	if s == "" || s == http1 {
-		s = API
+	s := serviceOf(state)
+	if conn.Peer == "" && s != Join {
+		return conn, nil
 	}
-	if conn.Peer == "" && s != Join || conn.Peer != "" && !e.admitted(state) || identity.IsUser(conn.Peer) && s != API {
+	if conn.Peer != "" && !e.admitted(state) || identity.IsUser(conn.Peer) && s != API {
+		e.logRefusal(raw, conn.Peer, "the certificate is revoked, unknown, or not allowed to use "+string(s))
 		return conn, nil
 	}
 	if s == Checkpoint || s == Move {
@@ -144,10 +165,20 @@ func (e *Endpoint) recognise(raw net.Conn, config *tls.Config) (conn Conn, to *s
 	if to = e.door.services[s]; to != nil && conn.Peer != "" {
 		conn.open = &e.open
 		if e.open.Store(c, nil); !e.admitted(state) { // since it was looked at
+			e.open.Delete(c)
 			return conn, nil
 		}
 	}
 	return conn, to
+}
+
+// logRefusal logs a refused certificate, at most once a minute for each address.
+func (e *Endpoint) logRefusal(conn net.Conn, name, reason string) {
+	from, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
+	if e.Log != nil && e.refusals.Allow(from) {
+		e.Log.Warn("refused a certificate", "from", from, "name", safetext.Line(name, safetext.MaxForeign),
+			"reason", safetext.Line(reason, safetext.MaxForeign))
+	}
 }
 
 func (l *service) Accept() (net.Conn, error) {

@@ -11,6 +11,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"strconv"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/internal/logs"
 )
 
 // Service is what a connection is for.
@@ -47,10 +49,12 @@ type Endpoint struct {
 	Addr     string // this node's management address; calls to other nodes come from it, too
 	Port     int    // the same on every node
 	Identity *identity.Identity
+	Log      *slog.Logger // receives a warning for each refused certificate; may be nil
 
-	door   door
-	open   sync.Map // connections of nodes that were accepted: their *tls.Conn
-	admits atomic.Pointer[func(node, certificate string) bool]
+	door     door
+	open     sync.Map // connections of nodes that were accepted: their *tls.Conn
+	standing atomic.Pointer[func(identity.Credential) identity.Standing]
+	refusals logs.Throttle
 }
 
 // Usable returns an error if this host does not have an address.
@@ -64,7 +68,18 @@ func Usable(addr netip.Addr) error {
 
 // SetAdmits has the endpoint refuse certificates that the cluster does not count any more, by the node's name and the
 // certificate's fingerprint. Before that, all of the authority's do.
-func (e *Endpoint) SetAdmits(f func(node, certificate string) bool) { e.admits.Store(&f) }
+func (e *Endpoint) SetAdmits(f func(node, certificate string) bool) {
+	e.SetStanding(func(c identity.Credential) identity.Standing {
+		if f(c.Name, c.Fingerprint) {
+			return identity.Member
+		}
+		return identity.Refused
+	})
+}
+
+// SetStanding is like SetAdmits, but f can also limit a peer. Only a member may exchange guests' memory and disks, or
+// the CA key. Any other peer that is not refused may use Raft and the API, which has its own rules.
+func (e *Endpoint) SetStanding(f func(identity.Credential) identity.Standing) { e.standing.Store(&f) }
 
 // CloseRemoved ends the connections of nodes that the cluster does not count any more.
 func (e *Endpoint) CloseRemoved() {
@@ -77,8 +92,23 @@ func (e *Endpoint) CloseRemoved() {
 }
 
 func (e *Endpoint) admitted(s tls.ConnectionState) bool {
-	f := e.admits.Load()
-	return f == nil || (*f)(identity.Peer(s), identity.Fingerprint(s))
+	f := e.standing.Load()
+	if f == nil {
+		return true
+	}
+	standing := (*f)(identity.CredentialOf(s))
+	if service := serviceOf(s); service == API || service == Raft {
+		return standing != identity.Refused
+	}
+	return standing == identity.Member
+}
+
+// serviceOf returns the service that the two ends of a connection have agreed on.
+func serviceOf(s tls.ConnectionState) Service {
+	if s.NegotiatedProtocol == "" || s.NegotiatedProtocol == http1 {
+		return API
+	}
+	return Service(s.NegotiatedProtocol)
 }
 
 // Conn is a connection to another node, for API from a user, or for Join from a host that is no node yet.
@@ -93,6 +123,15 @@ type Conn struct {
 func PeerOf(conn net.Conn) string {
 	c, _ := conn.(Conn)
 	return c.Peer
+}
+
+// CredentialOf returns the certificate of the node or user at the other end of a connection that this package has
+// made. ok is false for any other connection.
+func CredentialOf(conn net.Conn) (who identity.Credential, ok bool) {
+	if PeerOf(conn) == "" {
+		return who, false
+	}
+	return identity.CredentialOf(conn.(Conn).ConnectionState()), true
 }
 
 // Write is net.Conn's.
@@ -116,7 +155,7 @@ func (c Conn) Close() error {
 // Dial connects to a service of the peer. It gives up when ctx ends, and after two seconds.
 func (e *Endpoint) Dial(ctx context.Context, s Service, peer string) (net.Conn, error) {
 	if peer == "" {
-		return nil, fmt.Errorf("no address is known to reach %s at", s)
+		return nil, fmt.Errorf("cannot connect to %s: no address is known", s)
 	}
 	from, err := netip.ParseAddr(e.Addr)
 	if err != nil {
@@ -132,7 +171,7 @@ func (e *Endpoint) Dial(ctx context.Context, s Service, peer string) (net.Conn, 
 	}
 	if !e.admitted(conn.ConnectionState()) {
 		conn.Close()
-		return nil, fmt.Errorf("%s at %s was removed from the cluster", conn.Peer, peer)
+		return nil, fmt.Errorf("%s at %s was removed from the cluster, or its certificate is not accepted for this service", conn.Peer, peer)
 	}
 	return conn, nil
 }

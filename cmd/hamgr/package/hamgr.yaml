@@ -93,5 +93,8 @@
 # Where this host's guests are.
 #libvirt_uri: qemu:///system
 
+# The least severe level that the daemon logs: debug, info, warn or error.
+#log_level: info
+
 # A file for the moments of each checkpoint, to look into problems. Empty: none.
 #trace: ""

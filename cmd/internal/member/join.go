@@ -22,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
 )
 
 // Local are the flags of commands that work on this machine's files.
@@ -174,9 +175,13 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 	return known, nil
 }
 
+// LogLevelUsage describes the --log-level flag.
+const LogLevelUsage = "least severe level to log: debug, info, warn or error (default info)"
+
 // Witness is the command that a witness runs.
 func Witness(a *command.App) *cobra.Command {
 	var l Local
+	var level string
 	c := &cobra.Command{
 		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which has no guests", Args: cobra.NoArgs,
 		Long: `Run this node as a witness: the third vote (tie-breaker) of a cluster of two hosts. Without it, no guest survives the death of its host
@@ -194,14 +199,17 @@ The machine has to join the cluster first: run hamgr token create on a host, and
 				if cmd.Flags().Changed("socket") {
 					cfg.Socket = a.Socket
 				}
+				cfg.LogLevel = cmp.Or(level, cfg.LogLevel)
 				return cfg, cfg.Validate()
 			}
 			return config.Run(cmd.Context(), l.Path, cmp.Or(l.DataDir, config.Default().DataDir), load, func(cfg config.Config) error {
+				logs.RedirectGlobals(serve.Log(cfg))
 				return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 			})
 		},
 	}
 	l.Add(c)
+	c.Flags().StringVar(&level, "log-level", "", LogLevelUsage)
 	c.Flags().StringVar(&l.DataDir, "data", "", "directory for the log of the cluster (default /var/lib/hamgr)")
 	return c
 }

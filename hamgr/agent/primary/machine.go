@@ -141,7 +141,11 @@ func (m *machine) start(ctx context.Context, o core.Protection) error {
 		}
 		return m.node.Libvirt.StartDefined(ctx, o.Domain, m.node.RestoredDisks(o))
 	}
-	return m.node.Libvirt.Start(ctx, m.node.Cluster.State().Definitions[o.Domain])
+	definition, err := m.node.Endpoint.Identity.Unseal(o.Domain, m.node.Cluster.State().Definitions[o.Domain])
+	if err != nil {
+		return err
+	}
+	return m.node.Libvirt.Start(ctx, definition)
 }
 
 // useNewestDisks corrects a definition that somebody has written since the guest ran here.

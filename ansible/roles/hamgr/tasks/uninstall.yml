@@ -49,7 +49,7 @@
   register: hamgr_written
   changed_when: hamgr_written.stdout | default('') | length > 0
   vars:
-    hamgr_identity: [authority.crt, authority.key, node.crt, node.key, heartbeat.key, tokens.json, tokens.json.lock, cluster.yaml]
+    hamgr_identity: [authority.crt, authority.key, node.crt, node.key, heartbeat.key, host.key, tokens.json, tokens.json.lock, cluster.yaml]
 
 - name: Remove directories that are empty now
   ansible.builtin.command: find /var/lib /etc ( -path '/var/lib/hamgr*' -o -path '/etc/hamgr*' ) -depth -type d -empty -print -delete

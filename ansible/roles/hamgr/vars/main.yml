@@ -28,6 +28,7 @@ hamgr_kinds:
   identity: text
   inspector_url: text
   libvirt_uri: text
+  log_level: text
   managers:
     '*': text
   memory_dir: text

@@ -1,0 +1,182 @@
+package api
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+// This file decides which requests another node may make. docs/security.md lists the same rules, and a test in package
+// serve compares the two.
+
+const (
+	proposeRoute    = "POST /v1/propose"
+	lostLogRoute    = "POST /v1/nodes/{node}/lost-log"
+	logStatusRoute  = "GET /v1/log-status"
+	definitionRoute = "GET /v1/agent/domains/{name}/definition"
+)
+
+// witnessRoutes are the node-only routes that a witness may use, in addition to those of an operator. A witness can be
+// the leader, so it needs to ask hosts about their guests. A new route is closed to witnesses until it is listed here.
+var witnessRoutes = []string{
+	proposeRoute, lostLogRoute, logStatusRoute, definitionRoute,
+	"POST /v1/hand-over", "POST /v1/recover", "GET /v1/voters",
+	"POST /v1/managers", "POST /v1/managers/{node}", "DELETE /v1/managers/{node}", "DELETE /v1/nodes/{node}",
+	"GET /v1/users", "DELETE /v1/users/{name}",
+	"GET /v1/agent/receivers", "POST /v1/agent/alarm-test", "GET /v1/agent/ca-key-status",
+	"GET /v1/agent/paths", "GET /v1/agent/stats", "GET /v1/agent/room", "GET /v1/agent/history", "GET /v1/agent/scale",
+	"GET /v1/agent/guests", "GET /v1/agent/guest-reports",
+	"GET /v1/agent/domains/{name}", "GET /v1/agent/domains/{name}/needs", "GET /v1/agent/domains/{name}/bridges",
+	"GET /v1/agent/domains/{name}/failovers",
+	"POST /v1/agent/backup-check", "POST /v1/agent/bridges", "POST /v1/agent/probe",
+}
+
+// credentialKey is the context key of the identity.Credential of a remote caller.
+type credentialKey struct{}
+
+// credential returns the certificate of the node or remote user that makes a request.
+func credential(ctx context.Context) (who identity.Credential, remote bool) {
+	who, remote = ctx.Value(credentialKey{}).(identity.Credential)
+	return who, remote
+}
+
+// standing returns how far the owner of a certificate is trusted at this moment.
+func (s *Server) standing(who identity.Credential) identity.Standing {
+	if s.Standing == nil {
+		return identity.Member
+	}
+	return s.Standing(who)
+}
+
+// fromWitness reports whether a witness has sent the request.
+func (s *Server) fromWitness(r *http.Request) bool {
+	who, remote := credential(r.Context())
+	return remote && s.standing(who) == identity.Witness
+}
+
+// authorizePeer checks a request that came with a certificate. The standing can change while a connection is open, so
+// it is checked for every request.
+func (s *Server) authorizePeer(w http.ResponseWriter, r *http.Request, rt route) error {
+	who, remote := credential(r.Context())
+	if !remote {
+		return nil
+	}
+	standing := s.standing(who)
+	if err := s.checkRoute(who, standing, rt); err != nil {
+		return err
+	}
+	if identity.IsUser(who.Name) || rt.pattern != proposeRoute && rt.pattern != lostLogRoute {
+		return nil
+	}
+	c, err := peekCommand(w, r, rt)
+	if err != nil {
+		return err
+	}
+	forwardsLostLog := standing == identity.Witness && rt.pattern == lostLogRoute
+	if standing != identity.Member && !forwardsLostLog && !registersItself(c, who) {
+		return Failure(CodeForbidden, "", "%s may only register itself", who.Name)
+	}
+	if c.Kind != core.RegisterNode || c.Node == nil {
+		return nil
+	}
+	return s.checkRegistration(*c.Node, who.Witness && registersItself(c, who))
+}
+
+// checkRoute returns an error if a peer with the given standing may not use a route at all.
+func (s *Server) checkRoute(who identity.Credential, standing identity.Standing, rt route) error {
+	switch standing {
+	case identity.Member:
+		return nil
+	case identity.Witness:
+		if leader, _ := s.Cluster.Leader(); rt.pattern == definitionRoute && leader != who.Name {
+			return Failure(CodeForbidden, "", "%s is a witness and not the leader, so it has no use for definitions", who.Name)
+		}
+		unknown := rt.pattern == "" // answered with "not found", which tells the caller that this node is older
+		if unknown || rt.allows(Operator) || slices.Contains(witnessRoutes, rt.pattern) {
+			return nil
+		}
+		return Failure(CodeForbidden, "run the command on a host", "%s is a witness, and a witness may not do this", who.Name)
+	case identity.Unregistered:
+		if rt.allows(Viewer) || slices.Contains([]string{logStatusRoute, proposeRoute, lostLogRoute}, rt.pattern) {
+			return nil
+		}
+		return Failure(CodeForbidden, "try again when it has", "%s has not registered with the cluster yet", who.Name)
+	case identity.Unconfirmed:
+		if rt.pattern == logStatusRoute {
+			return nil
+		}
+		return Failure(CodeForbidden, "try again when the cluster has a leader",
+			"%s cannot confirm the certificate of %s until it has caught up with a leader", s.Node, who.Name)
+	}
+	return Failure(CodeForbidden, "", "the certificate of %s has been revoked", who.Name)
+}
+
+// peekCommand returns the command in a request to propose, or the equivalent registration for a lost log. It leaves
+// the body in place for the handler.
+func peekCommand(w http.ResponseWriter, r *http.Request, rt route) (c core.Command, err error) {
+	in, err := body(w, r, maxRequest)
+	if err != nil {
+		return c, err
+	}
+	r.Body = io.NopCloser(bytes.NewReader(in))
+	if rt.pattern == lostLogRoute {
+		c.Kind = core.RegisterNode
+		return c, decode(in, &c.Node)
+	}
+	return c, decode(in, &c)
+}
+
+func registersItself(c core.Command, who identity.Credential) bool {
+	return c.Kind == core.RegisterNode && c.Node != nil && c.Node.Name == who.Name && c.Node.Certificate == who.Fingerprint
+}
+
+// checkRegistration refuses a witness that registers as a host. A registration also makes its certificate valid, so
+// the leader checks that certificate again: the node that forwarded the request may have an outdated state.
+func (s *Server) checkRegistration(n core.Node, witnessCertificate bool) error {
+	if n.Certificate == "" {
+		return nil
+	}
+	standing := s.standing(identity.Credential{Name: n.Name, Fingerprint: n.Certificate})
+	if !n.Witness && (witnessCertificate || standing == identity.Witness) {
+		return fmt.Errorf("%w: %w", core.ErrBadCommand, WitnessAsHost(n.Name))
+	}
+	if s.Cluster.IsLeader() && standing < identity.Unregistered {
+		return Failure(CodeForbidden, "join again with a new token", "the certificate of %s is not valid", n.Name)
+	}
+	return nil
+}
+
+// WitnessAsHost returns the error for a witness that is started as a host.
+func WitnessAsHost(node string) error {
+	return fmt.Errorf("%s is a witness and cannot run as a host; start it with hamgr witness, "+
+		"or run hamgr node remove %s and join it again with a new token", node, node)
+}
+
+// logDenied logs a forbidden request, at most once a minute for each caller and route.
+func (s *Server) logDenied(r *http.Request, pattern string, err error) {
+	name := "a local user"
+	if who, remote := credential(r.Context()); remote {
+		name = who.Name
+	}
+	if s.Log != nil && s.denials.Allow(name+" "+pattern) {
+		request := safetext.Line(r.Method+" "+r.URL.Path, safetext.MaxForeign)
+		s.Log.Warn("denied a request", "caller", name, "request", request, "reason", err)
+	}
+}
+
+// Routes returns each route's method and path, with the role that a user needs for it. The role is empty if the route
+// is only for nodes.
+func (s *Server) Routes() map[string]Role {
+	roles := map[string]Role{}
+	for _, r := range s.routes() {
+		roles[r.pattern] = r.least
+	}
+	return roles
+}

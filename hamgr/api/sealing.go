@@ -1,0 +1,187 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/saved"
+)
+
+// This file keeps guest definitions from witnesses. A host seals a definition before it enters the Raft log or goes to
+// a witness, and unseals it where libvirt or an administrator needs it. See identity.Identity.Seal.
+
+// identity returns this node's identity, or nil if it has none. A nil identity has no host key.
+func (s *Server) identity() *identity.Identity {
+	if s.Endpoint == nil {
+		return nil
+	}
+	return s.Endpoint.Identity
+}
+
+// seal returns a definition in the form in which the cluster may store it. It stays readable if there is no witness,
+// if an older host could not read it otherwise, or if no host has the CA key.
+func (s *Server) seal(guest, definition string) (string, error) {
+	if !s.Cluster.State().SealsDefinitions() {
+		return definition, nil
+	}
+	sealed, err := s.identity().Seal(guest, definition)
+	if errors.Is(err, identity.ErrNoHostKey) {
+		return definition, nil
+	}
+	return sealed, err
+}
+
+// sealForCaller seals a definition if a witness has asked for it. If that is impossible, the witness only gets the
+// definition while it is the leader, because no guest could get a backup host otherwise.
+func (s *Server) sealForCaller(r *http.Request, guest, definition string) (string, error) {
+	if definition == "" || !s.fromWitness(r) {
+		return definition, nil
+	}
+	text, err := s.seal(guest, definition)
+	if err != nil || identity.IsSealed(text) {
+		return text, err
+	}
+	who, _ := credential(r.Context())
+	if leader, _ := s.Cluster.Leader(); leader != who.Name || s.Cluster.State().Index == 0 {
+		return "", Failure(CodeForbidden, "run the command on a host", "%s is a witness and may not read definitions", who.Name)
+	}
+	return text, nil
+}
+
+func (s *Server) sealedDefinition(r *http.Request, _ json.RawMessage) (any, error) {
+	definition, err := s.Agent.Definition(r.Context(), r.PathValue("name"))
+	if err != nil {
+		return nil, err
+	}
+	return s.sealForCaller(r, r.PathValue("name"), definition)
+}
+
+func (s *Server) sealedNeeds(r *http.Request, in json.RawMessage) (any, error) {
+	out, err := s.agentNeeds(r, in)
+	if err != nil {
+		return nil, err
+	}
+	needs := out.(GuestNeeds)
+	needs.XML, err = s.sealForCaller(r, needs.Domain, needs.XML)
+	return needs, err
+}
+
+// sealedBackupCheck only accepts a definition from a witness if a host has vouched for it, because the check starts
+// QEMU with that definition.
+func (s *Server) sealedBackupCheck(r *http.Request, q GuestNeeds) (any, error) {
+	st := s.Cluster.State()
+	vouched := q.XML == "" || identity.IsSealed(q.XML) || q.XML == st.Definitions[q.Domain]
+	if !vouched && s.fromWitness(r) {
+		if text, err := s.sealForCaller(r, q.Domain, q.XML); err != nil || identity.IsSealed(text) {
+			return nil, Failure(CodeRefused, "", "a witness may only pass on a definition that a host has encrypted")
+		}
+	}
+	return s.backupCheck(r, q)
+}
+
+// unsealingState makes a saved state independent of this cluster's keys. The leader may be a witness, so the host
+// that received the request does that.
+func (s *Server) unsealingState(save handler) handler {
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		out, err := save(r, in)
+		if err != nil {
+			return nil, err
+		}
+		data, err := rewriteDefinitions(out.(json.RawMessage), s.identity().Unseal)
+		if errors.Is(err, identity.ErrNoHostKey) {
+			return out, nil // a witness; a host of this cluster can still restore the file
+		}
+		return data, err
+	}
+}
+
+// sealingState seals the definitions of a saved state before it is forwarded to the leader.
+func (s *Server) sealingState(restore handler) handler {
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		var q RestoreRequest
+		if err := decode(in, &q); err != nil {
+			return nil, err
+		}
+		if _, err := s.savedState(q.File); err != nil {
+			return nil, err
+		}
+		var err error
+		q.File, err = rewriteDefinitions(q.File, func(guest, text string) (string, error) {
+			plain, err := s.identity().Unseal(guest, text)
+			if errors.Is(err, identity.ErrNoHostKey) {
+				return text, nil
+			}
+			if err != nil {
+				return "", Failure(CodeRefused, "use a file that was saved on a host", "the saved state is encrypted for another cluster: %v", err)
+			}
+			return s.seal(guest, plain)
+		})
+		if err == nil {
+			in, err = json.Marshal(q)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return restore(r, in)
+	}
+}
+
+// rewriteDefinitions applies change to each definition in a saved state. If none changes, it returns data itself.
+func rewriteDefinitions(data []byte, change func(guest, text string) (string, error)) (json.RawMessage, error) {
+	file, err := saved.Decode(data)
+	if err != nil {
+		return data, nil // a newer leader's file, for example; whoever uses it reports that
+	}
+	changed := maps.Clone(file.State.Definitions)
+	for guest, text := range changed {
+		if changed[guest], err = change(guest, text); err != nil {
+			return nil, err
+		}
+	}
+	if maps.Equal(changed, file.State.Definitions) {
+		return data, nil
+	}
+	file.State.Definitions = changed
+	return saved.Encode(file)
+}
+
+// UnsealState returns a state with readable definitions. Those that the identity cannot decrypt stay sealed.
+func UnsealState(st core.State, who *identity.Identity) core.State {
+	st.Definitions = maps.Clone(st.Definitions)
+	for guest, text := range st.Definitions {
+		if plain, err := who.Unseal(guest, text); err == nil {
+			st.Definitions[guest] = plain
+		}
+	}
+	return st
+}
+
+// Unsealing returns an agent that also accepts sealed definitions when it checks whether it can take a guest.
+func Unsealing(a Agent, who *identity.Identity) Agent { return unsealingAgent{a, who} }
+
+type unsealingAgent struct {
+	Agent
+	who *identity.Identity
+}
+
+// CanTake implements hosts.Host.
+func (a unsealingAgent) CanTake(ctx context.Context, g client.GuestNeeds) (err error) {
+	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
+		return err
+	}
+	return a.Agent.CanTake(ctx, g)
+}
+
+// Differences implements hosts.Host.
+func (a unsealingAgent) Differences(ctx context.Context, g client.GuestNeeds) (_ []string, err error) {
+	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
+		return nil, err
+	}
+	return a.Agent.Differences(ctx, g)
+}

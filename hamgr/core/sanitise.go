@@ -1,0 +1,24 @@
+package core
+
+import "github.com/hamgr/hamgr/internal/safetext"
+
+// CleanText returns text in the form in which the cluster stores it: one printable line of bounded length, without
+// the credentials of URLs. Code that compares its own text with the stored text must compare this form.
+func CleanText(text string) string {
+	return safetext.Line(safetext.RedactURLs(text), safetext.MaxCause)
+}
+
+// Sanitised returns the command with its free text cleaned. It is called where a command is proposed, never in Apply,
+// because every version must derive the same state from the same log entry.
+func (c Command) Sanitised() Command {
+	// The leader builds the cause of Together from names in the state, and would propose it again if it changed.
+	if c.Kind != Together {
+		c.Cause = CleanText(c.Cause)
+	}
+	if c.Spare != nil {
+		spare := *c.Spare
+		spare.NotBooted = CleanText(spare.NotBooted)
+		c.Spare = &spare
+	}
+	return c
+}

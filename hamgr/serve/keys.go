@@ -1,0 +1,179 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/logs"
+)
+
+// The hosts that are managers have the CA key, so that nodes can join whichever manager is lost. A host fetches the
+// key when it gets a vote, and deletes it when it loses the vote.
+
+const (
+	// The pause between attempts to fetch or delete a key doubles from keyRetryMin to keyRetryMax.
+	keyRetryMin = 100 * time.Millisecond
+	keyRetryMax = 5 * time.Second
+	// keyTimeout limits one attempt.
+	keyTimeout = 10 * time.Second
+	// keyHoldersWanted is how many managers must have the CA key before another copy is deleted, if there are so many.
+	keyHoldersWanted = 2
+)
+
+// manageKeys keeps this node's keys in line with its role until ctx ends.
+func (n *Node) manageKeys(ctx context.Context) error {
+	changed, stop := n.cluster.Watch()
+	defer stop()
+	var warnings logs.Throttle
+	pause := keyRetryMin
+	for {
+		next := changed
+		var retry <-chan time.Time
+		if err := n.alignKeys(ctx, n.State()); err == nil {
+			pause = keyRetryMin
+		} else {
+			if pause == keyRetryMax && ctx.Err() == nil && warnings.Allow("") {
+				n.Log.Warn("cannot update this node's keys; will keep trying", "err", err)
+			}
+			next, retry = nil, time.After(pause)
+			pause = min(2*pause, keyRetryMax)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-next:
+		case <-retry:
+		}
+	}
+}
+
+// alignKeys fetches the keys that this node lacks, and deletes those that it should not have.
+func (n *Node) alignKeys(ctx context.Context, s core.State) error {
+	if s.Index == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
+	defer cancel()
+	_, err := identity.LoadAuthority(n.Config.Identity)
+	if err != nil && !errors.Is(err, identity.ErrNoAuthority) {
+		return err
+	}
+	has, wants := err == nil, !n.witness && s.Managers[n.Config.Node] != ""
+	switch {
+	case wants && !has:
+		return n.fetchCAKey(ctx, s)
+	case has && !wants:
+		return n.deleteCAKey(ctx, s)
+	case !has && !n.witness && s.SealsDefinitions():
+		return n.fetchHostKey(ctx, s)
+	}
+	return nil
+}
+
+// otherHosts returns the addresses of the other hosts, managers first.
+func (n *Node) otherHosts(s core.State) []string {
+	var managers, others []string
+	for _, name := range s.Hosts() {
+		switch {
+		case name == n.Config.Node:
+		case s.Managers[name] != "":
+			managers = append(managers, s.Nodes[name].Addr)
+		default:
+			others = append(others, s.Nodes[name].Addr)
+		}
+	}
+	return append(managers, others...)
+}
+
+// fetchCAKey also asks hosts that are not managers, because a former manager may have the last copy.
+func (n *Node) fetchCAKey(ctx context.Context, s core.State) error {
+	for _, addr := range n.otherHosts(s) {
+		conn, err := n.Endpoint.Dial(ctx, transport.Join, addr)
+		if err == nil && identity.Inherit(conn, n.Config.Identity) == nil {
+			return nil
+		}
+	}
+	return errors.New("fetch the CA key: no reachable host has it, so this manager cannot invite nodes")
+}
+
+func (n *Node) fetchHostKey(ctx context.Context, s core.State) error {
+	if _, err := n.Endpoint.Identity.HostKey(); err == nil {
+		return nil
+	}
+	for _, addr := range n.otherHosts(s) {
+		if key, err := client.Get[client.Octets](ctx, api.NewPeerClient(n.Endpoint, addr), "/v1/agent/host-key"); err == nil {
+			return n.Endpoint.Identity.SaveHostKey(key)
+		}
+	}
+	return errors.New("fetch the key for guest definitions: no reachable host has it")
+}
+
+// shareCAKey gives the CA key to a manager. Without a leader, this node's list of managers may be out of date.
+func (n *Node) shareCAKey(conn net.Conn) {
+	peer, s := transport.PeerOf(conn), n.State()
+	leader, _ := n.cluster.Leader()
+	if leader == "" || s.Managers[peer] == "" || s.Nodes[peer].Witness || !n.caKeyStatus().Present {
+		conn.Close()
+		n.Log.Debug("did not give the CA key to a node", "peer", peer)
+		return
+	}
+	if err := identity.Share(conn, n.Config.Identity); err != nil {
+		n.Log.Warn("cannot send the CA key to a manager", "peer", peer, "err", err)
+	}
+}
+
+// caKeyStatus reads the key from the disk, so that a damaged file does not count as a copy.
+func (n *Node) caKeyStatus() api.CAKeyStatus {
+	deleting := n.deletingKey.Load()
+	_, err := identity.LoadAuthority(n.Config.Identity)
+	return api.CAKeyStatus{Present: err == nil, Keeps: err == nil && !deleting && !n.witness}
+}
+
+// deleteCAKey deletes the CA key after the leader has confirmed that this node does not need it, and the managers have
+// confirmed that they keep it. This node does not count as keeping the key meanwhile. So two hosts cannot each rely on
+// the other's copy, however the votes change.
+func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
+	n.deletingKey.Store(true)
+	defer n.deletingKey.Store(false)
+	_, leader := n.cluster.Leader()
+	if leader == "" {
+		return errors.New("delete the CA key: there is no leader to confirm that this host is not a manager")
+	}
+	managers, err := client.Get[map[string]string](ctx, api.NewPeerClient(n.Endpoint, leader), "/v1/voters")
+	if err != nil {
+		return fmt.Errorf("delete the CA key: ask the leader for the managers: %w", err)
+	}
+	if managers[n.Config.Node] != "" && !n.witness {
+		return nil // this node's state was out of date
+	}
+	hosts, holders := 0, 0
+	for name, addr := range managers {
+		if s.Nodes[name].Witness {
+			continue
+		}
+		hosts++
+		if status, err := api.AskCAKeyStatus(ctx, api.NewPeerClient(n.Endpoint, addr)); err == nil && status.Keeps {
+			holders++
+		}
+	}
+	if wanted := max(1, min(hosts, keyHoldersWanted)); holders < wanted {
+		return fmt.Errorf("delete the CA key: %d managers confirm that they have it, and %d must", holders, wanted)
+	}
+	err = n.Endpoint.Identity.DeleteAuthority()
+	if err == nil && n.witness {
+		err = n.Endpoint.Identity.DeleteHostKey()
+	}
+	if err != nil {
+		return fmt.Errorf("delete the CA key: %w", err)
+	}
+	n.Log.Info("deleted the CA key and this host's join tokens, because it is no longer a manager")
+	return nil
+}

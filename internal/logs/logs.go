@@ -1,0 +1,79 @@
+// Package logs gives the daemon a single log format. Everything is written through log/slog, including the messages
+// of libraries that have their own loggers: Raft (hclog), raft-wal's dependencies (capnslog) and net/http (log).
+//
+// The package has no goroutines.
+package logs
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+
+	"github.com/coreos/pkg/capnslog"
+	"github.com/hashicorp/go-hclog"
+)
+
+// HCLog returns an hclog.Logger that writes to log. The libraries report routine progress at level info, so those
+// messages are written at level debug. If exclude is not nil, messages for which it returns true are dropped.
+func HCLog(log *slog.Logger, name string, exclude func(hclog.Level, string, ...any) bool) hclog.Logger {
+	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: name, Level: hclog.Off, Output: io.Discard})
+	l.RegisterSink(&hclogSink{log, exclude})
+	return l
+}
+
+type hclogSink struct {
+	log     *slog.Logger
+	exclude func(hclog.Level, string, ...any) bool
+}
+
+// Accept implements hclog.SinkAdapter.
+func (s *hclogSink) Accept(name string, from hclog.Level, msg string, args ...any) {
+	level := slog.LevelDebug
+	switch from {
+	case hclog.Trace:
+		return
+	case hclog.Warn:
+		level = slog.LevelWarn
+	case hclog.Error:
+		level = slog.LevelError
+	}
+	ctx := context.Background()
+	if !s.log.Enabled(ctx, level) || s.exclude != nil && s.exclude(from, msg, args...) {
+		return
+	}
+	attrs := []any{"component", name}
+	for _, arg := range args {
+		if f, ok := arg.(hclog.Format); ok && len(f) > 0 {
+			arg = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
+		}
+		attrs = append(attrs, arg)
+	}
+	s.log.Log(ctx, level, msg, attrs...)
+}
+
+// RedirectGlobals sends the process-wide loggers to log: slog's default logger, the standard log package, and
+// capnslog, which takes over the standard log package when it is imported.
+func RedirectGlobals(log *slog.Logger) {
+	capnslog.SetFormatter(capnslogFormatter{log})
+	slog.SetLogLoggerLevel(slog.LevelWarn) // libraries use the standard logger only to report problems
+	slog.SetDefault(log)
+}
+
+type capnslogFormatter struct{ log *slog.Logger }
+
+// Format implements capnslog.Formatter.
+func (f capnslogFormatter) Format(pkg string, from capnslog.LogLevel, _ int, entries ...any) {
+	level := slog.LevelDebug
+	switch {
+	case from <= capnslog.ERROR:
+		level = slog.LevelError
+	case from == capnslog.WARNING:
+		level = slog.LevelWarn
+	}
+	f.log.Log(context.Background(), level, strings.TrimSpace(fmt.Sprint(entries...)), "component", pkg)
+}
+
+// Flush implements capnslog.Formatter.
+func (capnslogFormatter) Flush() {}
