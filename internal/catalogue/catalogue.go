@@ -39,6 +39,13 @@ const (
 	EndsMemory  = "memory" // of the guest: it boots again, from its disks
 )
 
+// How the storage under disk_dir fails. These faults need hosts with volumes.
+const (
+	StoragePowerCut = "power-cut" // unsynced data is discarded
+	StorageEIO      = "eio"       // reads and write-back fail
+	StorageThinFull = "thin-full" // write-back fails for blocks that were never written
+)
+
 // Who does a fault to the hosts of users.
 const (
 	UsersToo  = "too"  // hamgr chaos, and the tests
@@ -71,6 +78,8 @@ type Fault struct {
 	Do    string              `yaml:"do"`
 	Undo  string              `yaml:"undo"`
 	Seen  string              `yaml:"seen"`
+
+	Storage string `yaml:"storage"` // injected by the executor, like Power
 
 	Vars  map[string]string `yaml:"-"` // one of Each
 	Entry int               `yaml:"-"` // of the catalogue
@@ -150,9 +159,11 @@ func (f Fault) check() error {
 		return fmt.Errorf("a user's host cannot do and undo it by itself")
 	case f.Order != "" && (f.Order != Move && f.Order != MoveNow || f.Users != UsersOnly || !f.Guest):
 		return fmt.Errorf("order %q", f.Order)
-	case lasting != (f.Power || f.Then == IsOff || f.Undo != ""):
+	case !slices.Contains([]string{"", StoragePowerCut, StorageEIO, StorageThinFull}, f.Storage):
+		return fmt.Errorf("unknown storage fault %q", f.Storage)
+	case lasting != (f.Power || f.Storage != "" || f.Then == IsOff || f.Undo != ""):
 		return fmt.Errorf("what lasts has an end, and nothing else has")
-	case f.Power || f.Order != "":
+	case f.Power || f.Storage != "" || f.Order != "":
 		return nil
 	case f.Do == "" || f.Seen == "" && f.Then == "":
 		return fmt.Errorf("do and seen are needed")

@@ -14,6 +14,8 @@
 #          fault is over at once.
 #   power  the host loses its power after `do`, and gets it back before `undo`, which is
 #          repeated until it succeeds
+#   storage how the volume under disk_dir fails: power-cut, eio or thin-full. Afterwards every guest is moved to its
+#          replica, and its disks are checked there
 #   then   what the host does by itself after `do`: it `reboots`, or `is off` in the end, and
 #          is booted when `lasts` is over
 #   guest  it is done to one guest, not to all of the host
@@ -360,6 +362,31 @@
     mount -o remount,size=$(($(room used) + 64))k $m
   undo: mount -o remount,size=$(cat $dir/size)k $(findmnt -nT $disks -o TARGET)
   seen: test $(memory=$disks; room avail) -le 1024
+
+- name: storage-power-cut
+  what: the host loses power, and disk_dir and the data directory lose everything that was not synced; then it boots
+  hosts: [stock]
+  on: [primary, backup, each]
+  lasts: [1s, 3s]
+  power: true
+  storage: power-cut
+  ends: [guest, replica]
+
+- name: storage-eio
+  what: the device under disk_dir fails reads and write-back with EIO
+  hosts: [stock]
+  on: [backup]
+  lasts: [1s, 6s]
+  storage: eio
+  ends: [guest, replica]
+
+- name: storage-thin-full
+  what: the thin pool under disk_dir is full, so write-back fails with ENOSPC although the file system has free space
+  hosts: [stock]
+  on: [backup]
+  lasts: [1s, 6s]
+  storage: thin-full
+  ends: [guest, replica]
 
 - name: disk-stalled
   what: writes under the managers' log wait

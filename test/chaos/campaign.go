@@ -22,11 +22,13 @@ const noVerdicts = 3
 // campaign does the runs. The report is there in any case.
 func (o *options) campaign(ctx context.Context, schedule func(run int) ([]step, error)) (r *report, err error) {
 	r = newReport(*o, o.hosts, o.nodes)
-	removeSwap, err := addSwap(o.out)
-	if err != nil { // then nothing is swapped out, and the report says so
-		fmt.Fprintln(o.progress, err)
+	if _, err := named(o.use, swappedOut); err == nil {
+		removeSwap, err := addSwap(o.out)
+		if err != nil { // then nothing is swapped out, and the report says so
+			fmt.Fprintln(o.progress, err)
+		}
+		defer removeSwap()
 	}
-	defer removeSwap()
 	var w *world
 	defer func() {
 		if w != nil {

@@ -31,6 +31,8 @@ func (i *injector) end(ctx context.Context, d *done, id string) error {
 		return err
 	}
 	switch f := d.fault; {
+	case d.heal != nil:
+		return d.heal()
 	case f.Switches():
 		return i.boot(ctx, d, id)
 	case f.Wish:

@@ -39,6 +39,8 @@ type done struct {
 	Until  time.Time `json:"until"`
 	Missed string    `json:"missed,omitempty"` // why it could not be done
 	Stuck  string    `json:"stuck,omitempty"`  // why the host did not go down, or come back, as it does without hamgr
+
+	heal func() error // ends a fault of the storage device
 }
 
 // injector does faults, one after another, and waits for their ends.
@@ -80,7 +82,7 @@ func (i *injector) inject(ctx context.Context, schedule []step) ([]done, error) 
 			d.Host, err = s.in(i.hosts(), at)
 		}
 		if err == nil {
-			err = i.start(ctx, d, id)
+			err = i.start(ctx, &d, id)
 		}
 		d.Until = time.Now()
 		if err != nil {
@@ -137,7 +139,10 @@ func (i *injector) standing(guest string) (standing, error) {
 	return i.now(guest)
 }
 
-func (i *injector) start(ctx context.Context, d done, id string) error {
+func (i *injector) start(ctx context.Context, d *done, id string) error {
+	if d.fault.Storage != "" && !d.fault.Power {
+		return i.failStorage(d)
+	}
 	if d.fault.Do != "" {
 		ctx, cancel := context.WithTimeout(ctx, extra)
 		defer cancel()

@@ -69,6 +69,7 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	must(t, err)
 	t.Cleanup(removeSwap)
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Power && f.Undo != "" || f.Vars["left"] == "shut off" }) // hamgr has to look after the guest
+	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Storage != "" })                                         // see TestVolumes in test/lab
 	slices.SortStableFunc(faults, func(x, y catalogue.Fault) int { return deadly(x) - deadly(y) })
 	for _, f := range faults {
 		t.Run(f.Name, func(t *testing.T) { b.tryOut(t, f) })

@@ -40,6 +40,7 @@ type options struct {
 	protect  string
 	disks    bool           // the guests have one each
 	small    bool           // the hosts have the disks of replicas on a file system that can be filled
+	volumes  bool           // stock hosts have disk_dir and the data directory on volumes whose storage can fail
 	mutants  bool           // hamgr is built so that it can be told to make mistakes: in tests of this
 	mutant   mutant.Mistake // the one it is to make; none if empty
 
@@ -59,6 +60,8 @@ func main() {
 	flag.IntVar(&o.count, "guests", 0, "guests of the lab, spread over its hosts; 3, on uml hosts 1")
 	flag.BoolVar(&o.disks, "disks", true, "guests of the lab have disks, which are checked after each run; not on uml hosts")
 	flag.BoolVar(&o.small, "small", false, "hosts of the lab have the disks of replicas on a tmpfs, which can be full, and is lost with their power")
+	flag.BoolVar(&o.volumes, "volumes", true,
+		"stock hosts keep disk_dir and the data directory on volumes, which the storage faults need; not with -small")
 	flag.StringVar(&o.protect, "protect", "", `more flags for hamgr protect in the lab, as "--mode checkpoint --epoch 10ms"`)
 	flag.StringVar(&o.out, "out", "out/chaos", "directory for the report, and what is kept of failed runs")
 	flag.StringVar(&o.faults, "faults", "", "names of the faults to choose from, with commas; all that fit by default")
@@ -77,6 +80,9 @@ func main() {
 
 // diskFull is the fault that needs the option small.
 const diskFull = "disk-full"
+
+// swappedOut is the fault that needs swap.
+const swappedOut = "memory-swapped-out"
 
 // guests are their names.
 func (o *options) guests() (names []string) {
@@ -112,6 +118,12 @@ func (o *options) prepare() (err error) {
 	if !o.small && len(o.names) == 0 {
 		o.use = slices.DeleteFunc(o.use, func(f catalogue.Fault) bool { return f.Name == diskFull })
 	}
+	o.volumes = o.volumes && o.hosts == string(lab.Stock) && !o.small
+	needsVolumes := func(f catalogue.Fault) bool { return f.Storage != "" && !o.volumes }
+	if i := slices.IndexFunc(o.use, needsVolumes); i >= 0 && len(o.names) > 0 {
+		return fmt.Errorf("the fault %s needs -volumes, and does not work with -small", o.use[i].Name)
+	}
+	o.use = slices.DeleteFunc(o.use, needsVolumes)
 	return err
 }
 

@@ -71,6 +71,11 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 			why, err = w.again(ctx, &v, stopped, seed+uint64(n))
 		}
 	}
+	if err == nil && errors.Join(why...) == nil && v.hitStorage() && !v.bad() {
+		if err = w.switchToReplicas(ctx, &v); err == nil {
+			why, err = w.again(ctx, &v, stopped, seed+uint64(n))
+		}
+	}
 	if err != nil {
 		return v, err
 	}
@@ -82,12 +87,14 @@ func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed u
 	why := make([]error, len(w.guests))
 	for i, g := range w.guests {
 		f := v.Guests[i]
+		f.mayLoseUnsynced = w.mayLoseUnsynced(v)
 		if err := w.revive(ctx, g, f, v.from, seed); err != nil {
 			return nil, err
 		}
 		why[i] = w.well(ctx, g)
 		f.RecoveryMS = ms(time.Since(stopped))
 		if why[i] == nil {
+			w.evictDisks()
 			g.checkDisk(ctx, f)
 		}
 	}
@@ -117,6 +124,7 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 		f.Revived = true
 		text, err := w.Tell(over, w.awake(), "failover", g.Name)
 		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
+			f.offered = w.offeredUntil(over, g)
 			text, err = w.Tell(over, w.awake(), "failover", "--lose-newer-writes", g.Name)
 		}
 		if err != nil {
@@ -157,7 +165,7 @@ func (w *world) start(ctx context.Context, g *guest, f *fate) bool {
 		var err error
 		text, err = w.Tell(ctx, w.awake(), "start", g.Name)
 		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
-			f.Revived = true
+			f.Revived, f.offered = true, w.offeredUntil(ctx, g)
 			text, err = w.Tell(ctx, w.awake(), "start", "--lose-newer-writes", g.Name)
 		}
 		if now, _ := g.now(); err == nil || now.Phase != core.Off {
@@ -175,7 +183,7 @@ func (g *guest) checkDisk(ctx context.Context, f *fate) {
 	if g.records == nil || g.mode() == core.Checkpoint {
 		return
 	}
-	if until := revivedFrom(f.story); !f.missing.IsZero() && (!f.Revived || !f.missing.After(until)) {
+	if until := f.guaranteedUntil(); !f.missing.IsZero() && (!f.Revived || !f.missing.After(until)) {
 		f.broken("its disks lack what it had called written at %s", f.missing.Format(time.StampMilli))
 	}
 	f.missing = time.Time{}

@@ -47,6 +47,9 @@ type fate struct {
 	story  []standing
 
 	missing time.Time // when it had called written what its disks lacked later; zero: nothing
+
+	offered         time.Time // the stale replica that was booted was offered with all writes up to this time
+	mayLoseUnsynced bool      // a fault can have discarded data that was not flushed
 }
 
 const maxTold = 10 // violations of a run that are listed

@@ -20,7 +20,7 @@ import (
 )
 
 // labSite is what is so in every lab.
-var labSite = catalogue.Site{Domain: "g1", Memory: "/dev/shm/hamgr", Data: testbed.DataDir, Disks: "/var/lib/hamgr/disks", Mgmt: "eth0", Guest: "eth1"}
+var labSite = catalogue.Site{Domain: "g1", Memory: "/dev/shm/hamgr", Data: testbed.DataDir, Disks: testbed.DiskDir, Mgmt: "eth0", Guest: "eth1"}
 
 // world is a lab with guests, and what was seen of them so far. One that has lost a guest,
 // or in which something is wrong, is replaced by a new one.
@@ -30,6 +30,7 @@ type world struct {
 	site    catalogue.Site
 	guests  []*guest
 	bound   time.Duration // until when they must be well again after the faults
+	volumes bool          // disk_dir and the data directory are on volumes
 }
 
 // guest is one of them, with its clients.
@@ -43,7 +44,11 @@ type guest struct {
 
 // newWorld brings hosts up, with all guests protected.
 func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error) {
-	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound}
+	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes}
+	var volumes []lab.Volume
+	if o.volumes {
+		volumes = testbed.Volumes()
+	}
 	config := ""
 	if o.small {
 		w.site.Disks = "/tmp/disks"
@@ -52,6 +57,7 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 	var err error
 	w.Rig, err = rig.Up(ctx, rig.Options{
 		Kind: w.labKind, Out: o.out, Progress: progress, Nodes: o.nodes, Guests: len(o.guests()), Disks: o.disks, Config: config, Mutants: o.mutants, Programs: []string{"test/chaos/swapout"},
+		Volumes: volumes,
 	})
 	if err != nil {
 		return nil, err

@@ -56,9 +56,18 @@ func (h *Host) forkInit() error {
 		return err
 	}
 	defer log.Close()
+	mounts, err := h.volumes.powerOn(h.spec.Volumes)
+	defer func() {
+		for _, mount := range mounts {
+			mount.Close()
+		}
+	}()
+	if err != nil {
+		return fmt.Errorf("lab host %s: %w", h.Name, err)
+	}
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{initName, string(spec)}
-	cmd.ExtraFiles = []*os.File{theirs}
+	cmd.ExtraFiles = append([]*os.File{theirs}, mounts...)
 	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Pdeathsig:  syscall.SIGKILL,

@@ -23,6 +23,8 @@ type Host struct {
 	mu   sync.Mutex // guards cmd and dead: Start replaces them
 	cmd  *exec.Cmd
 	dead chan struct{} // closed when the init has ended
+
+	volumes volumes
 }
 
 // Port is the host's link to a network ("mgmt", "guest"), at the switch's end.
@@ -117,7 +119,7 @@ func (h *Host) LosePower() (time.Time, error) {
 		return time.Time{}, &StateError{h.Name, StateOff}
 	}
 	at := time.Now()
-	return at, errors.Join(h.unplug(), h.CutAll())
+	return at, errors.Join(h.unplug(), h.volumes.cutPower(), h.CutAll())
 }
 
 // kill ends the init and with it all of the host.
@@ -128,7 +130,8 @@ func (h *Host) kill() {
 	}
 }
 
-// Start boots a host that was powered off, with empty disks; a stock host keeps its disk.
+// Start boots a host that was powered off, with empty disks; a stock host keeps its disk, and what was
+// synced to its volumes.
 func (h *Host) Start() error {
 	if err := h.want(StateOff); err != nil {
 		return err

@@ -31,6 +31,7 @@ type hostSpec struct {
 	Disk      string // of a stock host: what it has written
 	LogDir    string
 	Binds     []Bind
+	Volumes   []Volume
 	Services  []Service
 	Began     time.Time // when the lab was made
 
@@ -235,6 +236,9 @@ func (s hostSpec) mounts(show func(b Bind, root string) error) error {
 		if err := show(b, root); err != nil {
 			return err
 		}
+	}
+	if err := s.attachVolumes(root); err != nil {
+		return err
 	}
 	if s.Kind.ownKernel() && !s.inside {
 		if err := showKernelInit(root); err != nil {

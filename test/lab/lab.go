@@ -50,6 +50,7 @@ type Spec struct {
 	Outside   bool   // containers and stock hosts have a second network for guests, on their bridge br1, and Server is on it
 	Services  func(host string) []Service
 	Binds     []Bind
+	Volumes   []Volume // of each stock host
 	Progress  io.Writer
 }
 
@@ -80,6 +81,9 @@ func Up(ctx context.Context, spec Spec) (*Lab, error) {
 	}
 	if spec.Outside && spec.Kind.ownKernel() {
 		return nil, fmt.Errorf("lab: hosts of kind %s have no second network; take %s or %s", spec.Kind, Container, Stock)
+	}
+	if len(spec.Volumes) > 0 && spec.Kind != Stock {
+		return nil, fmt.Errorf("lab: only hosts of kind %s can have volumes", Stock)
 	}
 	if spec.Kind == UML {
 		var err error
@@ -176,6 +180,7 @@ func (l *Lab) add(name string, number int, client bool) error {
 		h.spec.Kind, h.spec.MemoryMiB = l.spec.Kind, l.spec.MemoryMiB
 		if h.spec.Kind == Stock {
 			h.spec.Disk = filepath.Join(l.spec.RunDir, name+".disk")
+			h.spec.Volumes = l.spec.Volumes
 		}
 	}
 	if l.spec.Services != nil {
@@ -206,6 +211,7 @@ func (l *Lab) Down() {
 	for _, h := range append(l.Hosts(), l.sw) {
 		if h != nil {
 			h.kill()
+			h.volumes.close()
 		}
 	}
 	if l.handle != nil {

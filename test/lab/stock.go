@@ -14,10 +14,11 @@ import (
 
 // A stock host boots its own systemd, with libvirt as Debian configures it. The lab's init makes the
 // file systems and the network cards, and then becomes systemd, so a stock host lives, is reached
-// and dies like any container. Three things are different:
+// and dies like any container. Four things are different:
 //
 //   - It has a cgroup of its own (cgroup.go).
 //   - Its disk, the upper layer of its root file system, outlives a loss of power.
+//   - It gets a new boot ID at each boot, and can have volumes that lose unsynced data (storage.go).
 //   - systemctl reboot boots it again, poweroff switches it off (Host.ended).
 
 // enterCgroup makes the cgroup that this process is in the root of what the host sees. It changes the
@@ -35,6 +36,9 @@ func enterCgroup() error {
 func systemdMounts(root string) error {
 	if err := unix.Mount("cgroup2", root+"/sys/fs/cgroup", "cgroup2", 0, ""); err != nil {
 		return fmt.Errorf("mount cgroup2: %w", err)
+	}
+	if err := newBootID(root); err != nil {
+		return fmt.Errorf("set the boot ID: %w", err)
 	}
 	for _, dir := range []string{"/proc/sys", "/proc/sys/net", "/sys"} {
 		if err := unix.Mount(root+dir, root+dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {

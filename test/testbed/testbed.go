@@ -35,6 +35,8 @@ type Options struct {
 	Binds    []lab.Bind // more of them
 	Config   string     // lines of hamgr.yaml
 
+	Volumes []lab.Volume // of each stock host, see Volumes
+
 	Distribution *lab.Distribution // of the hosts, if they are not the lab's usual ones
 
 	Program string // the hamgr that hosts begin with, if it is not this source's
@@ -126,7 +128,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	}
 	b.Lab, err = lab.Up(ctx, lab.Spec{
 		Root: p.Root, RunDir: filepath.Join(out, "logs"), Hosts: o.Hosts, Kind: o.Kind, Outside: o.Outside, Progress: o.Progress,
-		Binds: binds,
+		Binds: binds, Volumes: o.Volumes,
 		Services: func(host string) []lab.Service {
 			if o.Empty && host != "client" {
 				return nil

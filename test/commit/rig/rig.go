@@ -27,6 +27,8 @@ type Options struct {
 	Disks    bool     // each guest has one, and writes to it
 	Config   string   // lines of hamgr.yaml
 	Programs []string // more packages of this module to have on the hosts
+
+	Volumes []lab.Volume // of each stock host
 }
 
 // Rig is a running testbed with guests, watched. What says nothing of a guest is about the first, g1.
@@ -55,6 +57,7 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 	var err error
 	r.Bed, err = testbed.Up(ctx, testbed.Options{
 		Hosts: nodes, Kind: o.Kind, Out: o.Out, Progress: o.Progress, Config: o.Config, Tags: tags, Programs: append([]string{"test/commit/listen"}, o.Programs...),
+		Volumes: o.Volumes,
 		Serve: func(args []string) []string {
 			return mutable(append(args, "--trace", r.traceOnHost()))
 		},

@@ -29,6 +29,7 @@ type options struct {
 	kind       string
 	debian     bool
 	outside    bool
+	volumes    bool
 	out        string
 	foreground bool
 	log        string // where output goes once the lab is up, if it is to go on in the background
@@ -64,6 +65,8 @@ does, too. The first time it builds a Debian root file system for them, about a 
 	f.StringVar(&o.kind, "kind", string(lab.Container), "container: namespaces of this kernel; stock: such hosts that boot systemd; uml: each a kernel of its own; kvm: each a whole machine with KVM, which is slow")
 	f.BoolVar(&o.debian, "debian", false, "give the hosts virt-install, and a disk with a Debian: "+lab.DebianDisk)
 	f.BoolVar(&o.outside, "outside", false, "with --with-hamgr: give guests a second network, br1, with a server on it")
+	f.BoolVar(&o.volumes, "volumes", false,
+		"with --kind stock: put disk_dir and the data directory on volumes that lose unsynced data at poweroff")
 	f.StringVar(&o.out, "out", "out/lab", "directory for logs and what is built")
 	f.BoolVar(&o.foreground, "foreground", false, "stay until interrupted")
 	f.StringVar(&o.log, "log", "", "")
@@ -99,6 +102,7 @@ func (a *app) background(ctx context.Context, o options) error {
 	daemon := exec.Command("/proc/self/exe", "up", "--foreground", "--log", filepath.Join(out, "lab.log"), "--run-dir", a.dir, "--out", out,
 		"--hosts", fmt.Sprint(o.hosts), "--kind", o.kind, fmt.Sprintf("--%s=%v", map[bool]string{true: "empty", false: "with-hamgr"}[o.empty], o.empty || o.hamgr), fmt.Sprintf("--debian=%v", o.debian), fmt.Sprintf("--outside=%v", o.outside))
 	daemon.Args[0] = "lab"
+	daemon.Args = append(daemon.Args, fmt.Sprintf("--volumes=%v", o.volumes))
 	daemon.Stdout, daemon.Stderr = said, said
 	daemon.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := daemon.Start(); err != nil {
@@ -146,8 +150,13 @@ func (a *app) own(ctx context.Context, o options) error {
 }
 
 func makeLab(ctx context.Context, o options) (l *lab.Lab, logs string, err error) {
+	var volumes []lab.Volume
+	if o.volumes {
+		volumes = testbed.Volumes()
+	}
 	if o.hamgr || o.empty {
-		b, err := testbed.Up(ctx, testbed.Options{Hosts: o.hosts, Kind: lab.Kind(o.kind), Empty: o.empty, Debian: o.debian, Outside: o.outside, Out: o.out, Progress: os.Stdout})
+		b, err := testbed.Up(ctx, testbed.Options{Hosts: o.hosts, Kind: lab.Kind(o.kind), Empty: o.empty, Debian: o.debian, Outside: o.outside, Out: o.out, Progress: os.Stdout,
+			Volumes: volumes})
 		if err != nil {
 			return nil, "", err
 		}
@@ -169,7 +178,8 @@ func makeLab(ctx context.Context, o options) (l *lab.Lab, logs string, err error
 		return nil, "", err
 	}
 	logs = filepath.Join(o.out, "logs")
-	l, err = lab.Up(ctx, lab.Spec{Root: p.Root, RunDir: logs, Hosts: o.hosts, Kind: lab.Kind(o.kind), Progress: os.Stdout})
+	l, err = lab.Up(ctx, lab.Spec{Root: p.Root, RunDir: logs, Hosts: o.hosts, Kind: lab.Kind(o.kind), Progress: os.Stdout,
+		Volumes: volumes})
 	return l, logs, err
 }
 

@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+// storageExecutor is an executor whose hosts keep disk_dir on a device that can fail.
+type storageExecutor interface {
+	// failStorage starts a fault of the device, which lasts until heal is called.
+	failStorage(host, fault string) (heal func() error, err error)
+}
+
+// failStorage starts the device fault of a step.
+func (i *injector) failStorage(d *done) (err error) {
+	storage, ok := i.executor.(storageExecutor)
+	if !ok {
+		return errors.New("these hosts have no volumes")
+	}
+	d.heal, err = storage.failStorage(d.Host, d.fault.Storage)
+	return err
+}
+
+func (w *world) failStorage(host, fault string) (func() error, error) {
+	v, err := w.Host(host).Volume(w.site.Disks)
+	if err != nil {
+		return nil, err
+	}
+	if fault == catalogue.StorageEIO {
+		return v.Heal, v.FailIO()
+	}
+	return v.Heal, v.FillPool()
+}
+
+// hitStorage reports whether a storage fault was injected in the run.
+func (v *verdict) hitStorage() bool {
+	return slices.ContainsFunc(v.Faults, func(d done) bool { return d.Missed == "" && d.fault.Storage != "" })
+}
+
+// switchToReplicas moves every guest to its backup host. A replica that has silently lost writes is noticed only when
+// the guest runs from it.
+func (w *world) switchToReplicas(ctx context.Context, v *verdict) error {
+	for i, g := range w.guests {
+		if g.records == nil {
+			continue
+		}
+		if err := w.switchToReplica(ctx, g); err != nil {
+			v.Guests[i].Unserved = err.Error()
+		}
+	}
+	return ctx.Err()
+}
+
+// switchToReplica retries, because a busy machine can cost the guest its replica at any moment.
+func (w *world) switchToReplica(ctx context.Context, g *guest) error {
+	ctx, cancel := context.WithTimeout(ctx, w.bound)
+	defer cancel()
+	before, err := g.now()
+	if err != nil {
+		return err
+	}
+	for {
+		text, _ := w.Hamgr(ctx, w.awake(), "move", g.Name) // the trace shows whether the guest has moved
+		if now, err := g.now(); err == nil && now.Primary != before.Primary {
+			return nil
+		}
+		if sleep(ctx, settle) != nil {
+			return fmt.Errorf("it does not move to its replica: %s", text)
+		}
+	}
+}
+
+// evictDisks drops the files in every host's disk_dir from the page cache, which hides writes that the device has lost.
+func (w *world) evictDisks() {
+	for _, host := range w.hosts() {
+		v, err := w.Host(host).Volume(w.site.Disks)
+		if err != nil {
+			continue
+		}
+		// Errors are expected: hamgr deletes files meanwhile, and a host may be powered off.
+		_ = filepath.WalkDir(v.Dir()+"/", func(path string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.Type().IsRegular() {
+				_ = volume.Evict(path)
+			}
+			return nil
+		})
+	}
+}
+
+// offeredUntil returns the time up to which hamgr promises that the guest's stale replica has every acknowledged write.
+// It is zero if hamgr offers no such replica.
+func (w *world) offeredUntil(ctx context.Context, g *guest) time.Time {
+	status, err := w.Status(ctx, w.awake())
+	if err != nil {
+		return time.Time{}
+	}
+	p, err := status.Guest(g.Name)
+	if err != nil || p.Phase != core.Lost && p.Phase != core.Off {
+		return time.Time{}
+	}
+	return p.Spare.Of
+}
+
+// guaranteedUntil returns the time up to which acknowledged writes must survive a boot from a stale replica. A replica
+// keeps everything that it has received unless its storage fails. After a storage fault or a power cut on a volume, it
+// has to keep what hamgr offered to the operator.
+func (f *fate) guaranteedUntil() time.Time {
+	received := revivedFrom(f.story)
+	if f.mayLoseUnsynced && !f.offered.IsZero() && f.offered.Before(received) {
+		return f.offered
+	}
+	return received
+}
+
+// mayLoseUnsynced reports whether a fault of the run can have discarded data that was not yet flushed.
+func (w *world) mayLoseUnsynced(v *verdict) bool {
+	return w.volumes && slices.ContainsFunc(v.Faults, func(d done) bool {
+		return d.Missed == "" && (d.fault.Power || d.fault.Storage != "")
+	})
+}
