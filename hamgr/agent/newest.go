@@ -101,6 +101,12 @@ func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
 		return g, err
 	}
+	for _, d := range g.Disks {
+		if d.Gone && d.Defined != "" {
+			return g, client.Failure(client.CodeConflict, "restore that file, or use --keep-older",
+				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, name, d.Newest)
+		}
+	}
 	if err := a.node.Libvirt.UseNewest(ctx, g); err != nil {
 		return g, err
 	}

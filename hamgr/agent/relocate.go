@@ -3,15 +3,25 @@ package agent
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// relocation is the move of one guest's disks out of disk_dir. It goes on when nobody asks how far it is.
+// moveID identifies a move of a guest's disks.
+type moveID struct {
+	dir        string // the destination
+	protection uint64 // Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
+}
+
+// relocation is the move of one guest's disks out of disk_dir. It continues whether or not a client follows it.
 type relocation struct {
+	id moveID
+
 	mu    sync.Mutex // guards what follows
 	state client.DiskMove
 	err   error
@@ -23,20 +33,14 @@ func (r *relocation) change(f func()) {
 	f()
 }
 
-// MoveDisks begins to move the disks of a guest that is not protected out of disk_dir, or says how far that is. The end is told once.
+// MoveDisks starts moving the disks of an unprotected guest out of disk_dir, or returns the progress of that move. The
+// result of a move is returned once, and only to a request for the same directory.
 func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (m client.DiskMove, err error) {
 	if err := a.up(ctx); err != nil {
 		return m, err
 	}
-	if value, begun := a.relocations.Load(name); begun && !q.Plan {
-		r := value.(*relocation)
-		r.change(func() { m, m.Disks, err = r.state, slices.Clone(r.state.Disks), r.err })
-		if m.Done || err != nil {
-			a.relocations.Delete(name)
-		}
-		return m, hosts.Refused(err)
-	}
 	s := a.node.Cluster.State()
+	id := moveID{dir: filepath.Clean(q.Dir), protection: s.Ended[name].Index}
 	origins := s.Ended[name].Origins
 	p, protected := s.Protections[name]
 	if protected {
@@ -44,7 +48,11 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveReq
 	}
 	if !q.Plan {
 		if protected {
-			return m, client.Failure(client.CodeConflict, "hamgr unprotect --disks does both", "%s is protected, and its disks cannot move", name)
+			advice := fmt.Sprintf("run hamgr unprotect %s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
+			return m, client.Failure(client.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
+		}
+		if m, found, err := a.followMove(name, id); found {
+			return m, err
 		}
 		if err := a.awaitSettled(ctx, name, s.Index); err != nil { // its mirrors have ended then
 			return m, err
@@ -55,12 +63,41 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveReq
 	if m.Done = len(m.Disks) == 0; err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
 	}
-	r := &relocation{state: m}
+	r := &relocation{id: id, state: m}
 	r.state.Disks = slices.Clone(m.Disks)
-	if _, other := a.relocations.LoadOrStore(name, r); !other {
+	if other, lost := a.relocations.LoadOrStore(name, r); !lost {
 		a.work.Go(func() { a.relocate(r, name, m.Disks) })
+	} else if other := other.(*relocation); other.id != id {
+		return client.DiskMove{}, moveInProgress(name, other.id.dir)
 	}
 	return m, nil
+}
+
+// followMove returns the state of the move with that id. It discards the result of any other move, and returns an error
+// while another move is in progress.
+func (a *Agent) followMove(name string, id moveID) (m client.DiskMove, found bool, err error) {
+	value, exists := a.relocations.Load(name)
+	if !exists {
+		return m, false, nil
+	}
+	r := value.(*relocation)
+	r.change(func() { m, m.Disks, err = r.state, slices.Clone(r.state.Disks), r.err })
+	over := m.Done || err != nil
+	if over {
+		a.relocations.CompareAndDelete(name, r)
+	}
+	switch {
+	case r.id == id:
+		return m, true, hosts.Refused(err)
+	case over:
+		return client.DiskMove{}, false, nil
+	}
+	return client.DiskMove{}, true, moveInProgress(name, r.id.dir)
+}
+
+func moveInProgress(name, dir string) error {
+	advice := fmt.Sprintf("run hamgr disks %s --move %s to wait for that move", shell.Arg(name), shell.Arg(dir))
+	return client.Failure(client.CodeConflict, advice, "the disks of %s are already being moved to %s", name, dir)
 }
 
 func (a *Agent) relocate(r *relocation, name string, plan []client.MovedDisk) {
@@ -72,7 +109,7 @@ func (a *Agent) relocate(r *relocation, name string, plan []client.MovedDisk) {
 			_, err = a.Disks(a.ctx, name, &client.DisksRequest{}) // some versions of libvirt leave its definition as it was
 		}
 		if err != nil {
-			r.change(func() { r.err = fmt.Errorf("disk %s of %s was not moved to %s: %w", d.Target, name, d.To, err) })
+			r.change(func() { r.err = fmt.Errorf("move disk %s of %s to %s: %w", d.Target, name, d.To, err) })
 			return
 		}
 		a.node.Libvirt.RemoveRelocated(a.ctx, d)

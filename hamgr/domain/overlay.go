@@ -11,9 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
@@ -114,9 +112,6 @@ func (h *Host) Overlay(ctx context.Context, name, dir string, disks []Disk) erro
 	return nil
 }
 
-// mergeEvery is how often libvirt is asked whether an overlay is merged.
-const mergeEvery = 200 * time.Millisecond
-
 // Merge puts what a guest that runs here has written to its overlays into the shared images, to which it writes from then
 // on. It may take as long as the storage needs; the guest runs meanwhile. It returns the overlays that nobody needs any more, also
 // with an error. After one, or if it was interrupted, it can be called again.
@@ -149,36 +144,14 @@ func (h *Host) Merge(ctx context.Context, name, uuid string) (merged []string, e
 }
 
 func (h *Host) merge(ctx context.Context, name, target string) error {
-	err := h.on(ctx, name, "merge "+target, func(d *libvirt.Domain) error {
-		if job, err := d.GetBlockJobInfo(target, 0); err == nil && job.Type == libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT {
-			return nil // of an earlier call
-		}
-		return d.BlockCommit(target, "", "", 0, libvirt.DOMAIN_BLOCK_COMMIT_ACTIVE|libvirt.DOMAIN_BLOCK_COMMIT_SHALLOW)
+	return h.runBlockJob(ctx, name, blockJob{
+		operation: "merge disk " + target + " of",
+		disk:      target,
+		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_ACTIVE_COMMIT,
+		start: func(d *libvirt.Domain) error {
+			return d.BlockCommit(target, "", "", 0, libvirt.DOMAIN_BLOCK_COMMIT_ACTIVE|libvirt.DOMAIN_BLOCK_COMMIT_SHALLOW)
+		},
 	})
-	if err != nil {
-		return err
-	}
-	for {
-		done := false
-		err := h.on(ctx, name, "end the merge of "+target, func(d *libvirt.Domain) error {
-			job, err := d.GetBlockJobInfo(target, 0)
-			if err != nil || job.Cur < job.End {
-				return err
-			}
-			err = d.BlockJobAbort(target, libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT)
-			if hasCode(err, libvirt.ERR_BLOCK_COPY_ACTIVE) { // the guest has just written more
-				return nil
-			}
-			done = true
-			return err
-		})
-		if done || err != nil {
-			return err
-		}
-		if err := wait.For(ctx, mergeEvery); err != nil {
-			return err
-		}
-	}
 }
 
 // stat notes by what another host knows an image again.

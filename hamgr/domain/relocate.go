@@ -2,7 +2,6 @@ package domain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,7 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -44,14 +43,17 @@ func (h *Host) PlanRelocation(ctx context.Context, name, dir string, origins map
 		return nil, err
 	}
 	if !i.Running() {
-		return nil, fmt.Errorf("%s is %s, and its disks move only while it runs", name, i.State)
+		return nil, fmt.Errorf("%s is %s; its disks can be moved only while it is running", name, i.State)
 	}
 	var fs unix.Statfs_t
 	if st, err := os.Stat(dir); err != nil || !st.IsDir() || !filepath.IsAbs(dir) || unix.Statfs(dir, &fs) != nil {
 		return nil, fmt.Errorf("there is no directory %s on the guest's host", dir)
 	}
 	if anyBelow([]string{filepath.Clean(dir)}, h.Images.Own) {
-		return nil, fmt.Errorf("%s is hamgr's own directory", dir)
+		return nil, fmt.Errorf("%s is inside hamgr's disk_dir", dir)
+	}
+	if inMemory(dir) && !inMemory(h.Images.Own) {
+		return nil, fmt.Errorf("%s is in memory, so the only copy of the disks of %s would be lost at a reboot", dir, name)
 	}
 	disks, err := h.Disks(ctx, i)
 	if err != nil {
@@ -65,6 +67,9 @@ func (h *Host) PlanRelocation(ctx context.Context, name, dir string, origins map
 		m := client.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size}
 		if begun := guestxml.WritableDisks(i.Domain)[n].Mirror; begun != nil && begun.Source != nil && begun.Source.File != nil && begun.Format != nil {
 			m.To, m.Format = begun.Source.File.File, begun.Format.Type
+			if filepath.Dir(m.To) != filepath.Clean(dir) {
+				return nil, fmt.Errorf("disk %s of %s is already being copied to %s", d.Target, name, m.To)
+			}
 		} else {
 			m.To, m.Format = newImage(dir, name+"-"+d.Target, origins[d.Target], taken)
 			need += d.Allocated
@@ -75,6 +80,12 @@ func (h *Host) PlanRelocation(ctx context.Context, name, dir string, origins map
 		return nil, fmt.Errorf("the disks of %s need %d MiB, and %s has %d MiB free", name, need>>20, dir, free>>20)
 	}
 	return plan, nil
+}
+
+// inMemory reports whether dir is on tmpfs or ramfs.
+func inMemory(dir string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(dir, &fs) == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC)
 }
 
 // newImage returns a path that is free. A disk whose origin is not known, or has a format that QEMU only reads well, becomes qcow2.
@@ -104,17 +115,15 @@ func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, pr
 	if err != nil {
 		return err
 	}
-	err = h.on(ctx, name, "copy disk "+m.Target+" of", func(d *libvirt.Domain) error {
-		if job, err := d.GetBlockJobInfo(m.Target, 0); err == nil && job.Type == libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY {
-			return nil // of an earlier call
-		}
-		return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{}, libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB)
+	err = h.runBlockJob(ctx, name, blockJob{
+		operation: "copy disk " + m.Target + " of",
+		disk:      m.Target,
+		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
+		progress:  progress,
+		start: func(d *libvirt.Domain) error {
+			return d.BlockCopy(m.Target, dest, &libvirt.DomainBlockCopyParameters{}, libvirt.DOMAIN_BLOCK_COPY_TRANSIENT_JOB)
+		},
 	})
-	for done := false; err == nil && !done; {
-		if done, err = h.pivot(ctx, name, m.Target, progress); err == nil && !done {
-			err = wait.For(ctx, mergeEvery)
-		}
-	}
 	if err != nil && ctx.Err() == nil { // else the copy goes on, for the next call
 		_ = h.on(ctx, name, "end the copy of", func(d *libvirt.Domain) error { return d.BlockJobAbort(m.Target, 0) })
 		h.removeUnused(ctx, m.To)
@@ -122,32 +131,10 @@ func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, pr
 	return err
 }
 
-// pivot has the guest use its copy of a disk, if that is complete.
-func (h *Host) pivot(ctx context.Context, name, target string, progress func(done, total uint64)) (done bool, err error) {
-	err = h.on(ctx, name, "end the copy of "+target+" of", func(d *libvirt.Domain) error {
-		job, err := d.GetBlockJobInfo(target, 0)
-		switch {
-		case err != nil:
-			return err
-		case job.Type != libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY:
-			return errors.New("the copy has failed, or somebody has ended it; is the directory full?")
-		}
-		if progress(job.Cur, job.End); job.Cur < job.End {
-			return nil
-		}
-		if err = d.BlockJobAbort(target, libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT); hasCode(err, libvirt.ERR_BLOCK_COPY_ACTIVE) { // the guest has just written more
-			return nil
-		}
-		done = err == nil
-		return err
-	})
-	return done, err
-}
-
 // RemoveRelocated removes the image that a guest has left, and with the last one its directory.
 func (h *Host) RemoveRelocated(ctx context.Context, m client.MovedDisk) {
 	dir := filepath.Dir(m.From)
-	if storage.NeededBy(dir) != "" {
+	if storage.NeededBy(dir) != "" || durable.SyncDir(filepath.Dir(m.To)) != nil { // the new name must survive a power cut
 		return
 	}
 	h.removeUnused(ctx, m.From)
