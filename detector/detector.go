@@ -58,6 +58,12 @@ type Config struct {
 	// for. Each heartbeat has it, so it must not block.
 	MemoryFree func() uint64
 
+	// Released returns the UUIDs of the guests that run on this node outside the cluster's control; nil: none. Each
+	// heartbeat lists them, so it must not block.
+	Released func() []string
+	// LastSeconds holds the last known Peer.Second of each node. It is used to announce Released while Peers lacks it.
+	LastSeconds map[string]string
+
 	Now func() time.Time // time.Now if nil
 
 	// Control may prepare the sockets that listen, see net.ListenConfig. Heartbeats can share their port with ESP.
@@ -96,6 +102,9 @@ type Detector struct {
 	holder   *lease.Holder
 	sequence uint64
 	changed  chan struct{} // closed at the next change, then replaced
+
+	lastSeconds map[string]*link          // to Config.LastSeconds
+	released    map[string]releasedReport // of peers that have ever listed a released guest
 }
 
 // New opens the listening socket; heartbeats flow once Run is called. Run closes it.
@@ -139,6 +148,8 @@ func New(cfg Config) (*Detector, error) {
 		holder: lease.NewHolder(cfg.Self, cfg.Incarnation),
 		table:  judge.New(cfg.Self, cfg.Timeout, cfg.ProcessGrace), links: map[string]*link{}, seconds: map[string]*link{}, changed: make(chan struct{}),
 	}
+	d.lastSeconds, d.released = map[string]*link{}, map[string]releasedReport{}
+	relink(d.lastSeconds, cfg.LastSeconds)
 	d.table.SetFloor(cfg.Floor)
 	d.table.SetSecondPathTimeout(cfg.SecondPathTimeout)
 	d.SetPeers(cfg.Peers)
@@ -229,6 +240,7 @@ func (d *Detector) closeAll() {
 	defer d.mu.Unlock()
 	relink(d.links, nil)
 	relink(d.seconds, nil)
+	relink(d.lastSeconds, nil)
 }
 
 // receive ends when the socket is closed.
@@ -271,6 +283,7 @@ func (d *Detector) take(b []byte, news func(packet, time.Time) bool) {
 	if news(p, d.cfg.Now()) {
 		d.pulseLocked()
 	}
+	d.noteReleasedLocked(p)
 }
 
 // sendSlack is by how much a heartbeat may be early, to leave with that to another node.
@@ -316,13 +329,16 @@ func (d *Detector) sendLocked(due map[string]bool, now time.Time) {
 	}
 	v := d.cfg.Voter() // after the echoes: rule R2 of package lease
 	d.holder.Sending(d.sequence, d.cfg.Now())
+	var released []string
+	if d.cfg.Released != nil {
+		released = d.cfg.Released()
+	}
 	for name := range due {
-		if d.links[name].send(seal(appendEcho(b, v.Complete(name, echoes[name])), d.cfg.Key), localIP(d.listen)) {
+		first := appendReleased(appendEcho(b, v.Complete(name, echoes[name])), released)
+		if d.links[name].send(seal(first, d.cfg.Key), localIP(d.listen)) {
 			d.table.Refused(name, now)
 		}
-		if second := d.seconds[name]; second != nil {
-			second.send(seal(b, d.cfg.Key), localIP(d.second))
-		}
+		d.sendSecondLocked(name, b, released)
 	}
 }
 

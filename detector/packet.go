@@ -34,6 +34,8 @@ import (
 //	24      1: the sender leads and grants; else 0
 //	25-32   with a grant, the index of the newest change of ownership or of the managers
 //
+// Then, from a node that has any, the list of its released guests (released.go).
+//
 // More octets are ignored: that is where a later version may add. The last 16 are the beginning of an HMAC-SHA-256 of all
 // before them (RFC 2104), with a key that all nodes have. An old heartbeat that somebody sends again changes nothing: its
 // sequence has come before.
@@ -76,6 +78,8 @@ var errForeign = errors.New("not a heartbeat of this cluster")
 type packet struct {
 	judge.Heartbeat
 	echo lease.Echo // of an unmarshalled one; appendEcho writes it
+
+	released releasedList // likewise, by appendReleased
 }
 
 // seal appends the proof that a heartbeat was made with the key. b may be sealed again after that.
@@ -114,7 +118,7 @@ func (p packet) marshal(cluster uint64) []byte {
 	b = binary.BigEndian.AppendUint64(b, p.MemoryFree)
 	b = append(b, 0)
 	for _, n := range append([]string{p.Sender}, p.Suspects...) {
-		if len(n) > MaxName || len(b)+1+len(n) > maxPacket-echoLength-sealLength || b[headLength-1] == 255 {
+		if len(n) > MaxName || len(b)+1+len(n) >= maxPacket-echoLength-sealLength || b[headLength-1] == 255 {
 			break
 		}
 		b = append(append(b, byte(len(n))), n...)
@@ -147,6 +151,6 @@ func unmarshal(b []byte, cluster uint64) (packet, error) {
 	if p.Sender == "" {
 		return p, fmt.Errorf("%w: no sender", errForeign)
 	}
-	p.echo = parseEcho(rest)
+	p.echo, p.released = parseEcho(rest), parseReleased(rest)
 	return p, nil
 }

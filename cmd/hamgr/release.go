@@ -66,6 +66,7 @@ runs on another host by now. Two copies of it would answer at the same address a
 			case s.Leader != "":
 				err = r.unprotect(ctx, s)
 				if leave {
+					r.warnAboutCopies(s)
 					err = errors.Join(err, r.leave(ctx, s))
 					if len(r.done) == 0 { // it is said by the second call
 						return err
@@ -173,6 +174,17 @@ func (r *releaser) unprotect(ctx context.Context, s client.Status) error {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
+func (r *releaser) warnAboutCopies(s client.Status) {
+	for _, p := range s.Protections {
+		alive := slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == p.Primary && n.State == "alive" })
+		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
+			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+
+				"them until hamgr runs here again.\n", what, r.cfg.DiskDir)
+		}
+	}
 }
 
 // awaitFree returns when this host's hamgr stands before the guest's network no more.

@@ -127,6 +127,7 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 	var errs []error
 	for _, name := range names {
 		c := changes[name]
+		r.record(ctx, name)
 		err := agent.Release(ctx, r.host, name, c, len(r.names) > 0)
 		if err == nil {
 			err = node.ForgetChange(r.cfg.DataDir, name)
@@ -137,6 +138,19 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// record notes that the guest starts a new timeline on this host. The guest is released even if that fails, because a
+// full or broken data directory may be the reason why hamgr cannot run.
+func (r *releaser) record(ctx context.Context, name string) {
+	info, err := r.host.Inspect(ctx, name)
+	if err == nil {
+		err = node.RecordRelease(r.cfg.DataDir, info.UUID)
+	}
+	if err != nil {
+		fmt.Fprintf(r.app.ErrOut, "warning: %v\nThe cluster will not learn of this release, and may replace %s with an "+
+			"older replica. Back up the guest before this host rejoins.\n", err, name)
+	}
 }
 
 // withoutService calls f while hamgr is stopped, which would take the guests back. While it does not reach the cluster, a hamgr that is started

@@ -141,6 +141,9 @@ func found(s core.State) map[string]Notice {
 				add(with(typ, cause))
 			}
 		}
+		if cause := p.Divergence(); cause != "" {
+			add(Notice{Type: Diverged, Host: p.Diverged[0], Guest: p.Domain, Cause: cause, Generation: p.Generation})
+		}
 		for _, host := range p.Copies {
 			add(Notice{Type: Copy, Host: host, Guest: p.Domain, Target: p.Primary, Generation: p.Generation})
 		}
@@ -231,6 +234,9 @@ const (
 	// newest disks.
 	// Action: Run `hamgr disks GUEST`.
 	OlderDisks = "hamgr.guest.older-disks"
+	// The guest has run on two hosts (split brain), and each copy of its disks may have writes that the other lacks.
+	// Action: Compare the copies with `hamgr disks GUEST`, and choose one with `hamgr disks GUEST --keep HOST`.
+	Diverged = "hamgr.guest.diverged"
 	// A protected guest was started a second time. The duplicate is isolated from the network.
 	// Action: Run `virsh destroy GUEST` on the host that the alarm names.
 	Copy = "hamgr.guest.copy"
@@ -314,6 +320,7 @@ var forms = map[core.Kind]form{
 	core.BootSpare:       {Restart, "down", "CRITICAL", Message},
 	core.DisksOlder:      {OlderDisks, "down", "MAJOR", Begins},
 	core.DisksNewest:     {OlderDisks, "up", "CLEARED", Ends},
+	core.Diverged:        {Diverged, "down", "CRITICAL", Begins},
 	core.CopyFound:       {Copy, "down", "MAJOR", Begins},
 	core.CopyGone:        {Copy, "up", "CLEARED", Ends},
 	core.WitnessSilent:   {Witness, "down", "MAJOR", Begins},

@@ -186,6 +186,7 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"ReadSnapshot": func(h hosts.Host) (any, error) {
 			return h.ReadSnapshot(ctx, name, client.SnapshotRead{Blocks: []uint64{7}})
 		},
+		"DiskCopies": func(h hosts.Host) (any, error) { return h.DiskCopies(ctx, name) },
 		"Verify": func(h hosts.Host) (any, error) {
 			return h.Verify(ctx, name, client.VerifyRequest{ID: "7", Node: "h1"})
 		},

@@ -44,6 +44,9 @@ func (s *Server) removeNode(r *http.Request, _ json.RawMessage) (any, error) {
 	if st := s.Cluster.State(); st.Nodes[name].Name == "" && st.Certificates[name] == "" {
 		return nil, unknownNode(name)
 	}
+	if err := s.mayRemoveNode(s.Cluster.State(), name); err != nil {
+		return nil, err
+	}
 	if err := s.releaseVote(r, name); err != nil {
 		return nil, err
 	}

@@ -15,16 +15,16 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// unprotect ends a protection whatever it has come to: generation 0. The backup deletes its copy then. While the guest's host is not
-// heard, that may be the only one.
+// unprotect ends a protection whatever it has come to: generation 0. Without ?force, mayUnprotect has to agree.
 func (s *Server) unprotect(r *http.Request, _ json.RawMessage) (any, error) {
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
 	}
-	if dead, why := s.View().Dead(p.Primary); dead && p.Phase == core.Protected && !r.URL.Query().Has("force") {
-		return nil, Failure(CodeConflict, "wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+shell.Arg(p.Domain),
-			"the copy of %s on %s may be all that is left of it: %s", p.Domain, p.Backup, why)
+	if !r.URL.Query().Has("force") {
+		if err := s.mayUnprotect(r.Context(), p); err != nil {
+			return nil, err
+		}
 	}
 	return p, s.agree(r.Context(), core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: s.byUser(r)})
 }

@@ -57,6 +57,9 @@ func (c *Cluster) Voter() detector.Voter { return c.manager.Voter() }
 // View is what this node would decide by at this moment if it leads.
 func (c *Cluster) View(sight Sight, now time.Time) core.View {
 	v := c.manager.View(sight, now)
+	if d, ok := sight.(*detector.Detector); ok {
+		v.Released = d.Released
+	}
 	if c.cfg.Candidates != nil {
 		v.Unfit = c.cfg.Candidates.Unfit(c.machine.state.Load().Nodes, now)
 	}

@@ -79,12 +79,16 @@ func (p *Protection) giveTo(host string) (previous string) {
 	if p.Pinned == host {
 		p.Pinned = previous
 	}
+	p.swapTimelines(previous)
 	return previous
 }
 
 func assign(s State, p *Protection, c Command) (Event, error) {
 	if err := checkBackup(s, *p, c.Backup); err != nil {
 		return Event{}, err
+	}
+	if slices.Contains(p.Diverged, c.Backup) {
+		return Event{}, fmt.Errorf("%w: %s has a diverged copy of %q", ErrWrongPhase, c.Backup, p.Domain)
 	}
 	p.Backup, p.BackupRunID = c.Backup, s.Nodes[c.Backup].replicaID(p.Mode)
 	if p.Destination != p.Backup { // it could not take the guest
@@ -152,7 +156,7 @@ func failOver(s State, p *Protection, c Command) (Event, error) {
 
 // giveBack returns a guest that could not be restored to its previous primary, which may still have its copy. The failed host must be
 // fenced: it has confirmed that no copy runs there, or the guest was to run behind a lease, and that has expired.
-func giveBack(_ State, p *Protection, c Command) (Event, error) {
+func giveBack(s State, p *Protection, c Command) (Event, error) {
 	fenced := c.Stopped || c.CannotEmit && p.OnLoss == OnLossRestart
 	switch {
 	case p.Former == "":
@@ -164,6 +168,8 @@ func giveBack(_ State, p *Protection, c Command) (Event, error) {
 	p.Former, p.Reason = "", c.Cause
 	if c.Backup == failed { // the guest has run there, so its newest disks are there, should the old copy have ended
 		p.Former = failed
+	} else if c.Stopped && !slices.Contains(s.Protections[p.Domain].Diverged, failed) {
+		p.Diverged = withoutHost(p.Diverged, failed)
 	}
 	if p.Spare.Node == p.Primary { // these disks are the guest's again
 		p.Spare = Spare{}

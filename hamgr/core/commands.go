@@ -68,6 +68,12 @@ func init() { // a table that is initialized with its declaration must not name 
 		Start:          {step: step{from: []Phase{Off}, to: Recovering, raises: true, change: start}, urgency: 5, since: 4},
 		Started:        {step: step{from: []Phase{Off}, to: Solo, change: started}, since: 4},
 
+		// Timelines.
+		Released:     {apply: released, urgency: 1, since: 5},
+		Diverged:     {apply: diverged, since: 5},
+		CopyChosen:   {apply: ofGuest(copyChosen), urgency: 5, since: 5},
+		CopySwitched: {step: step{from: []Phase{Lost, Off}, to: Recovering, raises: true, change: copySwitched}, urgency: 5, newOwner: true, since: 5},
+
 		// What hosts report of it.
 		SpareGone:         {apply: ofGuest(spareGone), since: 2},
 		SpareFound:        {apply: ofGuest(spareFound), since: 3},

@@ -116,6 +116,9 @@ func (d *decider) host(name string) *host {
 // afterFailure decides what follows when a guest has lost its primary or its replica.
 func (d *decider) afterFailure(p *Protection) decision {
 	primary, backup := d.host(p.Primary), d.host(p.Backup)
+	if next, ok := d.timeline(p, primary); ok {
+		return next
+	}
 	replicaGone := p.Backup != "" && p.BackupRunID != backup.replicaID(p.Mode) // State.replicaGone, without a second lookup
 	switch {
 	case p.Phase == Off: // nothing runs
@@ -317,7 +320,7 @@ func (d *decider) lost(p Protection) decision {
 	case p.Former != "" && p.SpareAdvice() != "":
 		return wait("waiting for %s, which was to restore it", p.Primary)
 	case p.Former != "":
-		return wait("waiting for %[1]s, which was to restore it; its copy on %s is isolated meanwhile. If %[1]s is off for good, hamgr unprotect %[3]s lets that copy continue", p.Primary, p.Former, name)
+		return wait("waiting for %[1]s, which was to restore it; its copy on %s is isolated meanwhile. If %[1]s is off for good, hamgr unprotect %[3]s lets that copy continue, without any writes made on %[1]s", p.Primary, p.Former, name)
 	case primary.dead && p.Autostart && !p.NotStarted:
 		return waitForLastHost(p)
 	}

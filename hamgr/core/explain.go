@@ -160,6 +160,10 @@ func doing(c Command, p Protection) string {
 		return fmt.Sprintf("to move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case Assign:
 		return "to copy its " + p.Mode.Copies() + " to " + c.Backup
+	case Released:
+		return "to give up its replica: " + c.Cause
+	case CopySwitched, CopyChosen:
+		return "to continue with the copy on " + c.Backup
 	case Ask:
 		return fmt.Sprintf("to ask %s whether it can take it", c.Backup)
 	}

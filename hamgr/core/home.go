@@ -67,6 +67,8 @@ func (p Protection) whyAway(usable func(host string) bool) string {
 	switch home := p.HomeHost(); {
 	case !usable(home):
 		return home + " is away or drained"
+	case slices.Contains(p.Diverged, home):
+		return home + " has a diverged copy of it"
 	case p.Phase != Protected:
 		return "it is " + string(p.Phase)
 	case p.Moving || p.Suspended:

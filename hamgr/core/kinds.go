@@ -184,5 +184,7 @@ type Command struct {
 
 	Home string `json:"home,omitempty"` // of Move, MoveTo: Order.Home from now on; empty: as before
 
+	DisksSince uint64 `json:"disks_since,omitempty"` // of Diverged
+
 	LeavesNewer bool `json:"leaves_newer,omitempty"` // of Restart, BootSpare, DisksOlder: the guest is started from older disks than its newest, which stay
 }

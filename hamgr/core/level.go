@@ -35,6 +35,7 @@ var Since = map[string]int{
 	"Mode=restart":     2,
 	"Protection.spare": 2, "Protection.newest_disks": 2, "Spare.node": 2, "Spare.of": 2, "Spare.ran": 2, "Request.lose_newer_writes": 2,
 	"Command.spare": 3, "Spare.not_booted": 3,
+	"Protection.diverged": 5, "Protection.chosen": 5, "Command.disks_since": 5,
 	"Protection.disks_since": 4, "Protection.older_disks": 4, "Command.leaves_newer": 4,
 	"Phase=off": 4, "Protection.was_off": 4, "Protection.starting": 4, "Spare.complete": 4,
 	"Protection.destination": 4, "Request.to": 4, "Protection.frozen": 4, "Protection.resets": 4, "Protection.origins": 4, "Origin.path": 4, "Origin.format": 4,

@@ -128,9 +128,13 @@ func noteAgain(s *State, c Command) error {
 	return nil
 }
 
-// CopyProblem says that other copies of the guest run, in words for people; empty: none does.
+// CopyProblem says that other copies of the guest run or have diverged. It is empty if there are none.
 func (p Protection) CopyProblem() (text string) {
+	text = p.Divergence()
 	for _, node := range p.Copies {
+		if slices.Contains(p.Diverged, node) { // stopping it would cost its memory, and it may be the one to keep
+			continue
+		}
 		if text != "" {
 			text += "; "
 		}

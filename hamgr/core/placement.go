@@ -140,6 +140,8 @@ func (pl *placement) whyNot(p Protection, node string) string {
 		return "is dead: " + cause
 	case p.Pinned != "" && p.Pinned != node:
 		return "is not allowed, only " + p.Pinned
+	case slices.Contains(p.Diverged, node):
+		return "has a diverged copy of it"
 	case slices.Contains(p.Copies, node):
 		return "runs another copy of it"
 	case !slices.Contains(pl.view.Alive, node):

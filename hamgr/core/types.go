@@ -149,6 +149,9 @@ type Remarks struct {
 	Verified Verification `json:"verified,omitzero"`          // the last comparison of the replica's disks with the guest's
 	Mismatch string       `json:"replica_mismatch,omitempty"` // the last difference that one has found, until one is clean
 
+	Diverged []string `json:"diverged,omitempty"` // hosts with a copy on another timeline, see timeline.go
+	Chosen   string   `json:"chosen,omitempty"`   // the host whose copy an operator has chosen, until the guest runs there
+
 	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
 	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
 
@@ -321,7 +324,7 @@ func (s State) Clone() State {
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
-		p.After = slices.Clone(p.After)
+		p.After, p.Diverged = slices.Clone(p.After), slices.Clone(p.Diverged)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)

@@ -25,6 +25,8 @@ type View struct {
 	ProcessGone func(node string) bool
 	// Gone reports that a manager has been silent for so long that another host may vote in its place.
 	Gone func(node string) bool
+	// Released reports whether the node's heartbeats say that it runs the guest outside the cluster's control.
+	Released func(node, uuid string) bool
 	// Alive are the nodes that could take a replica now.
 	Alive []string
 	// MemoryFree is what each node can give to replicas, in bytes. A node without an entry has enough.

@@ -300,6 +300,15 @@ func generationOf(own, path string) uint64 {
 	return n
 }
 
+// DiskGeneration returns the highest generation of the directories in disk_dir that hold the guest's disks, or 0 if the
+// guest has no disk there.
+func (h *Host) DiskGeneration(i Info) (generation uint64) {
+	for _, image := range writableImages(i.Domain) {
+		generation = max(generation, generationOf(h.Images.Own, image.Path))
+	}
+	return generation
+}
+
 // UseNewest has a guest's definition name the disks from which it ran last.
 func (h *Host) UseNewest(ctx context.Context, g client.GuestDisks) error {
 	text, t, err := h.readDefinition(ctx, g.Domain)

@@ -39,6 +39,8 @@ type Agent interface {
 	Tune(ctx context.Context, name string, q *client.TuneRequest) (client.Tuning, error)
 	// Disks says from which files a guest ran last, or with q changes from which it is started next.
 	Disks(ctx context.Context, name string, q *client.DisksRequest) (client.GuestDisks, error)
+	// DiskCopies lists the copies of a guest's disks on the host.
+	DiskCopies(ctx context.Context, name string) ([]client.DiskCopy, error)
 	// MoveDisks begins to move the disks of a guest that runs there out of disk_dir, or says how far that is.
 	MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error)
 	// Probe asks a guest's service once, from the host. It is Refused if that does not answer. The URL of an agent is agent:GUEST.

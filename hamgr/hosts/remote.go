@@ -48,6 +48,10 @@ func (r remote) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	return r.DisksHere(ctx, name, q)
 }
 
+func (r remote) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy, error) {
+	return client.Get[[]client.DiskCopy](ctx, r.Client, of(name, "/copies"))
+}
+
 func (r remote) MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error) {
 	return r.MoveDisksHere(ctx, name, q)
 }

@@ -32,6 +32,8 @@ copies_ended() {
 	systemctl -q is-active hamgr && starting=$(virsh -q list --all --autostart --name) && copy=$(virsh -q domuuid $domain) || return 1
 	! echo "$starting" | grep -qx $domain || return 1
 	! ip link | grep -q "another copy of $copy" || { virsh -q destroy $domain; return 1; }
+	keep=$(hamgr status | grep -o "hamgr disks $domain --keep [a-z0-9]*" | head -n 1) # the first choice is the primary
+	test -z "$keep" || { $keep --yes; return 1; }
 }
 
 # readdress FROM TO: of the management network's device. another ADDRESS: one there that no host has.

@@ -93,9 +93,13 @@ func (w *world) again(ctx context.Context, v *verdict, stopped time.Time, seed u
 		}
 		why[i] = w.well(ctx, g)
 		f.RecoveryMS = ms(time.Since(stopped))
+		w.evictDisks()
 		if why[i] == nil {
-			w.evictDisks()
 			g.checkDisk(ctx, f)
+		} else if v.hitStorage() && !errors.Is(why[i], errLost) { // damaged disks can be why it gets no replica
+			limited, cancel := context.WithTimeout(ctx, extra)
+			g.checkDisk(limited, f)
+			cancel()
 		}
 	}
 	return why, nil

@@ -7,9 +7,11 @@ if [ "$1" = purge ]; then
   rm -rf /var/lib/hamgr/raft /var/lib/hamgr/node-id /var/lib/hamgr/node-id.new* /var/lib/hamgr/failovers.json /var/lib/hamgr/settings.yaml /var/lib/hamgr/address.yaml /var/lib/hamgr/disks/definitions /var/lib/hamgr/disks/newest /var/lib/hamgr/settings.yaml*
   rm -f /var/lib/hamgr/connections/????????-????-????-????-???????????? /var/lib/hamgr/images/????????-????-????-????-???????????? # notes; people may keep files there
   [ -e /var/lib/hamgr/hamgr ] || rm -f /var/lib/hamgr/guests.json # remove.sh has left both for guests that wait
+  rm -f /var/lib/hamgr/second-addrs.json /var/lib/hamgr/released/????????-????-????-????-????????????
   getent group hamgr >/dev/null && groupdel hamgr
   sed -i '\|libvirt-qemu\.d/hamgr|d' /etc/apparmor.d/local/abstractions/libvirt-qemu 2>/dev/null
   find /var/lib/hamgr /etc/hamgr -depth -type d -empty -delete 2>/dev/null
+  [ ! -d /var/lib/hamgr/disks ] || echo "Keeping /var/lib/hamgr/disks, which may hold the only copy of a guest." >&2
 fi
 if [ "$1" = 0 ] && selinuxenabled 2>/dev/null; then # rpm, and no upgrade
   semodule -r hamgr || true

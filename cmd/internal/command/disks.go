@@ -16,18 +16,27 @@ import (
 )
 
 func (a *App) disks() *cobra.Command {
-	newest, older, dir := false, false, ""
+	var newest, older bool
+	var dir, keep string
 	c := &cobra.Command{
-		Use: "disks <guest>", GroupID: "Guests", Short: "Show which disks of a guest are its newest", Args: cobra.ExactArgs(1),
-		Long: `Show from which files a guest ran last. After a failover that is a copy on its new host. If somebody has defined the guest anew since then, its definition may
-name the files of long ago, and its next start would take it back to that time.
+		Use: "disks <guest>", GroupID: "Guests", Short: "List the copies of a guest's disks, or choose one",
+		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last ran from.
+A host that cannot be asked is listed as unknown.
 
-With --use-newest, its definition names its newest disks again. That counts when it is started next. With --keep-older, the disks that it has now are its newest from
-then on, as after the restore of a backup. hamgr keeps the others until you delete them.
+If the guest has run on two hosts, for example after hamgr release, its copies have diverged. Use --keep to choose the
+one to continue from. The other copy stays on disk until you delete it.
 
-With --move, the disks of a guest that is not protected leave hamgr's disk_dir while it runs, as with hamgr unprotect --disks.`,
-		Example: "  hamgr disks web1\n  hamgr disks web1 --use-newest", ValidArgsFunction: a.completeDomains,
+After a failover, a guest runs from files in disk_dir. If a configuration tool then redefines the guest with its
+original files, the next start would use outdated data. --use-newest points the definition at the newest files again.
+--keep-older accepts the files in the definition as the newest, for example after you have restored a backup.
+
+--move moves the disks of an unprotected guest out of disk_dir while it runs, like hamgr unprotect --disks.`,
+		Example: "  hamgr disks web1\n  hamgr disks web1 --keep h2\n  hamgr disks web1 --use-newest",
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("keep") {
+				return a.keepCopy(cmd, args[0], keep)
+			}
 			if dir != "" {
 				m, err := a.moveDisks(cmd.Context(), args[0], dir)
 				if err != nil {
@@ -46,11 +55,13 @@ With --move, the disks of a guest that is not protected leave hamgr's disk_dir w
 			return a.Print(g, func(w io.Writer) { showDisks(w, g) })
 		},
 	}
-	c.Flags().BoolVar(&newest, "use-newest", false, "have its definition name its newest disks")
-	c.Flags().BoolVar(&older, "keep-older", false, "take the disks that it has now for its newest")
-	c.Flags().StringVar(&dir, "move", "", "move its disks out of hamgr's disk_dir, into this directory of its host")
-	c.MarkFlagsMutuallyExclusive("use-newest", "keep-older", "move")
-	return c
+	c.Flags().StringVar(&keep, "keep", "", "continue from the diverged copy on this `host`")
+	c.Flags().BoolVar(&newest, "use-newest", false, "point the guest's definition at its newest disks")
+	c.Flags().BoolVar(&older, "keep-older", false, "accept the disks that the guest has now as its newest")
+	c.Flags().StringVar(&dir, "move", "", "move the disks out of disk_dir, into this `directory` on the guest's host")
+	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "move")
+	_ = c.RegisterFlagCompletionFunc("keep", a.CompleteNodes)
+	return Confirmed(c)
 }
 
 // goesBack says that a guest is to go on from older disks than its newest: a request was refused because of that, and somebody at a terminal wants it. Else err says why

@@ -56,6 +56,7 @@ type Config struct {
 	Lease    func(known core.State) time.Time
 	Host     hosts.At     // how to ask any host, also this one
 	Switches switches.All // between clients and members of scale groups
+	Releases *Releases
 	Log      *slog.Logger
 	Trace    *trace.Log // nil: none
 }

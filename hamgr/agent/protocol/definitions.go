@@ -29,7 +29,7 @@ func DefinitionOf(node, uuid string, made bool, s core.State) (do Definition, ow
 		case p.UUID != uuid:
 		case p.Primary == node && (p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected):
 			return NoteIt, node
-		case made && p.Phase == core.Protected && !slices.Contains([]string{p.Primary, p.Backup, p.Former, p.Newest}, node):
+		case made && p.Phase == core.Protected && !slices.Contains(append([]string{p.Primary, p.Backup, p.Former, p.Newest}, p.Diverged...), node):
 			return RemoveIt, p.Primary
 		default:
 			return LeaveIt, p.Primary

@@ -48,6 +48,7 @@ type host struct {
 	log        *slog.Logger
 	trace      *trace.Log
 	memoryFree atomic.Uint64 // see watchMemory
+	releases   *node.Releases
 }
 
 func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, h.log) }
@@ -55,6 +56,7 @@ func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, 
 func (h *host) Watch(d *detector.Config, part serve.Parts) {
 	h.memoryFree.Store(math.MaxUint64) // until it is measured
 	d.MemoryFree, d.Control = h.memoryFree.Load, input.TakeESP
+	h.announceReleases(d)
 	part("memory", h.watchMemory)
 }
 
@@ -69,7 +71,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 	}
 	here := node.New(node.Config{
 		Name: h.cfg.Node, Endpoint: n.Endpoint, MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir, Log: h.log, Trace: h.trace,
-		Host: n.Host, Switches: between,
+		Host: n.Host, Switches: between, Releases: h.releases,
 		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20,
 		Lease: n.Lease, SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout, Port: uint16(h.cfg.Port), EncryptInput: h.cfg.EncryptInput,
 	}, n)
@@ -86,6 +88,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 		libvirt.Images, libvirt.Log = domain.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
 		a.Connect(libvirt)
 		agent.Rescue(ctx, libvirt, h.log)
+		part("timelines", func(ctx context.Context) error { agent.WatchTimelines(ctx, here, libvirt); return nil })
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
 		}

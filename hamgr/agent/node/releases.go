@@ -1,0 +1,133 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// Releases is the set of guests that have run on this host outside the cluster's control, and that the cluster has not
+// been told about yet. Their disks may hold writes that exist nowhere else.
+//
+// Each guest is an empty file in the data directory, named after its UUID, so that recording one needs no free block.
+type Releases struct {
+	dataDir  string
+	complete atomic.Bool // see MarkComplete
+
+	mu    sync.Mutex // guards uuids; not held during I/O, because every heartbeat reads uuids
+	uuids []string   // replaced, never modified
+}
+
+func releasesDir(dataDir string) string { return filepath.Join(dataDir, "released") }
+
+// RecordRelease durably records a guest. Call it before the guest runs outside the cluster's control.
+func RecordRelease(dataDir, uuid string) error {
+	dir := releasesDir(dataDir)
+	err := os.MkdirAll(dir, 0o711)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, uuid), nil, 0o600)
+	}
+	if err == nil {
+		err = errors.Join(durable.SyncDir(dir), durable.SyncDir(dataDir))
+	}
+	if err != nil {
+		return fmt.Errorf("record the release of guest %s: %w", uuid, err)
+	}
+	return nil
+}
+
+// NewReleases returns an empty set. Load reads the recorded guests.
+func NewReleases(dataDir string) *Releases { return &Releases{dataDir: dataDir} }
+
+// Load adds the recorded guests to the set.
+func (r *Releases) Load() error {
+	entries, err := os.ReadDir(releasesDir(r.dataDir))
+	for _, entry := range entries {
+		r.set(entry.Name(), true)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("read the list of released guests: %w", err)
+	}
+	return nil
+}
+
+// Add records a guest. After an error the guest is in the set until this process exits.
+func (r *Releases) Add(uuid string) error {
+	r.set(uuid, true)
+	return RecordRelease(r.dataDir, uuid)
+}
+
+// Remove forgets a guest once the cluster knows about it. After an error the next process reports the guest again.
+func (r *Releases) Remove(uuid string) error {
+	r.set(uuid, false)
+	dir := releasesDir(r.dataDir)
+	err := os.Remove(filepath.Join(dir, uuid))
+	if err == nil {
+		err = durable.SyncDir(dir)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("forget the release of guest %s: %w", uuid, err)
+	}
+	return nil
+}
+
+func (r *Releases) set(uuid string, member bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.uuids = slices.DeleteFunc(slices.Clone(r.uuids), func(other string) bool { return other == uuid })
+	if member {
+		r.uuids = append(r.uuids, uuid)
+	}
+}
+
+// UUIDs returns the guests in the set. The caller must not modify the result.
+func (r *Releases) UUIDs() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.uuids
+}
+
+// MarkComplete declares that the set contains every guest that ran unnoticed before this process started.
+func (r *Releases) MarkComplete() { r.complete.Store(true) }
+
+// Pending reports whether this host may have writes of the guest that the cluster does not know about. None of the
+// guest's disks on this host may be deleted then. A nil set contains nothing.
+func (r *Releases) Pending(uuid string) bool {
+	return r != nil && (!r.complete.Load() || slices.Contains(r.UUIDs(), uuid))
+}
+
+func secondAddrsFile(dataDir string) string { return filepath.Join(dataDir, "second-addrs.json") }
+
+// SecondAddrs returns the second-path addresses of the other nodes as SaveSecondAddrs last saw them. A host that
+// starts without a quorum has no cluster state, and needs them to announce its released guests.
+func SecondAddrs(dataDir string) map[string]string {
+	var addrs map[string]string
+	_ = durable.ReadJSON(secondAddrsFile(dataDir), &addrs) // without the file, releases are reported on rejoining
+	return addrs
+}
+
+// SaveSecondAddrs stores the second-path addresses in s, if they have changed.
+func SaveSecondAddrs(dataDir string, s core.State) error {
+	addrs := map[string]string{}
+	for name, n := range s.Nodes {
+		if n.Second != "" {
+			addrs[name] = n.Second
+		}
+	}
+	if maps.Equal(addrs, SecondAddrs(dataDir)) {
+		return nil
+	}
+	if err := durable.ReplaceJSON(secondAddrsFile(dataDir), addrs); err != nil {
+		return fmt.Errorf("save the second addresses of the nodes: %w", err)
+	}
+	return nil
+}

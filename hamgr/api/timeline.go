@@ -1,0 +1,114 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// askDisksTimeout limits a question to a host about a guest's disks.
+const askDisksTimeout = 5 * time.Second
+
+// keepCopy chooses the copy that a guest with diverged disks continues from. It deletes nothing.
+func (s *Server) keepCopy(r *http.Request, q client.KeepRequest) (any, error) {
+	p, err := s.protection(r)
+	if err != nil {
+		return nil, err
+	}
+	list := "run hamgr disks " + shell.Arg(p.Domain) + " to list its copies"
+	choice := core.Command{Kind: core.CopyChosen, Domain: p.Domain, Generation: p.Generation, Backup: q.Host}
+	switch {
+	case len(p.Diverged) == 0 && q.Host == p.Primary:
+		return p, nil
+	case len(p.Diverged) == 0:
+		return nil, Failure(CodeConflict, list, "the disks of %s have not diverged, so there is nothing to choose", p.Domain)
+	case q.Host == p.Primary:
+		return s.ordered(r, choice)
+	case !slices.Contains(p.Diverged, q.Host):
+		return nil, Failure(CodeBadRequest, "choose "+p.Primary+" or "+strings.Join(p.Diverged, " or "),
+			"%s has no diverged copy on %q", p.Domain, q.Host)
+	}
+	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // before the other copy is stopped
+		return nil, err
+	}
+	if p.Phase == core.Lost && !p.Stopped { // as with --lose-newer-writes, the operator vouches that it is not running
+		choice.Kind = core.CopySwitched
+	}
+	return s.ordered(r, choice)
+}
+
+// canRunOwnCopy checks that a host still has the definition of the guest, and the disks that the guest ran from there.
+func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host string) error {
+	if state := s.stateOf(host); state != alive {
+		return Failure(CodeConflict, "try again when "+host+" is back", "cannot use the copy of %s on %s: the host is %s",
+			p.Domain, host, state)
+	}
+	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
+	defer cancel()
+	copies, err := s.host(host).DiskCopies(ctx, p.Domain)
+	if err != nil {
+		return fmt.Errorf("list the copies of %s on %s: %w", p.Domain, host, err)
+	}
+	if !slices.ContainsFunc(copies, func(c client.DiskCopy) bool { return c.Defined }) {
+		return Failure(CodeConflict, "define it there again with its UUID and those disks, or choose "+p.Primary,
+			"cannot use the copy of %s on %s: its definition or one of its disks is missing", p.Domain, host)
+	}
+	return nil
+}
+
+// mayUnprotect refuses to end a protection if hamgr could then no longer start the guest from a copy that may be its
+// best or only one. The files would stay, but without a definition to start them from.
+func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
+	name := shell.Arg(p.Domain)
+	force := "To give up that copy, run hamgr unprotect --force " + name
+	dead, why := s.View().Dead(p.Primary)
+	switch {
+	case dead && p.Phase == core.Protected:
+		return Failure(CodeConflict, "wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
+			"the copy of %s on %s may be all that is left of it: %s", p.Domain, p.Backup, why)
+	case len(p.Diverged) > 0:
+		return Failure(CodeConflict, "choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
+			"cannot unprotect %s: %s", p.Domain, p.Divergence())
+	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering: // unprotect gives it to Former
+		return nil
+	case p.Spare.NotBooted != "":
+		return Failure(CodeConflict, "run hamgr start "+name+" first. "+force,
+			"the replica on %s is the only copy of %s with all acknowledged writes", p.Spare.Node, p.Domain)
+	case dead || p.Phase == core.Lost && !s.hasOwnDisks(ctx, p):
+		return Failure(CodeConflict, "run hamgr explain "+name+" to see how to start it. "+force,
+			"the disks of %s on %s are not available, so the copy on %s may be the only usable one",
+			p.Domain, p.Primary, p.Spare.Node)
+	}
+	return nil
+}
+
+// hasOwnDisks reports whether the primary confirms that it has the disks from which the guest last ran.
+func (s *Server) hasOwnDisks(ctx context.Context, p core.Protection) bool {
+	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
+	defer cancel()
+	g, err := s.host(p.Primary).Disks(ctx, p.Domain, nil)
+	return err == nil && len(g.Disks) > 0 && !slices.ContainsFunc(g.Disks, func(d client.DiskFile) bool { return d.Gone })
+}
+
+// mayRemoveNode refuses to remove a reachable host that holds a copy which a guest may still need. An unreachable host
+// can be removed, because it may be gone for good.
+func (s *Server) mayRemoveNode(st core.State, host string) error {
+	if s.stateOf(host) != alive {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
+		if why := st.Protections[name].NeedsCopyOn(host, s.stateOf(st.Protections[name].Primary) == alive); why != "" {
+			return Failure(CodeConflict, "run hamgr explain "+shell.Arg(name)+" and resolve that first",
+				"cannot remove %s: it holds %s", host, why)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,203 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// A guest that runs outside the cluster's control, for example after hamgr release, starts a new timeline: it
+// acknowledges writes that no replica receives.
+//
+// If its host is still the primary, nothing else has run, and that host's copy wins (Released). Otherwise there are two
+// histories that cannot be merged (Diverged). Both are kept until an operator chooses one (CopyChosen). If the choice
+// is not the current primary, that host stops the guest, and the chosen host then takes over (CopySwitched).
+const (
+	Released     Kind = "released"      // the guest has run on its primary without hamgr: any phase but off -> solo
+	Diverged     Kind = "diverged"      // it has run without hamgr on Command.Node, which is not its primary
+	CopyChosen   Kind = "copy-chosen"   // an operator keeps the copy on Command.Backup
+	CopySwitched Kind = "copy-switched" // off or lost -> recovering, primary = Command.Backup, generation+1
+)
+
+// released stops relying on any replica, because none has the writes that the guest has made since.
+func released(s *State, c Command) (Event, bool, error) {
+	if s.Protections[c.Domain].Phase == Off {
+		return ofGuest(func(_ *State, p *Protection, _ Command) (Event, bool, error) {
+			p.distrustReplica()
+			return Event{Node: p.Primary}, true, nil
+		})(s, c)
+	}
+	running := []Phase{Solo, Syncing, Protected, Recovering, Lost}
+	event, err := advance(s, c, step{from: running, to: Solo, raises: true, change: releasedToSolo})
+	return event, err == nil, err
+}
+
+func releasedToSolo(s State, p *Protection, _ Command) (Event, error) {
+	if s.Protections[p.Domain].Phase == Protected && p.Disks {
+		p.Keeper = p.Backup
+	}
+	if p.Former != "" && p.Disks { // the guest has run there since it last ran on its primary
+		p.Diverged, p.DisksSince = withHost(p.Diverged, p.Former), p.Generation
+	}
+	p.distrustReplica()
+	return Event{Node: p.Primary}, nil
+}
+
+// distrustReplica withdraws everything that would let another host run the guest without an operator's command.
+func (p *Protection) distrustReplica() {
+	p.OutputFenced, p.Spare.Complete, p.Spare.NotBooted = false, false, ""
+}
+
+// trustsReplica reports whether distrustReplica would change anything, or the guest has a replica.
+func (p Protection) trustsReplica() bool {
+	return p.Backup != "" || p.OutputFenced || !p.Spare.stale()
+}
+
+// diverged records a second timeline. Command.DisksSince is the lowest generation whose copies may still be deleted.
+func diverged(s *State, c Command) (Event, bool, error) {
+	p, err := current(*s, c)
+	if err != nil {
+		return Event{}, false, err
+	}
+	if c.Node == nil || c.Node.Name == "" || c.Node.Name == p.Primary {
+		return Event{}, false, fmt.Errorf("%w: %s of %q needs a host other than its primary", ErrBadCommand, c.Kind, c.Domain)
+	}
+	host := c.Node.Name
+	if p.Backup == host { // a replica there would replace the definition of the diverged copy
+		if _, err := advance(s, c, commands[GoSolo].step); err != nil {
+			return Event{}, false, err
+		}
+		p = s.Protections[c.Domain]
+	}
+	if p.DisksSince == 0 { // an older hamgr has protected it, and noted nothing about its copies
+		p.DisksSince = p.Generation
+	}
+	known := slices.Contains(p.Diverged, host)
+	p.Diverged, p.DisksSince = withHost(p.Diverged, host), max(p.DisksSince, c.DisksSince)
+	s.Protections = with(s.Protections, p.Domain, p)
+	return Event{Domain: p.Domain, Node: host, Target: p.Primary, Generation: p.Generation}, !known, nil
+}
+
+// copyChosen records an operator's choice. Choosing the primary ends the divergence. The other copies stay on disk.
+func copyChosen(_ *State, p *Protection, c Command) (Event, bool, error) {
+	switch {
+	case c.Backup == p.Primary:
+		p.Diverged, p.Chosen = nil, ""
+	case slices.Contains(p.Diverged, c.Backup):
+		p.Chosen = c.Backup
+	default:
+		return Event{}, false, noDivergedCopy(*p, c.Backup)
+	}
+	return Event{Node: c.Backup}, true, nil
+}
+
+// copySwitched starts the guest on the chosen host, or adopts it if it still runs there. The previous primary counts as
+// diverged until that has succeeded.
+func copySwitched(_ State, p *Protection, c Command) (Event, error) {
+	if !slices.Contains(p.Diverged, c.Backup) {
+		return Event{}, noDivergedCopy(*p, c.Backup)
+	}
+	previous := p.giveTo(c.Backup)
+	p.Chosen, p.Former, p.Keeper, p.Newest, p.Spare = c.Backup, "", "", "", Spare{}
+	p.ColdStart, p.Starting = true, true
+	p.Stopped, p.NotStarted, p.Booted, p.OutputFenced = false, false, false, false
+	p.forgetRefusals()
+	return Event{Node: previous, Target: p.Primary}, nil
+}
+
+// swapTimelines is called when the primary changes. If the new primary has a diverged copy, the previous primary's copy
+// is the diverged one from now on, and none of the existing copies may be deleted.
+func (p *Protection) swapTimelines(previous string) {
+	if slices.Contains(p.Diverged, p.Primary) {
+		p.Diverged = withHost(withoutHost(p.Diverged, p.Primary), previous)
+		p.DisksSince = p.Generation
+	}
+}
+
+func noDivergedCopy(p Protection, host string) error {
+	return fmt.Errorf("%w: %q has no diverged copy on %q", ErrWrongPhase, p.Domain, host)
+}
+
+func withHost(hosts []string, host string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(hosts), host))))
+}
+
+func withoutHost(hosts []string, host string) []string {
+	left := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return h == host })
+	if len(left) == 0 {
+		return nil
+	}
+	return left
+}
+
+// timeline returns the decision for a guest that was released on an unreachable host, or whose copy an operator has
+// chosen. If ok is true, that decision replaces all others, in particular a failover.
+func (d *decider) timeline(p *Protection, primary *host) (next decision, ok bool) {
+	if primary.dead && d.view.Released != nil && d.view.Released(p.Primary, p.UUID) {
+		return d.releasedOnPrimary(*p)
+	}
+	stopped := p.Phase == Off || p.Phase == Lost && p.Stopped
+	running := p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected
+	switch {
+	case p.Chosen == p.Primary && running:
+		return propose(*p, Command{Kind: CopyChosen, Backup: p.Primary, Cause: "it runs from the chosen copy"}), true
+	case p.Chosen == "" || p.Chosen == p.Primary || !stopped:
+		return decision{}, false
+	case !d.view.alive(p.Chosen):
+		return wait("waiting for %s, which has the chosen copy", p.Chosen), true
+	}
+	cause := "the operator chose the copy on " + p.Chosen
+	return propose(*p, Command{Kind: CopySwitched, Backup: p.Chosen, Cause: cause}), true
+}
+
+func (d *decider) releasedOnPrimary(p Protection) (next decision, ok bool) {
+	switch {
+	case p.trustsReplica() && d.state.Knows(Released):
+		return propose(p, Command{Kind: Released, Cause: ReleasedCause(p.Primary)}), true
+	case p.trustsReplica() || d.view.HostSilence(p.Primary) == 0:
+		return wait("waiting for %s to rejoin the cluster: %s", p.Primary, ReleasedCause(p.Primary)), true
+	}
+	return decision{}, false
+}
+
+// ReleasedCause is the cause of the command Released.
+func ReleasedCause(host string) string {
+	return "it ran on " + host + " outside the cluster's control, so no replica has its latest writes"
+}
+
+// MustStopOn reports whether host has to stop the guest, because an operator has chosen another host's copy.
+func (p Protection) MustStopOn(host string) bool {
+	running := p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected
+	return running && p.Primary == host && p.Chosen != "" && p.Chosen != host
+}
+
+// Divergence describes the guest's diverged copies and how to choose one. It is empty if there are none.
+func (p Protection) Divergence() string {
+	if len(p.Diverged) == 0 {
+		return ""
+	}
+	if p.Chosen != "" && p.Chosen != p.Primary {
+		return fmt.Sprintf("it is switching from the copy on %s to the copy on %s", p.Primary, p.Chosen)
+	}
+	var choices []string
+	for _, host := range append([]string{p.Primary}, p.Diverged...) {
+		choices = append(choices, fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host)))
+	}
+	return fmt.Sprintf("its disks have diverged (split brain): the copies on %s and %s may each have writes that the "+
+		"other lacks; choose one with %s", p.Primary, strings.Join(p.Diverged, " and "), strings.Join(choices, " or "))
+}
+
+// NeedsCopyOn describes a copy on host that the guest may not be able to do without, although it does not run from it.
+// It is empty if there is none.
+func (p Protection) NeedsCopyOn(host string, primaryAlive bool) string {
+	standsIn := p.Spare.Node == host || p.Backup == host && p.Phase == Protected
+	switch {
+	case slices.Contains(p.Diverged, host):
+		return "a diverged copy of " + p.Domain + ", with writes that no other host has"
+	case standsIn && (!primaryAlive || p.Phase == Lost || p.Spare.NotBooted != ""):
+		return "what may be the only usable copy of " + p.Domain
+	}
+	return ""
+}
