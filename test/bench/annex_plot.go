@@ -41,7 +41,7 @@ func (p *picture) curve(colour string, points []string) {
 func (a *annexResult) draw(path string) error {
 	p := &picture{}
 	p.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 830" font-family="system-ui, -apple-system, 'Segoe UI', 'DejaVu Sans', sans-serif" font-size="13" fill="%s" role="img">`, ink)
-	p.add(`<title>hamgr beside the figures of ETSI GS NFV-REL 002, Annex A</title>`)
+	p.add(`<title>hamgr and the published results of ETSI GS NFV-REL 002, Annex A</title>`)
 	p.add(`<rect x="1" y="1" width="898" height="828" rx="12" fill="#ffffff" stroke="#d1d5db"/>`)
 	a.drawLoads(p)
 	a.drawLatency(p)
@@ -53,7 +53,7 @@ func (a *annexResult) draw(path string) error {
 
 func (a *annexResult) drawLoads(p *picture) {
 	const top, bottom = 60.0, 200.0
-	p.title(30, 34, "Dividing flows", "flows of each instance; the second one begins after 2 s")
+	p.title(30, 34, "Flow balancing", "flows per instance; the second instance starts after 2 s")
 	x, most := axis{from: 1, to: 16, at: 140, size: 730}, 0
 	for _, m := range a.division.Moments {
 		most = max(most, m.Flows[0], m.Flows[1])
@@ -84,7 +84,7 @@ func (a *annexResult) drawLoads(p *picture) {
 func (a *annexResult) drawLatency(p *picture) {
 	const top, bottom = 290.0, 480.0
 	x := axis{from: 20, to: 200_000, at: 140, size: 730, logarithmic: true}
-	p.title(30, 264, "Latency", "share of packets that have come back after this time")
+	p.title(30, 264, "Latency", "cumulative distribution of round-trip times")
 	x.marks(p, top, bottom+64, map[float64]string{100: "100 µs", 1000: "1 ms", 10_000: "10 ms", 100_000: "100 ms"})
 	for _, share := range []float64{0, 50, 100} {
 		p.text(x.at-8, bottom-(bottom-top)*share/100+4, "end", ink, "%.0f %%", share)

@@ -281,23 +281,23 @@ func (w *workloadLab) add(p protection, without, with []turn) (err error) {
 // draw shows the tuned guest first.
 func (w *workloadLab) draw() error {
 	const x, width, row = 200.0, 560.0, 50.0
-	kinds := []struct{ key, name, colour string }{{"_tuned", "tuned", blue}, {"_default", "default", pale}, {"_restart", "tuned, mode restart", lightBlue}}
+	kinds := []struct{ key, name, colour string }{{"_tuned", "tuned", blue}, {"_default", "not tuned", pale}, {"_restart", "tuned, restart mode", lightBlue}}
 	rows := []struct{ key, name string }{{"half_load_served", "web server at half load"}, {"nginx_64", "web server, 64 clients"}, {"nginx_8", "web server, 8 clients"},
 		{"download_large_buffers", "download, large buffers"}, {"upload_large_buffers", "upload, large buffers"}, {"pgbench", "database, 8 clients"}, {"random_writes", "random writes"}}
 	bottom := 96 + row*float64(len(rows))
 	p := &picture{}
 	p.add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 900 %.0f" font-family="system-ui, -apple-system, 'Segoe UI', 'DejaVu Sans', sans-serif" font-size="13" fill="%s" role="img">`, bottom+34, ink)
-	p.add(`<title>Speed of a protected guest, compared with the same guest without protection</title>`)
+	p.add(`<title>Throughput of a protected guest, compared with the same guest without protection</title>`)
 	p.add(`<rect x="1" y="1" width="898" height="%.0f" rx="12" fill="#ffffff" stroke="#d1d5db"/>`, bottom+32)
-	p.title(30, 34, "Speed of a protected guest", "compared with the same guest without protection")
+	p.title(30, 34, "Throughput of a protected guest", "compared with the same guest without protection")
 	for i, k := range kinds {
 		at := 30 + 270*float64(i)
 		p.bar(at, at+12, 60, k.colour)
-		p.text(at+18, 64.5, "start", ink, "%s: answers %.1f ms later", k.name, w.Values["latency"+k.key])
+		p.text(at+18, 64.5, "start", ink, "%s: +%.1f ms latency", k.name, w.Values["latency"+k.key])
 	}
 	for share := 0.0; share <= 100; share += 25 {
 		p.upright(x+width*share/100, 84, bottom)
-		p.text(x+width*share/100, bottom+18, "middle", ink, "%.0f %%", share)
+		p.text(x+width*share/100, bottom+18, "middle", ink, "%.0f%%", share)
 	}
 	for i, r := range rows {
 		y := 98 + row*float64(i)
@@ -308,9 +308,9 @@ func (w *workloadLab) draw() error {
 			p.bar(x, end, at, k.colour)
 			later := ""
 			if r.key == "half_load_served" {
-				later = fmt.Sprintf(", %.0f ms later", w.Values["half_load_latency"+k.key])
+				later = fmt.Sprintf(" (+%.0f ms)", w.Values["half_load_latency"+k.key])
 			}
-			p.text(end+6, at+4.5, "start", ink, "%.0f%s", 100*share, later)
+			p.text(end+6, at+4.5, "start", ink, "%.0f%%%s", 100*share, later)
 		}
 	}
 	p.add(`</svg>`)

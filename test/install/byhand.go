@@ -32,7 +32,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	if err != nil {
 		return 0, err
 	}
-	_, text, _ := strings.Cut(string(readme), "**By hand:**")
+	_, text, _ := strings.Cut(string(readme), "### Install manually")
 	first, rest, err := commands(text)
 	if err != nil {
 		return 0, err
@@ -130,12 +130,13 @@ func commands(text string) (first, rest []string, err error) {
 	var blocks [][]string
 	inside := false
 	for line := range strings.Lines(text) {
-		command, is := strings.CutPrefix(line, "    ")
-		if is && !inside {
-			blocks = append(blocks, nil)
-		}
-		if inside = is; is {
-			command, _, _ = strings.Cut(command, "#")
+		switch {
+		case strings.HasPrefix(line, "```"):
+			if inside = !inside; inside {
+				blocks = append(blocks, nil)
+			}
+		case inside:
+			command, _, _ := strings.Cut(line, "#")
 			blocks[len(blocks)-1] = append(blocks[len(blocks)-1], strings.TrimSpace(command))
 		}
 	}
