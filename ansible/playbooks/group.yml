@@ -1,15 +1,15 @@
 ---
-# The other playbooks begin with it: Ansible calls a play without hosts a success.
-- name: Find the hosts in the inventory
+# The other playbooks import this one first, because Ansible reports success for a play that matches no hosts.
+- name: Validate the inventory group
   hosts: localhost:all
   gather_facts: false
-  vars_files: [../roles/hamgr/defaults/main.yml] # over the inventory's, as a play's hosts are chosen by the command line alone
+  vars_files: [../roles/hamgr/defaults/main.yml] # overrides the inventory, which cannot select a play's hosts
   tasks:
-    - name: See that the group has hosts
+    - name: Verify that the group is not empty
       ansible.builtin.assert:
         that: groups[hamgr_group] | default([]) | length > 0
         fail_msg: >-
-          the inventory has no hosts in the group {{ hamgr_group }}; if they are in another one, name it on the command line, such as
+          the inventory has no hosts in the group {{ hamgr_group }}; to use another group, pass its name, for example
           -e hamgr_group={{ (groups | difference(['all', 'ungrouped']) + ['all']) | first }}
         quiet: true
       run_once: true

@@ -1,7 +1,7 @@
 ---
-# Updates and reboots the hosts that need it, one after the other. Their guests move away before, and return afterwards. It stops at
-# the first host after which a guest is not protected again.
-- name: Look for hosts
+# Updates and reboots the hosts that need it, one at a time. Each host's guests are moved away first and moved back
+# afterwards. The playbook stops if a guest does not become protected again.
+- name: Check that the group has hosts
   ansible.builtin.import_playbook: group.yml
 
 - name: Update and reboot each host in turn
@@ -10,7 +10,7 @@
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Update and reboot the host if it needs that
+    - name: Update and reboot the host if necessary
       ansible.builtin.import_role:
         name: hamgr.hamgr.hamgr
         tasks_from: reboot

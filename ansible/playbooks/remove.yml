@@ -1,6 +1,7 @@
 ---
-# Takes one host out of the cluster, alive or dead: ansible-playbook hamgr.hamgr.remove -e node=h4. Then take it out of the inventory.
-- name: Look for hosts
+# Removes one host from the cluster, even if it is down: ansible-playbook hamgr.hamgr.remove -e node=h4
+# Delete the host from the inventory afterwards.
+- name: Check that the group has hosts
   ansible.builtin.import_playbook: group.yml
 
 - name: Identify the host
@@ -8,29 +9,29 @@
   become: true
   gather_facts: false
   tasks:
-    - name: See whether the host lives
+    - name: Check whether the host is reachable
       ansible.builtin.setup:
       ignore_unreachable: true
       register: hamgr_alive
 
-    - name: Identify it
+    - name: Determine its name and addresses
       ansible.builtin.import_role:
         name: hamgr.hamgr.hamgr
         tasks_from: identify
 
-- name: Have the cluster do without the host
+- name: Remove the host from the cluster
   hosts: "{{ hamgr_group | default('hamgr') }}:!{{ node | default('none') }}"
   become: true
   gather_facts: false
   tasks:
-    - name: See that a host is named
+    - name: Verify that a host is specified
       ansible.builtin.assert:
         that: node is defined and node in groups[hamgr_group | default('hamgr')] and hostvars[node].hamgr_self is defined
-        fail_msg: say which host of the inventory, such as -e node=h4, without --limit
+        fail_msg: specify an inventory host with -e node=NAME, and do not use --limit
         quiet: true
       run_once: true
 
-    - name: Take the host out of the cluster
+    - name: Remove the host from the cluster
       ansible.builtin.import_role:
         name: hamgr.hamgr.hamgr
         tasks_from: remove
@@ -44,13 +45,13 @@
   become: true
   gather_facts: false
   tasks:
-    - name: See that the cluster was told
+    - name: Verify that the cluster was updated
       ansible.builtin.assert:
         that: groups[hamgr_group | default('hamgr')] | difference([node]) | map('extract', hostvars) | selectattr('hamgr_nodes', 'defined') | list | length > 0
         fail_msg: run this without --limit; for the last host of a cluster, run hamgr.hamgr.uninstall
         quiet: true
 
-    - name: Leave a dead host alone
+    - name: Skip an unreachable host
       ansible.builtin.meta: end_host
       when: hamgr_alive.unreachable | default(false)
 

@@ -1,10 +1,10 @@
 ---
-# Makes the hosts of the group what the inventory says: installs, forms the cluster, takes in new hosts, changes the
-# configuration, and upgrades. A second run changes nothing.
-- name: Look for hosts
+# Brings the hosts in line with the inventory: installs or upgrades hamgr, forms the cluster, adds new hosts and applies
+# the configuration. The playbook is idempotent.
+- name: Check that the group has hosts
   ansible.builtin.import_playbook: group.yml
 
-- name: Install hamgr, and form the cluster
+- name: Install hamgr and form the cluster
   hosts: "{{ hamgr_group | default('hamgr') }}"
   become: true
   pre_tasks:
@@ -22,8 +22,8 @@
         hamgr_checked: true
       tags: [install]
 
-# One after the other: a host's guests move away before its hamgr is restarted.
-- name: Have the running hamgr be the installed one
+# One host at a time, because each host is drained before hamgr is restarted on it.
+- name: Perform a rolling restart
   hosts: "{{ hamgr_group | default('hamgr') }}"
   become: true
   gather_facts: false
@@ -36,7 +36,7 @@
         tasks_from: restart
       tags: [restart]
 
-- name: Protect the guests of the inventory
+- name: Protect the guests listed in the inventory
   hosts: "{{ hamgr_group | default('hamgr') }}"
   become: true
   gather_facts: false

@@ -1,6 +1,6 @@
 ---
-# Removes hamgr from all hosts. Guests run on. It refuses while guests are protected: hamgr unprotect them first.
-- name: Look for hosts
+# Removes hamgr from all hosts. Guests keep running. Unprotect all guests first, or the playbook fails.
+- name: Check that the group has hosts
   ansible.builtin.import_playbook: group.yml
 
 - name: Remove hamgr
@@ -8,7 +8,7 @@
   become: true
   any_errors_fatal: true
   tasks:
-    - name: See that no guest is protected
+    - name: Verify that no guest is protected
       ansible.builtin.import_role:
         name: hamgr.hamgr.hamgr
         tasks_from: unused

@@ -43,7 +43,7 @@ func (o *operator) mistakes(ctx context.Context, pack string) error {
 	}, pack); err != nil {
 		return err
 	}
-	if err := o.ansible.refuses(ctx, "site", []string{"would both be node kvm1: set hamgr_node", "set hamgr_addr", "h4 and web are one host"}); err != nil {
+	if err := o.ansible.refuses(ctx, "site", []string{"would both be node kvm1: set hamgr_node", "set hamgr_addr", "h4 and web are the same host"}); err != nil {
 		return err
 	}
 	if err := o.ansible.inventory([]string{"h1", "h2", "h3"}, pack); err != nil {

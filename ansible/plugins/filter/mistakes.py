@@ -1,4 +1,4 @@
-"""Finds typing errors in an inventory."""
+"""Finds typos in an inventory."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ import re
 
 DOCUMENTATION = """
 name: mistakes
-short_description: What is wrong with the keys and values of hamgr_settings
-description: Compares them with the kinds of values that hamgr knows, and returns a list of messages.
+short_description: Validates the keys and values of hamgr_settings
+description: Checks each setting against its expected type, and returns a list of error messages.
 options:
   _input: {description: The settings., type: dict, required: true}
-  kinds: {description: The kind of each key's value., type: dict, required: true}
+  kinds: {description: The expected type of each key., type: dict, required: true}
 """
 
 KINDS = {
     "number": ("a number", lambda v: not isinstance(v, bool) and re.fullmatch(r"[0-9]+", str(v))),
     "time": ("a time such as 30s or 12h", lambda v: re.fullmatch(r"([0-9.]+(ns|us|µs|ms|s|m|h))+|0", str(v))),
     "switch": ("true or false", lambda v: isinstance(v, bool) or str(v).lower() in ("true", "false")),
-    "text": ("a text", lambda v: not isinstance(v, (dict, list))),
+    "text": ("a string", lambda v: not isinstance(v, (dict, list))),
 }
 
 
@@ -30,14 +30,14 @@ def mistakes(settings, kinds, within=""):
         kind = kinds.get(key, kinds.get("*"))
         if kind is None:
             near = difflib.get_close_matches(str(key), kinds, 1)
-            found.append(f"there is no key {name}" + (f"; do you mean {within}{near[0]}?" if near else ""))
+            found.append(f"unknown key {name}" + (f"; do you mean {within}{near[0]}?" if near else ""))
         elif value is None:
             continue
         elif isinstance(kind, dict):
-            found += mistakes(value, kind, name + ".") if isinstance(value, dict) else [f"{name} has to have keys with values"]
+            found += mistakes(value, kind, name + ".") if isinstance(value, dict) else [f"{name} must be a mapping"]
         elif isinstance(kind, list):
             if not isinstance(value, list):
-                found.append(f"{name} has to be a list")
+                found.append(f"{name} must be a list")
                 continue
             for n, item in enumerate(value):
                 found += mistakes({n: item}, {n: kind[0]}, name + ".")
@@ -52,7 +52,7 @@ def misspelt(names, known):
     for name in sorted(set(names) - set(known)):
         near = difflib.get_close_matches(name, known, 1, 0.9)
         if near:
-            found.append(f"there is no variable {name}; do you mean {near[0]}?")
+            found.append(f"unknown variable {name}; do you mean {near[0]}?")
     return found
 
 

@@ -1,29 +1,28 @@
-# The configuration of hamgr-dhcp, the same on both hosts. "hamgr-dhcp check" says whether it is right. After a change, restart the
-# service where it does not serve, then order "hamgr move dhcp", and restart the other one.
+# hamgr-dhcp configuration. Use the same file on all hosts, and validate it with "hamgr-dhcp check". After a change,
+# restart the service on the passive host, run "hamgr move dhcp", and restart it on the other host.
 
-# The server's own address, with the length of its network. Clients know the server by it, and relays send to it. hamgr gives it to the
-# host that serves, so no host has it otherwise.
+# The server's address and prefix length. Clients and relays use this address. hamgr assigns it to the active host, so
+# do not configure it yourself.
 address: 10.0.0.53/24
 
-# The network interface to the clients and relays, such as the bridge of the guests. It has the same name on both hosts.
+# The interface that faces clients and relays, such as the guest bridge. It must have the same name on all hosts.
 device: br0
 
-# What clients are told. Each subnet can have other values. A lease says for how long an address is a client's; it renews that after half
-# of the time.
+# Defaults for all subnets. Each subnet can override them. Clients renew a lease after half of its duration.
 lease: 12h
 dns: [10.0.0.2, 10.0.0.3]
 domain: example.org
 
 subnets:
-  # The one that has the server's address is for clients on the interface itself.
+  # The subnet that contains the server's address serves directly connected clients.
   - net: 10.0.0.0/24
     ranges: [10.0.0.100-10.0.0.199]
     router: 10.0.0.1
-    # Clients that always get the same address. It may be in a range.
+    # Fixed addresses. They may be inside a range.
     reservations:
       - {mac: "52:54:00:12:34:56", address: 10.0.0.20}
 
-  # The others are for clients behind a relay, such as a router with "ip helper-address 10.0.0.53".
+  # Other subnets serve clients behind a relay, such as a router with "ip helper-address 10.0.0.53".
   - net: 10.1.0.0/16
     ranges: [10.1.1.0-10.1.7.255, 10.1.9.0-10.1.9.255]
     router: 10.1.0.1
@@ -31,18 +30,17 @@ subnets:
 
 # --- Rarely needed --------------------------------------------------------------------------------------------------
 
-# The name by which hamgr knows the server: hamgr protect dhcp
+# The name used in hamgr commands, as in "hamgr protect dhcp".
 #name: dhcp
 
-# The TCP port for what the hosts tell each other. Each function of a host needs one of its own.
+# The TCP port for replication between the hosts. Each network function on a host needs its own port.
 #port: 7500
 
-# Where hamgr listens on this host: the key "socket" of hamgr.yaml.
+# The socket of the local hamgr service (the "socket" key in hamgr.yaml).
 #hamgr: /run/hamgr/hamgr.sock
 
-# Before a client gets an address that it did not have before, the server asks whether somebody uses it (ping), and waits this long for
-# an answer. 0s: it does not ask.
+# How long to wait for a ping response before leasing an address to a new client. 0s disables the ping.
 #probe: 500ms
 
-# "hamgr-dhcp leases" asks the server here.
+# The socket that "hamgr-dhcp leases" connects to.
 #socket: /run/hamgr-dhcp/leases.sock

@@ -1,29 +1,30 @@
-# The configuration of hamgr-nat, the same on both hosts. "hamgr-nat check" says whether it is right.
+# hamgr-nat configuration. Use the same file on all hosts, and validate it with "hamgr-nat check".
 
-# The address to which others route their packets, with the length of its network: hosts inside use it as their gateway, and the router
-# outside has a route to the address below by it. hamgr gives it to the host that serves, on this network interface.
+# The NAT's address and prefix length, and its interface. Internal hosts use this address as their gateway, and the
+# external router uses it as the next hop for the external address. hamgr assigns it to the active host.
 address: 192.0.2.10/24
 device: br0
 
-# The address that packets have outside. No host has it.
+# The external address of translated packets. Do not assign it to any host.
 outside: 198.51.100.7
 
-# The networks whose packets are translated. What they send to each other is not.
+# The networks to translate. Traffic between them is not translated.
 inside: [10.0.0.0/8]
 
 # --- Rarely needed --------------------------------------------------------------------------------------------------
 
-# The name by which hamgr knows the NAT: hamgr protect nat
+# The name used in hamgr commands, as in "hamgr protect nat".
 #name: nat
 
-# What travels to the other host: the mappings that a packet has changed (buffer), or the packet, which the other host handles again (replay).
+# What to replicate. "buffer" sends the changed mappings, and "replay" sends the packets for the other host to
+# process.
 #mode: buffer
 
-# The TCP port for what the hosts tell each other. Each function of a host needs one of its own.
+# The TCP port for replication between the hosts. Each network function on a host needs its own port.
 #port: 7501
 
-# Where hamgr listens on this host: the key "socket" of hamgr.yaml.
+# The socket of the local hamgr service (the "socket" key in hamgr.yaml).
 #hamgr: /run/hamgr/hamgr.sock
 
-# The network interface by which the kernel gives packets to the program.
+# The TUN interface through which the program receives packets.
 #tun: nat0

@@ -7,9 +7,9 @@ section: net
 priority: optional
 maintainer: The hamgr authors <hamgr@users.noreply.github.com>
 description: |
-  a DHCP server and a NAT whose state outlives their host
-  They run on two hosts of a cluster of hamgr. When the one that serves fails, the other one goes
-  on with every lease, or every mapping, that anybody was told of.
+  highly available DHCP server and NAT for hamgr clusters
+  Each service replicates its state between two hosts. If the active host fails,
+  the other takes over with all acknowledged leases and mappings.
 homepage: https://github.com/hamgr/hamgr
 license: Apache-2.0
 depends: [hamgr]

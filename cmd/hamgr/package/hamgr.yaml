@@ -1,100 +1,111 @@
-# The configuration of hamgr on this host. Nothing has to be set: a host that has joined a cluster (hamgr cluster init,
-# hamgr join) knows all that it needs. The values below are the defaults. After a change: hamgr drain --until-restart &&
-# systemctl restart hamgr. To change port or heartbeat, stop hamgr on all hosts, change all files, and start it again.
+# hamgr configuration. All settings are optional, and the commented-out values are the defaults.
+#
+# To apply a change, run these commands on one host at a time:
+#   hamgr serve --check
+#   hamgr drain --until-restart && systemctl restart hamgr
+# To change port or heartbeat, stop hamgr on all hosts, edit every file, and start hamgr again.
 
-# --- Worth a look ---------------------------------------------------------------------------------------------------
+# --- Common settings ------------------------------------------------------------------------------------------------
 
-# This host's address on a second network with switches of its own, such as the guests'. A host that is silent on the first
-# network, and is heard there, is not given up at once.
+# This host's address on a second network with separate switches, such as the guest network. It carries heartbeats
+# only. If the host still responds there, failover is delayed by heartbeat.second_path_timeout.
 #second_addr: ""
 
-# Where alarms go, in the format of OPNFV Doctor, such as http://10.0.0.9:12345. Empty: nowhere. The same
-# on every host.
+# URL of an OPNFV Doctor inspector that receives alarms, such as http://10.0.0.9:12345. Use the same value on all
+# hosts.
 #inspector_url: ""
 
-# Others who are told of alarms, such as [{type: alertmanager, url: "http://10.0.0.9:9093"}]. The types are alertmanager, chat (Slack,
-# Mattermost, Rocket.Chat, Google Chat), cloudevents, discord, doctor, doctor-southbound, mail, masakari, syslog, teams, vitrage and webhook. The
-# same on every host.
+# Receivers of alarms, such as [{type: alertmanager, url: "http://10.0.0.9:9093"}]. The types are alertmanager, chat
+# (Slack, Mattermost, Rocket.Chat, Google Chat), cloudevents, discord, doctor, doctor-southbound, mail, masakari,
+# syslog, teams, vitrage and webhook. Use the same value on all hosts.
 #alarms: []
 
-# What is done when a monitor says that a host fails, by the type of its event, such as {compute.host.down: move}. With ignore, nothing. With
-# warn, people are told, in hamgr events and by an alarm. With move, its guests go to other hosts as well, if they are as safe there. With
-# dead, they do not wait for the host to hand them over. "*" is for all other types. Without it, that is warn. The same on every host.
+# The action to take when a monitoring system reports a failing host, by event type, such as {compute.host.down:
+# move}. "*" matches all other types. Use the same value on all hosts. The actions are:
+#   "ignore" does nothing.
+#   "warn" records an event and raises an alarm. This is the default.
+#   "move" also drains the host, if its guests stay protected.
+#   "dead" also fails the guests over without waiting for the host.
 #host_events: {}
 
-# The disks of replicas, and of guests that went on here after a failure. It needs room for them.
+# Directory for the disks of replicas, and of guests that have failed over to this host.
 #disk_dir: /var/lib/hamgr/disks
 
-# Directories and devices that all hosts reach under the same name, such as /dev/mapper/san. NFS, SMB, CephFS, OCFS2 and GFS2
-# are recognised without it. Disks there are not copied.
+# Directories and devices that all hosts share under the same path, such as /dev/mapper/san. Disks there are not
+# copied. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
 #shared_storage: []
 
-# What the first copy of a guest's memory may take of the network, in MiB/s. 400 is for 10 Gbit/s, 80 for 1 Gbit/s.
+# Bandwidth limit for the initial sync, in MiB/s. Use 400 for a 10 Gbit/s network and 80 for 1 Gbit/s.
 #sync_mib_per_s: 400
 
-# How often hamgr compares each replica's disks with the guest's (0s: never), and how many MiB per second it reads.
+# How often to compare each replica's disks with the guest's (0s disables this), and the read rate in MiB/s.
 #verify_interval: 720h0m0s
 #verify_mib_per_s: 50
 
-# In mode buffer, a quarter of the longest time that an answer of a guest waits for its checkpoint. In mode checkpoint, the time
-# between two checkpoints.
+# In checkpoint mode, the interval between checkpoints. In buffer mode, a checkpoint starts at most four times this
+# long after the guest has sent a packet.
 #epoch: 25ms
 
-# The longest time between two checkpoints of a guest that sends nothing. After a failover the guest does again what it has done since.
+# The longest interval between checkpoints of a guest that sends no packets. After a failover, the guest repeats the
+# work done since its last checkpoint.
 #quiet_epoch: 1s
 
-# --- The same on every host -----------------------------------------------------------------------------------------
+# --- Must be the same on every host ---------------------------------------------------------------------------------
 
-# Switches between clients and the guests of scale groups (hamgr scale share), such as
-# [{kind: openvswitch, address: "tcp:10.0.0.9:6653"}]. They send flows straight to the guest that serves them.
+# Switches that send flows directly to the right guest of a scale group (see "hamgr scale share"), such as [{kind:
+# openvswitch, address: "tcp:10.0.0.9:6653"}].
 #switches: []
 
-# The TCP port for connections between the hosts, and the UDP port for heartbeats. Set it before hamgr cluster init.
+# The TCP and UDP port for all cluster traffic. Set it before you run "hamgr cluster init".
 #port: 7400
 
-# With true, copies of the packets that go to a guest are encrypted (ESP), and a host that cannot do that sends none. With false, they
-# are sent unencrypted, to any free UDP port. Only where nobody else is on the hosts' network, or IPsec protects it already.
+# Encrypt the copies of guests' incoming packets with ESP. A host without ESP support then sends no copies. If false,
+# copies are sent unencrypted to an arbitrary UDP port. Disable this only on a private or IPsec-protected network.
 #encrypt_input: true
 
-# How the hosts watch each other: the time between two heartbeats; the silence after which a host is suspected, and the same for a
-# host that is still heard at its second_addr; and how long hamgr may take to be started again on a host that lives.
+# Failure detection.
+#   "interval" is the time between heartbeats.
+#   "timeout" is how long a host may be unreachable. hamgr adapts it to each host, up to four times this value.
+#   "second_path_timeout" applies instead if the host still responds on second_addr.
+#   "restart_grace" is how long the hamgr service may take to restart on a host that is up.
 #heartbeat:
 #  interval: 20ms
 #  timeout: 250ms
 #  second_path_timeout: 1s
 #  restart_grace: 8s
 
-# How long a manager waits for the one that leads. More survives slower disks. When the host of that one is dead, nobody waits.
+# How long a manager waits for the leader before it starts an election. Increase it for slow disks. If the leader's
+# host is known to have failed, the election starts immediately.
 #election_timeout: 500ms
 
-# --- Rarely needed --------------------------------------------------------------------------------------------------
+# --- Advanced settings ----------------------------------------------------------------------------------------------
 
-# What the host was told when it joined. To change it here is for tests.
+# These values are set when the host joins a cluster. Override them only for testing.
 #node: ""
 #addr: ""
 #managers: {}
 #cluster: hamgr
 
-# What the managers have agreed on. On a disk that keeps what it has acknowledged.
+# Directory for the Raft log. Its disk must not lose synced writes on power failure.
 #data_dir: /var/lib/hamgr
 
-# The host's certificate and its keys.
+# Directory for the host's certificate and keys.
 #identity: /var/lib/hamgr/identity
 
-# The command line talks to hamgr here.
+# Unix socket for the command line and the local API.
 #socket: /run/hamgr/hamgr.sock
 
-# What ends with a reboot. On a tmpfs.
+# Directory for runtime state that must not survive a reboot. It must be on a tmpfs.
 #run_dir: /run/hamgr
 
-# What replicas need beside their memory. On a tmpfs.
+# Directory for replica state other than the guest's main memory. It must be on a tmpfs.
 #memory_dir: /dev/shm/hamgr
 
-# Where this host's guests are.
+# The libvirt connection URI.
 #libvirt_uri: qemu:///system
 
-# The least severe level that the daemon logs: debug, info, warn or error.
+# The minimum log level: debug, info, warn or error.
 #log_level: info
 
-# A file for the moments of each checkpoint, to look into problems. Empty: none.
+# File that records the timing of each checkpoint, for debugging. Leave it empty to disable tracing.
 #trace: ""

@@ -1,7 +1,7 @@
 ---
 hamgr_package: ""
 hamgr_group: hamgr
-hamgr_node: "{{ ansible_facts.hostname | default('') if inventory_hostname_short is search('[.:]') else inventory_hostname_short }}" # an address is no name
+hamgr_node: "{{ ansible_facts.hostname | default('') if inventory_hostname_short is search('[.:]') else inventory_hostname_short }}" # an IP address is not a valid name
 hamgr_addr: "{{ ansible_host }}"
 hamgr_managers: 3
 hamgr_witness: false

@@ -1,66 +1,66 @@
 ---
 argument_specs:
   main:
-    short_description: Installs hamgr, and has the host be a node of the cluster
+    short_description: Installs hamgr and joins the host to the cluster
     options: &options
       hamgr_package:
         type: str
-        description: The .deb or .rpm on the machine that Ansible runs on, relative to the inventory. Empty means that the hosts have hamgr already.
+        description: Path of the .deb or .rpm on the control node, relative to the inventory. Leave it empty if hamgr is already installed.
       hamgr_group:
         type: str
-        description: The inventory's group of the hosts that make the cluster. The first one begins it.
+        description: The inventory group that forms the cluster. Its first host creates the cluster.
       hamgr_node:
         type: str
-        description: The name of the host in the cluster. That in the inventory, up to the first dot; for an IP address there, the host's own.
+        description: The host's name in the cluster. Defaults to the inventory name up to the first dot, or to the host name if the inventory lists an IP address.
       hamgr_addr:
         type: str
-        description: The IP address at which the other hosts reach this one, or a name that leads to it where Ansible runs. hamgr node set-address changes it later.
+        description: The host's cluster IP address, or a name that resolves to it on the control node. To change it later, use hamgr node set-address.
       hamgr_managers:
         type: int
         choices: [1, 3, 5]
-        description: How many hosts decide together. 3 survive the loss of one of them, 5 of two.
+        description: The number of managers. Three tolerate one failure, and five tolerate two.
       hamgr_witness:
         type: bool
-        description: The machine has no guests, and decides with two hosts. Its hamgr_package is that of hamgr-witness. It cannot be the first of the group.
+        description: Makes this machine a witness, which votes but runs no guests. Set its hamgr_package to the witness package. It cannot be first in the group.
       hamgr_settings:
         type: dict
-        description: What is in /etc/hamgr/hamgr.yaml. The package installs a file that explains each key.
+        description: The contents of /etc/hamgr/hamgr.yaml. See /usr/share/doc/hamgr/hamgr.yaml for all keys.
       hamgr_patience:
         type: int
-        description: For how many seconds a restart waits until all guests have their replicas again.
+        description: How many seconds to wait for all guests to be protected again after a restart.
       hamgr_guests:
         type: dict
-        description: The guests to protect, by name, with their options as hamgr apply takes them. Empty means that people protect guests by hand.
+        description: The guests to protect and their options, in the format of hamgr apply. Leave it empty to protect guests manually.
       hamgr_guests_prune:
         type: bool
-        description: End the protection of guests that hamgr_guests lacks, unless that is empty.
+        description: Unprotects guests that are not listed in hamgr_guests. Ignored if hamgr_guests is empty.
       hamgr_reboot:
         type: str
         choices: [needed, always]
-        description: Which hosts the playbook reboot takes. A host needs it if it has updates, a new kernel, or a package that asks for it.
+        description: Which hosts the reboot playbook reboots. A reboot is needed if a host has updates, a new kernel, or a package that requests one.
       hamgr_reboot_unprotected:
         type: bool
-        description: Also reboot a host on which guests run that hamgr does not protect. They stop.
+        description: Also reboots hosts that run unprotected guests, which stops those guests.
       hamgr_update:
         type: bool
-        description: The playbook reboot installs the updates of a host's packages.
+        description: Makes the reboot playbook install package updates.
       hamgr_update_qemu:
         type: bool
-        description: Those of QEMU, too. Guests that keep their memory then need a restart before they can have a replica on an updated host.
+        description: Also updates QEMU. Guests in buffer or checkpoint mode must then be shut down and started before an updated host can hold their replica.
   check:
-    short_description: Refuses an inventory that cannot work, before anything is installed
+    short_description: Validates the inventory before anything is installed
     options: *options
   restart:
-    short_description: Restarts hamgr if its program or its configuration is newer; the host's guests move away first
+    short_description: Drains the host and restarts hamgr if the binary or the configuration has changed
     options: *options
   guests:
-    short_description: Protects the guests of hamgr_guests, with their options
+    short_description: Protects the guests listed in hamgr_guests
     options: *options
   reboot:
-    short_description: Updates and reboots the host if it needs that; its guests move away, and return
+    short_description: Updates and reboots the host if necessary, moving its guests away and back
     options: *options
   remove:
-    short_description: Takes another host out of the cluster
+    short_description: Removes another host from the cluster
     options:
       hamgr_leaving:
         type: str
@@ -69,10 +69,10 @@ argument_specs:
       hamgr_leaving_addrs:
         type: list
         elements: str
-        description: Its IP addresses. With them, a node of that name at another address stays.
+        description: The IP addresses of that host. If given, a node with the same name but another address is not removed.
   unused:
     short_description: Fails if guests are protected
     options: {}
   uninstall:
-    short_description: Removes hamgr, and all that it has written but the disks of guests
+    short_description: Removes hamgr and its data, except for guest disks
     options: {}

@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: The hamgr authors
-  description: Installs hamgr, and forms a cluster of KVM hosts
+  description: Installs hamgr and forms a cluster of KVM hosts
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

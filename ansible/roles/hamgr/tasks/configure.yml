@@ -1,22 +1,22 @@
 ---
-- name: Read the present configuration
+- name: Read the current configuration
   ansible.builtin.slurp:
     src: /etc/hamgr/hamgr.yaml
   register: hamgr_old
   failed_when: false
 
-# Hosts that judge each other by different times could both take a guest for theirs.
-- name: Refuse what must change on all hosts at once
+# Hosts with different timeouts could both believe that they own a guest.
+- name: Reject settings that cannot change in a rolling restart
   ansible.builtin.assert:
     that: (hamgr_was[item] | default({}, true)) == (hamgr_configuration[item] | default({}, true))
-    fail_msg: "{{ item }}: stop hamgr on all hosts, change it in each /etc/hamgr/hamgr.yaml, and start hamgr again; the guests run on"
+    fail_msg: "to change {{ item }}, stop hamgr on all hosts, edit each /etc/hamgr/hamgr.yaml, and start hamgr again; the guests keep running"
     quiet: true
   loop: [heartbeat, port]
   vars:
     hamgr_was: "{{ (hamgr_old.content | default('') | b64decode | from_yaml) or {} }}"
   when: hamgr_certificate.stat.exists
 
-# The installed hamgr says whether it would start with them. One of the first release cannot.
+# The installed hamgr validates the file, unless it is too old to have --check.
 - name: Write the configuration
   ansible.builtin.template:
     src: hamgr.yaml.j2

@@ -1,5 +1,5 @@
 ---
-# Names are resolved where Ansible runs. On the host they may lead to itself, and a host that is to be removed may be dead.
+# Names are resolved on the control node: a host may resolve its own name to loopback, or may be down.
 - name: Find the host's name and addresses
   ansible.builtin.set_fact:
     hamgr_self:

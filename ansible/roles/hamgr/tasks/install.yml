@@ -6,13 +6,13 @@
     mode: "0644"
   register: hamgr_copied
 
-# The hamgr that runs goes on until restart.yml.
-- name: Install it on Debian
+# The running daemon is not restarted until restart.yml.
+- name: Install the package (Debian)
   ansible.builtin.apt:
     deb: "/var/cache/{{ hamgr_package | basename }}"
   when: ansible_facts.os_family == "Debian" and not (ansible_check_mode and hamgr_copied is changed)
 
-- name: Install it on others
+- name: Install the package (other distributions)
   ansible.builtin.package:
     name: "/var/cache/{{ hamgr_package | basename }}"
     state: present

@@ -10,9 +10,9 @@
 - name: Write the configuration
   ansible.builtin.include_tasks: configure.yml
 
-- name: Have the host be a node of the cluster
+- name: Create or join the cluster
   ansible.builtin.include_tasks: join.yml
 
-- name: Have enough managers
+- name: Ensure that there are enough managers
   ansible.builtin.include_tasks: managers.yml
   when: inventory_hostname == ansible_play_hosts | first and not ansible_check_mode

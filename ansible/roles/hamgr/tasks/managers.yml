@@ -1,5 +1,5 @@
 ---
-- name: Wait until all hosts are there
+- name: Wait until all hosts are up
   ansible.builtin.command: hamgr node list -o json
   register: hamgr_nodes
   until: hamgr_nodes.rc == 0 and (hamgr_nodes.stdout | from_json) | selectattr('state', 'equalto', 'alive') | list | length >= ansible_play_hosts | length
@@ -7,8 +7,8 @@
   delay: 1
   changed_when: false
 
-# An odd number: with one more, no more of them may fail. A witness sees to that, too.
-- name: Make hosts managers until there are enough
+# Keeps the number odd, because an even number tolerates no additional failure. A witness may add managers concurrently.
+- name: Add managers
   ansible.builtin.command: "hamgr manager add {{ item }}"
   loop: "{{ hamgr_others[: [hamgr_missing | int, 0] | max] }}"
   register: hamgr_added

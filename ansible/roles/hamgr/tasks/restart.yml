@@ -1,6 +1,6 @@
 ---
-# The socket is as old as the process that listens there.
-- name: See whether the program or the configuration is newer than the hamgr that runs
+# The socket's timestamp is the start time of the running daemon.
+- name: Check whether the binary or the configuration has changed
   ansible.builtin.command: find /usr/bin/hamgr /etc/hamgr/hamgr.yaml -newercm /run/hamgr/hamgr.sock
   register: hamgr_newer
   changed_when: false
@@ -10,20 +10,20 @@
 - name: Restart hamgr
   when: hamgr_newer.stdout | length > 0 and not ansible_check_mode
   block:
-    - name: See that the cluster can spare the host
+    - name: Wait until the cluster is healthy
       ansible.builtin.include_tasks: settled.yml
 
     - name: Move the host's guests away
       block:
-        - name: Drain it
+        - name: Drain the host
           ansible.builtin.command: hamgr drain --until-restart
           changed_when: true
       rescue:
-        - name: Use the host again
+        - name: Undrain the host
           ansible.builtin.command: "hamgr undrain {{ (hamgr_status.stdout | from_json).node }}"
           changed_when: true
 
-        - name: Say why it was not restarted
+        - name: Report why hamgr was not restarted
           ansible.builtin.fail:
             msg: "{{ ansible_failed_result.stderr | default(ansible_failed_result.msg) }}"
 

@@ -1,8 +1,7 @@
 ---
-# The first copy of a large disk takes long. A host that is no manager hears the managers alone: the others are unknown to it. Nobody waits for
-# hosts that Ansible does not reach.
-# A hamgr that has only begun knows of no guests, and says so with the index 0.
-- name: Wait until all hosts are alive, and all guests have their replicas
+# The initial sync of a large disk can take a long time. A host that is not a manager reports other such hosts as
+# unknown. Hosts that Ansible cannot reach are not waited for. A daemon that has just started reports index 0 and no guests.
+- name: Wait until all hosts are up and all guests are protected
   ansible.builtin.command: hamgr status -o json
   register: hamgr_status
   until: >-

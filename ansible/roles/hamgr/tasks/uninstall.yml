@@ -1,7 +1,7 @@
 ---
-# hamgr does that after hamgr unprotect. The shared images are half old and half new until then.
-# People keep files there, too: made-by-hamgr lists hamgr's. Versions that made no list may have made any.
-- name: Wait until what guests have written is merged into their disks on shared storage
+# hamgr merges overlays after "hamgr unprotect", and the shared images are inconsistent until it has finished.
+# made-by-hamgr distinguishes hamgr's files from the user's. Without that list, any file may be an overlay.
+- name: Wait until overlays are merged into shared storage
   ansible.builtin.shell: >-
     test ! -d /var/lib/hamgr/disks || find /var/lib/hamgr/disks -name '*.qcow2'
     -execdir sh -c 'test ! -e made-by-hamgr || grep -qxF "${1#./}" made-by-hamgr' sh {} ';' -print
@@ -12,8 +12,8 @@
   changed_when: false
   check_mode: false
 
-# hamgr's notes of definitions have the names of UUIDs.
-- name: Look for disks that guests may run from
+# Files named after a UUID are hamgr's records of definitions, not disks.
+- name: Find disks that guests may still use
   ansible.builtin.find:
     paths: /var/lib/hamgr/disks
     excludes: "????????-????-????-????-????????????"
@@ -28,21 +28,21 @@
   register: hamgr_stopped
   failed_when: hamgr_stopped is failed and 'not find' not in hamgr_stopped.msg
 
-- name: Remove the package on Debian
+- name: Remove the package (Debian)
   ansible.builtin.apt:
     name: "hamgr{{ '-witness' if hamgr_witness | bool else '' }}"
     state: absent
     purge: true
   when: ansible_facts.os_family == "Debian"
 
-- name: Remove the package on others
+- name: Remove the package (other distributions)
   ansible.builtin.package:
     name: "hamgr{{ '-witness' if hamgr_witness | bool else '' }}"
     state: absent
   when: ansible_facts.os_family != "Debian"
 
-# By name: disks of guests and files of people may be beside it.
-- name: Remove what hamgr has written
+# Lists each path, because guest disks and user files may be in the same directories.
+- name: Remove hamgr's data
   ansible.builtin.command: >-
     rm -rfv /etc/hamgr/hamgr.yaml /run/hamgr /dev/shm/hamgr /var/lib/hamgr/raft /var/lib/hamgr/node-id /var/lib/hamgr/failovers.json /var/lib/hamgr/guests.json /var/lib/hamgr/settings.yaml /var/lib/hamgr/address.yaml
     /var/lib/hamgr/second-addrs.json /var/lib/hamgr/released
@@ -52,7 +52,7 @@
   vars:
     hamgr_identity: [authority.crt, authority.key, node.crt, node.key, heartbeat.key, host.key, tokens.json, tokens.json.lock, cluster.yaml]
 
-- name: Remove directories that are empty now
+- name: Remove empty directories
   ansible.builtin.command: find /var/lib /etc ( -path '/var/lib/hamgr*' -o -path '/etc/hamgr*' ) -depth -type d -empty -print -delete
   register: hamgr_empty
   changed_when: hamgr_empty.stdout | default('') | length > 0
@@ -63,7 +63,7 @@
     patterns: "hamgr[-_]*.deb,hamgr-*.rpm"
   register: hamgr_packages
 
-- name: Remove them
+- name: Remove copies of the package
   ansible.builtin.file:
     path: "{{ item.path }}"
     state: absent
@@ -71,7 +71,7 @@
   loop_control:
     label: "{{ item.path }}"
 
-- name: Say where disks are left
+- name: Report remaining guest disks
   ansible.builtin.debug:
-    msg: "guests have disks in /var/lib/hamgr/disks: shut them down, move the files to where you keep images, and change their definitions"
+    msg: "guest disks remain in /var/lib/hamgr/disks; to relocate them, shut down the guests, move the files and update the definitions"
   when: hamgr_disks.matched > 0

@@ -1,5 +1,5 @@
 ---
-- name: Ask which guests are protected
+- name: List the protected guests
   ansible.builtin.command: hamgr status -o json
   register: hamgr_status
   changed_when: false

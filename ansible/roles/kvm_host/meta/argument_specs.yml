@@ -1,11 +1,11 @@
 ---
 argument_specs:
   main:
-    short_description: Has libvirt and QEMU on a host
+    short_description: Installs libvirt and QEMU
     options:
       kvm_host_packages:
         type: dict
-        description: The packages to install, by Ansible's family of the operating system.
+        description: The packages to install, keyed by OS family.
       kvm_host_services:
         type: dict
-        description: The services and sockets of libvirt, by the same.
+        description: The libvirt services and sockets to enable, keyed by OS family.

@@ -1,7 +1,7 @@
 ---
 galaxy_info:
   author: The hamgr authors
-  description: Has libvirt and QEMU on a host
+  description: Installs libvirt and QEMU
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

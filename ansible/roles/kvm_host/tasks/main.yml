@@ -4,7 +4,7 @@
     name: "{{ kvm_host_packages[ansible_facts.os_family] }}"
     state: present
 
-- name: Have libvirt start with the host
+- name: Enable and start libvirt
   ansible.builtin.service:
     name: "{{ item }}"
     enabled: true
