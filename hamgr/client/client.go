@@ -44,6 +44,7 @@ type Client struct {
 	base  string
 	plain bool // at an http URL
 	http  *http.Client
+	hosts *Hosts // nil: the client never switches to another host
 }
 
 // NewSocketClient talks to the node whose unix socket this is.
@@ -101,6 +102,9 @@ func (e notSent) Unwrap() error { return e.error }
 // Do sends a request with in as its JSON, and decodes the answer into out unless that is
 // nil. Errors: *Error, or ctx's if that was cancelled.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
+	if c.hosts != nil && !hostSpecific(path) {
+		return c.hosts.do(ctx, c, method, path, in, out)
+	}
 	_, err := c.do(ctx, method, path, in, out, false)
 	return err
 }
@@ -180,10 +184,10 @@ func unanswered(ctx context.Context, err error) error {
 		return Failure(CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
-		return Failure(CodeUnreachable, "check that the host is up and that hamgr is running on it (systemctl status hamgr)",
+		return hostFailure(CodeUnreachable, "check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
-	return Failure(CodeUnknown, "the request may have taken effect; check hamgr status before you retry",
+	return hostFailure(CodeUnknown, "the request may have taken effect; check hamgr status before you retry",
 		"no response from hamgr: %v", err)
 }
 

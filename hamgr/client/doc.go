@@ -2,6 +2,7 @@
 // neither libvirt nor cgo. The server is package api, whose documentation lists the requests.
 //
 //	client.go  the client
+//	hosts.go   switching to another host when one fails
 //	types.go   what people ask for and are told, and who may
 //	host.go    what a host says of itself and of its guests
 //	alarms.go  what receivers of alarms are told, and what monitors say of hosts
@@ -13,5 +14,6 @@
 //	c := client.NewClient("https://10.0.0.1:7400", func() (*identity.Identity, error) { return identity.LoadUser("alice.pem") })
 //	s, err := c.Status(ctx)
 //
-// The package has no goroutines.
+// To keep working when that host fails, use NewHosts(urls, load).Client() instead. Such a client runs one goroutine for the
+// duration of each GET request, to notice a host that has died. The package has no other goroutines.
 package client

@@ -13,6 +13,8 @@ type Error struct {
 	Code    string `json:"code"`             // one of the Code constants, or the name of a refusal of core
 	Message string `json:"message"`          // what failed, on what, and why
 	Advice  string `json:"advice,omitempty"` // what to do about it
+
+	hostFailed bool // The host did not respond, so the client created this error.
 }
 
 // Error is the message alone; the advice goes on a line of its own.
