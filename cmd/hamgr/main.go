@@ -28,7 +28,7 @@ type app struct{ *command.App }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	a := &app{&command.App{Release: release, Out: out, ErrOut: errOut}}
-	a.Unled = a.sayWhoWaits
+	a.Unled, a.Preflight = a.sayWhoWaits, preflight
 	code := a.Run(ctx, a.root(), args)
 	if code == unreachable && a.Local() {
 		a.sayWhoWaits()
@@ -46,7 +46,7 @@ func (a *app) root() *cobra.Command {
 			sub.AddCommand(a.setAddress())
 		}
 	}
-	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), a.user(), a.state(), a.release(), a.backup(), a.chaos(), a.manual())
+	c.AddCommand(a.cluster(), a.token(), member.Join(a.App, false), a.serve(), member.Witness(a.App), a.user(), a.state(), a.config(), a.release(), a.backup(), a.chaos(), a.manual())
 	return c
 }
 

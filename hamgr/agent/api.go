@@ -91,6 +91,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (client.D
 		}
 		d.Warnings = append(guestxml.Unheld(i.Domain), a.node.Libvirt.Gone(ctx, i)...)
 		d.Warnings = append(d.Warnings, domain.ReadInVain(disks)...)
+		d.Warnings = append(d.Warnings, a.encryptionWarnings()...)
 		settings, _ := domain.Unsuited() // hamgr check has the error
 		for _, s := range settings {
 			d.Warnings = append(d.Warnings, s.String())
@@ -218,7 +219,8 @@ func (a *Agent) Differences(ctx context.Context, g client.GuestNeeds) ([]string,
 	if err := a.CanTake(ctx, g); err != nil {
 		return nil, err
 	}
-	return a.node.Libvirt.Differences(ctx, g.Needs)
+	differences, err := a.node.Libvirt.Differences(ctx, g.Needs)
+	return append(differences, a.encryptionWarnings()...), err
 }
 
 // Failovers are those that have brought a guest to this host.

@@ -162,15 +162,17 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	}
 	runs, again := "running on "+node, ""
 	var refused error // what protect would say, beside the problems that have a row each
-	if p, ok := st.Protections[domain]; ok {
+	p, protected := st.Protections[domain]
+	if protected {
 		runs += ", " + string(p.Phase)
 		if !st.Knows(core.ShutDown) {
 			again = "; then run hamgr protect again, because a shutdown removes the protection"
 		}
 	} else if len(info.Problems) == 0 {
-		var backup string
-		if backup, refused = s.wouldProtect(ctx, st, domain, node, info); refused == nil {
-			runs += ", can be replicated to " + backup
+		var differs []string
+		if p, differs, refused = s.wouldProtect(ctx, st, domain, node, info); refused == nil {
+			runs += ", can be replicated to " + p.Backup
+			info.Warnings = slices.Concat(info.Warnings, slices.DeleteFunc(differs, func(d string) bool { return !lacksESP(d) }))
 		}
 	}
 	add(client.GuestRow(domain), true, runs, "")
@@ -190,7 +192,7 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 		add("network", true, "a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
 			"attach the guest to a bridge to keep them")
 	}
-	for _, text := range info.Warnings {
+	for _, text := range inputWarnings(p, info.Warnings) {
 		what, do := halves(text)
 		add("protection", true, what, do)
 	}
@@ -213,13 +215,29 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 }
 
 // wouldProtect asks all that protect asks, and changes nothing.
-func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node string, info DomainInfo) (backup string, err error) {
+func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node string, info DomainInfo) (
+	p core.Protection, differs []string, err error,
+) {
 	q := ProtectRequest{Domain: domain}
-	p, err := s.order(q, st)
+	p, err = s.order(q, st)
 	if err == nil {
-		_, err = s.place(ctx, st, q, node, info, &p)
+		differs, err = s.place(ctx, st, q, node, info, &p)
 	}
-	return p.Backup, err
+	return p, differs, err
+}
+
+func lacksESP(warning string) bool { return strings.HasPrefix(warning, client.NoESPWarning) }
+
+// inputWarnings keeps one warning about missing ESP support if the guest's incoming packets are copied, and none if
+// they are not. All other warnings are kept.
+func inputWarnings(p core.Protection, warnings []string) (kept []string) {
+	wanted := p.Input && p.Mode != core.ModeRestart
+	for _, w := range warnings {
+		if !lacksESP(w) || wanted && !slices.ContainsFunc(kept, lacksESP) {
+			kept = append(kept, w)
+		}
+	}
+	return kept
 }
 
 // halves are what is wrong and what to do, which a text of DomainInfo has after a semicolon, or else a colon.

@@ -152,3 +152,27 @@ func TestTune(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
+
+func TestMissingESPIsReportedBeforeProtection(t *testing.T) {
+	for name, c := range map[string]struct {
+		request ProtectRequest
+		warned  bool
+	}{
+		"default":   {ProtectRequest{Domain: "web1"}, true},
+		"input off": {ProtectRequest{Domain: "web1", Input: new(false)}, false},
+	} {
+		w := newWorld(t, "h1", "h1", "h2", "h3")
+		info := running("web1")
+		info.Warnings = []string{client.NoESPWarning + " on h2; run modprobe"}
+		w.nodes["h2"].agent.domains["web1"] = info
+		rows, err := w.client("h1").CheckGuest(t.Context(), "web1")
+		if err != nil || len(rows) < 2 || rows[1].Advice != "run modprobe" {
+			t.Errorf("%s: check: got %+v, %v, want a warning about ESP", name, rows, err)
+		}
+		var got Protected
+		err = post(t, w.client("h1"), "/v1/protections", c.request, &got)
+		if err != nil || strings.Contains(got.Warning, client.NoESPWarning) != c.warned {
+			t.Errorf("%s: protect: got warning %q, %v, want one about ESP: %v", name, got.Warning, err, c.warned)
+		}
+	}
+}

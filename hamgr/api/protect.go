@@ -73,7 +73,7 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 		return nil, err
 	}
 	agreed := s.Cluster.State()
-	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, info.Warnings, differs)
+	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, inputWarnings(p, slices.Concat(info.Warnings, differs)))
 	return Protected{Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; ")}, nil
 }
 

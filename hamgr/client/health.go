@@ -261,7 +261,7 @@ func (p ProtectionStatus) Remarks() (list []string) {
 func (p ProtectionStatus) Problems() []string {
 	all := []string{
 		p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(),
-		p.ProbeFailed, p.RehearsalFailed, p.Together, p.unreached(),
+		p.ProbeFailed, p.RehearsalFailed, p.Mismatch, p.Together, p.unreached(),
 	}
 	return slices.DeleteFunc(all, func(problem string) bool { return problem == "" })
 }

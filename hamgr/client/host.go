@@ -93,6 +93,9 @@ type DomainInfo struct {
 	Serves   bool `json:"serves,omitempty"`   // of a function: here, and not on another host
 }
 
+// NoESPWarning starts the warning of a host that cannot encrypt the copies of a guest's incoming packets.
+const NoESPWarning = "the guest will be degraded, because ESP encryption is unavailable"
+
 // OffProblems are DomainInfo's for a guest that is off, as far as its definition shows them.
 type OffProblems struct {
 	Problems []string `json:"problems"`

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/user"
 	"slices"
 	"strings"
 	"time"
@@ -15,8 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/identity"
 )
 
 // App is what the commands of a program share.
@@ -27,6 +24,11 @@ type App struct {
 	Socket      string // as it was given
 	Unled       func() // says what helps while no manager leads; nil: nothing
 
+	// Preflight checks this host when its daemon is not running. It is nil in programs that cannot host guests.
+	Preflight func(context.Context) ([]client.CheckResult, error)
+
+	hosts   *client.Hosts  // of the cluster at url
+	running *cobra.Command // set once the command line has been parsed
 	url     string
 	as      string // the file of a user
 	format  string
@@ -49,6 +51,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	root.SetArgs(args)
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)
+	a.ErrOut = safeWriter{a.ErrOut}
 	c, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		return 0
@@ -77,6 +80,7 @@ func (a *App) fail(err error, command string) int {
 		}
 		return ended.status
 	}
+	err = a.explainNotRunning(a.explainNotFound(err))
 	e, coded := errors.AsType[*client.Error](err)
 	switch {
 	case errors.Is(err, errNotWell):
@@ -119,7 +123,7 @@ func (a *App) Root() *cobra.Command {
 		Example:      "  hamgr check\n  hamgr protect web1\n  hamgr status --watch",
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.started = true
+			a.started, a.running = true, cmd
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
 			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {
@@ -135,7 +139,7 @@ func (a *App) Root() *cobra.Command {
 	}
 	f := c.PersistentFlags()
 	f.StringVar(&a.url, "url", os.Getenv("HAMGR_URL"),
-		"connect to a remote host, such as https://10.0.0.1:7400 (or $HAMGR_URL)")
+		"connect to remote hosts, such as 10.0.0.1 or https://h1:7400,https://h2:7400 (or $HAMGR_URL)")
 	f.StringVar(&a.as, "as", os.Getenv("HAMGR_AS"), "client certificate file from hamgr user create (or $HAMGR_AS)")
 	f.StringVarP(&a.format, "output", "o", "table", "output format: table, wide (all columns) or json")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
@@ -164,66 +168,8 @@ Each host runs the daemon, hamgr serve. You can manage the cluster from any host
 that is not part of it, such as your laptop.
 
 Set $HAMGR_URL to the address of a host and $HAMGR_AS to your client certificate. To get a certificate, run hamgr user
-create on a manager.
+create on a manager. hamgr-client remembers the cluster's other hosts, and switches to one of them if that host fails.
 `
 	exitCodes = `
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 conflict, 5 cluster unreachable.`
 )
-
-// Client talks to the node that was asked for, or to this one.
-func (a *App) Client() *client.Client {
-	var c *client.Client
-	switch {
-	case a.url != "":
-		c = client.NewClient(a.url, a.identity)
-	case a.Elsewhere:
-		c = client.NewClient("https://none", func() (*identity.Identity, error) {
-			return nil, client.Failure(client.CodeBadRequest,
-				"set HAMGR_URL to any host, such as https://10.0.0.1:7400, and HAMGR_AS to a certificate from hamgr user create",
-				"the address of the cluster is not set")
-		})
-	case a.Socket != "":
-		c = client.NewSocketClient(a.Socket)
-	default:
-		c = client.NewSocketClient(socketIn(config.DefaultPath))
-	}
-	c.User = person()
-	return c
-}
-
-// Local says that commands go to the hamgr of this host.
-func (a *App) Local() bool { return a.url == "" && a.Socket == "" && !a.Elsewhere }
-
-// identity is who asks.
-func (a *App) identity() (i *identity.Identity, err error) {
-	if a.as != "" {
-		i, err = identity.LoadUser(a.as)
-	} else {
-		i, err = identity.Load(config.Default().Identity)
-	}
-	if err != nil {
-		return nil, client.Failure(client.CodeUnreachable,
-			"create one with hamgr user create on a manager, and pass it with --as or HAMGR_AS",
-			"cannot load the client certificate: %v", err)
-	}
-	return i, nil
-}
-
-// socketIn is where hamgr listens by a configuration file. Who may not read the file, or not all that it leads to, gets
-// what could be read, or the default.
-func socketIn(path string) string {
-	cfg, _ := config.Load(path, "")
-	return cfg.Socket
-}
-
-// person is who has typed the command, also behind sudo.
-func person() string {
-	if name := os.Getenv("SUDO_USER"); name != "" {
-		return name
-	}
-	u, err := user.Current()
-	if err != nil {
-		return ""
-	}
-	return u.Username
-}

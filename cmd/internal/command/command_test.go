@@ -269,6 +269,7 @@ func TestDrainCommand(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
 	n.Answers["GET /v1/status"] = []any{
+		protection(core.Protected, 1, nil),
 		protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Moving = true }),
 		protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "" }),
 	}

@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,8 @@ func (a *App) dashboard() *cobra.Command {
 		Long: `Serve the web dashboard and open it in a browser. Press Ctrl-C to stop.
 
 By default the dashboard accepts connections from this machine only. To use it from another machine, forward the port
-with ssh -L, or run hamgr-client dashboard on that machine.
+with ssh -L, or run hamgr-client dashboard on that machine. With --url, the dashboard switches to another host if the
+current one fails.
 
 The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
@@ -62,6 +64,11 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if !noBrowser {
 				browse(url)
 			}
+			ctx, stop := context.WithCancel(cmd.Context())
+			var learner sync.WaitGroup
+			learner.Go(func() { a.keepLearningHosts(ctx) })
+			defer learner.Wait()
+			defer stop()
 			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("dashboard")), dashboard.Handler(a.Client(), key))
 		},
 	}

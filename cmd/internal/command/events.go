@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -22,35 +24,98 @@ const (
 	eventRow = "%-28s  %-12s  %-16s  %4s  %s\n"
 )
 
+// eventFilter selects the events that hamgr events shows.
+type eventFilter struct {
+	guest string    // Empty for all guests and hosts.
+	since time.Time // Zero for all times.
+}
+
+func (f eventFilter) apply(list []core.Event) []core.Event {
+	return slices.DeleteFunc(slices.Clone(list), func(e core.Event) bool {
+		return f.guest != "" && e.Domain != f.guest || e.Time.Before(f.since)
+	})
+}
+
 func (a *App) events() *cobra.Command {
 	var follow bool
+	var since string
 	c := &cobra.Command{
 		Use: "events [guest]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
-		Short:   "Show the cluster's event log",
-		Example: "  hamgr events\n  hamgr events web1\n  hamgr events --follow\n  hamgr events -o json", ValidArgsFunction: a.completeDomains,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Short: "Show the cluster's event log",
+		Long: `Show the cluster's event log: failovers, moves, configuration changes and problems, each with its cause.
+With a guest name, show only the events of that guest.`,
+		Example: `  hamgr events
+  hamgr events web1 --since 2h
+  hamgr events --since "2026-03-01 08:00"
+  hamgr events --follow -o json`,
+		ValidArgsFunction: a.completeDomains,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			filter := eventFilter{guest: strings.Join(args, "")}
+			if filter.since, err = parseSince(since, time.Now()); err != nil {
+				return err
+			}
 			list, err := a.Client().Events(cmd.Context(), 0, 0)
 			if err != nil {
 				return err
 			}
-			if follow {
-				return a.followEvents(cmd.Context(), list, args)
+			if err := a.checkEventSubject(cmd.Context(), filter.guest, list); err != nil {
+				return err
 			}
-			list = about(list, args)
-			return a.Print(list, func(w io.Writer) { eventHead(w); eventRows(w, list) })
+			if follow {
+				return a.followEvents(cmd.Context(), list, filter)
+			}
+			list = filter.apply(list)
+			return a.Print(list, func(w io.Writer) {
+				eventHead(w)
+				eventRows(w, list)
+			})
 		},
 	}
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events (with -o json, one object per line)")
+	c.Flags().StringVar(&since, "since", "", "show events newer than a duration (30m, 2h, 7d) or a time (2026-03-01 08:00)")
 	return c
 }
 
-func (a *App) followEvents(ctx context.Context, list []core.Event, domain []string) error {
+// parseSince parses the value of --since. A time without a zone is local time.
+func parseSince(text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		return now.Add(-d), nil
+	}
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
+			return now.AddDate(0, 0, -int(days)), nil
+		}
+	}
+	for _, layout := range []string{time.RFC3339, moment, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, client.Failure(client.CodeBadRequest,
+		`use a duration such as 30m, 2h or 7d, or a time such as "2026-03-01 08:00"`, "invalid --since %q", text)
+}
+
+// checkEventSubject returns an error if a guest has no events and does not exist either.
+func (a *App) checkEventSubject(ctx context.Context, guest string, list []core.Event) error {
+	if guest == "" || len(eventFilter{guest: guest}.apply(list)) > 0 {
+		return nil
+	}
+	if inv, err := a.inventory(ctx); err == nil && !slices.Contains(inv.guests, guest) {
+		return inv.noSuchGuest(guest)
+	}
+	return nil
+}
+
+func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventFilter) error {
 	since := uint64(0)
 	if a.format != "json" {
 		eventHead(a.Out)
 	}
 	for {
-		if err := a.streamEvents(about(list, domain)); err != nil {
+		if err := a.streamEvents(filter.apply(list)); err != nil {
 			return err
 		}
 		if len(list) > 0 {
@@ -65,18 +130,13 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, domain []stri
 	}
 }
 
-// about are the events of one domain, if there is a name.
-func about(list []core.Event, domain []string) []core.Event {
-	return slices.DeleteFunc(slices.Clone(list), func(e core.Event) bool { return len(domain) > 0 && e.Domain != domain[0] })
-}
-
 func (a *App) streamEvents(list []core.Event) error {
 	if a.format != "json" {
-		eventRows(a.Out, list)
+		eventRows(safeWriter{a.Out}, list)
 		return nil
 	}
 	for _, e := range list {
-		if err := json.NewEncoder(a.Out).Encode(e); err != nil {
+		if err := json.NewEncoder(jsonWriter{a.Out}).Encode(e); err != nil {
 			return err
 		}
 	}
@@ -93,7 +153,7 @@ func eventRows(w io.Writer, list []core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly), cmp.Or(e.Domain, "-"), e.Kind, generation, describe(e))
+		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly), singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describe(e))
 	}
 }
 
@@ -108,5 +168,5 @@ func describe(e core.Event) string {
 	if text != "" && e.Cause != "" {
 		text += ": "
 	}
-	return text + ours(strings.ReplaceAll(e.Cause, "\n", " "))
+	return singleLine(text + ours(e.Cause))
 }

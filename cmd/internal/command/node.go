@@ -7,13 +7,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) node() *cobra.Command {
@@ -81,52 +78,6 @@ func role(n client.NodeStatus) string {
 		text += ", shutting down"
 	}
 	return text
-}
-
-func (a *App) check() *cobra.Command {
-	return &cobra.Command{
-		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
-		Short: "Check that this host or a guest meets hamgr's requirements",
-		Long: `Check that this host meets hamgr's requirements.
-
-With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
-guest must be running, on any host of the cluster. The command changes nothing.`,
-		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var results []client.CheckResult
-			if len(args) > 0 {
-				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
-			} else {
-				err = a.Client().Do(cmd.Context(), http.MethodGet, "/v1/check", nil, &results)
-			}
-			if err != nil {
-				return err
-			}
-			if err := a.Print(results, func(w io.Writer) { checks(w, results) }); err != nil {
-				return err
-			}
-			bad := slices.DeleteFunc(slices.Clone(results), func(r client.CheckResult) bool { return r.OK })
-			if len(bad) > 0 {
-				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
-					len(bad), len(results), bad[0].Name, bad[0].Detail)
-			}
-			return nil
-		},
-	}
-}
-
-func checks(w io.Writer, results []client.CheckResult) {
-	var rows [][]string
-	for _, r := range results {
-		result := "ok"
-		if !r.OK {
-			result = "FAILED"
-		} else if r.Advice != "" {
-			result = "warning"
-		}
-		rows = append(rows, []string{r.Name, result, r.Detail, r.Advice})
-	}
-	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
 }
 
 // release is the version of a node's hamgr, and whether new options wait for its upgrade (core.Since).
@@ -230,127 +181,4 @@ func (a *App) PrintManagers(m client.Managers, done string) error {
 		fmt.Fprintln(a.ErrOut, "warning:", m.Warning)
 	}
 	return err
-}
-
-func (a *App) drain() *cobra.Command {
-	var limit time.Duration
-	var q client.DrainRequest
-	c := &cobra.Command{
-		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
-		Short: "Move all guests and replicas off a host for maintenance",
-		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The host
-receives no new guests or replicas until you run hamgr undrain.
-
-The command waits until the host is empty. If you interrupt it, the drain continues.
-
-With --until-restart, the host returns to service as soon as its daemon restarts. The hamgr service uses this when the
-host shuts down or reboots.`,
-		Example: "  hamgr drain h1\n  hamgr undrain h1\n  hamgr drain --until-restart h1", ValidArgsFunction: a.CompleteNodes,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			node, err := a.nodeOr(cmd.Context(), args)
-			if err != nil {
-				return err
-			}
-			if len(args) == 0 {
-				if err := Confirm(cmd, "All protected guests and replicas will be moved off %s.", node); err != nil {
-					return err
-				}
-			}
-			if err := a.setDrained(cmd.Context(), node, "drain", q); err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
-			defer cancel()
-			if err := a.waitUntilEmpty(ctx, node, q.UntilRestart); err != nil {
-				return err
-			}
-			return a.Print(map[string]string{"node": node, "state": "drained"}, func(w io.Writer) {
-				fmt.Fprintln(w, node, "is drained: no protected guests or replicas remain")
-			})
-		},
-	}
-	c.Flags().DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait")
-	c.Flags().BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
-	return Confirmed(c)
-}
-
-func (a *App) undrain() *cobra.Command {
-	return &cobra.Command{
-		Use: "undrain <node>", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.ExactArgs(1),
-		Example: "  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
-				return err
-			}
-			return a.Print(map[string]string{"node": args[0], "state": "in use"}, func(w io.Writer) {
-				fmt.Fprintln(w, args[0], "is back in service")
-			})
-		},
-	}
-}
-
-// nodeOr is the node that is named, or the one that answers.
-func (a *App) nodeOr(ctx context.Context, args []string) (string, error) {
-	if len(args) > 0 {
-		return args[0], nil
-	}
-	if a.Elsewhere {
-		return "", client.Failure(client.CodeBadRequest, "run hamgr node list to see the hosts",
-			"specify the host to drain: this machine is not part of the cluster")
-	}
-	s, err := a.Client().Status(ctx)
-	return s.Node, err
-}
-
-func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
-	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
-}
-
-// waitUntilEmpty waits, and says what is left when that changes. A node that stops should not lead the managers, either. It waits no
-// longer than there is hope: perhaps all hosts are shut down together.
-func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
-	q := question[client.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
-	if stops {
-		q.query = url.Values{"until-restart": {""}}
-	}
-	q.judge = client.WatchDrained(node, stops, func(s client.Status) []string { return a.copies(ctx, s, node) })
-	said, stays := "", map[string]bool{}
-	for {
-		d, err := q.next(ctx)
-		switch text := strings.Join(d.Left, ", "); {
-		case ctx.Err() != nil:
-			return client.Failure(client.CodeFailed,
-				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
-				"%s is not empty yet: %s", node, said)
-		case err != nil:
-			return err
-		case d.Empty:
-			return nil
-		case d.Stuck:
-			return client.Failure(client.CodeFailed, "run hamgr explain for each guest",
-				"cannot drain %s, because no other host is available: %s", node, text)
-		case text != said:
-			said = text
-			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
-		}
-		for _, why := range d.Stays {
-			if !stays[why] {
-				stays[why] = true
-				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))
-			}
-		}
-	}
-}
-
-// copies asks an older node, which answers for itself alone, for those of guests that have left it.
-func (a *App) copies(ctx context.Context, s client.Status, node string) (left []string) {
-	if s.Node != node {
-		return nil
-	}
-	for _, p := range s.Protections {
-		if client.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
-			left = append(left, "a copy of "+p.Domain)
-		}
-	}
-	return left
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // Times for people are in the zone of this process, which is the reader's, and name it: the host that wrote one may have
@@ -42,13 +43,13 @@ func ours(text string) string {
 // Print shows v as JSON, or by table.
 func (a *App) Print(v any, table func(io.Writer)) error {
 	if a.format == "json" {
-		e := json.NewEncoder(a.Out)
+		e := json.NewEncoder(jsonWriter{a.Out})
 		e.SetIndent("", "  ")
 		return e.Encode(v)
 	}
 	var text strings.Builder
 	table(&text)
-	_, err := io.WriteString(a.Out, a.named(ours(text.String())))
+	_, err := io.WriteString(a.Out, safetext.Block(a.named(ours(text.String()))))
 	return err
 }
 
@@ -61,7 +62,7 @@ func Table(w io.Writer, head string, rows [][]string) {
 	fmt.Fprintln(t, head)
 	for _, r := range rows {
 		for i, cell := range r {
-			r[i] = strings.ReplaceAll(cmp.Or(cell, "-"), "\n", " ")
+			r[i] = singleLine(cmp.Or(cell, "-"))
 		}
 		fmt.Fprintln(t, strings.Join(r, "\t"))
 	}
@@ -90,7 +91,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 	if !interactive(cmd) {
 		return nil
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), format+" Continue? [y/N] ", args...)
+	fmt.Fprintf(safeWriter{cmd.ErrOrStderr()}, format+" Continue? [y/N] ", args...)
 	answer := make(chan string, 1)
 	go func() { // ends with the process, if nobody answers
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
@@ -116,6 +117,9 @@ func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error 
 }
 
 func isTerminal(stream any) bool {
+	if safe, ok := stream.(safeWriter); ok {
+		stream = safe.w
+	}
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }

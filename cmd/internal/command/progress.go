@@ -34,7 +34,8 @@ func (p *Progress) Set(done, total uint64) {
 	switch filled := percent * barWidth / 100; {
 	case terminal(p.out):
 		p.open = true
-		fmt.Fprintf(p.out, "\r%s [%s%s] %d%%", p.text, strings.Repeat("#", filled), strings.Repeat(" ", barWidth-filled), percent)
+		bar := strings.Repeat("#", filled) + strings.Repeat(" ", barWidth-filled)
+		overwriteLine(p.out, fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent))
 	case percent >= p.shown+client.SyncStep && percent < 100:
 		p.shown = percent
 		fmt.Fprintf(p.out, "%s, %d%%\n", p.text, percent)

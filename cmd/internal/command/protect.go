@@ -411,7 +411,7 @@ func (f *follower) say(percent int) {
 	text := fmt.Sprintf("%s: copying %s from %s to %s", f.want.Domain, f.want.Mode.Copies(), f.want.Primary, f.want.Backup)
 	switch {
 	case terminal(f.ErrOut):
-		fmt.Fprintf(f.ErrOut, "\r%s, %d%%  ", text, percent)
+		overwriteLine(f.ErrOut, fmt.Sprintf("%s, %d%%  ", text, percent))
 	case percent == 0 && f.shown == 0:
 		fmt.Fprintln(f.ErrOut, text)
 		f.shown = 1

@@ -120,7 +120,7 @@ func (a *App) checkStatus(ctx context.Context, domain string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
-		h = client.Health{Text: strings.ReplaceAll(err.Error(), "\n", " ")}
+		h = client.Health{Text: singleLine(a.explainNotFound(err).Error())}
 	}
 	answer := map[string]any{"ok": h.OK, "text": ours(h.Text)}
 	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil {

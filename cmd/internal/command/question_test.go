@@ -32,8 +32,6 @@ func TestAskedOnce(t *testing.T) {
 			client.FirstCopy{State: client.CopyNext, Cause: "its tmpfs is full", Guest: guest(core.Syncing, 3, "h1"), AsOf: "3"},
 			client.FirstCopy{State: client.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
 		}, "web1 is protected: h1 -> h2\n", "web1: the copy to h2 failed: its tmpfs is full\n", []string{"protect", "web1"}},
-		{"GET /v1/nodes/h1/drain", []any{client.Drained{Left: []string{"web1 is moving"}, AsOf: "1"}, client.Drained{Empty: true, AsOf: "2"}},
-			"h1 is drained: no protected guests or replicas remain\n", "h1: web1 is moving\n", []string{"drain", "h1"}},
 		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
 			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1"}},
 		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is now in checkpoint mode\n", "", []string{"mode", "web1", "checkpoint"}},
@@ -43,7 +41,6 @@ func TestAskedOnce(t *testing.T) {
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/protections"] = []any{first}
-		n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
 		n.Answers["POST /v1/protections/web1/failover"] = []any{moving}
 		n.Answers["PATCH /v1/protections/web1"] = []any{patched}
 		n.Answers[c.route] = c.answers

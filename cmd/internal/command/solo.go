@@ -105,7 +105,7 @@ const commandEnd = 30 * time.Second
 // RunHere runs a user's command. Its failure gives the exit status.
 func (a *App) RunHere(ctx context.Context, command []string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, a.ErrOut
+	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, unfiltered(a.ErrOut)
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandEnd
 	err := c.Run()
 	ended, ok := errors.AsType[*exec.ExitError](err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -218,7 +219,7 @@ func protections(w io.Writer, s everything, wide bool) {
 		Table(w, head, rows)
 	}
 	for _, n := range notes {
-		fmt.Fprintln(w, n)
+		fmt.Fprintln(w, singleLine(n))
 	}
 }
 
@@ -301,7 +302,9 @@ func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
 	for _, row := range [][]string{
 		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
 		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
+		{"verified", verified(p)},
 		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
+		{"warning", p.Mismatch},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
@@ -360,6 +363,17 @@ func rehearsed(p client.ProtectionStatus) string {
 	return "passed at " + p.Rehearsed.Format(time.RFC3339)
 }
 
+// verified returns the result of the last hamgr verify. It is empty for a guest without disks.
+func verified(p client.ProtectionStatus) string {
+	switch {
+	case !p.Verified.Time.IsZero():
+		return p.Verified.Time.Format(time.RFC3339) + ": " + p.Verified.String()
+	case p.Disks:
+		return "never"
+	}
+	return ""
+}
+
 // group is empty if the guest is in none.
 func group(p client.ProtectionStatus) string {
 	switch {
@@ -376,7 +390,7 @@ func probed(p client.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
-	text := fmt.Sprintf("%s, every %s: %s", p.Probe.URL, p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
+	text := fmt.Sprintf("%s, every %s: %s", safetext.RedactURLs(p.Probe.URL), p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
 	if p.Probe.RestartAfter > 0 {
 		text += fmt.Sprintf("; reset after failing for %s (%d of %d resets used in the last hour)",
 			p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)

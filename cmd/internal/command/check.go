@@ -1,0 +1,101 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/config"
+)
+
+const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
+
+func (a *App) check() *cobra.Command {
+	return &cobra.Command{
+		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
+		Short: "Check that this host or a guest meets hamgr's requirements",
+		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In a
+cluster, it also checks the managers and the network between the hosts.
+
+With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
+guest must be running, on any host of the cluster.`,
+		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var results []client.CheckResult
+			if len(args) > 0 {
+				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
+			} else {
+				results, err = a.checkHost(cmd.Context())
+			}
+			if err != nil {
+				return err
+			}
+			if err := a.Print(results, func(w io.Writer) { checks(w, results) }); err != nil {
+				return err
+			}
+			bad := slices.DeleteFunc(slices.Clone(results), func(r client.CheckResult) bool { return r.OK })
+			if len(bad) > 0 {
+				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
+					len(bad), len(results), bad[0].Name, bad[0].Detail)
+			}
+			return nil
+		},
+	}
+}
+
+// checkHost asks the daemon to check its host. A host that is in no cluster has no daemon, so it is checked directly.
+func (a *App) checkHost(ctx context.Context) ([]client.CheckResult, error) {
+	results, err := client.Get[[]client.CheckResult](ctx, a.Client(), "/v1/check")
+	if a.Preflight == nil || !a.beforeCluster(err) {
+		return results, err
+	}
+	results, err = a.Preflight(ctx)
+	return append(results, client.CheckResult{
+		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: createClusterAdvice,
+	}), err
+}
+
+// configPath is the configuration file of this host. Tests replace it.
+var configPath = config.DefaultPath
+
+// beforeCluster reports whether a request failed because this host has never created or joined a cluster. It returns
+// false when in doubt, because hamgr cluster init is harmful advice for a host that is in one.
+func (a *App) beforeCluster(err error) bool {
+	if !a.Local() || !client.NotRunning(err) {
+		return false
+	}
+	cfg, err := config.Load(configPath, "")
+	if err != nil {
+		return false
+	}
+	files, err := os.ReadDir(cfg.Identity)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0
+}
+
+// explainNotRunning replaces the connection error of a host that is not in a cluster yet.
+func (a *App) explainNotRunning(err error) error {
+	if a.beforeCluster(err) {
+		return client.Failure(client.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
+	}
+	return err
+}
+
+func checks(w io.Writer, results []client.CheckResult) {
+	var rows [][]string
+	for _, r := range results {
+		result := "ok"
+		if !r.OK {
+			result = "FAILED"
+		} else if r.Advice != "" {
+			result = "warning"
+		}
+		rows = append(rows, []string{r.Name, result, r.Detail, r.Advice})
+	}
+	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
+}

@@ -1,0 +1,297 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// drainResult is the output of hamgr drain.
+type drainResult struct {
+	Node   string `json:"node"`
+	State  string `json:"state"`
+	DryRun bool   `json:"dry_run,omitempty"`
+	// Guests and Replicas are the protected guests that were running on the host, or had their replica there.
+	Guests   []string `json:"guests,omitempty"`
+	Replicas []string `json:"replicas,omitempty"`
+	// NotProtected lists those of them that have no complete replica now.
+	NotProtected []string `json:"not_protected,omitempty"`
+	// Remaining lists the unprotected guests that are still running on the host.
+	Remaining []string `json:"remaining,omitempty"`
+}
+
+// backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
+var backupGrace = client.StuckAfter
+
+func (a *App) drain() *cobra.Command {
+	var limit time.Duration
+	var q client.DrainRequest
+	var dryRun, await bool
+	c := &cobra.Command{
+		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
+		Short: "Move all guests and replicas off a host for maintenance",
+		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The host
+receives no new guests or replicas until you run hamgr undrain. Unprotected guests are not moved; the command lists them.
+
+The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
+guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.
+
+With --until-restart, the host returns to service as soon as its daemon restarts, and the command does not wait for new
+replicas. The hamgr service uses this when the host shuts down or reboots.`,
+		Example:           "  hamgr drain h1 --dry-run\n  hamgr drain h1\n  hamgr undrain h1\n  hamgr drain --until-restart h1",
+		ValidArgsFunction: a.CompleteNodes,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r, err := a.planDrain(cmd.Context(), args)
+			if err != nil {
+				return err
+			}
+			if dryRun {
+				r.DryRun = true
+				a.findRemaining(cmd.Context(), &r)
+				return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
+			}
+			if len(args) == 0 {
+				if err := Confirm(cmd, "All protected guests and replicas will be moved off %s.", r.Node); err != nil {
+					return err
+				}
+			}
+			if err := a.setDrained(cmd.Context(), r.Node, "drain", q); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+			defer cancel()
+			if err := a.waitUntilEmpty(ctx, r.Node, q.UntilRestart); err != nil {
+				return err
+			}
+			r.State = "drained"
+			a.findRemaining(cmd.Context(), &r)
+			if !cmd.Flags().Changed("wait") {
+				await = !q.UntilRestart
+			}
+			if err := a.checkReplicas(ctx, &r, await); err != nil {
+				return err
+			}
+			return a.Print(r, func(w io.Writer) {
+				fmt.Fprintln(w, r.Node, "is drained: no protected guests or replicas remain")
+			})
+		},
+	}
+	f := c.Flags()
+	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait")
+	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
+	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
+	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
+	return Confirmed(c)
+}
+
+func (a *App) undrain() *cobra.Command {
+	return &cobra.Command{
+		Use: "undrain <node>", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.ExactArgs(1),
+		Example: "  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
+				return err
+			}
+			return a.Print(map[string]string{"node": args[0], "state": "in use"}, func(w io.Writer) {
+				fmt.Fprintln(w, args[0], "is back in service")
+			})
+		},
+	}
+}
+
+// planDrain determines the host to drain and what it holds. Without an argument, that is the host which the user
+// connected to, so the request must not switch to another one.
+func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err error) {
+	c := a.Client()
+	if len(args) == 0 {
+		if a.Elsewhere {
+			return r, client.Failure(client.CodeBadRequest, "run hamgr node list to see the hosts",
+				"specify the host to drain: this machine is not part of the cluster")
+		}
+		c = c.Pinned()
+	}
+	s, err := c.Status(ctx)
+	if err != nil {
+		return r, err
+	}
+	r.Node, r.State = s.Node, "in use"
+	if len(args) > 0 {
+		r.Node = args[0]
+	}
+	i := slices.IndexFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == r.Node })
+	switch {
+	case i >= 0 && s.Nodes[i].Drained:
+		r.State = "drained"
+	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil:
+		return r, s.NoSuchHost(r.Node)
+	}
+	for _, p := range s.Protections {
+		switch {
+		case p.Phase == core.Off || p.Phase == core.Lost:
+		case p.Primary == r.Node:
+			r.Guests = append(r.Guests, p.Domain)
+		case p.Backup == r.Node:
+			r.Replicas = append(r.Replicas, p.Domain)
+		}
+	}
+	return r, nil
+}
+
+func showDrainPlan(w io.Writer, r drainResult) {
+	fmt.Fprintf(w, "Guests to move off %s: %s\n", r.Node, cmp.Or(strings.Join(r.Guests, ", "), "none"))
+	fmt.Fprintf(w, "Replicas to rebuild elsewhere: %s\n", cmp.Or(strings.Join(r.Replicas, ", "), "none"))
+	fmt.Fprintln(w, "This was a dry run. Nothing was changed.")
+}
+
+// findRemaining warns about the unprotected guests on the host, which a drain does not move.
+func (a *App) findRemaining(ctx context.Context, r *drainResult) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	if err != nil {
+		a.warnf("cannot check for unprotected guests on %s: %v", r.Node, err)
+	}
+	for _, g := range all {
+		if g.Node == r.Node && g.Running && !g.Protected {
+			r.Remaining = append(r.Remaining, g.Domain)
+		}
+	}
+	if len(r.Remaining) > 0 {
+		a.warnf("unprotected guests stay on %s and will stop if it shuts down: %s", r.Node, strings.Join(r.Remaining, ", "))
+	}
+}
+
+// checkReplicas warns about each affected guest that is not protected. With await, it first waits for as long as any
+// of them is getting a new replica.
+func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
+	shown, progressAt := "", time.Now()
+	for {
+		s, err := a.Client().Status(ctx)
+		if err = cmp.Or(err, s.Known()); err != nil && !await {
+			a.warnf("cannot check whether the guests are protected again: %v", err)
+			return nil
+		}
+		pending := r.pending(s)
+		if slices.ContainsFunc(pending, gettingReplica) {
+			progressAt = time.Now()
+		}
+		hopeless := time.Since(progressAt) > backupGrace || !slices.ContainsFunc(pending, func(p client.ProtectionStatus) bool {
+			return gettingReplica(p) || mayGetReplica(s, p)
+		})
+		switch {
+		case err == nil && (hopeless || !await):
+			a.warnUnprotected(r, pending)
+			return nil
+		case err == nil && namesOf(pending) != shown:
+			shown = namesOf(pending)
+			fmt.Fprintf(a.ErrOut, "%s is empty; waiting for new replicas of %s\n", r.Node, shown)
+		case err != nil && ctx.Err() == nil && time.Since(progressAt) > backupGrace:
+			return fmt.Errorf("%s is empty, but cannot check whether its guests are protected again: %w", r.Node, err)
+		}
+		if wait.For(ctx, 2*lookPause) != nil {
+			return client.Failure(client.CodeFailed, "run hamgr status --wait before you take another host down",
+				"%s is empty, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
+		}
+	}
+}
+
+// pending returns the affected guests that are running without a complete replica, or are lost.
+func (r drainResult) pending(s client.Status) []client.ProtectionStatus {
+	return slices.DeleteFunc(slices.Clone(s.Protections), func(p client.ProtectionStatus) bool {
+		affected := slices.Contains(r.Guests, p.Domain) || slices.Contains(r.Replicas, p.Domain)
+		return !affected || p.Phase == core.Protected || p.Phase == core.Off
+	})
+}
+
+func gettingReplica(p client.ProtectionStatus) bool {
+	return p.Phase == core.Syncing || p.Phase == core.Recovering
+}
+
+// mayGetReplica reports whether there is a host that the cluster could still choose as the backup host of a solo guest.
+func mayGetReplica(s client.Status, p client.ProtectionStatus) bool {
+	return p.Phase == core.Solo && slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool {
+		return n.Usable() && n.Name != p.Primary && n.State != "silent"
+	})
+}
+
+func namesOf(guests []client.ProtectionStatus) string {
+	var names []string
+	for _, p := range guests {
+		names = append(names, p.Domain)
+	}
+	return strings.Join(names, ", ")
+}
+
+func (a *App) warnUnprotected(r *drainResult, pending []client.ProtectionStatus) {
+	for _, p := range pending {
+		r.NotProtected = append(r.NotProtected, p.Domain)
+		a.warnf("%s is not protected now (%s) and would not survive a failure of %s; %s",
+			p.Domain, p.Phase, p.Primary, seeExplain(p.Domain))
+	}
+}
+
+func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
+	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
+}
+
+// waitUntilEmpty waits, and says what is left when that changes. A node that stops should not lead the managers, either. It waits no
+// longer than there is hope: perhaps all hosts are shut down together.
+func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
+	q := question[client.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
+	if stops {
+		q.query = url.Values{"until-restart": {""}}
+	}
+	q.judge = client.WatchDrained(node, stops, func(s client.Status) []string { return a.copies(ctx, s, node) })
+	said, stays := "", map[string]bool{}
+	for {
+		d, err := q.next(ctx)
+		switch text := strings.Join(d.Left, ", "); {
+		case ctx.Err() != nil:
+			return client.Failure(client.CodeFailed,
+				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
+				"%s is not empty yet: %s", node, said)
+		case err != nil:
+			return err
+		case d.Empty:
+			return nil
+		case d.Stuck:
+			return client.Failure(client.CodeFailed, "run hamgr explain for each guest",
+				"cannot drain %s, because no other host is available: %s", node, text)
+		case text != said:
+			said = text
+			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
+		}
+		for _, why := range d.Stays {
+			if !stays[why] {
+				stays[why] = true
+				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))
+			}
+		}
+	}
+}
+
+// copies asks an older node, which answers for itself alone, for those of guests that have left it.
+func (a *App) copies(ctx context.Context, s client.Status, node string) (left []string) {
+	if s.Node != node {
+		return nil
+	}
+	for _, p := range s.Protections {
+		if client.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
+			left = append(left, "a copy of "+p.Domain)
+		}
+	}
+	return left
+}

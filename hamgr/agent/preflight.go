@@ -1,0 +1,38 @@
+package agent
+
+import (
+	"context"
+	"sync"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/domain"
+)
+
+// Preflight runs the checks of Agent.Check on a host that has no daemon and no cluster. It does not touch any guest.
+func Preflight(ctx context.Context, c node.Config, libvirt *domain.Host) []client.CheckResult {
+	a := &Agent{node: &node.Node{Config: c, Libvirt: libvirt}, ready: make(chan struct{})}
+	close(a.ready)
+	return a.Check(ctx)
+}
+
+// esp caches a successful ESP probe. A failure is not cached, because the administrator may load the modules later.
+var esp struct {
+	sync.Mutex
+	works bool
+}
+
+// encryptionWarnings warns if this host is configured to encrypt the copies of incoming packets but cannot.
+func (a *Agent) encryptionWarnings() []string {
+	if !a.node.EncryptInput {
+		return nil
+	}
+	esp.Lock()
+	defer esp.Unlock()
+	if esp.works = esp.works || input.ProbeESP() == nil; esp.works {
+		return nil
+	}
+	return []string{client.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +
+		"run modprobe -a esp4 esp6, use --input=off, or on a trusted network set encrypt_input: false"}
+}
