@@ -274,12 +274,12 @@ func (s *stage) reset(epoch uint64) {
 	s.epoch, s.used, s.count, s.device = epoch, 0, 0, nil
 }
 
-func (s *stage) add(payload []byte) {
+// buffer returns empty memory for the next payload. It counts as staged once it is stored in pages[used], and used is raised.
+func (s *stage) buffer() []byte {
 	if s.used == len(s.pages) {
 		s.pages = append(s.pages, nil)
 	}
-	s.pages[s.used] = append(s.pages[s.used][:0], payload...)
-	s.used++
+	return s.pages[s.used][:0]
 }
 
 // Begin starts staging an epoch. Errors: ErrStale when the generation is not served any
@@ -304,20 +304,34 @@ func (r *Replica) serves(generation uint64) error {
 	return r.broken
 }
 
-// AddPages stages a PAGES payload, every record of it checked.
+// AddPages stages a PAGES payload, every record of it checked. Deltas are staged as whole pages.
 func (r *Replica) AddPages(payload []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stage.epoch == 0 {
 		return fmt.Errorf("%w: pages outside of a checkpoint", ErrIncomplete)
 	}
-	err := wire.ParsePages(payload, func(p wire.Page) error {
-		r.stage.count++
-		return r.check(p)
-	})
+	s := &r.stage
+	pages, records, err := wire.ExpandPages(s.buffer(), payload, r.readCommitted)
 	if err == nil {
-		r.stage.add(payload)
+		err = wire.ParsePages(pages, r.check)
 	}
+	if err != nil {
+		s.reset(0) // The epoch can no longer be committed, whatever follows.
+		return err
+	}
+	s.pages[s.used] = pages
+	s.used++
+	s.count += records
+	return nil
+}
+
+// readCommitted reads the page to which a delta applies.
+func (r *Replica) readCommitted(p wire.Page) error {
+	if err := r.check(p); err != nil {
+		return err
+	}
+	_, err := r.images[p.Block].ReadAt(p.Data, int64(p.Offset))
 	return err
 }
 

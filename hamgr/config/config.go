@@ -95,6 +95,10 @@ type Config struct {
 	// The rate at which a verification reads a guest's disks and its replica, in MiB per second.
 	VerifyMiB uint64 `yaml:"verify_mib_per_s"`
 
+	// The limit for each guest's cache of the pages that were sent last, in MiB. Pages in the cache are sent as deltas. A
+	// cache never takes more than an eighth of its guest's memory. 0 turns delta encoding off.
+	DeltaCacheMiB uint64 `yaml:"delta_cache_mib"`
+
 	// Encrypt the copies of a guest's incoming packets with ESP. A host that does not support ESP then sends no
 	// copies. Disable this only on a trusted network. Use the same value on every node.
 	EncryptInput bool `yaml:"encrypt_input"`
@@ -152,6 +156,7 @@ func Default() Config {
 		EncryptInput:    true,
 		VerifyInterval:  30 * 24 * time.Hour,
 		VerifyMiB:       50,
+		DeltaCacheMiB:   256,
 	}
 }
 

@@ -146,6 +146,9 @@ func checkNumbers(c Config) (errs []error) {
 	if c.VerifyMiB == 0 || c.VerifyMiB > 1<<20 {
 		errs = append(errs, fmt.Errorf("verify_mib_per_s: %d is not between 1 and %d", c.VerifyMiB, 1<<20))
 	}
+	if c.DeltaCacheMiB > 1<<20 {
+		errs = append(errs, fmt.Errorf("delta_cache_mib: %d is more than %d", c.DeltaCacheMiB, 1<<20))
+	}
 	if c.VerifyInterval != 0 {
 		least("verify_interval", c.VerifyInterval, time.Second)
 	}

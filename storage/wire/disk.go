@@ -85,6 +85,10 @@ func (s *Sender) writeDisk(frame []byte) error {
 		return nil
 	}
 	s.disk = frame // it may have grown
+	if s.diskCompressor.enabled {
+		s.compressedDisk = s.diskCompressor.appendFrame(s.compressedDisk[:0], TypeDisk, frame[headerSize:])
+		return s.out.write(s.compressedDisk)
+	}
 	putHeader(frame, TypeDisk)
 	return s.out.write(frame)
 }

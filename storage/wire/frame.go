@@ -27,6 +27,7 @@ const (
 	TypeDisk
 	TypeSums
 	TypeDiffer
+	TypeCompressed
 )
 
 const (
@@ -92,7 +93,7 @@ func readFrame(r io.Reader, buf *[]byte) (Type, []byte, error) {
 		if crc32.Checksum(p, castagnoli) != binary.BigEndian.Uint32(h[8:]) {
 			return 0, nil, fmt.Errorf("%w: checksum of a frame of type %d", ErrCorrupt, t)
 		}
-		if t >= TypeHello && t <= TypeDiffer {
+		if t >= TypeHello && t <= TypeCompressed {
 			return t, p, nil
 		}
 		if h[3]&mustUnderstand != 0 {

@@ -3,7 +3,6 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 )
 
 // Page is one page record. Data is nil for a fill.
@@ -61,7 +60,7 @@ func (p *Pages) Count() int { return p.count }
 // Zero is the number of records of zero-filled pages.
 func (p *Pages) Zero() int { return p.zero }
 
-// Bytes is the size on the wire.
+// Bytes is the size before delta encoding and compression.
 func (p *Pages) Bytes() (n int) {
 	for _, s := range p.slabs[:p.used] {
 		n += len(s)
@@ -119,14 +118,8 @@ func (p *Pages) slab(n int) *[]byte {
 	return &p.slabs[p.used-1]
 }
 
-// rest seals the slabs that were not given away, and returns them: PAGES frames.
-func (p *Pages) rest() [][]byte {
-	frames := slices.Clone(p.slabs[p.gone:p.used]) // net.Buffers forgets what it has written
-	for _, f := range frames {
-		putHeader(f, TypePages)
-	}
-	return frames
-}
+// rest returns the slabs that were not given away.
+func (p *Pages) rest() [][]byte { return p.slabs[p.gone:p.used] }
 
 // Checkpoint is one epoch's pages and device state, built while the guest stands still.
 type Checkpoint struct {
@@ -137,6 +130,7 @@ type Checkpoint struct {
 	epoch uint64
 	state []byte
 	sent  int // bytes of the frame that said what is new in state
+	saved int // bytes that delta encoding and compression have saved
 }
 
 // NewCheckpoint makes an empty one; Reset readies it for an epoch.
@@ -145,13 +139,13 @@ func NewCheckpoint() *Checkpoint { return &Checkpoint{} }
 // Reset begins a new epoch, reusing the memory of the last.
 func (c *Checkpoint) Reset(epoch uint64) {
 	c.Pages.Reset()
-	c.epoch, c.state, c.sent, c.DiskWrites = epoch, nil, 0, 0
+	c.epoch, c.state, c.sent, c.saved, c.DiskWrites = epoch, nil, 0, 0, 0
 }
 
 // Bytes is what a checkpoint that was shipped took on the wire, but for the disks.
 func (c *Checkpoint) Bytes() int {
 	const begin, end = headerSize + 8, headerSize + 24
-	return begin + c.Pages.Bytes() + c.sent + end
+	return begin + c.Pages.Bytes() - c.saved + c.sent + end
 }
 
 // SetDeviceState adds the device state, which is not copied.

@@ -30,6 +30,8 @@ type Receiver struct {
 	in   *bufio.Reader
 	buf  []byte
 
+	decompressed []byte // the payload that the last COMPRESSED frame contained
+
 	state, spare []byte // the device state that came last, and the one before it: room for the next one
 	differ       []span // where spare differs from state
 	committed    bool   // state is, so nobody needs spare any more
@@ -100,6 +102,9 @@ var shortest = map[Type]int{TypeBegin: 8, TypeEnd: 24, TypeDisk: 8} // payloads
 // Next reads the next frame after the introduction. io.EOF: the primary hung up between frames.
 func (r *Receiver) Next() (Frame, error) {
 	t, p, err := readFrame(r.in, &r.buf)
+	if err == nil && t == TypeCompressed {
+		t, p, err = decompress(p, &r.decompressed)
+	}
 	f := Frame{Type: t, Payload: p}
 	if err != nil {
 		return f, err
@@ -156,7 +161,7 @@ func (r *Receiver) deviceState(payload []byte) ([]byte, error) {
 
 // Accept says that the standby waits.
 func (r *Receiver) Accept(a Accepted) error {
-	a.DeviceState = maxDeviceState
+	a.DeviceState, a.Compact = maxDeviceState, true
 	return r.sendJSON(TypeAccept, a)
 }
 

@@ -83,6 +83,10 @@ type Sender struct {
 	disk []byte    // for the frames of Disk
 	way  *shipment // of the checkpoint under way; nil: none is
 
+	pages          pageEncoder // used by the shipment while there is one
+	diskCompressor compressor
+	compressedDisk []byte // reused for the frames of diskCompressor
+
 	state, frame []byte // the device state that the backup has got last, and the frame that said so
 	stateMost    int    // bytes of it that the backup takes; 0: it has not said
 }
@@ -94,15 +98,22 @@ func NewSender(conn net.Conn) *Sender { return &Sender{conn: conn, out: &writer{
 func (s *Sender) Close() error {
 	err := s.conn.Close()
 	if s.way != nil {
-		s.way.finish()
+		s.way.finish(nil)
 		s.way.wait()
 		s.way = nil
+	}
+	if s.pages.cache != nil {
+		s.pages.cache.close()
 	}
 	return err
 }
 
 // Sent is the number of bytes written so far.
 func (s *Sender) Sent() uint64 { return s.out.sent.Load() }
+
+// PagesSent counts the bytes of pages that were handed to the connection, before encoding. Unlike Sent, it does not grow
+// with disk writes.
+func (s *Sender) PagesSent() uint64 { return s.pages.encoded.Load() }
 
 // during runs f and breaks it off when ctx ends.
 func (s *Sender) during(ctx context.Context, f func() error) error {
@@ -167,13 +178,13 @@ func (s *Sender) Layout(l Layout) error {
 // Flush sends the pages collected in p and empties it: the first copy.
 func (s *Sender) Flush(ctx context.Context, p *Pages) error {
 	defer p.Reset()
-	return s.during(ctx, func() error { return s.out.write(p.rest()...) })
+	return s.during(ctx, func() error { return s.out.write(s.pages.frames(p.rest(), 0)...) })
 }
 
 // Begin announces a checkpoint and sends its pages while they are added to it, until Ship
 // sends the rest. It does not wait for the network.
 func (s *Sender) Begin(c *Checkpoint) {
-	s.way = newShipment(s.out, appendFrame(nil, TypeBegin, binary.BigEndian.AppendUint64(nil, c.epoch)))
+	s.way = newShipment(s.out, &s.pages, c.epoch)
 	c.full = s.way.put
 }
 
@@ -192,9 +203,10 @@ func (s *Sender) Ship(ctx context.Context, c *Checkpoint) error {
 	putHeader(s.frame, TypeDeviceState)
 	s.state = update(s.state, c.state, differ)
 	c.sent = len(s.frame)
-	s.way.finish(append(c.rest(), s.frame, c.end())...)
+	s.way.finish(c.rest(), s.frame, c.end())
 	return s.during(ctx, func() error {
 		err := s.way.wait()
+		c.saved = s.way.saved
 		s.way = nil
 		return err
 	})
@@ -231,7 +243,8 @@ type Accepted struct {
 	Older       bool       `json:"older,omitempty"`        // the backup has older disks of the guest: see Sender.Sums
 	Beside      bool       `json:"beside,omitempty"`       // the backup knows which disks are none: the firmware's variables, and the TPM's state
 
-	DeviceState int `json:"device_state,omitempty"` // bytes that it takes of that; Receiver.Accept fills it in
+	DeviceState int  `json:"device_state,omitempty"` // bytes that it takes of that; Receiver.Accept fills it in
+	Compact     bool `json:"compact,omitempty"`      // it takes delta records and COMPRESSED frames; Receiver.Accept sets it
 }
 
 // Committed is a backup's word that an epoch is committed, and what it has of the guest's

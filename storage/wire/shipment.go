@@ -1,8 +1,8 @@
 package wire
 
 import (
+	"encoding/binary"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -20,16 +20,17 @@ type shipment struct {
 	last  [][]byte   // frames; set once nothing more is to come
 	whole bool       // last is set
 
-	err error // of the first write that failed; to be read when done is closed
+	err   error // of the first write that failed; to be read when done is closed
+	saved int   // bytes that the encoder has saved; likewise
 }
 
 // atOnce is how many slabs are written before a frame of a disk can go: the guest's next writes wait for that.
 const atOnce = 16
 
 // newShipment starts the one goroutine of a shipment, which ends after finish.
-func newShipment(out *writer, begin []byte) *shipment {
+func newShipment(out *writer, pages *pageEncoder, epoch uint64) *shipment {
 	h := &shipment{wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go h.run(out, begin)
+	go h.run(out, pages, epoch)
 	return h
 }
 
@@ -38,9 +39,9 @@ func (h *shipment) put(slab []byte) {
 	h.change(func() { h.slabs = append(h.slabs, slab) })
 }
 
-// finish hands over the last frames.
-func (h *shipment) finish(frames ...[]byte) {
-	h.change(func() { h.last, h.whole = frames, true })
+// finish hands over the last slabs, and the frames that follow them.
+func (h *shipment) finish(slabs [][]byte, frames ...[]byte) {
+	h.change(func() { h.slabs, h.last, h.whole = append(h.slabs, slabs...), frames, true })
 }
 
 func (h *shipment) change(f func()) {
@@ -53,25 +54,39 @@ func (h *shipment) change(f func()) {
 	}
 }
 
-func (h *shipment) run(out *writer, begin []byte) {
+// run encodes the slabs, too, so that this work does not add to the guest's pause.
+func (h *shipment) run(out *writer, pages *pageEncoder, epoch uint64) {
 	defer close(h.done)
-	h.err = out.write(begin)
+	h.err = out.write(appendFrame(nil, TypeBegin, binary.BigEndian.AppendUint64(nil, epoch)))
 	for range h.wake {
 		h.mu.Lock()
-		frames, last, whole := h.slabs, h.last, h.whole
+		slabs, last, whole := h.slabs, h.last, h.whole
 		h.slabs = nil
 		h.mu.Unlock()
-		for _, f := range frames {
-			putHeader(f, TypePages)
+		for len(slabs) > atOnce && h.err == nil {
+			h.err = out.write(h.encode(pages, slabs[:atOnce], epoch)...)
+			slabs = slabs[atOnce:]
 		}
-		for some := range slices.Chunk(frames, atOnce) {
-			h.err = out.write(some...)
+		if h.err == nil {
+			h.err = out.write(append(h.encode(pages, slabs, epoch), last...)...)
 		}
 		if whole {
-			h.err = out.write(last...)
 			return
 		}
 	}
+}
+
+func (h *shipment) encode(pages *pageEncoder, slabs [][]byte, epoch uint64) [][]byte {
+	frames := pages.frames(slabs, epoch)
+	h.saved += totalSize(slabs) - totalSize(frames)
+	return frames
+}
+
+func totalSize(parts [][]byte) (n int) {
+	for _, part := range parts {
+		n += len(part)
+	}
+	return n
 }
 
 // wait returns once nothing is being written any more.
@@ -95,7 +110,7 @@ type writer struct {
 func (w *writer) write(frames ...[]byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err != nil {
+	if w.err != nil || totalSize(frames) == 0 {
 		return w.err
 	}
 	bufs := net.Buffers(w.together(frames))
@@ -109,11 +124,7 @@ func (w *writer) write(frames ...[]byte) error {
 const smallMost = 16 << 10
 
 func (w *writer) together(frames [][]byte) [][]byte {
-	total := 0
-	for _, f := range frames {
-		total += len(f)
-	}
-	if total > smallMost || len(frames) < 2 {
+	if totalSize(frames) > smallMost || len(frames) < 2 {
 		return frames
 	}
 	w.small = w.small[:0]

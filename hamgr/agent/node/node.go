@@ -50,6 +50,7 @@ type Config struct {
 
 	VerifyInterval time.Duration // between automatic verifications of a replica; 0: there are none
 	VerifyRate     uint64        // of a verification, in bytes per second
+	DeltaCache     uint64        // the most that each guest's cache of sent pages may take, in bytes
 
 	// Lease is until when this host may emit what nothing holds, by a state that it has acted on
 	// and no newer one. nil: it never may.

@@ -163,8 +163,14 @@ func (s *stream) dial() (err error) {
 	if s.initial.Input && !hello.Boot {
 		hello.InputNICs = len(s.info.NICs)
 	}
-	s.accepted, err = s.sender.Hello(ctx, hello)
-	return err
+	if s.accepted, err = s.sender.Hello(ctx, hello); err != nil {
+		return err
+	}
+	var cache uint64
+	if !hello.Boot {
+		cache = min(n.DeltaCache, s.info.MemoryBytes/8)
+	}
+	return s.sender.Compact(s.accepted, cache)
 }
 
 // endWithGeneration ends a session whose generation is no longer the cluster's.

@@ -72,7 +72,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 	here := node.New(node.Config{
 		Name: h.cfg.Node, Endpoint: n.Endpoint, MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir, Log: h.log, Trace: h.trace,
 		Host: n.Host, Switches: between, Releases: h.releases,
-		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20,
+		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20, DeltaCache: h.cfg.DeltaCacheMiB << 20,
 		Lease: n.Lease, SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout, Port: uint16(h.cfg.Port), EncryptInput: h.cfg.EncryptInput,
 	}, n)
 	a, scaled := agent.New(here), members.New(here)

@@ -12,6 +12,7 @@ hamgr_kinds:
       url: text
   cluster: text
   data_dir: text
+  delta_cache_mib: number
   disk_dir: text
   election_timeout: time
   encrypt_input: switch

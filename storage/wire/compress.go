@@ -1,0 +1,114 @@
+package wire
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/s2"
+)
+
+const (
+	// minCompressed is the size of the smallest payload that is worth compressing.
+	minCompressed = 1 << 10
+	// maxSkipped is the longest run of frames that a compressor passes through without trying.
+	maxSkipped = 32
+)
+
+// compressor builds the frames of one kind of data, and compresses them where that pays. After a frame that did not shrink
+// by an eighth, it skips more and more frames, so that encrypted or random data costs little CPU time.
+type compressor struct {
+	enabled bool
+	skip    int // frames left until the next attempt
+	backoff int
+}
+
+// appendFrame appends a frame of the given type, or a COMPRESSED frame that contains it.
+func (c *compressor) appendFrame(out []byte, t Type, payload []byte) []byte {
+	if !c.enabled || len(payload) < minCompressed {
+		return appendFrame(out, t, payload)
+	}
+	if c.skip > 0 {
+		c.skip--
+		return appendFrame(out, t, payload)
+	}
+	start, body := len(out), len(out)+headerSize+2
+	out = slices.Grow(out, headerSize+2+s2.MaxEncodedLen(len(payload)))
+	size := len(s2.Encode(out[body:cap(out)], payload))
+	if size > len(payload)-len(payload)/8 {
+		c.backoff = min(2*c.backoff+1, maxSkipped)
+		c.skip = c.backoff
+		return appendFrame(out, t, payload)
+	}
+	c.backoff = 0
+	out = out[:body+size]
+	binary.BigEndian.PutUint16(out[start+headerSize:], uint16(t))
+	putHeader(out[start:], TypeCompressed)
+	return out
+}
+
+// decompress returns the frame that the payload of a COMPRESSED frame contains. It reuses and grows *buf.
+func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
+	if len(payload) < 2 {
+		return 0, nil, fmt.Errorf("%w: a compressed frame has no type", ErrCorrupt)
+	}
+	t := Type(binary.BigEndian.Uint16(payload))
+	if t != TypePages && t != TypeDisk {
+		return 0, nil, fmt.Errorf("%w: a compressed frame contains type %d", ErrCorrupt, t)
+	}
+	size, err := s2.DecodedLen(payload[2:])
+	if err == nil && size > maxFrame {
+		return 0, nil, fmt.Errorf("%w: a compressed frame contains %d bytes, at most %d are allowed", ErrTooLarge, size, maxFrame)
+	}
+	if err == nil {
+		*buf, err = s2.Decode(slices.Grow((*buf)[:0], size), payload[2:])
+	}
+	if err != nil {
+		return 0, nil, fmt.Errorf("%w: decompress a frame: %w", ErrCorrupt, err)
+	}
+	return t, *buf, nil
+}
+
+// pageEncoder turns slabs of page records into frames. One goroutine at a time may use it.
+type pageEncoder struct {
+	compressor
+	cache         *pageCache    // nil: there are no deltas
+	encoded       atomic.Uint64 // bytes of all slabs so far; any goroutine may read it
+	records, made []byte        // reused
+}
+
+// frames returns the frames for slabs of a checkpoint, or of the first copy if epoch is 0. They are valid until the next
+// call. The first copy bypasses the cache, because most of its pages never change again.
+func (e *pageEncoder) frames(slabs [][]byte, epoch uint64) [][]byte {
+	e.encoded.Add(uint64(totalSize(slabs)))
+	if !e.enabled {
+		for _, slab := range slabs {
+			putHeader(slab, TypePages)
+		}
+		return slices.Clone(slabs) // net.Buffers forgets what it has written.
+	}
+	e.made = e.made[:0]
+	for _, slab := range slabs {
+		payload := slab[headerSize:]
+		if e.cache != nil && epoch > 0 {
+			e.records = e.cache.encode(e.records[:0], payload, epoch)
+			payload = e.records
+		}
+		e.made = e.appendFrame(e.made, TypePages, payload)
+	}
+	return [][]byte{e.made}
+}
+
+// Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of the given size in
+// bytes. It does nothing if the backup host has not offered that in its answer to Hello. Call it before the first page.
+func (s *Sender) Compact(a Accepted, cacheBytes uint64) (err error) {
+	if !a.Compact {
+		return nil
+	}
+	s.pages.enabled, s.diskCompressor.enabled = true, true
+	if cacheBytes >= PageSize {
+		s.pages.cache, err = newPageCache(int(cacheBytes / PageSize))
+	}
+	return err
+}
