@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
 	"github.com/hamgr/hamgr/bufferqdisc/internal/tapdev"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	sleep "github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -160,7 +161,7 @@ func (s *source) awaitTaken(h *rtnl.Handle, end deadline) error {
 		if end.over() {
 			return fmt.Errorf("%w: %s", ErrQueued, s.tap.Name)
 		}
-		time.Sleep(wait)
+		sleep.Precisely(wait)
 	}
 	return nil
 }

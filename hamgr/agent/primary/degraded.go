@@ -19,6 +19,7 @@ type degradation struct {
 
 	// The session's watchers set these.
 	diskFull   atomic.Bool // see endWithDisk
+	throttled  atomic.Bool // see flowControl
 	unbootable cause       // see watchStart
 	outdated   cause       // see tellChanges
 
@@ -40,13 +41,14 @@ func (c *cause) get() string {
 
 // shortcomings are compared to see whether there is news. The loss of input has no text here, because its figures change all the time.
 type shortcomings struct {
-	diskFull, unreachable, unbootable, outdated string
-	losesInput                                  bool
+	diskFull, unreachable, unbootable, outdated, throttled string
+	losesInput                                             bool
 }
 
 // Ready forgets what was reported: the cluster has cleared it with the last session.
 func (d *degradation) Ready(core.Protection) error {
 	d.reported = shortcomings{}
+	d.throttled.Store(false)
 	return nil
 }
 
@@ -57,12 +59,15 @@ func (d *degradation) Committed(e *protocol.Epoch) error {
 	if d.diskFull.Load() {
 		now.diskFull = noRoom
 	}
+	if d.throttled.Load() {
+		now.throttled = throttledCause
+	}
 	if o.Phase != core.Protected || o.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return nil
 	}
 	c := core.Command{Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.over(o.Backup)}
 	if d.reported = now; now != (shortcomings{}) {
-		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, loss}
+		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, now.throttled, loss}
 		c.Kind, c.Cause = core.Degraded, strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
 		d.log.Warn("the guest is protected, but", "cause", c.Cause)
 	}
@@ -79,6 +84,8 @@ func (s shortcomings) over(backup string) string {
 		return "the guest can be reached again"
 	case s.unbootable != "":
 		return backup + " could boot it again"
+	case s.throttled != "":
+		return "the guest is no longer throttled"
 	case s.outdated != "":
 		return backup + " has it as it is now"
 	}

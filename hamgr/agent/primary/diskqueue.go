@@ -319,7 +319,7 @@ func (q *diskQueue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
 		return 0, nil, err
 	}
 	if more {
-		time.Sleep(gatherTime)
+		wait.Precisely(gatherTime)
 	}
 	err = q.await(func() bool {
 		first := &q.batches[0]

@@ -11,12 +11,14 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // pace is when the epochs of a session end, and what their checkpoints take.
 type pace struct {
 	clock    protocol.Clock // when the epoch under way is to end
 	vcpus    vcpus
+	resumed  time.Time     // when the guest began to run in this epoch
 	sent     time.Time     // when the guest was seen to have sent something in this epoch; zero: not
 	asked    time.Time     // when QEMU was to stop the guest last; zero: not yet
 	captured time.Time     // when this process had all of that checkpoint
@@ -25,6 +27,7 @@ type pace struct {
 
 // begin begins an epoch: the guest has run since a time.
 func (s *stream) begin(since time.Time) {
+	s.resumed = since
 	if s.asked.IsZero() {
 		return
 	}
@@ -32,6 +35,9 @@ func (s *stream) begin(since time.Time) {
 	s.clock.Next(since, paused)
 	s.stats.epoch(paused, s.took, s.clock.Idle, s.checkpoint)
 }
+
+// ran is how long the guest ran in the epoch that is being captured or committed.
+func (p *pace) ran() time.Duration { return p.asked.Sub(p.resumed) }
 
 // awaitEnd returns when the epoch is to end.
 func (s *stream) awaitEnd() error {
@@ -42,6 +48,10 @@ func (s *stream) awaitEnd() error {
 	}
 	ctx, end := endWith(s.ctx, changed, s.disks.queue.full)
 	defer end()
+	if s.flow.slice > 0 {
+		_ = node.Sleep(ctx, time.Until(s.resumed.Add(s.flow.slice)))
+		return s.ctx.Err()
+	}
 	for s.clock.Budget > 0 && s.sent.IsZero() && ctx.Err() == nil && time.Now().Before(s.clock.End()) {
 		sent, err := s.network.buffer.AwaitOutput(ctx, s.clock.End())
 		if err != nil {
@@ -55,6 +65,7 @@ func (s *stream) awaitEnd() error {
 	s.clock.Idle = !s.sent.IsZero() && s.awaitIdle(ctx)
 	if !s.clock.Idle {
 		_ = node.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
+		s.clock.IdleShare = s.vcpus.idleShare()
 	}
 	return s.ctx.Err()
 }
@@ -69,9 +80,10 @@ const (
 func (s *stream) awaitIdle(ctx context.Context) bool {
 	for every := idleFirst; !s.vcpus.idle(); every = min(2*every, idleMost) {
 		left := time.Until(s.clock.End())
-		if left <= 0 || node.Sleep(ctx, min(every, left)) != nil {
+		if left <= 0 || ctx.Err() != nil {
 			return false
 		}
+		wait.Precisely(min(every, left))
 	}
 	return true
 }
@@ -105,6 +117,17 @@ func (v vcpus) idle() bool {
 		}
 	}
 	return len(v.stat) > 0
+}
+
+// idleShare is the share of the processors that are idle at the moment; 0 if the threads are not known.
+func (v vcpus) idleShare() float64 {
+	idle := 0
+	for _, f := range v.stat {
+		if sleeps(f) {
+			idle++
+		}
+	}
+	return float64(idle) / float64(max(len(v.stat), 1))
 }
 
 // sleeps reads a thread's state, which follows its name in parentheses.

@@ -30,7 +30,7 @@ const (
 	captureTimeout = 5 * time.Second
 	// QEMU counts as hung after watchdogTicks ticks, which is less than captureTimeout.
 	watchdogTick, watchdogTicks = 500 * time.Millisecond, 8
-	// commitTimeout bounds the wait for a commit. The guest's output stays buffered meanwhile.
+	// commitTimeout bounds the time for which a commit makes no progress. The guest's output stays buffered meanwhile.
 	commitTimeout = 3 * time.Second
 	// handOverTimeout bounds the time for which a guest that moves waits for the cluster's answer.
 	handOverTimeout = 2 * time.Second
@@ -71,6 +71,8 @@ type progress struct {
 	request  <-chan running // gets QEMU's request for the next checkpoint, see awaitRequest
 
 	pace       // the clock and the times of an epoch
+	flow       flowControl
+	held       bool // the guest stays paused until this epoch is committed
 	epoch      uint64
 	checkpoint *wire.Checkpoint
 	seen       *core.Protection // the newest order that the parts have seen
@@ -200,7 +202,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	s.checkpoint.Reset(e.Number)
 	s.sender.Begin(s.checkpoint)
 	pausedAt, suspended := time.Time{}, false
-	s.asked = time.Now()
+	s.asked, s.held = time.Now(), false
 	err := s.watchdog.During(func() error {
 		state, err := s.colo.CaptureEarly(ctx, func() error { // the guest is paused
 			pausedAt = time.Now()
@@ -209,6 +211,10 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 			return err
 		}, func() error { // the state of its devices is saved
 			if e.Order.Moving { // the guest has run here for the last time, if the backup takes it
+				return nil
+			}
+			s.held = e.Number > 1 && s.flow.holds(s.checkpoint.Pages.Bytes(), s.ran())
+			if s.held {
 				return nil
 			}
 			suspended = s.pauseReason() == domain.ByUser // it may have been suspended since Run; QEMU forgets that when it resumes
@@ -220,7 +226,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 		s.checkpoint.SetDeviceState(state)
 		return nil
 	})
-	if err == nil && !e.Order.Moving {
+	if err == nil && !e.Order.Moving && !s.held {
 		s.awaitRequest()
 	}
 	s.captured = time.Now()
@@ -242,7 +248,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 
 // Commit sends the checkpoint, most of which is on its way already, and waits for the backup.
 func (s *stream) Commit(e *protocol.Epoch) error {
-	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
+	ctx, cancel := untilStalled(s.ctx, commitTimeout, s.sender.PagesSent)
 	defer cancel()
 	if err := s.disks.queue.sent(e.Number); err != nil {
 		return s.rootCause(err)
@@ -256,7 +262,26 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 	}
 	s.took = time.Since(s.captured)
 	s.clock.Costly = s.took > s.clock.Epoch || e.Answer.Kept > keptMost
+	now := time.Now()
+	s.flow.committed(now, s.checkpoint.Pages.Bytes(), s.ran(), now.Sub(s.asked), s.held)
+	s.degraded.throttled.Store(s.flow.lasting(now))
+	if s.held {
+		return s.release()
+	}
 	return nil
+}
+
+// release resumes a guest that flow control has kept paused, unless its user has suspended it meanwhile.
+func (s *stream) release() error {
+	suspended := s.pauseReason() == domain.ByUser
+	err := s.colo.Resume()
+	if err == nil {
+		s.awaitRequest()
+	}
+	if suspended {
+		s.suspendAgain()
+	}
+	return s.rootCause(err)
 }
 
 // Resume resumes a guest whose planned move has failed, unless its user has suspended it.

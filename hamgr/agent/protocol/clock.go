@@ -23,6 +23,10 @@ type Clock struct {
 	saved time.Duration // for which it may stand still, when the epoch began
 	pause time.Duration // for which it stands still for a short epoch
 
+	// IdleShare is the share of the guest's processors that had nothing to do when it was stopped last. A pause takes
+	// nothing from those, so the budget is charged only for the others.
+	IdleShare float64
+
 	Idle   bool // the guest had nothing to do when it was stopped last
 	Costly bool // the last checkpoint took long to commit, or the backup keeps much of the guest's input
 }
@@ -42,12 +46,22 @@ func (c *Clock) Start(now time.Time) {
 // Output notes that the guest has sent something: the epoch ends as soon as the budget allows, or has lasted for long.
 func (c *Clock) Output(now time.Time) {
 	c.sent, c.end = true, now
-	if lacking := c.pause - c.savedAt(now); lacking > 0 {
+	if lacking := c.cost(c.pause) - c.savedAt(now); lacking > 0 {
 		c.end = now.Add(time.Duration(float64(lacking) / c.Budget))
 	}
 	if c.end.After(c.due) {
 		c.end = later(now, c.due)
 	}
+}
+
+// mostPaused is the share of the time for which a guest may be paused however many of its processors are idle, unless its
+// budget is larger. Without it, a single busy thread in a large guest could be starved.
+const mostPaused = 0.5
+
+// cost is what a pause takes from the budget.
+func (c *Clock) cost(pause time.Duration) time.Duration {
+	share := max(1-c.IdleShare, min(c.Budget/mostPaused, 1))
+	return time.Duration(float64(pause) * share)
 }
 
 func later(a, b time.Time) time.Time {
@@ -76,7 +90,7 @@ func (c *Clock) Next(now time.Time, paused time.Duration) {
 	}
 	c.due = now.Add(core.LongWait * c.Epoch)
 	if c.saved = c.savedAt(now); !c.Idle {
-		c.saved = max(c.saved-paused, -time.Duration(c.Budget*float64(savings)))
+		c.saved = max(c.saved-c.cost(paused), -time.Duration(c.Budget*float64(savings)))
 	}
 	c.adapt(now.Sub(c.began), paused)
 	c.began, c.end, c.sent = now, now.Add(c.quiet), false

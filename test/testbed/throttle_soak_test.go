@@ -1,0 +1,46 @@
+//go:build soak
+
+package testbed
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// TestGuestOutrunsLink checks flow control. For a minute, the guest tries to rewrite its memory with data that does not
+// compress, at four times the rate of its link. It stays protected, is reported as throttled, and fails over intact.
+func TestGuestOutrunsLink(t *testing.T) {
+	b := own(t, Options{Hosts: 3}, 3)
+	must(t, b.StartGuest(t.Context(), "h1", 256))
+	c := protect(t, b)
+	p := protectedNow(t, b)
+	// Heartbeats are UDP, and bypass the limit. On real hosts, fq_codel keeps them from queueing behind checkpoints.
+	onHost(t, b, p.Primary, `set -e; tc qdisc add dev eth0 root handle 1: htb default 2
+tc class add dev eth0 parent 1: classid 1:2 htb rate 100mbit burst 256k quantum 65536
+tc class add dev eth0 parent 1: classid 1:3 htb rate 100mbit quantum 65536
+tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:3`)
+	_, err := b.Memory(t.Context(), "/dirty?pages_per_s=12200&mb=128")
+	must(t, err)
+	await(t, b, "g1 is reported as throttled", func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && strings.Contains(g.Degraded, "throttled")
+	})
+	onHost(t, b, "h3", "sleep 60")
+	now := protectedNow(t, b)
+	if now.Generation != p.Generation {
+		t.Fatalf("got generation %d, want %d: the guest has lost its protection", now.Generation, p.Generation)
+	}
+	t.Logf("median commit %.0f ms, paused for %.0f%% of the time", now.Stats.CommitP50, now.Stats.Stood)
+
+	powerOff(t, b, p.Primary)
+	await(t, b, "g1 runs on "+p.Backup, func(_ api.Status, g *api.ProtectionStatus) bool {
+		return g != nil && g.Primary == p.Backup && g.Phase != core.Recovering
+	})
+	if m, err := b.Memory(t.Context(), "/checksum"); err != nil || m.Rewritten == 0 {
+		t.Errorf("got memory %+v and error %v, want rewritten pages that are intact", m, err)
+	}
+	waitAnswers(t, c, 20)
+	verdict(t, c)
+}
