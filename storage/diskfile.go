@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/storage/wire"
 	"golang.org/x/sys/unix"
 )
@@ -16,6 +17,12 @@ type diskFile struct {
 	*os.File
 	overlay *layout     // nil: the image is raw
 	busy    atomic.Bool // with writing back
+
+	// The kernel reports a write-back error once to each descriptor that was open when it occurred. Polling has its
+	// own descriptor, so that it cannot consume the error that a concurrent sync must see.
+	poll *os.File
+
+	table *flushedTable // nil unless this is the overlay of a shared disk in a replica
 }
 
 // newDiskFile makes an empty file. One that is there is removed, not emptied: a QEMU may have it open.
@@ -35,6 +42,9 @@ func newDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		err = f.Truncate(int64(disk.Size))
 	} else {
 		d.overlay, err = newOverlay(f, disk.Size, *disk.Backing)
+	}
+	if err == nil {
+		d.poll, err = os.Open(path)
 	}
 	if err != nil {
 		f.Close()
@@ -56,7 +66,10 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() != int64(size) {
-		err = fmt.Errorf("storage: disk %s has another size now", disk.Target)
+		err = fmt.Errorf("storage: the size of disk %s has changed", disk.Target)
+	}
+	if err == nil {
+		d.poll, err = os.Open(path)
 	}
 	if err != nil {
 		f.Close()
@@ -94,18 +107,34 @@ func (f *diskFile) reserve(w wire.DiskWrite) error {
 	return nil
 }
 
-func (f *diskFile) write(w wire.DiskWrite) (err error) {
-	switch {
-	case w.Length == 0:
+// Close closes all descriptors of the file.
+func (f *diskFile) Close() error {
+	f.poll.Close()
+	if f.table != nil {
+		f.table.file.Close()
+	}
+	return f.File.Close()
+}
+
+func (f *diskFile) write(w wire.DiskWrite) error {
+	if w.Length == 0 {
 		return nil
-	case w.Data != nil:
-		_, err = f.WriteAt(w.Data, f.place(w.Offset))
-	default:
-		err = f.punch(f.place(w.Offset), int64(w.Length))
 	}
-	if err == nil && f.overlay != nil {
-		err = f.overlay.cover(f.File, w.Offset, w.Length)
+	if err := f.writeData(w); err != nil || f.overlay == nil {
+		return err
 	}
+	if f.table != nil {
+		return f.coverTracked(w)
+	}
+	return f.overlay.cover(f.File, w.Offset, w.Length)
+}
+
+// writeData writes without updating an overlay's table.
+func (f *diskFile) writeData(w wire.DiskWrite) error {
+	if w.Data == nil {
+		return f.punch(f.place(w.Offset), int64(w.Length))
+	}
+	_, err := f.WriteAt(w.Data, f.place(w.Offset))
 	return err
 }
 
@@ -119,17 +148,53 @@ func (f *diskFile) punch(at, length int64) error {
 // runs from this file. That may wait for a busy disk, and a commit must not. So it is done in a goroutine
 // of its own, at most one for each file.
 func (f *diskFile) writeBack() {
-	if !f.busy.CompareAndSwap(false, true) {
+	if mutant.Is(mutant.SkipFlush) || !f.busy.CompareAndSwap(false, true) {
 		return // the next commit comes soon
 	}
 	go func() {
 		defer f.busy.Store(false)
+		// This call does not consume a write-back error, so the next poll or sync reports it.
 		_ = f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
 	}()
 }
 
-// control runs a system call, again if a signal interrupts it: a commit must not fail for that.
+// writeBackError reports whether the kernel has failed to write a part of the file. It does not wait for the device.
+func (f *diskFile) writeBackError() error {
+	const beyondEnd = 1 << 62 // there is nothing to wait for in this range, but the call still reports errors
+	err := control(f.poll, "write back", func(fd int) error {
+		return unix.SyncFileRange(fd, beyondEnd, 1, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+	})
+	if errors.Is(err, errors.ErrUnsupported) || mutant.Is(mutant.IgnoreFlushError) {
+		return nil
+	}
+	return err
+}
+
+// sync makes all completed writes durable. Calls must not overlap, because only one of them would see an error.
+func (f *diskFile) sync() error {
+	if f.table != nil {
+		return f.syncWithTable()
+	}
+	return f.syncData()
+}
+
+func (f *diskFile) syncData() error {
+	if mutant.Is(mutant.SkipFlush) {
+		return nil
+	}
+	err := f.control("flush", unix.Fdatasync)
+	if mutant.Is(mutant.IgnoreFlushError) {
+		return nil
+	}
+	return err
+}
+
 func (f *diskFile) control(name string, call func(fd int) error) error {
+	return control(f.File, name, call)
+}
+
+// control runs a system call on a file, and repeats it if a signal interrupts it.
+func control(f *os.File, name string, call func(fd int) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
@@ -146,14 +211,14 @@ func (f *diskFile) control(name string, call func(fd int) error) error {
 	return err
 }
 
-// syncFile makes a file durable, with a text in it if there is one.
+// syncFile flushes a file that is not open any more. Use it only where the descriptor that wrote is gone.
 func syncFile(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return unix.Fdatasync(int(f.Fd()))
+	return control(f, "flush", unix.Fdatasync)
 }
 
 const (
@@ -168,6 +233,12 @@ const (
 func Room(dir string) uint64 {
 	bytes, _ := roomIn(dir)
 	return uint64(max(bytes, 0))
+}
+
+// Short reports whether a directory's file system is known to have less room for replicas than need bytes.
+func Short(dir string, need uint64) bool {
+	room, err := roomIn(dir)
+	return err == nil && need > uint64(max(room, 0))
 }
 
 // roomIn is negative when replicas have more than that already.

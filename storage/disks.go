@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -28,20 +29,26 @@ type Disks struct {
 	disks   []wire.Disk
 	session string
 
+	since *wire.Moment  // see Since
+	fails chan struct{} // closed when broken is set
+
+	syncing sync.Mutex // held while files are flushed or closed; taken before mu
+
 	mu        sync.Mutex // guards what follows, and what is written into the files
 	files     []*diskFile
 	mark      *os.File              // replicaMark; nil: the guest has no disks
 	whole     bool                  // the mark says of which commit the files are
 	noted     note                  // in the mark
+	until     time.Time             // the files have every write that was acknowledged before
 	epochs    map[uint64]*diskEpoch // not committed yet
 	staged    int                   // bytes of all of them
 	committed uint64                // epoch; 0: none
 	copied    bool                  // the first commit has been asked for
-	broken    error                 // a commit that was applied in part
+	broken    error                 // the first failed write or flush, which is final
 	ended     bool                  // frozen or discarded: nothing is written any more
 	kept      bool                  // the files are a guest's
 	older     *older                // until the first commit; nil: there are none
-	later     *later                // what is not in the files yet; nil: they have all
+	later     *staging              // what is not in the files yet; nil: they have all
 	snapshots []*Snapshot
 	late      [][]byte // of the mistake LoseCommittedWrites
 }
@@ -54,38 +61,72 @@ type diskEpoch struct {
 	ended    bool // expected is known
 }
 
-// CreateDisks makes dir, and in it an empty file for each disk; for a guest without disks it makes nothing.
-// The files of an earlier replica are replaced; those of a guest are not touched, and are an error.
+// CreateDisks creates dir with an empty file for each disk. For a guest without disks it creates nothing. It replaces
+// an earlier replica in dir, but refuses to touch a primary copy or a copy whose metadata cannot be read.
 func CreateDisks(dir, session string, disks []wire.Disk) (*Disks, error) {
 	d := newDisks(dir, session, disks)
 	if len(disks) == 0 {
 		return d, nil
 	}
-	if _, err := os.Lstat(d.Path(0)); err == nil && !IsReplica(dir) {
-		return nil, fmt.Errorf("storage: %s has the disks of a guest that ran on this host; if it runs elsewhere now, remove this directory: %w", dir, fs.ErrExist)
-	}
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU has a user of its own, and has to pass
-		return nil, fmt.Errorf("storage: disks: %w", err)
-	}
-	var err error
-	if d.mark, err = os.OpenFile(filepath.Join(dir, replicaMark), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
-		return nil, errors.Join(fmt.Errorf("storage: disks: %w", err), d.Close())
-	}
-	for i, disk := range disks {
+	for _, disk := range disks {
 		if disk.Target != filepath.Base(disk.Target) || disk.Target == "." || disk.Target == ".." {
-			return nil, errors.Join(fmt.Errorf("storage: %q is no name of a disk", disk.Target), d.Close())
+			return nil, fmt.Errorf("storage: %q is not a valid disk name", disk.Target)
 		}
-		f, err := newDiskFile(d.Path(i), disk)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("storage: disk %s of %d MiB: %w", disk.Target, disk.Size>>20, err), d.Close())
-		}
-		d.files = append(d.files, f)
+	}
+	if err := d.checkReplaceable(); err != nil {
+		return nil, err
+	}
+	if err := d.create(); err != nil {
+		return nil, errors.Join(fmt.Errorf("storage: create a replica: %w", err), d.Close())
 	}
 	return d, nil
 }
 
+func (d *Disks) checkReplaceable() error {
+	if _, err := os.Lstat(d.Path(0)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	switch info := Inspect(d.dir); {
+	case info.State == Unknown:
+		return fmt.Errorf("storage: cannot tell what %s contains: %w", d.dir, info.Err)
+	case info.Role == RolePrimary:
+		return fmt.Errorf("storage: %s has the disks of a guest that ran on this host; "+
+			"if the guest runs elsewhere now, remove this directory: %w", d.dir, fs.ErrExist)
+	}
+	return nil
+}
+
+func (d *Disks) create() (err error) {
+	if err := durable.MkdirAll(d.dir, 0o711); err != nil { // QEMU runs as another user, and has to pass
+		return err
+	}
+	if err := withdrawClaims(d.dir); err != nil {
+		return err
+	}
+	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+		return err
+	}
+	if err := durable.SyncDir(d.dir); err != nil { // images without a mark would pass for a primary copy
+		return err
+	}
+	if err := errors.Join(Record(d.dir, newerNotes...), durable.Remove(filepath.Join(d.dir, failedName))); err != nil {
+		return err
+	}
+	for i, disk := range d.disks {
+		f, err := newDiskFile(d.Path(i), disk)
+		if err != nil {
+			return fmt.Errorf("disk %s of %d MiB: %w", disk.Target, disk.Size>>20, err)
+		}
+		d.files = append(d.files, f)
+		if err := f.trackTable(os.O_TRUNC); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func newDisks(dir, session string, disks []wire.Disk) *Disks {
-	return &Disks{dir: dir, session: session, disks: disks, epochs: map[uint64]*diskEpoch{}}
+	return &Disks{dir: dir, session: session, disks: disks, epochs: map[uint64]*diskEpoch{}, fails: make(chan struct{})}
 }
 
 // Path is the file of a disk, which QEMU opens.
@@ -104,6 +145,9 @@ func (d *Disks) Format(i int) string {
 func (d *Disks) Add(epoch uint64, payload []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.broken != nil {
+		return d.broken
+	}
 	if d.ended {
 		return fmt.Errorf("%w: a disk write of epoch %d", ErrStale, epoch)
 	}
@@ -117,12 +161,7 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 	e := d.epoch(epoch)
 	e.writes += writes
 	if !d.copied && epoch <= 1 || mutant.Is(mutant.ApplyOpenEpoch) {
-		if d.makeRoom(len(payload)); d.later == nil { // else it does not go into these files
-			if err := d.reserve(payload); err != nil {
-				return err
-			}
-		}
-		return d.apply(payload)
+		return d.applyAtOnce(payload)
 	}
 	if d.staged+len(payload) > maxStaged {
 		return fmt.Errorf("storage: more than %d MiB of disk writes wait for a commit", maxStaged>>20)
@@ -132,6 +171,25 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 	}
 	d.staged += len(payload)
 	e.frames = append(e.frames, bytes.Clone(payload))
+	return nil
+}
+
+// applyAtOnce applies writes of the initial copy or of a resync, which need not wait for a commit.
+func (d *Disks) applyAtOnce(payload []byte) error {
+	if err := d.makeRoom(len(payload)); err != nil {
+		return err
+	}
+	if err := d.beforeChange(); err != nil {
+		return err
+	}
+	if d.later == nil {
+		if err := d.reserve(payload); err != nil {
+			return err
+		}
+	}
+	if err := d.apply(payload); err != nil {
+		return d.failInitialWrite(err)
+	}
 	return nil
 }
 
@@ -145,7 +203,7 @@ func (d *Disks) reserve(payload []byte) error {
 		return err
 	}
 	if after, err := roomIn(d.dir); err != nil || after < 0 && after < before {
-		return errors.Join(err, fmt.Errorf("storage: %w: what is left in %s belongs to the host", unix.ENOSPC, d.dir))
+		return errors.Join(err, fmt.Errorf("storage: %w: the remaining space in %s is reserved for the host", unix.ENOSPC, d.dir))
 	}
 	return nil
 }
@@ -168,7 +226,7 @@ func (d *Disks) count(payload []byte) (n uint64, err error) {
 		case w.Offset > disk.Size || w.Length > disk.Size-w.Offset:
 			return fmt.Errorf("%w: %d bytes at %d are beyond the end of disk %s", wire.ErrCorrupt, w.Length, w.Offset, disk.Target)
 		case disk.Backing != nil && (w.Offset%sector != 0 || w.Length%sector != 0):
-			return fmt.Errorf("%w: %d bytes at %d of disk %s are no whole sectors", wire.ErrCorrupt, w.Length, w.Offset, disk.Target)
+			return fmt.Errorf("%w: %d bytes at %d of disk %s are not whole sectors", wire.ErrCorrupt, w.Length, w.Offset, disk.Target)
 		}
 		return nil
 	})
@@ -197,6 +255,9 @@ func (d *Disks) Expect(epoch, writes uint64) {
 func (d *Disks) Commit(epoch uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if err := d.check(); err != nil { // even a guest that only reads must not count as protected
+		return err
+	}
 	if d.ended {
 		return fmt.Errorf("%w: the disks at epoch %d", ErrStale, epoch)
 	}
@@ -204,12 +265,12 @@ func (d *Disks) Commit(epoch uint64) error {
 		delete(d.epochs, epoch)
 		return nil
 	}
-	if d.broken != nil {
-		return d.broken
-	}
 	e := d.epoch(epoch)
 	if epoch <= d.committed || !e.ended || e.writes != e.expected || d.hasBefore(epoch) {
 		return fmt.Errorf("%w: epoch %d after %d has %d of %d disk writes", ErrIncomplete, epoch, d.committed, e.writes, e.expected)
+	}
+	if err := d.beforeChange(); err != nil {
+		return err
 	}
 	d.copied = true
 	d.forgetOlder()
@@ -218,16 +279,17 @@ func (d *Disks) Commit(epoch uint64) error {
 	}
 	d.saveForSnapshots(e.frames)
 	for _, p := range e.frames {
-		if d.broken = d.apply(p); d.broken != nil {
-			d.spoil()
-			return d.broken
+		if err := d.apply(p); err != nil {
+			return d.fail(err)
 		}
 		d.staged -= len(p)
 	}
 	delete(d.epochs, epoch)
 	d.committed = epoch
-	d.moveLater()
-	d.note(epoch)
+	if err := d.noteCommit(epoch); err != nil {
+		return d.fail(err)
+	}
+	d.commitStaging()
 	for _, f := range d.files {
 		f.writeBack()
 	}
@@ -241,8 +303,8 @@ func (d *Disks) Committed() (epoch uint64, err error) {
 	if !d.copied {
 		return 0, fmt.Errorf("%w of the disks", ErrEmpty)
 	}
-	if d.broken != nil {
-		return 0, fmt.Errorf("%w: %w", ErrBroken, d.broken)
+	if err := d.check(); err != nil {
+		return 0, err
 	}
 	return d.committed, nil
 }
@@ -261,9 +323,13 @@ func (d *Disks) hasBefore(epoch uint64) bool {
 // generation: the guest runs from these files, or from others.
 func (d *Disks) Freeze(uint64) error {
 	d.mu.Lock()
-	defer d.mu.Unlock()
 	d.end()
-	return d.finish()
+	merged := d.later == nil
+	d.mu.Unlock()
+	if !merged {
+		d.merge()
+	}
+	return d.Check()
 }
 
 func (d *Disks) end() {
@@ -274,61 +340,20 @@ func (d *Disks) end() {
 	d.snapshots = nil
 }
 
-// replicaMark is a file beside images that nobody has run from. Without it they are a guest's: so no error
-// can make a guest's disks pass for what may be removed.
-const replicaMark = "replica"
-
-// IsReplica says that no guest has run from the images in dir: they may be removed.
-func IsReplica(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, replicaMark))
-	return err == nil
-}
-
-// Keep goes before a guest runs from the files: Close leaves them alone from now on, and so does a
-// hamgr that is started again. It does not wait for the disk.
-func (d *Disks) Keep() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.kept = true
-	if d.mark != nil {
-		d.mark.Truncate(0) // the guest writes to them now, of which no session knows
-	}
-	if err := os.Remove(filepath.Join(d.dir, replicaMark)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("storage: the disks still pass for a replica's: %w", err)
-	}
-	return nil
-}
-
-// Sync makes durable that the files are a guest's, and then the files. The guest may run meanwhile, and Close may have
-// been called.
-func (d *Disks) Sync() error {
-	if err := errors.Join(d.Keep(), durable.SyncDir(d.dir), durable.SyncDir(filepath.Dir(d.dir))); err != nil {
-		return err
-	}
-	for i := range d.disks {
-		if err := syncFile(d.Path(i)); err != nil {
-			return fmt.Errorf("storage: disk %s is not durable: %w", d.disks[i].Target, err)
-		}
-	}
-	return nil
-}
-
-// Spoil has no later session go on with the files. They stay all the same: they may be the last copy.
-func (d *Disks) Spoil() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.spoil()
-}
-
-// Close ends the copies. They stay if they are a guest's, or whole: see ReopenDisks.
+// Close closes the files. It removes a replica that never had a commit; any other copy stays.
 func (d *Disks) Close() error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	_ = d.check() // the last chance to record a write-back error; Check reports it
 	return d.close()
 }
 
-// Discard ends the copies and removes them, unless they are a guest's.
+// Discard closes the files and removes them, unless they were promoted.
 func (d *Disks) Discard() error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.whole = false
@@ -343,19 +368,26 @@ func (d *Disks) forgetOlder() {
 }
 
 func (d *Disks) close() error {
-	d.end()
-	d.forgetOlder()
-	d.closeLater()
-	for _, f := range d.files {
-		f.Close()
-	}
-	if d.mark != nil {
-		d.mark.Close()
-	}
-	d.files, d.mark = nil, nil
+	d.closeFiles()
 	if d.kept || d.whole {
 		return nil
 	}
 	_, err := Remove(d.dir)
 	return err
+}
+
+func (d *Disks) closeFiles() {
+	d.end()
+	d.forgetOlder()
+	d.closeStaging()
+	for i, f := range d.files {
+		f.Close()
+		if d.kept && f.table != nil {
+			_ = os.Remove(d.Path(i) + tableSuffix) // QEMU maintains the table now; a leftover is never read
+		}
+	}
+	if d.mark != nil {
+		d.mark.Close()
+	}
+	d.files, d.mark = nil, nil
 }

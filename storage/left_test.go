@@ -173,6 +173,7 @@ func TestLeftDisks(t *testing.T) {
 	if _, err := LeftDisks(dir, "s2", twoDisks); !errors.Is(err, ErrEmpty) {
 		t.Errorf("of a session that has committed nothing: %v", err)
 	}
+	left(t, dir)
 	if err := edit(filepath.Join(dir, replicaMark), BootID(), "another"); err != nil {
 		t.Fatal(err)
 	}

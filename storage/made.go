@@ -8,121 +8,218 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// People keep files beside a guest's disks: a copy from before an upgrade, a backup, the disk of a clone, a snapshot's overlay. No name tells them
-// from hamgr's. So each directory has a list of what hamgr has made there, and only that is removed or moved.
+// Users keep their own files beside a guest's disks: a backup, the disk of a clone, a snapshot's overlay. Their names
+// do not tell them from hamgr's. Each directory therefore has a list of the files that hamgr created, and hamgr removes
+// or moves only those.
 
-// madeFile is that list: names, one a line. It stays until nothing else is there.
+// madeFile is that list, with one name per line. It stays until the directory is otherwise empty.
 const madeFile = "made-by-hamgr"
 
-// Record lists files of a directory before they are made.
+var (
+	// newerNotes are the metadata files that older versions recognize only if they are listed.
+	newerNotes = []string{promotedMark, failedName}
+	// notes always belong to hamgr.
+	notes = append([]string{replicaMark, flushedName, helloName}, newerNotes...)
+	// formerNames matches the images of versions that kept no list.
+	formerNames = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
+)
+
+// Record durably adds files to a directory's list. Call it before creating them.
 func Record(dir string, names ...string) error {
-	f, err := os.OpenFile(filepath.Join(dir, madeFile), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	listed, _, err := readList(dir)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(strings.Join(names, "\n") + "\n")
-	return errors.Join(err, f.Sync(), f.Close())
+	for _, name := range names {
+		if !slices.Contains(listed, name) {
+			listed = append(listed, name)
+		}
+	}
+	return durable.Replace(filepath.Join(dir, madeFile), []byte(strings.Join(listed, "\n")+"\n"))
 }
 
-// Made is what hamgr has made in a directory and is there, but for the list.
+func readList(dir string) (names []string, found bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, madeFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, false, nil
+	}
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, err
+}
+
+// upgradeList completes the list of a directory that an older version created. files are hamgr's files in it.
+func upgradeList(dir string, files []string) error {
+	listed, _, err := readList(dir)
+	if err != nil || slices.Contains(listed, failedName) {
+		return err
+	}
+	return Record(dir, append(baseNames(files), newerNotes...)...)
+}
+
+func baseNames(paths []string) (names []string) {
+	for _, path := range paths {
+		names = append(names, filepath.Base(path))
+	}
+	return names
+}
+
+// contents are the paths in a directory, except for the list itself.
+type contents struct {
+	made, others []string
+	listed       bool // the directory has a list
+}
+
+// readContents returns empty contents for a directory that does not exist.
+func readContents(dir string) (c contents, err error) {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	}
+	if err != nil {
+		return c, err
+	}
+	listed, found, err := readList(dir)
+	if err != nil {
+		return c, err
+	}
+	if c.listed = found; !found {
+		listed = formerImages(entries)
+	}
+	for _, entry := range entries {
+		if entry.Name() == madeFile {
+			continue
+		}
+		name, temporary := durable.Replaces(entry.Name())
+		if !temporary {
+			name = entry.Name()
+		}
+		name = strings.TrimSuffix(name, laterName)
+		path := filepath.Join(dir, entry.Name())
+		if name == madeFile || slices.Contains(notes, name) || slices.Contains(listed, name) {
+			c.made = append(c.made, path)
+		} else {
+			c.others = append(c.others, path)
+		}
+	}
+	return c, nil
+}
+
+// formerImages returns the images that a version without lists created. Such a version used one format for each disk.
+func formerImages(entries []fs.DirEntry) (names []string) {
+	for _, entry := range entries {
+		disk, overlay := strings.CutSuffix(entry.Name(), ".qcow2")
+		hasRaw := overlay && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == disk+".raw" })
+		if formerNames.MatchString(entry.Name()) && !hasRaw {
+			names = append(names, entry.Name())
+		}
+	}
+	return names
+}
+
+// Files returns the paths of the files that hamgr created in a directory, except for the list itself.
+func Files(dir string) ([]string, error) {
+	c, err := readContents(dir)
+	return c.made, err
+}
+
+// Made is like Files, but returns nothing after an error. Do not decide on a deletion with it.
 func Made(dir string) []string {
-	isMade := func(name string) bool { return isFormer(dir, name) }
-	if text, err := os.ReadFile(filepath.Join(dir, madeFile)); !errors.Is(err, fs.ErrNotExist) {
-		list := strings.Split(string(text), "\n")
-		isMade = func(name string) bool { return slices.Contains(list, name) }
-	}
-	return slices.DeleteFunc(inDir(dir), func(path string) bool {
-		name := strings.TrimSuffix(filepath.Base(path), laterName)
-		return !slices.Contains(notes, name) && !strings.HasPrefix(name, "."+flushedName) && !isMade(name) // the second is half of a note
-	})
+	files, _ := Files(dir)
+	return files
 }
 
-// notes are always hamgr's. The last is what a backup knows of the guest.
-var notes = []string{replicaMark, flushedName, "hello"}
-
-// formerNames are those that versions without such lists have given.
-var formerNames = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
-
-// isFormer says that such a version has made a file. A disk had one format there.
-func isFormer(dir, name string) bool {
-	disk, overlay := strings.CutSuffix(name, ".qcow2")
-	if overlay {
-		if _, err := os.Lstat(filepath.Join(dir, disk+".raw")); err == nil {
-			return false
+// Dependent returns a user's image in dir that is backed by one of hamgr's files there, or "" if there is none.
+func Dependent(dir string) (string, error) {
+	c, err := readContents(dir)
+	if err != nil {
+		return "", err
+	}
+	for _, path := range c.others {
+		chain, err := BackingChain(path)
+		if err != nil {
+			return "", err
+		}
+		if slices.ContainsFunc(chain, func(backing string) bool { return slices.Contains(c.made, backing) }) {
+			return path, nil
 		}
 	}
-	return formerNames.MatchString(name)
+	return "", nil
 }
 
-func inDir(dir string) (paths []string) {
-	all, _ := os.ReadDir(dir)
-	for _, entry := range all {
-		paths = append(paths, filepath.Join(dir, entry.Name()))
-	}
-	return paths
-}
-
-// others is what else is in a directory.
-func others(dir string) []string {
-	made := append(Made(dir), filepath.Join(dir, madeFile))
-	return slices.DeleteFunc(inDir(dir), func(path string) bool { return slices.Contains(made, path) })
-}
-
-// NeededBy is a file of somebody's in a directory that lies over one of hamgr's there; "": none does.
-func NeededBy(dir string) string {
-	made := Made(dir)
-	for _, path := range others(dir) {
-		if slices.ContainsFunc(Under(path), func(under string) bool { return slices.Contains(made, under) }) {
-			return path
-		}
-	}
-	return ""
-}
-
-// Remove removes what hamgr has made in a directory, and the directory if nothing else is there. Else it says what that is.
+// Remove removes the files that hamgr created in a directory, and the directory too if it is empty then. It returns the
+// other files. If it is interrupted, the rest of a replica is an unfinished replica.
 func Remove(dir string) (stays []string, err error) {
-	made, stays := Made(dir), others(dir)
-	if len(stays) > 0 && len(made) > 0 { // a former version has left no list, and would give names that stay
-		var names []string
-		for _, path := range made {
-			names = append(names, filepath.Base(path))
-		}
-		if err := Record(dir, names...); err != nil {
-			return stays, err
+	c, err := readContents(dir)
+	if err != nil {
+		return nil, err
+	}
+	if !c.listed && len(c.others) > 0 && len(c.made) > 0 { // without a list, the other files could pass for hamgr's
+		if err := Record(dir, baseNames(c.made)...); err != nil {
+			return c.others, err
 		}
 	}
-	for _, path := range made {
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return stays, err
+	if len(c.made) > 0 {
+		if err := removeFiles(dir, c.made); err != nil {
+			return c.others, err
 		}
 	}
-	if len(stays) == 0 {
+	if len(c.others) == 0 {
 		if err := os.Remove(filepath.Join(dir, madeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		_ = os.Remove(dir) // somebody may have put something there now
+		_ = os.Remove(dir) // fails if a user has just put a file there
 	}
-	return stays, nil
+	return c.others, nil
 }
 
-// RemoveEmpty removes a directory in which nothing but the list is left.
-func RemoveEmpty(dir string) {
-	if _, err := os.Lstat(filepath.Join(dir, madeFile)); err == nil && len(Made(dir)) == 0 {
-		_, _ = Remove(dir)
-	}
-}
-
-// Move gives a directory another name. What hamgr has not made stays where it was.
-func Move(dir, to string) error {
-	stays := others(dir)
-	if err := os.Rename(dir, to); err != nil || len(stays) == 0 {
+func removeFiles(dir string, paths []string) error {
+	if err := withdrawClaims(dir); err != nil {
 		return err
 	}
-	err := os.Mkdir(dir, 0o711)
-	for _, path := range stays {
-		err = errors.Join(err, os.Rename(filepath.Join(to, filepath.Base(path)), path))
+	mark := filepath.Join(dir, replicaMark)
+	for _, path := range paths {
+		if path == mark {
+			continue
+		}
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	return errors.Join(err, Record(dir))
+	if err := durable.SyncDir(dir); err != nil { // images without the mark would pass for a primary copy
+		return err
+	}
+	return durable.Remove(mark)
+}
+
+// RemoveEmpty removes a directory that contains nothing but the list.
+func RemoveEmpty(dir string) {
+	if c, err := readContents(dir); err == nil && c.listed && len(c.made)+len(c.others) == 0 {
+		_ = os.Remove(filepath.Join(dir, madeFile)) // the next call tries again
+		_ = os.Remove(dir)
+	}
+}
+
+// Move durably renames a directory. Files that hamgr did not create stay at their old paths.
+func Move(dir, to string) error {
+	if dir == to {
+		return nil
+	}
+	c, err := readContents(dir)
+	if err != nil {
+		return err
+	}
+	if err := os.Rename(dir, to); err != nil {
+		return err
+	}
+	if len(c.others) > 0 {
+		err = errors.Join(os.Mkdir(dir, 0o711), Record(dir))
+		for _, path := range c.others {
+			err = errors.Join(err, os.Rename(filepath.Join(to, filepath.Base(path)), path))
+		}
+		err = errors.Join(err, durable.SyncDir(dir))
+	}
+	return errors.Join(err, durable.SyncDir(filepath.Dir(to)))
 }

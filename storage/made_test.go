@@ -114,3 +114,8 @@ func TestFormerVersion(t *testing.T) {
 		hasOnly(t, "a former version's", dir, madeFile, "vda.qcow2", "vda.raw.before-upgrade", "copy.raw")
 	}
 }
+
+func inDir(dir string) []string {
+	paths, _ := filepath.Glob(filepath.Join(dir, "*"))
+	return paths
+}

@@ -4,11 +4,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
+	"slices"
 
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
-	"golang.org/x/sys/unix"
 )
 
 // An overlay is the copy of a disk whose image every host reaches: it has only what was written since the guest is
@@ -28,11 +27,7 @@ const (
 	perTable    = cluster / tableEntry
 	perRefBlock = cluster / 2 // counts of 16 bits
 
-	ownCluster    = 1 << 63 // nobody else refers to it: it may be written in place
-	extendedL2    = 1 << 4  // the feature of clusters that have parts
-	headerSize    = 104
-	backingFormat = 0xe2792aca // the header extension that has it
-	maxName       = 1023
+	ownCluster = 1 << 63 // nobody else refers to it: it may be written in place
 )
 
 var be = binary.BigEndian
@@ -64,8 +59,8 @@ func divideUp(a, b uint64) uint64 { return (a + b - 1) / b }
 
 // newOverlay makes a file into an empty overlay.
 func newOverlay(f *os.File, size uint64, backing wire.Image) (*layout, error) {
-	if n := len(backing.File); n == 0 || n > maxName {
-		return nil, fmt.Errorf("the name of its backing image has %d bytes, and 1 to %d are possible", n, maxName)
+	if n := len(backing.File); n == 0 || n > qcow2.MaxBackingName {
+		return nil, fmt.Errorf("the name of its backing image has %d bytes; it must have 1 to %d", n, qcow2.MaxBackingName)
 	}
 	l := layoutOf(size)
 	pieces := []struct {
@@ -88,24 +83,12 @@ func newOverlay(f *os.File, size uint64, backing wire.Image) (*layout, error) {
 func (l layout) fileSize(size uint64) uint64 { return (l.data + divideUp(size, cluster)) * cluster }
 
 func (l layout) header(size uint64, backing wire.Image) []byte {
-	format := make([]byte, divideUp(uint64(len(backing.Format)), 8)*8)
-	copy(format, backing.Format)
-	name := uint64(headerSize + 8 + len(format) + 8)
-
-	b := append([]byte(magic), 0, 0, 0, 3)
-	b = be.AppendUint32(be.AppendUint64(b, name), uint32(len(backing.File)))
-	b = be.AppendUint64(be.AppendUint32(b, clusterBits), size)
-	b = be.AppendUint32(b, 0) // not encrypted
-	b = be.AppendUint64(be.AppendUint32(b, uint32(l.tables)), l.l1*cluster)
-	b = be.AppendUint32(be.AppendUint64(b, l.refTable*cluster), uint32(l.refBlocks-l.refTable))
-	b = be.AppendUint64(be.AppendUint32(b, 0), 0) // no snapshots
-	b = be.AppendUint64(b, extendedL2)
-	b = be.AppendUint64(be.AppendUint64(b, 0), 0) // no compatible features, none that clear themselves
-	b = be.AppendUint32(be.AppendUint32(b, 4), headerSize)
-
-	b = be.AppendUint32(be.AppendUint32(b, backingFormat), uint32(len(backing.Format)))
-	b = be.AppendUint64(append(b, format...), 0) // no more extensions
-	return append(b, backing.File...)
+	return qcow2.Header{
+		ClusterBits: clusterBits, Size: size, Features: qcow2.ExtendedL2,
+		L1Offset: l.l1 * cluster, L1Entries: uint32(l.tables),
+		RefcountTableOffset: l.refTable * cluster, RefcountTableClusters: uint32(l.refBlocks - l.refTable),
+		BackingFile: backing.File, BackingFormat: backing.Format,
+	}.Bytes()
 }
 
 // pointers are to so many clusters, one after another.
@@ -183,70 +166,36 @@ func (l *layout) entries(offset, length uint64) []extent {
 // extent is a part of a file.
 type extent struct{ offset, length uint64 }
 
-// Under is all that an image lies over, from the top.
-func Under(path string) (list []string) {
-	for path = backing(path); path != "" && len(list) < maxUnder; path = backing(path) {
-		list = append(list, path)
-	}
-	return list
-}
+// maxInMemory is the size limit of Qcow2, in bytes.
+const maxInMemory = 512 << 20
 
-// maxUnder is more than QEMU itself opens, for images that lie over themselves.
-const maxUnder = 200
-
-// backing is the image under a qcow2 image; "": there is none, or it is no such image.
-func backing(path string) string {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a pipe
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	header := make([]byte, 20)
-	if _, err := f.ReadAt(header, 0); err != nil || string(header[:4]) != magic {
-		return ""
-	}
-	name := make([]byte, min(be.Uint32(header[16:]), maxName))
-	if _, err := f.ReadAt(name, int64(be.Uint64(header[8:]))); err != nil || len(name) == 0 {
-		return ""
-	}
-	under := strings.TrimPrefix(string(name), "file:")
-	if !filepath.IsAbs(under) {
-		under = filepath.Join(filepath.Dir(path), under)
-	}
-	return under
-}
-
-const magic = "QFI\xfb"
-
-// Qcow2 is a whole qcow2 image of a small disk, in the form that every QEMU writes by itself: version 3, clusters of 64 KiB. The clusters are the
-// header, the table of reference counts, the counts, the two tables of the mapping, and the data.
+// Qcow2 returns a complete qcow2 image of a small disk.
 func Qcow2(data []byte) ([]byte, error) {
-	const (
-		bits, size = 16, 1 << 16
-		before     = 5        // clusters
-		most       = size / 8 // entries of one table
-	)
-	clusters := divideUp(uint64(len(data)), size)
-	if clusters > most {
-		return nil, fmt.Errorf("storage: a disk of %d MiB is too large to be made into an image at once", len(data)>>20)
+	if len(data) > maxInMemory {
+		return nil, fmt.Errorf("storage: a disk of %d MiB is too large to convert in memory", len(data)>>20)
 	}
-	image := make([]byte, (before+clusters)*size)
-	copy(image, magic)
-	be.PutUint32(image[4:], 3)
-	be.PutUint32(image[20:], bits)
-	be.PutUint64(image[24:], uint64(len(data)))
-	be.PutUint32(image[36:], 1) // entry of the first table of the mapping, which is in cluster 3
-	be.PutUint64(image[40:], 3*size)
-	be.PutUint64(image[48:], 1*size) // the table of reference counts, and its clusters
-	be.PutUint32(image[56:], 1)
-	be.PutUint32(image[96:], 4) // a count has 1<<4 bits
-	be.PutUint32(image[100:], headerSize)
-	be.PutUint64(image[1*size:], 2*size)
-	copy(image[2*size:], counts(before+clusters))
-	be.PutUint64(image[3*size:], 4*size|ownCluster)
-	for i := range clusters {
-		be.PutUint64(image[4*size+8*i:], (before+i)*size|ownCluster)
+	var image memoryFile
+	w, err := qcow2.NewWriter(&image, uint64(len(data)), "")
+	if err != nil {
+		return nil, err
 	}
-	copy(image[before*size:], data)
+	var number uint64
+	for part := range slices.Chunk(data, qcow2.Cluster) {
+		if err := w.Write(number, part); err != nil {
+			return nil, err
+		}
+		number++
+	}
+	if err := w.Close(); err != nil {
+		return nil, err
+	}
 	return image, nil
+}
+
+// memoryFile is an io.WriterAt that grows as needed.
+type memoryFile []byte
+
+func (m *memoryFile) WriteAt(p []byte, offset int64) (int, error) {
+	*m = append(*m, make([]byte, max(0, int(offset)+len(p)-len(*m)))...)
+	return copy((*m)[offset:], p), nil
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// qcow2 reads an image by its header, as QEMU's docs/interop/qcow2.txt says, and not by what this package knows.
-type qcow2 struct {
+// qcow2Image reads an image by its header, as QEMU's docs/interop/qcow2.txt says, and not by what this package knows.
+type qcow2Image struct {
 	*testing.T
 	file []byte
 }
 
-func (q qcow2) u64(at uint64) uint64 { return be.Uint64(q.file[at:]) }
+func (q qcow2Image) u64(at uint64) uint64 { return be.Uint64(q.file[at:]) }
 
 // read returns a sector of the disk; nil: it is in the backing image.
-func (q qcow2) read(at uint64) []byte {
+func (q qcow2Image) read(at uint64) []byte {
 	q.Helper()
 	const address = 1<<56 - 1<<9
 	l1 := q.u64(40) + at/cluster/perTable*8
@@ -75,7 +75,7 @@ func TestOverlay(t *testing.T) {
 		}
 	}
 	defer f.Close()
-	q := qcow2{T: t}
+	q := qcow2Image{T: t}
 	if q.file, err = os.ReadFile(path); err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestQcow2(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		q := qcow2{T: t, file: image}
+		q := qcow2Image{T: t, file: image}
 		const address = 1<<56 - 1<<9
 		cluster := uint64(1) << be.Uint32(image[20:])
 		if string(image[:4]) != "QFI\xfb" || q.u64(24) != uint64(size) || q.u64(8) != 0 {

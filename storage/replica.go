@@ -19,8 +19,8 @@ var (
 	ErrStale = errors.New("storage: stale generation")
 	// ErrIncomplete: what arrived is not a whole checkpoint.
 	ErrIncomplete = errors.New("storage: incomplete checkpoint")
-	// ErrBroken: applying a checkpoint failed half-way; the images are of no use.
-	ErrBroken = errors.New("storage: replica broken while a checkpoint was applied")
+	// ErrBroken: a write or flush has failed, and the images are unusable.
+	ErrBroken = errors.New("storage: the replica has failed")
 	// ErrEmpty: nothing has been committed yet.
 	ErrEmpty = errors.New("storage: no committed checkpoint")
 )

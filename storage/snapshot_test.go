@@ -79,7 +79,7 @@ func TestSnapshotEndsWithItsReplica(t *testing.T) {
 	}
 }
 
-// TestSealedDisksOutliveABoot: until the next session may write to them.
+// TestSealedDisksOutliveABoot: until the next session writes to them.
 func TestSealedDisksOutliveABoot(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "1")
 	c := committer{Disks: makeDisks(t, dir)}
@@ -94,7 +94,7 @@ func TestSealedDisksOutliveABoot(t *testing.T) {
 			t.Fatalf("after the %s boot, the disks are reopened: %v", boot, d != nil)
 		}
 		if dir = next; d != nil {
-			check.Must(t, d.Close())
+			check.Must(t, errors.Join(d.Add(0, payload(t, data(0, 0, 2, 512))), d.Close()))
 		}
 	}
 }

@@ -145,7 +145,9 @@ func (h *Host) StartDefined(ctx context.Context, name, dir string) error {
 	if err != nil {
 		return err
 	}
-	if images := imagesIn(here.Domain); dir != "" && !anyBelow(append(images, under(images)...), dir) {
+	images := imagesIn(here.Domain)
+	backing, _ := backingImages(images) // an incomplete chain can only prevent the start
+	if dir != "" && !anyBelow(append(images, backing...), dir) {
 		return fmt.Errorf("the definition of %s names disks of former times; its newest disks are in %s: change that with virsh edit %s, and start it", name, dir, shell.Arg(name))
 	}
 	if err := h.mayStart(ctx, here.Domain); err != nil {

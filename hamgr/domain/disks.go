@@ -266,8 +266,9 @@ func (h *Host) UsesAny(ctx context.Context, images []string, uuid string) (bool,
 				return nil
 			})
 		})
-		paths := append(imagesIn(all...), under(imagesIn(append(all, former...)...))...)
-		return slices.ContainsFunc(images, func(image string) bool { return anyBelow(paths, image) }), err
+		backing, unread := backingImages(imagesIn(append(all, former...)...))
+		paths := append(imagesIn(all...), backing...)
+		return slices.ContainsFunc(images, func(image string) bool { return anyBelow(paths, image) }), errors.Join(err, unread)
 	})
 }
 
@@ -275,12 +276,13 @@ func anyBelow(paths []string, dir string) bool {
 	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", filepath.Clean(dir)+"/") })
 }
 
-// under are the images that others lie over. A definition need not name them.
-func under(images []string) (paths []string) {
+// backingImages returns the backing chains of images, which a definition need not name.
+func backingImages(images []string) (paths []string, err error) {
 	for _, path := range images {
-		paths = append(paths, storage.Under(path)...)
+		chain, unread := storage.BackingChain(path)
+		paths, err = append(paths, chain...), errors.Join(err, unread)
 	}
-	return paths
+	return paths, err
 }
 
 // bothOf are what a domain is now and what its definition says; nil: it does not run, or has none.

@@ -58,6 +58,17 @@ const (
 	LoseCommittedWrites Mistake = "lose-committed-writes"
 )
 
+// Mistakes about durability: a replica claims writes that its device does not have.
+const (
+	// IgnoreFlushError treats a failed write-back or flush of a replica as a success.
+	IgnoreFlushError Mistake = "ignore-flush-error"
+	// SkipFlush records a replica as flushed without writing its data to the device.
+	SkipFlush Mistake = "skip-flush"
+)
+
+// Durability lists the mistakes that only a failing device or a real power cut reveals.
+var Durability = []Mistake{IgnoreFlushError, SkipFlush}
+
 // The groups, by what it takes to see them: every frame of one guest; or hosts that are
 // cut off or stand still, as well; or a guest that compares its disks with its memory.
 var (
@@ -67,4 +78,4 @@ var (
 )
 
 // All of them; a function, as a variable made of others would be in every binary.
-func All() []Mistake { return slices.Concat(OutputCommit, Agreement, Disks) }
+func All() []Mistake { return slices.Concat(OutputCommit, Agreement, Disks, Durability) }

@@ -18,11 +18,8 @@ const (
 	perTable    = Cluster / 8 // entries
 	perCounts   = Cluster / 2 // reference counts of 16 bits
 
-	copied        = 1 << 63 // of an entry: only this one refers to the cluster
-	readsAsZero   = 1
-	headerSize    = 104
-	backingFormat = 0xe2792aca // the header extension
-	maxName       = 1023
+	copied      = 1 << 63 // of an entry: only this one refers to the cluster
+	readsAsZero = 1
 )
 
 var be = binary.BigEndian
@@ -40,8 +37,8 @@ type Writer struct {
 
 // NewWriter begins the image of a disk. backing is the qcow2 image that has what is not written; empty: that is zero.
 func NewWriter(to io.WriterAt, size uint64, backing string) (*Writer, error) {
-	if len(backing) > maxName {
-		return nil, fmt.Errorf("qcow2: the name of the backing image has %d bytes, and %d are possible", len(backing), maxName)
+	if len(backing) > MaxBackingName {
+		return nil, fmt.Errorf("qcow2: the name of the backing image has %d bytes; the limit is %d", len(backing), MaxBackingName)
 	}
 	return &Writer{to: to, size: size, backing: backing, l1: make([]byte, 8*divideUp(size, Cluster*perTable)), end: 1}, nil
 }
@@ -128,25 +125,12 @@ func (w *Writer) addCounts() (at, clusters uint64, err error) {
 }
 
 func (w *Writer) header(l1, counts, countClusters uint64) []byte {
-	h := make([]byte, headerSize)
-	copy(h, "QFI\xfb")
-	be.PutUint32(h[4:], 3)
-	be.PutUint32(h[20:], clusterBits)
-	be.PutUint64(h[24:], w.size)
-	be.PutUint32(h[36:], uint32(len(w.l1)/8))
-	be.PutUint64(h[40:], l1)
-	be.PutUint64(h[48:], counts)
-	be.PutUint32(h[56:], uint32(countClusters))
-	be.PutUint32(h[96:], 4) // a count has 1<<4 bits
-	be.PutUint32(h[100:], headerSize)
-	if w.backing == "" {
-		return h
-	}
-	h = be.AppendUint32(be.AppendUint32(h, backingFormat), 5)
-	h = be.AppendUint64(append(h, "qcow2\x00\x00\x00"...), 0) // no more extensions
-	be.PutUint64(h[8:], uint64(len(h)))
-	be.PutUint32(h[16:], uint32(len(w.backing)))
-	return append(h, w.backing...)
+	return Header{
+		ClusterBits: clusterBits, Size: w.size,
+		L1Offset: l1, L1Entries: uint32(len(w.l1) / 8),
+		RefcountTableOffset: counts, RefcountTableClusters: uint32(countClusters),
+		BackingFile: w.backing, BackingFormat: "qcow2",
+	}.Bytes()
 }
 
 func divideUp(a, b uint64) uint64 { return (a + b - 1) / b }

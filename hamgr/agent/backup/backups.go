@@ -8,7 +8,9 @@
 //	follow.go         changes of the guest's definition while it is protected
 //	move.go           the receiving end of a live migration
 //	spare.go          stale replicas, which can be booted if nothing else is left
-//	disks.go          the files with the guests' disks
+//	disks.go          opening a replica's disks, and the choice of a resync
+//	flush.go          flushing them, and reporting their failure
+//	retention.go      deleting copies that are superseded
 //	snapshots.go      what hamgr backup reads of them
 //	trial.go          a trial start that shows whether the guest can run here
 //	rehearsal.go      a copy of the guest that runs from its replica, isolated

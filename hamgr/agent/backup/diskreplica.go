@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
-	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
@@ -17,7 +14,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/trace"
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -25,70 +21,58 @@ import (
 // diskReplica is a guest that is booted from its disks (core.ModeRestart). Nothing else of it is here before.
 type diskReplica struct {
 	*standby
-	tried   bool // to start it
-	ran     bool // it was started
-	moves   arrival
-	gathers bool // what comes is beside the disks, see prepare
-	spare   bool // it is to be booted from an older copy
+	tried bool // to start it
+	ran   bool // it was started
+	moves arrival
+	spare bool // it is to be booted from an older copy
 }
 
-// helloFile is beside the disks: a hamgr that is started again can boot the guest from them.
-const helloFile = "hello"
-
-// prepare has the disks stay as they are until the first commit, if they can be booted as they are.
+// prepare keeps a stale replica bootable until the first commit of its resync, if there is space for that.
 func (b *diskReplica) prepare(context.Context) error {
-	if b.since == nil {
-		return b.writeHello(helloFile)
+	if b.disks.Since() == nil {
+		return b.writeHello()
 	}
-	if err := b.disks.KeepOlder(func() { b.olderGone("there is no room for the older copy of its disks beside what comes") }); err != nil {
+	err := b.disks.KeepOlder(func() { b.noSpare("there is not enough space for its stale replica beside the resync") })
+	if err != nil {
 		b.noSpare(err.Error())
-		return b.writeHello(helloFile)
 	}
-	b.gathers = true
-	return b.writeHello(laterHello)
-}
-
-func (s *standby) writeHello(name string) error {
-	return durable.ReplaceJSON(filepath.Join(s.diskDir(), name), s.now())
-}
-
-// helloName is the file of this session: see laterHello.
-func (s *standby) helloName() string {
-	if b, ok := s.guest.(*diskReplica); ok && b.gathers {
-		return laterHello
+	if errors.Is(err, storage.ErrBroken) {
+		return err
 	}
-	return helloFile
+	return b.writeHello()
 }
 
-// forgetHello is for a guest that has a definition here now. The disks go later.
+func (s *standby) writeHello() error { return s.disks.WriteHello(s.now()) }
+
+// forgetHello is called once libvirt has a definition of the guest on this host.
 func (s *standby) forgetHello() {
-	for _, name := range []string{helloFile, laterHello} {
-		_ = os.Remove(filepath.Join(s.diskDir(), name))
+	if err := s.disks.RemoveHello(); err != nil {
+		s.log.Warn("failed to remove the replica's description of the guest", "err", err)
 	}
 }
 
-// left is the replica that an earlier process has had of a guest which is to run here now; nil: there is none. Nothing was said by the guest
-// since that is not in it: its output waits for the backup's word.
+// left opens the replica that an earlier process had of a guest which is to run here now. It returns nil if there is
+// none. That replica has every acknowledged write, because the guest's output waited for its commits.
 func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
 	if o.Primary != b.node.Name || o.Phase != core.Recovering || o.ColdStart || o.Generation == 0 {
 		return nil
 	}
-	dir := filepath.Join(b.node.DisksOf(o.Domain, o.UUID), strconv.FormatUint(o.Generation-1, 10))
-	h, err := helloIn(dir)
-	open := storage.LeftDisks
-	if o.BootsSpare(b.node.Name) {
-		open, h.Boot = storage.OlderDisks, true
-	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !h.Boot {
+	dir := b.node.Disks().CopyDir(guestOf(o), o.Generation-1)
+	info, stale := storage.Inspect(dir), o.BootsSpare(b.node.Name)
+	if info.Hello == nil {
+		if info.Err != nil && !errors.Is(info.Err, fs.ErrNotExist) {
+			b.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "dir", dir, "err", info.Err)
+		}
 		return nil
 	}
-	h.Generation = o.Generation - 1 // an older copy was moved there, see findSpare
-	var disks *storage.Disks
-	if err == nil {
-		disks, err = open(dir, h.Session, h.Disks)
+	h := *info.Hello
+	if !h.Boot && !stale {
+		return nil
 	}
+	h.Boot, h.Generation = true, o.Generation-1 // findSpare may have moved an older copy here
+	disks, err := storage.Open(dir, storage.OpenOptions{Session: h.Session, Disks: h.Disks, Stale: stale})
 	if err != nil {
-		b.node.Log.Warn("the guest cannot be booted from what an earlier hamgr has left", "domain", o.Domain, "err", err)
+		b.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "err", err)
 		return nil
 	}
 	gone, conn := net.Pipe()
@@ -120,14 +104,10 @@ func (b *diskReplica) take(f wire.Frame) error {
 }
 
 func (b *diskReplica) commit(epoch, _ uint64) error {
-	err := b.disks.Commit(epoch)
-	if err != nil {
+	if err := b.disks.Commit(epoch); err != nil || !b.hello.Last {
 		return err
 	}
-	if b.adopt(); b.hello.Last {
-		return b.disks.Seal()
-	}
-	return nil
+	return b.disks.Seal()
 }
 
 // listen: a guest that is booted knows no connection, so nothing that was sent to it is kept.
@@ -195,7 +175,7 @@ func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 func (b *diskReplica) settle(core.Protection, time.Time) {
 	b.forgetHello()
 	if err := b.disks.Close(); err != nil {
-		b.log.Warn("the files of the guest's disks were not closed cleanly", "err", err)
+		b.log.Warn("failed to close the guest's disks", "err", err)
 	}
 	if d := b.moves.domain; d != nil {
 		b.makeOrdinary(d)
@@ -215,12 +195,15 @@ func (b *diskReplica) end() error {
 		defer cancel()
 		err = b.set.node.Libvirt.EndBooted(ctx, b.hello.Domain, b.hello.UUID)
 	}
-	if err == nil && (b.spare || !b.ran) { // it may be tried again, also when this host has booted
-		if err = b.disks.Return(); err == nil {
-			_, err = b.disks.Flush()
+	if err == nil && (b.spare || !b.ran) { // the boot can be tried again
+		if err := b.disks.Return(); err != nil { // the copy stays a primary copy, which is kept and can be booted too
+			b.log.Warn("failed to turn the guest's disks back into a replica", "err", err)
 		}
 	}
 	return err
 }
+
+// retriable reports whether the disks still have every acknowledged write after a boot has failed.
+func (b *diskReplica) retriable() bool { return !b.ran && b.disks != nil && b.disks.Check() == nil }
 
 func (b *diskReplica) close() {}

@@ -30,7 +30,7 @@ func (b *Backups) Follow(ctx context.Context, name string, c client.GuestChange)
 	}
 	s.xml.Store(&c.XML)
 	if len(s.hello.Disks) > 0 {
-		err = s.writeHello(s.helloName())
+		err = s.writeHello()
 	}
 	return lacks, err
 }

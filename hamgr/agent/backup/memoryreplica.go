@@ -45,7 +45,7 @@ func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	if len(p.hello.Disks) == 0 {
 		return nil
 	}
-	if err = p.writeHello(helloFile); err != nil { // without its memory, the guest can still be booted from its disks
+	if err = p.writeHello(); err != nil { // without its memory, the guest can still be booted from its disks
 		err = errors.Join(err, p.end())
 	}
 	return err
@@ -144,7 +144,7 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 		}
 	}
 	if err := p.disks.Keep(); err != nil {
-		p.log.Error("remove the file yourself, or the guest's disks may be removed when hamgr is started again", "err", err)
+		return "", err // the guest's writes would go to a copy that still counts as a replica
 	}
 	activated := time.Now()
 	if err := p.domain.Activate(ctx, func(w io.Writer) error { return colo.WriteRestore(w, image) }); err != nil {

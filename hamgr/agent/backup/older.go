@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
@@ -25,21 +25,14 @@ const readLimit = 2 * time.Second
 
 // olderDisks opens the newest disks of the guest's former times, one for each that it has now; nil: not all are there.
 func (s *standby) olderDisks() []storage.Older {
-	newest := "" // of those that hamgr has here, if they are whole
-	for _, dir := range node.ReplicaDirs(s.guestDir()) {
-		g := node.DiskGeneration(dir)
-		newer := newest == "" || g > node.DiskGeneration(newest)
-		if g < s.hello.Generation && newer && (!storage.IsReplica(dir) || storage.IsWhole(dir)) {
-			newest = dir
-		}
-	}
 	open := s.definedDisks
-	if newest != "" {
-		open = func() ([]storage.Older, error) { return s.restoredDisks(newest) }
+	copies, _ := s.set.copiesOf(s.id()) // without a source the resync is a full one
+	if source, found := diskstore.ChecksumSource(copies, s.hello.Generation); found {
+		open = func() ([]storage.Older, error) { return s.restoredDisks(source.Dir) }
 	}
 	older, err := open()
 	if err != nil {
-		s.log.Info("there are no disks of former times that could be used", "cause", err)
+		s.log.Info("no older copy can be used for a checksum resync", "cause", err)
 		return nil
 	}
 	return older

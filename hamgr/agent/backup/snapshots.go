@@ -71,11 +71,12 @@ func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks,
 	case p.Phase != core.Off || standby != nil:
 		return nil, fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
 	}
-	dir, _ := newestSpare(b.node.DisksOf(p.Domain, p.UUID))
-	if s.hello, err = helloIn(dir); err != nil || s.hello.Generation != p.Generation {
+	c, err := b.newestBootable(p)
+	if err != nil || c.Position.Generation != p.Generation {
 		return nil, errors.Join(fmt.Errorf("%s does not have the disks that %s had at its shutdown", b.node.Name, p.Domain), err)
 	}
-	s.own, err = storage.LeftDisks(dir, s.hello.Session, s.hello.Disks)
+	s.hello = *c.Info.Hello
+	s.own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.hello.Session, Disks: s.hello.Disks})
 	return s.own, err
 }
 

@@ -6,95 +6,65 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A backup that was away for a while has whole disks of the guest, as they were then (core.Spare). They stay so while it is sent what they lack. If
-// nothing newer is left, somebody may have the guest booted from them.
+// A host that stopped receiving a guest's writes has a stale replica (core.Spare). It stays bootable during a resync, and
+// an operator can have the guest booted from it if nothing newer is left.
 
-// laterHello becomes helloFile when the disks are those of its session. helloFile belongs to the session that the disks say they are of: what is half
-// of another session is never booted.
-const laterHello = helloFile + ".later"
+func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
 
-// olderGone is called before the disks change without a commit.
-func (b *diskReplica) olderGone(why string) {
-	b.adopt()
-	b.noSpare(why)
+func (b *Backups) newestBootable(p core.Protection) (diskstore.Copy, error) {
+	copies, err := b.copiesOf(guestOf(p))
+	if err != nil {
+		return diskstore.Copy{}, err
+	}
+	return diskstore.NewestBootable(copies)
 }
 
-// noSpare tells people that this host has no older copy any more, if it had one.
+// noSpare tells the cluster that this host no longer has a stale replica, if the cluster counts on one.
 func (s *standby) noSpare(why string) {
-	n, h := s.set.node, s.hello
-	if n.Cluster.State().Protections[h.Domain].Spare.Node != n.Name {
+	n := s.set.node
+	if n.Cluster.State().Protections[s.hello.Domain].Spare.Node != n.Name {
 		return
 	}
-	s.log.Warn("should the guest's host die before all of its disks has come, it cannot be booted here", "cause", why)
-	s.set.work.Go(func() {
-		_ = n.Tell(s.ctx, core.Command{Kind: core.SpareGone, Domain: h.Domain, Generation: h.Generation, Backup: n.Name, Cause: why})
+	s.log.Warn("the guest cannot be booted on this host until the resync has finished", "cause", why)
+	s.set.work.Go(func() { s.withdrawSpare(s.ctx, why) })
+}
+
+func (s *standby) withdrawSpare(ctx context.Context, why string) {
+	name := s.set.node.Name
+	s.tellCurrent(ctx, func(p core.Protection) (core.Command, bool) {
+		return core.Command{Kind: core.SpareGone, Backup: name, Cause: why}, p.Spare.Node == name
 	})
 }
 
-// adopt has the disks be of this session from now on.
-func (b *diskReplica) adopt() {
-	if !b.gathers {
-		return
-	}
-	b.gathers = false
-	dir := b.diskDir()
-	if err := os.Rename(filepath.Join(dir, laterHello), filepath.Join(dir, helloFile)); err != nil {
-		b.log.Warn("a hamgr that is started again could not boot the guest", "err", err)
-		_ = os.Remove(filepath.Join(dir, helloFile))
-	}
-}
-
-// findSpare moves the newest older copy to where left looks for what it boots. busy: it has to be tried again.
+// findSpare moves the newest bootable copy to the directory that left boots from. If busy is true, call it again.
 func (b *Backups) findSpare(o core.Protection) (busy bool) {
-	guest := b.node.DisksOf(o.Domain, o.UUID)
-	to := filepath.Join(guest, strconv.FormatUint(o.Generation-1, 10))
-	if _, err := os.Lstat(to); err == nil || o.Spare.Ran { // then it is started from its definition
+	to := b.node.Disks().CopyDir(guestOf(o), o.Generation-1)
+	if _, err := os.Lstat(to); err == nil || o.Spare.Ran { // a primary copy is started from its definition
 		return false
 	}
-	if !b.dirs.TryLock() { // disks are being removed, which may take long
+	if !b.dirs.TryLock() { // a deletion can take long
 		return true
 	}
 	defer b.dirs.Unlock()
-	newest, _ := newestSpare(guest)
-	err := os.ErrNotExist
-	if newest != "" {
-		err = storage.Move(newest, to)
+	c, err := b.newestBootable(o)
+	if err == nil {
+		err = storage.Move(c.Dir, to)
 	}
 	if err != nil {
-		b.node.Log.Warn("there are no older disks of the guest that can be booted", "domain", o.Domain, "err", err)
+		b.node.Log.Warn("found no stale replica to boot the guest from", "domain", o.Domain, "err", err)
 	}
 	return false
-}
-
-// newestSpare is the directory with the newest copy of a guest's disks from which it can be booted, and until when that has all; "": there is none.
-func newestSpare(guest string) (newest string, until time.Time) {
-	for _, dir := range node.InDir(guest) {
-		h, err := helloIn(dir)
-		if err != nil {
-			continue
-		}
-		if of := storage.WholeUntil(dir, h.Session); of.After(until) {
-			newest, until = dir, of
-		}
-	}
-	return newest, until
-}
-
-func helloIn(dir string) (h wire.Hello, err error) {
-	err = durable.ReadJSON(filepath.Join(dir, helloFile), &h)
-	return h, err
 }
 
 // takeSpare says that an older copy is to be booted here, and something has to end before.
@@ -121,6 +91,9 @@ func (b *Backups) offerSpares(ctx context.Context, known core.State) {
 		return
 	}
 	for name, p := range known.Protections {
+		if b.withdrawFailedSpare(ctx, p) {
+			continue
+		}
 		if p.Phase != core.Lost || p.Primary == b.node.Name || p.Function || b.Has(name) {
 			continue
 		}
@@ -143,10 +116,27 @@ func (b *Backups) offerSpares(ctx context.Context, known core.State) {
 	}
 }
 
+// withdrawFailedSpare tells the cluster if the stale replica that it counts on has failed. The process that noticed the
+// failure may have been stopped before it could report it.
+func (b *Backups) withdrawFailedSpare(ctx context.Context, p core.Protection) (withdrawn bool) {
+	if p.Spare.Node != b.node.Name || p.Spare.Ran || p.Phase == core.Recovering {
+		return false
+	}
+	copies, _ := b.copiesOf(guestOf(p)) // an error proves nothing
+	failed := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed })
+	if _, err := diskstore.NewestBootable(copies); failed < 0 || !errors.Is(err, diskstore.ErrNoCopy) {
+		return false
+	}
+	c := core.Command{Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: b.node.Name}
+	c.Cause = failureCause(b.node.Name, copies[failed].Info.Err)
+	_ = b.node.Propose(ctx, c) // the next call tries again
+	return true
+}
+
 // spareOf is what a lost guest could be started from here: the disks from which it ran here last, or a replica.
 func (b *Backups) spareOf(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
-	if dir, until := newestSpare(b.node.DisksOf(p.Domain, p.UUID)); dir != "" {
-		found = core.Spare{Node: b.node.Name, Of: until}
+	if c, err := b.newestBootable(p); err == nil {
+		found = core.Spare{Node: b.node.Name, Of: c.Info.Until}
 	}
 	left := known.Left(p, b.node.Name)
 	if !p.Disks || !left.After(found.Of) || p.Spare.Node == b.node.Name && p.Spare.Ran {
@@ -160,11 +150,11 @@ func (b *Backups) spareOf(ctx context.Context, known core.State, p core.Protecti
 
 // trySpare says why a guest could still not be booted here.
 func (b *Backups) trySpare(ctx context.Context, p core.Protection) error {
-	dir, _ := newestSpare(b.node.DisksOf(p.Domain, p.UUID))
-	h, err := helloIn(dir)
+	c, err := b.newestBootable(p)
 	if err != nil {
 		return err
 	}
+	h := *c.Info.Hello
 	free, err := node.FreeMemory()
 	if err != nil {
 		return err
@@ -180,5 +170,5 @@ func (b *Backups) trySpare(ctx context.Context, p core.Protection) error {
 		return err
 	}
 	defer release()
-	return b.startBoot(ctx, h, filepath.Join(dir, trialDir))
+	return b.startBoot(ctx, h, filepath.Join(c.Dir, diskstore.TrialDir))
 }

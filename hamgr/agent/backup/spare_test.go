@@ -24,11 +24,12 @@ func session(t *testing.T, b *Backups, generation uint64, letter string, known .
 	t.Helper()
 	conn, _ := net.Pipe()
 	s := newStandby(t.Context(), b, conn, nil, wire.Hello{Domain: "g1", UUID: "u", Generation: generation, Session: letter, Known: known, Boot: true, Disks: []wire.Disk{{Target: "vda", Size: 1 << 20}}})
-	err := s.reopenDisks()
-	if err == nil && s.disks == nil {
+	must(t, s.resumeDisks())
+	if s.disks == nil {
+		var err error
 		s.disks, err = storage.CreateDisks(s.diskDir(), letter, s.hello.Disks)
+		must(t, err)
 	}
-	must(t, err)
 	must(t, s.guest.prepare(t.Context()))
 	write(t, s)
 	return s
@@ -60,13 +61,16 @@ func TestOlderCopyIsBooted(t *testing.T) {
 		must(t, s.guest.commit(1, 0))
 		s.disks.Close()
 		s = session(t, b, 3, "b", wire.Moment{Session: "a", Epoch: 1})
-		if s.since == nil {
+		if s.disks.Since() == nil {
 			t.Fatal("the disks of the first session are of no use")
 		}
-		if !room {
-			s.guest.(*diskReplica).olderGone("a test wants it")
-		}
 		s.disks.Close()
+		if !room { // the next session resyncs in place
+			s = newStandby(t.Context(), b, s.conn, nil, s.hello)
+			must(t, s.resumeDisks())
+			write(t, s)
+			s.disks.Close()
+		}
 
 		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
 		if b.takeSpare(o) {
@@ -132,7 +136,7 @@ func TestHasOverlay(t *testing.T) {
 		want bool
 	}{{"vda.raw", false}, {"copy.qcow2", false}, {"vdb.qcow2", true}} {
 		must(t, os.WriteFile(filepath.Join(dir, c.file), nil, 0o600))
-		if hasOverlay(dir) != c.want {
+		if storage.Inspect(dir).HasOverlay() != c.want {
 			t.Errorf("with %s: %v", c.file, !c.want)
 		}
 	}

@@ -49,8 +49,9 @@ type standby struct {
 	receiver *wire.Receiver
 	guest    guest
 	disks    *storage.Disks // of the replica; nil: none was prepared
-	since    *wire.Moment   // the disks were here already, and lack what was written since; nil: they were not
-	older    bool           // there are disks of the guest's former times, to compare
+	resync   protocol.Resync
+	reported sync.Once     // the failure of the disks
+	givenUp  chan struct{} // set by reported; closed when the guest no longer depends on the failed disks
 	prepared bool
 	bootable time.Time // when a trial last showed that the guest could be booted here; used by one trial at a time
 	begun    bool      // the first copy is over
@@ -116,7 +117,7 @@ func (s *standby) CatchUp() (core.State, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: s.set.node.Name + " has lost touch with the managers"}
+			return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: s.set.node.Name + " is out of contact with the managers"}
 		}
 	}
 }
@@ -165,15 +166,16 @@ func (s *standby) Prepare() error {
 	}
 	s.set.work.Go(s.watch)
 	if len(h.Disks) > 0 {
+		s.log.Info("receiving the guest's disks", "resync", s.resync, "generation", h.Generation)
 		s.set.work.Go(s.flushDisks)
 	}
-	a := wire.Accepted{Since: s.since, Older: s.older}
+	a := wire.Accepted{Since: s.disks.Since(), Older: s.resync == protocol.ResyncChecksum}
 	s.guest.accepted(&a)
 	return s.receiver.Accept(a)
 }
 
 func (s *standby) second() error {
-	return fmt.Errorf("%s has a replica of %s already, and not of an older generation", s.set.node.Name, s.hello.Domain)
+	return fmt.Errorf("%s already has a replica of %s of the same or a later generation", s.set.node.Name, s.hello.Domain)
 }
 
 // ended is the end of the connection. A replica stays until the cluster has decided.
@@ -184,6 +186,9 @@ func (s *standby) ended(refused protocol.Refusal, err error) {
 		err = &wire.RefusedError{Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", s.set.node.Name, h.Domain)}
 	case protocol.Stale:
 		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s is over", h.Generation, h.Domain)}
+	}
+	if s.prepared {
+		s.announceFailure()
 	}
 	if s.prepared && h.Last {
 		s.discard() // its disks stay
@@ -278,9 +283,6 @@ func (s *standby) Commit(epoch uint64) error {
 	if err := s.guest.commit(epoch, s.records); err != nil {
 		return err
 	}
-	if epoch%removeEvery == 1 {
-		s.set.work.Go(s.removeOlderDisks)
-	}
 	s.set.node.Trace.Write(trace.Event{Kind: trace.Committed, Domain: s.hello.Domain, Generation: s.hello.Generation, Epoch: epoch})
 	return nil
 }
@@ -306,15 +308,15 @@ func (s *standby) discard() {
 	s.once.Do(func() {
 		s.conn.Close()
 		if err := s.End(); err != nil {
-			s.log.Warn("the standby was not ended cleanly", "err", err)
+			s.log.Warn("failed to stop the standby", "err", err)
 		}
 		s.guest.close()
 		s.set.delist(s)
 	})
 }
 
-// End ends the paused guest and frees the replica. The disks stay for a while, unless the guest was unprotected while it was well. No
-// session goes on with them if the paused guest may still have them.
+// End ends the paused guest and frees the replica of its memory. The disks are flushed and kept, unless the guest was
+// unprotected and its own disks supersede them. They are marked as failed if the paused guest may still have them open.
 func (s *standby) End() (err error) {
 	err = s.guest.end()
 	if s.disks == nil {
@@ -323,11 +325,16 @@ func (s *standby) End() (err error) {
 	if err != nil {
 		s.disks.Spoil()
 	}
-	state := s.set.node.Cluster.State()
-	if _, protected := state.Protections[s.hello.Domain]; !protected && !state.Ended[s.hello.Domain].Lost {
+	n := s.set.node
+	state := n.Cluster.State()
+	_, protected := state.Protections[s.hello.Domain]
+	if !protected && n.Disks().MayDelete(s.id(), s.hello.Generation, state) {
 		return errors.Join(err, s.disks.Discard())
 	}
-	return errors.Join(err, s.disks.Close())
+	s.sealDisks()
+	err = errors.Join(err, s.disks.Close())
+	s.startFailureReport()
+	return err
 }
 
 // takeOver restores the guest here, in a goroutine of its own.
@@ -354,7 +361,7 @@ func (s *standby) restore(o core.Protection) {
 	replies := s.watchReplies()
 	c := protocol.TakeOver(o, s)
 	c.Time = time.Now()
-	if b, ok := s.guest.(*diskReplica); ok && c.Kind == core.GiveBack && !b.ran && knowsSpares(n.Cluster.State()) {
+	if b, ok := s.guest.(*diskReplica); ok && c.Kind == core.GiveBack && b.retriable() && knowsSpares(n.Cluster.State()) {
 		c.Spare = o.NotBooted(c.Cause)
 	}
 	if c.Kind == core.Restored {
@@ -390,27 +397,6 @@ func (s *standby) Restore(o core.Protection) (from string, err error) {
 	ctx, cancel := s.untilDone(restoreTimeout)
 	defer cancel()
 	return s.guest.run(ctx, o)
-}
-
-// flushEvery is how often a replica's disks are made durable: what they lack when their host loses its power is no older.
-const flushEvery = 30 * time.Second
-
-func (s *standby) flushDisks() {
-	wait := time.Second
-	for {
-		select {
-		case <-s.over:
-			return
-		case <-time.After(wait):
-		}
-		switch done, err := s.disks.Flush(); {
-		case err != nil:
-			s.log.Warn("should this host lose its power, the guest's disks here may be of no use", "err", err)
-			wait = flushEvery
-		case done:
-			wait = flushEvery
-		}
-	}
 }
 
 func (s *standby) announce(since time.Time) {

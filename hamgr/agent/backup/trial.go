@@ -6,15 +6,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
-
-// trialDir is where the disks of a trial are, in DiskDir. There is one trial at a time.
-const trialDir = "trial"
 
 // Try says why a standby of a guest does not start here, or why the guest could not be booted here now, if that is what its host needs; nil: it does, or
 // there is one. Nothing of the guest is copied, and nothing stays. The copies of its disks that are here are not touched.
@@ -25,7 +23,7 @@ func (b *Backups) Try(ctx context.Context, g client.GuestNeeds) error {
 	}
 	defer end()
 	h := wire.Hello{Domain: g.Domain, DomainXML: g.XML, QEMUVersion: g.QEMUVersion, Disks: node.WireDisks(g.Disks)}
-	dir := filepath.Join(b.node.DiskDir, trialDir)
+	dir := filepath.Join(b.node.DiskDir, diskstore.TrialDir)
 	s := b.of(g.Domain)
 	switch {
 	case s != nil && (!g.Boot || time.Since(s.bootable) < bootableFor):
@@ -111,7 +109,7 @@ func (b *Backups) reserve(ctx context.Context, name string, cancel func()) (rele
 const bootableFor = 110 * time.Second
 
 func (s *standby) tryBoot(ctx context.Context) error {
-	err := s.set.startBoot(ctx, s.now(), filepath.Join(s.diskDir(), trialDir))
+	err := s.set.startBoot(ctx, s.now(), filepath.Join(s.diskDir(), diskstore.TrialDir))
 	if err == nil {
 		s.bootable = time.Now()
 	}

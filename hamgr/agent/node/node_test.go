@@ -107,8 +107,8 @@ func TestRestoredDisks(t *testing.T) {
 		if c.want != "" {
 			want = filepath.Join(all, c.want)
 		}
-		if got := n.RestoredDisks(core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}}); got != want {
-			t.Errorf("%s: %q, want %q", c.what, got, want)
+		if got, err := n.RestoredDisks(core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}}); got != want || err != nil {
+			t.Errorf("%s: got %q and %v, want %q", c.what, got, err, want)
 		}
 	}
 }

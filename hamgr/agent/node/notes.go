@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -131,14 +130,19 @@ func (n *Node) NoteOf(kind, uuid string) string {
 
 // ForgetNotes removes those of guests that are not protected any more.
 func (n *Node) ForgetNotes(s core.State) {
+	if s.Index == 0 { // nothing is known yet
+		return
+	}
 	protected := map[string]bool{}
 	for _, p := range s.Protections {
 		protected[p.UUID] = true
 	}
 	for _, kind := range noteKinds {
-		for _, path := range InDir(filepath.Join(n.DataDir, kind)) {
-			if name := filepath.Base(path); !protected[name] && !strings.HasPrefix(name, ".") { // that one is being written
-				_ = os.Remove(path)
+		entries, _ := os.ReadDir(filepath.Join(n.DataDir, kind)) // the next call tries again
+		for _, entry := range entries {
+			name := entry.Name()
+			if _, beingWritten := durable.Replaces(name); !protected[name] && !beingWritten {
+				_ = durable.Remove(n.NoteOf(kind, name))
 				n.connections.Delete(name)
 			}
 		}

@@ -87,7 +87,11 @@ func (m *machine) Alone(o core.Protection) {
 	m.node.Notes.Alone(o)
 }
 
-func (m *machine) Ran(o core.Protection) bool { return o.Disks && m.node.RestoredDisks(o) != "" }
+// Ran errs on the side of true, which keeps the guest from going back to older disks.
+func (m *machine) Ran(o core.Protection) bool {
+	dir, err := m.node.RestoredDisks(o)
+	return o.Disks && (dir != "" || err != nil)
+}
 
 func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.domain)) }
 
@@ -139,7 +143,11 @@ func (m *machine) start(ctx context.Context, o core.Protection) error {
 		if err := m.useNewestDisks(ctx, o); err != nil {
 			m.log.Warn("the guest's definition may name older disks than its newest", "err", err)
 		}
-		return m.node.Libvirt.StartDefined(ctx, o.Domain, m.node.RestoredDisks(o))
+		restored, err := m.node.RestoredDisks(o)
+		if err != nil {
+			return err
+		}
+		return m.node.Libvirt.StartDefined(ctx, o.Domain, restored)
 	}
 	definition, err := m.node.Endpoint.Identity.Unseal(o.Domain, m.node.Cluster.State().Definitions[o.Domain])
 	if err != nil {

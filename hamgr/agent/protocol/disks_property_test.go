@@ -63,13 +63,15 @@ func (g *guestWithDisks) remove(d *disk) {
 }
 
 func (g *guestWithDisks) copyOf(d *disk) Copy {
-	c := Copy{Domain: "g1", UUID: "u", Generation: d.generation, Have: ReplicasDisks}
+	kind := replicasDisks
 	switch {
 	case d.ran:
-		c.Have = GuestsDisks
+		kind = guestsDisks
 	case !d.whole:
-		c.Have = HalfDisks
+		kind = halfDisks
 	}
+	c := copyOf(d.host, "u", d.generation, kind, g.state)
+	checkAgainstReleasedRules(g.T, c, kind, g.state)
 	return c
 }
 
@@ -118,7 +120,7 @@ func TestTheNewestDisksAreNeverRemoved(t *testing.T) {
 				d.whole, d.content = true, g.runs.content
 				g.do(core.Command{Kind: core.Synced})
 				for _, old := range slices.Clone(g.disks) { // standby.removeOlderDisks
-					if old.host == to && old.generation > 0 && old.generation < d.generation && Superseded(to, g.copyOf(old), g.state) {
+					if old.host == to && old.generation > 0 && old.generation < d.generation && MayDelete(g.copyOf(old), g.state.DiskCopies("g1", "u")) {
 						g.remove(old)
 					}
 				}
@@ -160,7 +162,7 @@ func TestTheNewestDisksAreNeverRemoved(t *testing.T) {
 			},
 			"tidy": func() {
 				for _, d := range slices.Clone(g.disks) {
-					if d.generation > 0 && d != g.runs && d != g.replica() && DisksStay(d.host, g.copyOf(d), g.state) != Always {
+					if d.generation > 0 && d != g.runs && d != g.replica() && DisksStay(g.copyOf(d), g.state) != Always {
 						g.remove(d)
 					}
 				}

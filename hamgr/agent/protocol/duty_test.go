@@ -222,33 +222,33 @@ func TestDisksStay(t *testing.T) {
 	for _, c := range []struct {
 		primary, backup string
 		phase           core.Phase
-		have            Disks
+		have            diskKind
 		want            time.Duration
 	}{
-		{"h1", "h2", core.Protected, GuestsDisks, 0},
-		{"h1", "h2", core.Protected, ReplicasDisks, 0},
-		{"h1", "h3", core.Protected, ReplicasDisks, Always},
-		{"h3", "h1", core.Protected, GuestsDisks, Always},
-		{"h1", "h3", core.Syncing, HalfDisks, Always},
-		{"h1", "h2", core.Syncing, HalfDisks, 0},
-		{"h1", "h2", core.Syncing, GuestsDisks, Always},
-		{"h1", "", core.Solo, ReplicasDisks, Always},
-		{"h1", "", core.Lost, ReplicasDisks, Always},
-		{"h1", "", core.Recovering, ReplicasDisks, Always},
-		{"h1", "", core.Solo, GuestsDisks, Always},
-		{"h1", "", core.Solo, GuestsOverlays, Always},
+		{"h1", "h2", core.Protected, guestsDisks, 0},
+		{"h1", "h2", core.Protected, replicasDisks, 0},
+		{"h1", "h3", core.Protected, replicasDisks, Always},
+		{"h3", "h1", core.Protected, guestsDisks, Always},
+		{"h1", "h3", core.Syncing, halfDisks, Always},
+		{"h1", "h2", core.Syncing, halfDisks, 0},
+		{"h1", "h2", core.Syncing, guestsDisks, Always},
+		{"h1", "", core.Solo, replicasDisks, Always},
+		{"h1", "", core.Lost, replicasDisks, Always},
+		{"h1", "", core.Recovering, replicasDisks, Always},
+		{"h1", "", core.Solo, guestsDisks, Always},
+		{"h1", "", core.Solo, guestsOverlays, Always},
 	} {
-		s := core.State{Protections: map[string]core.Protection{"g1": {Order: core.Order{UUID: "a"}, Owner: core.Owner{Primary: c.primary, Backup: c.backup, Phase: c.phase}}}}
-		if got := DisksStay("h3", Copy{"g1", "a", 4, c.have}, s); got != c.want {
+		s := core.State{Protections: map[string]core.Protection{"g1": {Order: core.Order{UUID: "a"}, Owner: core.Owner{Primary: c.primary, Backup: c.backup, Phase: c.phase, Generation: 6}}}}
+		if got := DisksStay(copyOf("h3", "a", 4, c.have, s), s); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
-		if got := DisksStay("h3", Copy{"g1", "b", 4, ReplicasDisks}, s); got != Always {
+		if got := DisksStay(copyOf("h3", "b", 4, replicasDisks, s), s); got != Always {
 			t.Errorf("another guest's replica: %v", got)
 		}
 	}
-	again := core.State{Protections: map[string]core.Protection{"g1": {Order: core.Order{UUID: "a"}, Owner: core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected}}},
+	again := core.State{Protections: map[string]core.Protection{"g1": {Order: core.Order{UUID: "a"}, Owner: core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected, Generation: 6}}},
 		Ended: map[string]core.Ended{"g1": {UUID: "a", Primary: "h3", Lost: true}}}
-	if got := DisksStay("h3", Copy{"g1", "a", 4, GuestsDisks}, again); got != Always {
+	if got := DisksStay(copyOf("h3", "a", 4, guestsDisks, again), again); got != Always {
 		t.Errorf("the newest disks of a lost guest that was started elsewhere from older ones: %v", got)
 	}
 	for _, c := range []struct {
@@ -263,14 +263,15 @@ func TestDisksStay(t *testing.T) {
 		{core.Ended{UUID: "a", Primary: "h1", DisksSince: 5}, Always, Always, Always},
 		{core.Ended{UUID: "b", Primary: "h1"}, Always, Always, Always},
 	} {
+		c.ended.Generation = 6
 		s := core.State{Ended: map[string]core.Ended{"g1": c.ended}}
-		if got := DisksStay("h3", Copy{"g1", "a", 4, GuestsDisks}, s); got != c.disks {
+		if got := DisksStay(copyOf("h3", "a", 4, guestsDisks, s), s); got != c.disks {
 			t.Errorf("%+v: %v", c.ended, got)
 		}
-		if got := DisksStay("h3", Copy{"g1", "a", 4, GuestsOverlays}, s); got != c.overlays {
+		if got := DisksStay(copyOf("h3", "a", 4, guestsOverlays, s), s); got != c.overlays {
 			t.Errorf("%+v, overlays: %v", c.ended, got)
 		}
-		if got := DisksStay("h3", Copy{"g1", "a", 4, ReplicasDisks}, s); got != c.replica {
+		if got := DisksStay(copyOf("h3", "a", 4, replicasDisks, s), s); got != c.replica {
 			t.Errorf("%+v, a replica's: %v", c.ended, got)
 		}
 		if released := c.ended.UUID == "a" && c.ended.Primary == "h3"; Released("h3", "g1", "a", s) != released {

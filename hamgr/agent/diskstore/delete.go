@@ -1,0 +1,86 @@
+package diskstore
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// TrialDir is the subdirectory with the empty disks of a trial start, in the store or in a copy's directory.
+const TrialDir = "trial"
+
+// Reasons why Delete keeps a copy.
+var (
+	ErrNeeded = errors.New("no newer copy is known to contain its writes")
+	ErrInUse  = errors.New("it is in use")
+)
+
+// Deletion is what Delete needs to know about the world outside the store.
+type Deletion struct {
+	// State returns the newest state of the cluster.
+	State func() core.State
+	// InUse reports whether a guest on this host uses one of the files. It may be slow.
+	InUse func(files []string) (bool, error)
+	// Lock keeps sessions from moving or opening the copy.
+	Lock sync.Locker
+}
+
+// Delete removes a copy if protocol.MayDelete allows it and nothing uses it. The copy stays if either cannot be
+// determined. Delete returns the files in the directory that hamgr did not create, which always stay.
+func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
+	if !mayDelete(c, d.State()) {
+		return nil, ErrNeeded
+	}
+	switch image, err := storage.Dependent(c.Dir); {
+	case err != nil:
+		return nil, err
+	case image != "":
+		return nil, fmt.Errorf("%w as the backing file of %s", ErrInUse, image)
+	}
+	switch used, err := d.InUse(c.Info.Files); {
+	case err != nil:
+		return nil, fmt.Errorf("check whether it is in use: %w", err)
+	case used:
+		return nil, ErrInUse
+	}
+
+	// The checks above take time, in which the copy may have been promoted or have become the newest one.
+	d.Lock.Lock()
+	defer d.Lock.Unlock()
+	state := d.State()
+	now := s.inspect(Guest{Name: c.Domain, UUID: c.UUID}, c.DirGeneration, state)
+	if !mayDelete(now, state) || now.Role != c.Role || !slices.Equal(now.Info.Files, c.Info.Files) {
+		return nil, ErrNeeded
+	}
+	if _, err := storage.Remove(filepath.Join(c.Dir, TrialDir)); err != nil { // left by a process that was killed
+		return nil, err
+	}
+	if foreign, err = storage.Remove(c.Dir); err == nil {
+		_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
+	}
+	return foreign, err
+}
+
+func mayDelete(c Copy, state core.State) bool {
+	return protocol.MayDelete(c.Copy, state.DiskCopies(c.Domain, c.UUID))
+}
+
+// MayDelete reports whether the rules allow the deletion of the copy in a generation's directory.
+func (s Store) MayDelete(g Guest, generation uint64, state core.State) bool {
+	return mayDelete(s.inspect(g, generation, state), state)
+}
+
+// RemoveEmpty removes the directories of deleted copies from which the user has since removed their own files.
+func (s Store) RemoveEmpty(g Guest) {
+	generations, _ := s.generations(g) // the next call tries again
+	for _, generation := range generations {
+		storage.RemoveEmpty(s.CopyDir(g, generation))
+	}
+}

@@ -1,0 +1,195 @@
+package diskstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// Copy is a copy in the store, with the metadata that it was classified by.
+type Copy struct {
+	protocol.Copy
+	Info storage.Info
+}
+
+// Bootable reports whether the copy has everything that is needed to boot the guest without a definition in libvirt.
+func (c Copy) Bootable() bool {
+	return protocol.Usable(c.State) && c.Info.Hello != nil && !c.Info.Until.IsZero()
+}
+
+// Copies lists this host's copies of a guest by ascending directory generation. A copy that cannot be read is listed
+// with the state unknown. Images that the guest's user created outside the store are not listed.
+func (s Store) Copies(g Guest, state core.State) ([]Copy, error) {
+	generations, err := s.generations(g)
+	if err != nil {
+		return nil, err
+	}
+	var copies []Copy
+	for _, generation := range generations {
+		c := s.inspect(g, generation, state)
+		if c.State == core.CopyUnknown && isGone(c.Dir) { // moved or deleted since the listing
+			continue
+		}
+		if len(c.Info.Files) > 0 || c.State == core.CopyUnknown {
+			copies = append(copies, c)
+		}
+	}
+	if len(copies) > 0 {
+		s.applyClusterView(&copies[len(copies)-1], state)
+	}
+	return copies, nil
+}
+
+func isGone(dir string) bool {
+	_, err := os.Lstat(dir)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func (s Store) generations(g Guest) ([]uint64, error) {
+	entries, err := readDir(s.GuestDir(g))
+	var generations []uint64
+	for _, entry := range entries {
+		generation, err := strconv.ParseUint(entry.Name(), 10, 64)
+		canonical := err == nil && generation > 0 && strconv.FormatUint(generation, 10) == entry.Name()
+		if canonical && !entry.Type().IsRegular() {
+			generations = append(generations, generation)
+		}
+	}
+	slices.Sort(generations)
+	return generations, err
+}
+
+var states = map[storage.State]core.CopyState{
+	storage.Inconsistent: core.CopyInconsistent,
+	storage.Consistent:   core.CopyOutdated, // unless the cluster knows better
+	storage.Unclean:      core.CopyUnclean,
+	storage.Failed:       core.CopyFailed,
+	storage.Unknown:      core.CopyUnknown,
+}
+
+func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
+	dir := s.CopyDir(g, generation)
+	info := storage.Inspect(dir)
+	c := protocol.Copy{Domain: g.Name, UUID: g.UUID, Dir: dir, DirGeneration: generation, Overlay: info.HasOverlay()}
+	c.DiskCopy = core.DiskCopy{
+		Host:      s.Host,
+		Role:      core.CopyRole(info.Role),
+		State:     states[info.State],
+		Position:  core.Position{Generation: generation, Epoch: info.Commit.Epoch},
+		Diverged:  state.CopyDiverged(g.Name, g.UUID, s.Host, generation),
+		FlushedAt: info.FlushedAt,
+	}
+	switch {
+	case info.Role == storage.RolePrimary && info.Commit.Session != "": // promoted by the next generation's failover
+		c.Position = core.Position{Generation: generation + 1}
+	case info.Hello != nil:
+		c.Position.Generation = info.Hello.Generation
+	}
+	if info.Err != nil {
+		c.Problem = info.Err.Error()
+	}
+	return Copy{Copy: c, Info: info}
+}
+
+// applyClusterView adds to the host's latest copy what only the cluster knows: whether it is up to date, and until which
+// generation the guest ran from it.
+func (s Store) applyClusterView(c *Copy, state core.State) {
+	known := state.DiskCopies(c.Domain, c.UUID)
+	i := slices.IndexFunc(known, func(k core.DiskCopy) bool { return k.Host == s.Host && k.Role == c.Role })
+	if i < 0 || c.Diverged || c.State != core.CopyOutdated {
+		return
+	}
+	k := known[i]
+	if c.Role == core.RolePrimary {
+		if leftByEarlierProtection(c.Copy, state) {
+			return
+		}
+		c.Position.Generation = max(c.Position.Generation, k.Position.Generation)
+	}
+	if k.State == core.CopyUpToDate && c.Position.Generation >= k.Position.Generation {
+		c.State = core.CopyUpToDate
+	}
+}
+
+// leftByEarlierProtection reports whether a copy predates the guest's present protection. Its user may have moved the
+// guest to other disks in between.
+func leftByEarlierProtection(c protocol.Copy, state core.State) bool {
+	e := state.Ended[c.Domain]
+	return state.Protections[c.Domain].UUID == c.UUID && e.UUID == c.UUID && c.DirGeneration <= e.Generation
+}
+
+// Restored returns the directory that a protected guest has run from since a failover to this host. It returns "" if
+// there is none, or if a later replica shows that the guest has run elsewhere since.
+func (s Store) Restored(p core.Protection, state core.State) (string, error) {
+	g := Guest{Name: p.Domain, UUID: p.UUID}
+	generations, err := s.generations(g)
+	if err != nil || len(generations) == 0 {
+		return "", err
+	}
+	latest := generations[len(generations)-1]
+	ended := state.Ended[p.Domain]
+	if ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince {
+		return "", nil
+	}
+	dir := s.CopyDir(g, latest)
+	switch info := storage.Inspect(dir); info.Role {
+	case storage.RolePrimary:
+		return dir, nil
+	case storage.RoleReplica:
+		return "", nil
+	default:
+		return "", fmt.Errorf("check whether %s has run from %s: %w", p.Domain, dir, info.Err)
+	}
+}
+
+// ErrNoCopy means that a host has no copy that a guest could be booted from.
+var ErrNoCopy = errors.New("this host has no bootable copy of the guest's disks")
+
+// NewestBootable returns the copy that a guest would be booted from on an operator's order. If the current timeline has
+// none, it falls back to the latest diverged copy. It fails if a copy that could be newer cannot be read.
+func NewestBootable(copies []Copy) (Copy, error) {
+	bootable := slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool { return !c.Bootable() })
+	best, found := newest(bootable)
+	if !found && len(bootable) > 0 {
+		best, found = bootable[len(bootable)-1], true
+	}
+	for _, c := range copies {
+		if c.State == core.CopyUnknown && c.DirGeneration > best.DirGeneration {
+			return Copy{}, fmt.Errorf("read the copy in %s: %w", c.Dir, c.Info.Err)
+		}
+	}
+	if !found {
+		return Copy{}, ErrNoCopy
+	}
+	return best, nil
+}
+
+func newest(copies []Copy) (Copy, bool) {
+	plain := make([]protocol.Copy, len(copies))
+	for i, c := range copies {
+		plain[i] = c.Copy
+	}
+	best, found := protocol.Newest(plain)
+	if !found {
+		return Copy{}, false
+	}
+	return copies[slices.Index(plain, best)], true
+}
+
+// ChecksumSource returns the copy before a generation that a checksum resync should compare with. Every block is
+// verified, so a failed or diverged copy saves as much traffic as any other.
+func ChecksumSource(copies []Copy, before uint64) (Copy, bool) {
+	for _, c := range slices.Backward(copies) {
+		if c.DirGeneration < before && !c.Unfinished() {
+			return c, true
+		}
+	}
+	return Copy{}, false
+}

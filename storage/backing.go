@@ -1,0 +1,56 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/qcow2"
+)
+
+// maxChain ends a backing chain that contains a cycle. QEMU opens fewer images than that.
+const maxChain = 200
+
+// BackingChain returns the backing images of a qcow2 image, from the top. It returns none for any other file, or for a
+// missing one. After an error the chain may be incomplete.
+func BackingChain(path string) (chain []string, err error) {
+	for len(chain) < maxChain {
+		backing, err := backingOf(path)
+		if isReadFailure(err) {
+			return chain, fmt.Errorf("storage: read the backing file name: %w", err)
+		}
+		if backing == "" {
+			break
+		}
+		chain, path = append(chain, backing), backing
+	}
+	return chain, nil
+}
+
+// isReadFailure tells an image that could not be read from a path that is not an image, such as an empty drive.
+func isReadFailure(err error) bool {
+	failures := []error{unix.EIO, unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ESTALE, unix.ETIMEDOUT, unix.EUCLEAN}
+	return slices.ContainsFunc(failures, func(failure error) bool { return errors.Is(err, failure) })
+}
+
+func backingOf(path string) (string, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a pipe
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	name, err := qcow2.BackingFile(f)
+	if err != nil || name == "" {
+		return "", err
+	}
+	name = strings.TrimPrefix(name, "file:")
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(filepath.Dir(path), name)
+	}
+	return name, nil
+}

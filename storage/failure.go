@@ -1,0 +1,127 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// FailedError is the first failed write or flush of a copy. It matches ErrBroken.
+type FailedError struct{ Cause error }
+
+func (e *FailedError) Error() string {
+	return "storage: the copy of the disks has failed: " + e.Cause.Error()
+}
+
+// Unwrap returns ErrBroken and the cause.
+func (e *FailedError) Unwrap() []error { return []error{ErrBroken, e.Cause} }
+
+// Failed returns a channel that is closed when the copy has failed. Check then returns the cause.
+func (d *Disks) Failed() <-chan struct{} { return d.fails }
+
+// Check returns a *FailedError if a write or flush has failed, including a write-back that the kernel did in the
+// background. It does not wait for the device.
+func (d *Disks) Check() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.check()
+}
+
+func (d *Disks) check() error {
+	if d.broken != nil {
+		return d.broken
+	}
+	for _, f := range d.files {
+		if err := f.writeBackError(); err != nil {
+			return d.fail(err)
+		}
+	}
+	if d.later == nil {
+		return nil
+	}
+	for _, f := range d.later.files {
+		if err := f.writeBackError(); err != nil {
+			return d.failWrite(err)
+		}
+	}
+	return nil
+}
+
+// Fail durably marks the copy as Failed, and returns the error that all further operations return. The files stay, as a
+// source for a checksum resync.
+func (d *Disks) Fail(cause error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.fail(cause)
+}
+
+func (d *Disks) fail(cause error) error {
+	if d.broken != nil {
+		return d.broken
+	}
+	if err := d.markFailed(cause); err != nil {
+		cause = fmt.Errorf("%w (recording the failure also failed: %w)", cause, err)
+	}
+	return d.stop(cause)
+}
+
+// failWrite fails the session. The old copy of a resync stays usable if only its staging overlays are affected.
+func (d *Disks) failWrite(cause error) error {
+	if d.later != nil && d.later.phase == collecting {
+		return d.stop(cause)
+	}
+	return d.fail(cause)
+}
+
+// failInitialWrite handles a write error before the first commit. A full file system rejects a write without losing
+// anything, so that only ends the session.
+func (d *Disks) failInitialWrite(err error) error {
+	if errors.Is(err, unix.ENOSPC) {
+		return err
+	}
+	return d.failWrite(err)
+}
+
+func (d *Disks) stop(cause error) error {
+	d.broken = &FailedError{Cause: cause}
+	d.end()
+	close(d.fails)
+	return d.broken
+}
+
+// markFailed records a failure in two ways, because either may not reach a device that is failing. One is enough.
+func (d *Disks) markFailed(cause error) error {
+	if !d.whole {
+		return nil // the mark is empty, so the copy claims nothing
+	}
+	f, created := os.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
+	if created == nil {
+		defer f.Close()
+		created = durable.SyncDir(d.dir)
+		if _, err := fmt.Fprintln(f, cause); err == nil {
+			_ = f.Sync() // the cause is only for display
+		}
+	}
+	// Older versions know only the mark and the flush record.
+	spoiled := d.syncMark(note{Moment: wire.Moment{Epoch: d.noted.Epoch}})
+	removed := flushRecordIn(d.dir).Remove()
+	if created == nil || spoiled == nil {
+		return nil
+	}
+	return errors.Join(created, spoiled, removed)
+}
+
+// Spoil marks a replica as Failed because a process that may write to it could not be stopped.
+func (d *Disks) Spoil() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.kept && len(d.disks) > 0 {
+		_ = d.fail(errors.New("a QEMU process that has the disks open could not be stopped")) // Check reports it
+	}
+}

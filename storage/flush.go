@@ -1,0 +1,173 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// Flush makes all commits so far durable and records that, while further commits continue. It does nothing, and returns
+// false, before the session's first commit. If the data cannot be flushed, the copy has failed and the error is
+// ErrBroken. After any other error Flush can be called again.
+func (d *Disks) Flush() (done bool, err error) {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	until, ready, err := d.beginFlush()
+	if !ready {
+		return false, err
+	}
+	if err := d.syncFiles(); err != nil {
+		return false, err
+	}
+	if err := d.mark.Sync(); err != nil {
+		return false, d.Fail(err)
+	}
+	err = d.recordFlush(d.session, until)
+	return err == nil, err
+}
+
+// beginFlush returns the time up to which a flush that starts now covers the acknowledged writes.
+func (d *Disks) beginFlush() (until time.Time, ready bool, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return until, false, err
+	}
+	hasCommit := d.whole && d.noted.Session == d.session
+	if !hasCommit || d.mark == nil || d.kept || d.baseUnchanged() {
+		return until, false, nil
+	}
+	if !d.ended {
+		d.until = time.Now()
+	}
+	return d.until, true, nil
+}
+
+func (d *Disks) recordFlush(session string, until time.Time) error {
+	return flushRecordIn(d.dir).Store(flushRecord{Session: session, Until: until, Tables: true})
+}
+
+// Seal freezes the copy and flushes it for the last time, so that it is still Consistent after a reboot. It returns
+// ErrIncomplete if the session has had no commit.
+func (d *Disks) Seal() error {
+	if err := d.Freeze(0); err != nil {
+		return err
+	}
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	until, ready, err := d.beginFlush()
+	if !ready {
+		return errors.Join(ErrIncomplete, err)
+	}
+	if err := d.syncFiles(); err != nil {
+		return err
+	}
+	if err := d.seal(); err != nil {
+		return d.Fail(err)
+	}
+	return d.recordFlush(d.session, until)
+}
+
+// seal records that the images were flushed completely. An Unclean copy stays Unclean.
+func (d *Disks) seal() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := d.noted
+	if !n.fits() || d.later != nil || d.broken != nil {
+		return nil
+	}
+	n.Sealed = true
+	return d.syncMark(n)
+}
+
+// syncFiles flushes the images. The caller holds d.syncing. A failure is final, because the kernel drops the pages that
+// it could not write, and a second attempt would succeed without them.
+func (d *Disks) syncFiles() error {
+	d.mu.Lock()
+	files, err := d.allFiles(), d.broken
+	d.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	if len(files) == 0 { // closed
+		for i := range d.disks {
+			err = errors.Join(err, syncFile(d.Path(i)))
+		}
+	}
+	if err = errors.Join(err, syncAll(files)); err != nil {
+		return d.Fail(err)
+	}
+	return nil
+}
+
+func (d *Disks) allFiles() []*diskFile {
+	if d.later == nil {
+		return d.files
+	}
+	return slices.Concat(d.files, d.later.files)
+}
+
+func syncAll(files []*diskFile) error {
+	for _, f := range files {
+		if err := f.sync(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Keep durably promotes the replica to a primary copy. Call it before a guest runs from the files. It does not flush
+// the images.
+func (d *Disks) Keep() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.kept || len(d.disks) == 0 {
+		return nil
+	}
+	if err := d.check(); err != nil {
+		return err
+	}
+	if err := d.renameMark(replicaMark, promotedMark); err != nil {
+		return fmt.Errorf("storage: promote the replica: %w", err)
+	}
+	return nil
+}
+
+// Sync flushes the images and promotes the replica. If Keep was called before, the guest may already be running.
+func (d *Disks) Sync() error {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	if err := d.syncFiles(); err != nil {
+		return err
+	}
+	// Without the seal the copy merely counts as Unclean after a reboot, which is no reason not to run the guest.
+	_ = d.seal()
+	return d.Keep()
+}
+
+// Return demotes the copy to the replica that it was, after a guest has failed to start from it. A copy that an earlier
+// process promoted stays a primary copy, because the guest may have run.
+func (d *Disks) Return() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.kept || d.mark == nil {
+		return nil
+	}
+	if err := d.renameMark(promotedMark, replicaMark); err != nil {
+		return fmt.Errorf("storage: demote the copy: %w", err)
+	}
+	return nil
+}
+
+func (d *Disks) renameMark(from, to string) error {
+	if err := os.Rename(filepath.Join(d.dir, from), filepath.Join(d.dir, to)); err != nil {
+		return err
+	}
+	d.kept = to == promotedMark
+	return durable.SyncDir(d.dir)
+}

@@ -1,0 +1,207 @@
+package storage
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// mergeAtOnce is the number of clusters that a commit may have to wait for.
+	mergeAtOnce = 64
+	// mergeBatchSize is the number of clusters between two flushes. It bounds both the dirty pages and the space that
+	// is used twice.
+	mergeBatchSize = 16 * mergeAtOnce
+)
+
+// Merged reports whether all committed writes are in the disk files, so that Freeze need not wait.
+func (d *Disks) Merged() (bool, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.later == nil, d.broken
+}
+
+// merge returns when the staging overlays are merged, or the copy has failed or was closed.
+func (d *Disks) merge() {
+	for d.mergeBatch() {
+	}
+}
+
+// mergeBatch does the next step of the merge, and reports whether there may be another one.
+func (d *Disks) mergeBatch() (more bool) {
+	d.syncing.Lock()
+	defer d.syncing.Unlock()
+	d.mu.Lock()
+	s, phase := d.later, collecting
+	if s != nil && d.broken == nil {
+		phase = s.phase
+	}
+	d.mu.Unlock()
+
+	var err error
+	switch {
+	case phase == collecting:
+		return false
+	case phase == committed:
+		err = d.recordStaging()
+	case s.disk == len(s.files):
+		err = d.endMerge()
+	default:
+		err = d.moveBatch(s)
+	}
+	if err != nil {
+		_ = d.Fail(fmt.Errorf("merge the resync: %w", err)) // Check reports it
+	}
+	return err == nil
+}
+
+// recordStaging durably replaces the old copy by the new one, before the merge changes any of it.
+func (d *Disks) recordStaging() error {
+	if err := d.syncFiles(); err != nil { // most of the data, while commits continue
+		return err
+	}
+	// Commits wait from here on. They could otherwise add table entries that reach the device before their data.
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.broken != nil {
+		return d.broken
+	}
+	if err := syncAll(d.allFiles()); err != nil {
+		return err
+	}
+	if err := d.mark.Sync(); err != nil {
+		return err
+	}
+	if err := d.recordFlush(d.noted.Session, d.until); err != nil {
+		return err
+	}
+	d.later.phase, d.later.base = merging, nil
+	n := d.noted
+	n.Base = nil
+	if err := d.syncMark(n); err != nil {
+		return err
+	}
+	return d.adoptHello()
+}
+
+// moveBatch copies some clusters into the replica, flushes them, and only then frees them in the overlay.
+func (d *Disks) moveBatch(s *staging) error {
+	from, to := s.files[s.disk], d.files[s.disk]
+	size := d.disks[s.disk].Size
+	last := divideUp(size, cluster)
+	var moved []extent
+	for count := 0; count < mergeBatchSize && s.next < last; {
+		d.mu.Lock()
+		next, n, err := from.overlay.copyTo(from, to, size, s.next, last)
+		d.mu.Unlock()
+		if err != nil {
+			return err
+		}
+		if n > 0 {
+			moved = append(moved, extent{s.next * cluster, (next - s.next) * cluster})
+		}
+		s.next, count = next, count+n
+	}
+	if s.next == last {
+		s.disk, s.next = s.disk+1, 0
+	}
+	if len(moved) == 0 {
+		return nil
+	}
+	if err := to.sync(); err != nil {
+		return err
+	}
+	return d.free(from, moved)
+}
+
+func (d *Disks) free(staged *diskFile, moved []extent) error {
+	for _, e := range moved {
+		d.mu.Lock()
+		err := staged.overlay.uncover(staged.File, e.offset, e.length)
+		d.mu.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	if err := staged.sync(); err != nil { // a hole that is still covered would read as zeroes
+		return err
+	}
+	for _, e := range moved {
+		if err := staged.punch(staged.place(e.offset), int64(e.length)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endMerge removes the overlays once the mark no longer refers to them.
+func (d *Disks) endMerge() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	n := d.noted
+	n.Boot, n.Later = n.Boot+n.Later, ""
+	if err := d.syncMark(n); err != nil {
+		return err
+	}
+	d.drop(d.later)
+	d.later = nil
+	return nil
+}
+
+// copyTo copies up to mergeAtOnce clusters of an overlay, starting at cluster first, to another file of the same disk.
+// It returns the cluster to continue with and the number that it copied.
+func (l *layout) copyTo(from, to *diskFile, size, first, last uint64) (next uint64, copied int, err error) {
+	n := min(last-first, atOnce)
+	entries := make([]byte, n*tableEntry)
+	if _, err := from.ReadAt(entries, int64(l.l2*cluster+first*tableEntry)); err != nil {
+		return first, 0, err
+	}
+	buf := make([]byte, cluster)
+	for i := range n {
+		here, start := be.Uint64(entries[i*tableEntry+8:]), (first+i)*cluster
+		if here == 0 {
+			continue
+		}
+		if copied == mergeAtOnce {
+			return first + i, copied, nil
+		}
+		data := buf[:min(cluster, size-start)]
+		if _, err := from.ReadAt(data, from.place(start)); err != nil {
+			return first + i, copied, err
+		}
+		if err := to.writeSectors(start, data, here); err != nil {
+			return first + i, copied, err
+		}
+		copied++
+	}
+	return first + n, copied, nil
+}
+
+// writeSectors writes those sectors of a cluster whose bits are set in which.
+func (f *diskFile) writeSectors(start uint64, data []byte, which uint64) error {
+	count := uint64(len(data)) / sector
+	for s := uint64(0); s < count; s++ {
+		begin := s
+		for s < count && which>>s&1 == 1 {
+			s++
+		}
+		w := wire.DiskWrite{Offset: start + begin*sector, Length: (s - begin) * sector}
+		if run := data[begin*sector : s*sector]; len(bytes.Trim(run, "\x00")) > 0 {
+			w.Data = run
+		}
+		if err := f.write(w); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// uncover removes whole sectors from an overlay.
+func (l *layout) uncover(f *os.File, offset, length uint64) error {
+	return l.change(f, offset, length, func(here, sectors uint64) uint64 { return here &^ sectors })
+}

@@ -1,0 +1,186 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// The metadata files of a copy. Two rules keep them true: flush data before recording a claim about it, and durably
+// withdraw a claim before changing the data.
+const (
+	// replicaMark exists while no guest has run from the images. It is empty until the first commit, and then holds a
+	// note. Images without it are a primary copy.
+	replicaMark = "replica"
+	// promotedMark is the mark after promotion. It is renamed, not removed, so that demotion needs no free space.
+	promotedMark = replicaMark + ".promoted"
+	// failedName exists once a write or flush has failed. Creating it needs no data block, so it usually succeeds on a
+	// device that fails. It contains the cause if the device accepts that too.
+	failedName = replicaMark + ".failed"
+	// flushedName holds a flushRecord.
+	flushedName = "flushed"
+	// helloName holds the wire.Hello of the session that wrote the images, which is needed to boot them.
+	helloName = "hello"
+)
+
+// markSize is the fixed length of a mark. The mark is overwritten in place without a flush, and a change of its length
+// could reach the device separately from its content.
+const markSize = 512
+
+// note is the content of the mark: the images contain every write up to a commit, and possibly some later ones.
+type note struct {
+	wire.Moment
+	// Boot identifies the kernel whose page cache may hold a part of the images.
+	Boot string `json:"boot"`
+	// Later replaces Boot while a part of the data is in staging overlays, which older versions do not know.
+	Later string `json:"later,omitempty"`
+	// Sealed means that the images were flushed and have not been written since.
+	Sealed bool `json:"sealed,omitempty"`
+	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
+	Partial bool `json:"partial,omitempty"`
+	// Base describes the images without the staging overlays, as long as the merge has not changed them.
+	Base *note `json:"base,omitempty"`
+}
+
+// fits reports whether the note is still true: the host has not rebooted since, or had nothing to lose.
+func (n note) fits() bool { return n.Sealed || n.Boot+n.Later != "" && n.Boot+n.Later == BootID() }
+
+// flushRecord states that every write that a session acknowledged before a time is on the device.
+type flushRecord struct {
+	Session string    `json:"session"`
+	Until   time.Time `json:"until"`
+	Tables  bool      `json:"tables,omitempty"` // the flushedTable of each overlay is current
+}
+
+func flushRecordIn(dir string) durable.Record[flushRecord] {
+	return durable.Record[flushRecord](filepath.Join(dir, flushedName))
+}
+
+func helloIn(dir, suffix string) durable.Record[wire.Hello] {
+	return durable.Record[wire.Hello](filepath.Join(dir, helloName+suffix))
+}
+
+// BootID returns an identifier that changes each time the host boots. It is empty if it cannot be read, and only
+// sealed copies count as clean then.
+var BootID = sync.OnceValue(func() string {
+	text, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(text))
+})
+
+// noteCommit records a commit in the mark, without waiting for the device.
+func (d *Disks) noteCommit(epoch uint64) error {
+	n := note{Moment: wire.Moment{Session: d.session, Epoch: epoch}, Boot: BootID()}
+	if d.later != nil {
+		n.Boot, n.Later, n.Base = "", n.Boot, d.later.base
+	}
+	d.until = time.Now()
+	return d.writeMark(n)
+}
+
+func (d *Disks) writeMark(n note) error {
+	if d.mark == nil {
+		return nil
+	}
+	text, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	text = append(text, bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))...)
+	if _, err := d.mark.WriteAt(text, 0); err != nil {
+		return err
+	}
+	d.whole, d.noted = true, n
+	return nil
+}
+
+// syncMark durably changes the mark. It preserves the modification time, which tells how recent the copy is.
+func (d *Disks) syncMark(n note) error {
+	if err := d.writeMark(n); err != nil || d.mark == nil {
+		return err
+	}
+	if !d.until.IsZero() {
+		at := unix.NsecToTimeval(d.until.UnixNano())
+		err := control(d.mark, "set the time of", func(fd int) error { return unix.Futimes(fd, []unix.Timeval{at, at}) })
+		if err != nil {
+			return err
+		}
+	}
+	return d.mark.Sync()
+}
+
+// beforeChange durably withdraws those claims of the mark that a write to the images would make false.
+func (d *Disks) beforeChange() error {
+	n := d.noted
+	partial := n.Session != d.session
+	stillTrue := !n.Sealed && n.Partial == partial
+	if !d.whole || d.baseUnchanged() || stillTrue {
+		return nil
+	}
+	if n.Sealed {
+		n.Sealed, n.Boot = false, BootID()
+	}
+	n.Partial = partial
+	if err := d.syncMark(n); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
+// withdrawClaims turns a replica into an unfinished one, before its images are replaced or removed.
+func withdrawClaims(dir string) error {
+	for _, name := range []string{helloName + laterName, helloName, flushedName} {
+		if err := durable.Remove(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_TRUNC, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(mark.Sync(), mark.Close())
+}
+
+// WriteHello stores the description of the guest, so that another process can boot it from this copy. While a resync is
+// staged, the description of the old copy stays as well.
+func (d *Disks) WriteHello(h wire.Hello) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.baseUnchanged() {
+		return helloIn(d.dir, laterName).Store(h)
+	}
+	if err := helloIn(d.dir, "").Store(h); err != nil {
+		return err
+	}
+	return helloIn(d.dir, laterName).Remove()
+}
+
+// RemoveHello removes the description of a guest that libvirt now has a definition of.
+func (d *Disks) RemoveHello() error {
+	return errors.Join(helloIn(d.dir, laterName).Remove(), helloIn(d.dir, "").Remove())
+}
+
+// adoptHello replaces the description of the old copy by that of the resync.
+func (d *Disks) adoptHello() error {
+	path := filepath.Join(d.dir, helloName)
+	switch err := os.Rename(path+laterName, path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	return durable.SyncDir(d.dir)
+}

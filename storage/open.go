@@ -1,0 +1,157 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// OpenOptions say which copy the caller expects, and what it wants to do with it.
+type OpenOptions struct {
+	// Session is the session that wrote the copy. With Resume it is the new session.
+	Session string
+	Disks   []wire.Disk
+
+	// Stale also accepts an Unclean copy, and one that was promoted for a boot that may not have happened.
+	Stale bool
+	// Resume continues the copy in a new session.
+	Resume *Resume
+}
+
+// Resume describes a bitmap resync.
+type Resume struct {
+	// Known are the commits since which the primary has tracked the guest's writes.
+	Known []wire.Moment
+	// Dir is where the copy moves to.
+	Dir string
+}
+
+// Open opens an existing copy. If the copy does not suit the options, Open fails and leaves it where it is.
+func Open(dir string, o OpenOptions) (*Disks, error) {
+	info := Inspect(dir)
+	d := newDisks(dir, o.Session, o.Disks)
+	var err error
+	switch {
+	case info.State == Unknown:
+		err = info.Err
+	case info.State == Failed:
+		err = fmt.Errorf("%w: %w", ErrBroken, info.Err)
+	case o.Resume != nil:
+		d.since, err = info.resumePoint(o.Resume.Known)
+	default:
+		err = info.bootable(o)
+	}
+	if err == nil {
+		err = d.open(info, o.Resume)
+	}
+	if err != nil {
+		d.closeFiles()
+		return nil, fmt.Errorf("storage: open the copy in %s: %w", dir, err)
+	}
+	if d.later != nil {
+		go d.merge()
+	}
+	return d, nil
+}
+
+// Since returns the commit that a resumed copy contains. The primary has to send all later writes. It returns nil for
+// a copy that was not resumed.
+func (d *Disks) Since() *wire.Moment { return d.since }
+
+// resumePoint returns the latest of the known commits that the copy contains.
+func (i Info) resumePoint(known []wire.Moment) (*wire.Moment, error) {
+	if i.Role != RoleReplica || !i.note.fits() {
+		return nil, fmt.Errorf("a %s copy that is %s cannot be resumed", i.Role, i.State)
+	}
+	var since *wire.Moment
+	for _, m := range known {
+		contained := m.Session == i.Commit.Session && m.Epoch <= i.Commit.Epoch
+		if contained && (since == nil || m.Epoch > since.Epoch) {
+			since = &m
+		}
+	}
+	if since == nil {
+		return nil, errors.New("the primary has not tracked the writes since its last commit")
+	}
+	return since, nil
+}
+
+func (i Info) bootable(o OpenOptions) error {
+	switch {
+	case i.Until.IsZero() || o.Session == "" || i.Commit.Session != o.Session:
+		return errors.Join(ErrEmpty, i.Err)
+	case o.Stale:
+		return nil
+	case i.Role == RolePrimary:
+		return errors.New("a guest may have run from it")
+	case i.State == Unclean:
+		return errors.New("it is not crash-consistent, because this host rebooted before it was flushed")
+	}
+	return nil
+}
+
+func (d *Disks) open(info Info, resume *Resume) error {
+	d.whole, d.noted, d.until = true, info.note, info.Until
+	d.kept = info.Role == RolePrimary
+	for i, disk := range d.disks { // this checks the sizes before anything is changed
+		f, err := openDiskFile(d.Path(i), disk)
+		if err != nil {
+			return err
+		}
+		d.files = append(d.files, f)
+	}
+	if !d.kept {
+		if err := d.openReplica(info); err != nil {
+			return err
+		}
+	}
+	if resume == nil {
+		d.copied, d.committed = true, info.Commit.Epoch
+		return nil
+	}
+	if err := Move(d.dir, resume.Dir); err != nil {
+		return err
+	}
+	d.dir = resume.Dir
+	return nil
+}
+
+func (d *Disks) openReplica(info Info) (err error) {
+	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
+		return err
+	}
+	if err := upgradeList(d.dir, info.Files); err != nil {
+		return err
+	}
+	for _, f := range d.files {
+		if err := f.trackTable(0); err != nil {
+			return err
+		}
+		if info.State == Unclean && info.tables {
+			if err := f.restoreTable(); err != nil {
+				return err
+			}
+		}
+	}
+	if err := d.openStaging(); err != nil {
+		return err
+	}
+	if d.baseUnchanged() { // record the previous session's resync before a new session can interfere
+		d.mergeBatch()
+	} else if info.Hello != nil {
+		err = d.settleHello(info.Hello.Session)
+	}
+	return errors.Join(err, d.Check())
+}
+
+// settleHello completes a switch to a staged resync that was interrupted before its hello was renamed.
+func (d *Disks) settleHello(session string) error {
+	h, found, err := helloIn(d.dir, laterName).Load()
+	if err != nil || !found || h.Session != session {
+		return err
+	}
+	return d.adoptHello()
+}

@@ -1,0 +1,233 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A resync must not modify a bootable stale replica before its first commit, so its writes are staged in a qcow2
+// overlay for each disk. The overlays are merged into the replica afterwards, while commits continue. A power cut at
+// any point leaves either the old copy or the new one:
+//
+//  1. collecting: writes go to the overlays, and the metadata describes the old copy.
+//  2. committed: writes still go to the overlays. The mark describes the new copy, but falls back to the old one after
+//     a reboot. The overlays are then flushed, and the flush record switches to the new copy atomically.
+//  3. merging: the overlays are copied into the replica in batches. A batch is freed only after it was flushed.
+
+// laterName is the suffix of a staging overlay, and of the hello of its session.
+const laterName = ".later"
+
+// mergeLimit is how long a new session waits for the merge of the previous one.
+const mergeLimit = 5 * time.Second
+
+type stagingPhase int
+
+const (
+	collecting stagingPhase = iota
+	committed
+	merging
+)
+
+// staging holds the overlays of a resync.
+type staging struct {
+	files []*diskFile // one for each disk
+	phase stagingPhase
+	base  *note  // the mark of the old copy; nil once the merge has begun
+	gone  func() // called before the old copy is given up for lack of space
+
+	// The position of the merge, guarded by Disks.syncing.
+	disk int
+	next uint64 // cluster
+}
+
+// KeepOlder keeps a resumed copy unchanged until the first commit. If space runs out before that, it calls gone and
+// resyncs in place.
+func (d *Disks) KeepOlder(gone func()) error {
+	deadline := time.Now().Add(mergeLimit)
+	for more := true; more && time.Now().Before(deadline); {
+		more = d.mergeBatch()
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.broken != nil {
+		return d.broken
+	}
+	if d.later != nil {
+		return errors.New("storage: the previous resync is still being merged")
+	}
+	if err := d.syncMark(d.noted); err != nil { // pads the mark of an older version
+		return d.fail(err)
+	}
+	base := d.noted
+	s := &staging{gone: gone, base: &base}
+	for i, disk := range d.disks {
+		if disk.Size%sector != 0 {
+			d.drop(s)
+			return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", disk.Target, sector)
+		}
+		f, err := newDiskFile(d.Path(i)+laterName, d.over(i))
+		if err != nil {
+			d.drop(s)
+			return err
+		}
+		s.files = append(s.files, f)
+	}
+	d.later = s
+	return nil
+}
+
+// over describes the staging overlay of a disk.
+func (d *Disks) over(i int) wire.Disk {
+	backing := &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
+	return wire.Disk{Target: d.disks[i].Target, Size: d.disks[i].Size, Backing: backing}
+}
+
+// drop closes and removes overlays that the mark does not refer to.
+func (d *Disks) drop(s *staging) {
+	for i, f := range s.files {
+		f.Close()
+		_ = os.Remove(d.Path(i) + laterName) // the next Open removes a leftover
+	}
+}
+
+// closeStaging keeps the overlays only if they hold committed writes.
+func (d *Disks) closeStaging() {
+	switch s := d.later; {
+	case s == nil:
+	case d.noted.Later != "":
+		for _, f := range s.files {
+			f.Close()
+		}
+	default:
+		d.drop(s)
+	}
+	d.later = nil
+}
+
+// openStaging opens the overlays that the mark refers to, or removes those of a resync that did not finish.
+func (d *Disks) openStaging() error {
+	if d.noted.Later == "" {
+		for i := range d.disks {
+			if err := os.Remove(d.Path(i) + laterName); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+		return nil
+	}
+	d.later = &staging{phase: merging, base: d.noted.Base}
+	if d.noted.Base != nil {
+		d.later.phase = committed
+	}
+	for i := range d.disks {
+		f, err := openDiskFile(d.Path(i)+laterName, d.over(i))
+		if err != nil {
+			return err
+		}
+		d.later.files = append(d.later.files, f)
+	}
+	return nil
+}
+
+// baseUnchanged reports whether writes go to the staging overlays only.
+func (d *Disks) baseUnchanged() bool { return d.later != nil && d.later.phase != merging }
+
+// put applies one write.
+func (d *Disks) put(w wire.DiskWrite) error {
+	if d.later == nil || w.Length == 0 {
+		return d.files[w.Disk].write(w)
+	}
+	w, err := d.sectors(w)
+	if err != nil {
+		return err
+	}
+	staged := d.later.files[w.Disk]
+	if d.baseUnchanged() {
+		return staged.write(w)
+	}
+	if err := d.files[w.Disk].write(w); err != nil {
+		return err
+	}
+	// Sectors that still await the merge are updated in the overlay too. Uncovering them instead could expose the old
+	// copy after a power cut.
+	covered, err := staged.overlay.coversAny(staged.File, w.Offset, w.Length)
+	if err != nil || !covered {
+		return err
+	}
+	return staged.writeData(w)
+}
+
+// sectors makes whole sectors of a write, with what else they have. All writes of a guest are so, but not those of a small file that travels as a disk.
+func (d *Disks) sectors(w wire.DiskWrite) (wire.DiskWrite, error) {
+	start, end := w.Offset/sector*sector, divideUp(w.Offset+w.Length, sector)*sector
+	if start == w.Offset && end == w.Offset+w.Length {
+		return w, nil
+	}
+	b := make([]byte, end-start)
+	for _, at := range []uint64{start, end - sector} {
+		f := d.later.files[w.Disk]
+		here, err := f.overlay.has(f.File, at)
+		if !here {
+			f = d.files[w.Disk]
+		}
+		if err == nil {
+			_, err = f.ReadAt(b[at-start:][:sector], f.place(at))
+		}
+		if err != nil {
+			return w, err
+		}
+	}
+	part := b[w.Offset-start:][:w.Length]
+	clear(part)
+	copy(part, w.Data)
+	return wire.DiskWrite{Disk: w.Disk, Offset: start, Length: end - start, Data: b}, nil
+}
+
+// has says whether the sector at an offset is here.
+func (l *layout) has(f *os.File, offset uint64) (bool, error) {
+	entry := make([]byte, tableEntry)
+	_, err := f.ReadAt(entry, int64(l.l2*cluster+offset/cluster*tableEntry))
+	return be.Uint64(entry[8:])&sectorsOf(offset/cluster*cluster, offset, sector) != 0, err
+}
+
+// coversAny reports whether the overlay holds any sector of a range.
+func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err error) {
+	err = l.change(f, offset, length, func(here, sectors uint64) uint64 {
+		covered = covered || here&sectors != 0
+		return here
+	})
+	return covered, err
+}
+
+// makeRoom gives up the old copy if the next writes do not fit beside it.
+func (d *Disks) makeRoom(need int) error {
+	if d.later == nil || d.later.phase != collecting {
+		return nil
+	}
+	if room, err := roomIn(d.dir); err != nil || room >= int64(need) {
+		return err
+	}
+	d.later.gone()
+	d.later.phase, d.later.base = merging, nil
+	if err := d.beforeChange(); err != nil {
+		return err
+	}
+	if err := d.adoptHello(); err != nil {
+		return d.fail(err)
+	}
+	go d.merge()
+	return nil
+}
+
+// commitStaging starts the merge after the first commit of a resync.
+func (d *Disks) commitStaging() {
+	if d.later != nil && d.later.phase == collecting {
+		d.later.phase = committed
+		go d.merge()
+	}
+}
