@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -111,15 +110,15 @@ func (f *faulty) boot() []byte {
 	d, err := Open(f.path, OpenOptions{Session: info.Hello.Session, Disks: f.layout, Stale: true})
 	check.Must(f.T, err)
 	check.Must(f.T, errors.Join(d.Freeze(9), d.Sync(), d.Close()))
-	path := d.Path(0)
-	if d.Format(0) == "qcow2" {
-		path = filepath.Join(f.TempDir(), "raw")
-		if out, err := exec.Command("qemu-img", "convert", "-O", "raw", d.Path(0), path).CombinedOutput(); err != nil {
-			f.Fatalf("qemu-img convert: %v: %s", err, out)
-		}
-	}
-	disk, err := os.ReadFile(path)
+	file, err := os.ReadFile(d.Path(0))
 	check.Must(f.T, err)
+	if d.Format(0) == "raw" {
+		return file
+	}
+	disk := bytes.Repeat([]byte{'o'}, int(f.layout[0].Size)) // stands for the backing image
+	for at := 0; at < len(disk); at += sector {
+		copy(disk[at:], qcow2Image{f.T, file}.read(uint64(at)))
+	}
 	return disk
 }
 
@@ -321,12 +320,7 @@ func TestPowerCutInResyncInPlace(t *testing.T) {
 
 // TestOverlayAfterAPowerCut writes an overlay's table to the device, but not the data that it refers to.
 func TestOverlayAfterAPowerCut(t *testing.T) {
-	if _, err := exec.LookPath("qemu-img"); err != nil {
-		t.Skip(err)
-	}
-	base := filepath.Join(t.TempDir(), "base.raw")
-	check.Must(t, os.WriteFile(base, bytes.Repeat([]byte{'o'}, 4*mib), 0o600))
-	f := newFaulty(t, wire.Disk{Target: "vda", Size: 4 * mib, Backing: &wire.Image{File: base, Format: "raw"}}, mib)
+	f := newFaulty(t, wire.Disk{Target: "vda", Size: 4 * mib, Backing: &wire.Image{File: "base", Format: "raw"}}, mib)
 	check.Must(t, f.commit(2, mib, mib, 'n'))
 	overlay := f.files[0]
 	check.Must(t, overlay.punch(overlay.place(mib), mib))

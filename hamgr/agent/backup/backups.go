@@ -188,6 +188,9 @@ func (b *Backups) TakeOver(ctx context.Context, o core.Protection) bool {
 func (b *Backups) Tidy(ctx context.Context, known core.State) {
 	b.discard(func(s *standby) bool {
 		p, protected := known.Protections[s.hello.Domain]
+		if p.Phase == core.Protected {
+			s.moving.Store(p.Moving)
+		}
 		return protocol.Obsolete(b.node.Name, s.brings(), p, protected)
 	})
 	if b.tidying.CompareAndSwap(false, true) {

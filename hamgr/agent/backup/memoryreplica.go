@@ -143,8 +143,12 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 			p.log.Warn("the guest was suspended, and will run", "err", err)
 		}
 	}
-	if err := p.disks.Keep(); err != nil {
-		return "", err // the guest's writes would go to a copy that still counts as a replica
+	promote := p.disks.Keep
+	if p.moving.Load() { // the previous host can still take the guest back, so it pays to wait for the device
+		promote = p.disks.Sync
+	}
+	if err := promote(); err != nil {
+		return "", err
 	}
 	activated := time.Now()
 	if err := p.domain.Activate(ctx, func(w io.Writer) error { return colo.WriteRestore(w, image) }); err != nil {

@@ -120,7 +120,7 @@ func (b *Backups) Kept() []client.KeptDisks {
 // tidy deletes a copy if its retention is over. It returns false if the deletion was due but did not happen.
 func (b *Backups) tidy(ctx context.Context, c diskstore.Copy, s core.State) bool {
 	stay := protocol.DisksStay(c.Copy, s)
-	if stay == protocol.Always {
+	if stay == protocol.Always || b.node.Releases.Pending(c.UUID) {
 		delete(b.unwanted, c.Dir)
 		return true
 	}
@@ -158,6 +158,9 @@ func (b *Backups) ownerHas(ctx context.Context, owner core.Node, name string) bo
 // deleteCopy deletes a copy if the rules allow it and nothing uses it. The inactive definition of the guest with the
 // UUID former is outdated, and does not count as a use.
 func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former string) (deleted bool) {
+	if b.node.Releases.Pending(c.UUID) { // the guest has run here, and the cluster does not know yet
+		return false
+	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	foreign, err := b.node.Disks().Delete(c, diskstore.Deletion{

@@ -52,6 +52,7 @@ type standby struct {
 	resync   protocol.Resync
 	reported sync.Once     // the failure of the disks
 	givenUp  chan struct{} // set by reported; closed when the guest no longer depends on the failed disks
+	moving   atomic.Bool   // a planned move to this host was requested
 	prepared bool
 	bootable time.Time // when a trial last showed that the guest could be booted here; used by one trial at a time
 	begun    bool      // the first copy is over
