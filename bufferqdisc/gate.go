@@ -17,7 +17,7 @@ import (
 )
 
 // ErrWallClock: a gate's deadline has no monotonic reading. A step of the wall clock would move it.
-var ErrWallClock = errors.New("the deadline is not on the monotonic clock; make it by time.Now().Add")
+var ErrWallClock = errors.New("the deadline has no monotonic clock reading; create it with time.Now().Add")
 
 // Gate is a deadline for the output of a guest that no buffer holds: the lease of this host, in
 // mode checkpoint and in solo. Until the deadline packets pass; after it they are dropped.

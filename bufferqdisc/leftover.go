@@ -21,7 +21,7 @@ func clearTaps(dial rtnl.Opener, taps []string, kinds ...hook.Kind) error {
 	return hook.EachTap(dial, taps, func(h *rtnl.Handle, name string, t *hook.Tap) (err error) {
 		if t != nil {
 			if err = plug.LetGo(h, name); err != nil {
-				err = fmt.Errorf("what was held for %s may be lost: %w", name, err)
+				err = fmt.Errorf("packets buffered for %s may be lost: %w", name, err)
 			}
 			err = errors.Join(err, t.Detach(kinds...))
 		}

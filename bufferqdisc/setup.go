@@ -23,7 +23,7 @@ var (
 	ErrCut         = hook.ErrCut      // nothing passes the tap; Clear opens it
 	ErrInTheWay    = hook.ErrInTheWay // somebody else's filter is on the tap
 	ErrNotEnded    = hook.ErrNotEnded // that epoch has not ended; nothing was released
-	ErrNotReleased = errors.New("the epoch before has not been released yet")
+	ErrNotReleased = errors.New("the previous epoch has not been released yet")
 	ErrLate        = hook.ErrLate   // the time for a release was over; the rest is held
 	ErrClosed      = hook.ErrClosed // the buffer was torn down
 	ErrLost        = hook.ErrLost   // a device of the buffer is gone or was changed, and packets with it
@@ -127,5 +127,5 @@ func (c Config) backend() (string, error) {
 	case "relay":
 		return "relay", nil
 	}
-	return "", fmt.Errorf("no backend %q; there are relay and plug", c.Backend)
+	return "", fmt.Errorf("unknown backend %q; use relay or plug", c.Backend)
 }

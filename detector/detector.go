@@ -124,10 +124,10 @@ func New(cfg Config) (*Detector, error) {
 		cfg.Now = time.Now
 	}
 	if cfg.Self == "" || len(cfg.Self) > MaxName {
-		return nil, fmt.Errorf("detector: node name %q: 1 to %d octets, please", cfg.Self, MaxName)
+		return nil, fmt.Errorf("detector: node name %q must be 1 to %d bytes long", cfg.Self, MaxName)
 	}
 	if cfg.Timeout < 2*cfg.Interval {
-		return nil, fmt.Errorf("detector: a timeout of %v leaves no room for one lost heartbeat at an interval of %v; make it at least twice that", cfg.Timeout, cfg.Interval)
+		return nil, fmt.Errorf("detector: a timeout of %v does not tolerate a lost heartbeat at an interval of %v; use at least twice the interval", cfg.Timeout, cfg.Interval)
 	}
 	conn, err := cfg.listen(cfg.Listen)
 	if err != nil {

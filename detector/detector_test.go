@@ -96,7 +96,7 @@ func TestLoopback(t *testing.T) {
 		t.Fatalf("given up within its grace: %s", cause)
 	}
 	a.until(t, "a majority against c", func() bool { dead, _ := a.Suspected("c", names); return dead })
-	if _, cause := a.Suspected("c", names); !strings.Contains(cause, "its host answers") || !strings.Contains(cause, "2 of 3") {
+	if _, cause := a.Suspected("c", names); !strings.Contains(cause, "its host responds") || !strings.Contains(cause, "2 of 3") {
 		t.Fatalf("cause: %s", cause)
 	}
 	a.until(t, "that c's kernel answers", func() bool { return a.HostSilence("c") == 0 })

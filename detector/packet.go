@@ -138,7 +138,7 @@ func unmarshal(b []byte, cluster uint64) (packet, error) {
 	rest := b[headLength:]
 	for i := range int(b[headLength-1]) {
 		if len(rest) == 0 || rest[0] == 0 || rest[0] > MaxName || len(rest) < 1+int(rest[0]) {
-			return p, fmt.Errorf("%w: name %d is cut short or empty", errForeign, i)
+			return p, fmt.Errorf("%w: name %d is truncated or empty", errForeign, i)
 		}
 		name := string(rest[1 : 1+rest[0]])
 		rest = rest[1+len(name):]

@@ -60,7 +60,7 @@ func (p *Process) run(args []string, monitor *os.File, started chan<- error) {
 		return
 	}
 	_ = cmd.Wait()
-	p.cancel(fmt.Errorf("QEMU ended: %v", cmd.ProcessState))
+	p.cancel(fmt.Errorf("QEMU exited: %v", cmd.ProcessState))
 }
 
 // Stop kills the process and waits for it.

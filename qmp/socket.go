@@ -101,7 +101,7 @@ func greeting(lines *bufio.Scanner) error {
 		QMP json.RawMessage `json:"QMP"`
 	}
 	if err := json.Unmarshal(line, &hello); err != nil || hello.QMP == nil {
-		return fmt.Errorf("%.80q is no greeting of a QMP monitor", line)
+		return fmt.Errorf("%.80q is not a QMP greeting", line)
 	}
 	return nil
 }

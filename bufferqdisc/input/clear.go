@@ -87,7 +87,7 @@ func Probe() error {
 	attrs.Name = tunnelPrefix + "probe"
 	tunnel := &netlink.Vxlan{LinkAttrs: attrs, FlowBased: true, Port: unusedPort}
 	if err := h.LinkAdd(tunnel); err != nil {
-		return errors.Join(errors.New("no VXLAN device can be made"), err)
+		return errors.Join(errors.New("cannot create a VXLAN device"), err)
 	}
 	var c copier
 	if err = c.load(tunnel.Index, tunnel.Index, netip.IPv4Unspecified()); err == nil {

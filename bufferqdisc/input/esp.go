@@ -58,7 +58,7 @@ type encryption struct {
 // one of the ports at both ends. With another source address, none leaves. After an error nothing is left behind.
 func encrypt(h *rtnl.Handle, direction netlink.Dir, from, to netip.Addr, esp ESP, ports [][]uint16) (*encryption, error) {
 	if len(esp.Secret) != secretSize {
-		return nil, fmt.Errorf("a secret of %d octets instead of %d", len(esp.Secret), secretSize)
+		return nil, fmt.Errorf("the secret has %d bytes, expected %d", len(esp.Secret), secretSize)
 	}
 	spi := int(binary.BigEndian.Uint32(esp.Secret))
 	e := &encryption{state: &netlink.XfrmState{
@@ -68,7 +68,7 @@ func encrypt(h *rtnl.Handle, direction netlink.Dir, from, to netip.Addr, esp ESP
 		ESN:   true, ReplayWindow: espWindow, // without ESN it ends after 2^32 datagrams
 	}}
 	if err := h.XfrmStateAdd(e.state); err != nil {
-		return nil, fmt.Errorf("this kernel does not encrypt the copies (ESP; modprobe esp4 esp6): %w", err)
+		return nil, fmt.Errorf("this kernel cannot encrypt packet copies (ESP; modprobe esp4 esp6): %w", err)
 	}
 	for _, nic := range ports {
 		var usable []uint16
@@ -83,7 +83,7 @@ func encrypt(h *rtnl.Handle, direction netlink.Dir, from, to netip.Addr, esp ESP
 				continue // another guest's late copies go there
 			}
 			if err != nil {
-				return nil, errors.Join(fmt.Errorf("encrypt what goes to port %d: %w", port, err), e.close(h))
+				return nil, errors.Join(fmt.Errorf("encrypt traffic to port %d: %w", port, err), e.close(h))
 			}
 			e.policies, usable = append(e.policies, p), append(usable, port)
 		}
@@ -103,7 +103,7 @@ func (e *encryption) close(h *rtnl.Handle) error {
 	}
 	e.state, e.policies = nil, nil
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("remove the key of the copies: %w", err)
+		return fmt.Errorf("remove the key for packet copies: %w", err)
 	}
 	return nil
 }

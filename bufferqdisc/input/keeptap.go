@@ -65,7 +65,7 @@ func copyFile(pidfd int, files []int, tap string) (fd int, err error) {
 		}
 		unix.Close(fd)
 	}
-	return -1, errors.New("there is none")
+	return -1, errors.New("not found")
 }
 
 // isTap says whether a file is the tap of that name in this network namespace. The process may have

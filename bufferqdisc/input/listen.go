@@ -29,7 +29,7 @@ func (n *recording) listen(h *rtnl.Handle, t Tap) error {
 		return err
 	}
 	if len(mac) != 6 {
-		return fmt.Errorf("%s is no Ethernet address", mac)
+		return fmt.Errorf("%s is not an Ethernet address", mac)
 	}
 	tap, err := h.LinkByIndex(n.tap.Index)
 	if err != nil {

@@ -81,7 +81,7 @@ func checkMTU(h *rtnl.Handle, tap int, to netip.Addr, encrypted bool) error {
 		return err
 	}
 	if need := t.Attrs().MTU + overhead; out.Attrs().MTU < need {
-		return fmt.Errorf("a packet of %s is up to %d octets in the tunnel, and %s takes %d; raise its MTU, or use IPv4 between the hosts",
+		return fmt.Errorf("a packet from %s needs up to %d bytes in the tunnel, but %s allows %d; raise its MTU, or use IPv4 between the hosts",
 			t.Attrs().Name, need, out.Attrs().Name, out.Attrs().MTU)
 	}
 	return nil

@@ -21,7 +21,7 @@ var errDatagram = errors.New("not a datagram of the tunnel")
 // is a part of it.
 func parse(datagram []byte) (number uint32, frame []byte, err error) {
 	if len(datagram) < vxlanHeader+minFrame || len(datagram) > vxlanHeader+maxFrame {
-		return 0, nil, fmt.Errorf("%w: %d octets", errDatagram, len(datagram))
+		return 0, nil, fmt.Errorf("%w: %d bytes", errDatagram, len(datagram))
 	}
 	if datagram[0]&vxlanVNI == 0 {
 		return 0, nil, fmt.Errorf("%w: flags %#x", errDatagram, datagram[0])

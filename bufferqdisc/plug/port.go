@@ -125,7 +125,7 @@ func (p *Port) Open() error {
 func (p *Port) Check() error {
 	c, err := p.watch.Look(p.tap.Index, p.ifb.index)
 	if c.Down {
-		return errors.Join(fmt.Errorf("%w: %s was down, and has lost what it held", hook.ErrLost, p.ifb.name), err)
+		return errors.Join(fmt.Errorf("%w: %s went down and lost its buffered packets", hook.ErrLost, p.ifb.name), err)
 	}
 	if !c.Touched {
 		return nil
@@ -146,14 +146,14 @@ func (p *Port) intact() error {
 	}
 	to, err := p.tap.RedirectedTo()
 	if err == nil && to != p.ifb.index {
-		err = fmt.Errorf("%w: somebody removed the filter of %s", hook.ErrLost, p.tap.Name)
+		err = fmt.Errorf("%w: the filter was removed from %s", hook.ErrLost, p.tap.Name)
 	}
 	if err != nil {
 		return err
 	}
 	plugged, err := p.ifb.plugged()
 	if err == nil && !plugged {
-		err = fmt.Errorf("%w: somebody removed the plug from %s", hook.ErrLost, p.ifb.name)
+		err = fmt.Errorf("%w: the plug qdisc was removed from %s", hook.ErrLost, p.ifb.name)
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrUnsupported: this kernel has no ifb or no sch_plug.
-var ErrUnsupported = errors.New("this kernel cannot plug")
+var ErrUnsupported = errors.New("this kernel does not support the plug qdisc")
 
 // Probe finds out whether the kernel has what a plug needs, by trying in a network
 // namespace of its own that goes away with the answer: nil or ErrUnsupported. It asks once.
@@ -36,7 +36,7 @@ func ProbeBy(dial func() (hook.Kernel, error)) error {
 
 func probe(dial func() (hook.Kernel, error)) error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("a network namespace to try in: %w", err)
+		return fmt.Errorf("create a network namespace for the test: %w", err)
 	}
 	h, err := dial()
 	if err != nil {

@@ -188,7 +188,7 @@ func (p *Port) intact() error {
 	}
 	for _, t := range []*hook.Tap{p.tap, p.back} {
 		if there, err := t.Has(hook.Buffer); err != nil || !there {
-			return errors.Join(err, fmt.Errorf("%w: somebody removed the filter of %s", hook.ErrLost, t.Name))
+			return errors.Join(err, fmt.Errorf("%w: the filter was removed from %s", hook.ErrLost, t.Name))
 		}
 	}
 	return nil

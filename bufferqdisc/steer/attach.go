@@ -112,7 +112,7 @@ func bridgeOf(h *rtnl.Handle, t *hook.Tap) (ifindex int, err error) {
 		return 0, fmt.Errorf("%s: %w", t.Name, err)
 	}
 	if l.Attrs().MasterIndex == 0 {
-		return 0, fmt.Errorf("%s is in no bridge, by which packets could go to other members", t.Name)
+		return 0, fmt.Errorf("%s is not attached to a bridge, so packets cannot be forwarded to other members", t.Name)
 	}
 	if l, err = h.LinkByIndex(l.Attrs().MasterIndex); err != nil {
 		return 0, fmt.Errorf("bridge of %s: %w", t.Name, err)
@@ -124,10 +124,10 @@ func bridgeOf(h *rtnl.Handle, t *hook.Tap) (ifindex int, err error) {
 func fits(master netlink.Link, tap string) error {
 	b, ok := master.(*netlink.Bridge)
 	if !ok {
-		return fmt.Errorf("%s belongs to %s, which is a %s; only a Linux bridge will do", tap, master.Attrs().Name, master.Type())
+		return fmt.Errorf("%s belongs to %s, which is a %s; only Linux bridges are supported", tap, master.Attrs().Name, master.Type())
 	}
 	if b.VlanFiltering != nil && *b.VlanFiltering {
-		return fmt.Errorf("bridge %s filters VLANs, and might drop what goes to other members; give each VLAN a bridge of its own", b.Name)
+		return fmt.Errorf("bridge %s filters VLANs, and might drop packets for other members; give each VLAN its own bridge", b.Name)
 	}
 	return nil
 }

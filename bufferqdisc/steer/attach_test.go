@@ -104,14 +104,14 @@ func TestAllOrNone(t *testing.T) {
 	defer unix.Close(fd)
 	before := h.Traces()
 	for want, change := range map[string]func(g *Guest, s *Split){
-		"not a TAP":             func(g *Guest, _ *Split) { g.NICs[1].Tap = "br0" },
-		"in no bridge":          func(g *Guest, _ *Split) { g.NICs[1].Tap = "alone" },
-		"nowhere":               func(g *Guest, _ *Split) { g.NICs[1].Tap = "nowhere" },
-		"no network card":       func(g *Guest, _ *Split) { g.NICs = nil },
-		"at most 8":             func(g *Guest, _ *Split) { g.Member = 8 },
-		"belongs to member 9":   func(_ *Guest, s *Split) { s.Owner[7] = 9 },
-		"and member 0 has":      func(g *Guest, _ *Split) { g.NICs[1].MAC = mac(7) },
-		"number 1 of at most 8": func(g *Guest, _ *Split) { g.Member = 1; g.NICs[0].Members = g.NICs[0].Members[:1] },
+		"not a TAP":                func(g *Guest, _ *Split) { g.NICs[1].Tap = "br0" },
+		"not attached to a bridge": func(g *Guest, _ *Split) { g.NICs[1].Tap = "alone" },
+		"nowhere":                  func(g *Guest, _ *Split) { g.NICs[1].Tap = "nowhere" },
+		"no network card":          func(g *Guest, _ *Split) { g.NICs = nil },
+		"at most 8":                func(g *Guest, _ *Split) { g.Member = 8 },
+		"belongs to member 9":      func(_ *Guest, s *Split) { s.Owner[7] = 9 },
+		"and member 0 has":         func(g *Guest, _ *Split) { g.NICs[1].MAC = mac(7) },
+		"number 1 of at most 8":    func(g *Guest, _ *Split) { g.Member = 1; g.NICs[0].Members = g.NICs[0].Members[:1] },
 	} {
 		g, s := twoCards(), Split{}
 		change(&g, &s)

@@ -191,7 +191,7 @@ func (t *Tables) End(connections [][2]netip.AddrPort) error {
 				err = m.Update(n, r, ebpf.UpdateExist)
 			}
 			if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-				return fmt.Errorf("note the end of a connection: %w", err)
+				return fmt.Errorf("record the end of a connection: %w", err)
 			}
 		}
 	}
@@ -246,7 +246,7 @@ func (t *Tables) Say(tap string, addrs []netip.Addr) error {
 				continue
 			}
 			if err := t.maps.said.Put(message{Addr: bytesOf(a), Tap: index}, uint32(0)); err != nil {
-				return fmt.Errorf("note an address of the guest: %w", err)
+				return fmt.Errorf("record an address of the guest: %w", err)
 			}
 		}
 	}

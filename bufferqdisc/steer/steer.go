@@ -39,7 +39,7 @@ const (
 )
 
 // ErrNone means that there are no programs at the taps.
-var ErrNone = errors.New("no flows are watched there")
+var ErrNone = errors.New("flows are not tracked there")
 
 // Guest is a member of a group. Members have numbers from 0 on.
 type Guest struct {

@@ -121,7 +121,7 @@ func mapsOf(id ebpf.ProgramID) (m *maps, err error) {
 	}
 	for name, one := range all {
 		if *one == nil {
-			return m, fmt.Errorf("BPF program %d has no table %s: another version of hamgr made it", id, name)
+			return m, fmt.Errorf("BPF program %d has no table %s: it was created by another version of hamgr", id, name)
 		}
 	}
 	return m, nil
@@ -138,7 +138,7 @@ func (m *maps) close() error {
 
 func (m *maps) read() (s state, err error) {
 	if err = m.state.Lookup(uint32(0), &s); err != nil {
-		err = fmt.Errorf("read who gets new flows: %w", err)
+		err = fmt.Errorf("read the flow distribution: %w", err)
 	}
 	return s, err
 }
@@ -156,7 +156,7 @@ func (m *maps) set(member int, group [4]uint8, s Split) error {
 		v.Informed = 1
 	}
 	if err := m.state.Put(uint32(0), v); err != nil {
-		return fmt.Errorf("write who gets new flows: %w", err)
+		return fmt.Errorf("write the flow distribution: %w", err)
 	}
 	return nil
 }

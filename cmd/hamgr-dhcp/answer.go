@@ -43,9 +43,9 @@ func (s *Server) read(m *dhcpv4.DHCPv4, at netip.Addr) (*request, error) {
 	r := &request{DHCPv4: m, subnet: s.config.subnetOf(at)}
 	switch {
 	case m.OpCode != dhcpv4.OpcodeBootRequest || m.MessageType() == dhcpv4.MessageTypeNone:
-		return nil, fmt.Errorf("it is no request of DHCP")
+		return nil, fmt.Errorf("not a DHCP request")
 	case r.subnet == nil:
-		return nil, fmt.Errorf("no subnet of the configuration has %s, where %s is", at, m.ClientHWAddr)
+		return nil, fmt.Errorf("no configured subnet contains %s, the network of client %s", at, m.ClientHWAddr)
 	}
 	r.client = client{id: byMAC(byte(m.HWType), string(m.ClientHWAddr)), mac: m.ClientHWAddr.String(), host: strings.Map(printable, m.HostName())}
 	r.client.reserved = r.subnet.reserved[r.client.id].IsValid()
@@ -54,7 +54,7 @@ func (s *Server) read(m *dhcpv4.DHCPv4, at netip.Addr) (*request, error) {
 	}
 	r.client.own = r.client.id + r.client.mac
 	if len(r.client.id) < 2 {
-		return nil, fmt.Errorf("it does not say who asks")
+		return nil, fmt.Errorf("the request does not identify its client")
 	}
 	return r, nil
 }
@@ -89,7 +89,7 @@ func (s *Server) decide(t vnf.Turn, r *request) verdict {
 	case dhcpv4.MessageTypeDecline:
 		if a = addr(r.RequestedIPAddress()); s.has(t, a, r.client) {
 			s.keep(t, r.subnet, a, client{}, false, inUse)
-			return verdict{why: fmt.Sprintf("%s has found %s in use: nobody gets it for %v", r.client.mac, a, inUse)}
+			return verdict{why: fmt.Sprintf("%s reported that %s is in use; not leasing it for %v", r.client.mac, a, inUse)}
 		}
 	}
 	return verdict{}
@@ -100,7 +100,7 @@ func (s *Server) offer(t vnf.Turn, r *request) verdict {
 	other, since := s.other(t, r.subnet, a, r.client)
 	switch {
 	case !ok:
-		return verdict{why: fmt.Sprintf("%s gets no address: none in %s is free", r.client.mac, r.subnet.Net.Value)}
+		return verdict{why: fmt.Sprintf("no address for %s: subnet %s is exhausted", r.client.mac, r.subnet.Net.Value)}
 	case other != "" && since < settling:
 		return verdict{try: a, sure: true}
 	case (other != "" || !s.has(t, a, r.client)) && a != r.unused && s.config.Probe > 0:
@@ -109,7 +109,7 @@ func (s *Server) offer(t vnf.Turn, r *request) verdict {
 	s.keep(t, r.subnet, a, r.client, false, offered)
 	v := verdict{say: dhcpv4.MessageTypeOffer, addr: a}
 	if other != "" {
-		v.why = fmt.Sprintf("%s gets %s, which %s had with the same client identifier", r.client.mac, a, other)
+		v.why = fmt.Sprintf("leasing to %s the address %s, which %s held under the same client identifier", r.client.mac, a, other)
 	}
 	return v
 }
@@ -119,10 +119,10 @@ func (s *Server) offer(t vnf.Turn, r *request) verdict {
 func (s *Server) taken(t vnf.Turn, r *request, a netip.Addr) (why string) {
 	if other, _ := s.other(t, r.subnet, a, r.client); other != "" {
 		r.client.id = r.client.own
-		return fmt.Sprintf("%s and %s have the same client identifier, as clones have: %s stays with %[2]s", r.client.mac, other, a)
+		return fmt.Sprintf("%s and %s have the same client identifier and may be clones: %s stays with %[2]s", r.client.mac, other, a)
 	}
 	s.keep(t, r.subnet, a, client{}, false, inUse)
-	return fmt.Sprintf("somebody uses %s without a lease: nobody gets it for %v", a, inUse)
+	return fmt.Sprintf("%s is in use without a lease; not leasing it for %v", a, inUse)
 }
 
 func (s *Server) lease(t vnf.Turn, r *request) verdict {
@@ -144,7 +144,7 @@ func (s *Server) lease(t vnf.Turn, r *request) verdict {
 	case chosen.IsUnspecified() && !known && r.subnet.Net.Value.Contains(a):
 		// It has started again. If it is not known here, another server may have its lease.
 		if other, ok := s.clients.Get(t, place{r.client.id, r.subnet.Net.Value.Addr()}); ok {
-			return verdict{say: dhcpv4.MessageTypeNak, why: fmt.Sprintf("%s has %s, and not %s", r.client.mac, other, a)}
+			return verdict{say: dhcpv4.MessageTypeNak, why: fmt.Sprintf("%s has a lease for %s, not for %s", r.client.mac, other, a)}
 		}
 		if r.client.id != r.client.own {
 			return verdict{}

@@ -94,17 +94,17 @@ func loadConfig(path string) (*Config, error) {
 func (c *Config) prepare() error {
 	switch {
 	case c.Name == "":
-		return errors.New("name: empty; give the one that hamgr protect gets")
+		return errors.New("name: empty; set the name that you will pass to hamgr protect")
 	case !c.Address.Value.Addr().Is4():
-		return errors.New("address: missing; give the server's IPv4 address with its network, such as 10.0.0.53/24")
+		return errors.New("address: missing; set the server's IPv4 address with its prefix length, such as 10.0.0.53/24")
 	case c.Device == "":
-		return errors.New("device: missing; name the network interface to the clients, such as br0")
+		return errors.New("device: missing; set the network interface that faces the clients, such as br0")
 	case !filepath.IsAbs(c.Socket):
 		return fmt.Errorf("socket: %q is not an absolute path", c.Socket)
 	case c.Probe < 0 || c.Probe > 5*time.Second:
-		return fmt.Errorf("probe: %v is not from 0s to 5s; a client does not wait longer", c.Probe)
+		return fmt.Errorf("probe: %v must be between 0s and 5s, because clients do not wait longer", c.Probe)
 	case len(c.Subnets) == 0:
-		return errors.New("subnets: none; each has a net, and the ranges from which clients get their addresses")
+		return errors.New("subnets: missing; each subnet needs a net and the address ranges to lease")
 	}
 	for i, n := range c.Subnets {
 		if n == nil || !n.Net.Value.Addr().Is4() {
@@ -132,10 +132,10 @@ func (c *Config) prepare() error {
 func (n *Subnet) prepare(server netip.Addr) error {
 	network := n.Net.Value
 	if network != network.Masked() {
-		return n.Net.Errorf("%s is the address of a host; its network is %s", network, network.Masked())
+		return n.Net.Errorf("%s is a host address; its network is %s", network, network.Masked())
 	}
 	if n.Lease.Value < time.Minute || n.Lease.Value > 365*24*time.Hour {
-		return n.Lease.Errorf("a lease of %v is not from 1m to 8760h", n.Lease.Value)
+		return n.Lease.Errorf("the lease time %v must be between 1m and 8760h", n.Lease.Value)
 	}
 	for _, a := range n.DNS {
 		if !a.Value.Is4() {
@@ -143,7 +143,7 @@ func (n *Subnet) prepare(server netip.Addr) error {
 		}
 	}
 	if len(n.Domain) > 253 {
-		return fmt.Errorf("domain: %d letters are too many", len(n.Domain))
+		return fmt.Errorf("domain: a name of %d characters is too long", len(n.Domain))
 	}
 	taken := map[netip.Addr]bool{server: true, network.Addr(): true, broadcast(network): true}
 	if r := n.Router; r.Value.IsValid() {
@@ -159,9 +159,9 @@ func (n *Subnet) prepare(server netip.Addr) error {
 		case r.MAC.Value == "":
 			return r.Address.Errorf("a reservation needs a mac, such as 52:54:00:12:34:56")
 		case !network.Contains(r.Address.Value):
-			return r.MAC.Errorf("the reservation's address has to be in %s", network)
+			return r.MAC.Errorf("the reservation's address must be in %s", network)
 		case taken[r.Address.Value]:
-			return r.Address.Errorf("%s has another use: it is reserved twice, or is that of the server, the router or the network", r.Address.Value)
+			return r.Address.Errorf("%s is not available: it is reserved twice, or is the address of the server, the router or the network", r.Address.Value)
 		case twice:
 			return r.MAC.Errorf("%s has two reservations in %s", net.HardwareAddr(r.MAC.Value), network)
 		}
@@ -175,21 +175,21 @@ func (n *Subnet) fill(taken map[netip.Addr]bool) error {
 	for _, r := range n.Ranges {
 		first, last := r.Value[0], r.Value[1]
 		if !n.Net.Value.Contains(first) || !n.Net.Value.Contains(last) || last.Less(first) {
-			return r.Errorf("%s-%s is not a range of %s", first, last, n.Net.Value)
+			return r.Errorf("the range %s-%s is not within %s", first, last, n.Net.Value)
 		}
 		for a := first; a.IsValid() && a.Compare(last) <= 0; a = a.Next() {
 			if taken[a] {
 				continue
 			}
 			if n.pool = append(n.pool, a); len(n.pool) > largestSubnet {
-				return r.Errorf("a subnet can have %d addresses in its ranges; %s has more", largestSubnet, n.Net.Value)
+				return r.Errorf("the ranges of a subnet can contain at most %d addresses; %s has more", largestSubnet, n.Net.Value)
 			}
 		}
 	}
 	slices.SortFunc(n.pool, netip.Addr.Compare)
 	n.pool = slices.Compact(n.pool)
 	if len(n.pool)+len(n.reserved) == 0 {
-		return n.Net.Errorf("%s has no address to give: name ranges, such as [10.0.0.100-10.0.0.199], or reservations", n.Net.Value)
+		return n.Net.Errorf("%s has no addresses to lease: add ranges, such as [10.0.0.100-10.0.0.199], or reservations", n.Net.Value)
 	}
 	return nil
 }

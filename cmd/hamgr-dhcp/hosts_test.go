@@ -108,7 +108,7 @@ func TestListen(t *testing.T) {
 	if err != nil {
 		t.Errorf("dnsmasq cannot start: %v", err)
 	}
-	if _, err := listen("br0"); err == nil || !strings.Contains(err.Error(), "another DHCP server runs on br0") {
+	if _, err := listen("br0"); err == nil || !strings.Contains(err.Error(), "another DHCP server is running on br0") {
 		t.Errorf("a second server: %v", err)
 	}
 	if _, err := listen("br7"); err == nil || !strings.Contains(err.Error(), "no network interface br7") {

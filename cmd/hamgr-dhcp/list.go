@@ -40,7 +40,7 @@ func (s *Server) tell(f *vnf.Function, ln net.Listener) error {
 		}
 		var l list
 		if err := f.Do(func(t vnf.Turn) { l.Leases = s.list(t) }); errors.Is(err, vnf.ErrNotServing) {
-			l.Error = s.config.Name + " does not serve on this host; hamgr status says where it does"
+			l.Error = s.config.Name + " is not active on this host; hamgr status shows where it runs"
 		} else if err != nil {
 			l.Error = err.Error()
 		}
@@ -68,7 +68,7 @@ func (s *Server) list(t vnf.Turn) []Row {
 func listenForLists(path string) (net.Listener, error) {
 	if old, err := os.Lstat(path); err == nil { // of a process that was killed
 		if old.Mode()&os.ModeSocket == 0 {
-			return nil, fmt.Errorf("socket: %s is there already, and not a socket", path)
+			return nil, fmt.Errorf("socket: %s exists and is not a socket", path)
 		}
 		if err := os.Remove(path); err != nil {
 			return nil, fmt.Errorf("socket: %w", err)
@@ -87,13 +87,13 @@ func listenForLists(path string) (net.Listener, error) {
 func askForList(path string) ([]Row, error) {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
-		return nil, fmt.Errorf("hamgr-dhcp does not run on this host, or you are not root: %w", err)
+		return nil, fmt.Errorf("hamgr-dhcp is not running on this host, or you are not root: %w", err)
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(time.Minute)) // while a backup is missing, the answer waits
 	var l list
 	if err := json.NewDecoder(c).Decode(&l); err != nil {
-		return nil, fmt.Errorf("%s does not answer: %w", path, err)
+		return nil, fmt.Errorf("no response on %s: %w", path, err)
 	}
 	if l.Error != "" {
 		return nil, errors.New(l.Error)

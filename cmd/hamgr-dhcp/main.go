@@ -24,12 +24,12 @@ func main() {
 		c, err = loadConfig(path)
 		return err
 	}
-	root := program.New("hamgr-dhcp", "A DHCP server whose leases outlive its host", release, &path, load,
+	root := program.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, &path, load,
 		func(ctx context.Context) error { return run(ctx, c, program.Join(c.Name)) })
 
 	format := "table"
-	leases := &cobra.Command{Use: "leases", Short: "Show who has which address", Args: cobra.NoArgs}
-	leases.Flags().StringVarP(&format, "output", "o", format, "table or json")
+	leases := &cobra.Command{Use: "leases", Short: "List the leases", Args: cobra.NoArgs}
+	leases.Flags().StringVarP(&format, "output", "o", format, "output format: table or json")
 	leases.RunE = func(cmd *cobra.Command, _ []string) error {
 		if format != "table" && format != "json" {
 			return fmt.Errorf("unknown output %q: use -o table or -o json", format)

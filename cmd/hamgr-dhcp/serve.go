@@ -36,7 +36,7 @@ func listen(device string) (*ipv4.PacketConn, error) {
 	case errors.Is(err, unix.ENODEV):
 		return nil, fmt.Errorf("device: this host has no network interface %s", device)
 	case errors.Is(err, unix.EADDRINUSE):
-		return nil, fmt.Errorf("another DHCP server runs on %s, or on all network interfaces: %w", device, err)
+		return nil, fmt.Errorf("another DHCP server is running on %s, or on all network interfaces: %w", device, err)
 	case err != nil:
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *Server) follow(ctx context.Context, f *vnf.Function, socket *ipv4.Packe
 			}
 		}
 		socket.Close()
-		log.Printf("%s was made anew, and its old socket is closed: %v", s.config.Device, <-served)
+		log.Printf("%s was recreated; closed its old socket: %v", s.config.Device, <-served)
 		next, err := listen(s.config.Device)
 		if err != nil {
 			return err
@@ -120,7 +120,7 @@ func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
 				err = s.send(socket, answer, addr(m.ClientIPAddr))
 			}
 			if err != nil && !errors.Is(err, vnf.ErrNotServing) {
-				log.Printf("a request from %s: %v", from, err)
+				log.Printf("request from %s: %v", from, err)
 			}
 		}()
 	}

@@ -37,21 +37,21 @@ func (c *Config) check() error {
 	outside := c.Outside.Value
 	switch {
 	case c.Name == "":
-		return errors.New("name: empty; give the one that hamgr protect gets")
+		return errors.New("name: empty; set the name that you will pass to hamgr protect")
 	case !c.Address.Value.Addr().Is4():
-		return errors.New("address: missing; give the IPv4 address to which others route, with its network, such as 192.0.2.10/24")
+		return errors.New("address: missing; set the IPv4 gateway address with its prefix length, such as 192.0.2.10/24")
 	case c.Device == "":
-		return errors.New("device: missing; name the network interface that gets the address, such as br0")
+		return errors.New("device: missing; set the network interface for the address, such as br0")
 	case !outside.Is4():
-		return errors.New("outside: missing; give the IPv4 address that packets have outside")
+		return errors.New("outside: missing; set the IPv4 source address of translated packets")
 	case outside == c.Address.Value.Addr():
-		return c.Outside.Errorf("%s is the address of the host that serves, too; the NAT needs one of its own", outside)
+		return c.Outside.Errorf("%s is the same as address; the NAT needs a separate outside address", outside)
 	case c.Mode != vnf.Buffer && c.Mode != vnf.Replay:
-		return fmt.Errorf("mode: there is no %q; it is %s or %s", c.Mode, vnf.Buffer, vnf.Replay)
+		return fmt.Errorf("mode: unknown mode %q; use %s or %s", c.Mode, vnf.Buffer, vnf.Replay)
 	case len(c.Inside) == 0:
-		return errors.New("inside: missing; name the networks whose packets are translated, such as [10.0.0.0/8]")
+		return errors.New("inside: missing; list the networks whose packets are translated, such as [10.0.0.0/8]")
 	case c.TUN == "" || len(c.TUN) > 15:
-		return fmt.Errorf("tun: %q is not a name for a network interface; it has 1 to 15 letters", c.TUN)
+		return fmt.Errorf("tun: %q is not a valid interface name; use 1 to 15 characters", c.TUN)
 	}
 	for _, n := range c.Inside {
 		if !n.Value.Addr().Is4() || n.Value != n.Value.Masked() {
@@ -59,7 +59,7 @@ func (c *Config) check() error {
 		}
 	}
 	if i := slices.IndexFunc(c.Inside, func(n yamlfile.Line[netip.Prefix]) bool { return n.Value.Contains(outside) }); i >= 0 {
-		return c.Outside.Errorf("%s is in %s, which is inside", outside, c.Inside[i].Value)
+		return c.Outside.Errorf("%s is within %s, which is an inside network", outside, c.Inside[i].Value)
 	}
 	return nil
 }

@@ -31,12 +31,12 @@ func TestConfig(t *testing.T) {
 		{"device: br0", "", "device: missing"},
 		{"address: 192.0.2.10/24", "", "address: missing"},
 		{"outside: 198.51.100.7", "", "outside: missing"},
-		{"outside: 198.51.100.7", "outside: 192.0.2.10", "line 9: 192.0.2.10 is the address of the host"},
-		{"outside: 198.51.100.7", "outside: 10.1.1.1", "line 9: 10.1.1.1 is in 10.0.0.0/8"},
+		{"outside: 198.51.100.7", "outside: 192.0.2.10", "line 9: 192.0.2.10 is the same as address"},
+		{"outside: 198.51.100.7", "outside: 10.1.1.1", "line 9: 10.1.1.1 is within 10.0.0.0/8"},
 		{"outside: 198.51.100.7", "outside: 198.51.100.700", "line 9: "},
 		{"[10.0.0.0/8]", "[]", "inside: missing"},
 		{"[10.0.0.0/8]", "[10.0.0.1/8]", "line 12: 10.0.0.1/8 is not an IPv4 network"},
-		{"#mode: buffer", "mode: replays", "there is no \"replays\""},
+		{"#mode: buffer", "mode: replays", "unknown mode \"replays\""},
 		{"#tun: nat0", "tun: a-very-long-name", "tun: "},
 	} {
 		if _, err := loadConfig(write(t, strings.Replace(text, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {

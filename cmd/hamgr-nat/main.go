@@ -25,7 +25,7 @@ func main() {
 		c, err = loadConfig(path)
 		return err
 	}
-	program.Main(program.New("hamgr-nat", "A NAT whose mappings outlive its host", release, &path, load,
+	program.Main(program.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, &path, load,
 		func(ctx context.Context) error { return run(ctx, c, program.Join(c.Name)) }))
 }
 

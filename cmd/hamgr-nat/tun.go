@@ -39,7 +39,7 @@ func openTUN(name string) (*os.File, error) {
 // route has the kernel give the device what comes from inside, and what comes to the address outside.
 func route(c *Config) error {
 	if forwards, err := os.ReadFile("/proc/sys/net/ipv4/ip_forward"); err != nil || strings.TrimSpace(string(forwards)) != "1" {
-		return errors.New("this host does not forward packets; sysctl -w net.ipv4.ip_forward=1 changes that")
+		return errors.New("IP forwarding is disabled on this host; enable it with sysctl -w net.ipv4.ip_forward=1")
 	}
 	link, err := netlink.LinkByName(c.TUN)
 	if err == nil {
@@ -58,12 +58,12 @@ func route(c *Config) error {
 	}
 	for _, r := range routes {
 		if err := netlink.RouteReplace(&r); err != nil {
-			return fmt.Errorf("the route to %s: %w", r.Dst, err)
+			return fmt.Errorf("add the route to %s: %w", r.Dst, err)
 		}
 	}
 	for _, r := range rules(c) {
 		if err := netlink.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) { // after a kill it is still there
-			return fmt.Errorf("the rule for packets from %s: %w", r.Src, err)
+			return fmt.Errorf("add the rule for packets from %s: %w", r.Src, err)
 		}
 	}
 	return nil

@@ -135,13 +135,13 @@ func TestChaosCommand(t *testing.T) {
 		{2, "no service address is known for web1", []string{"web1", "--yes"}},
 		{0, "and --probe with the address", []string{"web1"}},
 		{2, "does not name a guest", []string{"web1", "db1", "--probe", "tcp://127.0.0.1:1"}},
-		{2, `there is no failure "nonsense"`, []string{"db1", "--only", "nonsense"}},
-		{2, "hosts keep their power", []string{"db1", "--only", "power-cut"}},
-		{2, "more than nothing", []string{"db1", "--yes", "--for", "0s"}},
-		{0, "others would feel it: web1", []string{"db1"}},
+		{2, `unknown fault "nonsense"`, []string{"db1", "--only", "nonsense"}},
+		{2, "power faults are disabled", []string{"db1", "--only", "power-cut"}},
+		{2, "must be positive", []string{"db1", "--yes", "--for", "0s"}},
+		{0, "it would also affect web1", []string{"db1"}},
 		{0, "To run the test, add --yes.", []string{"web1", "db1", "--probe", "web1=tcp://127.0.0.1:1"}},
 		{2, "no such file", []string{"db1", "--yes", "--report", "/nonsense/report.html"}},
-		{1, "db1 does not answer at http://127.0.0.1:1/", []string{"db1", "--yes"}},
+		{1, "db1 does not respond at http://127.0.0.1:1/", []string{"db1", "--yes"}},
 	} {
 		var out bytes.Buffer
 		code := run(t.Context(), append([]string{"chaos", "--socket", socket}, c.args...), &out, &out)

@@ -65,21 +65,21 @@ func TestStateRestore(t *testing.T) {
 	}
 	all := api.RestoreResult{Restored: []core.Protection{{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1"}}}}
 	some := all
-	some.Left = []api.LeftGuest{{Domain: "web2", Why: "it runs on no host"}}
+	some.Left = []api.LeftGuest{{Domain: "web2", Why: "it is not running on any host"}}
 	n.Answers["POST /v1/state/restore"] = []any{all, some}
 	n.Want(t, 0, "web1 is on h1 and will be protected again\n", "", "state", "restore", path, "--without", "h3,h4")
 	if asked := n.Asked[0]; !strings.Contains(asked, `"hamgr_state":1`) || !strings.HasSuffix(asked, `"without":["h3","h4"]}`) {
 		t.Errorf("asked %s", asked)
 	}
-	n.Want(t, 1, "web2 was not restored: it runs on no host\n", "1 of 2 guests were not restored: web2\n  make sure that each", "state", "restore", path)
-	n.Answers["POST /v1/state/restore"] = []any{api.Failure(api.CodeConflict, "", "this cluster protects web1 already")}
-	n.Want(t, 4, "", "protects web1 already", "state", "restore", path)
+	n.Want(t, 1, "web2 was not restored: it is not running on any host\n", "1 of 2 guests were not restored: web2\n  make sure that each", "state", "restore", path)
+	n.Answers["POST /v1/state/restore"] = []any{api.Failure(api.CodeConflict, "", "this cluster already protects web1")}
+	n.Want(t, 4, "", "already protects web1", "state", "restore", path)
 
 	before := len(n.Asked)
 	if err := os.WriteFile(path, stateFile(t)[:90], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.Want(t, 1, "", path+" is not a saved state, or cut short", "state", "restore", path)
+	n.Want(t, 1, "", path+" is not a saved state file, or truncated", "state", "restore", path)
 	n.Want(t, 1, "", "no such file", "state", "restore", path+".none")
 	n.Want(t, 2, "", "missing argument", "state", "restore")
 	if len(n.Asked) > before {

@@ -399,11 +399,11 @@ func (t *Table) cause(name string, votes, voters int, now time.Time) string {
 	ago := now.Sub(p.LastHeard).Round(time.Millisecond)
 	switch p.State {
 	case ProcessDown:
-		return fmt.Sprintf("hamgr on %s has been gone for %v though its host answers; %s", name, ago, by)
+		return fmt.Sprintf("hamgr on %s has been down for %v, although its host responds; %s", name, ago, by)
 	case Deaf:
-		return fmt.Sprintf("%s is heard, but has said for %v that it hears nobody; %s", name, now.Sub(p.deafSince).Round(time.Millisecond), by)
+		return fmt.Sprintf("%s sends heartbeats, but has received none for %v; %s", name, now.Sub(p.deafSince).Round(time.Millisecond), by)
 	case SecondPath:
-		return fmt.Sprintf("%s is heard on its second path only, no heartbeat for %v; %s", name, ago, by)
+		return fmt.Sprintf("%s is reachable only on its second path, no heartbeat for %v; %s", name, ago, by)
 	case Silent:
 		if at := p.second.at; !at.IsZero() {
 			return fmt.Sprintf("no heartbeat from %s for %v, on its second path for %v; %s", name, ago, now.Sub(at).Round(time.Millisecond), by)

@@ -294,7 +294,7 @@ func TestDeaf(t *testing.T) {
 	r.want("b", Alive, false) // its word alone, for a moment, may be its own fault
 	r.pass(100*time.Millisecond, func() { r.beat("b", "b"); r.beat("c") })
 	r.want("b", Deaf, true)
-	if yes, cause := r.Suspected("b", voters, r.now); !yes || !strings.Contains(cause, "hears nobody") {
+	if yes, cause := r.Suspected("b", voters, r.now); !yes || !strings.Contains(cause, "has received none") {
 		t.Fatalf("suspected: %v, %s", yes, cause)
 	}
 	if r.HostSilence("b", r.now) != 0 || r.Isolated() {

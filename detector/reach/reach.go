@@ -127,7 +127,7 @@ func deviceTo(to netip.Addr) (name string, mtu int, err error) {
 	defer h.Close()
 	routes, err := h.RouteGet(to.AsSlice())
 	if err == nil && len(routes) == 0 {
-		err = errors.New("there is none")
+		err = errors.New("not found")
 	}
 	if err != nil {
 		return "", 0, fmt.Errorf("the route to %s: %w", to, err)

@@ -209,7 +209,7 @@ func TestFormerGuest(t *testing.T) {
 		{"nobody knows of it", core.Ended{}, func(*bench) {}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
 		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
 		{"and it has got another name", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, client.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
-		{"its user has started it here", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.StartDefined(b.Context(), "web1", "")) }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "which runs"},
+		{"its user has started it here", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.StartDefined(b.Context(), "web1", "")) }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
 		{"its user starts it with the host", elsewhere, func(b *bench) {
 			if err := b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true); err != nil {
 				b.Log(err)

@@ -37,7 +37,7 @@ func (a *Agent) watchCopies(ctx context.Context) {
 		case <-tick.C:
 		}
 		if err := a.careForCopies(ctx, a.agreed()); err != nil && ctx.Err() == nil {
-			a.node.Log.Warn("it is not certain that protected guests have no other copy here; looking again", "err", err)
+			a.node.Log.Warn("could not check for duplicates of protected guests; retrying", "err", err)
 		}
 	}
 }
@@ -57,14 +57,14 @@ func (a *Agent) careForStarted(ctx context.Context, name string) {
 		return
 	}
 	if err := a.careFor(ctx, name, s, protocol.Local{UUID: p.UUID, Stray: true}); err != nil {
-		a.node.Log.Warn("a protected guest was started here, and may have its network; looking again", "domain", name, "err", err)
+		a.node.Log.Warn("a protected guest was started here and may not be isolated; retrying", "domain", name, "err", err)
 	}
 }
 
 // careForCopies looks once at all guests that are or were protected.
 func (a *Agent) careForCopies(ctx context.Context, s core.State) error {
 	if err := a.node.Changes.Follow(a.node.Name, s); err != nil { // the cluster remembers it, too
-		a.node.Log.Warn("without the cluster, this host cannot take back what it changes", "err", err)
+		a.node.Log.Warn("cannot revert local changes without the cluster", "err", err)
 	}
 	if len(s.Protections)+len(s.Ended) == 0 {
 		return nil
@@ -108,7 +108,7 @@ func (a *Agent) othersFirst(s core.State, care func(name string) error) error {
 			defer a.caring.Store(false)
 			for _, name := range rest {
 				if err := care(name); err != nil && a.ctx.Err() == nil {
-					a.node.Log.Warn("it is not certain how libvirt has a guest; looking again", "domain", name, "err", err)
+					a.node.Log.Warn("could not read the guest's state from libvirt; retrying", "domain", name, "err", err)
 				}
 			}
 		})
@@ -217,16 +217,16 @@ func (a *Agent) tellOfCopy(ctx context.Context, name string, s core.State, kind 
 	c := core.Command{Kind: kind, Domain: name, Generation: s.Protections[name].Generation}
 	switch kind {
 	case core.CopyFound:
-		c.Cause = "somebody has started it there beside the protected guest; it is cut off from the network"
-		a.node.Log.Warn("another copy of a protected guest runs here, and was cut off from the network", "domain", name)
+		c.Cause = "the protected guest was started a second time; the duplicate is isolated from the network"
+		a.node.Log.Warn("isolated a duplicate of a protected guest from the network", "domain", name)
 	case core.CopyGone:
-		c.Cause = "it has ended there"
+		c.Cause = "the duplicate has stopped"
 	case core.Started:
 		c.Cause = "it was started"
 	case core.Unprotect:
 		c.Cause = "the guest is off, and " + a.node.Name + " has no definition of it"
 	case core.HostBooted:
-		if c.Cause = a.node.Name + " was switched off or has lost its power"; s.Protections[name].Phase == core.Off {
+		if c.Cause = a.node.Name + " was shut down or lost power"; s.Protections[name].Phase == core.Off {
 			c.Cause = a.node.Name + " has booted"
 		}
 	case core.AutostartRestored, core.RunsAgain, core.EndedAgain:

@@ -23,7 +23,7 @@ const (
 )
 
 // errOwnerAway: the definition here may be all that is left of a guest.
-var errOwnerAway = errors.New("the host that has the guest does not answer")
+var errOwnerAway = errors.New("the guest's host is unreachable")
 
 // notedFor is for which order the definition of a guest was noted.
 type notedFor struct {
@@ -64,7 +64,7 @@ func (a *Agent) careForDefinitions(s core.State, here map[string]domain.Listed) 
 			}
 		}
 		if err := errors.Join(errs...); err != nil && a.ctx.Err() == nil {
-			a.node.Log.Warn("definitions of guests that are elsewhere may be left here; looking again", "err", err)
+			a.node.Log.Warn("could not remove the definitions of guests that have moved away; retrying", "err", err)
 		}
 	})
 }
@@ -109,7 +109,7 @@ func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid str
 	}
 	gone, err = host.UndefineFormer(ctx, name, uuid)
 	if gone {
-		a.node.Log.Info("removed the definition of a guest that is elsewhere", "domain", name, "uuid", uuid)
+		a.node.Log.Info("removed the definition of a guest that has moved away", "domain", name, "uuid", uuid)
 	}
 	return gone, err
 }
@@ -133,7 +133,7 @@ func (a *Agent) isUsed(ctx context.Context, name string) (bool, error) {
 // askOwner returns no error if the host that has a guest is there. Whether its user has deleted the guest since does not matter.
 func (a *Agent) askOwner(ctx context.Context, owner core.Node, name string) error {
 	if owner.Name == "" {
-		return errors.New("it is no node of this cluster")
+		return errors.New("it is not a node of this cluster")
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
@@ -160,16 +160,16 @@ func (a *Agent) freeName(ctx context.Context, g client.GuestNeeds) error {
 		}
 		what, keep := fmt.Sprintf("%s has another domain named %s (UUID %s)", a.node.Name, g.Domain, d.UUID), "rename it (virsh domrename)"
 		if d.UUID == g.UUID {
-			keep = "define it anew without its <uuid>"
+			keep = "redefine it without its <uuid>"
 			what = fmt.Sprintf("%s has %s under another name, %s (UUID %s)", a.node.Name, g.Domain, name, d.UUID)
 		}
 		if err != nil {
 			what += fmt.Sprintf(", which hamgr could not remove (%v)", err)
 		}
 		if d.Active {
-			return fmt.Errorf("%s, which runs; shut it down, and remove it or %s", what, keep)
+			return fmt.Errorf("%s, and that domain is running; shut it down, then remove it or %s", what, keep)
 		}
-		return fmt.Errorf("%s; if nobody needs it, run virsh undefine --nvram %s on %s, else %s", what, d.UUID, a.node.Name, keep)
+		return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID, a.node.Name, keep)
 	}
 	return nil
 }

@@ -45,13 +45,13 @@ func (a *Agent) mergeOverlay(ctx context.Context, path string) {
 	for _, overlay := range merged {
 		used, e := a.node.Libvirt.UsesAny(ctx, []string{overlay}, "")
 		if e == nil && !used {
-			a.node.Log.Info("all that the guest has written to this overlay is in its shared image now", "domain", name, "overlay", overlay)
+			a.node.Log.Info("merged the overlay into the guest's shared image", "domain", name, "overlay", overlay)
 			e = os.Remove(overlay)
 			storage.RemoveEmpty(filepath.Dir(overlay))
 		}
 		err = errors.Join(err, e)
 	}
 	if err != nil {
-		a.node.Log.Warn("the guest needs its overlays over the shared images; trying again", "domain", name, "err", err)
+		a.node.Log.Warn("could not merge the guest's overlays into its shared images; retrying", "domain", name, "err", err)
 	}
 }

@@ -54,9 +54,9 @@ func (a *Agent) rehearsalOf(name string, q client.RehearsalRequest) (*rehearsal,
 	case q.ID != "" && last != nil && last.begun.ID == q.ID:
 		return last, nil
 	case q.ID != "":
-		return nil, client.Failure(client.CodeConflict, "hamgr events has its result, if there is one", "%s does not know this rehearsal of %s any more", a.node.Name, name)
+		return nil, client.Failure(client.CodeConflict, "if it finished, hamgr events shows the result", "%s no longer has a record of this rehearsal of %s", a.node.Name, name)
 	case last != nil && !last.over():
-		return nil, client.Failure(client.CodeConflict, "try again when that is over", "%s is rehearsing %s", a.node.Name, last.begun.Domain)
+		return nil, client.Failure(client.CodeConflict, "try again when that rehearsal has finished", "%s is rehearsing %s", a.node.Name, last.begun.Domain)
 	case p.Phase != core.Protected || p.Backup != a.node.Name:
 		return nil, client.Failure(client.CodeConflict, "try again in a moment", "%s has no complete replica of %s now", a.node.Name, name)
 	}
@@ -92,6 +92,6 @@ func (a *Agent) rehearse(r *rehearsal, p core.Protection, patience time.Duration
 	ctx, cancel := context.WithTimeout(a.ctx, settleTimeout)
 	defer cancel()
 	if err := a.node.Tell(ctx, c); err != nil {
-		a.node.Log.Warn("the cluster does not know the result of a rehearsal", "result", r.result.String(), "err", err)
+		a.node.Log.Warn("could not report the result of a rehearsal to the cluster", "result", r.result.String(), "err", err)
 	}
 }

@@ -28,7 +28,7 @@ func (s *Server) chooseBackup(ctx context.Context, st core.State, p core.Protect
 	}
 	backup, why := s.bestBackup(ctx, st, p)
 	if backup == "" {
-		return "", nil, Failure(CodeRefused, "see to one of these, and run hamgr protect "+shell.Arg(p.Domain)+" again", "no backup for %s: %s", p.Domain, why)
+		return "", nil, Failure(CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(p.Domain)+" again", "no backup host for %s: %s", p.Domain, why)
 	}
 	if needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p); err == nil {
 		differs, _ := s.host(backup).Differences(ctx, needs) // it has just said that it can take the guest
@@ -67,13 +67,13 @@ func checkPinned(st core.State, p core.Protection) error {
 	}
 	if _, ok := st.Nodes[p.Pinned]; !ok {
 		names := slices.Sorted(maps.Keys(st.Nodes))
-		return Failure(CodeNotFound, "known nodes: "+strings.Join(names, ", "), "no node %q to be the backup of %s", p.Pinned, p.Domain)
+		return Failure(CodeNotFound, "known nodes: "+strings.Join(names, ", "), "cannot use %q as the backup host of %s: no such host", p.Pinned, p.Domain)
 	}
 	if st.Nodes[p.Pinned].Witness {
-		return Failure(CodeConflict, "choose a host, or leave --backup out", "%s is a witness, and takes no guests", p.Pinned)
+		return Failure(CodeConflict, "choose a host, or omit --backup", "%s is a witness, and cannot host guests", p.Pinned)
 	}
 	if p.Pinned == p.Primary {
-		return Failure(CodeConflict, "choose another node, or leave --backup out", "%s runs on %s, which cannot be its own backup", p.Domain, p.Pinned)
+		return Failure(CodeConflict, "choose another host, or omit --backup", "%s runs on %s, so its backup host must be a different one", p.Domain, p.Pinned)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (c *claim) take(q client.ChaosClaim, who string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Now().Before(c.until) && c.campaign != q.Campaign {
-		return Failure(CodeConflict, "wait until it is over; for one that was killed, half a minute", "another hamgr chaos is at work, of %s", c.who)
+		return Failure(CodeConflict, "wait until it finishes, or for 30 seconds if it was killed", "another hamgr chaos campaign is running, started by %s", c.who)
 	}
 	if c.campaign, c.who, c.until = q.Campaign, who, time.Now().Add(claimLasts); q.Over {
 		c.until = time.Time{}
@@ -136,9 +136,9 @@ func (s *Server) beginChaos(r *http.Request, q client.ChaosOrder) (any, error) {
 	case q.Campaign == "":
 		return nil, Failure(CodeBadRequest, "", "a campaign needs a name")
 	case i < 0:
-		return nil, Failure(CodeBadRequest, "hamgr chaos --help lists them", "there is no failure %q that a host does to itself", q.Fault)
+		return nil, Failure(CodeBadRequest, "see hamgr chaos --help for the list of faults", "unknown host fault %q", q.Fault)
 	case lasts < list[i].Lasts[0] || lasts > list[i].Lasts[1]:
-		return nil, Failure(CodeBadRequest, "", "%s lasts from %v to %v, and not %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
+		return nil, Failure(CodeBadRequest, "", "the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
 	}
 	suffer := []string{q.Guest}
 	if !list[i].Guest {
@@ -147,7 +147,7 @@ func (s *Server) beginChaos(r *http.Request, q client.ChaosOrder) (any, error) {
 		}
 	}
 	if others := slices.DeleteFunc(suffer, func(name string) bool { return slices.Contains(q.Named, name) }); len(others) > 0 {
-		return nil, Failure(CodeRefused, "name them, too, or move them away", "%s on %s would be felt by others: %s", q.Fault, s.Node, strings.Join(others, ", "))
+		return nil, Failure(CodeRefused, "include these guests in the campaign, or move them to another host", "%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
 	}
 	if err := s.claim.take(client.ChaosClaim{Campaign: q.Campaign}, s.user(r)); err != nil {
 		return nil, err

@@ -35,14 +35,14 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 		order client.ChaosOrder
 		want  string // of the error
 	}{
-		{client.ChaosOrder{Fault: "hamgr-killed", Named: []string{"web1"}}, "would be felt by others: db7"},
-		{client.ChaosOrder{Fault: "qemu-killed", Guest: "db7", Named: []string{"web1"}}, "would be felt by others: db7"},
-		{client.ChaosOrder{Fault: "qemu-killed", Named: []string{"web1"}}, "would be felt by others"},
+		{client.ChaosOrder{Fault: "hamgr-killed", Named: []string{"web1"}}, "would also affect db7"},
+		{client.ChaosOrder{Fault: "qemu-killed", Guest: "db7", Named: []string{"web1"}}, "would also affect db7"},
+		{client.ChaosOrder{Fault: "qemu-killed", Named: []string{"web1"}}, "would also affect"},
 		{client.ChaosOrder{Fault: "qemu-killed", Guest: "web1", Named: []string{"web1"}}, ""},
-		{client.ChaosOrder{Fault: "rm -rf /", Named: []string{"web1", "db7"}}, "there is no failure"},
-		{client.ChaosOrder{Fault: "disk-full", LastsMS: 1000, Named: []string{"web1", "db7"}}, "there is no failure"},
-		{client.ChaosOrder{Fault: "planned-failover", Guest: "web1", Named: []string{"web1", "db7"}}, "there is no failure"},
-		{client.ChaosOrder{Fault: "management-network-cut", LastsMS: 3600_000, Named: []string{"web1", "db7"}}, "lasts from"},
+		{client.ChaosOrder{Fault: "rm -rf /", Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{client.ChaosOrder{Fault: "disk-full", LastsMS: 1000, Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{client.ChaosOrder{Fault: "planned-failover", Guest: "web1", Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{client.ChaosOrder{Fault: "management-network-cut", LastsMS: 3600_000, Named: []string{"web1", "db7"}}, "must be between"},
 		{client.ChaosOrder{Fault: "management-network-cut", LastsMS: 2000, Named: []string{"web1", "db7"}}, ""},
 	} {
 		x.order.Campaign = "a"

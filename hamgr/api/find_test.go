@@ -20,7 +20,7 @@ func TestCheckGuest(t *testing.T) {
 	fast.SlowDevices = []core.SlowDevice{}
 	slow.SlowDevices = []core.SlowDevice{{Name: "graphics card", Cost: "a fifth", Better: "vga"}}
 	slow.OwnNetworks = []string{"default"}
-	slow.Warnings = []string{"lock_manager = sanlock: nothing refuses a second start; take it out", "what it writes to its console goes to the network at once: attach that to a pty"}
+	slow.Warnings = []string{"lock_manager = sanlock: nothing refuses a second start; take it out", "output to its console goes to the network at once: attach that to a pty"}
 	bad.SlowDevices, bad.Problems = fast.SlowDevices, []string{"it has a vsock; take <vsock> out"}
 	bad.OnlyCopied, bad.SharedDisks = true, []string{"vda (rbd)"}
 	w.nodes["h2"].agent.domains = map[string]DomainInfo{"fast": fast, "slow": slow, "bad": bad, "old": old}
@@ -30,7 +30,7 @@ func TestCheckGuest(t *testing.T) {
 			"guest slow, true: running on h2, can be replicated to h1 | ",
 			"network, true: a failover drops connections through the libvirt network default | attach the guest to a bridge to keep them",
 			"protection, true: lock_manager = sanlock: nothing refuses a second start | take it out",
-			"protection, true: what it writes to its console goes to the network at once | attach that to a pty",
+			"protection, true: output to its console goes to the network at once | attach that to a pty",
 			"graphics card, true: a fifth | vga",
 			"pauses, true: hamgr tune slow would shorten its pauses from 10.0 to about 8 ms | run hamgr tune slow to preview the changes",
 			"definition, true: changes made with virsh edit slow on h2 take effect at the next start | after editing, shut the guest down and start it",
@@ -60,7 +60,7 @@ func TestCheckGuest(t *testing.T) {
 	cluster := running("cluster")
 	cluster.OnlyCopied, cluster.SharedDisks = true, []string{"vda (rbd)"}
 	w.nodes["h2"].agent.domains["cluster"] = cluster
-	for name, want := range map[string]string{"fast": "no backup for fast: h1 cannot take it: it has no bridge br0; h3 cannot take it: its QEMU is older", "cluster": "QEMU reaches over a network: vda (rbd)"} {
+	for name, want := range map[string]string{"fast": "no backup host for fast: h1 is unsuitable: it has no bridge br0; h3 is unsuitable: its QEMU is older", "cluster": "has network disks: vda (rbd)"} {
 		rows, err := w.client("h3").CheckGuest(t.Context(), name)
 		refused := post(t, w.client("h3"), "/v1/protections", ProtectRequest{Domain: name}, nil)
 		if err != nil || len(rows) < 2 || rows[1].OK || !strings.Contains(rows[1].Detail, want) || refused == nil || refused.Error() != rows[1].Detail {

@@ -110,7 +110,7 @@ func TestEventsDrain(t *testing.T) {
 	down("h1", "h2 is deaf")
 	w.set(func() { w.live["h2"] = alive })
 	w.nodes["h3"].agent.backup = errors.New("no bridge br0")
-	down("h1", "web1 would have no replica, as h3 cannot take it: no bridge br0")
+	down("h1", "web1 would have no replica, because h3 is unsuitable: no bridge br0")
 	w.nodes["h3"].agent.backup = nil
 	down("h1", "")
 	down("h2", "h1 is drained")

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// TestProtectAfterStart: a script's protect keeps the standing options, and is asked before the guest goes back in time.
+// TestProtectAfterStart: a script's protect keeps the standing options, and is asked before the guest would use outdated disks.
 func TestProtectAfterStart(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	w.upgrade(t)
@@ -25,7 +25,7 @@ func TestProtectAfterStart(t *testing.T) {
 		t.Errorf("%+v, %v", p, err)
 	}
 	at.older = "/images/web1.qcow2"
-	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), client.CodeOlderDisks, 4, "goes back in time", "--lose-newer-writes")
+	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), client.CodeOlderDisks, 4, "would use outdated disks", "--lose-newer-writes")
 	q.LoseNewer = true
 	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || at.older != "" || p.DisksSince != p.Generation {
 		t.Errorf("on somebody's order: %+v, %v", p, err)

@@ -53,13 +53,13 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 		return s.bootSpare(r, p, q)
 	}
 	if p.Phase != core.Protected {
-		return nil, Failure(CodeConflict, "wait until hamgr status says protected", "%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
+		return nil, Failure(CodeConflict, "wait until hamgr status shows it as protected", "%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
 	}
 	if q.To != "" && q.To != p.Backup {
 		return s.moveTo(r, p, q)
 	}
 	if state := s.stateOf(p.Backup); state != alive {
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s cannot move to its backup: %s is %s", p.Domain, p.Backup, state)
+		return nil, Failure(CodeConflict, "see hamgr node list", "%s cannot move to its backup host: %s is %s", p.Domain, p.Backup, state)
 	}
 	c := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Home: s.newHome(r, p.Backup)}
 	if q.Now {
@@ -67,7 +67,7 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	}
 	p, err = s.ordered(r, c)
 	if errors.Is(err, core.ErrUnfenced) {
-		return nil, Failure("unfenced", "leave --now out: then its primary hands it over", "%s cannot be taken from %s: in mode checkpoint its output there is not held, and both would speak", p.Domain, p.Primary)
+		return nil, Failure("unfenced", "omit --now, so that the primary host hands the guest over", "cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
 	}
 	return p, err
 }
@@ -78,11 +78,11 @@ func (s *Server) moveTo(r *http.Request, p core.Protection, q FailoverRequest) (
 	there.Pinned = q.To
 	switch {
 	case q.To == p.Primary:
-		return nil, Failure(CodeConflict, "name another host", "%s runs on %s already", p.Domain, q.To)
+		return nil, Failure(CodeConflict, "choose another host", "%s is already running on %s", p.Domain, q.To)
 	case q.Now:
-		return nil, Failure(CodeBadRequest, "name no host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
+		return nil, Failure(CodeBadRequest, "omit the destination host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
 	case p.Pinned != "":
-		return nil, Failure(CodeConflict, "run hamgr unprotect "+shell.Arg(p.Domain)+", and protect it without --backup", "%s cannot move to %s: its replica may be on %s only", p.Domain, q.To, p.Pinned)
+		return nil, Failure(CodeConflict, "run hamgr unprotect "+shell.Arg(p.Domain)+", then protect it without --backup", "%s cannot move to %s: its backup host is pinned to %s", p.Domain, q.To, p.Pinned)
 	case p.Moving || p.Suspended:
 		return nil, Failure(CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is moving or suspended, and cannot get another replica now", p.Domain)
 	}
@@ -90,7 +90,7 @@ func (s *Server) moveTo(r *http.Request, p core.Protection, q FailoverRequest) (
 		return nil, err
 	}
 	if backup, why := s.bestBackup(r.Context(), st, there); backup == "" {
-		return nil, Failure(CodeRefused, "see to that, or name another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
+		return nil, Failure(CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
 	}
 	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To, Home: s.newHome(r, q.To)})
 }
@@ -130,10 +130,10 @@ func (s *Server) bootSpare(r *http.Request, p core.Protection, q FailoverRequest
 	case !q.LoseNewer && (advice == "" || p.Spare.NotBooted == ""):
 		return nil, Failure(CodeConflict, cmp.Or(advice, explain), "%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, stateName(s.Liveness()[p.Primary]))
 	case advice == "":
-		return nil, Failure(CodeConflict, explain, "%s is %s, and has no stale copy that could be booted instead", p.Domain, p.Phase)
+		return nil, Failure(CodeConflict, explain, "%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
 	}
 	if state := s.stateOf(p.Spare.Node); state != alive {
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the stale copy of %s, and is %s", p.Spare.Node, p.Domain, state)
+		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
 	}
 	c := core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node}
 	if p.Former == p.Spare.Node {
@@ -147,7 +147,7 @@ func (s *Server) protection(r *http.Request) (core.Protection, error) {
 	name := r.PathValue("domain")
 	p, ok := s.Cluster.State().Protections[name]
 	if !ok {
-		return p, Failure(CodeNotFound, "hamgr protect "+shell.Arg(name)+" protects it; hamgr status shows those that are protected", "%s is not protected", name)
+		return p, Failure(CodeNotFound, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests", "%s is not protected", name)
 	}
 	return p, nil
 }
@@ -160,7 +160,7 @@ func (s *Server) change(r *http.Request, q ChangeRequest) (any, error) {
 		return nil, err
 	}
 	if q == (ChangeRequest{}) {
-		return nil, Failure(CodeBadRequest, "see hamgr protect --help", "no option of %s to change is given", p.Domain)
+		return nil, Failure(CodeBadRequest, "see hamgr protect --help", "no option to change was given for %s", p.Domain)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
@@ -239,7 +239,7 @@ func aloneFor(seconds int) (until *time.Time, err error) {
 		return new(time.Time), nil
 	}
 	if seconds < 0 || seconds > int(core.AloneAtMost/time.Second) {
-		return nil, Failure(CodeBadRequest, "ask again when the time is over, or run hamgr unprotect", "the guest can be without a replica for %s at most", core.AloneAtMost)
+		return nil, Failure(CodeBadRequest, "repeat the command when the time is up, or run hamgr unprotect", "replication can be paused for at most %s", core.AloneAtMost)
 	}
 	return new(time.Now().Add(time.Duration(seconds) * time.Second)), nil
 }
@@ -267,7 +267,7 @@ func (s *Server) changeOptions(ctx context.Context, p core.Protection, o core.Op
 func inWords(o core.Options) string {
 	var list []string
 	if o.Epoch != 0 {
-		list = append(list, fmt.Sprintf("epoch %v, max-pause %d %%", o.Epoch, o.MaxPause))
+		list = append(list, fmt.Sprintf("epoch %v, max-pause %d%%", o.Epoch, o.MaxPause))
 	}
 	if o.OnLoss != "" {
 		list = append(list, "on-loss "+string(o.OnLoss))
@@ -288,9 +288,9 @@ func inWords(o core.Options) string {
 		list = append(list, "prefer "+cmp.Or(*o.Prefer, "none"))
 	}
 	if o.Alone != nil && o.Alone.IsZero() {
-		list = append(list, "it is to have a replica again")
+		list = append(list, "replication resumed")
 	} else if o.Alone != nil {
-		list = append(list, "without a replica until "+o.Alone.Format(time.RFC3339))
+		list = append(list, "replication paused until "+o.Alone.Format(time.RFC3339))
 	}
 	return strings.Join(list, ", ")
 }

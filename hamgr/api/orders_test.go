@@ -20,7 +20,7 @@ func TestFailoverToOlderDisks(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.ModeRestart, Disks: true}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}})
 	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
 	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1, Time: time.Unix(0, 0)})
-	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "web1 is solo, and has no stale copy")
+	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "web1 is solo, and has no stale replica")
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 2})
 	w.set(func() { w.dead = map[string]bool{"h3": true} })
 	err := post(t, w.client("h1"), path, FailoverRequest{}, nil)
@@ -29,7 +29,7 @@ func TestFailoverToOlderDisks(t *testing.T) {
 		t.Errorf("the advice is %q", e.Advice)
 	}
 	w.set(func() { w.live["h2"] = "silent" })
-	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "h2 has the stale copy of web1, and is silent")
+	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "h2 has the stale replica of web1, but is silent")
 	w.set(func() { w.live["h2"] = alive })
 	var p core.Protection
 	if err := post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, &p); err != nil || !p.BootsSpare("h2") {
@@ -128,17 +128,17 @@ func TestChangeRefused(t *testing.T) {
 		exit int
 		word string
 	}{
-		{ChangeRequest{}, CodeBadRequest, 2, "no option of web1 to change is given"},
-		{ChangeRequest{AntiAffinity: &web, Mode: "fast"}, CodeBadRequest, 2, `no mode "fast"`},
-		{ChangeRequest{AntiAffinity: &web, OnLoss: "reboot"}, CodeBadRequest, 2, `no policy "reboot"`},
-		{ChangeRequest{Mode: core.Checkpoint, EpochMS: 1}, CodeBadRequest, 2, "an epoch of 1 ms"},
-		{ChangeRequest{Mode: core.Checkpoint, MaxPause: 90}, CodeBadRequest, 2, "90 % of its time"},
-		{ChangeRequest{AntiAffinity: &long}, CodeBadRequest, 2, "cannot name an anti-affinity group"},
+		{ChangeRequest{}, CodeBadRequest, 2, "no option to change was given for web1"},
+		{ChangeRequest{AntiAffinity: &web, Mode: "fast"}, CodeBadRequest, 2, `unknown mode "fast"`},
+		{ChangeRequest{AntiAffinity: &web, OnLoss: "reboot"}, CodeBadRequest, 2, `unknown on-loss policy "reboot"`},
+		{ChangeRequest{Mode: core.Checkpoint, EpochMS: 1}, CodeBadRequest, 2, "invalid epoch of 1 ms"},
+		{ChangeRequest{Mode: core.Checkpoint, MaxPause: 90}, CodeBadRequest, 2, "max-pause of 90%"},
+		{ChangeRequest{AntiAffinity: &long}, CodeBadRequest, 2, "invalid anti-affinity group"},
 		{ChangeRequest{Probe: &ProbeRequest{URL: "ping"}}, CodeBadRequest, 2, `probe "ping"`},
-		{ChangeRequest{SoloSeconds: &back, AntiAffinity: &web}, CodeBadRequest, 2, "without a replica for 24h0m0s at most"},
-		{ChangeRequest{SoloSeconds: &day}, CodeBadRequest, 2, "without a replica for 24h0m0s at most"},
-		{ChangeRequest{EpochMS: 500}, CodeBadRequest, 2, "a probe that waits for 1s"},
-		{ChangeRequest{Mode: core.Checkpoint, Probe: &ProbeRequest{URL: "tcp://web1:81"}}, CodeRefused, 1, "web1 does not answer its probe from h1"},
+		{ChangeRequest{SoloSeconds: &back, AntiAffinity: &web}, CodeBadRequest, 2, "paused for at most 24h0m0s"},
+		{ChangeRequest{SoloSeconds: &day}, CodeBadRequest, 2, "paused for at most 24h0m0s"},
+		{ChangeRequest{EpochMS: 500}, CodeBadRequest, 2, "invalid probe timeout 1s"},
+		{ChangeRequest{Mode: core.Checkpoint, Probe: &ProbeRequest{URL: "tcp://web1:81"}}, CodeRefused, 1, "the probe of web1 from h1 failed"},
 	} {
 		_, err := w.change(t, c.q)
 		wantError(t, err, c.code, c.exit, c.word)

@@ -110,8 +110,8 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 		p.Phase = core.Off
 	}
 	if info.OnlyCopied && !q.CopyShared {
-		return nil, Failure(CodeRefused, "give --copy-shared if that is what you want",
-			"%s on %s has disks that QEMU reaches over a network: %s; hamgr would copy them to the disks of the backup, and after a failover the guest would write to that copy only", q.Domain, node, strings.Join(info.SharedDisks, ", "))
+		return nil, Failure(CodeRefused, "pass --copy-shared to replicate them anyway",
+			"%s on %s has network disks: %s; hamgr would copy them to the backup host's local storage, and after a failover the guest would write only to that copy", q.Domain, node, strings.Join(info.SharedDisks, ", "))
 	}
 	for _, x := range s.AddOns {
 		if err := x.Order(q, info, p); err != nil {
@@ -148,8 +148,8 @@ func (s *Server) newestDisks(ctx context.Context, st core.State, node string, in
 		return g, err
 	}
 	if !loseNewer {
-		return g, Failure(client.CodeOlderDisks, g.Advice()+". To go on from the older disks, give --lose-newer-writes: the newest ones stay where they are",
-			"%s on %s goes back in time: %s", g.Domain, g.Node, g.Problem())
+		return g, Failure(client.CodeOlderDisks, g.Advice()+". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept",
+			"%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
 	}
 	return g, st.Understood(core.Command{LeavesNewer: true}) // an older hamgr would delete the newest ones
 }
@@ -166,9 +166,9 @@ func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
 	if len(problems) == 0 {
 		return nil
 	}
-	advice := "what virsh edit " + name + " changes counts when the guest was shut down and started again; for its host, run hamgr check on " + node
+	advice := "changes made with virsh edit " + name + " take effect after a full shutdown and start; to check the host, run hamgr check on " + node
 	if p.Mode != core.ModeRestart && info.ForBoot != nil && len(info.ForBoot) == 0 {
-		advice = "hamgr protect " + name + " --mode restart protects it as it is: after a failure it is rebooted on another host, with every write that it had acknowledged. To keep its memory, " + advice
+		advice = "run hamgr protect " + name + " --mode restart to protect it unchanged: after a failure it reboots on another host with all acknowledged writes. If you want to keep its memory too, " + advice
 	}
 	return Failure(CodeRefused, advice, "%s on %s cannot be protected: %s", p.Domain, node, strings.Join(problems, "; "))
 }
@@ -182,11 +182,11 @@ func (s *Server) order(q ProtectRequest, st core.State) (core.Protection, error)
 	p.Input = q.Input == nil || *q.Input
 	p.Epoch, p.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
 	if q.Domain == "" {
-		return p, Failure(CodeBadRequest, "name it as in virsh list", "protect: no domain is named")
+		return p, Failure(CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
 	}
 	if old, protected := st.Protections[q.Domain]; protected {
-		return p, Failure("already-protected", "hamgr status shows it, hamgr protect with options changes these, hamgr unprotect "+shell.Arg(q.Domain)+" ends it",
-			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup"))
+		return p, Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
+			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
 	}
 	err := cmp.Or(checkOptions(p), checkAfter(st, p), checkPrefer(st, p.Prefer))
 	if err == nil {
@@ -207,16 +207,16 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 func checkOptions(p core.Protection) error {
 	switch {
 	case p.Epoch < minEpoch || p.Epoch > maxEpoch:
-		return Failure(CodeBadRequest, "25ms is usual", "an epoch of %d ms; it must be from %s to %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
+		return Failure(CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
-		return Failure(CodeBadRequest, "10 is usual", "the guest cannot be paused for %d %% of its time; it must be from 1 to %d", p.MaxPause, mostPause)
+		return Failure(CodeBadRequest, "the default is 10", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
-		return Failure(CodeBadRequest, "buffer holds output until it is committed; checkpoint does not, and may roll back what was seen; restart copies the disks alone",
-			"there is no mode %q, only %s, %s and %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
+		return Failure(CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
+			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
 	case p.OnLoss != "" && p.OnLoss != core.OnLossStop && p.OnLoss != core.OnLossRestart:
-		return Failure(CodeBadRequest, "stop leaves a lost guest to you; restart starts it on another host, without its memory", "there is no policy %q for a loss, only %s and %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
+		return Failure(CodeBadRequest, "stop leaves a lost guest off until you start it; restart boots it automatically", "unknown on-loss policy %q: use %s or %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
 	case len(p.AntiAffinity) > maxGroup || strings.ContainsFunc(p.AntiAffinity, notPrinted):
-		return Failure(CodeBadRequest, "a word such as web", "%.80q cannot name an anti-affinity group: at most %d letters, digits and signs", p.AntiAffinity, maxGroup)
+		return Failure(CodeBadRequest, "use a short name such as web", "invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity, maxGroup)
 	}
 	return checkAfterLimit(p.AfterLimit)
 }
@@ -239,7 +239,7 @@ func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	}
 	agent := q.URL == core.AgentProbe
 	if _, err := probe.Parse(q.URL); err != nil && !agent {
-		return core.Probe{}, Failure(CodeBadRequest, "tcp://10.0.0.5:80, agent, or http://10.0.0.5/ready, which is to answer with a status below 400", "probe %.80q: %v", q.URL, err)
+		return core.Probe{}, Failure(CodeBadRequest, "use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400", "probe %.80q: %v", q.URL, err)
 	}
 	p := core.Probe{
 		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), client.ProbeInterval),
@@ -250,7 +250,7 @@ func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
 		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), client.RestartAfter), cmp.Or(q.Restarts, client.RestartsPerHour)
 	case "", "alarm":
 	default:
-		return p, Failure(CodeBadRequest, "alarm only reports a guest that does not answer; restart also resets it", "there is no policy %.80q for a failed probe, only alarm and restart", q.OnFailure)
+		return p, Failure(CodeBadRequest, "alarm only reports a failing probe; restart also resets the guest", "unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
 	}
 	return p, checkProbe(p, epoch)
 }
@@ -261,17 +261,17 @@ func checkProbe(p core.Probe, epoch time.Duration) error {
 	switch {
 	case p.URL == "":
 	case p.Interval < minProbeInterval || p.Interval > maxProbeInterval:
-		return Failure(CodeBadRequest, "2s is usual", "a probe every %v; it must be from %v to %v", p.Interval, minProbeInterval, maxProbeInterval)
+		return Failure(CodeBadRequest, "the default is 2s", "invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
 	case least > maxProbeTimeout:
-		return Failure(CodeBadRequest, "25ms is usual", "a probe and epochs of %v: what the guest answers would be held for longer than a probe may wait, %v", epoch, maxProbeTimeout)
+		return Failure(CodeBadRequest, "the default epoch is 25ms", "an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v", epoch, maxProbeTimeout)
 	case p.Timeout < least || p.Timeout > maxProbeTimeout:
-		return Failure(CodeBadRequest, "1s is usual", "a probe that waits for %v; it must be from %v, as what the guest answers is held for epochs of %v, to %v", p.Timeout, least, epoch, maxProbeTimeout)
+		return Failure(CodeBadRequest, "the default is 1s", "invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v", p.Timeout, least, epoch, maxProbeTimeout)
 	case p.Failures < 1 || p.Failures > maxProbeFailures:
-		return Failure(CodeBadRequest, "3 is usual", "a probe that counts after %d failures; it must be from 1 to %d", p.Failures, maxProbeFailures)
+		return Failure(CodeBadRequest, "the default is 3", "invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
 	case p.Restarts < 0 || p.Restarts > maxRestarts:
-		return Failure(CodeBadRequest, "3 is usual", "%d restarts an hour; it must be from 1 to %d", p.Restarts, maxRestarts)
+		return Failure(CodeBadRequest, "the default is 3", "invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
 	case p.Restarts > 0 && p.RestartAfter < time.Second:
-		return Failure(CodeBadRequest, "give it the time that the guest needs to reboot; 2m is usual", "a restart after %v; it must be 1s or more", p.RestartAfter)
+		return Failure(CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m", "invalid restart delay %v: it must be at least 1s", p.RestartAfter)
 	}
 	return nil
 }
@@ -295,10 +295,10 @@ func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
 	}
 	err := s.host(p.Primary).Probe(ctx, q)
 	if isCode(err, CodeRefused) && q.Agent {
-		return Failure(CodeRefused, "install qemu-guest-agent in it", "%s does not answer its probe: %v", p.Domain, err)
+		return Failure(CodeRefused, "install qemu-guest-agent in the guest", "the probe of %s failed: %v", p.Domain, err)
 	}
 	if isCode(err, CodeRefused) {
-		return Failure(CodeRefused, "is the service up, and has "+p.Primary+" a way into its network?", "%s does not answer its probe from %s: %v", p.Domain, p.Primary, err)
+		return Failure(CodeRefused, "check that the service is running, and that "+p.Primary+" can reach the guest's network", "the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
 	}
 	return err
 }

@@ -96,7 +96,7 @@ func TestProtectRefusals(t *testing.T) {
 		exit  int
 		words []string
 	}{
-		{"no name", ProtectRequest{}, nil, CodeBadRequest, 2, []string{"no domain is named"}},
+		{"no name", ProtectRequest{}, nil, CodeBadRequest, 2, []string{"the guest's name is missing"}},
 		{"unknown domain", ProtectRequest{Domain: "nosuch"}, nil, CodeNotFound, 3, []string{`no guest named "nosuch" on h1, h2, h3`}},
 		{"odd name", ProtectRequest{Domain: "a/b ?x"}, nil, CodeNotFound, 3, []string{`no guest named "a/b ?x" on h1, h2, h3`}},
 		{"unknown domain, a node silent", ProtectRequest{Domain: "nosuch"}, func(w *world) { w.live["h3"] = "silent" },
@@ -123,27 +123,27 @@ func TestProtectRefusals(t *testing.T) {
 		{"protected under another name", ProtectRequest{Domain: "web1"}, func(w *world) {
 			w.nodes["h1"].Propose(t.Context(), core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "old", UUID: "uuid-web1"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
 		}, "already-protected", 4, []string{`"old"`, "uuid-web1"}},
-		{"no such backup", ProtectRequest{Domain: "web1", Backup: "h9"}, nil, CodeNotFound, 3, []string{`no node "h9"`, "known nodes: h1, h2, h3"}},
-		{"backup is the primary", ProtectRequest{Domain: "web1", Backup: "h1"}, nil, CodeConflict, 4, []string{"cannot be its own backup"}},
-		{"backup is dead", ProtectRequest{Domain: "web1", Backup: "h2"}, func(w *world) { w.live["h2"] = "silent" }, CodeRefused, 1, []string{"h2 is not reachable"}},
+		{"no such backup", ProtectRequest{Domain: "web1", Backup: "h9"}, nil, CodeNotFound, 3, []string{`"h9" as the backup host`, "known nodes: h1, h2, h3"}},
+		{"backup is the primary", ProtectRequest{Domain: "web1", Backup: "h1"}, nil, CodeConflict, 4, []string{"must be a different one"}},
+		{"backup is dead", ProtectRequest{Domain: "web1", Backup: "h2"}, func(w *world) { w.live["h2"] = "silent" }, CodeRefused, 1, []string{"h2 is unreachable"}},
 		{"backup refuses", ProtectRequest{Domain: "web1", Backup: "h2"}, func(w *world) { w.nodes["h2"].agent.backup = full },
-			CodeRefused, 1, []string{"h2 cannot take it: the replica needs 1152 MiB, there are 300 MiB free"}},
+			CodeRefused, 1, []string{"h2 is unsuitable: the replica needs 1152 MiB, there are 300 MiB free"}},
 		{"nobody takes it", ProtectRequest{Domain: "web1"}, func(w *world) { w.nodes["h2"].agent.backup = full; delete(w.live, "h3") },
-			CodeRefused, 1, []string{"no backup for web1", "h2 cannot take it: the replica needs", "h3 is not reachable"}},
-		{"epoch too short", ProtectRequest{Domain: "web1", EpochMS: 1}, nil, CodeBadRequest, 2, []string{"an epoch of 1 ms"}},
-		{"epoch negative", ProtectRequest{Domain: "web1", EpochMS: -3}, nil, CodeBadRequest, 2, []string{"an epoch of -3 ms"}},
-		{"epoch that overflows", ProtectRequest{Domain: "web1", EpochMS: 1 << 62}, nil, CodeBadRequest, 2, []string{"an epoch of"}},
+			CodeRefused, 1, []string{"no backup host for web1", "h2 is unsuitable: the replica needs", "h3 is unreachable"}},
+		{"epoch too short", ProtectRequest{Domain: "web1", EpochMS: 1}, nil, CodeBadRequest, 2, []string{"invalid epoch of 1 ms"}},
+		{"epoch negative", ProtectRequest{Domain: "web1", EpochMS: -3}, nil, CodeBadRequest, 2, []string{"invalid epoch of -3 ms"}},
+		{"epoch that overflows", ProtectRequest{Domain: "web1", EpochMS: 1 << 62}, nil, CodeBadRequest, 2, []string{"invalid epoch of"}},
 		{"mode", ProtectRequest{Domain: "web1", Mode: "replay"}, nil, CodeBadRequest, 2, []string{`mode "replay"`}},
 		{"a probe of nothing", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "ping"}}, nil, CodeBadRequest, 2, []string{`probe "ping"`, "tcp://"}},
-		{"a probe too often", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", IntervalMS: 1}}, nil, CodeBadRequest, 2, []string{"every 1ms"}},
-		{"a probe that overflows", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", IntervalMS: 1 << 62}}, nil, CodeBadRequest, 2, []string{"to 1h0m0s"}},
-		{"a probe that waits for less than an answer takes", ProtectRequest{Domain: "web1", EpochMS: 100, Probe: &ProbeRequest{URL: "tcp://web1:80", TimeoutMS: 500}}, nil, CodeBadRequest, 2, []string{"waits for 500ms", "from 800ms"}},
-		{"a probe and long epochs", ProtectRequest{Domain: "web1", EpochMS: 5000, Probe: &ProbeRequest{URL: "tcp://web1:80"}}, nil, CodeBadRequest, 2, []string{"epochs of 5s"}},
-		{"a probe that never counts", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", Failures: -1}}, nil, CodeBadRequest, 2, []string{"after -1 failures"}},
+		{"a probe too often", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", IntervalMS: 1}}, nil, CodeBadRequest, 2, []string{"probe interval 1ms"}},
+		{"a probe that overflows", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", IntervalMS: 1 << 62}}, nil, CodeBadRequest, 2, []string{"and 1h0m0s"}},
+		{"a probe that waits for less than an answer takes", ProtectRequest{Domain: "web1", EpochMS: 100, Probe: &ProbeRequest{URL: "tcp://web1:80", TimeoutMS: 500}}, nil, CodeBadRequest, 2, []string{"probe timeout 500ms", "at least 800ms"}},
+		{"a probe and long epochs", ProtectRequest{Domain: "web1", EpochMS: 5000, Probe: &ProbeRequest{URL: "tcp://web1:80"}}, nil, CodeBadRequest, 2, []string{"an epoch of 5s"}},
+		{"a probe that never counts", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80", Failures: -1}}, nil, CodeBadRequest, 2, []string{"failure count -1"}},
 		{"a probe that fails", ProtectRequest{Domain: "web1", Probe: &ProbeRequest{URL: "tcp://web1:80"}}, func(w *world) {
 			w.nodes["h1"].agent.probe = errors.New("connection refused")
-		}, CodeRefused, 1, []string{"web1 does not answer its probe from h1: connection refused", "a way into its network"}},
-		{"a group without a name", ProtectRequest{Domain: "web1", AntiAffinity: " "}, nil, CodeBadRequest, 2, []string{`" " cannot name`}},
+		}, CodeRefused, 1, []string{"the probe of web1 from h1 failed: connection refused", "can reach the guest's network"}},
+		{"a group without a name", ProtectRequest{Domain: "web1", AntiAffinity: " "}, nil, CodeBadRequest, 2, []string{`invalid anti-affinity group " "`}},
 		{"backup is drained", ProtectRequest{Domain: "web1", Backup: "h2"}, func(w *world) {
 			w.apply(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h2"}})
 		}, CodeRefused, 1, []string{"h2 is drained"}},
@@ -182,7 +182,7 @@ func TestProtectAfterAStart(t *testing.T) {
 func TestLoneNode(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
 	w.nodes["h1"].agent.domains["web1"] = running("web1")
-	wantError(t, post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "web1"}, nil), CodeRefused, 1, "there is no other node")
+	wantError(t, post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "web1"}, nil), CodeRefused, 1, "the cluster has no other host")
 }
 
 func protected(t *testing.T, w *world) {
@@ -233,7 +233,7 @@ func TestFailoverBesideAPrimaryThatEmits(t *testing.T) {
 	if err := w.client("h2").Do(t.Context(), http.MethodPatch, "/v1/protections/web1", ChangeRequest{Mode: core.Checkpoint}, &p); err != nil || p.WantedMode != core.Checkpoint {
 		t.Fatalf("%+v, %v", p, err)
 	}
-	wantError(t, post(t, w.client("h1"), "/v1/protections/web1/failover", FailoverRequest{Now: true}, nil), "unfenced", 4, "both would speak")
+	wantError(t, post(t, w.client("h1"), "/v1/protections/web1/failover", FailoverRequest{Now: true}, nil), "unfenced", 4, "both copies would be on the network")
 }
 
 func TestDrain(t *testing.T) {
@@ -345,7 +345,7 @@ func TestProtectOlderDisks(t *testing.T) {
 	unprotect()
 	at.older = "/images/web1.qcow2"
 	_, err = protect(ProtectRequest{Domain: "web1"})
-	wantError(t, err, client.CodeOlderDisks, 4, "goes back in time", "/images/web1.qcow2", "/disks/7/vda.raw", "--lose-newer-writes")
+	wantError(t, err, client.CodeOlderDisks, 4, "would use outdated disks", "/images/web1.qcow2", "/disks/7/vda.raw", "--lose-newer-writes")
 	older, err := protect(ProtectRequest{Domain: "web1", LoseNewer: true})
 	if err != nil || older.DisksSince <= first.DisksSince || at.older != "" {
 		t.Errorf("on somebody's order: %+v, %v", older, err)

@@ -18,7 +18,7 @@ const longestRehearsal = time.Hour
 func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, error) {
 	st := s.Cluster.State()
 	if q.TimeoutS < 0 || q.TimeoutS > int(longestRehearsal/time.Second) {
-		return nil, Failure(CodeBadRequest, "", "a rehearsal that waits for %d s; it must be %v at most", q.TimeoutS, longestRehearsal)
+		return nil, Failure(CodeBadRequest, "", "invalid rehearsal timeout of %d s: it must be at most %v", q.TimeoutS, longestRehearsal)
 	}
 	if q.Node == s.Node {
 		return s.Agent.Rehearse(r.Context(), r.PathValue("domain"), q)
@@ -33,11 +33,11 @@ func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, erro
 		case err != nil:
 			return nil, err
 		case p.Function:
-			return nil, Failure(CodeRefused, "", "%s is a network function, and has no replica that could be started", p.Domain)
+			return nil, Failure(CodeRefused, "", "cannot rehearse %s: it is a network function, not a guest", p.Domain)
 		case p.Phase != core.Protected:
-			return nil, Failure(CodeConflict, "hamgr status --wait "+name+" waits until it has one", "%s is %s, and has no complete replica", p.Domain, p.Phase)
+			return nil, Failure(CodeConflict, "run hamgr status --wait "+name+" to wait for the replica", "%s is %s, and has no complete replica", p.Domain, p.Phase)
 		case p.Suspended || p.Frozen:
-			return nil, Failure(CodeConflict, "try again when it runs", "%s is suspended, or frozen for a backup", p.Domain)
+			return nil, Failure(CodeConflict, "try again when it is running", "%s is suspended, or frozen for a backup", p.Domain)
 		}
 		q.Node = p.Backup
 	}

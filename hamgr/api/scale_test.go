@@ -55,15 +55,15 @@ func TestScaleCreate(t *testing.T) {
 		t.Errorf("%+v", g.Members[0])
 	}
 	g, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", client.ScaleRequest{Serve: []string{"fw2"}, Replace: true, DeadlineSeconds: 60})
-	if err != nil || !slices.Equal(g.Serve, []int{1}) || !g.Replacing || g.Deadline.IsZero() || g.Waits != "fw2 does not run yet" {
+	if err != nil || !slices.Equal(g.Serve, []int{1}) || !g.Replacing || g.Deadline.IsZero() || g.Waits != "fw2 is not running yet" {
 		t.Errorf("%+v, %v", g, err)
 	}
 	_, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", client.ScaleRequest{More: 2})
-	wantError(t, err, CodeBadRequest, 2, "2 members more")
+	wantError(t, err, CodeBadRequest, 2, "members by 2")
 	_, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", client.ScaleRequest{More: 1})
-	wantError(t, err, "wrong-phase", 4, "has not come to its end")
+	wantError(t, err, "wrong-phase", 4, "is still in progress")
 	_, err = w.scale(t, http.MethodDelete, "/v1/scale-groups/fw", nil)
-	wantError(t, err, "wrong-phase", 4, "2 members of", "would all be heard")
+	wantError(t, err, "wrong-phase", 4, "2 members of", "would all answer")
 	if g, err = w.scale(t, http.MethodPatch, "/v1/scale-groups/fw", client.ScaleRequest{}); err != nil || !slices.Equal(g.Serve, []int{0}) {
 		t.Errorf("taken back: %+v, %v", g, err)
 	}
@@ -80,21 +80,21 @@ func TestScaleRefused(t *testing.T) {
 		exit  int
 		words []string
 	}{
-		{client.ScaleCreateRequest{Group: "-x", Members: []string{"fw1", "fw2"}}, CodeBadRequest, 2, []string{`"-x" cannot be the name`}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1"}}, CodeBadRequest, 2, []string{"2 to 8 members, not 1"}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, WatchSeconds: &second}, CodeBadRequest, 2, []string{"watched for 0 s"}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Own: map[string][]string{"fw3": {"::1"}}}, CodeBadRequest, 2, []string{"fw3", "no member"}},
+		{client.ScaleCreateRequest{Group: "-x", Members: []string{"fw1", "fw2"}}, CodeBadRequest, 2, []string{`"-x" is not a valid name`}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1"}}, CodeBadRequest, 2, []string{"2 to 8 members, got 1"}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, WatchSeconds: &second}, CodeBadRequest, 2, []string{"watch time of 0 s"}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Own: map[string][]string{"fw3": {"::1"}}}, CodeBadRequest, 2, []string{"fw3", "not a member"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Own: map[string][]string{"fw2": {"fw2.example"}}}, CodeBadRequest, 2, []string{`"fw2.example"`}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, ClientSide: "dmz"}, CodeBadRequest, 2, []string{"fw1 is not on dmz", "lan, wan"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, ClientSide: "lan", Own: map[string][]string{"fw1": {"192.0.2.1"}}}, CodeBadRequest, 2,
-			[]string{"fw2 translates addresses", "--own fw2=ADDRESS"}},
+			[]string{"fw2 uses NAT", "--own fw2=ADDRESS"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Own: map[string][]string{"fw1": {"::1"}, "fw2": {"0::1"}}}, CodeBadRequest, 2,
-			[]string{"::1 cannot be an address that only fw1 has, and only fw2"}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Least: 1, Most: 3}, "bad-command", 2, []string{"1 to 3 of 2 members"}},
+			[]string{"::1 is given as an own address of both fw1 and fw2"}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2"}, Least: 1, Most: 3}, "bad-command", 2, []string{"1 to 3 active members for a group of 2"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw2", "fw1"}}, CodeConflict, 4, []string{"fw2 is not running; it is defined on h2 (shut off)"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw9"}}, CodeNotFound, 3, []string{`"fw9"`, "virt-clone"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "twice"}}, CodeConflict, 4, []string{"both h2 and h3"}},
-		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2", "fw2"}}, CodeConflict, 4, []string{"fw2 is named twice"}},
+		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "fw2", "fw2"}}, CodeConflict, 4, []string{"fw2 is listed twice"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "crossed"}}, CodeRefused, 1, []string{"lan, wan", "wan, lan"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "one"}}, CodeRefused, 1, []string{"lan, wan", "one on lan"}},
 		{client.ScaleCreateRequest{Group: "fw", Members: []string{"fw1", "none"}}, CodeRefused, 1, []string{"none has no network card"}},
@@ -108,5 +108,5 @@ func TestScaleRefused(t *testing.T) {
 		t.Errorf("%+v", w.agreed.ScaleGroups)
 	}
 	_, err := w.scale(t, http.MethodGet, "/v1/scale-groups/fw", nil)
-	wantError(t, err, CodeNotFound, 3, "no scale group fw")
+	wantError(t, err, CodeNotFound, 3, "scale group fw does not exist")
 }

@@ -25,9 +25,9 @@ func TestStartOrderAndHome(t *testing.T) {
 	check.Must(t, protect(ProtectRequest{Domain: "db1"}))
 	wantError(t, protect(ProtectRequest{Domain: "web1", After: []string{"db1"}}), "older-host", 4)
 	w.upgrade(t)
-	wantError(t, protect(ProtectRequest{Domain: "web1", After: []string{"db2"}}), CodeNotFound, 3, `"db2", which is no protected guest`)
+	wantError(t, protect(ProtectRequest{Domain: "web1", After: []string{"db2"}}), CodeNotFound, 3, `"db2", which is not a protected guest`)
 	wantError(t, protect(ProtectRequest{Domain: "web1", Prefer: "h9"}), CodeNotFound, 3, "h9")
-	wantError(t, protect(ProtectRequest{Domain: "web1", AfterTimeoutMS: 5}), CodeBadRequest, 2, "from 1s")
+	wantError(t, protect(ProtectRequest{Domain: "web1", AfterTimeoutMS: 5}), CodeBadRequest, 2, "between 1s")
 	check.Must(t, protect(ProtectRequest{Domain: "web1", After: []string{"db1"}}))
 	if s := w.agreed; s.Protections["web1"].Home != "h1" || s.Protections["db1"].Home != "" {
 		t.Errorf("homes: %+v", s.Protections)

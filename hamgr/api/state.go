@@ -44,7 +44,7 @@ func (s *Server) latestState(ctx context.Context) (core.State, error) {
 	case errors.Is(err, cluster.ErrNotLeader):
 		return st, Failure(CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
 	case err != nil:
-		return st, Failure(CodeUnreachable, "more than half of the managers must run and reach each other", "%v", err)
+		return st, Failure(CodeUnreachable, "more than half of the managers must be running and able to reach each other", "%v", err)
 	case st.Index == 0 || len(st.Nodes) == 0:
 		return st, Failure(CodeUnreachable, "try again in a moment", "no node has registered yet")
 	}
@@ -63,8 +63,8 @@ func (s *Server) restoreState(r *http.Request, q RestoreRequest) (any, error) {
 		return nil, err
 	}
 	if names := slices.Sorted(maps.Keys(now.Protections)); len(names) > 0 {
-		return nil, Failure(CodeConflict, "what runs is newer than what was saved; hamgr protect those that are missing",
-			"this cluster protects %s already; a saved state is for one that protects nothing", strings.Join(names, ", "))
+		return nil, Failure(CodeConflict, "the running cluster is newer than the saved state; run hamgr protect for any guests that are missing",
+			"this cluster already protects %s; a saved state can only be restored into a cluster that protects nothing", strings.Join(names, ", "))
 	}
 	c, left, err := s.planRestore(r.Context(), file.State, now, q.Without)
 	if err != nil {
@@ -104,11 +104,11 @@ func (s *Server) savedState(data []byte) (saved.State, error) {
 	file, err := saved.Decode(data)
 	switch {
 	case errors.Is(err, saved.ErrVersion):
-		return file, Failure(CodeRefused, "use the hamgr that saved it, or a newer one", "the saved state is %v", err)
+		return file, Failure(CodeRefused, "use the version of hamgr that saved it, or a newer one", "cannot read the saved state: %v", err)
 	case err != nil:
-		return file, Failure(CodeRefused, "take another file of hamgr state save", "the saved state is %v", err)
+		return file, Failure(CodeRefused, "use another file written by hamgr state save", "cannot read the saved state: %v", err)
 	case file.Cluster != s.Name:
-		return file, Failure(CodeRefused, "restore a file of this cluster; its name is cluster: in hamgr.yaml", "the saved state is of the cluster %q, this one is %q", file.Cluster, s.Name)
+		return file, Failure(CodeRefused, "restore a file that was saved from this cluster; the cluster key in hamgr.yaml sets its name", "the saved state belongs to cluster %q, but this is cluster %q", file.Cluster, s.Name)
 	}
 	return file, nil
 }
@@ -150,7 +150,7 @@ func (s *Server) survey(ctx context.Context, before, now core.State, without []s
 		}
 	}
 	if len(failed) > 0 {
-		return nil, Failure(CodeFailed, "see the log of hamgr there; a host that is gone for good may be left out, --without NODE", "not every host can say what it runs: %s", strings.Join(failed, "; "))
+		return nil, Failure(CodeFailed, "check hamgr's log on these hosts; skip a host that is permanently down with --without NODE", "some hosts did not report their guests: %s", strings.Join(failed, "; "))
 	}
 	return all, nil
 }
@@ -161,7 +161,7 @@ func surveyed(before, now core.State, without []string) (hosts []string, err err
 	maps.Copy(known, now.Nodes)
 	for _, name := range without {
 		if _, ok := known[name]; !ok {
-			return nil, Failure(CodeNotFound, "see hamgr node list", "--without %s: there is no such node, nor was there when the state was saved", name)
+			return nil, Failure(CodeNotFound, "see hamgr node list", "--without %s: no such node in the cluster or in the saved state", name)
 		}
 		delete(known, name)
 	}
@@ -174,8 +174,8 @@ func surveyed(before, now core.State, without []string) (hosts []string, err err
 		hosts = append(hosts, name)
 	}
 	if len(missing) > 0 {
-		return nil, Failure(CodeConflict, "start hamgr there, with an empty data directory; a host that is gone for good may be left out, --without NODE",
-			"not registered, and known to the saved state: %s", strings.Join(missing, ", "))
+		return nil, Failure(CodeConflict, "start hamgr there with an empty data directory; skip a host that is permanently down with --without NODE",
+			"these nodes of the saved state have not registered: %s", strings.Join(missing, ", "))
 	}
 	return hosts, nil
 }

@@ -61,7 +61,7 @@ func TestSavedStateIsRestored(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	_, err = restores(t, w, RestoreRequest{File: file})
-	wantError(t, err, CodeConflict, 4, "this cluster protects web1 already", "hamgr protect those that are missing")
+	wantError(t, err, CodeConflict, 4, "this cluster already protects web1", "hamgr protect for any guests that are missing")
 }
 
 // TestRestoreLeavesWhatIsNotCertain, and says why.
@@ -70,7 +70,7 @@ func TestRestoreLeavesWhatIsNotCertain(t *testing.T) {
 	held(w)
 	w.nodes["h2"].agent.seen = nil
 	r, err := restores(t, w, RestoreRequest{File: savedOf(t, "h2")})
-	if err != nil || len(r.Restored) > 0 || len(r.Left) != 1 || !strings.Contains(r.Left[0].Why, "h2, its backup, cannot say") {
+	if err != nil || len(r.Restored) > 0 || len(r.Left) != 1 || !strings.Contains(r.Left[0].Why, "its backup host h2 cannot confirm") {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	if w.agreed.GenerationFloor < core.GenerationGap || len(w.agreed.Protections) > 0 {
@@ -111,7 +111,7 @@ func TestRestoreIsRefused(t *testing.T) {
 		words   []string
 	}{
 		"a file of nothing":      {[]string{"h1", "h2", "h3"}, RestoreRequest{}, nil, CodeRefused, 1, []string{"not a saved state", "another file"}},
-		"a file that is changed": {[]string{"h1", "h2", "h3"}, RestoreRequest{File: bytes.Replace(file, []byte(`"primary":"h1"`), []byte(`"primary":"h2"`), 1)}, nil, CodeRefused, 1, []string{"not as it was saved"}},
+		"a file that is changed": {[]string{"h1", "h2", "h3"}, RestoreRequest{File: bytes.Replace(file, []byte(`"primary":"h1"`), []byte(`"primary":"h2"`), 1)}, nil, CodeRefused, 1, []string{"the file is corrupt"}},
 		"a newer file":           {[]string{"h1", "h2", "h3"}, RestoreRequest{File: bytes.Replace(file, []byte(`"hamgr_state":1`), fmt.Appendf(nil, `"hamgr_state":%d`, core.Level()+1), 1)}, nil, CodeRefused, 1, []string{"newer version", "or a newer one"}},
 		"another cluster's":      {[]string{"h1", "h2", "h3"}, RestoreRequest{File: foreign}, nil, CodeRefused, 1, []string{`"elsewhere"`, `"hamgr"`}},
 		"a node is missing":      {[]string{"h1", "h2"}, RestoreRequest{File: file}, nil, CodeConflict, 4, []string{"not registered", "h3", "--without"}},

@@ -278,19 +278,19 @@ func TestExplain(t *testing.T) {
 	wantError(t, get(nil), CodeNotFound, 3, "web1 is not protected")
 	protected(t, w)
 	var e core.Explanation
-	if err := get(&e); err != nil || len(e.IfDead) != 3 || len(e.Events) != 2 || e.IfDead[0].Outcome != "continues on h2, nothing is lost; then protected again on h3" {
+	if err := get(&e); err != nil || len(e.IfDead) != 3 || len(e.Events) != 2 || e.IfDead[0].Outcome != "continues on h2 with no data loss; then protected again on h3" {
 		t.Fatalf("%+v, %v", e, err)
 	}
 	var hosts []core.HostDeath
 	if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/if-dead", nil, &hosts); err != nil || len(hosts) != 3 || len(hosts[2].Guests) != 0 || !reflect.DeepEqual(hosts[0].Guests,
-		[]core.GuestDeath{{Domain: "web1", Outcome: "continues on h2, nothing is lost; then protected again on h3", Backup: "h3", Survives: true}}) {
+		[]core.GuestDeath{{Domain: "web1", Outcome: "continues on h2 with no data loss; then protected again on h3", Backup: "h3", Survives: true}}) {
 		t.Fatalf("%+v, %v", hosts, err)
 	}
 	w.nodes["h3"].agent.differs = []string{"lacks the hook qemu of h1"}
 	if err := get(&e); err != nil || len(e.Differ) != 1 || e.Differ[0] != (core.Unfit{Node: "h3", Why: "lacks the hook qemu of h1"}) {
 		t.Fatalf("h3 differs from h1: %+v, %v", e, err)
 	}
-	w.nodes["h2"].agent.differs = []string{"has another address range of libvirt's network default than h1"}
+	w.nodes["h2"].agent.differs = []string{"has a different address range of libvirt's network default than h1"}
 	if err := get(&e); err != nil || len(e.Differ) != 2 || e.Differ[1].Node != "h2" {
 		t.Fatalf("h2, which has the replica, differs from h1: %+v, %v", e, err)
 	}
@@ -300,7 +300,7 @@ func TestExplain(t *testing.T) {
 	}
 	w.nodes["h3"].agent.trial = errors.New("QEMU has no SPICE")
 	e = core.Explanation{}
-	if err := get(&e); err != nil || e.IfDead[0].Outcome != "continues on h2, nothing is lost; no other host can take its replica then" || len(e.Unfit) != 1 || e.Unfit[0].Why != "QEMU has no SPICE" {
+	if err := get(&e); err != nil || e.IfDead[0].Outcome != "continues on h2 with no data loss; no other host could take a new replica" || len(e.Unfit) != 1 || e.Unfit[0].Why != "QEMU has no SPICE" {
 		t.Fatalf("h3 cannot start a standby: %+v, %v", e, err)
 	}
 	w.nodes["h3"].agent.backup = errors.New("there is no bridge br0")
@@ -311,11 +311,11 @@ func TestExplain(t *testing.T) {
 	if st, err := w.client("h1").Status(t.Context()); err != nil || !strings.Contains(st.Warning, "2 of 3 managers alive") {
 		t.Fatalf("one more may not fail: %+v, %v", st, err)
 	}
-	if err := get(&e); err != nil || e.Next != "nothing: it is protected" {
+	if err := get(&e); err != nil || e.Next != "nothing to do: it is protected" {
 		t.Fatalf("the leader alone misses h2, and does nothing: %+v, %v", e, err)
 	}
 	w.set(func() { w.dead["h2"] = true })
-	if err := get(&e); err != nil || e.Next != "to continue without h2: h2 is dead" {
+	if err := get(&e); err != nil || e.Next != "continue without h2: h2 is dead" {
 		t.Fatalf("a majority misses h2: %+v, %v", e, err)
 	}
 }
@@ -336,7 +336,7 @@ func TestLimitsAreTold(t *testing.T) {
 	w.manage("h1")
 	for _, asked := range []string{"h1", "h3"} {
 		for _, domain := range []string{"", "?domain=web1"} {
-			wants(asked, domain, "web1 would not survive the failure of h1: 0 of 1 managers would be alive (quorum 1); hamgr manager auto has the cluster choose other managers")
+			wants(asked, domain, "web1 would not survive the failure of h1: 0 of 1 managers would be alive (quorum 1); run hamgr manager auto to let the cluster choose other managers")
 		}
 	}
 	w.manage("h1", "h2", "h3")

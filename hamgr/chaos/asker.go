@@ -221,7 +221,7 @@ func (a *asker) dial() (net.Conn, error) {
 }
 
 // errStatus is an answer that is none.
-var errStatus = errors.New("the service answers with an error")
+var errStatus = errors.New("the service returned an error")
 
 // get says whether the connection is good for another request.
 func (a *asker) get(conn net.Conn, r *bufio.Reader) (again bool, err error) {

@@ -39,7 +39,7 @@ var pace = struct{ look, settle, call time.Duration }{
 
 func (c *Campaign) prepare() (err error) {
 	if c.For <= 0 || c.Patience <= 0 {
-		return client.Failure(client.CodeBadRequest, "10m is usual for both", "--for %v and --timeout %v: both must be more than nothing", c.For, c.Patience)
+		return client.Failure(client.CodeBadRequest, "the default for both is 10m", "--for %v and --timeout %v: both must be positive", c.For, c.Patience)
 	}
 	c.random = rand.New(rand.NewPCG(c.Seed, 0))
 	c.faults, err = c.known()
@@ -70,7 +70,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	if why := v.unwell(c.Guests); why != "" {
-		return nil, client.Failure(client.CodeRefused, "hamgr status --wait returns when it is well", "nothing may fail now: %s", why)
+		return nil, client.Failure(client.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy", "it is not safe to inject faults now: %s", why)
 	}
 	r := &Report{Began: time.Now(), Seed: c.Seed, Failures: []Done{}, Left: []Skipped{}}
 	c.asking = map[string]*asker{}
@@ -82,12 +82,12 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 	for _, g := range c.Guests {
 		a, err := ask(ctx, c.Probes[g])
 		if err != nil {
-			return nil, client.Failure(client.CodeRefused, "is the service up, and has this host a way into its network?", "%s does not answer at %s: %v", g, c.Probes[g], err)
+			return nil, client.Failure(client.CodeRefused, "check that the service is running, and that this host can reach its network", "%s does not respond at %s: %v", g, c.Probes[g], err)
 		}
 		c.asking[g] = a
 	}
 	usual := c.calm(ctx)
-	c.Say(fmt.Sprintf("Failures begin until %s. Each has its line when all is well again: where a guest needs a new replica, that can take minutes.",
+	c.Say(fmt.Sprintf("Injecting faults until %s. Each is reported when the cluster has recovered, which can take minutes if a guest needs a new replica.",
 		time.Now().Add(c.For).Local().Format(time.TimeOnly)))
 	c.failures(ctx, r)
 	r.Ended, r.Interrupted = time.Now(), ctx.Err() != nil
@@ -152,7 +152,7 @@ func (c *Campaign) failures(ctx context.Context, r *Report) {
 		}
 		s, ok := c.next(v, r)
 		if !ok {
-			r.Problem = "no failure is possible that would be safe"
+			r.Problem = "no fault can be injected safely"
 			return
 		}
 		d := c.do(ctx, v, s)
@@ -259,7 +259,7 @@ func (c *Campaign) switchPower(ctx context.Context, host string) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", strings.ReplaceAll(c.Power, "{}", catalogue.Quote(host)))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("the command for the power of hosts: %w: %s", err, out)
+		return fmt.Errorf("run the power command: %w: %s", err, out)
 	}
 	return nil
 }
@@ -323,9 +323,9 @@ func (c *Campaign) over(ctx context.Context, before view, d *Done) (bool, string
 	case err != nil:
 		return false, err.Error()
 	case h.Fault != "":
-		return false, fmt.Sprintf("%s is in force on %s", h.Fault, d.Host)
+		return false, fmt.Sprintf("%s is still active on %s", h.Fault, d.Host)
 	case h.Stuck != "":
-		d.Problem = fmt.Sprintf("it is not undone on %s: %s", d.Host, h.Stuck)
+		d.Problem = fmt.Sprintf("the fault was not reverted on %s: %s", d.Host, h.Stuck)
 	}
 	d.Missed = h.Failed
 	return true, ""

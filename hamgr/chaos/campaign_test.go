@@ -223,8 +223,8 @@ func TestRefusals(t *testing.T) {
 			h := f.hosts["h1"]
 			h.Guests = append(h.Guests, "db7")
 			f.hosts["h1"] = h
-		}, "h1", "others would feel it: db7", "qemu-killed"},
-		"this host":        {func(*fake) {}, "h3", "this command runs there", ""},
+		}, "h1", "it would also affect db7", "qemu-killed"},
+		"this host":        {func(*fake) {}, "h3", "this command is running there", ""},
 		"few managers":     {func(f *fake) { f.status.Nodes[2].Manager = false }, "h2", "1 of 2 would be left", "qemu-killed"},
 		"it would be lost": {func(f *fake) { f.deaths[0].Guests[0].Survives = false }, "h1", "web1 might not survive it", ""},
 		"no program": {func(f *fake) {
@@ -259,14 +259,14 @@ func TestRefusals(t *testing.T) {
 // TestUnwell: nothing fails while something is not as it should be.
 func TestUnwell(t *testing.T) {
 	for why, change := range map[string]func(*fake){
-		"h2 is silent":          func(f *fake) { f.status.Nodes[1].State = "silent" },
-		"h2 is stopping":        func(f *fake) { f.status.Nodes[1].Leaving = true },
-		"no manager leads":      func(f *fake) { f.status.Leader = "" },
-		"web1 is syncing":       func(f *fake) { f.status.Protections[0].Phase = core.Syncing },
-		"web1 is being moved":   func(f *fake) { f.status.Protections[0].Moving = true },
-		"gets no checkpoints":   func(f *fake) { f.status.Protections[0].Stats = nil },
-		"web1 is not protected": func(f *fake) { f.status.Protections = nil },
-		"reboot is in force":    func(f *fake) { f.hosts["h2"] = client.Chaos{Fault: "reboot"} },
+		"h2 is silent":              func(f *fake) { f.status.Nodes[1].State = "silent" },
+		"h2 is shutting down":       func(f *fake) { f.status.Nodes[1].Leaving = true },
+		"has no leader":             func(f *fake) { f.status.Leader = "" },
+		"web1 is syncing":           func(f *fake) { f.status.Protections[0].Phase = core.Syncing },
+		"web1 is moving":            func(f *fake) { f.status.Protections[0].Moving = true },
+		"is not taking checkpoints": func(f *fake) { f.status.Protections[0].Stats = nil },
+		"web1 is not protected":     func(f *fake) { f.status.Protections = nil },
+		"reboot is still active":    func(f *fake) { f.hosts["h2"] = client.Chaos{Fault: "reboot"} },
 	} {
 		f := newFake()
 		change(f)

@@ -81,9 +81,9 @@ func (o Options) known() (list []catalogue.Fault, err error) {
 	for _, name := range o.Only {
 		switch {
 		case !slices.Contains(names, name):
-			return nil, client.Failure(client.CodeBadRequest, "there are: "+strings.Join(names, ", "), "there is no failure %q", name)
+			return nil, client.Failure(client.CodeBadRequest, "available faults: "+strings.Join(names, ", "), "unknown fault %q", name)
 		case name == powerCut && o.Power == "":
-			return nil, client.Failure(client.CodeBadRequest, "give --power, too", "hosts keep their power")
+			return nil, client.Failure(client.CodeBadRequest, "pass --power too", "power faults are disabled")
 		}
 	}
 	return list, nil
@@ -163,7 +163,7 @@ func (v view) plan(steps []Step, o Options) Plan {
 
 // risks are what could go wrong with guests.
 func (v view) risks(guests []string) []string {
-	list := []string{"After most failures a guest has no replica for some time. If its host fails by itself just then, the guest's memory is lost."}
+	list := []string{"After most faults, a guest has no replica for a while. If its host really fails during that time, the guest's memory is lost."}
 	for _, name := range guests {
 		p, err := v.Guest(name)
 		if err != nil {
@@ -171,7 +171,7 @@ func (v view) risks(guests []string) []string {
 		}
 		for _, d := range v.deaths[p.Primary] {
 			if d.Domain == name {
-				list = append(list, fmt.Sprintf("%s, when its host fails: %s.", name, d.Outcome))
+				list = append(list, fmt.Sprintf("%s, if its host fails: %s.", name, d.Outcome))
 			}
 		}
 		for _, remark := range p.Remarks() {

@@ -103,7 +103,7 @@ func span(d time.Duration) string {
 func (d Done) line() string {
 	text := d.Began.Local().Format(time.TimeOnly) + "  " + d.String()
 	if d.Missed != "" {
-		return text + ": not done: " + d.Missed
+		return text + ": skipped: " + d.Missed
 	}
 	for _, f := range d.Felt {
 		text += fmt.Sprintf("; %s: outage %s", f.Guest, seconds(f.Outage))
@@ -113,11 +113,11 @@ func (d Done) line() string {
 	}
 	switch {
 	case d.Problem != "":
-		return text + "; not well again: " + d.Problem
+		return text + "; did not recover: " + d.Problem
 	case d.Interrupted:
-		return text + "; interrupted, and undone"
+		return text + "; interrupted and reverted"
 	}
-	return text + fmt.Sprintf("; all well after %.0f s", d.Took.Seconds())
+	return text + fmt.Sprintf("; recovered after %.0f s", d.Took.Seconds())
 }
 
 // OK says that nobody has lost anything, and that all was well again in time.
@@ -129,29 +129,29 @@ func (r *Report) OK() bool {
 func (r *Report) Write(w io.Writer) {
 	for _, g := range r.Guests {
 		fmt.Fprintln(w, g.Text)
-		fmt.Fprintf(w, "  While nothing failed, the longest time without an answer was %s.\n", seconds(g.Usual))
+		fmt.Fprintf(w, "  Between faults, the longest time without a response was %s.\n", seconds(g.Usual))
 		if g.Calm > 0 {
-			fmt.Fprintf(w, "  The service also broke off %d times while nothing failed: some of what is counted may be its own doing.\n", g.Calm)
+			fmt.Fprintf(w, "  The service also failed %d times between faults, so some of the errors may be unrelated to them.\n", g.Calm)
 		}
 	}
 	leftOut(w, r.Left)
 	switch {
 	case r.Interrupted:
-		fmt.Fprintln(w, "It was interrupted.")
+		fmt.Fprintln(w, "The campaign was interrupted.")
 	case r.Problem != "":
-		fmt.Fprintln(w, "It has ended before its time:", r.Problem)
+		fmt.Fprintln(w, "The campaign ended early:", r.Problem)
 	}
 }
 
 // Write says to people what would be done.
 func (p Plan) Write(w io.Writer, o Options) {
 	if p.Unwell != "" {
-		fmt.Fprintf(w, "Nothing may fail now: %s\n\n", p.Unwell)
+		fmt.Fprintf(w, "It is not safe to inject faults now: %s\n\n", p.Unwell)
 	}
 	if len(p.Steps) > 0 {
-		fmt.Fprintf(w, "These would fail, one after another, each when all is well again, until %s are over (seed %d):\n", span(o.For), o.Seed)
+		fmt.Fprintf(w, "These faults would be injected one at a time, each after the cluster has recovered, for %s (seed %d):\n", span(o.For), o.Seed)
 	} else {
-		fmt.Fprintln(w, "Nothing would be done.")
+		fmt.Fprintln(w, "No fault would be injected.")
 	}
 	for _, s := range p.Steps {
 		fmt.Fprintf(w, "  %-60s  %s\n", s, s.What)
@@ -165,7 +165,7 @@ func (p Plan) Write(w io.Writer, o Options) {
 
 func leftOut(w io.Writer, list []Skipped) {
 	if len(list) > 0 {
-		fmt.Fprintln(w, "\nLeft out, as it would not be safe or cannot be done:")
+		fmt.Fprintln(w, "\nSkipped as unsafe or impossible:")
 	}
 	for _, s := range list {
 		text := s.Why

@@ -68,14 +68,14 @@ func unwell(s client.Status, guests []string) string {
 		return err.Error()
 	}
 	if s.Leader == "" {
-		return "no manager leads"
+		return "the cluster has no leader"
 	}
 	for _, n := range s.Nodes {
 		switch {
 		case n.State != alive:
 			return n.Name + " is " + n.State
 		case n.Leaving:
-			return n.Name + " is stopping, or is not back yet"
+			return n.Name + " is shutting down or has not come back yet"
 		}
 	}
 	for _, name := range guests {
@@ -88,11 +88,11 @@ func unwell(s client.Status, guests []string) string {
 		case p.Phase != core.Protected:
 			return fmt.Sprintf("%s is %s", name, p.Phase)
 		case p.Moving || p.WantedMode != "":
-			return name + " is being moved, or changes its mode"
+			return name + " is moving or changing its mode"
 		case p.Suspended:
-			return name + " is suspended by its user"
+			return name + " is suspended"
 		case p.Stats == nil || !p.Function && !p.Stats.Session:
-			return name + " gets no checkpoints"
+			return name + " is not taking checkpoints"
 		}
 	}
 	return ""
@@ -104,11 +104,11 @@ func (v view) unwell(guests []string) string {
 		h := v.hosts[n.Name]
 		switch {
 		case v.silent[n.Name] != nil:
-			return fmt.Sprintf("%s does not say who would suffer there: %v", n.Name, v.silent[n.Name])
+			return fmt.Sprintf("%s did not report which guests a fault would affect: %v", n.Name, v.silent[n.Name])
 		case h.Stuck != "":
-			return fmt.Sprintf("something is not undone on %s: %s", n.Name, h.Stuck)
+			return fmt.Sprintf("a fault was not reverted on %s: %s", n.Name, h.Stuck)
 		case h.Fault != "":
-			return fmt.Sprintf("%s is in force on %s; systemctl stop %s there ends it", h.Fault, n.Name, catalogue.Unit)
+			return fmt.Sprintf("%s is still active on %s; run systemctl stop %s there to end it", h.Fault, n.Name, catalogue.Unit)
 		}
 	}
 	return unwell(v.Status, guests)
@@ -128,7 +128,7 @@ func (v view) refuse(s Step, o Options) *refusal {
 	case i < 0:
 		return &refusal{Why: fmt.Sprintf("no host is %s of %s", s.On, s.Guest)}
 	case s.fault.Guest && s.fault.Order == "" && v.isFunction(s.Guest):
-		return &refusal{Why: s.Guest + " is no virtual machine"}
+		return &refusal{Why: s.Guest + " is not a virtual machine"}
 	case h.Lacks[s.Fault] != "" && !s.byCommand(o):
 		return &refusal{Why: h.Lacks[s.Fault]}
 	}
@@ -149,16 +149,16 @@ func (v view) refuse(s Step, o Options) *refusal {
 func (v view) refuseHost(n client.NodeStatus, s Step, o Options) *refusal {
 	if n.Name == o.Here && s.leaves() {
 		if s.On == catalogue.Primary { // what failover is for would never be tried
-			return &refusal{"this command runs there, as " + s.Guest + " does", "run it on a host that does not have " + s.Guest}
+			return &refusal{"this command is running there, and so is " + s.Guest, "run it on a host that does not have " + s.Guest}
 		}
-		return &refusal{"this command runs there", "run it on another host as well"}
+		return &refusal{"this command is running there", "run it on another host as well"}
 	}
 	if n.Witness {
 		return &refusal{Why: "it is the witness"}
 	}
 	others := slices.DeleteFunc(slices.Clone(v.hosts[n.Name].Guests), func(g string) bool { return slices.Contains(o.Guests, g) })
 	if len(others) > 0 {
-		return &refusal{"others would feel it: " + strings.Join(others, ", "), "name them, too, or move them away"}
+		return &refusal{"it would also affect " + strings.Join(others, ", "), "include these guests in the campaign, or move them to another host"}
 	}
 	managers, left := 0, 0
 	for _, m := range v.Nodes {
@@ -170,7 +170,7 @@ func (v view) refuseHost(n client.NodeStatus, s Step, o Options) *refusal {
 		}
 	}
 	if left < core.Majority(managers) {
-		return &refusal{fmt.Sprintf("the managers could decide nothing: %d of %d would be left", left, managers), "hamgr manager add"}
+		return &refusal{fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers), "hamgr manager add"}
 	}
 	return nil
 }

@@ -108,7 +108,7 @@ func NodeID(dir string) (string, error) {
 	}
 	id, err := uuid.Parse(strings.TrimSpace(string(text)))
 	if err != nil {
-		return "", fmt.Errorf("node id: %s holds %q: %w; remove the file if this host is to be a new node", path, text, err)
+		return "", fmt.Errorf("node id: %s contains %q: %w; remove the file to make this host a new node", path, text, err)
 	}
 	return id.String(), nil
 }

@@ -46,7 +46,7 @@ func Run(ctx context.Context, path, dataDir string, load func(path string) (Conf
 	if err != nil {
 		return mistake
 	}
-	last.Mistake = fmt.Sprintf("%v; hamgr uses the settings from before: correct %s, and restart hamgr", mistake, path)
+	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and restart hamgr", mistake, path)
 	return run(last)
 }
 

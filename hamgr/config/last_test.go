@@ -44,9 +44,9 @@ func TestRunWithLast(t *testing.T) {
 	}{
 		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"no key sync_mib_per_sec"}}, // there is nothing from before
 		{good, nil},
-		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"line 4", "do you mean sync_mib_per_s?", "settings from before", "restart hamgr"}},
-		{strings.ReplaceAll(good, "80", "0"), []string{"line 4", "sync_mib_per_s: 0 MiB/s cannot be", "settings from before"}},
-		{good + "second_addr: 10.9.9.9\n", []string{unusable.Error(), "settings from before"}},
+		{strings.ReplaceAll(good, "per_s:", "per_sec:"), []string{"line 4", "do you mean sync_mib_per_s?", "last working settings", "restart hamgr"}},
+		{strings.ReplaceAll(good, "80", "0"), []string{"line 4", "sync_mib_per_s: 0 MiB/s is out of range", "last working settings"}},
+		{good + "second_addr: 10.9.9.9\n", []string{unusable.Error(), "last working settings"}},
 		{good, nil},
 	} {
 		path := write(t, c.text)

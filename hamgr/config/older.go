@@ -35,17 +35,17 @@ func (c *Config) adopt(file Config) {
 	c.Heartbeat.SecondPathTimeout = cmp.Or(h.Detour, c.Heartbeat.SecondPathTimeout)
 	c.Heartbeat.RestartGrace = cmp.Or(h.Grace, c.Heartbeat.RestartGrace)
 	c.Outdated = nil
-	const alone = "not needed any more; hamgr uses one port, TCP and UDP: port"
-	const derived = "not needed any more; it follows from election_timeout"
+	const alone = "no longer used; the key port sets the only port, for TCP and UDP"
+	const derived = "no longer used; it is derived from election_timeout"
 	for _, key := range []struct {
 		given    bool
 		old, now string
 	}{
-		{p.API != 0, "ports.api", "now port, TCP and UDP"}, {p.Raft != 0, "ports.raft", alone},
+		{p.API != 0, "ports.api", "deprecated; use port, which sets TCP and UDP"}, {p.Raft != 0, "ports.raft", alone},
 		{p.Heartbeat != 0, "ports.heartbeat", alone}, {p.Checkpoint != 0, "ports.checkpoint", alone},
-		{r.Heartbeat != 0, "raft.heartbeat", "now election_timeout"}, {r.Election != 0, "raft.election", derived},
+		{r.Heartbeat != 0, "raft.heartbeat", "deprecated; use election_timeout"}, {r.Election != 0, "raft.election", derived},
 		{r.LeaderLease != 0, "raft.leader_lease", derived}, {r.Commit != 0, "raft.commit", derived},
-		{h.Detour != 0, "heartbeat.detour", "now heartbeat.second_path_timeout"}, {h.Grace != 0, "heartbeat.grace", "now heartbeat.restart_grace"},
+		{h.Detour != 0, "heartbeat.detour", "deprecated; use heartbeat.second_path_timeout"}, {h.Grace != 0, "heartbeat.grace", "deprecated; use heartbeat.restart_grace"},
 	} {
 		if key.given {
 			c.Outdated = append(c.Outdated, key.old+" is "+key.now)

@@ -37,7 +37,7 @@ func (c Config) Validate() error {
 // CheckName refuses what cannot be the name of a node.
 func CheckName(node string) error {
 	if !names.MatchString(node) {
-		return fmt.Errorf("node: %q is not a valid name; use letters, digits, - and _, at most 63", node)
+		return fmt.Errorf("node: %q is not a valid name; use at most 63 letters, digits, - and _", node)
 	}
 	return nil
 }
@@ -53,13 +53,13 @@ func checkNode(c Config) (errs []error) {
 		errs = append(errs, fmt.Errorf("second_addr: %w", err))
 	}
 	if c.Second != "" && c.Second == c.Addr {
-		errs = append(errs, fmt.Errorf("second_addr: %s is addr, too; a second path needs a network of its own", c.Second))
+		errs = append(errs, fmt.Errorf("second_addr: %s is the same as addr; the second path needs a separate network", c.Second))
 	}
 	if c.LibvirtURI == "" {
-		errs = append(errs, errors.New("libvirt_uri: empty; qemu:///system is usual"))
+		errs = append(errs, errors.New("libvirt_uri: empty; the default is qemu:///system"))
 	}
 	if u, err := url.Parse(c.InspectorURL); c.InspectorURL != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		errs = append(errs, errors.New("inspector_url: it does not begin with http:// or https:// and a host"))
+		errs = append(errs, errors.New("inspector_url: must start with http:// or https:// and a host name"))
 	}
 	return errs
 }
@@ -70,13 +70,13 @@ func checkAddr(s string) error {
 	a, err := netip.ParseAddr(s)
 	switch {
 	case s == "":
-		return errors.New("empty; give the IP address that the other nodes reach this one at")
+		return errors.New("empty; set the IP address at which the other nodes reach this one")
 	case err != nil:
 		return fmt.Errorf("%q is not an IP address (no port, no host name)", s)
 	case a.IsUnspecified() || a.IsMulticast():
-		return fmt.Errorf("%s is not the address of a host", s)
+		return fmt.Errorf("%s is not a unicast host address", s)
 	case a.String() != s:
-		return fmt.Errorf("%s has to be written as %s, the same on every node", s, a)
+		return fmt.Errorf("%s must be written as %s on every node", s, a)
 	}
 	return nil
 }
@@ -84,15 +84,15 @@ func checkAddr(s string) error {
 func checkManagers(c Config) (errs []error) {
 	switch n := len(c.Managers); {
 	case n == 0:
-		errs = append(errs, errors.New("managers: none, as this host is in no cluster yet; begin one (hamgr cluster init), or join one (hamgr join)"))
+		errs = append(errs, errors.New("managers: none, because this host is not in a cluster yet; create one with hamgr cluster init, or join one with hamgr join"))
 	case (n > 5 || n%2 == 0) && !c.told:
-		errs = append(errs, fmt.Errorf("managers: %d are named; make it 3 or 5 (1 in a lab): with one more, as many may fail as without it", n))
+		errs = append(errs, fmt.Errorf("managers: %d are listed; use 3 or 5 (or 1 for testing), because an even number tolerates no additional failure", n))
 	}
 	owner := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(c.Managers)) {
 		addr := c.Managers[name]
 		if !names.MatchString(name) {
-			errs = append(errs, fmt.Errorf("managers: %q is not a valid name; use letters, digits, - and _, at most 63", name))
+			errs = append(errs, fmt.Errorf("managers: %q is not a valid name; use at most 63 letters, digits, - and _", name))
 		}
 		if err := checkAddr(addr); err != nil {
 			errs = append(errs, fmt.Errorf("managers: %s: %w", name, err))
@@ -101,7 +101,7 @@ func checkManagers(c Config) (errs []error) {
 			errs = append(errs, fmt.Errorf("managers: %s and %s have the same address %s", other, name, addr))
 		}
 		if owner[addr] = name; name == c.Node && addr != c.Addr {
-			errs = append(errs, fmt.Errorf("managers: %s is at %s, but addr says %s", name, addr, c.Addr))
+			errs = append(errs, fmt.Errorf("managers: %s has the address %s, but addr is %s", name, addr, c.Addr))
 		}
 		if addr == c.Addr && name != c.Node {
 			errs = append(errs, fmt.Errorf("managers: %s has this node's address %s, but this node is %s", name, addr, c.Node))
@@ -126,7 +126,7 @@ func checkPaths(c Config) (errs []error) {
 		}
 	}
 	if len(c.Socket) > 107 { // sun_path, unix(7), less its final NUL
-		errs = append(errs, fmt.Errorf("socket: %d octets, a unix socket takes 107", len(c.Socket)))
+		errs = append(errs, fmt.Errorf("socket: the path has %d bytes, but a unix socket allows at most 107", len(c.Socket)))
 	}
 	return errs
 }
@@ -141,7 +141,7 @@ func checkNumbers(c Config) (errs []error) {
 		}
 	}
 	if c.SyncMiB == 0 || c.SyncMiB > 1<<20 {
-		errs = append(errs, fmt.Errorf("sync_mib_per_s: %d MiB/s cannot be; 400 is usual, and it should be less than what the network carries", c.SyncMiB))
+		errs = append(errs, fmt.Errorf("sync_mib_per_s: %d MiB/s is out of range; the default is 400, and the value should be below the network's bandwidth", c.SyncMiB))
 	}
 	if c.VerifyMiB == 0 || c.VerifyMiB > 1<<20 {
 		errs = append(errs, fmt.Errorf("verify_mib_per_s: %d is not between 1 and %d", c.VerifyMiB, 1<<20))
@@ -158,13 +158,13 @@ func checkNumbers(c Config) (errs []error) {
 		errs = append(errs, fmt.Errorf("quiet_epoch: %v is more than %v", c.QuietEpoch, longestEpoch))
 	}
 	least("heartbeat.interval", c.Heartbeat.Interval, time.Millisecond)
-	least("heartbeat.timeout, twice the interval at least,", c.Heartbeat.Timeout, 2*c.Heartbeat.Interval)
+	least("heartbeat.timeout (at least twice the interval)", c.Heartbeat.Timeout, 2*c.Heartbeat.Interval)
 	least("heartbeat.timeout", c.Heartbeat.Timeout, lease.LeastSilence)
-	least("heartbeat.second_path_timeout, the timeout at least,", c.Heartbeat.SecondPathTimeout, c.Heartbeat.Timeout)
-	least("heartbeat.restart_grace, the timeout at least,", c.Heartbeat.RestartGrace, c.Heartbeat.Timeout)
+	least("heartbeat.second_path_timeout (at least the timeout)", c.Heartbeat.SecondPathTimeout, c.Heartbeat.Timeout)
+	least("heartbeat.restart_grace (at least the timeout)", c.Heartbeat.RestartGrace, c.Heartbeat.Timeout)
 	least("election_timeout", c.ElectionTimeout, 10*time.Millisecond)
 	if c.Port < 1 || c.Port > 65535 {
-		errs = append(errs, fmt.Errorf("port: %d is not a port; it must be from 1 to 65535", c.Port))
+		errs = append(errs, fmt.Errorf("port: %d is out of range; it must be between 1 and 65535", c.Port))
 	}
 	return errs
 }

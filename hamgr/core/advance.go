@@ -23,7 +23,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 		return Event{}, err
 	}
 	if !slices.Contains(step.from, p.Phase) {
-		return Event{}, fmt.Errorf("%w: %s of %q is for the phases %v, it is %s", ErrWrongPhase, c.Kind, c.Domain, step.from, p.Phase)
+		return Event{}, fmt.Errorf("%w: %s of %q requires one of the phases %v, but the guest is %s", ErrWrongPhase, c.Kind, c.Domain, step.from, p.Phase)
 	}
 	if step.raises {
 		p.Generation++
@@ -117,7 +117,7 @@ func (s State) replicaGone(p Protection) bool {
 }
 
 func replicaLost(p Protection) error {
-	return fmt.Errorf("%w: hamgr on %s was restarted since it was to be the backup of %q", ErrReplicaLost, p.Backup, p.Domain)
+	return fmt.Errorf("%w: hamgr on %s has restarted since it became the backup host of %q", ErrReplicaLost, p.Backup, p.Domain)
 }
 
 // goSolo gives the replica up. A complete copy of the disks makes its host the resync source, unless that host keeps failing.
@@ -142,9 +142,9 @@ func failOver(s State, p *Protection, c Command) (Event, error) {
 	was := s.Protections[p.Domain]
 	switch {
 	case !was.buffersOutput() && !c.CannotEmit:
-		return Event{}, fmt.Errorf("%w: %q is in mode %s; a failover there waits for the primary's lease to end", ErrUnfenced, p.Domain, Checkpoint)
+		return Event{}, fmt.Errorf("%w: %q is in %s mode, so a failover must wait for the primary's lease to expire", ErrUnfenced, p.Domain, Checkpoint)
 	case c.Planned && !was.Moving:
-		return Event{}, fmt.Errorf("%w: %q is not to move any more", ErrStaleGeneration, p.Domain)
+		return Event{}, fmt.Errorf("%w: the move of %q was cancelled", ErrStaleGeneration, p.Domain)
 	case s.replicaGone(*p):
 		return Event{}, replicaLost(*p)
 	}
@@ -264,15 +264,15 @@ func restart(s State, p *Protection, c Command) (Event, error) {
 	fenced := p.Stopped || c.CannotEmit && p.fencedByLease()
 	switch _, known := s.Nodes[c.Backup]; {
 	case p.OnLoss != OnLossRestart && (elsewhere || p.Former != ""):
-		return Event{}, fmt.Errorf("%w: %q is not to be restarted on %q (policy %q)", ErrWrongPhase, p.Domain, c.Backup, p.OnLoss)
+		return Event{}, fmt.Errorf("%w: %q must not be restarted on %q (policy %q)", ErrWrongPhase, p.Domain, c.Backup, p.OnLoss)
 	case p.Disks && p.Former != "":
 		return Event{}, fmt.Errorf("%w: the newest disks of %q may be on %s", ErrWrongPhase, p.Domain, p.Former)
 	case !known:
 		return Event{}, unknownNode(c.Backup)
 	case c.Backup == p.Former:
-		return Event{}, fmt.Errorf("%w: %s may have its copy of %q still, and is to go on with that", ErrWrongPhase, c.Backup, p.Domain)
+		return Event{}, fmt.Errorf("%w: %s may still have a copy of %q, which takes precedence", ErrWrongPhase, c.Backup, p.Domain)
 	case elsewhere && !fenced:
-		return Event{}, fmt.Errorf("%w: %q may still run on %s; a start elsewhere waits for the lease there to end", ErrUnfenced, p.Domain, p.Primary)
+		return Event{}, fmt.Errorf("%w: %q may still be running on %s, and cannot start elsewhere until that host's lease expires", ErrUnfenced, p.Domain, p.Primary)
 	}
 	last := p.giveTo(c.Backup)
 	if elsewhere {
@@ -288,7 +288,7 @@ func restart(s State, p *Protection, c Command) (Event, error) {
 // markLost gives a guest up. A guest with a replica is not lost, unless its primary reports that the guest itself has failed (CannotEmit).
 func markLost(s State, p *Protection, c Command) (Event, error) {
 	if s.Protections[p.Domain].Phase == Protected && !s.replicaGone(*p) && !c.CannotEmit {
-		return Event{}, fmt.Errorf("%w: %q is protected, %s has its replica", ErrWrongPhase, p.Domain, p.Backup)
+		return Event{}, fmt.Errorf("%w: %q is protected, with its replica on %s", ErrWrongPhase, p.Domain, p.Backup)
 	}
 	p.Stopped = c.Stopped
 	if p.ColdStart { // the boot has failed

@@ -142,7 +142,7 @@ func (d *decider) separate(p Protection) decision {
 	between := seat{group: p.AntiAffinity}
 	d.groups[between] = append(d.groups[between], p.Domain)
 	_, other := d.groups.near(p, p.Backup)
-	return propose(p, Command{Kind: GoSolo, Cause: fmt.Sprintf("%s can take its replica; on %s it would come to run with %s of its group %s", where, p.Backup, other, p.AntiAffinity)})
+	return propose(p, Command{Kind: GoSolo, Cause: fmt.Sprintf("moving the replica to %s, because a failover to %s would put the guest next to %s of anti-affinity group %s", where, p.Backup, other, p.AntiAffinity)})
 }
 
 // reportTogether returns the event for a guest that has come together with another one of its group, or apart again; else no command.

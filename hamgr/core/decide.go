@@ -127,7 +127,7 @@ func (d *decider) afterFailure(p *Protection) decision {
 	case primary.dead:
 		return d.withoutReplica(*p)
 	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
-		return wait("waiting for a heartbeat of %s, which may have failed with %s", p.Primary, p.Backup)
+		return wait("waiting for a heartbeat from %s, which may have failed together with %s", p.Primary, p.Backup)
 	case backup.dead:
 		return propose(*p, Command{Kind: GoSolo, Backup: p.Backup, Cause: backup.cause})
 	case replicaGone: // the command does not blame the backup, so it may be chosen again at once
@@ -142,11 +142,11 @@ func (d *decider) failOver(p Protection) decision {
 	leaseExpired := d.view.leaseExpired(p.Primary)
 	switch {
 	case d.host(p.Backup).dead:
-		return wait("both of its hosts are dead; it continues on the first one that is back")
+		return wait("both of its hosts are down; it resumes on the first one that comes back")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
 	case !p.buffersOutput() && !leaseExpired:
-		return wait("waiting for the lease of %s to expire, as its output is not buffered", p.Primary)
+		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
 	}
 	return propose(p, Command{Kind: FailOver, Cause: d.host(p.Primary).cause, CannotEmit: leaseExpired, HostDown: d.view.HostSilence(p.Primary) > 0})
 }
@@ -174,13 +174,13 @@ func (d *decider) withoutReplica(p Protection) decision {
 	case p.Phase == Protected:
 		return waitWithoutReplica(p)
 	case silence == 0: // its kernel still answers, so the guest may run there
-		return wait("waiting for %[1]s, which must run it: %s; start hamgr on %[1]s, or switch %[1]s off", p.Primary, cause)
+		return wait("waiting for %[1]s, where the guest may still be running: %s; start hamgr on %[1]s, or power %[1]s off", p.Primary, cause)
 	}
 	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
 }
 
 func waitWithoutReplica(p Protection) decision {
-	return wait("waiting for %s: hamgr on %s was restarted, and the replica went with it", p.Primary, p.Backup)
+	return wait("waiting for %s: the replica was lost when hamgr on %s restarted", p.Primary, p.Backup)
 }
 
 // needsMaintenance reports whether maintain may have a command for p. Most guests need none, and are skipped for speed.
@@ -226,22 +226,22 @@ func (d *decider) maintain(p Protection) (next decision) {
 func (d *decider) solo(p Protection) decision {
 	switch {
 	case p.soloOrdered(d.view.Now):
-		return wait("nothing until %s: it runs without a replica, as ordered; hamgr protect %s ends that", moment(p.Alone), shell.Arg(p.Domain))
+		return wait("nothing to do until %s: replication is paused on request; run hamgr protect %s to resume it", moment(p.Alone), shell.Arg(p.Domain))
 	case p.Suspended: // QEMU copies only a guest that runs
-		return wait("nothing: it is suspended, and gets a replica when it runs again")
+		return wait("nothing to do: it is suspended, and will get a replica when it resumes")
 	case d.view.alive(p.Primary):
 		if backup, ok := d.placement.choose(p); ok {
 			return propose(p, Command{Kind: Assign, Backup: backup})
 		}
 	}
-	return decision{why: func() string { return "waiting for a backup; " + d.placement.whyNone(d.state, p) }}
+	return decision{why: func() string { return "waiting for a backup host; " + d.placement.whyNone(d.state, p) }}
 }
 
 // syncing abandons a full copy when the resync source is back, which needs only the changed blocks.
 func (d *decider) syncing(p Protection) decision {
 	if !p.soloOrdered(d.view.Now) && p.Destination == "" && d.placement.resyncSourceIsBack(p) {
 		d.placement.reserve(p, p.Keeper)
-		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back, and has the guest's disks but for what was written since"})
+		return propose(p, Command{Kind: GoSolo, Cause: p.Keeper + " is back and has the guest's disks, so only the changes need to be copied"})
 	}
 	if cause := d.replicaMustGo(p); cause != "" {
 		return propose(p, Command{Kind: GoSolo, Cause: cause})
@@ -254,9 +254,9 @@ func (d *decider) syncing(p Protection) decision {
 func (d *decider) replicaMustGo(p Protection) (cause string) {
 	switch backup := d.host(p.Backup); {
 	case p.soloOrdered(d.view.Now):
-		return "it is to run without a replica until " + moment(p.Alone)
+		return "replication is paused until " + moment(p.Alone)
 	case backup.Leaving:
-		return p.Backup + " is about to stop"
+		return p.Backup + " is shutting down"
 	case backup.Drained && !d.host(p.Primary).Leaving:
 		if _, ok := d.placement.choose(p); ok {
 			return p.Backup + " is drained"
@@ -277,10 +277,10 @@ func (d *decider) protected(p Protection) decision {
 	canMove := d.view.alive(p.Backup) && !within(backoff, p.MoveFailedAt, d.view.Now)
 	switch {
 	case primary.Leaving && canMove: // there is no time for a better replica
-		return d.evacuate(p, p.Primary+" is about to stop")
+		return d.evacuate(p, p.Primary+" is shutting down")
 	case primary.Leaving, d.host(p.Backup).Drained: // it has nowhere to go
 	case p.Destination != "" && d.view.alive(p.Backup):
-		return propose(p, Command{Kind: Move, Cause: "it is to move to " + p.Destination})
+		return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination})
 	case d.shouldSeparate(p):
 		return d.separate(p)
 	case !primary.Usable() && canMove:
@@ -293,7 +293,7 @@ func (d *decider) protectedReason(p Protection) reason {
 	if p.WantedMode != "" {
 		return wait("%s is changing the mode to %s", p.Primary, p.WantedMode).why
 	}
-	return func() string { return "nothing: it is protected" + d.state.shortcomings(p, d.view.Now) }
+	return func() string { return "nothing to do: it is protected" + d.state.shortcomings(p, d.view.Now) }
 }
 
 // recovering leaves the guest to its new primary.
@@ -304,7 +304,7 @@ func recovering(p Protection) decision {
 	case p.Mode == ModeRestart:
 		return wait("%s is booting it from its disks", p.Primary)
 	case p.ColdStart:
-		return wait("%s is restarting it, without its memory", p.Primary)
+		return wait("%s is restarting it from a cold boot", p.Primary)
 	}
 	return wait("%s is restoring it", p.Primary)
 }
@@ -318,20 +318,20 @@ func (d *decider) lost(p Protection) decision {
 	case settled && p.Restarts():
 		return d.restart(p)
 	case p.Former != "" && p.SpareAdvice() != "":
-		return wait("waiting for %s, which was to restore it", p.Primary)
+		return wait("waiting for %s, which was restoring it", p.Primary)
 	case p.Former != "":
-		return wait("waiting for %[1]s, which was to restore it; its copy on %s is isolated meanwhile. If %[1]s is off for good, hamgr unprotect %[3]s lets that copy continue, without any writes made on %[1]s", p.Primary, p.Former, name)
+		return wait("waiting for %[1]s, which was restoring it; the copy on %s stays isolated until then. If %[1]s is permanently down, run hamgr unprotect %[3]s to let that copy continue, without any writes made on %[1]s", p.Primary, p.Former, name)
 	case primary.dead && p.Autostart && !p.NotStarted:
 		return waitForLastHost(p)
 	}
 	why := "its memory is lost"
 	if p.OnLoss == OnLossRestart {
-		why = fmt.Sprintf("it was restarted %d times and never became protected", p.Starts)
+		why = fmt.Sprintf("it was restarted %d times without becoming protected", p.Starts)
 	}
 	if primary.dead {
-		return wait("nothing: %s; when %s is back, where it ran last, hamgr start %s starts it there", why, p.Primary, name)
+		return wait("waiting for an operator: %s; when its last host %s is back, run hamgr start %s", why, p.Primary, name)
 	}
-	return wait("nothing: %s; hamgr start %s starts it on %s, where it ran last", why, name, p.Primary)
+	return wait("waiting for an operator: %s; run hamgr start %s to boot it on its last host, %s", why, name, p.Primary)
 }
 
 // restart chooses the host that boots a lost guest. Its last host comes first, because the agent there knows whether the guest runs
@@ -355,13 +355,13 @@ func (d *decider) restart(p Protection) decision {
 	}
 	switch {
 	case failedThere:
-		return wait("it did not start, and is tried again in a moment")
+		return wait("it failed to start; hamgr will retry shortly")
 	case anywhere:
-		return wait("waiting for a host to restart it on, without its memory")
+		return wait("waiting for a host that can boot it")
 	}
 	return waitForLastHost(p)
 }
 
 func waitForLastHost(p Protection) decision {
-	return wait("waiting for %s, where it ran last, to restart it there without its memory", p.Primary)
+	return wait("waiting for its last host, %s, to boot it", p.Primary)
 }

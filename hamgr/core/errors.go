@@ -23,19 +23,19 @@ var (
 	// ErrWrongPhase: the command does not apply in the phase the protection is in.
 	ErrWrongPhase error = refusal("wrong phase")
 	// ErrUnfenced: in this mode the primary could emit on, beside the new one.
-	ErrUnfenced error = refusal("the primary's output is not held")
+	ErrUnfenced error = refusal("the primary's output is not buffered")
 	// ErrReplicaLost: the backup's hamgr was restarted, and the replica went with it.
 	ErrReplicaLost error = refusal("the replica is gone")
 	// ErrUnknownNode: no node of that name has registered.
 	ErrUnknownNode error = refusal("unknown node")
 	// ErrBadCommand: the command contradicts itself or lacks a part.
-	ErrBadCommand error = refusal("bad command")
+	ErrBadCommand error = refusal("invalid command")
 	// ErrUnknownKind: the command comes from a newer hamgr. It is an ErrBadCommand, too.
-	ErrUnknownKind = errors.New("no kind")
+	ErrUnknownKind = errors.New("unknown command kind")
 	// ErrOlderHost: a host would not understand the command (State.Understood). The error names all such hosts.
 	ErrOlderHost error = refusal("upgrade it first")
 	// ErrUnknownScaleGroup says that there is no scale group of that name.
-	ErrUnknownScaleGroup error = refusal("there is no such scale group")
+	ErrUnknownScaleGroup error = refusal("no such scale group")
 )
 
 // Refused says whether err is the final word on a command: it changed nothing, so to send the same again is no use.

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -81,13 +82,19 @@ func (s State) Because(p Protection) string {
 			moved = e.Cause
 		}
 	}
-	return p.Reason
+	return cmp.Or(storedReasons[p.Reason], p.Reason)
+}
+
+// storedReasons rewords the texts that Apply itself writes into the state. Every version must store the same bytes, so
+// these texts can only be changed for display.
+var storedReasons = map[string]string{
+	"it gets a replica of another kind": "the mode change requires a new replica",
 }
 
 // next puts the leader's decision about p into words.
 func next(s State, v View, p Protection) string {
 	if v.Isolated {
-		return v.Self + " receives no heartbeat, and may itself be cut off: it decides nothing until another host answers"
+		return v.Self + " receives no heartbeats and may be isolated, so it makes no decisions until another host responds"
 	}
 	d := decide(s, v, p.Domain)
 	if i := slices.IndexFunc(d.out, func(c Command) bool { return c.Domain == p.Domain && !c.Kind.onlyReports() }); i >= 0 {
@@ -106,7 +113,7 @@ func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 // shortcomings continues the sentence "it is protected".
 func (s State) shortcomings(p Protection, now time.Time) (text string) {
 	if p.Suspended {
-		text = ", and suspended by its user"
+		text = ", and suspended"
 	}
 	return text + but(p.OlderDisks) + but(p.Degraded) + but(p.ProbeFailed) + but(groupsOf(s, now).describe(p))
 }
@@ -127,7 +134,7 @@ func (pl *placement) whyNone(s State, p Protection) string {
 		}
 	}
 	if len(list) == 0 {
-		return "there is no other node"
+		return "the cluster has no other host"
 	}
 	return strings.Join(list, "; ")
 }
@@ -145,27 +152,27 @@ func unfit(s State, v View, p Protection) (list []Unfit) {
 func doing(c Command, p Protection) string {
 	switch c.Kind {
 	case FailOver:
-		return fmt.Sprintf("to fail over from %s to %s: %s", p.Primary, p.Backup, c.Cause)
+		return fmt.Sprintf("fail over from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case GiveBack:
-		return fmt.Sprintf("to continue with its copy on %s: %s", p.Former, c.Cause)
+		return fmt.Sprintf("resume its copy on %s: %s", p.Former, c.Cause)
 	case GoSolo:
-		return fmt.Sprintf("to continue without %s: %s", p.Backup, c.Cause)
+		return fmt.Sprintf("continue without %s: %s", p.Backup, c.Cause)
 	case MarkLost:
-		return "to give it up: " + c.Cause
+		return "mark it as lost: " + c.Cause
 	case Restart:
-		return "to restart it on " + c.Backup + ", without its memory"
+		return "restart it on " + c.Backup + " from a cold boot"
 	case Start:
-		return "to start it on " + p.Primary + ": " + c.Cause
+		return "start it on " + p.Primary + ": " + c.Cause
 	case Move:
-		return fmt.Sprintf("to move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
+		return fmt.Sprintf("move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case Assign:
-		return "to copy its " + p.Mode.Copies() + " to " + c.Backup
+		return "copy its " + p.Mode.Copies() + " to " + c.Backup
 	case Released:
 		return "to give up its replica: " + c.Cause
 	case CopySwitched, CopyChosen:
 		return "to continue with the copy on " + c.Backup
 	case Ask:
-		return fmt.Sprintf("to ask %s whether it can take it", c.Backup)
+		return fmt.Sprintf("ask %s whether it can host the guest", c.Backup)
 	}
 	return string(c.Kind)
 }

@@ -38,7 +38,7 @@ func (v View) without(node string) View {
 	out.forecast = true
 	out.Dead = func(n string) (bool, string) {
 		if n == node {
-			return true, node + " is dead"
+			return true, node + " is down"
 		}
 		return v.Dead(n)
 	}
@@ -112,13 +112,13 @@ func (f future) of(domain string) Death {
 	}
 	d := Death{Node: f.node}
 	if f.undecided != "" {
-		d.Outcome = "nothing can be decided: " + f.undecided + standstill(before, f.node)
+		d.Outcome = "no failover is possible: " + f.undecided + standstill(before, f.node)
 		d.Survives = standstill(before, f.node) == runsOn
 		return d
 	}
 	d.Outcome = outcome(before, after, f.node)
 	if other := f.groups.other(after, after.Primary, ""); other != "" && after.Phase != Lost && after.Primary != f.node {
-		d.Outcome += fmt.Sprintf("; %s of its group is there, too", other)
+		d.Outcome += fmt.Sprintf("; %s of its anti-affinity group runs there too", other)
 	}
 	d.Survives = before.Phase != Lost && after.Phase != Lost && (f.node != before.Primary || after.Primary != before.Primary)
 	if f.anew[domain] && before.Phase != Lost {
@@ -163,7 +163,7 @@ func undecided(s State, v View, node string) string {
 	if hears || v.Self == node {
 		return ""
 	}
-	return v.Self + " would receive no heartbeat, and may itself be cut off"
+	return v.Self + " would receive no heartbeats, and would consider itself isolated"
 }
 
 // standstill is what becomes of a guest while nothing can be decided. Its output needs commits, or a lease, or neither.
@@ -175,18 +175,18 @@ func standstill(p Protection, node string) string {
 	case p.Phase == Lost:
 		return ""
 	case node == p.Primary:
-		return "; it does not run meanwhile"
+		return "; the guest stays down"
 	case leased || buffered && node == p.Backup:
-		return "; it runs, but cannot be reached meanwhile"
+		return "; the guest keeps running, but is unreachable"
 	}
 	return runsOn
 }
 
-const runsOn = "; it keeps running"
+const runsOn = "; the guest keeps running"
 
 func again(after Protection) string {
 	if after.Backup == "" {
-		return "; no other host can take its replica then"
+		return "; no other host could take a new replica"
 	}
 	return fmt.Sprintf("; then protected again on %s", after.Backup)
 }
@@ -195,21 +195,21 @@ func outcome(before, after Protection, node string) string {
 	again := again(after)
 	switch {
 	case before.Phase == Lost:
-		return "it is lost already"
+		return "it is already lost"
 	case after.SpareAdvice() != "":
 		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s", after.Primary, after.Spare.Node, moment(after.Spare.Of))
 	case after.Phase == Lost:
 		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
 	case after.Primary != before.Primary && before.Mode == Checkpoint:
-		return fmt.Sprintf("continues on %s from its last checkpoint; what clients have seen since may be undone%s", after.Primary, again)
+		return fmt.Sprintf("continues on %s from its last checkpoint; changes that clients saw after it may be rolled back%s", after.Primary, again)
 	case after.Primary != before.Primary && before.Mode == ModeRestart:
-		return fmt.Sprintf("is rebooted on %s from its disks, with every write that it had acknowledged%s", after.Primary, again)
+		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, again)
 	case after.Primary != before.Primary:
-		return fmt.Sprintf("continues on %s, nothing is lost%s", after.Primary, again)
+		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, again)
 	case node == before.Primary:
-		return "nothing can be decided: its other host is dead, too"
+		return "no failover is possible: its other host is also down"
 	case node == before.Backup:
 		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, again)
 	}
-	return "nothing changes"
+	return "not affected"
 }

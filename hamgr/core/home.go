@@ -56,7 +56,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 			return o.Domain != p.Domain && o.AntiAffinity == p.AntiAffinity && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
 		})
 		if h.Stays == "" && p.AntiAffinity != "" && near >= 0 {
-			list[i].Stays = fmt.Sprintf("%s of its group would be there, too", guests[near].Domain)
+			list[i].Stays = fmt.Sprintf("%s of its anti-affinity group would be on the same host", guests[near].Domain)
 			delete(moves, h.Domain)
 		}
 	}
@@ -66,7 +66,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 func (p Protection) whyAway(usable func(host string) bool) string {
 	switch home := p.HomeHost(); {
 	case !usable(home):
-		return home + " is away or drained"
+		return home + " is down or drained"
 	case slices.Contains(p.Diverged, home):
 		return home + " has a diverged copy of it"
 	case p.Phase != Protected:
@@ -74,7 +74,7 @@ func (p Protection) whyAway(usable func(host string) bool) string {
 	case p.Moving || p.Suspended:
 		return "it is moving or suspended"
 	case p.Pinned != "" && p.Pinned != home:
-		return "its replica may be on " + p.Pinned + " only"
+		return "its backup host is pinned to " + p.Pinned
 	}
 	return ""
 }

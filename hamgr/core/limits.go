@@ -57,7 +57,7 @@ func notReached(s State, node string) (guests []string) {
 }
 
 // OneMoreVote is what two hosts need: whichever of them does not hear the other may itself be the one that is cut off.
-const OneMoreVote = "add a witness (any small machine with the package hamgr-witness) or a third host: hamgr token create NAME prints the command to run there"
+const OneMoreVote = "add a witness (any small machine with the hamgr-witness package) or a third host; hamgr token create NAME prints the command to run on it"
 
 // moreVotes is what lets one more manager fail.
 func moreVotes(s State, v View) string {
@@ -67,7 +67,7 @@ func moreVotes(s State, v View) string {
 	case len(s.Nodes) == 2 && len(s.Hosts()) == 2:
 		return OneMoreVote
 	case len(e.candidates) > 0 && !s.AutoManagers:
-		return "hamgr manager auto has the cluster choose other managers"
+		return "run hamgr manager auto to let the cluster choose other managers"
 	case len(away) > 0:
 		return "start " + strings.Join(away, " and ")
 	}
@@ -95,7 +95,7 @@ func (l Limit) String() string {
 	failure := "the failure of " + strings.Join(l.Nodes, " or ")
 	switch more := len(l.Guests) - namesMost; {
 	case len(l.Guests) == 0:
-		return fmt.Sprintf("%s would end failover: %s", failure, l.Why)
+		return fmt.Sprintf("%s would make failover impossible: %s", failure, l.Why)
 	case more > 0:
 		return fmt.Sprintf("%s and %d more guests would not survive %s: %s", strings.Join(l.Guests[:namesMost], ", "), more, failure, l.Why)
 	}

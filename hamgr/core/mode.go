@@ -20,7 +20,7 @@ func (n Node) replicaID(m Mode) string {
 }
 
 func noDisks(domain string) error {
-	return fmt.Errorf("%w: %q has no disk from which it could be booted elsewhere", ErrBadCommand, domain)
+	return fmt.Errorf("%w: %q has no disk to boot from on another host", ErrBadCommand, domain)
 }
 
 // changeReplica switches to or from mode restart. That needs a new replica, which begins with the disks of the old one.
@@ -29,9 +29,9 @@ func (p *Protection) changeReplica(s State, c Command) error {
 	case c.Mode == ModeRestart && !p.Disks:
 		return noDisks(p.Domain)
 	case c.Kind != WantMode:
-		return fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+		return fmt.Errorf("%w: %q is changing to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
 	case p.Phase == Recovering || p.Phase == Lost:
-		return fmt.Errorf("%w: %q is %s; its mode can be changed when it runs again", ErrWrongPhase, p.Domain, p.Phase)
+		return fmt.Errorf("%w: %q is %s; change its mode when it is running again", ErrWrongPhase, p.Domain, p.Phase)
 	case p.Phase != Solo && p.Phase != Off:
 		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
 		p.Generation++
@@ -46,7 +46,7 @@ func (p *Protection) changeReplica(s State, c Command) error {
 
 func checkMode(m Mode) error {
 	if m != Buffer && m != Checkpoint && m != ModeRestart {
-		return fmt.Errorf("%w: no mode %q; there are %q, %q and %q", ErrBadCommand, m, Buffer, Checkpoint, ModeRestart)
+		return fmt.Errorf("%w: unknown mode %q; use %q, %q or %q", ErrBadCommand, m, Buffer, Checkpoint, ModeRestart)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func changeMode(s *State, p *Protection, c Command) (Event, bool, error) {
 	case c.Kind == WantMode && (p.Phase == Syncing || p.Phase == Protected) && c.Mode != p.Mode:
 		p.WantedMode = c.Mode
 	case c.Kind == SetMode && c.Mode != p.WantedMode:
-		err = fmt.Errorf("%w: %q is to go to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+		err = fmt.Errorf("%w: %q is changing to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
 	default:
 		p.Mode, p.WantedMode = c.Mode, ""
 	}

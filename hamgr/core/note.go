@@ -59,7 +59,7 @@ func noteSuspended(_ *State, p *Protection, c Command) (Event, bool, error) {
 // resized records what the guest is like now. Its user may have changed it while it was off, or had no replica.
 func resized(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Protection == nil {
-		return Event{}, false, fmt.Errorf("%w: %s of %q does not say how", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, false, fmt.Errorf("%w: %s of %q lacks the new size", ErrBadCommand, c.Kind, c.Domain)
 	}
 	p.Memory, p.Disks = c.Protection.Memory, c.Protection.Disks
 	return Event{}, false, nil
@@ -81,7 +81,7 @@ func noteBooted(_ *State, p *Protection, c Command) (Event, bool, error) {
 // event.
 func noteCopy(s *State, c Command) (Event, bool, error) {
 	if c.Node == nil || c.Node.Name == "" {
-		return Event{}, false, fmt.Errorf("%w: %s of %q on no node", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, false, fmt.Errorf("%w: %s of %q lacks a node", ErrBadCommand, c.Kind, c.Domain)
 	}
 	p, err := current(*s, c)
 	if err != nil {
@@ -138,7 +138,7 @@ func (p Protection) CopyProblem() (text string) {
 		if text != "" {
 			text += "; "
 		}
-		text += fmt.Sprintf("another copy runs on %s, cut off from the network; end it there (virsh destroy %s)", node, shell.Guest(p.Domain, p.UUID))
+		text += fmt.Sprintf("a duplicate is running on %s, isolated from the network; stop it there with virsh destroy %s", node, shell.Guest(p.Domain, p.UUID))
 	}
 	return text
 }
@@ -146,7 +146,7 @@ func (p Protection) CopyProblem() (text string) {
 // noteWitness keeps that people were told. What they know already is no event.
 func noteWitness(s *State, c Command) (Event, bool, error) {
 	if c.Node == nil || !s.Nodes[c.Node.Name].Witness {
-		return Event{}, false, fmt.Errorf("%w: %s of no witness", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s requires a witness", ErrBadCommand, c.Kind)
 	}
 	n := s.Nodes[c.Node.Name]
 	if silent := c.Kind == WitnessSilent; n.Silent != silent {

@@ -69,22 +69,22 @@ func started(_ State, p *Protection, _ Command) (Event, error) {
 func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
-		return wait("nothing: it is off, and %s does not answer; %s", p.Primary, p.OffAdvice())
+		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
 	case !p.Booted:
-		return wait("nothing: it is off, and is protected again when it starts; hamgr start %s starts it", shell.Arg(p.Domain))
+		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it", shell.Arg(p.Domain))
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
-		return wait("it starts with its host, and is tried again in a moment")
+		return wait("it is set to autostart; hamgr will retry shortly")
 	}
-	return propose(p, Command{Kind: Start, Cause: p.Primary + " has booted, and the guest has autostart"})
+	return propose(p, Command{Kind: Start, Cause: p.Primary + " has booted, and the guest is set to autostart"})
 }
 
 // OffAdvice says how a guest that is off can be started without its host.
 func (p Protection) OffAdvice() string {
 	switch name := shell.Arg(p.Domain); {
 	case p.Spare.Complete:
-		return fmt.Sprintf("hamgr start %s boots it on %s, with every write", name, p.Spare.Node)
+		return fmt.Sprintf("run hamgr start %s to boot it on %s with no data loss", name, p.Spare.Node)
 	case p.Spare.Node != "":
-		return fmt.Sprintf("hamgr start --lose-newer-writes %s boots it on %s, from its disks as of %s", name, p.Spare.Node, moment(p.Spare.Of))
+		return fmt.Sprintf("run hamgr start --lose-newer-writes %s to boot it on %s from its disks as of %s", name, p.Spare.Node, moment(p.Spare.Of))
 	}
 	return "no other host has its disks"
 }

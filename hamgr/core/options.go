@@ -65,7 +65,7 @@ func (p Protection) soloOrdered(now time.Time) bool {
 // changeOptions leaves the generation as it is, so the session goes on.
 func changeOptions(s *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Options == nil {
-		return Event{}, false, fmt.Errorf("%w: %s of %q does not say what", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, false, fmt.Errorf("%w: %s of %q lacks the options", ErrBadCommand, c.Kind, c.Domain)
 	}
 	restarted := p.OnLoss == OnLossRestart
 	*p = p.With(*c.Options)
@@ -85,7 +85,7 @@ func changeOptions(s *State, p *Protection, c Command) (Event, bool, error) {
 func changeOnLoss(s *State, p *Protection, definition string) error {
 	switch {
 	case p.Phase == Recovering || p.Phase == Lost:
-		return fmt.Errorf("%w: %q is %s; what is done after a loss can be changed when it runs again", ErrWrongPhase, p.Domain, p.Phase)
+		return fmt.Errorf("%w: %q is %s; change its on-loss policy when it is running again", ErrWrongPhase, p.Domain, p.Phase)
 	case p.OnLoss != OnLossRestart:
 		s.Definitions = maps.Clone(s.Definitions)
 		delete(s.Definitions, p.Domain)

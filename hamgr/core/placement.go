@@ -135,25 +135,25 @@ func (pl *placement) whyNot(p Protection, node string) string {
 	dead, cause := pl.view.Dead(node)
 	switch {
 	case node == p.Primary:
-		return "runs it"
+		return "runs the guest"
 	case dead:
-		return "is dead: " + cause
+		return "is down: " + cause
 	case p.Pinned != "" && p.Pinned != node:
-		return "is not allowed, only " + p.Pinned
+		return "is excluded, because the backup host is pinned to " + p.Pinned
 	case slices.Contains(p.Diverged, node):
 		return "has a diverged copy of it"
 	case slices.Contains(p.Copies, node):
-		return "runs another copy of it"
+		return "runs a duplicate of the guest"
 	case !slices.Contains(pl.view.Alive, node):
-		return "is not reachable"
+		return "is unreachable"
 	case !slices.Contains(pl.nodes, node):
-		return "is drained or about to stop"
+		return "is drained or shutting down"
 	case p.refusedBy(node, pl.view.Now):
 		return "refused: " + p.Refused[node]
 	}
 	// A guest that is booted takes no memory before: the node is asked for the rest.
 	if free, known := pl.view.MemoryFree[node]; known && p.Mode != ModeRestart && free < pl.promised[node]+p.Memory {
-		return fmt.Sprintf("has %d MiB left for replicas, and %d MiB are needed", (free-min(free, pl.promised[node]))>>20, p.Memory>>20)
+		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed", (free-min(free, pl.promised[node]))>>20, p.Memory>>20)
 	}
 	return ""
 }
@@ -164,9 +164,9 @@ func (pl *placement) explain(p Protection, node string) string {
 		return why
 	}
 	if why, _ := pl.view.unfit(p, node); why != "" {
-		return "cannot take it: " + why
+		return "is unsuitable: " + why
 	}
-	return "will be asked next"
+	return "has not been checked yet"
 }
 
 // Stays says what cannot leave a host that is to be empty, as no other host can take it. One that was not asked yet may be able to.
@@ -187,7 +187,7 @@ func Stays(s State, v View, host string) (list []string) {
 			}
 		}
 		if !takes {
-			list = append(list, fmt.Sprintf("no other host can take %s: %s", map[bool]string{true: "the replica of " + name, false: name}[replica], cmp.Or(strings.Join(why, "; "), "there is none")))
+			list = append(list, fmt.Sprintf("no other host can take %s: %s", map[bool]string{true: "the replica of " + name, false: name}[replica], cmp.Or(strings.Join(why, "; "), "the cluster has no other host")))
 		}
 	}
 	return list

@@ -58,7 +58,7 @@ func (r Report) fits(k Kind) bool {
 // it was, unless an operator has drained it meanwhile.
 func noteReport(s *State, c Command) (Event, bool, error) {
 	if c.Report == nil || !c.Report.fits(c.Kind) {
-		return Event{}, false, fmt.Errorf("%w: %s does not say what", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s lacks the report", ErrBadCommand, c.Kind)
 	}
 	r := *c.Report
 	n, known := s.Nodes[r.Host]
@@ -71,7 +71,7 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 	}
 	if r.Drains && !n.Drained {
 		if other := s.reported(); other != "" {
-			return Event{}, false, fmt.Errorf("%w: %s is drained as a monitor has reported it, and no other host is at the same time", ErrNodeBusy, other)
+			return Event{}, false, fmt.Errorf("%w: %s is already drained because of a monitor's report, and only one host is drained automatically at a time", ErrNodeBusy, other)
 		}
 		n.Drained, n.Reported = true, true
 	}
@@ -133,7 +133,7 @@ func WhyNotDrained(s State, v View, host string) string {
 		why := name + " would have no replica"
 		for _, other := range s.Hosts() {
 			if other != host && other != p.Primary {
-				why += ", as " + other + " " + pl.explain(p, other)
+				why += ", because " + other + " " + pl.explain(p, other)
 			}
 		}
 		return why
@@ -145,7 +145,7 @@ func WhyNotDrained(s State, v View, host string) string {
 // decision depends on it.
 func noteAlarms(s *State, c Command) (Event, bool, error) {
 	if len(c.Alarms) == 0 {
-		return Event{}, false, fmt.Errorf("%w: %s without alarms", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s lacks the alarms", ErrBadCommand, c.Kind)
 	}
 	s.Alarms = c.Alarms
 	return Event{}, false, nil

@@ -87,16 +87,16 @@ func whereabouts(p Protection, seen []GuestReport, off []string) (node, why stri
 	about := slices.DeleteFunc(slices.Clone(seen), func(x GuestReport) bool { return x.Domain != p.Domain || x.Note.UUID != p.UUID })
 	running := slices.DeleteFunc(slices.Clone(about), func(x GuestReport) bool { return !x.Running })
 	if len(running) == 0 && p.Phase == Off {
-		return "", "it runs on no host, and was off when the state was saved; hamgr protect takes a guest that is off"
+		return "", "it is not running, and was off when the state was saved; run hamgr protect to protect it again"
 	}
 	if len(running) == 0 {
-		return "", "it runs on no host"
+		return "", "it is not running on any host"
 	}
 	newest := func(a, b GuestReport) int { return cmp.Compare(a.Note.Generation, b.Note.Generation) }
 	best := slices.MaxFunc(running, newest)
 	for _, x := range running {
 		if x.Node != best.Node && (!x.Marked || newest(x, best) == 0) {
-			return "", fmt.Sprintf("it runs on %s; end all but one", names(running))
+			return "", fmt.Sprintf("it is running on %s; stop all but one instance", names(running))
 		}
 	}
 	if !best.Marked {
@@ -105,11 +105,11 @@ func whereabouts(p Protection, seen []GuestReport, off []string) (node, why stri
 	later := slices.MaxFunc(about, newest)
 	switch n := best.Note; {
 	case n.Primary != best.Node:
-		return "", fmt.Sprintf("the copy on %s is held, and not known to be the guest", best.Node)
+		return "", fmt.Sprintf("the copy on %s is isolated, and may not be the current one", best.Node)
 	case n.Generation < later.Note.Generation:
-		return "", fmt.Sprintf("%s was given it after %s, and does not run it: the copy on %s is an old one", later.Note.Primary, best.Node, best.Node)
+		return "", fmt.Sprintf("%s took it over from %s but is not running it, so the copy on %s is outdated", later.Note.Primary, best.Node, best.Node)
 	case n.Backup != "" && !slices.Contains(off, n.Backup) && !slices.ContainsFunc(about, func(x GuestReport) bool { return x.Node == n.Backup && x.Note == n }):
-		return "", fmt.Sprintf("the copy on %s is held, and %s, its backup, cannot say that it has not taken it over", best.Node, n.Backup)
+		return "", fmt.Sprintf("the copy on %s is isolated, and its backup host %s cannot confirm that no failover took place", best.Node, n.Backup)
 	}
 	return best.Node, ""
 }
@@ -142,10 +142,10 @@ func reinstate(s *State, c Command) (Event, error) {
 	case r == nil || r.Generation <= s.GenerationFloor:
 		return Event{}, fmt.Errorf("%w: %s needs protections and a generation above %d", ErrBadCommand, c.Kind, s.GenerationFloor)
 	case len(s.Protections) > 0:
-		return Event{}, fmt.Errorf("%w: %d domains are, the first is %q; a saved state is for a cluster that protects none",
+		return Event{}, fmt.Errorf("%w: the cluster protects %d guests, including %q; a saved state can only be restored into a cluster that protects none",
 			ErrAlreadyProtected, len(s.Protections), slices.Sorted(maps.Keys(s.Protections))[0])
 	case c.Generation != s.GenerationFloor:
-		return Event{}, fmt.Errorf("%w: %s was decided on generation %d, a protection has ended with %d since", ErrStaleGeneration, c.Kind, c.Generation, s.GenerationFloor)
+		return Event{}, fmt.Errorf("%w: %s was based on generation %d, but a protection has since ended at generation %d", ErrStaleGeneration, c.Kind, c.Generation, s.GenerationFloor)
 	}
 	next := *s
 	next.Protections, next.Definitions = map[string]Protection{}, map[string]string{}

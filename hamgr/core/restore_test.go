@@ -25,23 +25,23 @@ func TestRecall(t *testing.T) {
 		at   string // or
 		why  string
 	}{
-		"nobody has it":                      {nil, "", "runs on no host"},
-		"its end is known":                   {[]GuestReport{sees("h1", "", 7, "h1", "h2")}, "", "runs on no host"},
-		"another of that name":               {[]GuestReport{{Node: "h1", Domain: "g1", Running: true, Note: Note{UUID: "v"}}}, "", "runs on no host"},
+		"nobody has it":                      {nil, "", "is not running"},
+		"its end is known":                   {[]GuestReport{sees("h1", "", 7, "h1", "h2")}, "", "is not running"},
+		"another of that name":               {[]GuestReport{{Node: "h1", Domain: "g1", Running: true, Note: Note{UUID: "v"}}}, "", "is not running"},
 		"it speaks":                          {[]GuestReport{sees("h3", "speaks", 0, "", "")}, "h3", ""},
 		"it speaks, and was elsewhere":       {[]GuestReport{sees("h3", "speaks", 0, "", ""), sees("h2", "", 9, "h2", "")}, "h3", ""},
 		"held, and the backup says so":       {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 7, "h1", "h2")}, "h1", ""},
-		"held, and the backup is silent":     {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 0, "", "")}, "", "h2, its backup, cannot say"},
-		"held, the backup knows the last":    {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 5, "h1", "h2")}, "", "h2, its backup, cannot say"},
-		"held, and the backup had it":        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 8, "h2", "")}, "", "h2 was given it after h1"},
+		"held, and the backup is silent":     {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 0, "", "")}, "", "its backup host h2 cannot confirm"},
+		"held, the backup knows the last":    {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 5, "h1", "h2")}, "", "its backup host h2 cannot confirm"},
+		"held, and the backup had it":        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "", 8, "h2", "")}, "", "h2 took it over from h1"},
 		"held, the backup took it over":      {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 8, "h2", "")}, "h2", ""},
 		"it went on from there":              {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 10, "h2", "h3"), sees("h3", "", 10, "h2", "h3")}, "h2", ""},
-		"and further":                        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 11, "h3", "")}, "", "h3 was given it after h1"},
+		"and further":                        {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h3", "", 11, "h3", "")}, "", "h3 took it over from h1"},
 		"alone by the cluster's word":        {[]GuestReport{sees("h1", "held", 8, "h1", "")}, "h1", ""},
-		"held by who knows whom":             {[]GuestReport{sees("h1", "held", 0, "", "")}, "", "not known to be the guest"},
-		"a copy at the backup of all places": {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 7, "h1", "h2")}, "", "runs on h1 and h2"},
-		"two speak":                          {[]GuestReport{sees("h1", "speaks", 8, "h1", ""), sees("h2", "speaks", 0, "", "")}, "", "runs on h1 and h2"},
-		"one speaks beside a later one":      {[]GuestReport{sees("h1", "speaks", 0, "", ""), sees("h2", "held", 8, "h2", "")}, "", "runs on h1 and h2"},
+		"held by who knows whom":             {[]GuestReport{sees("h1", "held", 0, "", "")}, "", "may not be the current one"},
+		"a copy at the backup of all places": {[]GuestReport{sees("h1", "held", 7, "h1", "h2"), sees("h2", "held", 7, "h1", "h2")}, "", "running on h1 and h2"},
+		"two speak":                          {[]GuestReport{sees("h1", "speaks", 8, "h1", ""), sees("h2", "speaks", 0, "", "")}, "", "running on h1 and h2"},
+		"one speaks beside a later one":      {[]GuestReport{sees("h1", "speaks", 0, "", ""), sees("h2", "held", 8, "h2", "")}, "", "running on h1 and h2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := State{Index: 3, GenerationFloor: 1, Nodes: savedState().Nodes}

@@ -126,7 +126,7 @@ func (s State) MemberOf(uuid string) (g ScaleGroup, number int, ok bool) {
 // scale applies a command on a scale group.
 func scale(s *State, c Command) (Event, error) {
 	if c.Scale == nil {
-		return Event{}, fmt.Errorf("%w: %s of %q does not say what", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, fmt.Errorf("%w: %s of %q lacks the step", ErrBadCommand, c.Kind, c.Domain)
 	}
 	if c.Kind == ScaleCreate {
 		return createGroup(s, c)
@@ -136,7 +136,7 @@ func scale(s *State, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %q", ErrUnknownScaleGroup, c.Domain)
 	}
 	if c.Generation != 0 && c.Generation != g.Version {
-		return Event{}, fmt.Errorf("%w: %s of %q was decided on version %d, it is at %d now", ErrStaleGeneration, c.Kind, c.Domain, c.Generation, g.Version)
+		return Event{}, fmt.Errorf("%w: %s of %q was based on version %d, but the current version is %d", ErrStaleGeneration, c.Kind, c.Domain, c.Generation, g.Version)
 	}
 	g = g.clone()
 	g.Version++
@@ -164,21 +164,21 @@ func createGroup(s *State, c Command) (Event, error) {
 	}
 	g := c.Scale.Group.clone()
 	if _, ok := s.ScaleGroups[g.Name]; ok {
-		return Event{}, fmt.Errorf("%w: there is a scale group %q already", ErrWrongPhase, g.Name)
+		return Event{}, fmt.Errorf("%w: scale group %q already exists", ErrWrongPhase, g.Name)
 	}
 	if g.Most != 0 && (g.Least < 1 || g.Least > g.Most || g.Most > len(g.Members)) {
-		return Event{}, fmt.Errorf("%w: %d to %d of %d members are to serve", ErrBadCommand, g.Least, g.Most, len(g.Members))
+		return Event{}, fmt.Errorf("%w: invalid range of %d to %d active members for a group of %d", ErrBadCommand, g.Least, g.Most, len(g.Members))
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
 		if m.Domain == "" || m.UUID == "" || len(m.MACs) == 0 || len(m.MACs) != len(g.Members[0].MACs) {
-			return Event{}, fmt.Errorf("%w: member %q of %q lacks a UUID, or has other interfaces", ErrBadCommand, m.Domain, g.Name)
+			return Event{}, fmt.Errorf("%w: member %q of %q has no UUID, or its network interfaces differ from the others", ErrBadCommand, m.Domain, g.Name)
 		}
 		if _, ok := s.Nodes[m.Node]; !ok {
 			return Event{}, unknownNode(m.Node)
 		}
 		if other, _, ok := s.MemberOf(m.UUID); ok {
-			return Event{}, fmt.Errorf("%w: %s serves in %q already", ErrWrongPhase, m.Domain, other.Name)
+			return Event{}, fmt.Errorf("%w: %s is already a member of %q", ErrWrongPhase, m.Domain, other.Name)
 		}
 		m.Phase, m.Since, m.Draining, m.Leaving = MemberStarting, c.Time, false, false
 		if g.Most != 0 && i >= g.Least {
@@ -217,13 +217,13 @@ func (g *ScaleGroup) step(s *State, c Command) (Event, error) {
 		g.split()
 	case ScaleDrained:
 		if !m.Draining {
-			return Event{}, fmt.Errorf("%w: %s has no old flows to end", ErrWrongPhase, m.Domain)
+			return Event{}, fmt.Errorf("%w: %s has no old flows to drain", ErrWrongPhase, m.Domain)
 		}
 		g.drained(c.Scale.Member)
 		return about, nil
 	case ScaleAnnounced:
 		if c.Scale.Member != g.Heard || g.Announced {
-			return Event{}, fmt.Errorf("%w: %s was not to be announced", ErrWrongPhase, m.Domain)
+			return Event{}, fmt.Errorf("%w: %s has no pending announcement", ErrWrongPhase, m.Domain)
 		}
 		g.Announced = true
 		return about, nil
@@ -231,11 +231,11 @@ func (g *ScaleGroup) step(s *State, c Command) (Event, error) {
 		return Event{}, g.resize(s, c)
 	case ScaleRemove:
 		if g.running() > 1 {
-			return Event{}, fmt.Errorf("%w: %d members of %q run, and would all be heard; hamgr scale cancel %s first", ErrWrongPhase, g.running(), g.Name, g.Name)
+			return Event{}, fmt.Errorf("%w: %d members of %q are running and would all answer at the same addresses; run hamgr scale cancel %s first", ErrWrongPhase, g.running(), g.Name, g.Name)
 		}
 		for _, m := range g.Members {
 			if node := s.MemberNode(m); m.Missing && s.Nodes[node].Name != "" {
-				return Event{}, fmt.Errorf("%w: %s may still run on %s, which is away, and would be heard; if %s is gone for good, hamgr node remove %s first", ErrWrongPhase, m.Domain, node, node, node)
+				return Event{}, fmt.Errorf("%w: %s may still be running on %s, which is unreachable; if %s is permanently down, run hamgr node remove %s first", ErrWrongPhase, m.Domain, node, node, node)
 			}
 		}
 	default:

@@ -11,12 +11,12 @@ import (
 func (g *ScaleGroup) order(c Command) error {
 	serve := slices.Compact(slices.Sorted(slices.Values(c.Scale.Serve)))
 	if len(serve) == 0 || serve[0] < 0 || serve[len(serve)-1] >= len(g.Members) {
-		return fmt.Errorf("%w: members %v of %q are to serve; it has %d", ErrBadCommand, c.Scale.Serve, g.Name, len(g.Members))
+		return fmt.Errorf("%w: cannot activate members %v of %q, which has %d members", ErrBadCommand, c.Scale.Serve, g.Name, len(g.Members))
 	}
 	for slot, owner := range g.Slots {
 		old := g.Before[slot]
 		if old != owner && g.Members[old].Draining && !slices.Contains(serve, owner) && !slices.Contains(serve, old) {
-			return fmt.Errorf("%w: old flows of %s have not ended, and would be lost if others got new ones a second time; hamgr scale status %s shows them",
+			return fmt.Errorf("%w: %s still has old flows, which a second redistribution would break; hamgr scale status %s shows them",
 				ErrWrongPhase, g.Members[old].Domain, g.Name)
 		}
 	}
@@ -41,10 +41,10 @@ func (g *ScaleGroup) resize(s *State, c Command) error {
 		defer func() { g.Least, g.Most = 0, 0 }()
 	}
 	if grow && len(serve) >= g.Most || !grow && len(serve) <= g.Least {
-		return fmt.Errorf("%w: %d members of %q serve, of %d to %d", ErrWrongPhase, len(serve), g.Name, g.Least, g.Most)
+		return fmt.Errorf("%w: %d members of %q are active, and the allowed range is %d to %d", ErrWrongPhase, len(serve), g.Name, g.Least, g.Most)
 	}
 	if !g.atRest() {
-		return fmt.Errorf("%w: the last change of %q has not come to its end", ErrWrongPhase, g.Name)
+		return fmt.Errorf("%w: the previous change of %q is still in progress", ErrWrongPhase, g.Name)
 	}
 	if others := without(serve, g.Heard); !grow {
 		serve = without(serve, others[len(others)-1])
@@ -83,7 +83,7 @@ func (g *ScaleGroup) memberIs(c Command) error {
 	case phase == MemberOff && m.Phase == MemberOff && confirmed:
 	case phase == MemberStopping && m.Phase == MemberOff && confirmed: // it lives, and others have its flows
 	case phase == m.Phase:
-		return fmt.Errorf("%w: %s is %s already", ErrWrongPhase, m.Domain, phase)
+		return fmt.Errorf("%w: %s is already %s", ErrWrongPhase, m.Domain, phase)
 	case phase == MemberRuns && m.Phase == MemberStarting:
 	case phase == MemberStarting && m.Phase == MemberOff: // its user has started it
 	case phase == MemberStarting && m.Phase == MemberRuns && c.Scale.Member != g.Heard: // it does not do its work yet
@@ -94,7 +94,7 @@ func (g *ScaleGroup) memberIs(c Command) error {
 			g.Serve = left
 		}
 	default:
-		return fmt.Errorf("%w: %s is %s, and cannot be %s now", ErrWrongPhase, m.Domain, m.Phase, phase)
+		return fmt.Errorf("%w: %s is %s, and cannot change to %s", ErrWrongPhase, m.Domain, m.Phase, phase)
 	}
 	m.Phase, m.Since, m.Missing, m.Load = c.Scale.Phase, c.Time, c.Scale.Missing, ""
 	return nil
@@ -159,14 +159,14 @@ func (g ScaleGroup) explain(number int) string {
 			gets++
 		}
 	}
-	text := fmt.Sprintf("it is in the scale group %s, and gets %d %% of its new flows", g.Name, 100*gets/ScaleSlots)
+	text := fmt.Sprintf("it is in scale group %s, and receives %d%% of the new flows", g.Name, 100*gets/ScaleSlots)
 	switch {
 	case m.Leaving:
-		return text + "; when its old ones have ended, it is shut down"
+		return text + "; it will be shut down when its old flows have ended"
 	case m.Draining:
-		return text + "; it still has old ones that others would get today"
+		return text + "; it still serves old flows that would now go to other members"
 	case number != g.Heard:
-		return text + "; " + g.Members[g.Heard].Domain + " is heard at their addresses"
+		return text + "; " + g.Members[g.Heard].Domain + " answers for the group's addresses"
 	}
 	return text
 }
@@ -231,11 +231,11 @@ func (g ScaleGroup) running() (n int) {
 func (g ScaleGroup) waitsFor() string {
 	for _, i := range g.Serve {
 		if m := g.Members[i]; m.Phase != MemberRuns {
-			return m.Domain + " does not run yet"
+			return m.Domain + " is not running yet"
 		}
 	}
 	if g.settled() {
-		return "new flows go where they are to go"
+		return "new flows are being distributed as requested"
 	}
 	return ""
 }
@@ -249,7 +249,7 @@ func (g ScaleGroup) Waits(now time.Time) string {
 		return why
 	}
 	if left := g.Watched().Sub(now); left > 0 {
-		return fmt.Sprintf("flows are watched until %s, so that silent ones are known", g.Watched().UTC().Format("15:04:05 UTC"))
+		return fmt.Sprintf("tracking flows until %s, to learn about idle ones", g.Watched().UTC().Format("15:04:05 UTC"))
 	}
 	return "the managers"
 }
@@ -357,7 +357,7 @@ func (d *decider) scaleGroup(g ScaleGroup) (Command, bool) {
 	overdue := !g.Deadline.IsZero() && !now.Before(g.Deadline)
 	for i, m := range g.Members {
 		if m.Draining && m.Leaving && overdue && g.settled() {
-			return Command{Kind: ScaleDrained, Cause: "the time for its old flows is over", Scale: &ScaleStep{Member: i}}, true
+			return Command{Kind: ScaleDrained, Cause: "the timeout for draining its old flows has expired", Scale: &ScaleStep{Member: i}}, true
 		}
 	}
 	return g.resizeFor(d.view.Now)
@@ -400,7 +400,7 @@ func (g ScaleGroup) resizeFor(now time.Time) (Command, bool) {
 		}
 	}
 	if idle == len(g.Serve) && idle > g.Least {
-		return Command{Kind: ScaleShrink, Cause: "its members have little to do", Scale: &ScaleStep{}}, true
+		return Command{Kind: ScaleShrink, Cause: "its members are mostly idle", Scale: &ScaleStep{}}, true
 	}
 	return Command{}, false
 }

@@ -153,7 +153,7 @@ func (w *world) votes() string {
 }
 
 // servesOn is what the outcomes of deaths have in common after which a guest serves on.
-var servesOn = regexp.MustCompile(`^it is off(,|; .*every write)|^(continues on|is rebooted on|keeps running on|nothing changes)|; it keeps running$`)
+var servesOn = regexp.MustCompile(`^it is off(,|; .*no data loss)|^(continues on|reboots on|keeps running on|not affected)|; the guest keeps running$`)
 
 func (w *world) explain(domain string) string {
 	e, err := Explain(w.s, w.view(), domain)

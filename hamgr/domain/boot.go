@@ -51,7 +51,7 @@ func (h *Host) Boot(ctx context.Context, spec StandbySpec) ([]NIC, error) {
 	if err != nil {
 		return nil, notStarted(err)
 	}
-	_ = h.on(ctx, d.Name, "look at the definition of", func(d *libvirt.Domain) error { return h.noteDefinition(d, made) }) // as settle does
+	_ = h.on(ctx, d.Name, "read the definition of", func(d *libvirt.Domain) error { return h.noteDefinition(d, made) }) // as settle does
 	for {
 		i, err := h.Inspect(ctx, d.Name)
 		switch {
@@ -176,10 +176,10 @@ func notStarted(err error) error {
 	}
 	reason := plainly(why.Message)
 	if reason == "" {
-		return errors.New("QEMU ended there without a reason; see its log in /var/log/libvirt/qemu")
+		return errors.New("QEMU exited there without an error message; see its log in /var/log/libvirt/qemu")
 	}
 	helps := slices.IndexFunc(remedies, func(r remedy) bool { return strings.Contains(why.Message, r.words) })
-	return fmt.Errorf("libvirt or QEMU does not start it there: %s; %s", reason, remedies[helps].advice)
+	return fmt.Errorf("libvirt or QEMU cannot start it there: %s; %s", reason, remedies[helps].advice)
 }
 
 // preamble is what libvirt and QEMU put before the reason.
@@ -200,17 +200,17 @@ type remedy struct{ words, advice string }
 
 // remedies are what helps, by words of the reason. The first that fits counts.
 var remedies = []remedy{
-	{"Cannot assign requested address", "the guest listens at an address that only its host has: give it one that all hosts have, such as 0.0.0.0 or 127.0.0.1 (virsh edit), and restart it"},
-	{"Address already in use", "something there uses the guest's port: end that, or give the guest another port (autoport='yes' for a display), and restart it"},
-	{"Failed to reserve port", "something there uses the guest's port: end that, or give the guest another port (autoport='yes' for a display), and restart it"},
-	{"Hook script", "the hook in /etc/libvirt/hooks there refuses the guest: see what it says in libvirtd's log, and change it"},
-	{"Perhaps you want to install", "install on all hosts the same packages of QEMU"},
-	{"not a valid device model", "install on all hosts the same packages of QEMU"},
-	{"configuration does not support", "install on all hosts the same packages of QEMU"},
-	{"not supported by this QEMU", "install on all hosts the same packages of QEMU"},
-	{"Permission denied", "give QEMU's user the rights there that it has on the guest's host"},
-	{"ffinity", "the guest is pinned to CPUs that only its host has: take <cputune> or the cpuset out (virsh edit), and restart it"},
-	{"", "set that up there as on the guest's host, or take it out of the guest's definition"},
+	{"Cannot assign requested address", "the guest listens on an address that only its current host has: use one that all hosts have, such as 0.0.0.0 or 127.0.0.1 (virsh edit), and restart the guest"},
+	{"Address already in use", "the guest's port is in use there: stop the program that uses it, or give the guest another port (autoport='yes' for a display) and restart the guest"},
+	{"Failed to reserve port", "the guest's port is in use there: stop the program that uses it, or give the guest another port (autoport='yes' for a display) and restart the guest"},
+	{"Hook script", "a hook in /etc/libvirt/hooks there rejects the guest: check libvirtd's log for the reason, and fix the hook"},
+	{"Perhaps you want to install", "install the same QEMU packages on all hosts"},
+	{"not a valid device model", "install the same QEMU packages on all hosts"},
+	{"configuration does not support", "install the same QEMU packages on all hosts"},
+	{"not supported by this QEMU", "install the same QEMU packages on all hosts"},
+	{"Permission denied", "give QEMU's user the same permissions there as on the guest's host"},
+	{"ffinity", "the guest is pinned to CPUs that only its current host has: remove <cputune> or the cpuset (virsh edit), and restart the guest"},
+	{"", "set that up there as on the guest's host, or remove it from the guest's definition"},
 }
 
 // keepLogs: QEMU would empty the files that a guest's console was written to when it ran here.
@@ -248,7 +248,7 @@ func (h *Host) Beside(ctx context.Context, i Info) (list []Disk, err error) {
 		}
 		in, ok := drives[flashDevice]
 		if !ok {
-			return nil, fmt.Errorf("QEMU does not say where it has the variables of the firmware of %s", i.Name)
+			return nil, fmt.Errorf("QEMU did not report where it stores the firmware variables of %s", i.Name)
 		}
 		list = append(list, Disk{Target: Variables, Size: in.Image.Size, Allocated: in.Image.Size, Node: in.Node, Image: Image{Path: in.Image.File, Format: in.Image.Format}})
 	}
@@ -272,7 +272,7 @@ func secretMisfits(c *libvirt.Connect, d *libvirtxml.Domain) ([]string, error) {
 	if !hasCode(err, libvirt.ERR_NO_SECRET) && !hasCode(err, libvirt.ERR_NO_SUPPORT) { // a private one tells nobody what it is
 		return nil, nil
 	}
-	return []string{fmt.Sprintf("its libvirt does not have the secret %s, with which the guest's TPM is encrypted; define it there with the same value (virsh secret-define, virsh secret-set-value)",
+	return []string{fmt.Sprintf("its libvirt lacks the secret %s, which encrypts the guest's TPM; define it there with the same value (virsh secret-define, virsh secret-set-value)",
 		t.Encryption.Secret)}, nil
 }
 
@@ -280,13 +280,13 @@ func secretMisfits(c *libvirt.Connect, d *libvirtxml.Domain) ([]string, error) {
 // taken for what is left of one that is gone.
 func (h *Host) putBeside(ctx context.Context, d *libvirtxml.Domain, from map[string]string) error {
 	if err := h.keepVariables(d); err != nil {
-		return fmt.Errorf("the variables of its firmware that were there: %w", err)
+		return fmt.Errorf("set aside the existing firmware variables: %w", err)
 	}
 	if err := putVariables(d, from[Variables]); err != nil {
-		return fmt.Errorf("the variables of its firmware: %w", err)
+		return fmt.Errorf("install the firmware variables: %w", err)
 	}
 	if err := putTPM(guestxml.TPMFile(guestxml.TPMDir, d), from[TPMState]); err != nil {
-		return fmt.Errorf("the state of its TPM: %w", err)
+		return fmt.Errorf("install the TPM state: %w", err)
 	}
 	if file := guestxml.VariablesFile(d); file != "" {
 		return h.own(ctx, d, []string{file}) // libvirt itself gives the TPM's state to swtpm's user

@@ -93,7 +93,7 @@ func (c *calls) mayStart(ctx context.Context) (end func(), err error) {
 	case c.starts <- struct{}{}:
 		return func() { <-c.starts }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("libvirt has not started %d other guests yet: %w", startsMost, context.Cause(ctx))
+		return nil, fmt.Errorf("libvirt is still starting %d other guests: %w", startsMost, context.Cause(ctx))
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *calls) awaitTurn(ctx context.Context, name string) (end func(), err err
 		<-turn
 	case <-ctx.Done():
 	}
-	return nil, fmt.Errorf("QEMU of %s has not answered an earlier question yet: %w", name, context.Cause(ctx))
+	return nil, fmt.Errorf("the QEMU of %s has not responded to an earlier command: %w", name, context.Cause(ctx))
 }
 
 // lend runs f with a connection of its own. If libvirtd is away, as when it is restarted, f waits for it. If the connection
@@ -140,7 +140,7 @@ func (h *Host) withConnection(f func(*libvirt.Connect) error) error {
 	select {
 	case h.calls.short <- struct{}{}:
 	case <-time.After(callLimit):
-		return fmt.Errorf("libvirt %s does not answer %d earlier calls", h.uri, shortMost)
+		return fmt.Errorf("libvirt %s has not responded to %d earlier calls", h.uri, shortMost)
 	}
 	defer func() { <-h.calls.short }()
 	return h.lend(always, f)

@@ -148,7 +148,7 @@ func (h *Host) StartDefined(ctx context.Context, name, dir string) error {
 	images := imagesIn(here.Domain)
 	backing, _ := backingImages(images) // an incomplete chain can only prevent the start
 	if dir != "" && !anyBelow(append(images, backing...), dir) {
-		return fmt.Errorf("the definition of %s names disks of former times; its newest disks are in %s: change that with virsh edit %s, and start it", name, dir, shell.Arg(name))
+		return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: correct the paths with virsh edit %s, then start it", name, dir, shell.Arg(name))
 	}
 	if err := h.mayStart(ctx, here.Domain); err != nil {
 		return err
@@ -221,7 +221,7 @@ const foundAgain = 5 * time.Second
 func define(c *libvirt.Connect, xml string) error {
 	d, err := c.DomainDefineXML(xml)
 	if err != nil {
-		return fmt.Errorf("libvirt, defining a domain: %w", err)
+		return fmt.Errorf("libvirt: define domain: %w", err)
 	}
 	return d.Free()
 }
@@ -244,7 +244,7 @@ func (h *Host) StartPrepared(ctx context.Context, name string, prepare func(Info
 		err = prepare(here)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("%s was not let run: %w", name, err), h.Destroy(context.WithoutCancel(ctx), name))
+		return errors.Join(fmt.Errorf("%s was not resumed: %w", name, err), h.Destroy(context.WithoutCancel(ctx), name))
 	}
 	return h.Resume(ctx, name)
 }
@@ -254,7 +254,7 @@ func (h *Host) StartPrepared(ctx context.Context, name string, prepare func(Info
 func (h *Host) Shutdown(ctx context.Context, name string) error {
 	return h.on(ctx, name, "shut down", func(d *libvirt.Domain) error {
 		if err := onPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY); err != nil {
-			return fmt.Errorf("change its on_poweroff, so that it ends: %w", err)
+			return fmt.Errorf("set its on_poweroff to destroy: %w", err)
 		}
 		return d.Shutdown()
 	})
@@ -262,7 +262,7 @@ func (h *Host) Shutdown(ctx context.Context, name string) error {
 
 // StayOn takes Shutdown back for a guest that has not shut down: when it does, libvirt boots it anew if its definition says so.
 func (h *Host) StayOn(ctx context.Context, name string) error {
-	return h.on(ctx, name, "look at the definition of", func(d *libvirt.Domain) error {
+	return h.on(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
 		if def, err := definition(d, libvirt.DOMAIN_XML_INACTIVE); err != nil || def.OnPoweroff != "restart" {
 			return err
 		}

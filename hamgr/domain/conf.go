@@ -34,18 +34,18 @@ var unsuited = []struct {
 	why    string
 	advice string
 }{
-	{"lock_manager", []string{"", "nop"}, "libvirt gives a guest's disk locks back at its first checkpoint, for good, and nothing refuses a second start from its disks on another host",
-		"do not rely on these locks for protected guests, or take the setting out and restart libvirt"},
+	{"lock_manager", []string{"", "nop"}, "libvirt permanently releases a guest's disk locks at its first checkpoint, so nothing prevents another host from starting a second guest on the same disks",
+		"do not rely on these locks for protected guests, or remove the setting and restart libvirt"},
 	{"auto_shutdown_try_save", none, shutdownToo, setNone},
 	{"auto_shutdown_try_shutdown", none, shutdownToo, setNone},
 	{"auto_shutdown_poweroff", none, shutdownToo, setNone},
-	{"auth_unix_rw", []string{"", "none", "polkit"}, "libvirt wants a password, and hamgr has none", `set it to "polkit" and restart libvirt: root needs no password then`},
+	{"auth_unix_rw", []string{"", "none", "polkit"}, "libvirt requires a password, which hamgr cannot provide", `set it to "polkit", which needs no password for root, and restart libvirt`},
 }
 
 var none = []string{"", "none"}
 
 const (
-	shutdownToo = "when this host is shut down, libvirt ends its guests while hamgr moves them to other hosts"
+	shutdownToo = "when this host shuts down, libvirt stops its guests while hamgr is moving them to other hosts"
 	setNone     = `set it to "none" and restart libvirt`
 )
 
@@ -112,7 +112,7 @@ const zeroCopyFile = "/sys/module/vhost_net/parameters/experimental_zcopytx"
 
 func zeroCopy(file string) []Setting {
 	if text := textIn(file); text != "" && text != "0" {
-		return []Setting{{fmt.Sprintf("%s is %s: a guest that sends may stand still at its next checkpoint, as vhost waits for packets that hamgr holds", file, text),
+		return []Setting{{fmt.Sprintf("%s is %s: a guest that sends packets may freeze at its next checkpoint, because vhost waits for packets that hamgr buffers", file, text),
 			"set options vhost_net experimental_zcopytx=0 in /etc/modprobe.d, and reboot"}}
 	}
 	return nil
@@ -134,5 +134,5 @@ func slowKernel(release string) *Setting {
 	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil || major < 6 || major == 6 && minor < 18 {
 		return nil
 	}
-	return &Setting{"Linux " + release + ": since 6.18, KVM can make each checkpoint some milliseconds longer", "if that is too long for your guests, boot an older kernel, such as 6.12"}
+	return &Setting{"Linux " + release + ": since 6.18, KVM can add a few milliseconds to each checkpoint", "if that is too long for your guests, boot an older kernel, such as 6.12"}
 }

@@ -134,7 +134,7 @@ func (h *Host) Gone(ctx context.Context, i Info) []string {
 		for _, f := range files(i.Domain, false) {
 			_, err := os.Stat(f.Path)
 			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && errors.Is(err, fs.ErrNotExist) {
-				list = append(list, fmt.Sprintf("%s is gone, which it uses; %s", f.Path, without(i.Domain, f.Path)))
+				list = append(list, fmt.Sprintf("%s, which the guest uses, no longer exists; %s", f.Path, without(i.Domain, f.Path)))
 			}
 		}
 		return list, nil
@@ -159,9 +159,9 @@ func (h *Host) fileMisfits(ctx context.Context, d *libvirtxml.Domain, n Needs) (
 			return list, err
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
-			missing = fmt.Sprintf("%s is missing, which the guest uses; copy it from %s", path, from(n, f, path))
+			missing = fmt.Sprintf("%s is missing, but the guest uses it; copy it from %s", path, from(n, f, path))
 			if n.Host != "" && f.Modified == 0 && f.Sum == "" {
-				missing = fmt.Sprintf("%s is missing, which the guest uses, and %s could not read it either; %s", path, n.Host, without(d, f.Path))
+				missing = fmt.Sprintf("%s is missing, but the guest uses it, and %s cannot read it either; %s", path, n.Host, without(d, f.Path))
 			}
 		}
 		if missing != "" {
@@ -172,7 +172,7 @@ func (h *Host) fileMisfits(ctx context.Context, d *libvirtxml.Domain, n Needs) (
 		}
 		same, err := bounded(reading, "read "+path, func() (bool, error) { return h.sums.same(f, path) })
 		if err == nil && !same {
-			list = append(list, fmt.Sprintf("its %s is another file than the one that the guest reads; copy that from %s", path, from(n, f, path)))
+			list = append(list, fmt.Sprintf("its %s differs from the file that the guest uses; copy it from %s", path, from(n, f, path)))
 		}
 	}
 	return list, nil
@@ -189,7 +189,7 @@ func without(d *libvirtxml.Domain, path string) string {
 			return fmt.Sprintf("detach that disk: virsh detach-disk %s %s", shell.Arg(d.Name), disk.Target.Dev)
 		}
 	}
-	return "put it back, or take it out of the guest's definition (virsh edit) and restart the guest"
+	return "restore the file, or remove it from the guest's definition (virsh edit) and restart the guest"
 }
 
 // from says where a file is to be copied from.
@@ -229,7 +229,7 @@ func (h *Host) locate(ctx context.Context, name string) (path, missing string, e
 	err = h.do(ctx, "look for the volume "+name, func(c *libvirt.Connect) error {
 		p, err := c.LookupStoragePoolByName(pool)
 		if hasCode(err, libvirt.ERR_NO_STORAGE_POOL) {
-			missing = fmt.Sprintf("libvirt has no storage pool %s, which has a disk of the guest; define and start it (virsh pool-define)", pool)
+			missing = fmt.Sprintf("libvirt has no storage pool %s, which contains a disk of the guest; define and start it (virsh pool-define)", pool)
 			return nil
 		}
 		if err != nil {
@@ -237,7 +237,7 @@ func (h *Host) locate(ctx context.Context, name string) (path, missing string, e
 		}
 		defer p.Free()
 		if active, err := p.IsActive(); err != nil || !active {
-			missing = fmt.Sprintf("libvirt's storage pool %s, which has a disk of the guest, is not active; run virsh pool-start %s", pool, pool)
+			missing = fmt.Sprintf("libvirt's storage pool %s, which contains a disk of the guest, is not active; run virsh pool-start %s", pool, pool)
 			return err
 		}
 		v, err := p.LookupStorageVolByName(volume)

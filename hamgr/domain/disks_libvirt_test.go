@@ -221,7 +221,7 @@ func TestLibvirtNVMe(t *testing.T) {
 	after := b.h.Protectable(b.ctx, i)
 	t.Logf("%q, then %q", before, after)
 	has := func(list []string, name string) bool {
-		return slices.ContainsFunc(list, func(p string) bool { return strings.Contains(p, "controller "+name+" was attached") })
+		return slices.ContainsFunc(list, func(p string) bool { return strings.Contains(p, "controller "+name+" was hot-plugged") })
 	}
 	if has(before, "early") || has(after, "early") || !has(after, "late") {
 		t.Errorf("%q, then %q", before, after)

@@ -165,7 +165,7 @@ func TestDiskMisfits(t *testing.T) {
 		want string
 	}{
 		{0o711, 1 << 20, ""},
-		{0o711, 1 << 60, "MiB left"},
+		{0o711, 1 << 60, "MiB free"},
 		{0o700, 1 << 20, "chmod o+x " + home},
 	} {
 		must(t, os.Chmod(home, c.mode))
@@ -327,7 +327,7 @@ func TestKeepVariables(t *testing.T) {
 		if err := h.keepVariables(d); err != nil {
 			t.Errorf("there are none: %v", err)
 		}
-		must(t, os.WriteFile(file, []byte("of former times"), 0o600))
+		must(t, os.WriteFile(file, []byte("outdated disks"), 0o600))
 		for range 2 {
 			must(t, h.keepVariables(d))
 		}
@@ -336,7 +336,7 @@ func TestKeepVariables(t *testing.T) {
 			t.Fatalf("%+v: kept %q, %v", c.note, kept, err)
 		}
 		for _, path := range kept {
-			if text, err := os.ReadFile(path); err != nil || string(text) != "of former times" {
+			if text, err := os.ReadFile(path); err != nil || string(text) != "outdated disks" {
 				t.Errorf("%s has %q, %v", path, text, err)
 			}
 		}

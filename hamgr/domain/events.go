@@ -81,7 +81,7 @@ func translate(event libvirt.DomainEventType, detail int) (e Event, ok bool) {
 		e.End = EndCrash
 	}
 	if detail == int(libvirt.DOMAIN_EVENT_STOPPED_FAILED) {
-		e.Detail = "QEMU ended by itself"
+		e.Detail = "QEMU exited unexpectedly"
 	}
 	return e, true
 }
@@ -105,14 +105,14 @@ func (h *Host) tell(d *libvirt.Domain, e Event) {
 
 var watchdogActions = map[libvirt.DomainEventWatchdogAction]string{
 	libvirt.DOMAIN_EVENT_WATCHDOG_NONE: "nothing", libvirt.DOMAIN_EVENT_WATCHDOG_PAUSE: "paused it",
-	libvirt.DOMAIN_EVENT_WATCHDOG_RESET: "reset it", libvirt.DOMAIN_EVENT_WATCHDOG_POWEROFF: "switched it off",
+	libvirt.DOMAIN_EVENT_WATCHDOG_RESET: "reset it", libvirt.DOMAIN_EVENT_WATCHDOG_POWEROFF: "powered it off",
 	libvirt.DOMAIN_EVENT_WATCHDOG_SHUTDOWN: "shut it down", libvirt.DOMAIN_EVENT_WATCHDOG_DEBUG: "nothing",
 	libvirt.DOMAIN_EVENT_WATCHDOG_INJECTNMI: "sent it an NMI",
 }
 
 // watchdog is called as lifecycle is.
 func (h *Host) watchdog(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventWatchdog) {
-	h.tell(d, Event{Kind: Watchdog, Detail: "the guest's watchdog fired; QEMU did: " + watchdogActions[raw.Action]})
+	h.tell(d, Event{Kind: Watchdog, Detail: "the guest's watchdog fired; QEMU's action: " + watchdogActions[raw.Action]})
 }
 
 // Events are what happens to domains from now on, until ctx ends: of the kinds given, or

@@ -82,7 +82,7 @@ func (h *Host) Misfits(ctx context.Context, n Needs) ([]string, error) {
 	if err != nil {
 		return list, err
 	}
-	lacking, err := bounded(ctx, "look at the disks of "+d.Name, func() ([]string, error) {
+	lacking, err := bounded(ctx, "check the disks of "+d.Name, func() ([]string, error) {
 		return slices.Concat(tpmMisfits(d), ownFilesMisfits(ownFiles), backingMisfits(n.Disks)), nil
 	})
 	if list = append(list, lacking...); err != nil {
@@ -99,16 +99,16 @@ func emulatorMisfits(c *libvirt.Connect, d *libvirtxml.Domain, version string) (
 	own, err := emulator(c, "", arch, "", kind)
 	switch {
 	case hasCode(err, libvirt.ERR_INVALID_ARG) && kind == "kvm":
-		return []string{"it has no KVM, and the guest runs with KVM; load kvm_intel or kvm_amd, or turn virtualization on in the firmware's setup"}, nil
+		return []string{"it lacks KVM, which the guest uses; load kvm_intel or kvm_amd, or enable virtualization in the firmware setup"}, nil
 	case hasCode(err, libvirt.ERR_CONFIG_UNSUPPORTED):
-		return []string{fmt.Sprintf("libvirt finds no QEMU for %s there; install the one that the guest runs under", arch)}, nil
+		return []string{fmt.Sprintf("libvirt finds no QEMU for %s there; install the one that the guest uses", arch)}, nil
 	case err != nil:
 		return nil, err
 	}
 	if wanted == "" || wanted == own {
 		number, err := c.GetVersion()
 		if err != nil {
-			return nil, fmt.Errorf("libvirt does not know QEMU's version: %w", err)
+			return nil, fmt.Errorf("get the QEMU version from libvirt: %w", err)
 		}
 		if v := fmt.Sprintf("%d.%d.%d", number/1e6, number/1e3%1e3, number%1e3); version != "" && v != version {
 			return []string{otherVersion(v, version)}, nil
@@ -118,16 +118,16 @@ func emulatorMisfits(c *libvirt.Connect, d *libvirtxml.Domain, version string) (
 	var why libvirt.Error
 	switch {
 	case hasCode(err, libvirt.ERR_INVALID_ARG):
-		return []string{fmt.Sprintf("QEMU does not have the guest's machine type %s; install the same package of QEMU on both hosts", machine)}, nil
+		return []string{fmt.Sprintf("QEMU does not support the guest's machine type %s; install the same QEMU package on both hosts", machine)}, nil
 	case wanted != own && errors.As(err, &why):
-		return []string{fmt.Sprintf("the guest runs under %s, which does not work there (%s); install it there, too, or name %s in the guest's <emulator> (virsh edit), and restart the guest",
+		return []string{fmt.Sprintf("the guest uses %s, which does not work there (%s); install it there, or set the guest's <emulator> to %s (virsh edit) and restart the guest",
 			wanted, strings.TrimSpace(why.Message), own)}, nil
 	}
 	return nil, err
 }
 
 func otherVersion(here, guest string) string {
-	return fmt.Sprintf("QEMU is %s, and %s under the guest; install the same on both hosts, and restart the guest if it runs since before", here, guest)
+	return fmt.Sprintf("QEMU is version %s, but the guest runs on %s; install the same version on both hosts, and restart the guest if it predates the upgrade", here, guest)
 }
 
 // cpuMisfits says what the guest's CPU can do that this host's cannot. Info.XML of a guest that runs has written
@@ -142,7 +142,7 @@ func cpuMisfits(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU string) ([]str
 		}
 		same, err := c.CompareCPU(hostCPU, 0)
 		if err == nil && same != libvirt.CPU_COMPARE_IDENTICAL {
-			return []string{fmt.Sprintf("the guest's CPU is that of its host (%s), and this host has another one; give the guest a CPU model that all hosts have", d.CPU.Mode)}, nil
+			return []string{fmt.Sprintf("the guest uses its host's CPU model (%s), and this host has a different one; choose a CPU model that all hosts support", d.CPU.Mode)}, nil
 		}
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func cpuMisfits(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU string) ([]str
 	}
 	_, err = c.CompareHypervisorCPU("", d.OS.Type.Arch, d.OS.Type.Machine, d.Type, string(text), libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
 	if why, ok := errors.AsType[libvirt.Error](err); ok && why.Code == libvirt.ERR_CPU_INCOMPATIBLE {
-		return []string{fmt.Sprintf("its CPU lacks what the guest's has (%s); give the guest a CPU model that all hosts have", why.Message)}, nil
+		return []string{fmt.Sprintf("its CPU lacks features that the guest uses (%s); choose a CPU model that all hosts support", why.Message)}, nil
 	}
 	return nil, err
 }
@@ -164,7 +164,7 @@ func tpmMisfits(d *libvirtxml.Domain) []string {
 	}
 	for _, program := range []string{"swtpm", "swtpm_setup"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return []string{program + " is missing, which the guest's TPM needs; install the packages swtpm and swtpm-tools"}
+			return []string{program + " is missing, but the guest's TPM needs it; install the packages swtpm and swtpm-tools"}
 		}
 	}
 	return nil
@@ -172,7 +172,7 @@ func tpmMisfits(d *libvirtxml.Domain) []string {
 
 // cpu is what libvirt says of this host's CPU.
 func (h *Host) cpu(ctx context.Context) (string, error) {
-	return look(ctx, h, "ask for its CPU", func(c *libvirt.Connect) (string, error) {
+	return look(ctx, h, "get the host's CPU model", func(c *libvirt.Connect) (string, error) {
 		caps, err := capabilities(c)
 		if err != nil {
 			return "", err
@@ -254,7 +254,7 @@ func compareBlocks(guest []client.Block, here map[string]memoryBlock) error {
 		if grows := is.used < is.most; ok && (b.Size == is.used || grows && b.Size <= is.most) {
 			continue
 		}
-		return fmt.Errorf("QEMU has %d KiB for %s, and %d KiB under the guest; install the same packages of QEMU and firmware (such as ovmf, seabios, ipxe-qemu) on both hosts, and restart the guest if it runs since before", is.used>>10, b.Name, b.Size>>10)
+		return fmt.Errorf("QEMU allocates %d KiB for %s, but the guest has %d KiB; install the same QEMU and firmware packages (such as ovmf, seabios, ipxe-qemu) on both hosts, and restart the guest if it predates the upgrade", is.used>>10, b.Name, b.Size>>10)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 		if c.do == nil {
 			lacks = append(lacks, c.what)
 		} else if err := s.host.on(ctx, s.Name, "change "+c.what+" of the standby", c.do); err != nil {
-			s.host.Log.Warn("the standby has something otherwise than its guest", "domain", s.Name, "what", c.what, "err", err)
+			s.host.Log.Warn("the standby differs from its guest", "domain", s.Name, "what", c.what, "err", err)
 			lacks = append(lacks, c.what)
 		}
 	}
@@ -83,7 +83,7 @@ func changes(was, is guestxml.Tree) (list []change) {
 	for _, tag := range tagsOf(was.SelectElement("devices").NotNil(), is.SelectElement("devices").NotNil()) {
 		before, now := was.Devices(tag), is.Devices(tag)
 		if len(before) != len(now) { // QEMU takes none away or in while it makes checkpoints
-			list = append(list, change{what: "its devices of the kind " + tag})
+			list = append(list, change{what: "its devices of type " + tag})
 			continue
 		}
 		for i := range now {

@@ -28,7 +28,7 @@ func TestChanges(t *testing.T) {
 		"no limit":                    {"<iotune><total_iops_sec>100</total_iops_sec></iotune>", "", "the limits of disk vda", ""},
 		"another title":               {"<title>web<", "<title>shop<", "its title", ""},
 		"less time on the processors": {"1024", "512", "", "cputune"},
-		"the CD drive is gone":        {"<disk type='file' device='cdrom'><source file='/images/install.iso'/><target dev='hda' bus='ide'/><readonly/></disk>", "", "", "its devices of the kind disk"},
+		"the CD drive is gone":        {"<disk type='file' device='cdrom'><source file='/images/install.iso'/><target dev='hda' bus='ide'/><readonly/></disk>", "", "", "its devices of type disk"},
 		"the disk has another serial": {"<target dev='vda' bus='virtio'/>", "<target dev='vda' bus='virtio'/><serial>7</serial>", "", "disk vda"},
 	} {
 		was, err := guestxml.ReadTree(beforeChanges)

@@ -90,7 +90,7 @@ type Stray struct {
 // for a standby, and for one that has ended. It is false, too, for a guest that libvirt has migrated
 // here: that is no copy, its old host stops it first. Errors: ErrNoDomain.
 func (h *Host) Stray(ctx context.Context, name string) (s Stray, ok bool, err error) {
-	err = h.beside(ctx, name, "look at", func(d *libvirt.Domain) error {
+	err = h.beside(ctx, name, "inspect", func(d *libvirt.Domain) error {
 		state, reason, err := d.GetState()
 		startingUp := state == libvirt.DOMAIN_PAUSED && reason == int(libvirt.DOMAIN_PAUSED_STARTING_UP) // it cannot speak yet
 		if err != nil || endedStates[state] || startingUp || migrated(state, reason) {
@@ -141,7 +141,7 @@ func (s Stray) CutOff() error {
 			err = netlink.LinkSetDown(link)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("cut off %s: %w", name, err))
+			errs = append(errs, fmt.Errorf("isolate %s: %w", name, err))
 		}
 	}
 	return errors.Join(errs...)

@@ -75,7 +75,7 @@ var startEventLoop = sync.OnceValue(func() error {
 // anew when it is lost, as when libvirtd is restarted, until Close.
 func Open(ctx context.Context, uri string) (*Host, error) {
 	if err := startEventLoop(); err != nil {
-		return nil, fmt.Errorf("libvirt's event loop: %w", err)
+		return nil, fmt.Errorf("start libvirt's event loop: %w", err)
 	}
 	h := &Host{Log: slog.Default(), uri: uri, calls: newCalls(uri), cut: make(chan struct{}, 1), kept: make(chan struct{})}
 	for {
@@ -85,7 +85,7 @@ func Open(ctx context.Context, uri string) (*Host, error) {
 		}
 		if wait.For(ctx, retryDelay) != nil {
 			go h.close() // waits for an attempt that hangs, and ends with it
-			return nil, fmt.Errorf("libvirt %s does not answer: %w; is libvirtd running?", uri, err)
+			return nil, fmt.Errorf("libvirt %s is not responding: %w; is libvirtd running?", uri, err)
 		}
 	}
 	var keep context.Context
@@ -222,7 +222,7 @@ func bounded[T any](ctx context.Context, what string, f func() (T, error)) (T, e
 		return r.v, r.err
 	case <-ctx.Done():
 		var none T
-		return none, fmt.Errorf("libvirt did not answer in time (%s): %w", what, context.Cause(ctx))
+		return none, fmt.Errorf("libvirt did not respond in time (%s): %w", what, context.Cause(ctx))
 	}
 }
 

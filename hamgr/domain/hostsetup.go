@@ -30,7 +30,7 @@ const ignoreMSRs = "/sys/module/kvm/parameters/ignore_msrs"
 
 // hostSetup returns a checksum of each of these things on this host, by name, for one guest.
 func (h *Host) hostSetup(ctx context.Context, d *libvirtxml.Domain) (map[string]string, error) {
-	return look(ctx, h, "look at the filters of "+d.Name, func(c *libvirt.Connect) (map[string]string, error) {
+	return look(ctx, h, "read the network filters of "+d.Name, func(c *libvirt.Connect) (map[string]string, error) {
 		all := map[string]string{}
 		for _, pattern := range hookFiles {
 			paths, _ := filepath.Glob(pattern)
@@ -142,7 +142,7 @@ func (h *Host) Differences(ctx context.Context, n Needs) ([]string, error) {
 		case "":
 			list = append(list, fmt.Sprintf("lacks the %s of %s", name, n.Host))
 		default:
-			list = append(list, fmt.Sprintf("has another %s than %s", name, n.Host))
+			list = append(list, fmt.Sprintf("has a different %s than %s", name, n.Host))
 		}
 	}
 	return list, nil
@@ -162,8 +162,8 @@ func attachMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, err
 		name := i.FilterRef.Filter
 		switch f, err := c.LookupNWFilterByName(name); {
 		case hasCode(err, libvirt.ERR_NO_NWFILTER):
-			list = append(list, fmt.Sprintf("libvirt has no network filter %s, which the guest's interface has; "+
-				"define the one of the guest's host (virsh nwfilter-dumpxml %s, and virsh nwfilter-define)", name, name))
+			list = append(list, fmt.Sprintf("libvirt has no network filter %s, which the guest's interface uses; "+
+				"copy it from the guest's host (virsh nwfilter-dumpxml %s, then virsh nwfilter-define)", name, name))
 		case err != nil:
 			return nil, err
 		default:
@@ -182,7 +182,7 @@ func networkMisfits(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) ([
 	case to.Bridge != nil:
 		_, err := netlink.LinkByName(to.Bridge.Bridge)
 		if errors.As(err, &netlink.LinkNotFoundError{}) {
-			return []string{fmt.Sprintf("there is no bridge %s, which the guest is attached to; make one of that name", to.Bridge.Bridge)}, nil
+			return []string{fmt.Sprintf("there is no bridge %s, which the guest is attached to; create a bridge with that name", to.Bridge.Bridge)}, nil
 		}
 		return nil, err
 	case to.Network != nil:
@@ -196,7 +196,7 @@ func networkMisfits(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) ([
 		case !active:
 			return []string{fmt.Sprintf("libvirt's network %s, which the guest is attached to, is not active; run virsh net-start %s", name, name)}, nil
 		case group != "" && !slices.ContainsFunc(n.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == group }):
-			return []string{fmt.Sprintf("libvirt's network %s has no port group %s, which the guest's interface is in; "+
+			return []string{fmt.Sprintf("libvirt's network %s has no port group %s, which the guest's interface uses; "+
 				"add it as on the guest's host (virsh net-update %s add portgroup --live --config)", name, group, name)}, nil
 		}
 	}
@@ -207,7 +207,7 @@ func networkMisfits(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) ([
 // connections through them end when it goes to another host, as that host has other addresses to route from, and does not know what the former one has
 // translated.
 func (h *Host) OwnNetworks(ctx context.Context, i Info) ([]string, error) {
-	return look(ctx, h, "look at the networks of "+i.Name, func(c *libvirt.Connect) (names []string, err error) {
+	return look(ctx, h, "read the networks of "+i.Name, func(c *libvirt.Connect) (names []string, err error) {
 		for _, to := range guestxml.Devices(i.Domain).Interfaces {
 			if to.Source == nil || to.Source.Network == nil || slices.Contains(names, to.Source.Network.Network) {
 				continue
@@ -232,7 +232,7 @@ func neighbourMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, 
 		name, err := same.GetName()
 		same.Free()
 		if err == nil && name != d.Name {
-			return []string{fmt.Sprintf("its domain %s has the guest's UUID %s; if it is a copy, give it another one, or undefine it (virsh undefine %s)", name, d.UUID, name)}, nil
+			return []string{fmt.Sprintf("its domain %s has the guest's UUID %s; if it is a clone, give it a new UUID or undefine it (virsh undefine %s)", name, d.UUID, name)}, nil
 		}
 	}
 	own := map[string]string{} // bridges, by address
@@ -245,7 +245,7 @@ func neighbourMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, 
 	for _, other := range neighbours {
 		for _, n := range nicsOf(other) {
 			if bridge, has := own[n.MAC]; has && bridge != "" && bridge == n.Bridge {
-				list = append(list, fmt.Sprintf("its domain %s runs with the guest's MAC address %s; give one of the two another (virsh edit)", other.Name, n.MAC))
+				list = append(list, fmt.Sprintf("its domain %s is running with the guest's MAC address %s; change the address of one of them (virsh edit)", other.Name, n.MAC))
 			}
 		}
 	}

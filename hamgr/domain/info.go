@@ -208,7 +208,7 @@ func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
 	if kvm {
 		kind = "kvm"
 	}
-	return look(ctx, h, "ask for its emulator", func(c *libvirt.Connect) (string, error) { return emulator(c, "", "", "", kind) })
+	return look(ctx, h, "get the emulator", func(c *libvirt.Connect) (string, error) { return emulator(c, "", "", "", kind) })
 }
 
 func (i *Info) read(xml string) error {
@@ -265,7 +265,7 @@ type description struct {
 var describing sync.Map
 
 // errOccupied: libvirt has waited for an answer of the domain's QEMU for long.
-var errOccupied = errors.New("its QEMU does not answer")
+var errOccupied = errors.New("its QEMU is not responding")
 
 // describe is a domain's XML as it is now. libvirt does not write it while it waits for an answer of the domain's QEMU, and would wait for
 // half a minute for one that hangs. Errors: errOccupied.

@@ -47,6 +47,6 @@ func (h *Host) ejectMissing(ctx context.Context, name string) error {
 	if err != nil || !withoutMissing(t) {
 		return err
 	}
-	h.Log.Warn("a CD in the guest's drive is gone from this host; the guest is started without it", "domain", name)
+	h.Log.Warn("the image in the guest's CD drive is missing on this host; starting the guest without it", "domain", name)
 	return h.redefine(ctx, name, text, t.String())
 }

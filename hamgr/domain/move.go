@@ -21,12 +21,12 @@ import (
 // A guest that moves with its memory while it runs is sent by its own QEMU to a standby, which QEMU fills by itself.
 
 // ErrBootsOnly means that a host can boot a guest, and cannot let it go on as it runs.
-var ErrBootsOnly = errors.New("it can be booted there, and cannot go on there as it runs")
+var ErrBootsOnly = errors.New("it can be booted there, but not migrated live")
 
 // Stays is why a guest cannot move with its memory, as far as its definition tells; empty: it may be able to.
 func (i Info) Stays() string {
 	if len(guestxml.Devices(i.Domain).Hostdevs) > 0 {
-		return "it uses devices of its host (hostdev)"
+		return "it uses host devices (hostdev)"
 	}
 	return ""
 }
@@ -73,7 +73,7 @@ func (h *Host) bootsOnly(ctx context.Context, text string, on RunsOn) (string, e
 		}
 		here, err := c.GetVersion()
 		if there := versionNumber(on.QEMUVersion); here < there {
-			list = append(list, fmt.Sprintf("its QEMU is older than %s, under which the guest runs", on.QEMUVersion))
+			list = append(list, fmt.Sprintf("its QEMU is older than version %s, which the guest runs on", on.QEMUVersion))
 		}
 		return strings.Join(list, "; "), err
 	})
@@ -119,7 +119,7 @@ func (s *Standby) Continue(ctx context.Context) error {
 	for ; err != nil && alive(s.PID); time.Sleep(pollEvery) { // it may run all the same
 		is, unknown := s.host.RunState(ctx, s.Name)
 		if unknown == nil && is != "running" {
-			return fmt.Errorf("QEMU has the guest, and does not let it run (%s): %w", is, err)
+			return fmt.Errorf("QEMU received the guest but did not resume it (%s): %w", is, err)
 		}
 		if is == "running" || ctx.Err() != nil {
 			err = nil

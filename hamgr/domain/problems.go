@@ -27,7 +27,7 @@ func running(ctx context.Context, i Info, list []string, checks ...func(context.
 	for _, check := range checks {
 		found, err := check(ctx, i)
 		if list = append(list, found...); err != nil {
-			return append(list, err.Error()+"; QEMU has to answer before it can be protected")
+			return append(list, err.Error()+"; QEMU must respond before the guest can be protected")
 		}
 	}
 	return list
@@ -48,7 +48,7 @@ const jobPrefix = "hamgr-"
 func (h *Host) blocked(ctx context.Context, i Info) (list []string, err error) {
 	reasons, err := migration.Blocked(ctx, h.Monitor(i.Name))
 	for _, b := range reasons {
-		list = append(list, fmt.Sprintf("QEMU cannot checkpoint it: %s; detach what it names", b))
+		list = append(list, fmt.Sprintf("QEMU cannot checkpoint it: %s; detach that device", b))
 	}
 	return list, err
 }
@@ -59,7 +59,7 @@ func (h *Host) jobs(ctx context.Context, i Info) (list []string, err error) {
 	err = h.Monitor(i.Name).Execute(ctx, "query-block-jobs", nil, &all)
 	for _, j := range all {
 		if !strings.HasPrefix(j.Device, jobPrefix) {
-			list = append(list, fmt.Sprintf("libvirt or QEMU is copying a disk of it (job %s); wait for that, or end it: %s", j.Device, endJob(i.Name, j.Device)))
+			list = append(list, fmt.Sprintf("libvirt or QEMU is copying one of its disks (job %s); wait for the job, or cancel it: %s", j.Device, endJob(i.Name, j.Device)))
 		}
 	}
 	return list, err
@@ -91,7 +91,7 @@ func (h *Host) pluggedNVMe(ctx context.Context, i Info) (list []string, err erro
 			return list, err
 		}
 		if plugged {
-			list = append(list, fmt.Sprintf("its NVMe controller %s was attached while it ran, and QEMU would crash at a checkpoint; shut it down and start it again", d.Name))
+			list = append(list, fmt.Sprintf("its NVMe controller %s was hot-plugged, which would crash QEMU at a checkpoint; shut the guest down and start it again", d.Name))
 		}
 	}
 	return list, nil

@@ -30,7 +30,7 @@ func TestLibvirtAdvice(t *testing.T) {
 	for what, change := range map[string][2]string{
 		"room for memory": {"<memory ", `<maxMemory slots="4" unit="MiB">1024</maxMemory><memory `},
 		"cells":           {"<cpu mode=\"host-model\"></cpu>", `<numatune><memnode cellid="0" mode="preferred" nodeset="0"/></numatune><cpu mode="host-model"><numa><cell id="0" cpus="0" memory="65536"/></numa></cpu>`},
-		"locked pages":    {"<os>", `<memoryBacking><locked/></memoryBacking><memtune><hard_limit unit="GiB">1</hard_limit></memtune><os>`},
+		"locked memory":   {"<os>", `<memoryBacking><locked/></memoryBacking><memtune><hard_limit unit="GiB">1</hard_limit></memtune><os>`},
 		"huge pages":      {"<os>", `<memoryBacking><hugepages/></memoryBacking><os>`},
 		"vsock":           {"</devices>", `<vsock model="virtio"><cid auto="yes"/></vsock></devices>`},
 	} {

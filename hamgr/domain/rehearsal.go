@@ -147,7 +147,7 @@ func exported(socket, name string) *etree.Element {
 func unplugHost(t guestxml.Tree) error {
 	for _, arg := range t.FindElements("commandline/arg") {
 		if value := arg.SelectAttrValue("value", ""); slices.Contains([]string{"-netdev", "-nic", "-net", "-drive", "-blockdev", "-chardev", "-fsdev", "-virtfs"}, value) {
-			return fmt.Errorf("%w: its definition gives QEMU the argument %s", ErrNotIsolated, value)
+			return fmt.Errorf("%w: its definition passes the argument %s to QEMU", ErrNotIsolated, value)
 		}
 	}
 	for _, e := range t.SelectElement("devices").NotNil().ChildElements() {
@@ -185,7 +185,7 @@ func unplugHost(t guestxml.Tree) error {
 			e.Remove()
 		case "memory":
 			if e.FindElement("source/path") != nil {
-				return fmt.Errorf("%w: a part of its memory is a file of the host", ErrNotIsolated)
+				return fmt.Errorf("%w: part of its memory is backed by a host file", ErrNotIsolated)
 			}
 		}
 	}
@@ -193,7 +193,7 @@ func unplugHost(t guestxml.Tree) error {
 }
 
 // ErrNotIsolated says that a copy of the guest could reach what belongs to the guest.
-var ErrNotIsolated = errors.New("a copy of it cannot be isolated")
+var ErrNotIsolated = errors.New("a test copy of it cannot be isolated")
 
 // unplugPort keeps the channel of the guest's agent, for which libvirt makes a socket of its own.
 func unplugPort(e *etree.Element, kind string) {

@@ -34,7 +34,7 @@ func DiskUse(dir string) (bytes uint64) {
 // DiskMisfits are the reasons why replicas of these disks cannot be in a directory of this host, each with
 // what to do. What is in former would make room. The directory is made if it is not there.
 func DiskMisfits(ctx context.Context, dir, former string, disks []Disk) ([]string, error) {
-	return bounded(ctx, "look at "+dir, func() ([]string, error) { return diskMisfits(dir, former, disks) }) // a disk may hang
+	return bounded(ctx, "check "+dir, func() ([]string, error) { return diskMisfits(dir, former, disks) }) // a disk may hang
 }
 
 func diskMisfits(dir, former string, disks []Disk) ([]string, error) {
@@ -53,22 +53,22 @@ func diskMisfits(dir, former string, disks []Disk) ([]string, error) {
 		return nil, fmt.Errorf("directory for disks: %s: %w", dir, err)
 	}
 	if shared := sharedFS[uint32(fs.Type)]; shared != "" {
-		return []string{fmt.Sprintf("%s is on shared storage (%s), where the replica would be lost with what it protects from, and hosts would take each other's disks for their own; set disk_dir to a disk of this host", dir, shared)}, nil
+		return []string{fmt.Sprintf("%s is on shared storage (%s), so replicas would not survive a storage failure and hosts would overwrite each other's files; set disk_dir to a local disk", dir, shared)}, nil
 	}
 	var list []string
 	if free := storage.Room(dir) + DiskUse(former); free < need {
-		list = append(list, fmt.Sprintf("the guest's disks need %d MiB for what is in use of them, and %s has %d MiB left; free some, or set disk_dir to a larger file system", need>>20, dir, free>>20))
+		list = append(list, fmt.Sprintf("the guest's disks need %d MiB, but %s has only %d MiB free; free some space, or set disk_dir to a larger file system", need>>20, dir, free>>20))
 	}
 	direct, err := takesDirect(dir)
 	if err != nil {
 		return nil, fmt.Errorf("directory for disks: %w", err)
 	}
 	if !direct {
-		list = append(list, fmt.Sprintf("the file system of %s has no direct I/O (O_DIRECT); set disk_dir to one that has, such as ext4 or XFS", dir))
+		list = append(list, fmt.Sprintf("the file system of %s does not support direct I/O (O_DIRECT); set disk_dir to one that does, such as ext4 or XFS", dir))
 	}
 	closed, err := closedDir(dir)
 	if closed != "" {
-		list = append(list, fmt.Sprintf("QEMU, which has a user of its own, cannot pass through %s; run chmod o+x %s", closed, closed))
+		list = append(list, fmt.Sprintf("QEMU's user has no permission to traverse %s; run chmod o+x %s", closed, closed))
 	}
 	return list, err
 }
@@ -124,7 +124,7 @@ func ownFilesMisfits(dirs []string) (list []string) {
 			continue
 		}
 		if fs.Bfree*uint64(fs.Bsize) < ownFilesTake || fs.Files > 0 && fs.Ffree == 0 {
-			list = append(list, fmt.Sprintf("the file system of %s is full, where libvirt has to write to start a guest; free some of it", dir))
+			list = append(list, fmt.Sprintf("the file system of %s is full, and libvirt needs to write there to start a guest; free some space", dir))
 		}
 	}
 	return list
@@ -136,17 +136,17 @@ func (h *Host) own(ctx context.Context, d *libvirtxml.Domain, paths []string) er
 	if len(paths) == 0 {
 		return nil
 	}
-	label, err := look(ctx, h, "ask who runs QEMU", func(c *libvirt.Connect) (string, error) { return runsQEMU(c, d) })
+	label, err := look(ctx, h, "get QEMU's user", func(c *libvirt.Connect) (string, error) { return runsQEMU(c, d) })
 	if err != nil || label == "" {
 		return err
 	}
 	uid, gid, err := idsOf(label)
 	if err != nil {
-		return fmt.Errorf("libvirt says that QEMU runs as %q: %w", label, err)
+		return fmt.Errorf("libvirt reports that QEMU runs as %q: %w", label, err)
 	}
 	for _, path := range paths {
 		if err := os.Chown(path, uid, gid); err != nil {
-			return fmt.Errorf("give QEMU's user its file: %w", err)
+			return fmt.Errorf("change the file's owner to QEMU's user: %w", err)
 		}
 	}
 	return nil
@@ -157,7 +157,7 @@ func (h *Host) makeEmpty(ctx context.Context, name string, paths []string) error
 	for _, path := range paths {
 		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 		if err != nil {
-			return fmt.Errorf("file for an overlay: %w", err)
+			return fmt.Errorf("create an overlay file: %w", err)
 		}
 		f.Close()
 	}

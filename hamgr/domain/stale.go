@@ -111,7 +111,7 @@ func (h *Host) settle(ctx context.Context, name, token string) error {
 				return err
 			}
 			if m == nil || m.Token != token {
-				return errors.New("its metadata have lost hamgr's mark")
+				return errors.New("hamgr's marker is missing from its metadata")
 			}
 			m.State = markActive
 			defined, unknown := d.IsPersistent()
@@ -216,6 +216,6 @@ func (h *Host) keepAside(uuid, file string, as func(file, kept string) error) er
 	if err := as(file, kept); err != nil {
 		return err
 	}
-	h.Log.Warn("an older copy of the guest was here; this file of it is kept under another name", "file", file, "kept", kept)
+	h.Log.Warn("renamed a file of an older copy of the guest, to keep it", "file", file, "kept", kept)
 	return nil
 }

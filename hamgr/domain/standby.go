@@ -22,7 +22,7 @@ import (
 )
 
 // ErrBusy: this host has a domain of the standby's name that is not a standby of hamgr's.
-var ErrBusy = errors.New("a domain of that name is here already")
+var ErrBusy = errors.New("a domain with that name already exists here")
 
 const (
 	pollEvery    = 5 * time.Millisecond
@@ -132,7 +132,7 @@ func (h *Host) mayStart(ctx context.Context, def *libvirtxml.Domain) error {
 	case err != nil:
 		return err
 	case here.UUID != def.UUID:
-		return fmt.Errorf("%w: %s, of UUID %s and not %s; rename one of them", ErrBusy, def.Name, here.UUID, def.UUID)
+		return fmt.Errorf("%w: %s has UUID %s instead of %s; rename one of them", ErrBusy, def.Name, here.UUID, def.UUID)
 	case here.State != "shut off" && here.State != "crashed":
 		return fmt.Errorf("%w: %s is %s; stop it", ErrBusy, def.Name, here.State)
 	}
@@ -183,7 +183,7 @@ func (s *Standby) ready(ctx context.Context, version string, size uint64, muted 
 	}
 	var ok bool
 	if s.RAMPath, ok = ramFile(s.PID, size); !ok {
-		return fmt.Errorf("QEMU, process %d, shares no RAM file of %d bytes", s.PID, size)
+		return fmt.Errorf("QEMU (process %d) has no shared RAM file of %d bytes", s.PID, size)
 	}
 	var err error
 	if s.stream, err = listen(ctx, s.host.Monitor(s.Name)); err != nil {
@@ -258,7 +258,7 @@ func (s *Standby) runs(ctx context.Context) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("QEMU did not take its state, see /var/log/libvirt/qemu/%s.log", s.Name)
+	return fmt.Errorf("QEMU failed to load the guest's state; see /var/log/libvirt/qemu/%s.log", s.Name)
 }
 
 // Settle makes the guest that runs an ordinary domain: its mark says so, and its
@@ -297,7 +297,7 @@ func (s *Standby) Discard() error {
 func (s *Standby) awaitEnd(ctx context.Context) error {
 	for alive(s.PID) || hostnet.Exist(s.NICs) {
 		if wait.For(ctx, pollEvery) != nil {
-			return fmt.Errorf("libvirt has not cleared up after the standby %s; see virsh list, and libvirt's log", s.Name)
+			return fmt.Errorf("libvirt has not finished removing the standby %s; see virsh list, and libvirt's log", s.Name)
 		}
 	}
 	return nil

@@ -125,7 +125,7 @@ func memoryMisfits(sys string, needs map[memory]uint64, free uint64) (list []str
 	for m, bytes := range total {
 		if m.page == 0 {
 			if bytes > free {
-				list = append(list, fmt.Sprintf("%d MiB of memory would be needed to boot it, and %d MiB are free", bytes>>20, free>>20))
+				list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free", bytes>>20, free>>20))
 			}
 			continue
 		}
@@ -134,7 +134,7 @@ func memoryMisfits(sys string, needs map[memory]uint64, free uint64) (list []str
 			where = " on NUMA node " + m.nodes
 		}
 		if need := (bytes + m.page - 1) / m.page; need > there {
-			list = append(list, fmt.Sprintf("%d huge pages of %d KiB would be needed%s to boot it, and %d are free; reserve more of them (/sys/kernel/mm/hugepages)", need, m.page>>10, where, there))
+			list = append(list, fmt.Sprintf("booting it needs %d huge pages of %d KiB%s, but only %d are free; reserve more (/sys/kernel/mm/hugepages)", need, m.page>>10, where, there))
 		}
 	}
 	slices.Sort(list)
@@ -178,7 +178,7 @@ func (h *Host) StartMisfits(ctx context.Context, n Needs, others []string, free 
 	if len(guestxml.PCIDevices(d)) == 0 {
 		return list, nil
 	}
-	used, err := look(ctx, h, "look who has which device", func(c *libvirt.Connect) (map[string]string, error) {
+	used, err := look(ctx, h, "list the host devices in use", func(c *libvirt.Connect) (map[string]string, error) {
 		used := map[string]string{}
 		neighbours, err := neighboursOf(c, d.UUID)
 		for _, other := range neighbours {
@@ -232,11 +232,11 @@ func deviceMisfits(sys string, d *libvirtxml.Domain, n Needs, used map[string]st
 		wanted, here := n.Around[pciKey(address)], pciModel(sys, address)
 		switch {
 		case here == "":
-			list = append(list, fmt.Sprintf("it has no PCI device %s, which the guest has on its host", address))
+			list = append(list, fmt.Sprintf("it has no PCI device %s, which the guest uses", address))
 		case wanted != "" && wanted != here:
-			list = append(list, fmt.Sprintf("its PCI device %s is %s, and the guest has %s on its host", address, here, wanted))
+			list = append(list, fmt.Sprintf("its PCI device %s is %s, but the guest uses %s", address, here, wanted))
 		case used[address] != "":
-			list = append(list, fmt.Sprintf("its domain %s has the PCI device %s, which the guest needs", used[address], address))
+			list = append(list, fmt.Sprintf("its domain %s is using PCI device %s, which the guest needs", used[address], address))
 		}
 	}
 	return list
@@ -261,8 +261,8 @@ func usbMisfits(sys string, d *libvirtxml.Domain) (list []string) {
 			wanted = fmt.Sprintf("%d on bus %d", *s.Address.Device, *s.Address.Bus)
 		}
 		if wanted != "" && !slices.Contains(here, wanted) {
-			list = append(list, fmt.Sprintf("it has no USB device %s, which the guest has on its host; "+
-				"plug one in, or give it startupPolicy='optional' (virsh edit) and restart the guest", wanted))
+			list = append(list, fmt.Sprintf("it has no USB device %s, which the guest uses; "+
+				"plug one in, or set startupPolicy='optional' (virsh edit) and restart the guest", wanted))
 		}
 	}
 	return list

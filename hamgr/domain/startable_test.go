@@ -41,16 +41,16 @@ func TestMemoryToStart(t *testing.T) {
 	)
 	for _, c := range []struct{ what, xml, want string }{
 		{"ordinary memory", "", ""},
-		{"too much of it", "<memory unit='MiB'>2049</memory>", "2049 MiB of memory would be needed to boot it, and 2048 MiB are free"},
+		{"too much of it", "<memory unit='MiB'>2049</memory>", "booting it needs 2049 MiB of memory, but only 2048 MiB are free"},
 		{"huge pages", huge + "<memory unit='GiB'>1</memory>", ""},
-		{"one too many", huge + "<memory unit='KiB'>1048577</memory>", "513 huge pages of 2048 KiB would be needed to boot it, and 512 are free"},
-		{"large ones", "<memory unit='GiB'>2</memory><memoryBacking><hugepages><page size='1' unit='GiB'/></hugepages></memoryBacking>", "2 huge pages of 1048576 KiB would be needed to boot it, and 1 are free"},
+		{"one too many", huge + "<memory unit='KiB'>1048577</memory>", "booting it needs 513 huge pages of 2048 KiB, but only 512 are free"},
+		{"large ones", "<memory unit='GiB'>2</memory><memoryBacking><hugepages><page size='1' unit='GiB'/></hugepages></memoryBacking>", "booting it needs 2 huge pages of 1048576 KiB, but only 1 are free"},
 		{"cells on any node", huge + cells, ""},
 		{"a cell on a node that has too few", huge + cells + "<numatune><memnode cellid='0' mode='strict' nodeset='0'/><memnode cellid='1' mode='strict' nodeset='1'/></numatune>",
-			"256 huge pages of 2048 KiB would be needed on NUMA node 1 to boot it, and 100 are free"},
+			"booting it needs 256 huge pages of 2048 KiB on NUMA node 1, but only 100 are free"},
 		{"a cell that only prefers it", huge + cells + "<numatune><memnode cellid='1' mode='preferred' nodeset='1'/></numatune>", ""},
 		{"cells with pages of their own", cells + "<memoryBacking><hugepages><page size='2' unit='MiB' nodeset='0'/><page size='1' unit='GiB' nodeset='1'/></hugepages></memoryBacking>", ""},
-		{"all on one node", huge + "<memory unit='MiB'>256</memory><numatune><memory mode='strict' nodeset='0-1,^0'/></numatune>", "128 huge pages of 2048 KiB would be needed on NUMA node 0-1,^0 to boot it, and 100 are free"},
+		{"all on one node", huge + "<memory unit='MiB'>256</memory><numatune><memory mode='strict' nodeset='0-1,^0'/></numatune>", "booting it needs 128 huge pages of 2048 KiB on NUMA node 0-1,^0, but only 100 are free"},
 	} {
 		d, err := guestxml.Parse("<domain type='kvm'><name>g1</name>" + c.xml + "</domain>")
 		if err != nil {
@@ -78,9 +78,9 @@ func TestDevicesToStart(t *testing.T) {
 	}{
 		{sys, "10de:20f1", nil, "[]"},
 		{sys, "", nil, "[]"}, // a host of an older version does not say it
-		{sys, "10de:1eb8", nil, "[its PCI device " + gpu + " is 10de:20f1, and the guest has 10de:1eb8 on its host]"},
-		{sys, "10de:20f1", map[string]string{gpu: "web1"}, "[its domain web1 has the PCI device " + gpu + ", which the guest needs]"},
-		{t.TempDir(), "10de:20f1", nil, "[it has no PCI device " + gpu + ", which the guest has on its host]"},
+		{sys, "10de:1eb8", nil, "[its PCI device " + gpu + " is 10de:20f1, but the guest uses 10de:1eb8]"},
+		{sys, "10de:20f1", map[string]string{gpu: "web1"}, "[its domain web1 is using PCI device " + gpu + ", which the guest needs]"},
+		{t.TempDir(), "10de:20f1", nil, "[it has no PCI device " + gpu + ", which the guest uses]"},
 	} {
 		if got := fmt.Sprint(deviceMisfits(c.sys, d, needs(c.model), c.used)); got != c.want {
 			t.Errorf("%s, %v: %s, want %s", c.model, c.used, got, c.want)
@@ -199,7 +199,7 @@ func TestWithoutFile(t *testing.T) {
 	for path, want := range map[string]string{
 		"/srv/seed.iso": "eject it: virsh change-media 'g 1' hda --eject",
 		"/srv/data.raw": "detach that disk: virsh detach-disk 'g 1' vdb",
-		"/srv/vmlinuz":  "put it back, or take it out of the guest's definition (virsh edit) and restart the guest",
+		"/srv/vmlinuz":  "restore the file, or remove it from the guest's definition (virsh edit) and restart the guest",
 	} {
 		if got := without(d, path); got != want {
 			t.Errorf("%s: %s", path, got)
@@ -209,7 +209,7 @@ func TestWithoutFile(t *testing.T) {
 	must(t, os.WriteFile(here, nil, 0o600))
 	d.OS.Kernel, d.Devices.Disks[1].Source.File.File = "", here
 	gone := (&Host{}).Gone(t.Context(), Info{Domain: d})
-	if len(gone) != 1 || gone[0] != "/srv/seed.iso is gone, which it uses; eject it: virsh change-media 'g 1' hda --eject" {
+	if len(gone) != 1 || gone[0] != "/srv/seed.iso, which the guest uses, no longer exists; eject it: virsh change-media 'g 1' hda --eject" {
 		t.Errorf("gone: %q", gone)
 	}
 }

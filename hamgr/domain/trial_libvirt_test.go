@@ -37,11 +37,11 @@ func TestLibvirtTry(t *testing.T) {
 		{"as it is", standby, func(*libvirtxml.Domain) {}, ""},
 		{"another host's address", standby, serial(libvirtxml.DomainChardevSource{
 			TCP: &libvirtxml.DomainChardevSourceTCP{Mode: "bind", Host: "192.0.2.5", Service: "4555"},
-		}), "the guest listens at an address that only its host has"},
+		}), "the guest listens on an address that only its current host has"},
 		{"boot program of another size", standby, func(d *libvirtxml.Domain) {
 			d.Devices.Interfaces[0].ROM = &libvirtxml.DomainROM{Enabled: "no"}
 		}, "virtio-net-pci.rom"},
-		{"another QEMU under the same name", standby, func(*libvirtxml.Domain) { version = "10.0.2" }, "and 10.0.2 under the guest"},
+		{"another QEMU under the same name", standby, func(*libvirtxml.Domain) { version = "10.0.2" }, "but the guest runs on 10.0.2"},
 		{"as it is", boot, func(*libvirtxml.Domain) {}, ""},
 		{"huge pages", boot, func(d *libvirtxml.Domain) {
 			d.MemoryBacking = &libvirtxml.DomainMemoryBacking{MemoryHugePages: &libvirtxml.DomainMemoryHugepages{}}
@@ -76,7 +76,7 @@ func TestPlainReason(t *testing.T) {
 		t.Error(got)
 	}
 	killed := libvirt.Error{Message: "internal error: process exited while connecting to monitor: "}
-	if got := notStarted(killed); !strings.Contains(got.Error(), "without a reason; see its log") {
+	if got := notStarted(killed); !strings.Contains(got.Error(), "without an error message; see its log") {
 		t.Error(got)
 	}
 }
@@ -126,15 +126,15 @@ func TestLibvirtMisfits(t *testing.T) {
 	}{
 		{"as it is", func(*libvirtxml.Domain, *Needs) {}, ""},
 		{"started anew", func(_ *libvirtxml.Domain, n *Needs) { n.QEMUVersion = "" }, ""},
-		{"another QEMU", func(_ *libvirtxml.Domain, n *Needs) { n.QEMUVersion = "10.0.2" }, "and 10.0.2 under the guest; install the same"},
+		{"another QEMU", func(_ *libvirtxml.Domain, n *Needs) { n.QEMUVersion = "10.0.2" }, "but the guest runs on 10.0.2; install the same"},
 		{"by another name", func(d *libvirtxml.Domain, _ *Needs) { d.Devices.Emulator = wrapper }, ""},
-		{"nowhere", func(d *libvirtxml.Domain, _ *Needs) { d.Devices.Emulator = "/opt/qemu" }, "the guest runs under /opt/qemu, which does not work there"},
-		{"no KVM", func(d *libvirtxml.Domain, _ *Needs) { d.Type = "kvm" }, "it has no KVM"},
+		{"nowhere", func(d *libvirtxml.Domain, _ *Needs) { d.Devices.Emulator = "/opt/qemu" }, "the guest uses /opt/qemu, which does not work there"},
+		{"no KVM", func(d *libvirtxml.Domain, _ *Needs) { d.Type = "kvm" }, "it lacks KVM"},
 		{"machine type", func(d *libvirtxml.Domain, _ *Needs) { d.OS.Type.Machine = "pc-i440fx-99.9" }, "machine type pc-i440fx-99.9"},
 		{"bridge", func(d *libvirtxml.Domain, _ *Needs) { d.Devices.Interfaces[1].Source.Bridge.Bridge = "br7" }, "there is no bridge br7"},
 		{"the same address", func(d *libvirtxml.Domain, _ *Needs) {
 			d.UUID, d.Name, d.Devices.Interfaces = "24c13edd-2668-4d66-8e6e-52e99057d2a3", "dom-two", d.Devices.Interfaces[:1]
-		}, "its domain dom-fit runs with the guest's MAC address 52:54:00:78:00:11"},
+		}, "its domain dom-fit is running with the guest's MAC address 52:54:00:78:00:11"},
 		{"the same UUID", func(d *libvirtxml.Domain, _ *Needs) { d.Name = "dom-two" }, "its domain dom-fit has the guest's UUID"},
 		{"network", to("lan7", ""), "libvirt has no network lan7"},
 		{"a network that is not active", to("lan8", ""), "virsh net-start lan8"},
@@ -150,7 +150,7 @@ func TestLibvirtMisfits(t *testing.T) {
 		}, "/srv/none.iso is missing"},
 		{"another CD-ROM", func(_ *libvirtxml.Domain, n *Needs) {
 			n.Host, n.Files = "h1", []File{{Path: seed, Size: 11, Inode: 1, Modified: 1, Sum: "another"}}
-		}, "its " + seed + " is another file than the one that the guest reads; copy that from h1 (scp -p h1:" + seed},
+		}, "its " + seed + " differs from the file that the guest uses; copy it from h1 (scp -p h1:" + seed},
 		{"volume", func(d *libvirtxml.Domain, _ *Needs) {
 			d.Devices.Disks = cdrom(libvirtxml.DomainDiskSource{Volume: &libvirtxml.DomainDiskSourceVolume{Pool: "isos", Volume: "seed.iso"}})
 		}, "libvirt has no storage pool isos"},
@@ -168,7 +168,7 @@ func TestLibvirtMisfits(t *testing.T) {
 			t.Setenv("PATH", b.dir+":"+os.Getenv("PATH"))
 			secret := &libvirtxml.DomainTPMBackendEncryption{Secret: "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"}
 			d.Devices.TPMs = []libvirtxml.DomainTPM{{Backend: &libvirtxml.DomainTPMBackend{Emulator: &libvirtxml.DomainTPMBackendEmulator{Version: "2.0", Encryption: secret}}}}
-		}, "does not have the secret 6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"},
+		}, "lacks the secret 6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"},
 		{"writable disk", func(d *libvirtxml.Domain, _ *Needs) { d.Devices.Disks = missing }, ""},
 		{"writable disk, started anew", func(d *libvirtxml.Domain, n *Needs) { d.Devices.Disks, n.QEMUVersion = missing, "" }, "/srv/none.qcow2 is missing"},
 	} {
@@ -194,7 +194,7 @@ func TestLibvirtCPU(t *testing.T) {
 		{"as QEMU has it", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model></cpu>", cpu, ""},
 		{"more than that", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model><feature policy='require' name='intel-pt'/></cpu>", cpu, "intel-pt"},
 		{"the host's own", "kvm", "<cpu mode='host-passthrough'/>", cpu, ""},
-		{"another host's", "kvm", "<cpu mode='host-passthrough'/>", "<cpu><arch>x86_64</arch><model>486</model></cpu>", "this host has another one"},
+		{"another host's", "kvm", "<cpu mode='host-passthrough'/>", "<cpu><arch>x86_64</arch><model>486</model></cpu>", "this host has a different one"},
 		{"none named", "kvm", "", cpu, ""},
 	} {
 		var d libvirtxml.Domain

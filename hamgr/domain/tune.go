@@ -35,11 +35,11 @@ const (
 func (h *Host) Tune(ctx context.Context, name string, how Tuning) (t client.Tuning, percent int, err error) {
 	var text string
 	var runs *libvirtxml.Domain
-	err = h.on(ctx, name, "look at the definition of", func(d *libvirt.Domain) error {
+	err = h.on(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
 		if defined, err := d.IsPersistent(); err != nil {
 			return err
 		} else if !defined {
-			return errors.New("it has no definition that outlives it; virsh define makes one")
+			return errors.New("it is a transient domain; make it persistent with virsh define")
 		}
 		if text, err = describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE); err != nil {
 			return err
@@ -80,7 +80,7 @@ func (h *Host) Tune(ctx context.Context, name string, how Tuning) (t client.Tuni
 
 // readDefinition is that of a guest, to be edited and given to redefine.
 func (h *Host) readDefinition(ctx context.Context, name string) (text string, t guestxml.Tree, err error) {
-	text, err = ask(ctx, h, name, "look at the definition of "+name, func() bool { return false }, func(d *libvirt.Domain) (string, error) {
+	text, err = ask(ctx, h, name, "read the definition of "+name, func() bool { return false }, func(d *libvirt.Domain) (string, error) {
 		return describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
 	})
 	if err == nil {
@@ -95,7 +95,7 @@ func (h *Host) redefine(ctx context.Context, name, was, is string) error {
 		return find(c, name, func(d *libvirt.Domain) error {
 			now, err := describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
 			if err == nil && now != was {
-				err = errors.New("somebody has changed its definition in this moment; try again")
+				err = errors.New("its definition was changed concurrently; try again")
 			}
 			if err != nil {
 				return err
@@ -122,9 +122,9 @@ func (h *Host) tuned(ctx context.Context, text string, t *client.Tuning) (better
 		}
 		switch err := h.starts(ctx, better); {
 		case err != nil && ctx.Err() != nil: // that says nothing about a change
-			return "", fmt.Errorf("the changes could not be tried; repeat this when the host has less to do: %w", err)
+			return "", fmt.Errorf("the changes could not be tested; try again when the host is less busy: %w", err)
 		case err != nil && n == 0:
-			return "", fmt.Errorf("the changes cannot be tried, as QEMU does not start with the present definition either: %w", err)
+			return "", fmt.Errorf("the changes cannot be tested, because QEMU does not start with the current definition either: %w", err)
 		case err != nil:
 			n, refusal = n-1, err
 			continue

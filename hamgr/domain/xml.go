@@ -143,7 +143,7 @@ func useZone(t guestxml.Tree, file string, offset int) error {
 	case is("offset") == "localtime":
 		zone, err := zoneOf(file)
 		if err != nil {
-			return fmt.Errorf("the time zone of this host: %w", err)
+			return fmt.Errorf("read this host's time zone: %w", err)
 		}
 		clock.CreateAttr("offset", "timezone")
 		clock.CreateAttr("timezone", zone)

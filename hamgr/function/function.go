@@ -33,7 +33,7 @@ func (AddOn) Where(st core.State, name string, running []addon.Found) (*addon.Fo
 	if i := slices.IndexFunc(running, func(f addon.Found) bool { return f.Node == last.Primary }); i >= 0 {
 		return &running[i], nil
 	}
-	return best, client.Failure(client.CodeConflict, "start its program there, or hamgr node remove "+last.Primary+" if that host is gone for good", "%s served last on %s, where its program does not answer", name, last.Primary)
+	return best, client.Failure(client.CodeConflict, "start its program there, or run hamgr node remove "+last.Primary+" if that host is permanently down", "%s last ran on %s, where its program is not responding", name, last.Primary)
 }
 
 // Order is for a function. It is started anew where its state is lost: without hamgr its service would be, too.
@@ -42,7 +42,7 @@ func (AddOn) Order(q client.ProtectRequest, d client.DomainInfo, p *core.Protect
 	case !d.Function:
 		return nil
 	case q.Mode != "" && q.Mode != core.Buffer || q.CopyShared:
-		return client.Failure(client.CodeBadRequest, "leave --mode and --copy-shared out", "%s is a network function, which keeps its state on two hosts by itself", p.Domain)
+		return client.Failure(client.CodeBadRequest, "omit --mode and --copy-shared", "%s is a network function, which replicates its own state", p.Domain)
 	}
 	if p.Function = true; p.OnLoss == "" {
 		p.OnLoss = core.OnLossRestart

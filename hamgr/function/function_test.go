@@ -29,7 +29,7 @@ func TestWhere(t *testing.T) {
 		{"it serves", core.Ended{UUID: "1", Primary: "h1"}, []addon.Found{on("h1", waits), on("h2", serves)}, "h2", false},
 		{"it has served", core.Ended{UUID: "1", Primary: "h2"}, []addon.Found{on("h1", waits), on("h2", waits)}, "h2", false},
 		{"where it has served, nobody answers", core.Ended{UUID: "1", Primary: "h3"}, []addon.Found{on("h1", waits), on("h2", waits)}, "h1", true},
-		{"that host is gone for good", core.Ended{UUID: "1", Primary: "h4"}, []addon.Found{on("h1", waits)}, "h1", false},
+		{"that host is permanently down", core.Ended{UUID: "1", Primary: "h4"}, []addon.Found{on("h1", waits)}, "h1", false},
 		{"that was a guest", core.Ended{UUID: "2", Primary: "h3"}, []addon.Found{on("h1", waits)}, "h1", false},
 	} {
 		s := core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}}, Ended: map[string]core.Ended{"dhcp": c.ended}}

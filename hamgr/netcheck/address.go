@@ -29,11 +29,11 @@ func (a address) String() string { return fmt.Sprintf("%s (%s)", a.Addr(), a.dev
 func (a address) ends() string {
 	switch {
 	case a.flags&unix.IFA_F_DADFAILED != 0:
-		return fmt.Sprintf("%s belongs to another host, too, so %s does not use it (duplicate address)", a.Addr(), a.device)
+		return fmt.Sprintf("%s is also used by another host, so %s has disabled it (duplicate address)", a.Addr(), a.device)
 	case a.flags&unix.IFA_F_TEMPORARY != 0 && a.Addr().Is6(): // with IPv4, this flag means a second address in one network
-		return fmt.Sprintf("%s is a temporary address: %s has another one after a day (IPv6 privacy extensions)", a.Addr(), a.device)
+		return fmt.Sprintf("%s is a temporary address, which %s replaces after a day (IPv6 privacy extensions)", a.Addr(), a.device)
 	case a.flags&unix.IFA_F_DEPRECATED != 0 && !a.permanent():
-		return fmt.Sprintf("%s is about to end on %s (its preferred lifetime is over)", a.Addr(), a.device)
+		return fmt.Sprintf("%s is about to expire on %s (its preferred lifetime has ended)", a.Addr(), a.device)
 	case a.Addr().IsLinkLocalUnicast() && (a.Addr().Is6() || !a.permanent()):
 		return fmt.Sprintf("%s is a link-local address of %s", a.Addr(), a.device)
 	}
@@ -77,7 +77,7 @@ func find(list []address, addr netip.Addr) (address, error) {
 
 func names(list []address) string {
 	if len(list) == 0 {
-		return "none that lasts"
+		return "no permanent address"
 	}
 	var all []string
 	for _, a := range list {
@@ -114,8 +114,8 @@ func checkLease(addr string) (rows []client.CheckResult) {
 	list, _ := addresses()
 	for _, a := range list {
 		if a.Addr().String() == addr && a.leased() {
-			rows = append(rows, client.CheckResult{Name: "network", OK: true, Detail: addr + " comes from a DHCP server, and other hosts know this one by it",
-				Advice: "have that server reserve it for this host, or configure it here"})
+			rows = append(rows, client.CheckResult{Name: "network", OK: true, Detail: addr + " is assigned by DHCP, and the other hosts depend on it",
+				Advice: "reserve the address for this host on the DHCP server, or configure it statically"})
 		}
 	}
 	return rows
@@ -160,7 +160,7 @@ func instead(list []address, route netlink.Route) (addr netip.Addr, err error) {
 			return b.Addr(), nil
 		}
 	}
-	return addr, fmt.Errorf("%s, and there is no lasting one in its network; this host has %s", a.ends(), names(lasting(list)))
+	return addr, fmt.Errorf("%s, and its network has no permanent address; this host has %s", a.ends(), names(lasting(list)))
 }
 
 // OnlyAddress is the one at which other hosts can reach this one for good, if there is no choice: an IPv4 address, or else an IPv6 address.
@@ -180,7 +180,7 @@ func OnlyAddress() (addr netip.Addr, err error) {
 		}
 	}
 	if len(all) != 1 {
-		return addr, fmt.Errorf("it is not clear at which address other hosts reach this one: it has %s", names(all))
+		return addr, fmt.Errorf("cannot tell which address the other hosts should use for this one: it has %s", names(all))
 	}
 	return all[0].Addr(), nil
 }

@@ -91,7 +91,7 @@ func TestLease(t *testing.T) {
 	if rows := checkLease("10.0.0.1"); len(rows) != 0 {
 		t.Errorf("a static address: %+v", rows)
 	}
-	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Advice, "reserve it") {
+	if rows := checkLease("10.0.0.2"); len(rows) != 1 || !rows[0].OK || !strings.Contains(rows[0].Advice, "reserve the address") {
 		t.Errorf("a lease: %+v", rows)
 	}
 	if err := CheckAddress(netip.MustParseAddr("10.0.0.2")); err != nil {

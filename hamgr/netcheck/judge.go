@@ -35,7 +35,7 @@ func (s survey) faults() map[fault][]string {
 	add := func(f fault, other string) { found[f] = append(found[f], other) }
 	for _, from := range slices.Sorted(maps.Keys(s.reports)) {
 		if why := s.reports[from].Address; why != "" {
-			found[fault{from, "the address of " + from + " may not last: " + why, "have " + from + " join again with one that does (hamgr join --addr)"}] = nil
+			found[fault{from, "the address of " + from + " may change: " + why, "rejoin " + from + " with a permanent address (hamgr join --addr)"}] = nil
 		}
 		first := client.Path{} // to the same node, without Second
 		for _, p := range s.reports[from].To {
@@ -67,9 +67,9 @@ func (s survey) judge(from string, p client.Path) (f fault, wrong bool) {
 	answers := p.Most > 0 || s.older[p.To]
 	switch {
 	case p.Identity != "":
-		return fault{p.To, "the certificate of " + p.To + " is refused (" + p.Identity + ") by ", "have " + p.To + " join again (hamgr join)"}, true
+		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ", "rejoin " + p.To + " with hamgr join"}, true
 	case p.Second && !answers && s.alive(p.To):
-		return fault{p.To, "nothing arrives at the second_addr of " + p.To + " from ", "look at that network; in the firewall of " + p.To + ", " + s.open("UDP")}, true
+		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ", "check that network, and the firewall of " + p.To + ", " + s.open("UDP")}, true
 	case p.Second && !answers:
 		return f, false
 	case p.TCP != "" && p.Most > 0:
@@ -86,8 +86,8 @@ func (s survey) judge(from string, p client.Path) (f fault, wrong bool) {
 
 // closed is a firewall that drops what others send to a node.
 func (s survey) closed(node string, protocols ...string) fault {
-	return fault{node, fmt.Sprintf("a firewall drops %s packets to port %d of %s from ", strings.Join(protocols, " and "), s.port, node),
-		"in the firewall of " + node + ", " + s.open(protocols...)}
+	return fault{node, fmt.Sprintf("%s packets do not reach port %d of %s from ", strings.Join(protocols, " and "), s.port, node),
+		"a firewall may be blocking them; on " + node + ", " + s.open(protocols...)}
 }
 
 func (s survey) open(protocols ...string) string {
@@ -96,19 +96,19 @@ func (s survey) open(protocols ...string) string {
 		port := fmt.Sprintf("%d/%s", s.port, strings.ToLower(p))
 		ufw, firewalld = append(ufw, "ufw allow "+port), append(firewalld, "--add-port="+port)
 	}
-	return fmt.Sprintf("open port %d for %s: %s, or firewall-cmd %s (and again with --permanent)", s.port, strings.Join(protocols, " and "), strings.Join(ufw, " and "), strings.Join(firewalld, " "))
+	return fmt.Sprintf("open port %d for %s: %s, or firewall-cmd %s (repeat with --permanent)", s.port, strings.Join(protocols, " and "), strings.Join(ufw, " and "), strings.Join(firewalld, " "))
 }
 
 // tooLarge is for packets that a node may send, and that get lost on the way.
 func (s survey) tooLarge(from string, p client.Path) fault {
-	smaller := "a switch between them takes"
+	smaller := "a switch between them seems to allow only"
 	for _, back := range s.reports[p.To].To {
 		if back.To == from && back.Second == p.Second && back.MTU < p.MTU {
 			smaller = fmt.Sprintf("%s on %s has", back.Device, p.To)
 		}
 	}
-	return fault{from, fmt.Sprintf("%s on %s has an MTU of %d, and %s %d: larger packets do not reach ", p.Device, from, p.MTU, smaller, p.Most),
-		fmt.Sprintf("give all hosts and switches of this network the same MTU; until then, on %s: ip link set %s mtu %d", from, p.Device, p.Most)}
+	return fault{from, fmt.Sprintf("%s on %s has an MTU of %d, but %s %d: larger packets do not reach ", p.Device, from, p.MTU, smaller, p.Most),
+		fmt.Sprintf("set the same MTU on all hosts and switches of this network; as a workaround, run on %s: ip link set %s mtu %d", from, p.Device, p.Most)}
 }
 
 // alive says that a node gives a sign of life, whatever does not reach it.
@@ -133,9 +133,9 @@ func (s survey) rows() (rows []client.CheckResult) {
 		switch n := s.nodes[p.To]; {
 		case p.Second:
 		case s.older[p.To]:
-			add(true, "hamgr on "+p.To+" is of an older version, which cannot say what gets through", "upgrade it")
+			add(true, "hamgr on "+p.To+" is too old to support the network test", "upgrade it")
 		case p.TCP != "" && p.Most == 0 && !s.alive(p.To):
-			add(n.Drained || n.Leaving, p.To+" answers neither on TCP nor on UDP port "+fmt.Sprint(s.port), "start hamgr there; if it runs, "+s.open("TCP", "UDP"))
+			add(n.Drained || n.Leaving, p.To+" does not respond on TCP or UDP port "+fmt.Sprint(s.port), "start hamgr there; if it is already running, "+s.open("TCP", "UDP"))
 		default:
 			fine = append(fine, p.To)
 			if least == 0 || p.Most < least {
@@ -144,7 +144,7 @@ func (s survey) rows() (rows []client.CheckResult) {
 		}
 	}
 	if len(rows) == 0 && len(fine) > 0 {
-		add(true, fmt.Sprintf("%s reach each other, MTU %d", list(append(fine, "this host")), least), "")
+		add(true, fmt.Sprintf("%s can reach each other, MTU %d", list(append(fine, "this host")), least), "")
 	}
 	return rows
 }

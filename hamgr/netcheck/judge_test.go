@@ -48,12 +48,12 @@ func TestFaults(t *testing.T) {
 			if p.To == "h1" && !p.Second {
 				p.Most = 0
 			}
-		}), []string{"a firewall drops UDP packets to port 7400 of h1 from h2 and h3 | in the firewall of h1, open port 7400 for UDP: ufw allow 7400/udp, or firewall-cmd --add-port=7400/udp"}},
+		}), []string{"UDP packets do not reach port 7400 of h1 from h2 and h3 | a firewall may be blocking them; on h1, open port 7400 for UDP: ufw allow 7400/udp, or firewall-cmd --add-port=7400/udp"}},
 		"TCP is closed on h2, which cannot be asked": {without(fine(func(_ string, p *client.Path) {
 			if p.To == "h2" && !p.Second {
 				p.TCP = refused
 			}
-		}), "h2"), []string{"drops TCP packets to port 7400 of h2 from h1 and h3 | "}},
+		}), "h2"), []string{"TCP packets do not reach port 7400 of h2 from h1 and h3 | "}},
 		"both are closed on h2, and its heartbeats arrive": {func() survey {
 			s := without(fine(func(_ string, p *client.Path) {
 				if p.To == "h2" {
@@ -62,7 +62,7 @@ func TestFaults(t *testing.T) {
 			}), "h2")
 			s.heard["h2"] = detector.PeerStatus{State: judge.Deaf}
 			return s
-		}(), []string{"drops TCP and UDP packets to port 7400 of h2 from h1 and h3 | "}},
+		}(), []string{"TCP and UDP packets do not reach port 7400 of h2 from h1 and h3 | "}},
 		"h2 is dead": {without(fine(func(_ string, p *client.Path) {
 			if p.To == "h2" {
 				p.TCP, p.Most = refused, 0
@@ -72,27 +72,27 @@ func TestFaults(t *testing.T) {
 			if p.To == "h3" && p.Second {
 				p.Most = 0
 			}
-		}), []string{"nothing arrives at the second_addr of h3 from h1 and h2 | look at that network"}},
+		}), []string{"no packets reach the second_addr of h3 from h1 and h2 | check that network"}},
 		"h1 has larger packets than the others": {fine(func(from string, p *client.Path) {
 			if from == "h1" {
 				p.Most = 1500
 			} else {
 				p.MTU, p.Most = 1500, 1500
 			}
-		}), []string{"eth0 on h1 has an MTU of 9000, and eth0 on h2 has 1500: larger packets do not reach h2 | ", "and eth0 on h3 has 1500: larger packets do not reach h3 | "}},
+		}), []string{"eth0 on h1 has an MTU of 9000, but eth0 on h2 has 1500: larger packets do not reach h2 | ", "but eth0 on h3 has 1500: larger packets do not reach h3 | "}},
 		"the switch takes smaller ones only": {fine(func(_ string, p *client.Path) { p.Most = 1500 }), []string{
-			"eth0 on h1 has an MTU of 9000, and a switch between them takes 1500: larger packets do not reach h2 and h3 | give all hosts and switches of this network the same MTU; until then, on h1: ip link set eth0 mtu 1500",
+			"eth0 on h1 has an MTU of 9000, but a switch between them seems to allow only 1500: larger packets do not reach h2 and h3 | set the same MTU on all hosts and switches of this network; as a workaround, run on h1: ip link set eth0 mtu 1500",
 			"eth0 on h2 has", "eth0 on h3 has"}},
 		"h2 has the certificate of another address": {fine(func(_ string, p *client.Path) {
 			if p.To == "h2" && !p.Second {
 				p.Identity = "valid for 10.0.0.9, not 10.0.0.2"
 			}
-		}), []string{"the certificate of h2 is refused (valid for 10.0.0.9, not 10.0.0.2) by h1 and h3 | "}},
+		}), []string{"the certificate of h2 is rejected (valid for 10.0.0.9, not 10.0.0.2) by h1 and h3 | "}},
 		"h1 has a temporary address": {func() survey {
 			s := fine(func(string, *client.Path) {})
 			s.reports["h1"] = client.Paths{From: "h1", Address: "fd77::7 is temporary", To: s.reports["h1"].To}
 			return s
-		}(), []string{"the address of h1 may not last: fd77::7 is temporary | "}},
+		}(), []string{"the address of h1 may change: fd77::7 is temporary | "}},
 	} {
 		got := c.s.sorted()
 		if len(got) != len(c.want) {
@@ -119,7 +119,7 @@ func TestOlderHosts(t *testing.T) {
 		s.older[name], s.heard[name] = true, detector.PeerStatus{State: state}
 	}
 	rows := s.rows()
-	if len(rows) != 3 || rows[0].OK || !strings.Contains(rows[0].Detail, "drops UDP packets to port 7400 of h1 from h2") || !rows[1].OK || !strings.Contains(rows[1].Detail, "hamgr on h2 is of an older version") {
+	if len(rows) != 3 || rows[0].OK || !strings.Contains(rows[0].Detail, "UDP packets do not reach port 7400 of h1 from h2") || !rows[1].OK || !strings.Contains(rows[1].Detail, "hamgr on h2 is too old") {
 		t.Errorf("%+v", rows)
 	}
 }
@@ -132,14 +132,14 @@ func TestRows(t *testing.T) {
 		}
 	})
 	delete(s.reports, "h3")
-	if rows := s.rows(); len(rows) != 1 || rows[0].OK || !strings.Contains(rows[0].Detail, "h3 answers neither on TCP nor on UDP port 7400") {
+	if rows := s.rows(); len(rows) != 1 || rows[0].OK || !strings.Contains(rows[0].Detail, "h3 does not respond on TCP or UDP port 7400") {
 		t.Errorf("%+v", rows)
 	}
 	s.nodes["h3"] = core.Node{Name: "h3", Drained: true}
 	if rows := s.rows(); len(rows) != 1 || !rows[0].OK {
 		t.Errorf("drained: %+v", rows)
 	}
-	if rows := fine(func(string, *client.Path) {}).rows(); len(rows) != 1 || !rows[0].OK || rows[0].Detail != "h2, h3 and this host reach each other, MTU 9000" {
+	if rows := fine(func(string, *client.Path) {}).rows(); len(rows) != 1 || !rows[0].OK || rows[0].Detail != "h2, h3 and this host can reach each other, MTU 9000" {
 		t.Errorf("%+v", rows)
 	}
 	if rows := (survey{self: "h1", reports: map[string]client.Paths{"h1": {}}}).rows(); len(rows) != 0 {

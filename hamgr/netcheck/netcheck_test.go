@@ -56,8 +56,8 @@ func TestCheck(t *testing.T) {
 	took := time.Since(began)
 	text := fmt.Sprintf("%+v", rows)
 	for _, want := range []string{
-		fmt.Sprintf("a firewall drops UDP packets to port %d of h2 from h1", port),
-		"hamgr on h4 is of an older version",
+		fmt.Sprintf("UDP packets do not reach port %d of h2 from h1", port),
+		"hamgr on h4 is too old",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in %s", want, text)

@@ -37,9 +37,9 @@ const MaxSize = 16 << 20
 
 // The reasons for which Decode refuses a file.
 var (
-	ErrFormat   = errors.New("not a saved state")
-	ErrVersion  = errors.New("of a newer version")
-	ErrChecksum = errors.New("not as it was saved")
+	ErrFormat   = errors.New("not a saved state file")
+	ErrVersion  = errors.New("written by a newer version")
+	ErrChecksum = errors.New("the file is corrupt")
 )
 
 // State is what is in a file.
@@ -71,16 +71,16 @@ func Encode(s State) ([]byte, error) {
 func Decode(data []byte) (State, error) {
 	var d document
 	if len(data) > MaxSize {
-		return State{}, fmt.Errorf("%w: %d octets are more than %d", ErrFormat, len(data), MaxSize)
+		return State{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrFormat, len(data), MaxSize)
 	}
 	if err := json.Unmarshal(data, &d); err != nil {
-		return State{}, fmt.Errorf("%w, or cut short: %w", ErrFormat, err)
+		return State{}, fmt.Errorf("%w, or truncated: %w", ErrFormat, err)
 	}
 	switch {
 	case d.Version <= 0 || len(d.Content) == 0:
 		return State{}, fmt.Errorf("%w: it has no version or no content", ErrFormat)
 	case d.Version > core.Level():
-		return State{}, fmt.Errorf("%w: %d, this hamgr reads up to %d", ErrVersion, d.Version, core.Level())
+		return State{}, fmt.Errorf("%w: it has level %d, and this hamgr supports up to %d", ErrVersion, d.Version, core.Level())
 	}
 	var content bytes.Buffer
 	if err := json.Compact(&content, d.Content); err != nil {

@@ -63,15 +63,15 @@ func (s server) create(r *http.Request, q client.ScaleCreateRequest) (any, error
 	}
 	switch {
 	case !groupName.MatchString(q.Group):
-		return nil, client.Failure(client.CodeBadRequest, "use letters, digits, and . _ - between them", "%q cannot be the name of a scale group", q.Group)
+		return nil, client.Failure(client.CodeBadRequest, "use letters and digits, with . _ or - between them", "%q is not a valid name for a scale group", q.Group)
 	case len(q.Members) < 2 || len(q.Members) > core.ScaleMembersMost:
-		return nil, client.Failure(client.CodeBadRequest, "name the guest that serves first, then its copies", "a scale group has 2 to %d members, not %d", core.ScaleMembersMost, len(q.Members))
+		return nil, client.Failure(client.CodeBadRequest, "list the active guest first, then its clones", "a scale group needs 2 to %d members, got %d", core.ScaleMembersMost, len(q.Members))
 	case st.ScaleGroups[q.Group].Name != "":
-		return nil, client.Failure(client.CodeConflict, "hamgr scale status "+shell.Arg(q.Group)+" shows it", "there is a scale group %s already", q.Group)
+		return nil, client.Failure(client.CodeConflict, "run hamgr scale status "+shell.Arg(q.Group)+" to see it", "scale group %s already exists", q.Group)
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Own)) {
 		if !slices.Contains(q.Members, name) {
-			return nil, client.Failure(client.CodeBadRequest, "name a member", "%s has addresses of its own, but is no member of %s", name, q.Group)
+			return nil, client.Failure(client.CodeBadRequest, "use the name of a member", "own addresses were given for %s, which is not a member of %s", name, q.Group)
 		}
 	}
 	var cards [][]core.NetworkCard
@@ -96,7 +96,7 @@ func watchTime(seconds *int) (time.Duration, error) {
 		return client.DefaultScaleWatch * time.Second, nil
 	}
 	if *seconds < 1 || *seconds > 86400 {
-		return 0, client.Failure(client.CodeBadRequest, "5m is usual: Linux remembers a silent UDP flow for 2 minutes", "flows cannot be watched for %d s first; it must be from 1 s to a day", *seconds)
+		return 0, client.Failure(client.CodeBadRequest, "the default is 5m, because Linux tracks an idle UDP flow for 2 minutes", "invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
 	}
 	return time.Duration(*seconds) * time.Second, nil
 }
@@ -105,7 +105,7 @@ func ownAddresses(name string, list []string) (out []string, err error) {
 	for _, text := range list {
 		a, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil {
-			return nil, client.Failure(client.CodeBadRequest, "an address is such as 192.0.2.7 or 2001:db8::7", "%q is no address that %s could have", text, name)
+			return nil, client.Failure(client.CodeBadRequest, "use an address such as 192.0.2.7 or 2001:db8::7", "%q is not a valid address for %s", text, name)
 		}
 		out = append(out, a.String())
 	}
@@ -134,9 +134,9 @@ func (s server) member(ctx context.Context, st core.State, name string, runs boo
 	case len(here) > 1:
 		return m, nil, client.Failure(client.CodeConflict, "rename or undefine one of them", "%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
 	case len(here) == 0 && len(unknown) > 0:
-		return m, nil, client.Failure(client.CodeNotFound, "see hamgr node list", "no domain %q was found; not asked: %s", name, strings.Join(unknown, "; "))
+		return m, nil, client.Failure(client.CodeNotFound, "see hamgr node list", "guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
 	case len(here) == 0:
-		return m, nil, client.Failure(client.CodeNotFound, "make a copy of the guest that serves, on any host: same addresses, other MACs (virt-clone does that)", "no domain %q on %s", name, strings.Join(st.Hosts(), ", "))
+		return m, nil, client.Failure(client.CodeNotFound, "clone the active guest on any host, with the same IP addresses and different MAC addresses (virt-clone does that)", "guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
 	}
 	return core.ScaleMember{Domain: name, UUID: here[0].Info.UUID, Node: here[0].Node}, here[0].Info.Cards, nil
 }
@@ -150,15 +150,15 @@ func fitTogether(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 			return client.Failure(client.CodeRefused, "it needs one on each network of "+first.Domain, "%s has no network card, or its host runs an older hamgr", m.Domain)
 		}
 		if slices.ContainsFunc(g.Members[:i], func(other core.ScaleMember) bool { return other.UUID == m.UUID }) {
-			return client.Failure(client.CodeConflict, "name each guest once", "%s is named twice", m.Domain)
+			return client.Failure(client.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
 		}
 		for k, card := range cards[i] {
 			mac := strings.ToLower(card.MAC)
 			switch other := macs[mac]; {
 			case card.Network == "":
-				return client.Failure(client.CodeRefused, "attach it to a bridge or a network of libvirt's", "%s has a network card (%s) whose packets do not pass its host's kernel: macvtap, SR-IOV and vhost-user do not", m.Domain, card.MAC)
+				return client.Failure(client.CodeRefused, "attach it to a bridge or a libvirt network", "%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do", m.Domain, card.MAC)
 			case other != "":
-				return client.Failure(client.CodeRefused, "give the copy MACs of its own (virt-clone does that)", "%s and %s have the same MAC, %s", other, m.Domain, card.MAC)
+				return client.Failure(client.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)", "%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
 			case len(cards[i]) != len(cards[0]) || card.Network != cards[0][k].Network:
 				return client.Failure(client.CodeRefused, "both need the same networks in the same order", "%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
 			}
@@ -167,7 +167,7 @@ func fitTogether(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 		}
 	}
 	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], func(c core.NetworkCard) bool { return c.Network == g.ClientSide }) {
-		return client.Failure(client.CodeBadRequest, "name one of its networks: "+networks(cards[0]), "%s is not on %s", first.Domain, g.ClientSide)
+		return client.Failure(client.CodeBadRequest, "choose one of its networks: "+networks(cards[0]), "%s is not on %s", first.Domain, g.ClientSide)
 	}
 	return ownFit(g)
 }
@@ -178,13 +178,13 @@ func ownFit(g core.ScaleGroup) error {
 	for _, m := range g.Members {
 		for _, a := range m.Own {
 			if other := owner[a]; other != "" {
-				return client.Failure(client.CodeBadRequest, "give each an address of its own", "%s cannot be an address that only %s has, and only %s", a, other, m.Domain)
+				return client.Failure(client.CodeBadRequest, "give each member a different address", "%s is given as an own address of both %s and %s", a, other, m.Domain)
 			}
 			owner[a] = m.Domain
 		}
 		if g.ClientSide != "" && len(m.Own) == 0 {
 			return client.Failure(client.CodeBadRequest, fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
-				"%s translates addresses, and hamgr does not know its outside address, at which servers answer", m.Domain)
+				"%s uses NAT, and hamgr does not know the outside address to which servers reply", m.Domain)
 		}
 	}
 	return nil
@@ -207,11 +207,11 @@ func (s server) order(r *http.Request, q client.ScaleRequest) (any, error) {
 	c := core.Command{Kind: core.ScaleOrder, Domain: g.Name, Generation: g.Version, Cause: s.ByUser(r), Scale: &core.ScaleStep{Replacing: q.Replace}}
 	switch {
 	case q.DeadlineSeconds < 0:
-		return nil, client.Failure(client.CodeBadRequest, "give a time such as 4h", "a deadline %d s ago", -q.DeadlineSeconds)
+		return nil, client.Failure(client.CodeBadRequest, "use a duration such as 4h", "the deadline is %d s in the past", -q.DeadlineSeconds)
 	case q.More != 0: // which member is decided as for --auto
 		c.Kind = map[int]core.Kind{1: core.ScaleGrow, -1: core.ScaleShrink}[q.More]
 		if c.Kind == "" || len(q.Serve) > 0 || q.Replace {
-			return nil, client.Failure(client.CodeBadRequest, "give 1 or -1, and nothing else", "%d members more cannot be asked for at once, nor with their names", q.More)
+			return nil, client.Failure(client.CodeBadRequest, "use 1 or -1, without a list of members", "cannot change the number of members by %d in this request", q.More)
 		}
 		return s.done(g.Name, s.Agree(r.Context(), c))
 	case q.DeadlineSeconds > 0:
@@ -220,7 +220,7 @@ func (s server) order(r *http.Request, q client.ScaleRequest) (any, error) {
 	for _, name := range q.Serve {
 		i := slices.IndexFunc(g.Members, func(m core.ScaleMember) bool { return m.Domain == name })
 		if i < 0 {
-			return nil, client.Failure(client.CodeNotFound, "hamgr scale status "+shell.Arg(g.Name)+" has the members", "%s is no member of %s", name, g.Name)
+			return nil, client.Failure(client.CodeNotFound, "run hamgr scale status "+shell.Arg(g.Name)+" to list the members", "%s is not a member of %s", name, g.Name)
 		}
 		c.Scale.Serve = append(c.Scale.Serve, i)
 	}
@@ -243,7 +243,7 @@ func (s server) named(r *http.Request) (core.ScaleGroup, error) {
 	name := r.PathValue("group")
 	g, ok := s.State().ScaleGroups[name]
 	if !ok {
-		return g, client.Failure(client.CodeNotFound, "see hamgr scale status", "there is no scale group %s", name)
+		return g, client.Failure(client.CodeNotFound, "see hamgr scale status", "scale group %s does not exist", name)
 	}
 	return g, nil
 }

@@ -76,7 +76,7 @@ func (n *Node) watch() (stop func()) {
 func watchdog(ctx context.Context, log *slog.Logger, check func()) {
 	limit, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("systemd cannot watch hamgr", "err", err)
+		log.Warn("could not enable the systemd watchdog", "err", err)
 	}
 	if limit == 0 {
 		return

@@ -35,11 +35,11 @@ func newOpenVSwitch(c Config) (Switch, error) {
 		remote = err == nil && (proto == "tcp" || proto == "ssl")
 	}
 	if !remote && !ovsBridge.MatchString(c.Address) {
-		return nil, fmt.Errorf("address: %q is no Open vSwitch; write tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host", c.Address)
+		return nil, fmt.Errorf("address: %q is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host", c.Address)
 	}
 	if !remote || proto != "ssl" {
 		if c.Key+c.Certificate+c.CA != "" {
-			return nil, errors.New("key, certificate and ca are for an address that begins with ssl")
+			return nil, errors.New("key, certificate and ca require an address that starts with ssl")
 		}
 		return o, nil
 	}
@@ -68,9 +68,9 @@ func (o openVSwitch) run(ctx context.Context, input string, args ...string) (str
 	case errors.Is(err, exec.ErrNotFound):
 		err = errors.New("ovs-ofctl is not installed on this host; on Debian it is in openvswitch-common")
 	case ctx.Err() != nil:
-		err = errors.New("no answer in time")
+		err = errors.New("timed out")
 	case strings.Contains(said.String(), "version negotiation failed"):
-		err = errors.New("it does not speak OpenFlow 1.4; add OpenFlow14 to the protocols of the bridge")
+		err = errors.New("it does not support OpenFlow 1.4; add OpenFlow14 to the protocols of the bridge")
 	case err != nil:
 		text := ovsPrefix.ReplaceAllString(strings.TrimSpace(said.String()), "")
 		err = errors.New(cmp.Or(strings.ReplaceAll(text, "\n", "; "), err.Error()))
@@ -101,7 +101,7 @@ func (o openVSwitch) Check(ctx context.Context, r Rules) error {
 		}
 	}
 	if needed := len(ovsFlows(r)); found[1]+needed > found[0] {
-		return fmt.Errorf("Open vSwitch %s: its first table has room for %d flows; %d are there, and the group needs %d", o.address, found[0], found[1], needed)
+		return fmt.Errorf("Open vSwitch %s: its first table is limited to %d flows; %d are in use, and the group needs %d", o.address, found[0], found[1], needed)
 	}
 	return nil
 }

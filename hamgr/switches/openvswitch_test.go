@@ -320,18 +320,18 @@ func TestSwitchInTrouble(t *testing.T) {
 	ask("br-wan", "br-wan is not a bridge or a socket")
 	ask("tcp:127.0.0.1:6654", "connecting to tcp:127.0.0.1:6654 (Connection refused)")
 	w.vsctl("ovs-vsctl", "set", "bridge", "br-lan", "protocols=OpenFlow10")
-	ask(target, "it does not speak OpenFlow 1.4; add OpenFlow14 to the protocols of the bridge")
+	ask(target, "it does not support OpenFlow 1.4; add OpenFlow14 to the protocols of the bridge")
 	w.vsctl("ovs-vsctl", "clear", "bridge", "br-lan", "protocols", "--", "--id=@few", "create", "Flow_Table", "flow_limit=20", "--", "set", "bridge", "br-lan", "flow_tables:0=@few")
 	sw, err := Config{Kind: "openvswitch", Address: target}.Open()
 	must(t, err)
 	many := Group{Slots: []int{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, MACs: macs(2)[:1]}.Rules()
-	if got, want := fmt.Sprint(sw.Check(t.Context(), many)), "Open vSwitch "+target+": its first table has room for 20 flows; 1 are there, and the group needs 65"; got != want {
+	if got, want := fmt.Sprint(sw.Check(t.Context(), many)), "Open vSwitch "+target+": its first table is limited to 20 flows; 1 are in use, and the group needs 65"; got != want {
 		t.Errorf("a small table: %s, want %s", got, want)
 	}
 	must(t, w.daemon.Process.Signal(unix.SIGSTOP))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if got, want := fmt.Sprint(sw.Replace(ctx, "fw", Rules{})), "Open vSwitch "+target+": no answer in time"; got != want {
+	if got, want := fmt.Sprint(sw.Replace(ctx, "fw", Rules{})), "Open vSwitch "+target+": timed out"; got != want {
 		t.Errorf("a switch that hangs: %s, want %s", got, want)
 	}
 }

@@ -107,12 +107,12 @@ func TestOpen(t *testing.T) {
 		{Config{Kind: "openvswitch", Address: "tcp:[fd00::9]:6653"}, ""},
 		{Config{Kind: "openvswitch", Address: "br-lan"}, ""},
 		{Config{Kind: "openvswitch", Address: "ssl:10.0.0.9:6653", Key: "/k", Certificate: "/c", CA: "/a"}, ""},
-		{Config{Kind: "cisco", Address: "tcp:10.0.0.9:6653"}, `there is no kind "cisco" of switches; there is openvswitch`},
-		{Config{Kind: "openvswitch"}, `address: "" is no Open vSwitch; write tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
-		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9"}, `address: "tcp:10.0.0.9" is no Open vSwitch; write tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
-		{Config{Kind: "openvswitch", Address: "--help"}, `address: "--help" is no Open vSwitch; write tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
+		{Config{Kind: "cisco", Address: "tcp:10.0.0.9:6653"}, `unknown switch kind "cisco"; use openvswitch`},
+		{Config{Kind: "openvswitch"}, `address: "" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
+		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9"}, `address: "tcp:10.0.0.9" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
+		{Config{Kind: "openvswitch", Address: "--help"}, `address: "--help" is not a valid Open vSwitch address; use tcp:10.0.0.9:6653, ssl:10.0.0.9:6653, or the name of a bridge on this host`},
 		{Config{Kind: "openvswitch", Address: "ssl:10.0.0.9:6653", Key: "/k", CA: "/a"}, `certificate: "" is not an absolute path; ssl: needs key, certificate and ca`},
-		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9:6653", Key: "/k"}, "key, certificate and ca are for an address that begins with ssl"},
+		{Config{Kind: "openvswitch", Address: "tcp:10.0.0.9:6653", Key: "/k"}, "key, certificate and ca require an address that starts with ssl"},
 	} {
 		_, err := c.config.Open()
 		if got := fmt.Sprint(err); got != c.want && (err != nil || c.want != "") {

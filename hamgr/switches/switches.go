@@ -45,7 +45,7 @@ var kinds = map[string]func(Config) (Switch, error){"openvswitch": newOpenVSwitc
 func (c Config) Open() (Switch, error) {
 	newSwitch, ok := kinds[c.Kind]
 	if !ok {
-		return nil, fmt.Errorf("there is no kind %q of switches; there is %s", c.Kind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
+		return nil, fmt.Errorf("unknown switch kind %q; use %s", c.Kind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
 	}
 	return newSwitch(c)
 }

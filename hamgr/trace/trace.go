@@ -167,7 +167,7 @@ func (l *Log) Write(e Event) {
 		l.size += int64(len(line)) + 1
 	}
 	if err != nil {
-		l.log.Error("the trace ends here", "file", l.path, "err", err)
+		l.log.Error("could not write the trace; tracing has stopped", "file", l.path, "err", err)
 		_ = l.closeLocked()
 	}
 }

@@ -78,7 +78,7 @@ func (f *Function) meet(c net.Conn, h hello) (w welcome, err error) {
 	case h.Protocol != protocol:
 		return w, refuse("the master writes its log in format %d, and this side reads %d: upgrade the older program", h.Protocol, protocol)
 	case h.Generation > f.order.Generation:
-		early := refuse("this side has no order of generation %d yet", h.Generation)
+		early := refuse("this side has not received generation %d yet", h.Generation)
 		early.Early = true
 		if f.stopped == nil {
 			f.fence(early)
@@ -86,11 +86,11 @@ func (f *Function) meet(c net.Conn, h hello) (w welcome, err error) {
 		}
 		return w, early
 	case h.Generation < f.order.Generation:
-		return w, refuse("generation %d is in force, and the master is of %d", f.order.Generation, h.Generation)
+		return w, refuse("the current generation is %d, but the master has %d", f.order.Generation, h.Generation)
 	case f.order.Role == Master:
 		return w, refuse("this side is the master of generation %d", h.Generation)
 	case h.Generation == f.whole: // this side may be about to serve with it
-		return w, refuse("this side has a whole copy of generation %d: a new copy needs a higher one", h.Generation)
+		return w, refuse("this side has a complete copy of generation %d: a new copy needs a higher generation", h.Generation)
 	}
 	decoders, same, err := f.match(h.Tables)
 	if err != nil {
@@ -164,7 +164,7 @@ func (f *Function) apply(c net.Conn, kind byte, body []byte) (last uint64, err e
 	case recordPacket:
 		err = f.handleAgain(body)
 	default:
-		err = refuse("record %d of the log has the kind %d, which is not known here", f.last+1, kind)
+		err = refuse("record %d of the log has the unknown kind %d", f.last+1, kind)
 	}
 	if err != nil {
 		return 0, err
@@ -172,7 +172,7 @@ func (f *Function) apply(c net.Conn, kind byte, body []byte) (last uint64, err e
 	f.last++
 	if f.config.Room > 0 {
 		if _, size := f.size(); size > f.config.Room {
-			return 0, refuse("the entries need %d bytes, and this side has room for %d (vnf.Config.Room)", size, f.config.Room)
+			return 0, refuse("the entries need %d bytes, but this side is limited to %d (vnf.Config.Room)", size, f.config.Room)
 		}
 	}
 	return f.last, nil
@@ -207,15 +207,15 @@ func (f *Function) handleAgain(b []byte) error {
 	f.handler.Packet(t, packet)
 	t.end()
 	t.again = false
-	const cause = "a packet had another outcome when it was handled again: %s. " +
-		"Does the handler use more than its packet, its turn and the tables? vnf.Check finds out"
+	const cause = "replaying a packet gave a different result: %s. " +
+		"Does the handler depend on anything besides its packet, its turn and the tables? Use vnf.Check to find out"
 	for i := range t.ends {
 		if 4*i == len(sums) || crc32.ChecksumIEEE(t.change(i)) != binary.LittleEndian.Uint32(sums[4*i:]) {
-			return refuse(cause, f.describe(t.change(i))+" is not what the master has")
+			return refuse(cause, f.describe(t.change(i))+" differs from the master")
 		}
 	}
 	if n > len(t.ends) {
-		return refuse(cause, fmt.Sprintf("the master has changed %d entries, and this side %d", n, len(t.ends)))
+		return refuse(cause, fmt.Sprintf("the master changed %d entries, but this side changed %d", n, len(t.ends)))
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func (f *Function) unfollow(c net.Conn, generation uint64, err error) (refused *
 	case f.life.Err() != nil:
 		refused = refuse("it is closed")
 	case f.from != c: // an order has ended it
-		refused = refuse("generation %d is in force", f.order.Generation)
+		refused = refuse("the current generation is %d", f.order.Generation)
 	default:
 		r.Event = Lost
 	}

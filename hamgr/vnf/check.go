@@ -40,7 +40,7 @@ func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 			t.Fatalf("packet %d: the two hosts would disagree\n 1: %s\n 2: %s", i, a, b)
 		}
 		if !slices.EqualFunc(one.packets, two.packets, bytes.Equal) {
-			t.Fatalf("packet %d: the two hosts would send something else\n 1: %x\n 2: %x", i, one.packets, two.packets)
+			t.Fatalf("packet %d: the two hosts would send different packets\n 1: %x\n 2: %x", i, one.packets, two.packets)
 		}
 	}
 }

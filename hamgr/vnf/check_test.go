@@ -51,11 +51,11 @@ var mistakes = map[string]struct {
 			t.Send(p)
 		}
 		w.seen[p[0]] = true
-	}, "packet 50: the two hosts would send something else"},
+	}, "packet 50: the two hosts would send different packets"},
 	"goes on in a goroutine": {func(w *wrong, t Turn, p []byte) {
 		b := p[0]
 		go func() { time.Sleep(time.Second); w.numbers.Put(t, b, 1) }()
-	}, "panic: vnf: a turn was used after its end"},
+	}, "panic: vnf: a turn was used after it ended"},
 }
 
 // TestCheck has a process for each mistake, as Check ends the test.

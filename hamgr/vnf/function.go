@@ -61,8 +61,8 @@ type Config struct {
 
 // A turn may not begin, and a Do may not have the backup's word, for these reasons.
 var (
-	ErrNotServing = errors.New("vnf: this side does not serve")
-	ErrBusy       = errors.New("vnf: too much waits for the backup")
+	ErrNotServing = errors.New("vnf: this side is not serving")
+	ErrBusy       = errors.New("vnf: too much data is waiting for the backup")
 )
 
 // Packets that arrive are dropped while more than this waits for the backup.
@@ -98,7 +98,7 @@ type Function struct {
 func New(state any, c Config) *Function {
 	f := &Function{config: c, random: *rand.NewPCG(rand.Uint64(), rand.Uint64()), upgrades: map[schema]decoder{}}
 	f.handler, _ = state.(Handler)
-	f.stopped = fmt.Errorf("%w: it has no order yet", ErrNotServing)
+	f.stopped = fmt.Errorf("%w: it has no role yet", ErrNotServing)
 	if err := f.prepare(state); err != nil {
 		panic(fmt.Sprintf("vnf: %T: %v", state, err))
 	}
@@ -125,24 +125,24 @@ func New(state any, c Config) *Function {
 func (f *Function) prepare(state any) error {
 	v := reflect.ValueOf(state)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
-		return errors.New("the state is a pointer to a struct")
+		return errors.New("the state must be a pointer to a struct")
 	}
 	if err := f.findTables(v.Elem(), ""); err != nil {
 		return err
 	}
 	if len(f.tables) == 0 || len(f.tables) > 256 {
-		return fmt.Errorf("it has %d tables; 1 to 256 can be kept", len(f.tables))
+		return fmt.Errorf("it has %d tables, but 1 to 256 are supported", len(f.tables))
 	}
 	switch {
 	case f.config.Mode == Replay && f.handler == nil:
-		return errors.New("mode replay needs a method Packet, to handle packets again")
+		return errors.New("replay mode requires a Packet method")
 	case f.config.Mode != Replay && f.config.Mode != Buffer && f.config.Mode != "":
-		return fmt.Errorf("there is no mode %q", f.config.Mode)
+		return fmt.Errorf("unknown mode %q", f.config.Mode)
 	}
 	for _, u := range f.config.Upgrades {
 		s, from, err := u.prepare(f.tables)
 		if err != nil {
-			return fmt.Errorf("the upgrade of table %s: %w", u.table, err)
+			return fmt.Errorf("upgrade table %s: %w", u.table, err)
 		}
 		f.upgrades[s] = from
 	}
@@ -157,7 +157,7 @@ func (f *Function) findTables(v reflect.Value, prefix string) error {
 		var err error
 		switch {
 		case ok && slices.ContainsFunc(f.tables, func(t table) bool { return t.schema().Name == name }):
-			err = fmt.Errorf("two tables are called %s", name)
+			err = fmt.Errorf("duplicate table name %s", name)
 		case ok:
 			err = t.init(len(f.tables), name)
 			f.tables = append(f.tables, t)
@@ -177,7 +177,7 @@ func (f *Function) findTables(v reflect.Value, prefix string) error {
 // this side does not serve, or too much waits for the backup, packets are dropped.
 func (f *Function) Handle(packets ...[]byte) {
 	if f.handler == nil {
-		panic("vnf: Handle is for a state with a method Packet; use Do")
+		panic("vnf: Handle requires a state with a Packet method; use Do")
 	}
 	f.handleAll(packets)
 	f.goOn()
@@ -248,7 +248,7 @@ func (f *Function) leave() {
 		f.turn.end()
 		if len(f.turn.changes) > 0 {
 			f.partial = true
-			f.stop(fmt.Errorf("%w: a handler has panicked in the middle of its changes", ErrNotServing))
+			f.stop(fmt.Errorf("%w: a handler panicked in the middle of its changes", ErrNotServing))
 		}
 	}
 	f.busy.Store(0)
@@ -260,7 +260,7 @@ func (f *Function) refusal() error {
 	case f.stopped != nil || len(f.pending) <= maxPending && f.out.waiting() <= maxHeld:
 		return f.stopped
 	case f.link != nil && f.holds == 0: // it need not suffer from a backup that has no copy yet
-		f.link.end(errors.New("it is too slow for the first copy"))
+		f.link.end(errors.New("it is too slow for the initial sync"))
 		return nil
 	}
 	return ErrBusy

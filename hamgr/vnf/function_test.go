@@ -160,20 +160,20 @@ func TestNewRefusesWhatCannotBeKept(t *testing.T) {
 				a struct{ b Table[int, map[int]int] }
 			}{}, Config{})
 		},
-		"two tables are called counts": func() {
+		"duplicate table name counts": func() {
 			New(&struct {
 				counter
 				counts Table[int, int]
 			}{}, Config{})
 		},
-		"it has 0 tables":       func() { New(&struct{ t int }{}, Config{}) },
-		"a pointer to a struct": func() { New(counter{}, Config{}) },
-		"no mode \"fast\"":      func() { New(&counter{}, Config{Mode: "fast"}) },
-		"needs a method Packet": func() { New(&struct{ t Table[int, int] }{}, Config{Mode: Replay}) },
+		"it has 0 tables":          func() { New(&struct{ t int }{}, Config{}) },
+		"a pointer to a struct":    func() { New(counter{}, Config{}) },
+		"unknown mode \"fast\"":         func() { New(&counter{}, Config{Mode: "fast"}) },
+		"requires a Packet method": func() { New(&struct{ t Table[int, int] }{}, Config{Mode: Replay}) },
 		"no table t has the types to which": func() {
 			New(&struct{ t Table[int, int] }{}, Config{Upgrades: []Upgrade{Convert("t", same[int], same[string])}})
 		},
-		"the upgrade of table t: a func(), which ": func() { New(&struct{ u Table[int, int] }{}, Config{Upgrades: []Upgrade{Forget[int, func()]("t")}}) },
+		"upgrade table t: a func(), which ": func() { New(&struct{ u Table[int, int] }{}, Config{Upgrades: []Upgrade{Forget[int, func()]("t")}}) },
 	} {
 		if got := panics(make); !strings.Contains(got, want) {
 			t.Errorf("%q does not say %q", got, want)

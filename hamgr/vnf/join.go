@@ -37,9 +37,9 @@ const nameMost = 64
 func Join(name string, state any, c Config) (*Function, error) {
 	switch {
 	case name == "" || len(name) > nameMost || strings.ContainsFunc(name, notInNames):
-		return nil, fmt.Errorf("vnf: %.80q cannot name a function: at most %d letters, digits and signs, such as dhcp", name, nameMost)
+		return nil, fmt.Errorf("vnf: %.80q is not a valid function name: use at most %d letters, digits and punctuation marks, such as dhcp", name, nameMost)
 	case c.Device != "" && !c.Address.IsValid():
-		return nil, fmt.Errorf("vnf: %s has a device, %s, and no address for it", name, c.Device)
+		return nil, fmt.Errorf("vnf: %s has the device %s, but no address", name, c.Device)
 	}
 	c.Port, c.Socket = cmp.Or(c.Port, DefaultPort), cmp.Or(c.Socket, DefaultSocket)
 	if c.Log == nil {
@@ -51,7 +51,7 @@ func Join(name string, state any, c Config) (*Function, error) {
 	}
 	ln, err := net.Listen("tcp", fmt.Sprintf(":%d", c.Port))
 	if err != nil {
-		return nil, fmt.Errorf("vnf: %s cannot wait for its other side (each function of a host needs a port of its own, Config.Port): %w", name, err)
+		return nil, fmt.Errorf("vnf: %s cannot listen for its peer (each function on a host needs its own port, Config.Port): %w", name, err)
 	}
 	j := &joined{name: name, pair: p, socket: c.Socket, log: c.Log.With("function", name), news: make(chan struct{}, 1), told: c.Report}
 	j.about = talk.Function{Address: c.Address, Device: c.Device, Port: c.Port, Certificate: p.own}
@@ -112,7 +112,7 @@ func (j *joined) run() {
 		err := j.talk()
 		if err != nil && j.f.life.Err() == nil && err.Error() != last {
 			last = err.Error()
-			j.log.Warn("hamgr on this host does not look after this function; trying again", "err", err)
+			j.log.Warn("not connected to hamgr on this host; retrying", "err", err)
 		}
 		select {
 		case <-j.f.life.Done():
@@ -169,7 +169,7 @@ func (j *joined) connect() (io.ReadWriteCloser, error) {
 	}
 	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
 	if json.Unmarshal(text, &why) != nil || why.Error.Message == "" {
-		return nil, fmt.Errorf("hamgr answers %s: is it too old for functions?", answer.Status)
+		return nil, fmt.Errorf("hamgr responded with %s; is it too old for network functions?", answer.Status)
 	}
 	return nil, errors.New(strings.Trim(why.Error.Message+"; "+why.Error.Advice, "; "))
 }
@@ -178,10 +178,10 @@ func (j *joined) listen(conn io.Reader) error {
 	for in := json.NewDecoder(conn); ; {
 		var h talk.Host
 		if err := in.Decode(&h); err != nil {
-			return fmt.Errorf("its connection has ended: %w", err)
+			return fmt.Errorf("the connection was closed: %w", err)
 		}
 		if h.Generation == 0 {
-			j.log.Info("waiting for somebody to order: hamgr protect " + j.name)
+			j.log.Info("waiting to be protected; run hamgr protect " + j.name)
 			continue
 		}
 		j.obey(h)

@@ -67,10 +67,10 @@ func TestBadJoin(t *testing.T) {
 		config Config
 		want   string
 	}{
-		{"", Config{}, "cannot name a function"},
-		{"my dhcp", Config{}, "cannot name a function"},
-		{"../dhcp", Config{}, "cannot name a function"},
-		{"dhcp", Config{Device: "br0"}, "no address for it"},
+		{"", Config{}, "is not a valid function name"},
+		{"my dhcp", Config{}, "is not a valid function name"},
+		{"../dhcp", Config{}, "is not a valid function name"},
+		{"dhcp", Config{Device: "br0"}, "but no address"},
 		{"dhcp", Config{Address: netip.MustParsePrefix("10.0.0.5/24"), Port: uint16(busy.Addr().(*net.TCPAddr).Port)}, "Config.Port"},
 	} {
 		f, err := Join(c.name, new(bag), c.config)

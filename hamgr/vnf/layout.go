@@ -78,7 +78,7 @@ func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 			return k.String(), nil
 		}
 	default:
-		return "", fmt.Errorf("a %v, which is no plain data; use numbers, strings, []byte, netip.Addr, and arrays and structs of these", t)
+		return "", fmt.Errorf("a %v, which is not plain data; use numbers, strings, []byte, netip.Addr, and arrays and structs of these", t)
 	}
 	l.parts = append(l.parts, p)
 	return cmp.Or(types, t.Kind().String()), nil
@@ -111,7 +111,7 @@ func (l *layout) write(to []byte, value unsafe.Pointer) []byte {
 
 func appendLength(to []byte, n int) []byte {
 	if n > maxText {
-		panic(fmt.Sprintf("vnf: a string or byte slice of %d bytes is too long for a table; %d fit", n, maxText))
+		panic(fmt.Sprintf("vnf: a string or byte slice of %d bytes is too long for a table; the limit is %d", n, maxText))
 	}
 	return binary.AppendUvarint(to, uint64(n))
 }

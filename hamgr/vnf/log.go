@@ -95,7 +95,7 @@ func (r *records) next() (kind byte, body []byte, err error) {
 	}
 	size, kind := int(binary.LittleEndian.Uint32(head)), head[4]
 	if size > maxRecord {
-		return 0, nil, fmt.Errorf("a record of the log has %d bytes; is this a log at all?", size)
+		return 0, nil, fmt.Errorf("invalid log record size of %d bytes", size)
 	}
 	_, _ = r.from.Discard(headSize)
 	if cap(r.body) < size {

@@ -47,7 +47,7 @@ func (f *Function) logChanges(t *turn) {
 	case f.link == nil || len(t.changes) == 0:
 	case len(t.changes) > maxRecord: // half a turn is of no use to the backup
 		f.last++
-		f.link.end(fmt.Errorf("a turn has changed %d bytes of entries; the log takes %d at once", len(t.changes), maxRecord))
+		f.link.end(fmt.Errorf("a turn changed %d bytes of entries; the limit is %d", len(t.changes), maxRecord))
 	default:
 		f.log(recordChanges, t.changes)
 	}
@@ -146,7 +146,7 @@ func (f *Function) readAnswers(l *link) error {
 	for {
 		kind, body, err := in.next()
 		if err != nil {
-			return fmt.Errorf("its connection has ended: %w", err)
+			return fmt.Errorf("the connection was closed: %w", err)
 		}
 		switch kind {
 		case recordWelcome:
@@ -159,7 +159,7 @@ func (f *Function) readAnswers(l *link) error {
 			f.mu.Unlock()
 		case recordHas:
 			if len(body) != 8 || !f.acknowledged(l, binary.LittleEndian.Uint64(body)) {
-				return errors.New("the backup has acknowledged what it cannot have")
+				return errors.New("the backup acknowledged records that were not sent")
 			}
 			f.goOn()
 			wait.Notify(l.answers)

@@ -85,15 +85,15 @@ func (f *Function) Obey(o Order) error {
 	case f.life.Err() != nil:
 		return errors.New("vnf: the function is closed")
 	case o.Role != Master && o.Role != Backup:
-		return fmt.Errorf("vnf: there is no role %q", o.Role)
+		return fmt.Errorf("vnf: unknown role %q", o.Role)
 	case o == f.order, o.Role == Backup && f.order.Role == Backup && o.Generation == f.order.Generation:
 		return nil
 	case o.Generation <= f.order.Generation:
-		return fmt.Errorf("vnf: an order of generation %d comes too late: %d is in force", o.Generation, f.order.Generation)
+		return fmt.Errorf("vnf: generation %d is outdated: the current generation is %d", o.Generation, f.order.Generation)
 	case o.Role == Master && f.partial && !o.Empty:
-		return errors.New("vnf: this side has some of the entries only, and cannot serve with them; restart the program to begin with none")
+		return errors.New("vnf: this side has an incomplete copy, and cannot serve from it; restart the program to start empty")
 	case o.Role == Master && o.Heir && !f.knows():
-		return errors.New("vnf: the program was restarted, or has never had a copy: it lacks the entries of the master before")
+		return errors.New("vnf: the program was restarted or never had a copy, so it lacks the previous master's entries")
 	}
 	f.watching.Do(func() { go f.watch() })
 	f.enact(o)
@@ -114,7 +114,7 @@ func (f *Function) enact(o Order) {
 		return
 	}
 	if o.Empty {
-		f.stop(fmt.Errorf("%w: it begins without entries", ErrNotServing))
+		f.stop(fmt.Errorf("%w: it is starting without entries", ErrNotServing))
 		for _, t := range f.tables {
 			t.reset()
 		}
@@ -254,7 +254,7 @@ func (f *Function) watch() {
 		since := f.busy.Load()
 		if since > 0 && since != reported && f.out.now()-time.Duration(since) > patience {
 			reported = since
-			f.report(Report{f.generation.Load(), Hangs, fmt.Errorf("a handler has not returned for %v; a turn must neither wait nor call Do", patience)})
+			f.report(Report{f.generation.Load(), Hangs, fmt.Errorf("a handler has not returned for %v; a turn must not block or call Do", patience)})
 		}
 		if !f.mu.TryLock() {
 			continue

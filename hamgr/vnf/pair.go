@@ -27,12 +27,12 @@ type pair struct {
 func newPair() (*pair, error) {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("vnf: a key: %w", err)
+		return nil, fmt.Errorf("vnf: generate a key: %w", err)
 	}
 	about := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(20, 0, 0)}
 	der, err := x509.CreateCertificate(rand.Reader, about, about, public, key)
 	if err != nil {
-		return nil, fmt.Errorf("vnf: a certificate: %w", err)
+		return nil, fmt.Errorf("vnf: create a certificate: %w", err)
 	}
 	p := &pair{own: fingerprint(der)}
 	p.meet("")
@@ -54,7 +54,7 @@ func (p *pair) meet(peer string) { p.peer.Store(&peer) }
 
 func (p *pair) check(s tls.ConnectionState) error {
 	if peer := *p.peer.Load(); peer == "" || len(s.PeerCertificates) == 0 || fingerprint(s.PeerCertificates[0].Raw) != peer {
-		return errors.New("it is not the other side of this function")
+		return errors.New("the certificate is not that of this function's peer")
 	}
 	return nil
 }

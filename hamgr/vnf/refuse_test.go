@@ -54,13 +54,13 @@ func TestRoom(t *testing.T) {
 	}
 	over := make(chan error)
 	go func() { over <- master.Do(fill) }()
-	refused(t, master, backup, 1, "room for 100000")
+	refused(t, master, backup, 1, "limited to 100000")
 	backup.obey(t, Order{Generation: 2, Role: Backup})
 	master.obey(t, Order{Generation: 2, Role: Master, Backup: backup.addr})
 	if err := check.Receive(t, over, "the master's turn ends"); err != nil {
 		t.Error(err)
 	}
-	refused(t, master, backup, 2, "room for 100000")
+	refused(t, master, backup, 2, "limited to 100000")
 	master.do(t, fill) // nobody else could serve, so it goes on
 }
 

@@ -173,7 +173,7 @@ func (t *Table[K, V]) apply(op byte, b []byte, record uint64) ([]byte, error) {
 
 func decode[K, V any](key, value *layout, op byte, b []byte) (k K, v V, rest []byte, err error) {
 	if op > opDelete {
-		return k, v, nil, fmt.Errorf("change %d is not known", op)
+		return k, v, nil, fmt.Errorf("unknown change type %d", op)
 	}
 	if rest, err = key.read(b, unsafe.Pointer(&k)); err == nil && op == opPut {
 		rest, err = value.read(rest, unsafe.Pointer(&v))

@@ -24,7 +24,7 @@ type turn struct {
 
 func (t Turn) current() *turn {
 	if t.turn == nil || t.number != t.turn.number {
-		panic("vnf: a turn was used after its end; does a goroutine of the handler go on?")
+		panic("vnf: a turn was used after it ended; is a goroutine of the handler still running?")
 	}
 	return t.turn
 }

@@ -33,7 +33,7 @@ const (
 )
 
 // ErrTaken says that another machine has the address.
-var ErrTaken = errors.New("another machine has it")
+var ErrTaken = errors.New("another machine is using it")
 
 // Place is where a host has its address, or had it last.
 type Place struct {
@@ -158,7 +158,7 @@ func owner(ctx context.Context, dev string, addr netip.Addr) (string, error) {
 		return "", fmt.Errorf("%s: %w", dev, err)
 	}
 	if len(ifi.HardwareAddr) != 6 {
-		return "", fmt.Errorf("%s is not Ethernet, so nobody can be asked for %s", dev, addr)
+		return "", fmt.Errorf("%s is not an Ethernet device, so it cannot probe for %s", dev, addr)
 	}
 	c, err := packet.Listen(ifi, packet.Raw, unix.ETH_P_ARP, nil)
 	if err != nil {

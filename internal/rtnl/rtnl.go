@@ -44,9 +44,9 @@ func whole[T any](ask func() (T, error)) (answer T, err error) {
 func InWords(err error) error {
 	switch {
 	case errors.Is(err, unix.EAGAIN):
-		return fmt.Errorf("the kernel did not answer within %v; is this host overloaded? (%w)", Timeout, err)
+		return fmt.Errorf("the kernel did not respond within %v; is this host overloaded? (%w)", Timeout, err)
 	case errors.Is(err, netlink.ErrDumpInterrupted):
-		return fmt.Errorf("this host's network devices change all the time: %w", err)
+		return fmt.Errorf("this host's network devices keep changing: %w", err)
 	}
 	return err
 }

@@ -25,9 +25,9 @@ func TestAskedAgain(t *testing.T) {
 	}{
 		{nil, 0, 1, ""},
 		{netlink.ErrDumpInterrupted, 5, 6, ""},
-		{netlink.ErrDumpInterrupted, 1000, interruptedMost, "change all the time"},
+		{netlink.ErrDumpInterrupted, 1000, interruptedMost, "keep changing"},
 		{unix.EAGAIN, 1, 2, ""},
-		{unix.EAGAIN, 1000, silentMost, "did not answer within 2s"},
+		{unix.EAGAIN, 1000, silentMost, "did not respond within 2s"},
 		{unix.ENODEV, 1000, 1, "no such device"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrUnsupported: this QEMU does not do COLO. Probe says more, and what to do about it.
-var ErrUnsupported = errors.New("colo: this QEMU does not do COLO")
+var ErrUnsupported = errors.New("colo: this QEMU does not support COLO")
 
 // Options tune a session; zero values take the defaults given.
 type Options struct {
@@ -153,7 +153,7 @@ func awaitHangup(ctx context.Context, c *net.UnixConn) error {
 			return err
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("colo: QEMU does not forget its last snapshot: %w", context.Cause(ctx))
+			return fmt.Errorf("colo: QEMU did not release its last snapshot: %w", context.Cause(ctx))
 		}
 	}
 	return nil

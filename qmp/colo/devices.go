@@ -13,7 +13,7 @@ const maxDeviceState = 512 << 20 // twice what one virtio graphics card has of p
 
 // tooLarge: QEMU counts the pictures of a virtio graphics card to its state, 32 MiB for each of 3840x2160.
 func (r *reader) tooLarge() {
-	r.fail(fmt.Errorf("%w: more than %d MiB; give the guest fewer or smaller screens, or another graphics card than virtio", ErrDeviceState, maxDeviceState>>20))
+	r.fail(fmt.Errorf("%w: more than %d MiB; give the guest fewer or smaller screens, or a graphics card other than virtio", ErrDeviceState, maxDeviceState>>20))
 }
 
 // quiet is how long the stream says nothing before QEMU is asked whether that was all.

@@ -85,7 +85,7 @@ func endCopy(ctx context.Context, c *qmp.Client, most time.Duration) error {
 			return err
 		}
 		if stopped && wait.For(ctx, most) == nil {
-			return fmt.Errorf("colo: the guest stood still for %v for the last pass of its first copy; is the backup in reach, and the network fast enough?", most)
+			return fmt.Errorf("colo: the guest was paused for %v during the last pass of its initial sync; check that the backup host is reachable and that the network is fast enough", most)
 		}
 	}
 	return nil

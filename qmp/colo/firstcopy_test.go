@@ -144,7 +144,7 @@ func TestLastPassIsBounded(t *testing.T) {
 	q, c := newFake(t, tiny(11))
 	q.busy, q.slow = true, true
 	_, err := Arm(within(t), c, Options{lastPassMost: 50 * time.Millisecond}, drain{})
-	if err == nil || !strings.Contains(err.Error(), "stood still for 50ms") {
+	if err == nil || !strings.Contains(err.Error(), "was paused for 50ms") {
 		t.Error(err)
 	}
 	q.wantOut(t)

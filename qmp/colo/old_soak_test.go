@@ -47,8 +47,8 @@ func oldQEMU(t *testing.T, q lab.OldQEMU) string {
 // TestOldTCG: each gets the right reason and advice, before the time is up.
 func TestOldTCG(t *testing.T) {
 	for q, want := range map[lab.OldQEMU]struct{ version, missing, advice string }{
-		lab.Bookworm:          {`^7\.2\.\d+$`, `^QEMU 7\.2\.\d+ stops dead in checkpoint \d+ under emulation \(TCG\)$`, adviceTCG},
-		lab.BookwormBackports: {`^10\.0\.2$`, `^QEMU 10\.0\.2 never gets into COLO \(after the first copy it went to migration "completed", guest "(postmigrate|finish-migrate)"\)$`, adviceFixed},
+		lab.Bookworm:          {`^7\.2\.\d+$`, `^QEMU 7\.2\.\d+ hangs in checkpoint \d+ under emulation \(TCG\)$`, adviceTCG},
+		lab.BookwormBackports: {`^10\.0\.2$`, `^QEMU 10\.0\.2 does not enter COLO mode \(after the initial sync it went to migration "completed", guest "(postmigrate|finish-migrate)"\)$`, adviceFixed},
 	} {
 		emulator := oldQEMU(t, q)
 		t.Run(string(q), func(t *testing.T) {

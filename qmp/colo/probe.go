@@ -114,7 +114,7 @@ const (
 	adviceFixed   = "install a QEMU with the fix of November 2025: 10.0.7, 10.1.2, 11.1 or newer (in Debian: trixie or trixie-backports, not bookworm-backports)"
 	adviceTCG     = "run the guest with KVM, or install QEMU 11.1 or newer (Debian: trixie-backports)"
 	adviceBusy    = "try again: the host may be overloaded"
-	adviceKVM     = "is KVM to be had by this user (/dev/kvm)? Without it QEMU 11.1 or newer does it under emulation"
+	adviceKVM     = "check that this user can access /dev/kvm; without KVM, QEMU 11.1 or newer is required"
 )
 
 // report puts the reason into words.
@@ -125,7 +125,7 @@ func (t *trial) report(err error, q *qmp.Process) Report {
 	switch {
 	case t.version == Version{}:
 		r.Version = ""
-		r.Missing = "this QEMU does not come up: " + q.Says(err)
+		r.Missing = "this QEMU does not start: " + q.Says(err)
 		if stuck { // it may be any QEMU
 			r.Advice = adviceBusy
 		} else if t.kvm {
@@ -135,15 +135,15 @@ func (t *trial) report(err error, q *qmp.Process) Report {
 		r.Missing = fmt.Sprintf("QEMU %v is built without COLO (%s)", t.version, reason(err))
 		r.Advice = adviceBuild
 	case errors.Is(err, ErrUnsupported):
-		r.Missing = fmt.Sprintf("QEMU %v never gets into COLO (%s)", t.version, reason(err))
+		r.Missing = fmt.Sprintf("QEMU %v does not enter COLO mode (%s)", t.version, reason(err))
 		r.Advice = adviceFixed
 	case t.epoch > probeEpochs:
-		r.Missing = fmt.Sprintf("QEMU %v does not come back from COLO: %s", t.version, q.Says(err))
+		r.Missing = fmt.Sprintf("QEMU %v does not leave COLO mode: %s", t.version, q.Says(err))
 	case t.armed && stuck && !t.kvm:
-		r.Missing = fmt.Sprintf("QEMU %v stops dead in checkpoint %d under emulation (TCG)", t.version, t.epoch)
+		r.Missing = fmt.Sprintf("QEMU %v hangs in checkpoint %d under emulation (TCG)", t.version, t.epoch)
 		r.Advice = adviceTCG
 	default:
-		r.Missing = fmt.Sprintf("QEMU %v does not run checkpoints here (in checkpoint %d): %s", t.version, t.epoch, q.Says(err))
+		r.Missing = fmt.Sprintf("QEMU %v cannot take checkpoints here (in checkpoint %d): %s", t.version, t.epoch, q.Says(err))
 	}
 	return r
 }

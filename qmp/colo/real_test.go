@@ -430,7 +430,7 @@ func TestProbeStuck(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	r, err := probe(ctx, mute, false, 200*time.Millisecond)
-	if err != nil || r.OK || !strings.Contains(r.Missing, "does not come up") || r.Advice != adviceBusy {
+	if err != nil || r.OK || !strings.Contains(r.Missing, "does not start") || r.Advice != adviceBusy {
 		t.Errorf("%+v, %v", r, err)
 	}
 }

@@ -86,7 +86,7 @@ func (r RestoreImage) check() error {
 	main := r.MainRAM == ""
 	for _, b := range r.Blocks {
 		if b.Name == "" || len(b.Name) > 255 || b.Size == 0 || b.Size%PageSize != 0 {
-			return fmt.Errorf("colo: restore: block %.300q of %d bytes is none QEMU can have", b.Name, b.Size)
+			return fmt.Errorf("colo: restore: block %.300q of %d bytes is invalid", b.Name, b.Size)
 		}
 		main = main || b.Name == r.MainRAM
 	}

@@ -117,7 +117,7 @@ func TestRestoreRefusals(t *testing.T) {
 		"no blocks":     {func(r *RestoreImage) { r.Blocks = nil }, "no ram blocks"},
 		"none at all":   {func(r *RestoreImage) { r.Blocks, r.MainRAM = nil, "" }, "no ram blocks"},
 		"other main":    {func(r *RestoreImage) { r.MainRAM = "ram" }, `"ram" is not among`},
-		"long name":     {func(r *RestoreImage) { r.Blocks[1].Name = strings.Repeat("x", 256) }, "none QEMU can have"},
+		"long name":     {func(r *RestoreImage) { r.Blocks[1].Name = strings.Repeat("x", 256) }, "is invalid"},
 		"odd size":      {func(r *RestoreImage) { r.Blocks[1].Size = 100 }, "100 bytes"},
 		"no pages":      {func(r *RestoreImage) { r.Pages = nil }, "no pages"},
 		"no state":      {func(r *RestoreImage) { r.DeviceState = nil }, "0 bytes of device state"},

@@ -64,7 +64,7 @@ func (s *Session) waitCOLO(ctx context.Context) error {
 			return err
 		}
 		if err := p.wait(ctx); err != nil {
-			return fmt.Errorf("colo: QEMU did not get into its session after the first copy: %w", err)
+			return fmt.Errorf("colo: QEMU did not enter its session after the initial sync: %w", err)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (s *Session) inSession(ctx context.Context) (bool, error) {
 }
 
 func (s status) notInSession() error {
-	return fmt.Errorf("%w: after the first copy it went to %v", ErrUnsupported, s)
+	return fmt.Errorf("%w: after the initial sync it went to %v", ErrUnsupported, s)
 }
 
 // poll spaces out questions for a state that has no event on a passthrough: 2 ms, then

@@ -111,7 +111,7 @@ func (r *reader) startSection() {
 	case r.err != nil:
 		return
 	case name != "ram":
-		r.wrong("device %q moves in parts, which checkpoints do not carry; a guest with it cannot be protected", name)
+		r.wrong("device %q migrates iteratively, which checkpoints do not support; a guest with it cannot be protected", name)
 	case version != ramVersion:
 		r.wrong("ram in version %d, expected %d", version, ramVersion)
 	case r.blocks != nil:

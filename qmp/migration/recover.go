@@ -51,7 +51,7 @@ func Recover(ctx context.Context, c *qmp.Client) error {
 			return reset(ctx, c)
 		}
 		if err := wait.For(ctx, soonEvery); err != nil {
-			return errors.Join(fmt.Errorf("QEMU does not let its guest go on (migration %q, guest %q): %w", now.Status, run, err), refused)
+			return errors.Join(fmt.Errorf("QEMU does not resume its guest (migration %q, guest %q): %w", now.Status, run, err), refused)
 		}
 	}
 }

@@ -143,8 +143,8 @@ type pass struct {
 }
 
 var (
-	errStalls  = errors.New("its memory does not get there any more; is the backup in reach?")
-	errEndless = errors.New("it changes its memory faster than the network takes it; move it when it has less to do")
+	errStalls  = errors.New("the migration has stalled; is the backup host reachable?")
+	errEndless = errors.New("it changes its memory faster than the network can carry; move it when it is less busy")
 )
 
 func (p *pass) see(now migrate.Info, at time.Time) error {
@@ -179,9 +179,9 @@ func (s *Source) look(ctx context.Context, status string) (now migrate.Info, the
 	case err != nil || now.Status == status:
 		return now, err == nil, err
 	case now.Over() && now.Reason == "":
-		err = fmt.Errorf("QEMU does not send it any more (%s), see its log on both hosts", now.Status)
+		err = fmt.Errorf("QEMU stopped the migration (%s); see its log on both hosts", now.Status)
 	case now.Over():
-		err = fmt.Errorf("QEMU does not send it any more: %s", now.Reason)
+		err = fmt.Errorf("QEMU stopped the migration: %s", now.Reason)
 	}
 	return now, false, err
 }

@@ -114,7 +114,7 @@ func Stop(ctx context.Context, c *qmp.Client) error {
 			}
 		}
 		if err := wait.For(ctx, pollEvery); err != nil {
-			return fmt.Errorf("QEMU does not end its mirrors: %w", err)
+			return fmt.Errorf("QEMU did not stop its mirror jobs: %w", err)
 		}
 	}
 }

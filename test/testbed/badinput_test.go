@@ -56,8 +56,8 @@ func TestBadInput(t *testing.T) {
 }
 
 func (r refusals) commandLine() {
-	r.refused(2, "an epoch of", "protect", "g1", "--epoch", "1ms")
-	r.refused(2, `no mode "fast"`, "protect", "g1", "--mode", "fast")
+	r.refused(2, "epoch of", "protect", "g1", "--epoch", "1ms")
+	r.refused(2, `mode "fast"`, "protect", "g1", "--mode", "fast")
 	r.refused(2, "unknown output", "status", "-o", "xml")
 	r.refused(3, "not protected", "unprotect", "g1")
 	r.refused(3, "not protected", "failover", "g1")
@@ -80,8 +80,8 @@ func (r refusals) domains() {
 }
 
 func (r refusals) backups() {
-	r.refused(3, `no node "h9"`, "protect", "g1", "--backup", "h9")
-	r.refused(4, "cannot be its own backup", "protect", "g1", "--backup", "h1")
+	r.refused(3, `"h9" as the backup host`, "protect", "g1", "--backup", "h9")
+	r.refused(4, "must be a different one", "protect", "g1", "--backup", "h1")
 	r.script("h2", "echo MemAvailable: 65536 kB > /tmp/meminfo && mount --bind /tmp/meminfo /proc/meminfo")
 	r.refused(1, "the replica needs 144 MiB of memory", "protect", "g1", "--backup", "h2")
 	r.script("h2", "umount /proc/meminfo")

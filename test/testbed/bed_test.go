@@ -349,7 +349,7 @@ func stays(t *testing.T, b *Bed, host, pid string) {
 		return
 	}
 	for _, e := range b.since(t) {
-		unheard := strings.Contains(e.Cause, "no heartbeat") || strings.Contains(e.Cause, "hears nobody")
+		unheard := strings.Contains(e.Cause, "no heartbeat") || strings.Contains(e.Cause, "heartbeats, but")
 		if e.Kind == core.FailOver && e.Node == host && unheard {
 			t.Logf("g1 moved, as the machine is busy: %s", e.Cause)
 			return

@@ -66,7 +66,7 @@ func TestChaos(t *testing.T) {
 
 	// One that was killed has claimed the hosts for some time.
 	r, out, err = wait(chaosOn(t, b, "h3", "--for", "1s", "--only", "reboot"))
-	for end := time.Now().Add(time.Minute); strings.Contains(out, "another hamgr chaos is at work") && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); strings.Contains(out, "another hamgr chaos campaign is running") && time.Now().Before(end); {
 		time.Sleep(time.Second)
 		r, out, err = wait(chaosOn(t, b, "h3", "--for", "1s", "--only", "reboot"))
 	}

@@ -95,7 +95,7 @@ func TestLeasesSurvive(t *testing.T) {
 	if t.Log("\n" + list); strings.Count(list, " leased ") != len(clients) {
 		t.Errorf("%d clients have a lease", len(clients))
 	}
-	if text, err := b.Host(p.Backup).Exec(t.Context(), "hamgr-dhcp", "leases"); err == nil || !strings.Contains(text, "does not serve on this host") {
+	if text, err := b.Host(p.Backup).Exec(t.Context(), "hamgr-dhcp", "leases"); err == nil || !strings.Contains(text, "is not active on this host") {
 		t.Errorf("the backup says %q, %v", text, err)
 	}
 }

@@ -63,7 +63,7 @@ virsh qemu-monitor-command g1 '{"execute":"device_add","arguments":{"driver":"iv
 	r.tell(t)
 	r.check(t)
 	events, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1")
-	if err != nil || !strings.Contains(events, "to be booted elsewhere: QEMU cannot send it while it runs: Migration is disabled") {
+	if err != nil || !strings.Contains(events, "to be booted elsewhere: QEMU cannot migrate it live: Migration is disabled") {
 		t.Errorf("%s %v", events, err)
 	}
 	b.endDisks(t)

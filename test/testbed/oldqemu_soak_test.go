@@ -16,8 +16,8 @@ func TestOldQEMUs(t *testing.T) {
 	old, err := lab.PrepareOld(t.Context(), testLog{t})
 	must(t, err)
 	r := refusals{t, own(t, Options{Hosts: 3, Binds: []lab.Bind{old}}, 3), "h3"}
-	r.oldQEMU(lab.Bookworm, "QEMU 7.2.", "stops dead in checkpoint", "run the guest with KVM, or install QEMU 11.1 or newer")
-	r.oldQEMU(lab.BookwormBackports, "QEMU 10.0.2 never gets into COLO", "install a QEMU with the fix of November 2025")
+	r.oldQEMU(lab.Bookworm, "QEMU 7.2.", "hangs in checkpoint", "run the guest with KVM, or install QEMU 11.1 or newer")
+	r.oldQEMU(lab.BookwormBackports, "QEMU 10.0.2 does not enter COLO mode", "install a QEMU with the fix of November 2025")
 }
 
 func (r refusals) oldQEMU(q lab.OldQEMU, says ...string) {

@@ -78,7 +78,7 @@ func TestBalance(t *testing.T) {
 	b, c := protectedGuest(t)
 	home := protectedNow(t, b).Primary
 	order(t, b, "h1", "drain", home)
-	if text := order(t, b, "h1", "balance"); !strings.Contains(text, "stays: "+home+" is away or drained") {
+	if text := order(t, b, "h1", "balance"); !strings.Contains(text, "stays: "+home+" is down or drained") {
 		t.Error(text)
 	}
 	order(t, b, "h1", "undrain", home)

@@ -64,7 +64,7 @@ func TestSwitchIsTold(t *testing.T) {
 	run("hamgr", "scale", "create", "fw", Firewall, FirewallCopy, "--watch", "20s")
 	run("hamgr", "scale", "share", "fw", Firewall, FirewallCopy)
 	await(2 * 9) // on both networks
-	if text := run("hamgr", "scale", "status", "fw"); strings.Contains(text, "detour") {
+	if text := run("hamgr", "scale", "status", "fw"); strings.Contains(text, "indirect path") {
 		t.Error("there is a problem")
 	}
 	run("hamgr", "scale", "share", "fw", Firewall)

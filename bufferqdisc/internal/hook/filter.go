@@ -217,7 +217,7 @@ func (t *Tap) inspectEgress() ([]netlink.Filter, error) {
 		return nil, err
 	}
 	if kind == "ingress" {
-		return nil, fmt.Errorf("%w: %s has an old ingress qdisc, beside which its egress has no hook; use clsact instead (tc qdisc del dev %s ingress)",
+		return nil, fmt.Errorf("%w: %s has a legacy ingress qdisc, which leaves no egress hook; use clsact instead (tc qdisc del dev %s ingress)",
 			ErrInTheWay, t.Name, t.Name)
 	}
 	all, err := t.filters()

@@ -14,7 +14,7 @@ import "errors"
 
 var (
 	// ErrCut: nothing passes the tap since an Abandon, or since the death of a process that held its output.
-	ErrCut = errors.New("the output is cut")
+	ErrCut = errors.New("the output is blocked")
 	// ErrInTheWay: somebody else's filter is where ours has to be.
 	ErrInTheWay = errors.New("something else handles the tap's ingress")
 	// ErrNotEnded: an epoch was to be released that has not ended. Nothing was released.

@@ -33,7 +33,7 @@ func Find(h *rtnl.Handle, name string) (*Tap, error) {
 		return nil, err
 	}
 	if had {
-		return nil, fmt.Errorf("%s: %w by an earlier agent; clear it first, with the cluster's leave", name, ErrCut)
+		return nil, fmt.Errorf("%s: %w by an earlier agent; it can be cleared only when the cluster allows it", name, ErrCut)
 	}
 	return t, nil
 }
@@ -47,7 +47,7 @@ func Lookup(h *rtnl.Handle, name string) (*Tap, error) {
 		return nil, fmt.Errorf("tap %q: %w", name, err)
 	}
 	if t, ok := l.(*netlink.Tuntap); !ok || t.Mode != netlink.TUNTAP_MODE_TAP {
-		return nil, fmt.Errorf("%s is a %s and not a TAP, where filters could see its guest's packets; attach the guest's network by a bridge", name, l.Type())
+		return nil, fmt.Errorf("%s is a %s, not a TAP device, so its packets cannot be filtered; attach the guest to a bridge", name, l.Type())
 	}
 	t := &Tap{Name: name, Index: l.Attrs().Index, h: h}
 	if x := l.Attrs().Xdp; x != nil && x.Attached {
@@ -113,7 +113,7 @@ func (t *Tap) HasQueues() (bool, error) {
 func (t *Tap) There() error {
 	_, err := t.IsUp()
 	if IsGone(err) {
-		return fmt.Errorf("%w: tap %s is gone", ErrLost, t.Name)
+		return fmt.Errorf("%w: tap %s no longer exists", ErrLost, t.Name)
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func Open(h *rtnl.Handle, name string, queue int) (*Device, error) {
 	if err := d.configure(h); err != nil {
 		d.Close()
 		if errors.Is(err, unix.EBUSY) {
-			err = fmt.Errorf("another process has it: %w", err)
+			err = fmt.Errorf("another process is using it: %w", err)
 		}
 		return nil, fmt.Errorf("TAP %s: %w", name, err)
 	}
@@ -102,7 +102,7 @@ func (d *Device) setUp(h *rtnl.Handle) error {
 func (d *Device) Intact(h *rtnl.Handle) error {
 	l, err := h.LinkByIndex(d.Index)
 	if err == nil && (l.Attrs().TxQLen != d.queue || l.Attrs().Flags&net.FlagUp == 0) {
-		err = errors.New("somebody else changed it")
+		err = errors.New("another process changed it")
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", hook.ErrLost, d.Name, err)

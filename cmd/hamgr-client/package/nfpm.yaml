@@ -7,9 +7,9 @@ section: admin
 priority: optional
 maintainer: The hamgr authors <hamgr@users.noreply.github.com>
 description: |
-  asks a cluster of hamgr's hosts from another machine
-  hamgr keeps virtual machines running when a host dies. This is its command line for machines
-  that are no hosts.
+  remote command-line client for hamgr
+  hamgr provides fault tolerance for KVM guests. This package manages a hamgr cluster from
+  a machine outside the cluster.
 homepage: https://github.com/hamgr/hamgr
 license: Apache-2.0
 contents:

@@ -7,9 +7,9 @@ section: admin
 priority: optional
 maintainer: The hamgr authors <hamgr@users.noreply.github.com>
 description: |
-  third vote (tie-breaker) for a hamgr cluster of two hosts
-  hamgr keeps virtual machines running when their host dies. With two hosts it needs a third
-  machine for that, which has no virtual machines. This is all that such a machine needs.
+  witness (quorum tie-breaker) for a two-host hamgr cluster
+  hamgr provides fault tolerance for KVM guests. A cluster of two hosts needs a third vote
+  to decide on a failover. This package provides it on a machine that runs no guests.
 homepage: https://github.com/hamgr/hamgr
 license: Apache-2.0
 conflicts: [hamgr]

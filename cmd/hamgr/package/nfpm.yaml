@@ -7,10 +7,9 @@ section: admin
 priority: optional
 maintainer: The hamgr authors <hamgr@users.noreply.github.com>
 description: |
-  keeps virtual machines running when a host dies
-  hamgr copies what changes in a KVM guest's memory and disks to a second host, many times
-  a second. When the first host fails, the guest continues on the second, with its open
-  connections.
+  fault tolerance and high availability for KVM
+  hamgr replicates a KVM guest's memory and disks to a second host many times a second.
+  If the first host fails, the guest continues on the second and keeps its open connections.
 homepage: https://github.com/hamgr/hamgr
 license: Apache-2.0
 contents:

@@ -14,7 +14,7 @@ case "$1" in
     if ! release; then
       # A guest may run on another host. Only an operator can find out, and needs the command afterwards.
       cp "$(command -v hamgr)" /var/lib/hamgr/hamgr &&
-        echo "These guests are off or have no network. The command for them is still there: /var/lib/hamgr/hamgr release. Delete it afterwards." >&2
+        echo "These guests are off or isolated from the network. To release them, run /var/lib/hamgr/hamgr release, then delete that file." >&2
     fi
     ;;
 esac

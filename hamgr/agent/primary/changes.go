@@ -33,10 +33,10 @@ func (s *stream) tellChanges() {
 		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, client.GuestChange{Generation: s.initial.Generation, XML: now.XML})
 		cancel()
 		if err != nil && client.AsError(err).Code == client.CodeNotFound {
-			lacks, err = []string{"what was changed since, as its hamgr is older"}, nil
+			lacks, err = []string{"its definition (hamgr on the backup host is too old to follow changes)"}, nil
 		}
 		if err != nil {
-			s.log.Info("the backup was not told what has changed of the guest; telling it again", "err", err)
+			s.log.Info("could not send the guest's changes to the backup host; retrying", "err", err)
 			continue
 		}
 		sent = now.XML
@@ -49,5 +49,5 @@ func outdated(guest, backup string, what []string) string {
 	if len(what) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s has it as it was before somebody changed %s; hamgr solo %[3]s and hamgr protect %[3]s bring that up to date", backup, strings.Join(what, ", "), shell.Arg(guest))
+	return fmt.Sprintf("the replica on %s lacks changes to %s; run hamgr solo %[3]s and then hamgr protect %[3]s to update it", backup, strings.Join(what, ", "), shell.Arg(guest))
 }

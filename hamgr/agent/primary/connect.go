@@ -61,11 +61,11 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 		return s.rootCause(err)
 	}
 	if list := problems(s.info.Domain); len(list) > 0 { // somebody has changed it since hamgr protect
-		return fmt.Errorf("%s cannot be protected as it is now: %s", o.Domain, strings.Join(list, "; "))
+		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(list, "; "))
 	}
 	last := domain.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	if g, err := s.node.Libvirt.LookAtDisks(s.ctx, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
-		return fmt.Errorf("%s goes back in time: %s; %s, or run hamgr unprotect, and hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
+		return fmt.Errorf("%s would use outdated disks: %s; %s, or run hamgr unprotect and then hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
 	}
 	s.pauseReason()
 	if err := s.machine.watchQEMU(s.info.PID); err != nil {
@@ -96,7 +96,7 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 		return err
 	}
 	if err := s.dial(); err != nil {
-		return s.rootCause(fmt.Errorf("backup %s: %w", o.Backup, err))
+		return s.rootCause(fmt.Errorf("backup host %s: %w", o.Backup, err))
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (s *stream) endWithGeneration() {
 	for {
 		now, changed := s.current()
 		if now == nil || now.Generation != s.initial.Generation {
-			s.end(fmt.Errorf("generation %d of %s is over", s.initial.Generation, s.initial.Domain))
+			s.end(fmt.Errorf("generation %d of %s has ended", s.initial.Generation, s.initial.Domain))
 			return
 		}
 		select {
@@ -206,7 +206,7 @@ func (s *stream) HandOver(c core.Command) error {
 	defer cancel()
 	err := s.node.Tell(ctx, c)
 	if err != nil {
-		s.log.Warn("the guest could not be handed over, it runs on here", "err", err)
+		s.log.Warn("handover failed; the guest keeps running here", "err", err)
 	}
 	return err
 }

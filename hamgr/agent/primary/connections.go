@@ -85,7 +85,7 @@ func (c *connections) openPorts(ctx context.Context, o core.Protection) {
 		} else if port, err := tickle.Open(nic.Tap, hostnet.BridgeOf(nic.Tap)); err == nil {
 			ports[nic.MAC] = port
 		} else {
-			c.log.Info("the guest's connections are not known, so its clients notice a boot late", "err", err)
+			c.log.Info("could not list the guest's connections; clients will be slow to notice a reboot", "err", err)
 		}
 	}
 	c.closePorts()

@@ -69,7 +69,7 @@ func (d *degradation) Committed(e *protocol.Epoch) error {
 	if d.reported = now; now != (shortcomings{}) {
 		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, now.throttled, loss}
 		c.Kind, c.Cause = core.Degraded, strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
-		d.log.Warn("the guest is protected, but", "cause", c.Cause)
+		d.log.Warn("the guest's protection is degraded", "cause", c.Cause)
 	}
 	d.report.tellThen(c, func() { d.reporting.Store(false) })
 	return nil
@@ -79,15 +79,15 @@ func (d *degradation) Committed(e *protocol.Epoch) error {
 func (s shortcomings) over(backup string) string {
 	switch {
 	case s.diskFull != "":
-		return "the guest's disk has room again"
+		return "the guest's disk has free space again"
 	case s.unreachable != "":
-		return "the guest can be reached again"
+		return "the guest is reachable again"
 	case s.unbootable != "":
-		return backup + " could boot it again"
+		return backup + " can boot the guest again"
 	case s.throttled != "":
 		return "the guest is no longer throttled"
 	case s.outdated != "":
-		return backup + " has it as it is now"
+		return backup + " has an up-to-date replica again"
 	}
-	return "copies of the guest's input are kept again"
+	return "incoming packets are being copied to the backup host again"
 }

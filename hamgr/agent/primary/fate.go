@@ -100,7 +100,7 @@ func (f fate) lastEnd() domain.End {
 // endings are in words for people, by libvirt's.
 var endings = map[string]string{
 	string(domain.SavedAway): "the guest was saved",
-	string(domain.MovedAway): "the guest was migrated to another host; protect it there again",
+	string(domain.MovedAway): "the guest was migrated to another host outside hamgr; protect it again there",
 }
 
 // explain says how a guest ended, as far as libvirt has said so. One that libvirt has migrated is not off, and its protection ends.

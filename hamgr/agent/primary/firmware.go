@@ -17,7 +17,7 @@ func (s *session) backupTakesFirmware() error {
 	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domain.Disk) bool { return domain.IsBeside(d.Target) }) {
 		return nil
 	}
-	return fmt.Errorf("hamgr on %s does not know what to do with the guest's UEFI variables and its TPM; upgrade it", s.initial.Backup)
+	return fmt.Errorf("hamgr on %s is too old to replicate UEFI variables and TPM state; upgrade it", s.initial.Backup)
 }
 
 // tpm sends the state of the guest's emulated TPM to the backup. swtpm replaces its file before it answers the guest's command. So a
@@ -54,7 +54,7 @@ func (t *tpm) send(put func(wire.DiskWrite) error) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("the state of the guest's TPM: %w", err)
+		return fmt.Errorf("send the guest's TPM state: %w", err)
 	}
 	if t.sent != nil {
 		now, err := f.Stat()

@@ -50,7 +50,7 @@ func lastPartOf(bandwidth uint64) uint64 {
 // stand still. Before that it may take longer: it reserves all of the memory first.
 const flushTimeout = 5 * time.Second
 
-var errSlowBackup = fmt.Errorf("the backup took more than %v for a part of the guest's memory or disks; is it in reach, and the network fast enough?", flushTimeout)
+var errSlowBackup = fmt.Errorf("the backup host took more than %v to accept part of the guest's memory or disks; check that it is reachable and that the network is fast enough", flushTimeout)
 
 // A first copy may take as long as its guest's memory and the network need, while it gets on.
 const (
@@ -64,8 +64,8 @@ const (
 )
 
 var (
-	errStalled = errors.New("the first copy gets no further; is the backup in reach, and does libvirt answer?")
-	errEndless = errors.New("the first copy does not end: the guest writes faster than the network takes it; protect it when it has less to do")
+	errStalled = errors.New("the initial sync has stalled; check that the backup host is reachable and that libvirt responds")
+	errEndless = errors.New("the initial sync cannot catch up: the guest writes faster than the network can carry; protect it when it is less busy")
 )
 
 // copyLimit ends a first copy that gets no further.

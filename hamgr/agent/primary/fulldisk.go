@@ -14,7 +14,7 @@ import (
 // restart the guest would lose that. So it waits some time for room here, and is let run again as soon as there is some.
 
 // errDisk ends a session. QEMU must not take a checkpoint of such a guest: it would end (migration/colo.c, system/runstate.c).
-var errDisk = fmt.Errorf("%w: one of its disks on this host has no room left", protocol.ErrHung)
+var errDisk = fmt.Errorf("%w: the storage of one of its disks on this host is full", protocol.ErrHung)
 
 const (
 	// diskEvery is how often it is looked for a full disk while no epoch ends: the first copy may take long.
@@ -26,7 +26,7 @@ const (
 )
 
 // noRoom is what people are told of a guest that waits.
-const noRoom = "it is paused, as one of its disks on this host has no room left; make room, and it continues"
+const noRoom = "it is paused because the storage of one of its disks on this host is full; it resumes when you free some space"
 
 // fullDisk follows a guest in mode restart whose disk is full.
 type fullDisk struct{ first, last time.Time }

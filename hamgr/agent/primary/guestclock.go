@@ -103,7 +103,7 @@ func (c *guestClock) round(ctx context.Context) {
 		return
 	}
 	if c.problem == "" && ctx.Err() == nil {
-		c.log.Info("the guest's clock is not kept", "err", err)
+		c.log.Info("could not correct the guest's clock", "err", err)
 	}
 	c.pause = min(max(clockRetry, 2*c.pause), clockRetryMost)
 	c.again, c.problem = time.Now().Add(c.pause), err.Error()

@@ -94,7 +94,7 @@ func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 		})
 	}
 	if err != nil {
-		n.Log.Info("the guest's writes are not tracked, so its resync compares checksums", "domain", o.Domain, "err", err)
+		n.Log.Info("cannot track the guest's writes; the resync will compare checksums", "domain", o.Domain, "err", err)
 	}
 }
 

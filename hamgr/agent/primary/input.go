@@ -61,9 +61,9 @@ func (i *inputCopies) Ready(o core.Protection) error {
 	var err error
 	switch a := s.accepted; {
 	case len(a.InputPorts) == 0:
-		err = fmt.Errorf("%s keeps no copies; hamgr check there names the cause", o.Backup)
+		err = fmt.Errorf("%s does not accept packet copies; run hamgr check there to find the cause", o.Backup)
 	case len(a.InputSecret) == 0 && i.node.EncryptInput:
-		err = fmt.Errorf("%s takes no encrypted copies: encrypt_input differs between the hosts' configurations", o.Backup)
+		err = fmt.Errorf("%s does not accept encrypted packet copies: encrypt_input differs between the hosts", o.Backup)
 	default:
 		err = i.begin(input.MirrorConfig{
 			Name: o.Domain, Taps: node.Taps(s.info.NICs), From: node.IP(s.conn.LocalAddr()), To: node.IP(s.conn.RemoteAddr()), Ports: a.InputPorts,
@@ -79,7 +79,7 @@ func (i *inputCopies) Ready(o core.Protection) error {
 		err = i.mirror.KeepTaps()
 	}
 	if err != nil {
-		i.log.Warn("if QEMU dies and this host lives, what is sent to the guest until it is restored is lost", "err", err)
+		i.log.Warn("if QEMU crashes, packets sent to the guest before it is restored will be lost", "err", err)
 	}
 	i.stats.note(func(now *Stats) {
 		if now.InputLapse = ""; err != nil {
@@ -94,9 +94,9 @@ func mayOutlive(nics []domain.NIC) error {
 	for _, n := range nics {
 		switch {
 		case n.Filtered:
-			return fmt.Errorf("libvirt takes its filters off %s then", n.Tap)
+			return fmt.Errorf("libvirt removes the filters from %s when QEMU exits", n.Tap)
 		case n.OpenVSwitch:
-			return fmt.Errorf("libvirt takes %s out of Open vSwitch then", n.Tap)
+			return fmt.Errorf("libvirt removes %s from Open vSwitch when QEMU exits", n.Tap)
 		}
 	}
 	return nil
@@ -116,7 +116,7 @@ func (i *inputCopies) fail(err error) {
 func (i *inputCopies) onlyHold() {
 	if err := i.begin(input.MirrorConfig{Name: i.domain, Taps: i.network.taps, Ended: i.session.exited()}); err != nil {
 		i.close()
-		i.log.Warn("what is sent to the guest cannot wait while it stands still: packets may be lost at checkpoints", "err", err)
+		i.log.Warn("cannot hold incoming packets while the guest is paused; packets may be lost at checkpoints", "err", err)
 	}
 }
 
@@ -145,7 +145,7 @@ func (i *inputCopies) duringFirstCopy() {
 	if now := time.Now(); i.mirror != nil && now.Sub(i.looked) > lookEvery {
 		i.looked = now
 		if err := i.mirror.UpdateCounters(); err != nil {
-			i.log.Debug("it is not known which packets the guest has", "err", err)
+			i.log.Debug("could not determine which packets the guest has received", "err", err)
 		}
 	}
 }
@@ -175,7 +175,7 @@ func (i *inputCopies) pause() {
 		return
 	}
 	if i.taken, err = i.mirror.Taken(); err != nil {
-		i.log.Debug("it is not known which packets the guest has", "err", err)
+		i.log.Debug("could not determine which packets the guest has received", "err", err)
 	}
 }
 
@@ -209,7 +209,7 @@ func (i *inputCopies) Committed(e *protocol.Epoch) error {
 	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
 	defer cancel()
 	if err := s.sender.Forget(ctx, old); err != nil {
-		return s.rootCause(fmt.Errorf("backup %s: %w", s.initial.Backup, err))
+		return s.rootCause(fmt.Errorf("backup host %s: %w", s.initial.Backup, err))
 	}
 	return nil
 }

@@ -157,13 +157,13 @@ func TestInputLoss(t *testing.T) {
 	see(0, 0, 0, "")
 	see(time.Second, 1000, 9, "")
 	see(time.Second/2, 1100, 109, "") // too early to say
-	see(time.Second/2, 2000, 1009, "1000 of 1000 in 1s")
+	see(time.Second/2, 2000, 1009, "1000 of 1000 lost in 1s")
 	for range lossCalm - 1 {
-		see(time.Second, 2000, 1009, "1000 of 1000 in 1s")
+		see(time.Second, 2000, 1009, "1000 of 1000 lost in 1s")
 	}
 	see(time.Second, 2000, 1009, "") // nothing sent, nothing lost
-	see(time.Second, 3000, 1019, "10 of 1000 in 1s")
-	see(time.Second, 4000, 1010, "10 of 1000 in 1s") // some were only late
+	see(time.Second, 3000, 1019, "10 of 1000 lost in 1s")
+	see(time.Second, 4000, 1010, "10 of 1000 lost in 1s") // some were only late
 	l.stop(errors.New("no VXLAN"))
 	see(time.Minute, 5000, 1010, "no VXLAN")
 }

@@ -28,7 +28,7 @@ type inputLoss struct {
 
 // stop says that nothing is copied, for the rest of the session.
 func (l *inputLoss) stop(err error) {
-	l.problem, l.dead = "the guest's input is not copied: "+err.Error(), true
+	l.problem, l.dead = "incoming packets are not copied to the backup host: "+err.Error(), true
 }
 
 // look takes how many packets were to be copied so far, and how many of the copies were
@@ -44,6 +44,6 @@ func (l *inputLoss) look(now time.Time, sent, lost uint64) {
 	}
 	if dl > 0 && dl*100 >= lossPercent*ds {
 		l.well = 0
-		l.problem = fmt.Sprintf("copies of the guest's input do not come to be kept at the backup: %d of %d in %s", dl, ds, lossWindow)
+		l.problem = fmt.Sprintf("copies of incoming packets are not reaching the backup host: %d of %d lost in %s", dl, ds, lossWindow)
 	}
 }

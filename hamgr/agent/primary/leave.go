@@ -21,7 +21,7 @@ const (
 	leavesFor = 2 * shutDownMost
 )
 
-var errLeft = errors.New("hamgr was to move it")
+var errLeft = errors.New("hamgr shut it down to move it")
 
 // leave has the guest move, or says why it does not.
 func (s *writes) leave(m *move) {
@@ -40,10 +40,10 @@ func (s *writes) leave(m *move) {
 	}
 	var boots bootsError
 	if errors.As(err, &boots) {
-		s.log.Info("the guest is shut down, to be booted on its backup", "why", boots.why)
+		s.log.Info("shutting the guest down to boot it on its backup host", "why", boots.why)
 		m.boots.Store(&boots.why)
 		if err = s.shutDown(); err != nil {
-			err = fmt.Errorf("%w; it cannot move while it runs: %s", err, boots.why)
+			err = fmt.Errorf("%w; live migration is not possible: %s", err, boots.why)
 		}
 	}
 	if err != nil && s.ctx.Err() == nil {
@@ -62,23 +62,23 @@ func (m *move) hasLeft() error {
 func (s *writes) shutDown() error {
 	name := s.initial.Domain
 	if s.qemu == nil {
-		return errors.New("it is not known which process is its QEMU")
+		return errors.New("cannot find the guest's QEMU process")
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, shutDownMost)
 	defer cancel()
 	for ctx.Err() == nil {
 		s.fate.shutdownRequested()
 		if err := s.node.Libvirt.Shutdown(ctx, name); err != nil && !s.left(s.qemu) {
-			return fmt.Errorf("it could not be asked to shut down: %w", err)
+			return fmt.Errorf("request a shutdown: %w", err)
 		}
 		if exitsWithin(ctx, s.qemu, pressEvery) {
 			return nil
 		}
 	}
 	if err := s.node.Libvirt.StayOn(s.ctx, name); err != nil {
-		s.log.Warn("the guest will end when it shuts down, also if its on_poweroff says restart", "err", err)
+		s.log.Warn("the guest will stay off when it shuts down, even if its on_poweroff is restart", "err", err)
 	}
-	return fmt.Errorf("it has not shut down in %v, so it stays: shut it down by hand, or see why it does not", shutDownMost)
+	return fmt.Errorf("it did not shut down within %v, so it was not moved; shut it down manually, or find out what delays it", shutDownMost)
 }
 
 // commitRest has the backup commit what the guest had written when it was shut down.
@@ -103,6 +103,6 @@ func (s *writes) commitRest() {
 		_, err = s.ask(ctx)
 	}
 	if err != nil {
-		s.log.Warn("the guest was shut down to move, and its last writes may be missing where it is booted; nobody was told of them", "err", err)
+		s.log.Warn("the guest was shut down to move, and its last writes may be missing on the new host; they were never acknowledged to clients", "err", err)
 	}
 }

@@ -114,7 +114,7 @@ func (m *machine) Start(o core.Protection) error {
 	}
 	m.node.Notes.Alone(o)
 	if err := m.start(ctx, o); err != nil && (o.Mode != core.ModeRestart || m.State(false) != protocol.Running) { // libvirt may have been about to start it for an earlier hamgr
-		m.log.Warn("the guest does not start", "err", err)
+		m.log.Warn("the guest failed to start", "err", err)
 		return err
 	}
 	if err := m.network.Gate(); err != nil {
@@ -141,7 +141,7 @@ func (m *machine) awaitOver(ctx context.Context) {
 func (m *machine) start(ctx context.Context, o core.Protection) error {
 	if o.Disks || o.Starting || o.OnLoss != core.OnLossRestart {
 		if err := m.useNewestDisks(ctx, o); err != nil {
-			m.log.Warn("the guest's definition may name older disks than its newest", "err", err)
+			m.log.Warn("the guest's definition may point to outdated disks", "err", err)
 		}
 		restored, err := m.node.RestoredDisks(o)
 		if err != nil {
@@ -163,14 +163,14 @@ func (m *machine) useNewestDisks(ctx context.Context, o core.Protection) error {
 	if err != nil || g.Running || g.Problem() == "" {
 		return err
 	}
-	m.log.Warn("the guest is started from its newest disks, which its definition did not name", "definition", g.Problem())
+	m.log.Warn("starting the guest from its newest disks instead of those in its definition", "definition", g.Problem())
 	return host.UseNewest(ctx, g)
 }
 
 // End cuts the output of a copy whose guest another node owns, and ends the copy. The network may still
 // send here what is for the guest: copies of that go to the backup until the network knows better.
 func (m *machine) End() {
-	m.log.Warn("ending this copy: another node owns the guest")
+	m.log.Warn("stopping this copy: another host owns the guest")
 	m.network.Cut()
 	m.awaitRestore()
 	info, err := m.node.Libvirt.Inspect(m.lifetime, m.domain) // QEMU may hang
@@ -179,13 +179,13 @@ func (m *machine) End() {
 	}
 	taps := node.Taps(info.NICs)
 	if err := input.Cut(taps); err != nil {
-		m.log.Warn("the copy that is being ended may still receive packets", "err", err)
+		m.log.Warn("the copy that is being stopped may still receive packets", "err", err)
 	}
 	if err := bufferqdisc.Drop(taps); err != nil {
-		m.log.Error("what an earlier process held for this copy is still held", "err", err)
+		m.log.Error("could not drop the packets that an earlier hamgr process buffered for this copy", "err", err)
 	}
 	if err := m.node.Libvirt.Destroy(m.lifetime, m.domain); err != nil {
-		m.log.Error("this copy could not be ended; its output stays cut", "err", err)
+		m.log.Error("could not stop this copy; it stays isolated", "err", err)
 	}
 }
 
@@ -249,7 +249,7 @@ func (m *machine) freeOnce(ctx context.Context) error {
 	case errors.Is(err, colo.ErrStays):
 		return err
 	case err != nil && m.qemu != nil && !m.qemu.HasEnded():
-		m.log.Warn("QEMU still does not leave its session", "err", err)
+		m.log.Warn("QEMU has still not left its replication session", "err", err)
 		return err
 	}
 	m.mayBeInCOLO = false

@@ -53,7 +53,7 @@ func (e bootsError) Error() string { return e.why }
 func (s *writes) send(m *move) error {
 	name := s.initial.Domain
 	if why := domain.PauseReason(name); why != "" && why != domain.ByUser {
-		return fmt.Errorf("it stands still (%s); move it when it runs", why)
+		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
 	}
 	if why := s.info.Stays(); why != "" {
 		return bootsError{why}
@@ -64,7 +64,7 @@ func (s *writes) send(m *move) error {
 		return err
 	}
 	if len(blocked) > 0 {
-		return bootsError{"QEMU cannot send it while it runs: " + strings.Join(blocked, "; ")}
+		return bootsError{"QEMU cannot migrate it live: " + strings.Join(blocked, "; ")}
 	}
 	conn, err := s.expect()
 	if err != nil {
@@ -103,7 +103,7 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	}
 	c, err := n.Endpoint.Dial(s.ctx, transport.Move, n.Cluster.State().Nodes[o.Backup].Addr)
 	if errors.Is(err, transport.ErrNoService) {
-		return conn, bootsError{"hamgr on " + o.Backup + " is older, and takes no guest while it runs"}
+		return conn, bootsError{"hamgr on " + o.Backup + " is too old to accept a live migration"}
 	}
 	if err != nil {
 		return conn, err
@@ -117,7 +117,7 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	}
 	switch {
 	case err != nil:
-		err = fmt.Errorf("%s does not say whether it takes the guest: %w", o.Backup, err)
+		err = fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
 	case answer.Boots:
 		err = bootsError{answer.Refused}
 	case answer.Refused != "":
@@ -149,12 +149,12 @@ func (s *writes) switchOver() error {
 	}
 	mirrored := time.Now()
 	err = s.move.source.Switch(ctx)
-	s.log.Info("the guest stands still to move", "until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
+	s.log.Info("paused the guest to complete the move", "until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
 		"until_there", time.Since(mirrored), "err", err)
 	return err
 }
 
-var errNotTaken = errors.New("the managers have not given the guest to its backup, so it goes on here")
+var errNotTaken = errors.New("the managers did not transfer the guest to its backup host, so it keeps running here")
 
 // Resume is for a guest that was not handed over. Its disks are not mirrored any more, so the session is over.
 func (s *writes) Resume() error { return errNotTaken }

@@ -63,7 +63,7 @@ func (n *network) begin(taps []string) error {
 		return nil
 	}
 	if n.held {
-		return fmt.Errorf("the network interfaces of %s have changed while its output is held", n.domain)
+		return fmt.Errorf("the network interfaces of %s changed while its output was buffered", n.domain)
 	}
 	if n.buffer != nil {
 		if err := n.buffer.Teardown(); err != nil {
@@ -122,7 +122,7 @@ func (n *network) Gate() error {
 	}
 	g, err := bufferqdisc.NewGate(n.domain, taps, n.lease())
 	if err != nil {
-		n.log.Error("the output could not be put behind a lease; it stays as it is", "err", err)
+		n.log.Error("could not gate the guest's output with a lease; it is unchanged", "err", err)
 		return err
 	}
 	n.set(n.buffer, g)
@@ -151,7 +151,7 @@ func (n *network) extend(until time.Time) (gated bool) {
 		return false
 	}
 	if err := gate.Extend(until); err != nil && !errors.Is(err, bufferqdisc.ErrCut) && !errors.Is(err, bufferqdisc.ErrClosed) {
-		n.log.Error("the lease could not be extended; the output closes", "err", err)
+		n.log.Error("could not renew the lease; the guest's output will be blocked", "err", err)
 	}
 	return true
 }
@@ -162,7 +162,7 @@ func (n *network) RemoveGate() error {
 		return nil
 	}
 	if err := n.gate.Close(); err != nil {
-		n.log.Error("the gate is still there; the output closes with the lease", "err", err)
+		n.log.Error("could not remove the gate; the guest's output will be blocked when the lease expires", "err", err)
 		return err
 	}
 	n.set(n.buffer, nil)
@@ -190,7 +190,7 @@ func (n *network) EndEpoch(*protocol.Epoch) (err error) {
 func (n *network) Open() error {
 	if n.buffer != nil {
 		if err := n.buffer.Open(); err != nil {
-			n.log.Error("the output buffer could not be opened", "err", err)
+			n.log.Error("could not open the output buffer", "err", err)
 			return err
 		}
 		n.held = false
@@ -207,7 +207,7 @@ func (n *network) Open() error {
 		err = bufferqdisc.Clear(taps)
 	}
 	if err != nil {
-		n.log.Error("the output could not be opened; it stays as it is", "err", err)
+		n.log.Error("could not release the guest's output; it is unchanged", "err", err)
 		return err
 	}
 	n.trace(trace.Opened)
@@ -225,7 +225,7 @@ func (n *network) Clear() {
 		err = errors.Join(err, n.buffer.Teardown())
 	}
 	if err != nil {
-		n.log.Error("the output buffer could not be removed, trying without it", "err", err)
+		n.log.Error("could not remove the output buffer; trying without it", "err", err)
 		n.Cut()
 		own = false
 	}
@@ -263,7 +263,7 @@ func (n *network) end(leave func(bufferqdisc.Buffer) error) {
 	}
 	if n.buffer != nil {
 		if err := leave(n.buffer); err != nil {
-			n.log.Error("the output buffer was not left cleanly", "err", err)
+			n.log.Error("the output buffer was not closed cleanly", "err", err)
 		}
 	}
 	n.set(nil, nil)

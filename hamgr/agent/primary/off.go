@@ -94,7 +94,7 @@ func (j *Job) sendLastWrites() {
 		j.log.Warn("the replica lacks the guest's last writes until it runs again", "err", err)
 		return
 	}
-	j.log.Info("the backup has the guest's last writes", "writes", len(last.writes))
+	j.log.Info("the backup host has the guest's last writes", "writes", len(last.writes))
 	if info, err := j.node.Libvirt.Inspect(ctx, j.domain); err == nil && info.IsOff() { // else it writes again
 		_ = j.node.Tell(ctx, core.Command{Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation, Spare: &core.Spare{Node: o.Keeper, Complete: true}})
 	}

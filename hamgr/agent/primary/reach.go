@@ -36,7 +36,7 @@ func (n *network) watchReach(ctx context.Context) {
 		now, err := n.look(ctx, &w, o.Generation)
 		switch {
 		case err != nil:
-			n.log.Debug("it is not known whether the guest can be reached", "err", err)
+			n.log.Debug("could not check whether the guest is reachable", "err", err)
 		case now == last:
 			n.reach.set(now)
 		}

@@ -43,7 +43,7 @@ func TestAskOthers(t *testing.T) {
 		want  string
 	}{
 		{"h2 hears it", nil, errors.New("it has no such bridge"), true, ""},
-		{"h2 does not", []string{"br0"}, errors.New("it has no such bridge"), false, "br0 sends, and nothing arrives at h2: its bridge br0 has no port to the outside"},
+		{"h2 does not", []string{"br0"}, errors.New("it has no such bridge"), false, "probes from br0 do not arrive at h2: its bridge br0 has no uplink"},
 		{"h3 alone does", []string{"br0"}, nil, true, ""},
 		{"nobody knows", nil, errors.New("it is older"), false, ""},
 	} {

@@ -40,12 +40,12 @@ func (r *reporter) Propose(c core.Command) error {
 	r.keepPromise(c)
 	if c.Stopped {
 		if err := g.node.Changes.Copied(*g.Order()); err != nil {
-			g.log.Warn("without the cluster, this host might start a guest that runs elsewhere", "err", err)
+			g.log.Warn("without the cluster, this host might start a guest that is running elsewhere", "err", err)
 		}
 	}
 	err := g.node.Propose(g.lifetime, r.worded(c))
 	if err != nil && !core.Refused(err) {
-		g.log.Warn("the managers did not answer, trying again", "command", c.Kind, "err", err)
+		g.log.Warn("the managers did not respond; retrying", "command", c.Kind, "err", err)
 	}
 	return err
 }

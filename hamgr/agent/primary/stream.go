@@ -130,11 +130,11 @@ func (s *stream) Copy() error {
 // endWithHang ends the session of a QEMU that takes no part in a checkpoint.
 func (s *stream) endWithHang() {
 	if s.watchdog.Hangs(s.ctx.Done(), time.Tick(watchdogTick), watchdogTicks) {
-		s.end(fmt.Errorf("%w: it has not taken part in a checkpoint for %v", protocol.ErrHung, watchdogTick*watchdogTicks))
+		s.end(fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, watchdogTick*watchdogTicks))
 	}
 }
 
-var errDevices = errors.New("a device or a CPU was attached or detached; the copy begins again")
+var errDevices = errors.New("a device or CPU was attached or detached; restarting the sync")
 
 // sameDevices says that the standby was made for the devices that the guest has now. Before the copy of the memory
 // began, which may have taken long, somebody could attach one. From then on QEMU refuses it.
@@ -254,7 +254,7 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 		return s.rootCause(err)
 	}
 	if err := s.sender.Ship(ctx, s.checkpoint); err != nil {
-		return s.rootCause(fmt.Errorf("backup %s: %w", s.initial.Backup, err))
+		return s.rootCause(fmt.Errorf("backup host %s: %w", s.initial.Backup, err))
 	}
 	var err error
 	if e.Answer, err = s.awaitCommit(ctx); err != nil {
@@ -317,8 +317,8 @@ func (s *stream) disarm() {
 	err := s.colo.Disarm(ctx)
 	s.machine.mayBeInCOLO = err != nil
 	if err != nil && !errors.Is(err, colo.ErrStays) {
-		s.log.Warn("QEMU did not leave its session", "err", err)
-		s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: "QEMU hangs, and its guest may stand still"})
+		s.log.Warn("QEMU did not leave its replication session", "err", err)
+		s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: "QEMU is not responding, and the guest may be frozen"})
 	}
 	if suspended {
 		s.suspendAgain()
@@ -339,7 +339,7 @@ func (s *stream) awaitCommit(ctx context.Context) (wire.Committed, error) {
 		err = fmt.Errorf("it committed epoch %d", got.Epoch)
 	}
 	if err != nil {
-		return got, s.rootCause(fmt.Errorf("backup %s did not commit epoch %d: %w", s.initial.Backup, s.epoch, err))
+		return got, s.rootCause(fmt.Errorf("backup host %s did not commit epoch %d: %w", s.initial.Backup, s.epoch, err))
 	}
 	s.node.Trace.Write(s.event(trace.Acked, s.epoch))
 	return got, nil
@@ -366,14 +366,14 @@ func (s *stream) releaseDeadline(ctx context.Context, expired bool) (until time.
 		return s.confirmed.Add(confirmedFor), nil
 	}
 	if silent >= cmp.Or(s.node.Patience, commitTimeout) && !s.isOurs(ctx) {
-		return until, fmt.Errorf("backup %s was %v late with its commit, and the managers do not say whose the guest is now", s.initial.Backup, silent.Round(time.Millisecond))
+		return until, fmt.Errorf("the commit from backup host %s was %v late, and the managers have not confirmed who owns the guest", s.initial.Backup, silent.Round(time.Millisecond))
 	}
 	if err := node.Sleep(ctx, closeDelay); err != nil {
 		return until, err
 	}
 	now := time.Now()
 	if transport.ClosedByPeer(s.conn) {
-		return until, fmt.Errorf("backup %s has hung up since it committed, %v ago", s.initial.Backup, time.Since(s.confirmed).Round(time.Millisecond))
+		return until, fmt.Errorf("backup host %s disconnected after its commit %v ago", s.initial.Backup, time.Since(s.confirmed).Round(time.Millisecond))
 	}
 	s.confirmed = now
 	return now.Add(closeDelay), nil

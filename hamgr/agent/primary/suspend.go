@@ -30,8 +30,8 @@ const (
 )
 
 var (
-	errSuspended = errors.New("its user has suspended it")
-	errPanicked  = errors.New("its kernel panicked, and its on_crash wants its memory")
+	errSuspended = errors.New("it was suspended")
+	errPanicked  = errors.New("its kernel panicked, and its on_crash action needs its memory")
 )
 
 // takenOver ends the session of a guest that its backup can run on from the last checkpoint, and QEMU takes no other one.
@@ -40,7 +40,7 @@ type takenOver string
 func (e takenOver) Error() string        { return string(e) }
 func (e takenOver) Is(target error) bool { return target == protocol.ErrHung }
 
-const errAsleep = takenOver("it sleeps, and was taken over from its last checkpoint")
+const errAsleep = takenOver("it is in sleep mode, and was taken over from its last checkpoint")
 
 // awaitReboot returns when libvirt has let a guest run that it reboots. It may have failed to.
 func (s *stream) awaitReboot() error {
@@ -93,7 +93,7 @@ func (s *stream) runState() (is string) {
 func mayStop(is string, moving bool) (sleeps bool, err error) {
 	switch {
 	case is == "internal-error", is == "prelaunch" && moving: // KVM gave up; or it was reset while it was suspended
-		return false, takenOver("its QEMU takes no checkpoint (" + is + ")")
+		return false, takenOver("its QEMU cannot take a checkpoint (" + is + ")")
 	case is == "suspended" && moving:
 		return true, errAsleep
 	}
@@ -121,7 +121,7 @@ func (s *stream) endWithPanic() {
 func (s *stream) keepMemory() {
 	s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: errPanicked.Error()})
 	if err := s.node.Libvirt.KeepMemory(s.lifetime, s.panicked); err != nil {
-		s.log.Warn("the guest's kernel panicked, and its memory may be lost that its on_crash wants", "err", err)
+		s.log.Warn("the guest's kernel panicked, and the memory for its on_crash action may be lost", "err", err)
 	}
 }
 
@@ -203,6 +203,6 @@ func (s *stream) suspendAgain() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), suspendTimeout)
 	defer cancel()
 	if err := s.node.Libvirt.Suspend(ctx, s.initial.Domain); err != nil {
-		s.log.Warn("the guest was suspended, and runs", "err", err)
+		s.log.Warn("could not suspend the guest again; it is running", "err", err)
 	}
 }

@@ -234,7 +234,7 @@ func (s *stream) askStart(ctx context.Context, needs client.GuestNeeds, backup s
 	case err == nil:
 		s.degraded.unbootable.set("")
 	case client.AsError(err).Code != client.CodeRefused:
-		s.log.Debug("it is not known whether the backup could boot the guest", "err", err)
+		s.log.Debug("could not check whether the backup host can boot the guest", "err", err)
 	case s.degraded.unbootable.get() == "":
 		s.degraded.unbootable.set(backup + " could not boot it now: " + err.Error())
 	}

@@ -42,7 +42,7 @@ func found(all ...problem) (list []string) {
 
 // VSockProblems are no Problems: guests with a vsock that an older version protects stay protected.
 func VSockProblems(d *libvirtxml.Domain) []string {
-	return found(problem{Devices(d).VSock != nil, "it talks to its host through a vsock, where hamgr cannot hold what it says until a replica has it; take <vsock> out"})
+	return found(problem{Devices(d).VSock != nil, "it has a vsock device, whose output hamgr cannot buffer; remove <vsock>"})
 }
 
 // Unheld says through which of its devices the guest speaks to the network past its interfaces. Sockets of its host, as the guest agent
@@ -50,33 +50,33 @@ func VSockProblems(d *libvirtxml.Domain) []string {
 func Unheld(d *libvirtxml.Domain) (list []string) {
 	for _, p := range Ports(d) {
 		if p.Name != "" && (p.To.TCP != nil || p.To.UDP != nil) {
-			list = append(list, "what it writes to its "+p.Name+" goes to the network at once, and after a failover may never have happened: attach that to a pty or a file if this matters")
+			list = append(list, "output to its "+p.Name+" is not buffered, so a failover can roll back what was already sent: connect the port to a pty or a file if this matters")
 		}
 	}
 	return slices.Compact(list)
 }
 
 func typeProblems(d *libvirtxml.Domain) []string {
-	return found(problem{!slices.Contains([]string{"kvm", "qemu", ""}, d.Type), fmt.Sprintf("its type is %s; hamgr knows kvm and qemu", d.Type)})
+	return found(problem{!slices.Contains([]string{"kvm", "qemu", ""}, d.Type), fmt.Sprintf("its domain type is %s; hamgr supports kvm and qemu", d.Type)})
 }
 
 func machineProblems(d *libvirtxml.Domain) []string {
 	m := Machine(d)
 	return found(
 		problem{!slices.Contains([]string{"x86_64", "i686", ""}, m.Arch),
-			fmt.Sprintf("its architecture is %s; hamgr knows x86_64, whose memory is one block named %s", m.Arch, MainRAM)},
-		problem{strings.HasPrefix(m.Machine, "microvm"), "its machine is a microvm; use pc or q35"},
-		problem{d.LaunchSecurity != nil, "its memory is encrypted (launchSecurity), so it cannot be copied; take that out"},
+			fmt.Sprintf("its architecture is %s; hamgr supports x86_64 with a single memory block named %s", m.Arch, MainRAM)},
+		problem{strings.HasPrefix(m.Machine, "microvm"), "its machine type is microvm; use pc or q35"},
+		problem{d.LaunchSecurity != nil, "its memory is encrypted, so it cannot be replicated; remove <launchSecurity>"},
 	)
 }
 
 func memoryProblems(d *libvirtxml.Domain) []string {
 	b := d.MemoryBacking
 	return found(
-		problem{d.CPU != nil && d.CPU.Numa != nil && len(d.CPU.Numa.Cell) > 0, "its memory is divided into NUMA cells; take " + cellsXML(d) + " out, so that it is one block"},
+		problem{d.CPU != nil && d.CPU.Numa != nil && len(d.CPU.Numa.Cell) > 0, "its memory is divided into NUMA cells; remove " + cellsXML(d) + " so that it is a single block"},
 		problem{len(Devices(d).Memorydevs) > 0, "it has memory devices (dimm, nvdimm, virtio-mem); put all of its memory into <memory>"},
 		problem{b != nil && (b.MemoryHugePages != nil || b.MemoryLocked != nil),
-			"its memory is in huge or locked pages, which a replica's is not; take <hugepages> and <locked> out of <memoryBacking>"},
+			"it uses huge pages or locked memory, which replicas do not support; remove <hugepages> and <locked> from <memoryBacking>"},
 	)
 }
 
@@ -101,8 +101,8 @@ func cpuProblems(d *libvirtxml.Domain) []string {
 	})
 	fixed := d.Clock != nil && slices.ContainsFunc(d.Clock.Timer, func(t libvirtxml.DomainTimer) bool { return t.Name == "tsc" && t.Frequency != 0 })
 	return found(
-		problem{d.CPU.Migratable == "off", "its CPU is not migratable (migratable='off'); take that out"},
-		problem{invariant && !fixed, "its CPU has invtsc, which does not survive a change of host; disable the feature or set a frequency for the timer tsc"},
+		problem{d.CPU.Migratable == "off", "its CPU is not migratable; remove migratable='off'"},
+		problem{invariant && !fixed, "its CPU has invtsc, which does not survive a move to another host; disable the feature, or set a frequency for the tsc timer"},
 	)
 }
 
@@ -125,17 +125,17 @@ func DiskProblems(d *libvirtxml.Domain) (list []string) {
 func notReplicable(disk *libvirtxml.DomainDisk) string {
 	switch s := disk.Source; {
 	case disk.Shareable != nil:
-		return "is shared with other guests (shareable), whose writes are not in this guest's checkpoints; detach it"
+		return "is shared with other guests (shareable), whose writes cannot be checkpointed; detach it"
 	case disk.Device == "lun":
-		return "passes SCSI commands to a device (lun), which hamgr cannot follow; make it device='disk'"
+		return "passes SCSI commands to a device (lun), which hamgr cannot replicate; use device='disk'"
 	case disk.Device == "floppy":
-		return "is a floppy disk that can be written to; eject it or make it read-only"
+		return "is a writable floppy disk; eject it or make it read-only"
 	case disk.Transient != nil:
-		return "is transient, and its copy would not be; take <transient/> out"
+		return "is transient, but its replica would not be; remove <transient/>"
 	case disk.Encryption != nil || s.Encryption != nil:
-		return "is encrypted by QEMU, and its copy would not be; encrypt it inside the guest"
+		return "is encrypted by QEMU, but its replica would not be; encrypt it inside the guest instead"
 	case s.File == nil && s.Network == nil && s.Block == nil && s.Volume == nil && s.VHostUser == nil && s.VHostVDPA == nil:
-		return "is neither a file, a block device nor an image on the network; move it to one of these"
+		return "is not a file, a block device or a network image; move it to one of these"
 	}
 	return ""
 }
@@ -148,18 +148,18 @@ func nicProblems(d *libvirtxml.Domain) (list []string) {
 		}
 		switch {
 		case n.Source != nil && n.Source.Hostdev != nil:
-			list = append(list, name+" is a device of the host (hostdev, SR-IOV), whose packets hamgr cannot hold; attach it to a bridge")
+			list = append(list, name+" is a host device (hostdev, SR-IOV), whose packets hamgr cannot buffer; attach it to a bridge")
 		case n.Source != nil && n.Source.VHostUser != nil:
-			list = append(list, name+" is vhost-user, whose packets and memory are another process's; attach it to a bridge")
+			list = append(list, name+" is vhost-user, so another process handles its packets and memory; attach it to a bridge")
 		case n.Source != nil && n.Source.Direct != nil:
-			list = append(list, name+" is direct (macvtap), whose packets hamgr cannot hold; attach it to a bridge")
+			list = append(list, name+" is direct (macvtap), whose packets hamgr cannot buffer; attach it to a bridge")
 		case !HasTap(n):
 			list = append(list, name+" has no tap device of its own; attach it to a bridge")
 		case n.Bandwidth != nil && n.Bandwidth.Outbound != nil:
-			list = append(list, name+" has an outbound limit, which libvirt keeps at the place where hamgr holds the guest's packets; "+
-				"take the limit away (virsh domiftune with --outbound 0), and limit it elsewhere")
+			list = append(list, name+" has an outbound bandwidth limit, which conflicts with hamgr's output buffer; "+
+				"remove the limit (virsh domiftune with --outbound 0), and shape the traffic elsewhere")
 		case n.Target != nil && n.Target.Managed == "no":
-			list = append(list, name+" has a tap made by somebody else (managed='no'); let libvirt make it")
+			list = append(list, name+" uses a tap that libvirt does not manage (managed='no'); let libvirt create it")
 		}
 	}
 	return list
@@ -168,20 +168,20 @@ func nicProblems(d *libvirtxml.Domain) (list []string) {
 func deviceProblems(d *libvirtxml.Domain) []string {
 	v := Devices(d)
 	return found(
-		problem{len(v.Hostdevs) > 0, "it uses devices of the host (hostdev), whose state cannot be checkpointed; detach them"},
-		problem{len(v.Filesystems) > 0, "it shares directories with the host (filesystem), whose state is not the guest's alone; detach them"},
-		problem{len(v.Shmems) > 0, "it shares memory with others (shmem), who would see what was rolled back; detach it"},
+		problem{len(v.Hostdevs) > 0, "it uses host devices (hostdev), whose state cannot be checkpointed; detach them"},
+		problem{len(v.Filesystems) > 0, "it shares directories with the host (filesystem), which cannot be checkpointed; detach them"},
+		problem{len(v.Shmems) > 0, "it shares memory with other processes (shmem), which cannot be rolled back; detach it"},
 		problem{slices.ContainsFunc(v.Videos, func(card libvirtxml.DomainVideo) bool {
 			return card.Model.Accel != nil && card.Model.Accel.Accel3D == "yes"
 		}),
-			"its graphics card draws with that of the host, whose state cannot be checkpointed; take accel3d='yes' out of <acceleration>"},
-		problem{slices.ContainsFunc(v.TPMs, isHosts), "its TPM is not the one that libvirt emulates, whose state can be checkpointed; use <backend type='emulator'/>"},
+			"its graphics card uses the host's GPU, whose state cannot be checkpointed; remove accel3d='yes' from <acceleration>"},
+		problem{slices.ContainsFunc(v.TPMs, isHosts), "its TPM is not emulated, so its state cannot be checkpointed; use <backend type='emulator'/>"},
 		problem{slices.ContainsFunc(v.Inputs, func(in libvirtxml.DomainInput) bool {
 			return in.Source != nil && (in.Source.Passthrough != nil || in.Source.EVDev != nil)
-		}), "it reads an input device of the host; detach it"},
+		}), "it uses an input device of the host; detach it"},
 		// A channel for USB redirection over SPICE is in most desktop guests, and is idle until somebody uses it; one to a fixed peer is not.
 		problem{slices.ContainsFunc(v.RedirDevs, func(r libvirtxml.DomainRedirDev) bool { return r.Source != nil && r.Source.SpiceVMC == nil }),
-			"a USB device is redirected into it over the network; detach redirdev"},
+			"it has a USB device redirected over the network; detach redirdev"},
 	)
 }
 
@@ -236,14 +236,14 @@ func besideProblems(d *libvirtxml.Domain) []string {
 	}
 	v, tpm := Devices(d), EmulatedTPM(d)
 	return found(
-		problem{o.NVRam != nil && VariablesFile(d) == "", "its firmware's variables (UEFI) are in no file, and are not copied in this mode; have them in one (<nvram>)"},
+		problem{o.NVRam != nil && VariablesFile(d) == "", "its UEFI variables are not stored in a file, so this mode cannot replicate them; store them in a file (<nvram>)"},
 		problem{o.NVRam == nil && o.Loader != nil && o.Loader.Type == "pflash" && o.Loader.Readonly != "yes" && o.Loader.Stateless != "yes",
-			"its firmware (UEFI) writes into its own image, which is not copied in this mode; use <loader readonly='yes'> with <nvram>"},
-		problem{slices.ContainsFunc(v.TPMs, isHosts), "its TPM is not the one that libvirt emulates, whose state can be copied; use <backend type='emulator'/>"},
+			"its UEFI firmware writes to its own image, which this mode does not replicate; use <loader readonly='yes'> with <nvram>"},
+		problem{slices.ContainsFunc(v.TPMs, isHosts), "its TPM is not emulated, so its state cannot be replicated; use <backend type='emulator'/>"},
 		problem{tpm != nil && tpm.Source != nil,
-			"its TPM keeps its state where <source> says, which is not copied in this mode; take <source> out of <tpm>, and move the state to " + TPMFile(TPMDir, d)},
-		problem{len(v.Filesystems) > 0, "it shares directories with the host (filesystem), and what it writes there stays there; detach them"},
-		problem{len(v.Shmems) > 0, "it shares memory with others (shmem), whom hamgr cannot keep from what it says there; detach it"},
+			"its TPM state is at a custom location, which this mode does not replicate; remove <source> from <tpm>, and move the state to " + TPMFile(TPMDir, d)},
+		problem{len(v.Filesystems) > 0, "it shares directories with the host (filesystem), which are not replicated; detach them"},
+		problem{len(v.Shmems) > 0, "it shares memory with other processes (shmem), and hamgr cannot buffer what it writes there; detach it"},
 	)
 }
 
@@ -252,7 +252,7 @@ func besideProblems(d *libvirtxml.Domain) []string {
 func BootProblems(d *libvirtxml.Domain) []string {
 	return problems(d, typeProblems, DiskProblems, nicProblems, besideProblems, VSockProblems, func(d *libvirtxml.Domain) []string {
 		return found(problem{len(WritableDisks(d)) == 0,
-			"it has no disk that it can write to, so nothing of it could be on another host; protect it in another mode"})
+			"it has no writable disk, so there is nothing to replicate in this mode; protect it in another mode"})
 	})
 }
 
@@ -260,7 +260,7 @@ func BootProblems(d *libvirtxml.Domain) []string {
 func CardProblems(d *libvirtxml.Domain, classOf func(address string) string) (list []string) {
 	for _, address := range PCIDevices(d) {
 		if strings.HasPrefix(classOf(address), "0x02") {
-			list = append(list, "device "+address+" of the host is a network card, whose packets hamgr cannot hold; attach the guest to a bridge")
+			list = append(list, "host device "+address+" is a network card, whose packets hamgr cannot buffer; attach the guest to a bridge")
 		}
 	}
 	return list

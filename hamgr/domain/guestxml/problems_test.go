@@ -17,7 +17,7 @@ func TestUnheld(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if list := Unheld(d); len(list) != min(len(want), 1) || want != "" && !strings.Contains(list[0], "to its "+want+" goes") {
+		if list := Unheld(d); len(list) != min(len(want), 1) || want != "" && !strings.Contains(list[0], "to its "+want+" is not buffered") {
 			t.Errorf("%s: %q", devices, list)
 		}
 	}
@@ -37,14 +37,14 @@ func TestBootProblems(t *testing.T) {
 		{"cells", `<cpu><numa><cell id='0' cpus='0' memory='65536'/></numa></cpu>`, ownDisk, ""},
 		{"pages", `<memoryBacking><hugepages/><locked/></memoryBacking>`, ownDisk, ""},
 		{"a GPU", "", ownDisk + hostDevice("0x01"), ""},
-		{"a network card of the host", "", ownDisk + hostDevice("0x02"), "0000:02:00.0 of the host is a network card"},
-		{"no disk", "", "", "it has no disk"},
+		{"a network card of the host", "", ownDisk + hostDevice("0x02"), "host device 0000:02:00.0 is a network card"},
+		{"no disk", "", "", "it has no writable disk"},
 		{"UEFI", `<os><type>hvm</type><loader readonly='yes' type='pflash'>/x/code.fd</loader><nvram>/x/vars.fd</nvram></os>`, ownDisk, ""},
-		{"UEFI on a device", `<os><type>hvm</type><nvram type='block'><source dev='/dev/vg/vars'/></nvram></os>`, ownDisk, "are in no file"},
-		{"UEFI in one image", `<os><type>hvm</type><loader readonly='no' type='pflash'>/x/firmware.fd</loader></os>`, ownDisk, "into its own image"},
+		{"UEFI on a device", `<os><type>hvm</type><nvram type='block'><source dev='/dev/vg/vars'/></nvram></os>`, ownDisk, "are not stored in a file"},
+		{"UEFI in one image", `<os><type>hvm</type><loader readonly='no' type='pflash'>/x/firmware.fd</loader></os>`, ownDisk, "to its own image"},
 		{"a TPM", "", ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>`, ""},
-		{"the host's TPM", "", ownDisk + `<tpm model='tpm-tis'><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>`, "not the one that libvirt emulates"},
-		{"a TPM elsewhere", "", ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'><source type='dir' path='/x'/></backend></tpm>`, "where <source> says"},
+		{"the host's TPM", "", ownDisk + `<tpm model='tpm-tis'><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>`, "TPM is not emulated"},
+		{"a TPM elsewhere", "", ownDisk + `<tpm model='tpm-crb'><backend type='emulator' version='2.0'><source type='dir' path='/x'/></backend></tpm>`, "at a custom location"},
 		{"a shared directory", "", ownDisk + `<filesystem type='mount'><source dir='/x'/><target dir='x'/></filesystem>`, "directories"},
 		{"a disk", "", ownDisk + "<disk type='file'>" + file + vdb + "</disk>", ""},
 		{"a disk", "", ownDisk + "<disk type='file' device='disk'><driver type='qcow2'/>" + file + vdb + "</disk>", ""},
@@ -60,7 +60,7 @@ func TestBootProblems(t *testing.T) {
 		{"a disk", "", ownDisk + "<disk type='file'>" + file + vdb + "<encryption format='luks'/></disk>", "encrypted"},
 		{"a disk", "", ownDisk + "<disk type='file'><source file='/x'><encryption format='luks'/></source>" + vdb + "</disk>", "encrypted"},
 		{"a disk", "", ownDisk + "<disk type='vhostuser'><source type='unix' path='/x'/>" + vdb + "</disk>", "vhost-user"},
-		{"a disk", "", ownDisk + "<disk type='dir'><source dir='/x'/>" + vdb + "</disk>", "neither a file, a block device"},
+		{"a disk", "", ownDisk + "<disk type='dir'><source dir='/x'/>" + vdb + "</disk>", "not a file, a block device"},
 		{"a disk of several guests", "", strings.Replace(ownDisk, "<source", "<shareable/><source", 1), "shared with other guests"},
 	} {
 		d, err := Parse("<domain type='kvm'><name>g1</name>" + c.before + "<devices>" + c.devices + "</devices></domain>")

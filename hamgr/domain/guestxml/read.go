@@ -87,7 +87,7 @@ const MainRAM = "pc.ram"
 func Parse(xml string) (*libvirtxml.Domain, error) {
 	d := &libvirtxml.Domain{}
 	if err := d.Unmarshal(xml); err != nil {
-		return nil, fmt.Errorf("XML of the domain: %w", err)
+		return nil, fmt.Errorf("parse domain XML: %w", err)
 	}
 	return d, nil
 }

@@ -23,7 +23,7 @@ func ReadTree(text string) (Tree, error) {
 		err = errors.New("it is empty")
 	}
 	if err != nil {
-		return Tree{}, fmt.Errorf("XML of the domain: %w", err)
+		return Tree{}, fmt.Errorf("parse domain XML: %w", err)
 	}
 	return Tree{doc.Root()}, nil
 }

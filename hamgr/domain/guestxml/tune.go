@@ -18,7 +18,7 @@ import (
 const tunedSpace = "urn:hamgr:tuned:1"
 
 // MoreInFlight is for the sender of a download, who waits for a checkpoint after as much as it may keep: 4 MiB by default.
-const MoreInFlight = "larger TCP buffers in the guest make its downloads quicker: sysctl -w net.ipv4.tcp_wmem='4096 16384 33554432'"
+const MoreInFlight = "larger TCP buffers in the guest speed up downloads from it: sysctl -w net.ipv4.tcp_wmem='4096 16384 33554432'"
 
 // Better says how many changes would make a guest's pauses shorter, as far as the guest does not use what they change, and the share of its pauses that this
 // saves, in percent.
@@ -406,7 +406,7 @@ const (
 const waitsPerQueue = 4
 
 // allQueues is what QEMU does for every virtio device, of which most have one queue or two.
-const allQueues = "QEMU writes down 1024 queues for it"
+const allQueues = "QEMU saves the state of 1024 queues for it"
 
 // mostPorts is how many a virtio-serial controller has if nobody says otherwise.
 const mostPorts = 31
@@ -417,7 +417,7 @@ func slowIn(d *libvirtxml.Domain) (list []slow) {
 		return nil
 	}
 	add := func(name string, percent int, queues uint, why, better string, changes ...change) {
-		cost := fmt.Sprintf("about %d %% of an idle guest's pauses: %s", percent, why)
+		cost := fmt.Sprintf("about %d%% of an idle guest's pause time: %s", percent, why)
 		if percent == 0 {
 			cost = why
 		}
@@ -431,7 +431,7 @@ func slowIn(d *libvirtxml.Domain) (list []slow) {
 			continue
 		}
 		if needs := portsOf(d, c); needs < mostPorts {
-			add("serial controller", ofSerial, 2*(mostPorts+1), fmt.Sprintf("QEMU sets up %d ports anew, of which the guest needs %d", mostPorts, needs),
+			add("serial controller", ofSerial, 2*(mostPorts+1), fmt.Sprintf("QEMU reinitializes %d ports, of which the guest needs %d", mostPorts, needs),
 				fmt.Sprintf("ports='%d' in <controller type='virtio-serial'>", needs), fewerPorts(n, needs))
 		}
 	}
@@ -441,21 +441,21 @@ func slowIn(d *libvirtxml.Domain) (list []slow) {
 		}
 		better := "<model type='vga'/> in <video>"
 		if n > 0 { // libvirt has vga as the first card only
-			better = "take the second <video> out"
+			better = "remove the second <video>"
 		}
-		add("graphics card", ofVideo, 0, "its picture is a part of each checkpoint", better, plainVideo(d)...)
+		add("graphics card", ofVideo, 0, "its framebuffer is part of every checkpoint", better, plainVideo(d)...)
 	}
 	if b := d.Devices.MemBalloon; b != nil && isVirtio(b.Model) {
-		add("memory balloon", ofBalloon, 3, allQueues, "<memballoon model='none'/>, if nobody changes the guest's memory while it runs", withoutBalloon(d)...)
+		add("memory balloon", ofBalloon, 3, allQueues, "<memballoon model='none'/>, unless you resize the guest's memory while it runs", withoutBalloon(d)...)
 	}
 	for n, r := range d.Devices.RNGs {
 		if isVirtio(r.Model) {
-			add("random numbers", ofRNG, 1, allQueues, "take <rng> out, if /proc/cpuinfo in the guest has rdrand", withoutRNG(n, r)...)
+			add("random numbers", ofRNG, 1, allQueues, "remove <rng>, if /proc/cpuinfo in the guest lists rdrand", withoutRNG(n, r)...)
 		}
 	}
 	changes, legacy := fewerQueues(d)
 	if legacy {
-		add("virtio 1.0", ofModern, 0, "QEMU writes down 1024 queues for each network card, disk and serial controller", "virtio 0.9, as hamgr tune sets it", changes...)
+		add("virtio 1.0", ofModern, 0, "QEMU saves the state of 1024 queues for each network card, disk and serial controller", "virtio 0.9, as hamgr tune sets it", changes...)
 	} else if len(changes) > 0 {
 		var better []string
 		for _, c := range changes {

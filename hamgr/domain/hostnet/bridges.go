@@ -50,7 +50,7 @@ func Call(nics []NIC) (list []client.Bridge, err error) {
 		b := client.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: noWayOut(link, waysOut(tap.Attrs().Name, link, links)) != ""}
 		if !n.Configured { // else the guest may be in another VLAN than the bridge
 			if b.MAC, err = call(link); err != nil {
-				return nil, fmt.Errorf("call others from %s: %w", b.Name, err)
+				return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
 			}
 		}
 		list = append(list, b)
@@ -77,7 +77,7 @@ func call(bridge netlink.Link) (mac string, err error) {
 }
 
 // errNoWay: this host cannot say whether another one can be reached.
-var errNoWay = errors.New("this host has no such bridge into the network")
+var errNoWay = errors.New("this host has no such bridge with an uplink")
 
 // CompareBridges says what a guest would have otherwise on this host's bridges than on those of the host where it runs, which call this one now; or only
 // which of them this host does not hear.
@@ -100,10 +100,10 @@ func CompareBridges(ctx context.Context, q client.BridgeCheck) (list []string, e
 				return nil, err
 			}
 			if filters != "" && filters != b.Filters {
-				list = append(list, "may cut it off: "+filters)
+				list = append(list, "may make it unreachable: "+filters)
 			}
 			if mtu := links[at].Attrs().MTU; mtu < b.MTU {
-				list = append(list, fmt.Sprintf("has an MTU of %d on %s, and %s has %d: larger packets would be lost; give the ports of %s the same",
+				list = append(list, fmt.Sprintf("has an MTU of %d on %s, but %s has %d: larger packets would be lost; set the same MTU on the ports of %s",
 					mtu, b.Name, q.Host, b.MTU, b.Name))
 			}
 			if b.MAC == "" || b.Routed {
@@ -115,7 +115,7 @@ func CompareBridges(ctx context.Context, q client.BridgeCheck) (list []string, e
 			return nil, err
 		}
 		if why != "" {
-			list = append(list, "would cut it off: "+why)
+			list = append(list, "would make it unreachable: "+why)
 		}
 	}
 	return list, nil
@@ -140,7 +140,7 @@ func deaf(ctx context.Context, bridge netlink.Link, ways []netlink.Link, host st
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s receives nothing of what %s sends by its %s; have the switch put %s into the same VLAN", b.Name, host, b.Name, names(ways)), nil
+	return fmt.Sprintf("%s receives none of the probes that %s sends from its %s; check that the switch has %s in the same VLAN", b.Name, host, b.Name, names(ways)), nil
 }
 
 // Unheard says that other hosts, which have these bridges, too, receive nothing of what this one's send.
@@ -148,11 +148,11 @@ func Unheard(own []client.Bridge, others []string) string {
 	slices.Sort(others)
 	var all []string
 	for _, b := range own {
-		why := fmt.Sprintf("%s sends, and nothing arrives at %s", b.Name, strings.Join(others, " and "))
+		why := fmt.Sprintf("probes from %s do not arrive at %s", b.Name, strings.Join(others, " and "))
 		if b.Routed {
 			all = append(all, why+": "+noPort(b.Name))
 		} else {
-			all = append(all, why+"; have the switch put this host's port into the same VLAN as theirs")
+			all = append(all, why+"; check that the switch has this host's port in the same VLAN as theirs")
 		}
 	}
 	return "other hosts cannot reach it: " + strings.Join(all, "; ")

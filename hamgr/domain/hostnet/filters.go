@@ -60,7 +60,7 @@ const (
 func Filters(ctx context.Context, bridge string) (string, error) {
 	dropped, err := dropped(ctx, bridge)
 	if err != nil {
-		return "", fmt.Errorf("try the bridge %s: %w", bridge, err)
+		return "", fmt.Errorf("test bridge %s: %w", bridge, err)
 	}
 	var names, settings []string
 	for _, k := range dropped {
@@ -76,10 +76,10 @@ func Filters(ctx context.Context, bridge string) (string, error) {
 	case kinds == "": // nobody misses the other one
 		return "", nil
 	case len(settings) < len(dropped):
-		return fmt.Sprintf("a filter for bridges (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards; accept them there", kinds, bridge), nil
+		return fmt.Sprintf("a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards; add a rule that accepts them", kinds, bridge), nil
 	}
 	return fmt.Sprintf("the firewall drops %s packets that %s forwards (br_netfilter passes them to iptables and nftables); "+
-		"accept them in its chain FORWARD, or sysctl -w %s", kinds, bridge, strings.Join(settings, " ")), nil
+		"accept them in the FORWARD chain, or run sysctl -w %s", kinds, bridge, strings.Join(settings, " ")), nil
 }
 
 // dropped are the kinds of packets that do not get from one port of a bridge to another.

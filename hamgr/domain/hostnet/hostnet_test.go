@@ -53,7 +53,7 @@ func TestFilters(t *testing.T) {
 	}{
 		{"as with Docker", "ip", "bridge-nf-call-iptables", "drops IPv4 packets"},
 		{"IPv6", "ip6", "bridge-nf-call-ip6tables", "drops IPv6 packets"},
-		{"rules for bridges", "bridge", "", "a filter for bridges"},
+		{"rules for bridges", "bridge", "", "a bridge filter"},
 	} {
 		forward(t, c.family, "drop")
 		if c.setting != "" {
@@ -188,16 +188,16 @@ func TestCompareBridges(t *testing.T) {
 		want string
 	}{
 		{"the same", func() {}, ""},
-		{"a firewall", func() { forward(t, "bridge", "drop") }, "may cut it off: a filter for bridges"},
-		{"a smaller MTU", func() { forward(t, "bridge", "accept"); must(netlink.LinkSetMTU(named("br0"), 1400)) }, "an MTU of 1400 on br0, and h1 has 1500"},
+		{"a firewall", func() { forward(t, "bridge", "drop") }, "may make it unreachable: a bridge filter"},
+		{"a smaller MTU", func() { forward(t, "bridge", "accept"); must(netlink.LinkSetMTU(named("br0"), 1400)) }, "an MTU of 1400 on br0, but h1 has 1500"},
 		{"another network", func() {
 			must(netlink.LinkSetMTU(named("br0"), 1500))
 			must(netlink.LinkSetNoMaster(named("eth1")))
 			must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth2"), PeerName: "elsewhere"}))
 			must(netlink.LinkSetUp(named("elsewhere")))
 			must(bridge.PlugIn("br0", "eth2"))
-		}, "br0 receives nothing of what h1 sends by its br0; have the switch put eth2 into the same VLAN"},
-		{"no way out", func() { must(netlink.LinkSetNoMaster(named("eth2"))) }, "has no port to the outside"},
+		}, "br0 receives none of the probes that h1 sends from its br0; check that the switch has eth2 in the same VLAN"},
+		{"no way out", func() { must(netlink.LinkSetNoMaster(named("eth2"))) }, "has no uplink"},
 	} {
 		c.do()
 		got, err := CompareBridges(t.Context(), client.BridgeCheck{Host: "h1", Bridges: theirs})
@@ -230,13 +230,13 @@ func TestUnreachable(t *testing.T) {
 	}{
 		{"all is well", func() {}, ""},
 		{"the cable is pulled", func() { must(netlink.LinkSetDown(link("switch"))) }, "ip link set eth1 up"},
-		{"no port to the outside", func() { must(netlink.LinkSetNoMaster(link("eth1"))) }, "ip link set DEVICE master br0"},
+		{"no uplink", func() { must(netlink.LinkSetNoMaster(link("eth1"))) }, "ip link set DEVICE master br0"},
 		{"the host routes", func() { must(netlink.AddrAdd(link("br0"), address)) }, ""},
 		{"the bridge is down", func() { must(netlink.LinkSetDown(link("br0"))) }, "ip link set br0 up"},
 		{"the tap is down", func() { must(netlink.LinkSetUp(link("br0"))); must(netlink.LinkSetDown(link("vnet0"))) }, "ip link set vnet0 up"},
 		{"the tap was taken out", func() { must(netlink.LinkSetUp(link("vnet0"))); must(netlink.LinkSetNoMaster(link("vnet0"))) }, "ip link set vnet0 master br0"},
 		{"libvirt had configured its port", func() { n.Configured = true }, "restart the guest"},
-		{"the bridge is gone", func() { must(netlink.LinkDel(link("br0"))) }, "its bridge br0 is gone"},
+		{"the bridge is gone", func() { must(netlink.LinkDel(link("br0"))) }, "its bridge br0 no longer exists"},
 		{"libvirt does not know where it leads", func() { n.Bridge = "" }, ""},
 		{"the guest has ended", func() { n.Tap = "vnet1" }, ""},
 	} {

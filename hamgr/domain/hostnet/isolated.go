@@ -37,7 +37,7 @@ func Isolate(nics []NIC) (n *Isolated, err error) {
 	}
 	if err != nil {
 		n.Close()
-		return nil, fmt.Errorf("an isolated network: %w", err)
+		return nil, fmt.Errorf("create an isolated network: %w", err)
 	}
 	return n, nil
 }

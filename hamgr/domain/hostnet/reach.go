@@ -46,7 +46,7 @@ func (r *Reach) Look(ctx context.Context, off map[string]bool) (string, error) {
 			return "", err
 		}
 		if off[n.Tap] {
-			why = fmt.Sprintf("somebody has switched its link off; virsh domif-setlink %s %s up switches it on", r.Guest, n.Tap)
+			why = fmt.Sprintf("its link is set to down; run virsh domif-setlink %s %s up", r.Guest, n.Tap)
 		}
 		add(n.Tap, why)
 	}
@@ -74,20 +74,20 @@ func unreachable(n NIC, links []netlink.Link) (why string, err error) {
 	}
 	switch {
 	case tap.Attrs().Flags&net.FlagUp == 0:
-		return fmt.Sprintf("it is down; ip link set %s up", n.Tap), nil
+		return fmt.Sprintf("it is down; run ip link set %s up", n.Tap), nil
 	case n.Bridge == "" || n.OpenVSwitch:
 		return "", nil
 	case bridge == nil:
-		return fmt.Sprintf("its bridge %s is gone; make it again, and then ip link set %s master %s", n.Bridge, n.Tap, n.Bridge), nil
+		return fmt.Sprintf("its bridge %s no longer exists; recreate it, then run ip link set %s master %s", n.Bridge, n.Tap, n.Bridge), nil
 	case tap.Attrs().MasterIndex == 0 && n.Configured:
-		return fmt.Sprintf("it is in no bridge, and libvirt has to configure its port in %s; detach the interface and attach it again, or restart the guest",
+		return fmt.Sprintf("it is not attached to a bridge, and libvirt must configure its port in %s; detach and reattach the interface, or restart the guest",
 			n.Bridge), nil
 	case tap.Attrs().MasterIndex == 0:
-		return fmt.Sprintf("it is in no bridge; ip link set %s master %s", n.Tap, n.Bridge), nil
+		return fmt.Sprintf("it is not attached to a bridge; run ip link set %s master %s", n.Tap, n.Bridge), nil
 	case bridge.Type() != "bridge":
 		return "", nil
 	case bridge.Attrs().Flags&net.FlagUp == 0:
-		return fmt.Sprintf("its bridge is down; ip link set %s up", bridge.Attrs().Name), nil
+		return fmt.Sprintf("its bridge is down; run ip link set %s up", bridge.Attrs().Name), nil
 	}
 	ways := waysOut(n.Tap, bridge, links)
 	if len(ways) == 0 { // libvirt's own bridges are as the user wants them, and one with an address may be routed by its host
@@ -139,12 +139,12 @@ func noWayOut(bridge netlink.Link, ways []netlink.Link) string {
 	case slices.ContainsFunc(ways, func(l netlink.Link) bool { return l.Attrs().RawFlags&up == up }):
 		return ""
 	}
-	return fmt.Sprintf("%s, the way out of its bridge %s, is down or has no link; ip link set %s up, or look at the cable",
+	return fmt.Sprintf("%s, the uplink of its bridge %s, is down or has no carrier; run ip link set %s up, or check the cable",
 		names(ways), bridge.Attrs().Name, ways[0].Attrs().Name)
 }
 
 func noPort(bridge string) string {
-	return fmt.Sprintf("its bridge %s has no port to the outside; ip link set DEVICE master %s", bridge, bridge)
+	return fmt.Sprintf("its bridge %s has no uplink; run ip link set DEVICE master %s", bridge, bridge)
 }
 
 func names(links []netlink.Link) string {
@@ -286,14 +286,14 @@ func (w *way) lose(kinds string) string {
 	tap, bridge := w.tap.Attrs().Name, w.bridge.Attrs().Name
 	const forwarding = 3
 	if state := sysfile.Number(filepath.Join("/sys", "class/net", tap, "brport"), "state"); state > 0 && state < forwarding {
-		return fmt.Sprintf("%s has a spanning tree, and forwards nothing to a new port for %v", bridge, 2*forwardDelay(bridge))
+		return fmt.Sprintf("%s has spanning tree enabled, which blocks a new port for %v", bridge, 2*forwardDelay(bridge))
 	}
 	isolated := func(l netlink.Link) bool {
 		port, err := rtnl.LinkGetProtinfo(l)
 		return err == nil && port.Isolated
 	}
 	if at := slices.IndexFunc(w.out, isolated); at >= 0 && isolated(w.tap) {
-		return fmt.Sprintf("both are isolated ports of %s; bridge link set dev %s isolated off", bridge, w.out[at].Attrs().Name)
+		return fmt.Sprintf("both are isolated ports of %s; run bridge link set dev %s isolated off", bridge, w.out[at].Attrs().Name)
 	}
 	return fmt.Sprintf("%s packets for it arrive at this host, and %s does not forward them to %s; compare its ports (bridge -d link, bridge vlan)",
 		kinds, bridge, tap)

@@ -72,13 +72,13 @@ func Replug(nics []NIC) (err error) {
 		}
 		tap, e := netlink.LinkByName(n.Tap)
 		if n.Configured {
-			e = errors.New("libvirt has to configure its port; detach the interface and attach it again, or restart the guest")
+			e = errors.New("libvirt must configure its port; detach and reattach the interface, or restart the guest")
 		}
 		if e == nil {
 			e = netlink.LinkSetMaster(tap, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: n.Bridge}})
 		}
 		if e != nil {
-			err = errors.Join(err, fmt.Errorf("put %s back into %s: %w", n.Tap, n.Bridge, e))
+			err = errors.Join(err, fmt.Errorf("reattach %s to %s: %w", n.Tap, n.Bridge, e))
 		}
 	}
 	return err

@@ -72,11 +72,11 @@ func (f *Functions) misfit(name string, other talk.Function) error {
 	here := f.here(name)
 	switch {
 	case here == nil:
-		return fmt.Errorf("the program of %s does not run there; start its service", name)
+		return fmt.Errorf("the program of %s is not running there; start its service", name)
 	case vnf.Event(here.Event) == vnf.Hangs:
-		return fmt.Errorf("the program of %s hangs there; restart its service", name)
+		return fmt.Errorf("the program of %s is not responding there; restart its service", name)
 	case other.Certificate != "" && here.Address != other.Address:
-		return fmt.Errorf("%s is to serve at %v there, and at %v elsewhere; give its programs the same address", name, here.Address, other.Address)
+		return fmt.Errorf("%s is configured with the address %v there, but %v elsewhere; use the same address on all hosts", name, here.Address, other.Address)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func add(h *rtnl.Handle, p place, forever bool) error {
 		addr.ValidLft, addr.PreferedLft = int(lifetime.Seconds()), int(lifetime.Seconds())
 	}
 	if err := h.AddrReplace(link, addr); err != nil {
-		return fmt.Errorf("%s could not get the address %s: %w", link.Attrs().Name, p.address, err)
+		return fmt.Errorf("%s: add address %s: %w", link.Attrs().Name, p.address, err)
 	}
 	if had {
 		return nil
@@ -66,7 +66,7 @@ func remove(h *rtnl.Handle, p place) error {
 		return err
 	}
 	if err := h.AddrDel(link, &netlink.Addr{IPNet: ipNet(p.address)}); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("%s still has the address %s, which is another host's: %w", link.Attrs().Name, p.address, err)
+		return fmt.Errorf("%s: remove address %s, which now belongs to another host: %w", link.Attrs().Name, p.address, err)
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (p place) find(h *rtnl.Handle) (at netlink.Link, had bool, err error) {
 		}
 	}
 	if err == nil {
-		err = fmt.Errorf("no network interface of this host has another address of the network of %s; name it (vnf.Config.Device)", p.address)
+		err = fmt.Errorf("no network interface of this host is in the network of %s; specify the interface (vnf.Config.Device)", p.address)
 	}
 	return nil, false, err
 }

@@ -76,7 +76,7 @@ func afterwards(node string, ended map[string]core.Ended, name string) (h talk.H
 }
 
 func notThere(name, node string) string {
-	return fmt.Sprintf("the program of %s does not run on %s", name, node)
+	return fmt.Sprintf("the program of %s is not running on %s", name, node)
 }
 
 func restarted(p core.Protection) string {
@@ -94,7 +94,7 @@ func alone(p core.Protection, x program, c core.Command) core.Command {
 	case !x.here && x.away > absence:
 		c.Kind, c.Cause, c.Stopped = core.MarkLost, notThere(p.Domain, p.Primary), true
 	case x.anew:
-		c.Kind, c.Cause = core.Trouble, restarted(p)+", and has lost its state: no other host had it"
+		c.Kind, c.Cause = core.Trouble, restarted(p)+" and lost its state, because it had no replica"
 	case reported(p, x, vnf.Hangs):
 		c.Kind, c.Cause = core.Trouble, x.Error
 	case p.Phase != core.Syncing:
@@ -136,7 +136,7 @@ func taken(p core.Protection, x program, c core.Command) core.Command {
 	case x.Generation == orderOf(p.Generation) && x.Error != "":
 		return failed(x.Error)
 	case x.mute > absence: // it may still serve one day, so nobody else may
-		return protocol.NotRestored(p, fmt.Sprintf("the program of %s hangs on %s; restart it there", p.Domain, p.Primary), false)
+		return protocol.NotRestored(p, fmt.Sprintf("the program of %s is not responding on %s; restart it there", p.Domain, p.Primary), false)
 	}
 	return c
 }

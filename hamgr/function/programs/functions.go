@@ -124,11 +124,13 @@ func (f *Functions) pulse() {
 }
 
 // ErrTwice is for a second program of a function on one host.
-var ErrTwice = errors.New("a program for this function is connected already")
+var ErrTwice = errors.New("a program for this function is already connected")
 
 // ServeFunction follows what a program of this host says, until its connection ends.
 func (f *Functions) ServeFunction(name string, c io.ReadWriteCloser) (err error) {
-	defer func() { f.node.Log.Warn("the program of a network function has gone", "function", name, "err", err) }()
+	defer func() {
+		f.node.Log.Warn("the program of a network function disconnected", "function", name, "err", err)
+	}()
 	f.mu.Lock()
 	x := f.one(name)
 	if x.conn != nil {
@@ -354,7 +356,7 @@ func (f *Functions) settle(s core.State, name string, x *one, p program, work *s
 			x.problem = err.Error()
 		}
 		if err != nil && x.problem != before {
-			f.node.Log.Error("the address of a function is not as it should be", "function", name, "err", err)
+			f.node.Log.Error("could not update the address of a network function", "function", name, "err", err)
 		}
 	})
 }

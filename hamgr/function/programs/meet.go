@@ -48,7 +48,7 @@ func (f *Functions) meet(ctx context.Context, s core.State, name string, x *one,
 		if err == nil {
 			x.pair = meeting{generation: generation, peer: peer, address: net.JoinHostPort(host.Addr, strconv.Itoa(int(port)))}
 		} else {
-			f.node.Log.Info("the other side of a function is not ready", "function", name, "host", host.Name, "err", err)
+			f.node.Log.Info("the peer of a network function is not ready", "function", name, "host", host.Name, "err", err)
 		}
 		f.pulse()
 	})
@@ -70,10 +70,10 @@ func (f *Functions) MeetFunction(ctx context.Context, name string, generation ui
 		case here != nil && here.Generation == generation && here.Peer == peer:
 			return here.Port, here.Certificate, nil
 		case here != nil && here.Generation > generation:
-			return 0, "", fmt.Errorf("%s is at generation %d here, after %d", name, here.Generation, generation)
+			return 0, "", fmt.Errorf("%s is at generation %d here, which is newer than %d", name, here.Generation, generation)
 		}
 		if node.Sleep(ctx, soon/4) != nil {
-			return 0, "", fmt.Errorf("the program of %s on %s has not got the order of generation %d yet", name, f.node.Name, generation)
+			return 0, "", fmt.Errorf("the program of %s on %s has not received generation %d yet", name, f.node.Name, generation)
 		}
 	}
 }

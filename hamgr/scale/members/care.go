@@ -99,7 +99,7 @@ func (c *care) do(ctx context.Context, x *member, d duty) (err error) {
 func (c *care) start(ctx context.Context) error {
 	one, why := c.one(), ""
 	if host := c.runsElsewhere(ctx); host != "" {
-		why = fmt.Sprintf("%s runs on %s already, and was not started a second time", one.Domain, host)
+		why = fmt.Sprintf("%s is already running on %s, and was not started again", one.Domain, host)
 	} else if err := c.guests.StartPrepared(ctx, one.Domain, c.attach); err != nil {
 		why = fmt.Sprintf("%s could not be started: %v", one.Domain, err)
 	} else {
@@ -218,7 +218,7 @@ func (c *care) announce(ctx context.Context) error {
 		}
 	}
 	if err := c.guests.AnnounceItself(ctx, c.one().Domain); err != nil { // it may have addresses that nobody has asked for yet
-		c.node.Log.Warn("a guest could not be asked to announce itself", "domain", c.one().Domain, "err", err)
+		c.node.Log.Warn("could not ask a guest to announce itself", "domain", c.one().Domain, "err", err)
 	}
 	return nil
 }

@@ -77,15 +77,15 @@ func dutyOf(g core.ScaleGroup, number int, running bool) duty {
 	case m.Phase == core.MemberOff && !running:
 		return duty{}
 	case m.Phase == core.MemberOff && wanted:
-		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStarting, "was started by its user")}
+		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStarting, "was started manually")}
 	case m.Phase == core.MemberOff && m.Missing && g.Replacing:
-		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStopping, "still runs, and others have its flows")}
+		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStopping, "is still running, but its flows go to other members")}
 	case m.Phase == core.MemberOff: // nobody has ordered its end, and it stays, unheard
 		return duty{apply: true}
 	case !running:
-		return duty{tell: is(core.ScaleLost, core.MemberOff, "has ended")}
+		return duty{tell: is(core.ScaleLost, core.MemberOff, "has stopped")}
 	case g.Heard == number && !g.Announced:
-		return duty{learn: true, apply: true, announce: true, tell: is(core.ScaleAnnounced, "", "is heard")}
+		return duty{learn: true, apply: true, announce: true, tell: is(core.ScaleAnnounced, "", "answers for the group's addresses")}
 	}
 	return duty{apply: true, measure: true}
 }
@@ -97,7 +97,7 @@ type measured struct {
 	load    core.MemberLoad
 }
 
-var loads = map[core.MemberLoad]string{core.MemberBusy: " is overloaded", core.MemberIdle: " has little to do", "": " has enough to do, and not too much"}
+var loads = map[core.MemberLoad]string{core.MemberBusy: " is overloaded", core.MemberIdle: " is mostly idle", "": " has a normal load"}
 
 // reportOf is what the managers have to hear of that. Without a kind it is nothing.
 func reportOf(g core.ScaleGroup, number int, found measured) core.Command {
@@ -107,7 +107,7 @@ func reportOf(g core.ScaleGroup, number int, found measured) core.Command {
 		return command(g, core.ScaleDrained, "the last old flow of "+m.Domain+" has ended", core.ScaleStep{Member: number})
 	case m.Draining:
 	case found.idle: // others get them until it has booted
-		return command(g, core.ScaleMemberIs, m.Domain+" does nothing with the new flows that it gets", core.ScaleStep{Member: number, Phase: core.MemberStarting})
+		return command(g, core.ScaleMemberIs, m.Domain+" is not handling the new flows that it receives", core.ScaleStep{Member: number, Phase: core.MemberStarting})
 	case g.Most > 0 && found.load != m.Load:
 		g.Version = 0 // it holds in all
 		return command(g, core.ScaleBusy, m.Domain+loads[found.load], core.ScaleStep{Member: number, Load: found.load})

@@ -71,7 +71,7 @@ func (h *handover) step(ctx context.Context, now time.Time, a around, want switc
 		h.give(ctx, now, a, want)
 	}
 	if err := errors.Join(h.trouble, missed); err != nil {
-		return fmt.Errorf("new flows may take a detour: %w", err)
+		return fmt.Errorf("new flows may take an indirect path: %w", err)
 	}
 	return nil
 }

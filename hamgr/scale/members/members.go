@@ -79,7 +79,7 @@ func (m *Members) nics(ctx context.Context, name string) ([]domain.NIC, error) {
 		info, err := m.guests.Inspect(ctx, name)
 		return info.NICs, err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%s has no connection to libvirt yet; is libvirtd running there?", m.node.Name)
+		return nil, fmt.Errorf("%s is not connected to libvirt yet; is libvirtd running there?", m.node.Name)
 	}
 }
 
@@ -175,7 +175,7 @@ func (m *Members) release(ctx context.Context, uuid string, x *member) error {
 func (m *Members) sweep(ctx context.Context) {
 	names, err := m.guests.Running(ctx)
 	if err != nil {
-		m.node.Log.Warn("what an earlier process has left at the taps of scale groups was not looked for", "err", err)
+		m.node.Log.Warn("could not check the taps of scale groups for leftovers of an earlier process", "err", err)
 		return
 	}
 	for _, name := range names {
@@ -194,7 +194,7 @@ func (m *Members) sweep(ctx context.Context) {
 			err = steer.Detach(node.Taps(info.NICs))
 		}
 		if err != nil || !alone {
-			m.node.Log.Warn("a guest has programs of a scale group that nobody knows of; shut it down and start it again, or make the group anew", "domain", name, "err", err)
+			m.node.Log.Warn("a guest has the BPF programs of an unknown scale group; shut it down and start it again, or recreate the group", "domain", name, "err", err)
 		}
 	}
 }

@@ -51,14 +51,14 @@ func (c *care) answers(ctx context.Context) error {
 			}
 		}
 		if len(card(all, i)) == 0 && up < quiet {
-			return notReady{fmt.Sprintf("%s has not said yet which addresses it has on %s", heard.Domain, n.Network)}
+			return notReady{fmt.Sprintf("%s has not announced its addresses on %s yet", heard.Domain, n.Network)}
 		}
 		if err := steer.Ask(n.Tap, ask, up > probeAfter); err != nil {
 			return err
 		}
 	}
 	if len(missing) > 0 {
-		return notReady{one.Domain + " does not answer yet at " + strings.Join(missing, ", ")}
+		return notReady{one.Domain + " does not respond yet at " + strings.Join(missing, ", ")}
 	}
 	return nil
 }

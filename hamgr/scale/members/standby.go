@@ -57,11 +57,11 @@ func (m *Members) Restoring(p core.Protection, nics []domain.NIC, ended [][2]net
 	x.deaf, x.slots = true, g.Slots
 	m.mu.Unlock()
 	if err := tables(nics, func(t *steer.Tables) error { return t.End(ended) }); err != nil && !errors.Is(err, steer.ErrNone) {
-		m.node.Log.Warn("connections that have ended may count as old flows for hours", "group", g.Name, "domain", p.Domain, "err", err)
+		m.node.Log.Warn("closed connections may be counted as old flows for hours", "group", g.Name, "domain", p.Domain, "err", err)
 	}
 	c := care{Members: m, s: s, g: g.Settled(), number: number, role: runs, info: domain.Info{NICs: nics}}
 	if err := c.apply(context.Background()); err != nil {
-		m.node.Log.Error("a restored member of a scale group gets flows of the others until this is mended", "group", g.Name, "domain", p.Domain, "err", err)
+		m.node.Log.Error("a restored member of a scale group will receive other members' flows until this is fixed", "group", g.Name, "domain", p.Domain, "err", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func (c *care) listen(ctx context.Context, x *member) error {
 		return nil
 	}
 	if err := c.hear(ctx); err != nil {
-		return fmt.Errorf("%s does not know the flows of the others yet: %w", c.one().Domain, err)
+		return fmt.Errorf("%s has not learned the other members' flows yet: %w", c.one().Domain, err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

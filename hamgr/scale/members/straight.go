@@ -51,7 +51,7 @@ func (c *care) inform(ctx context.Context, member int) error {
 	}
 	one := c.g.Members[member]
 	if err := c.at(one).Inform(ctx, one.Domain, c.g.Version); err != nil {
-		return fmt.Errorf("%s has not heard of the old ones: %w", c.s.MemberNode(one), err)
+		return fmt.Errorf("%s has not learned the old flows: %w", c.s.MemberNode(one), err)
 	}
 	return nil
 }
@@ -107,10 +107,10 @@ func (c *care) awaitSwitches(ctx context.Context, x *member) error {
 	}
 	r, err := c.node.Switches.Rules(ctx, inSwitches(c.g))
 	if slices.ContainsFunc(r.Rules, func(r switches.Rule) bool { return slices.Contains(one.MACs, r.Member) }) {
-		err = errors.New("a switch sends it new flows")
+		err = errors.New("a switch still sends it new flows")
 	}
 	if err != nil {
-		return fmt.Errorf("%s is shut down in a minute at most: %w", one.Domain, err)
+		return fmt.Errorf("%s will be shut down within a minute: %w", one.Domain, err)
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func (m *Members) forgetGroup(ctx context.Context, x *member) {
 		return
 	}
 	if err := m.node.Switches.Replace(ctx, x.inSwitches, switches.Rules{}); err != nil {
-		m.node.Log.Warn("the rules of a scale group stay in a switch for up to a minute", "group", x.group, "err", err)
+		m.node.Log.Warn("could not remove a scale group's rules from a switch; they expire within a minute", "group", x.group, "err", err)
 	}
 }
 
@@ -161,7 +161,7 @@ func (m *Members) await(ctx context.Context, name string, version uint64) (*care
 			}
 		}
 		if node.Sleep(ctx, 10*time.Millisecond) != nil {
-			return nil, fmt.Errorf("%s is no member on %s in version %d of its group", name, m.node.Name, version)
+			return nil, fmt.Errorf("%s is not a member on %s in version %d of its group", name, m.node.Name, version)
 		}
 	}
 }
@@ -200,7 +200,7 @@ func (c *care) learn(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
 	if err := c.hear(ctx); err != nil {
-		c.node.Log.Warn("datagrams of old flows may come to the wrong member of a scale group", "group", c.g.Name, "domain", c.one().Domain, "err", err)
+		c.node.Log.Warn("datagrams of old flows may reach the wrong member of a scale group", "group", c.g.Name, "domain", c.one().Domain, "err", err)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestSilentSwitch(t *testing.T) {
 	n.g.Slots = slices.Repeat([]int{0, 1}, core.ScaleSlots/2)
 	for range 3 {
 		err := h.step(t.Context(), n.now, n.around(), n.want())
-		if err == nil || !strings.Contains(err.Error(), "new flows may take a detour: no answer") {
+		if err == nil || !strings.Contains(err.Error(), "new flows may take an indirect path: no answer") {
 			t.Errorf("%v", err)
 		}
 		n.now = n.now.Add(time.Second)
