@@ -165,7 +165,7 @@ func Default() Config {
 // name, unless it is empty. Load does not validate: flags come after it.
 func Load(path, identity string) (Config, error) {
 	c := Default()
-	text, err := os.ReadFile(path)
+	text, err := yamlfile.ReadFile(path)
 	if err != nil && !(errors.Is(err, fs.ErrNotExist) && path == DefaultPath) {
 		return c, fmt.Errorf("configuration: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
 // lastGood has the settings with which this node has worked last. It is beside the cluster's log.
@@ -20,7 +21,7 @@ const lastGood = "settings.yaml"
 // next reboot.
 func Run(ctx context.Context, path, dataDir string, load func(path string) (Config, error), run func(Config) error) error {
 	kept := filepath.Join(dataDir, lastGood)
-	text, err := os.ReadFile(path) // load says what is wrong with it
+	text, err := yamlfile.ReadFile(path) // load says what is wrong with it
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -1,30 +1,26 @@
 package yamlfile
 
 import (
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"gopkg.in/yaml.v3"
 )
 
-// keys are those of a struct type, by its name, in a type that contains it.
-func keys(t reflect.Type, name string) (list []string) {
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Map:
-		return keys(t.Elem(), name)
-	case reflect.Struct:
-		for i := range t.NumField() {
-			f := t.Field(i)
-			key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-			if t.String() == name && key != "" && key != "-" {
-				list = append(list, key)
-			}
-			if f.IsExported() {
-				list = append(list, keys(f.Type, name)...)
-			}
-		}
+// maxKeyLength is more than any key has. Longer text is not compared with the keys.
+const maxKeyLength = 64
+
+// suggestion names the key that was probably meant, as the end of a message. It is empty if no key is similar.
+func suggestion(typed string, fields map[string]reflect.Type) string {
+	if len(typed) > maxKeyLength {
+		return ""
 	}
-	return list
+	if key := nearest(typed, slices.Sorted(maps.Keys(fields))); key != "" {
+		return "; do you mean " + key + "?"
+	}
+	return ""
 }
 
 // nearest is the key that somebody has probably meant; empty: none is similar.
@@ -62,9 +58,8 @@ func distance(a, b string) int {
 // Lines has the line of each key in a text that was decoded; that of a key in another one's value is at "outer.inner".
 func Lines(text []byte) map[string]int {
 	out := map[string]int{}
-	var doc yaml.Node
-	if yaml.Unmarshal(text, &doc) == nil && len(doc.Content) > 0 {
-		lines(doc.Content[0], "", out)
+	if root, err := parse(text); err == nil && root != nil {
+		lines(root, "", out)
 	}
 	return out
 }

@@ -5,19 +5,18 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"reflect"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // Load reads a file over the defaults in to, and then checks what it has read. An error is one line.
 func Load(path string, to any, check func() error) error {
-	text, err := os.ReadFile(path)
+	text, err := ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("configuration: %w", err)
 	}
@@ -30,33 +29,30 @@ func Load(path string, to any, check func() error) error {
 	return nil
 }
 
-// Decode reads a text over the defaults in to. A key that does not exist is an error, with its line. An empty text is none.
-func Decode(text []byte, to any) error {
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	err := d.Decode(to)
-	var several *yaml.TypeError
-	switch {
-	case err == nil, errors.Is(err, io.EOF):
-		return nil
-	case errors.As(err, &several):
-		text := unknown.ReplaceAllStringFunc(strings.Join(several.Errors, "; "), func(text string) string {
-			m := unknown.FindStringSubmatch(text)
-			if key := nearest(m[1], keys(reflect.TypeOf(to), m[2])); key != "" {
-				return fmt.Sprintf("there is no key %s; do you mean %s?", m[1], key)
-			}
-			return "there is no key " + m[1]
-		})
-		err = errors.New(duration.ReplaceAllString(text, "$1 is not a time such as 30s or 12h"))
-	}
-	return fmt.Errorf("%w%s", err, unseen(text))
-}
+// maxError limits the length of an error, which may quote the file.
+const maxError = 1000
 
-// What package yaml says names types of Go.
-var (
-	unknown  = regexp.MustCompile(`field (\S+) not found in type (\S+)`)
-	duration = regexp.MustCompile("cannot unmarshal \\S+ (`.*?`) into time.Duration")
-)
+// Decode reads a text over the defaults in to. An empty text changes nothing. No part of the text is ignored: an
+// unknown or repeated key, a second document and a value of the wrong kind are errors, and so is a text beyond the
+// limits. An error is one line, and names the line of the text.
+func Decode(text []byte, to any) error {
+	root, err := parse(text)
+	if err == nil && root != nil {
+		var c checker
+		if c.check(root, reflect.TypeOf(to), "the file"); len(c.problems) > 0 {
+			err = errors.New(strings.Join(c.problems, "; "))
+		} else {
+			err = root.Decode(to)
+		}
+	}
+	if err == nil {
+		return nil
+	}
+	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
+		err = errors.New(strings.Join(several.Errors, "; "))
+	}
+	return errors.New(safetext.Line(err.Error()+unseen(text), maxError))
+}
 
 // Line is a value with its line, for errors that are found later.
 type Line[T any] struct {
@@ -74,6 +70,8 @@ func (l *Line[T]) UnmarshalYAML(n *yaml.Node) error {
 	return l.Errorf("%w", err)
 }
 
+func (*Line[T]) wrapped() reflect.Type { return reflect.TypeFor[T]() }
+
 // Errorf makes an error that begins with the line.
 func (l *Line[T]) Errorf(format string, args ...any) error {
 	return fmt.Errorf("line %d: "+format, append([]any{l.Number}, args...)...)
@@ -84,15 +82,17 @@ func unseen(text []byte) string {
 	if bytes.HasPrefix(text, []byte{0xff, 0xfe}) || bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
 		return "" // UTF-16, which has other octets
 	}
-	for i, line := range bytes.Split(text, []byte("\n")) {
+	number := 0
+	for line := range bytes.SplitSeq(text, []byte("\n")) {
+		number++
 		indent := line[:len(line)-len(bytes.TrimLeft(line, " \t"))]
 		switch {
 		case !utf8.Valid(line):
-			return fmt.Sprintf("; line %d is not in UTF-8: save the file as UTF-8", i+1)
+			return fmt.Sprintf("; line %d is not in UTF-8: save the file as UTF-8", number)
 		case bytes.ContainsRune(line, '\u00a0'):
-			return fmt.Sprintf("; line %d has a no-break space: type an ordinary one", i+1)
+			return fmt.Sprintf("; line %d has a no-break space: type an ordinary one", number)
 		case bytes.ContainsRune(indent, '\t') && len(indent) < len(line):
-			return fmt.Sprintf("; line %d begins with a tab: indent it with spaces", i+1)
+			return fmt.Sprintf("; line %d begins with a tab: indent it with spaces", number)
 		}
 	}
 	return ""
