@@ -50,6 +50,7 @@ func (s *Server) routes() []route {
 		{"POST /v1/guests/{domain}/tuning", Operator, answer(taking(s.tune)), "TuneRequest -> Tuning: Apply tuning changes to a guest's definition."},
 		{"POST /v1/guests/{domain}/disks", Operator, answer(taking(s.changeDisks)), "DisksRequest -> GuestDisks: Choose the disks for a guest's next start."},
 		{"POST /v1/protections", Operator, s.onLeader(taking(s.protect)), "ProtectRequest -> Protected: Protect a guest. Returns when the initial sync has started. ?keep-room: Refuse if the cluster would lose its N+1 capacity."},
+		{"POST /v1/plan-check", Operator, s.onAnyLeader(taking(s.checkPlanStep)), "PlanStep -> PlanStepResult: Check whether a guest could be protected, changed or unprotected. Nothing is changed."},
 		{"PATCH /v1/protections/{domain}", Operator, s.onAnyLeader(taking(s.change)), "ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the background."},
 		{"DELETE /v1/protections/{domain}", Operator, s.onLeader(s.unprotect), "core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
 		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the destination the guest's preferred host."},

@@ -28,9 +28,13 @@ func (a *App) apply() *cobra.Command {
 	var prune bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "apply <file>", GroupID: "Guests", Short: "Protect the guests of a file, with their options", Args: cobra.ExactArgs(1),
-		Long: `Show how the guests of a YAML file differ from the orders in force, and then protect or change them. The keys are the flags of
-hamgr protect, and an option that is left out gets its default. hamgr status -o yaml writes such a file, and - is standard input.
+		Use: "apply <file>", GroupID: "Guests", Short: "Protect guests as described in a YAML file", Args: cobra.ExactArgs(1),
+		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys are the
+flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass - to read
+from standard input.
+
+The whole plan is checked against the hosts first. If any step would fail, nothing is changed. With --prune, guests are
+unprotected last, and only if all other steps have succeeded.
 
   guests:
     db1: {probe: "tcp://10.0.0.5:5432", prefer: h1}
@@ -42,9 +46,12 @@ hamgr protect, and an option that is left out gets its default. hamgr status -o 
 				return err
 			}
 			a.tell(func(w io.Writer) { showSteps(w, out) })
+			if err := a.checkPlan(cmd.Context(), out.Steps); err != nil {
+				return err
+			}
 			status := 0
 			if len(out.Steps) > 0 && !out.DryRun {
-				if err := Confirm(cmd, "%d of the orders change.", len(out.Steps)); err != nil {
+				if err := Confirm(cmd, "This changes the protection of %d guests.", len(out.Steps)); err != nil {
 					return err
 				}
 				status = a.takeSteps(cmd, out.Steps, limit)
@@ -52,9 +59,9 @@ hamgr protect, and an option that is left out gets its default. hamgr status -o 
 			return a.finish(out, status)
 		},
 	}
-	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show the difference")
-	c.Flags().BoolVar(&prune, "prune", false, "also end the protection of guests that the file lacks")
-	c.Flags().DurationVar(&limit, "timeout", copyLimit, "how long to wait for each first copy; it continues after that")
+	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "check the plan and show the differences, without changing anything")
+	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
+	c.Flags().DurationVar(&limit, "timeout", copyLimit, "how long to wait for each initial sync, which continues in the background afterwards")
 	return Confirmed(c)
 }
 
@@ -103,9 +110,9 @@ func showSteps(w io.Writer, plan applied) {
 		fmt.Fprintln(w, signs[step.Action], step.Action, step.Guest)
 		for _, d := range step.Differences {
 			if step.Action == guestfile.Protect {
-				fmt.Fprintf(w, "    %s: %s\n", d.Key, d.To)
+				fmt.Fprintf(w, "    %s: %s\n", d.Key, shown(d.To))
 			} else {
-				fmt.Fprintf(w, "    %s: %s -> %s\n", d.Key, cmp.Or(d.From, "(default)"), cmp.Or(d.To, "(default)"))
+				fmt.Fprintf(w, "    %s: %s -> %s\n", d.Key, shown(d.From), shown(d.To))
 			}
 		}
 	}
@@ -113,19 +120,28 @@ func showSteps(w io.Writer, plan applied) {
 		fmt.Fprintln(w, "nothing differs")
 	}
 	if len(plan.Others) > 0 {
-		fmt.Fprintf(w, "Not in the file, and left as they are: %s. --prune ends their protection.\n", strings.Join(plan.Others, ", "))
+		fmt.Fprintf(w, "Protected but not in the file: %s. Use --prune to unprotect them.\n", strings.Join(plan.Others, ", "))
 	}
 }
 
-// takeSteps goes on after a failure, and returns the exit code of the first one.
+// shown returns the value of an option for a terminal or a CI log.
+func shown(value string) string { return cmp.Or(core.CleanText(value), "(default)") }
+
+// takeSteps goes on after a failure, and returns the exit code of the first one. It unprotects no guest after a
+// failure, because the failed step may have been meant to replace that guest.
 func (a *App) takeSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
 	one := *a
 	if a.format == "json" {
 		one.Out = io.Discard
 	}
+	var incomplete bool // a guest could not be protected or changed
 	for i, step := range steps {
-		if err := one.takeStep(cmd, step, limit); err != nil {
+		if incomplete && step.Action == guestfile.Unprotect {
+			steps[i].Skipped = true
+			a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s stays protected, because an earlier step failed\n", step.Guest) })
+		} else if err := one.takeStep(cmd, step, limit); err != nil {
 			steps[i].Failed, status = err.Error(), cmp.Or(status, a.fail(err, cmd.CommandPath()))
+			incomplete = incomplete || step.Action != guestfile.Unprotect
 		}
 		if cmd.Context().Err() != nil {
 			return 1
@@ -161,12 +177,16 @@ func (a *App) showFile(cmd *cobra.Command, guests []string) error {
 	if err = cmp.Or(err, s.Known()); err != nil {
 		return err
 	}
+	var selected []client.ProtectionStatus
 	for _, name := range guests {
 		p, err := s.Guest(name)
 		if err != nil {
 			return err
 		}
-		s.Protections = []client.ProtectionStatus{p}
+		selected = append(selected, p)
+	}
+	if len(guests) > 0 {
+		s.Protections = selected
 	}
 	return guestfile.Of(s).Write(a.Out)
 }

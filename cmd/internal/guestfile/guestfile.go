@@ -9,7 +9,9 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"gopkg.in/yaml.v3"
 
@@ -57,15 +59,16 @@ func (n *Names) UnmarshalYAML(node *yaml.Node) error {
 	return node.Decode((*[]string)(n))
 }
 
-// maxSize is far more than ten thousand guests need.
-const maxSize = 4 << 20
+// The limits of one guest's entry. Package yamlfile has those of the whole file.
+const (
+	maxName  = 255
+	maxAfter = 32
+	maxText  = 2048
+)
 
 // Read reads a file and checks all that can be checked without a cluster. An error is one line.
 func Read(from io.Reader) (f File, err error) {
-	text, err := io.ReadAll(io.LimitReader(from, maxSize+1))
-	if err == nil && len(text) > maxSize {
-		err = fmt.Errorf("it has more than %d MiB", maxSize>>20)
-	}
+	text, err := yamlfile.Read(from)
 	if err == nil {
 		err = yamlfile.Decode(text, &f)
 	}
@@ -73,11 +76,11 @@ func Read(from io.Reader) (f File, err error) {
 		return f, err
 	}
 	if f.Guests == nil { // with --prune, a file that was cut off would end all protections
-		return f, errors.New("it has no guests; write guests: {} if that is meant")
+		return f, errors.New("the file has no guests; write guests: {} if that is intended")
 	}
 	for _, name := range f.names() {
-		if err := f.Guests[name].check(); err != nil || name == "" {
-			return f, fmt.Errorf("line %d: %q: %w", yamlfile.Lines(text)["guests."+name], name, cmp.Or(err, errors.New("a guest needs a name")))
+		if err := cmp.Or(checkName(name), f.Guests[name].checkLimits(), f.Guests[name].check()); err != nil {
+			return f, fmt.Errorf("line %d: %.80q: %w", yamlfile.Lines(text)["guests."+name], name, err)
 		}
 	}
 	return f, nil
@@ -85,24 +88,51 @@ func Read(from io.Reader) (f File, err error) {
 
 func (f File) names() []string { return slices.Sorted(maps.Keys(f.Guests)) }
 
+func checkName(name string) error {
+	switch {
+	case name == "":
+		return errors.New("a guest needs a name")
+	case len(name) > maxName:
+		return fmt.Errorf("a guest's name is longer than the limit of %d bytes", maxName)
+	case strings.ContainsFunc(name, func(r rune) bool { return unicode.IsControl(r) && r != '\t' }):
+		return errors.New("a guest's name contains a control character")
+	}
+	return nil
+}
+
+func (o Options) checkLimits() error {
+	if len(o.After) > maxAfter {
+		return fmt.Errorf("after lists %d guests, and the limit is %d", len(o.After), maxAfter)
+	}
+	for _, name := range o.After {
+		if err := checkName(name); err != nil {
+			return fmt.Errorf("after: %w", err)
+		}
+	}
+	if max(len(o.Backup), len(o.Prefer), len(o.AntiAffinity), len(o.Probe)) > maxText {
+		return fmt.Errorf("an option is longer than the limit of %d bytes", maxText)
+	}
+	return nil
+}
+
 func (o Options) check() error {
 	for _, choice := range []struct {
 		key, is string
 		of      []string
 	}{{"mode", string(o.Mode), []string{"buffer", "checkpoint", "restart"}}, {"on_loss", string(o.OnLoss), []string{"stop", "restart"}}, {"on_failure", o.OnFailure, []string{"alarm", "restart"}}} {
 		if choice.is != "" && !slices.Contains(choice.of, choice.is) {
-			return fmt.Errorf("%s: there is no %q, only %v", choice.key, choice.is, choice.of)
+			return fmt.Errorf("%s: unknown value %.40q; use %s", choice.key, choice.is, strings.Join(choice.of, " or "))
 		}
 	}
 	for _, d := range []time.Duration{o.AfterTimeout, o.Epoch, o.ProbeInterval, o.ProbeTimeout, o.RestartAfter} {
 		if d < 0 || d%time.Millisecond != 0 {
-			return fmt.Errorf("%v is no time in whole milliseconds", d)
+			return fmt.Errorf("%v is not a positive duration in whole milliseconds", d)
 		}
 	}
 	asks, resets := o.ProbeInterval+o.ProbeTimeout != 0 || o.ProbeFailures != 0, o.RestartAfter != 0 || o.MaxRestarts != 0
 	switch {
 	case o.Probe == "" && (asks || o.OnFailure != ""):
-		return errors.New("it has options of a probe, and no probe")
+		return errors.New("it has probe options but no probe")
 	case resets && o.OnFailure != "restart":
 		return errors.New("restart_after and max_restarts need on_failure: restart")
 	}
@@ -136,7 +166,8 @@ func optionsOf(p core.Protection) Options {
 	if p.Probe.Restarts > 0 {
 		o.OnFailure = "restart"
 	}
-	if p.MaxPause != 0 && p.Epoch == core.DefaultEpoch {
+	// An epoch with a fraction of a millisecond can only be the default from hamgr.yaml.
+	if p.MaxPause != 0 && (p.Epoch == core.DefaultEpoch || p.Epoch%time.Millisecond != 0) {
 		o.Epoch = 0
 	}
 	return o

@@ -55,6 +55,30 @@ func TestWrittenFileChangesNothing(t *testing.T) {
 	}
 }
 
+func TestWrittenFileIsAlwaysAccepted(t *testing.T) {
+	for name, change := range map[string]func(s *client.Status){
+		"a dependency was unprotected":    func(s *client.Status) { s.Protections = s.Protections[1:] },
+		"the hosts were removed":          func(s *client.Status) { s.Nodes = nil },
+		"the default epoch is a fraction": func(s *client.Status) { s.Protections[0].Epoch = 12500 * time.Microsecond },
+		"a guest is named null":           func(s *client.Status) { s.Protections[1].Domain = "null" },
+		"a guest is named 010":            func(s *client.Status) { s.Protections[1].Domain = "010" },
+		"nothing is protected":            func(s *client.Status) { s.Protections = nil },
+	} {
+		s := site()
+		change(&s)
+		var text bytes.Buffer
+		check.Must(t, Of(s).Write(&text))
+		f, err := Read(bytes.NewReader(text.Bytes()))
+		var steps []Step
+		if err == nil {
+			steps, _, err = f.Plan(s, true)
+		}
+		if err != nil || len(steps) > 0 {
+			t.Errorf("%s: got %v, %v, want no steps for\n%s", name, steps, err, &text)
+		}
+	}
+}
+
 var files = []struct{ text, want string }{
 	{"guests:\n  db1:\n", "others [web1]"},
 	{"\ufeffguests:\r\n  db1: {mode: buffer, input: on, max_pause: 10, on_loss: stop}\r\n", "others [web1]"},
@@ -67,11 +91,16 @@ var files = []struct{ text, want string }{
 	{"guests: {db1: {after: db2}}", `"db2" is not in the file`},
 	{"guests: {db1: {prefer: h9}}", `there is no host "h9"`},
 	{"guests:\n  db1:\n    anti-affinity: db\n", "line 3: there is no key anti-affinity; do you mean anti_affinity?"},
-	{"guests:\n  db1: {mode: fast}\n", `line 2: "db1": mode: there is no "fast"`},
+	{"guests:\n  db1: {mode: fast}\n", `line 2: "db1": mode: unknown value "fast"`},
 	{"guests: {db1: {on_failure: restart}}", "no probe"},
 	{"guests:\n  db1:\n  db1:\n", "already defined"},
-	{"", "it has no guests"},
-	{"guests:\n", "it has no guests"},
+	{`guests: {db1: {max_pause: "20"}}`, `change db1 {"max_pause_percent":20}`},
+	{"guests: {db1: {}}\n---\nguests: {web1: {}}\n", "line 2: a second YAML document"},
+	{"guests: {db1: {after: [" + strings.Repeat("a,", 33) + "]}}", "after lists 33 guests, and the limit is 32"},
+	{"guests: {" + strings.Repeat("a", 256) + ": {}}", "limit of 255 bytes"},
+	{`guests: {"a\e[2J": {}}`, "control character"},
+	{"", "has no guests"},
+	{"guests:\n", "has no guests"},
 }
 
 func TestPlan(t *testing.T) {
@@ -80,7 +109,7 @@ func TestPlan(t *testing.T) {
 			t.Errorf("%q:\n got %s\nwant %s", f.text, got, f.want)
 		}
 	}
-	if got := planned("guests: {db1: {}}", true); got != "others []; unprotect web1" {
+	if got := planned("guests: {db1: {}, new: {}}", true); got != "others []; protect new; unprotect web1" {
 		t.Error(got)
 	}
 }

@@ -2,6 +2,7 @@ package guestfile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -28,6 +29,7 @@ type Step struct {
 	Action      Action       `json:"action"`
 	Differences []Difference `json:"differences,omitempty"`
 	Failed      string       `json:"failed,omitempty"`
+	Skipped     bool         `json:"skipped,omitempty"` // it was not tried, because an earlier step failed
 
 	want Options
 }
@@ -39,12 +41,14 @@ type Difference struct {
 	To   string `json:"to,omitempty"`
 }
 
-// Plan lists the steps, each guest after its dependencies. Protected guests that the file lacks are the others, unless they are pruned.
+// Plan lists the steps, each guest after its dependencies.
+// Protected guests that are not in the file are the others. With prune, the last steps unprotect them.
 func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, err error) {
 	steps, have := []Step{}, map[string]core.Protection{}
+	var pruned []Step
 	for _, p := range s.Protections {
 		if _, listed := f.Guests[p.Domain]; !listed && !p.Function && prune {
-			steps = append(steps, Step{Guest: p.Domain, Action: Unprotect})
+			pruned = append(pruned, Step{Guest: p.Domain, Action: Unprotect})
 		} else if have[p.Domain] = p.Protection; !listed && !p.Function {
 			others = append(others, p.Domain)
 		}
@@ -55,8 +59,8 @@ func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, 
 		}
 		return have[guest].After
 	})
-	if err != nil {
-		return nil, nil, err
+	if err != nil { // a long cycle would make a long message
+		return nil, nil, errors.New(core.CleanText(err.Error()))
 	}
 	for _, name := range sorted {
 		p, protected := have[name]
@@ -71,19 +75,26 @@ func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, 
 			steps = append(steps, step)
 		}
 	}
-	return steps, others, nil
+	return append(steps, pruned...), others, nil
 }
 
-func (f File) checkNames(guest string, s client.Status, have map[string]core.Protection) error {
-	o := f.Guests[guest]
+// checkNames checks the guests and hosts that a guest's options name. A name that its current policy already contains
+// may have disappeared since. That is accepted, so that the output of Of can always be applied.
+func (f File) checkNames(guest string, s client.Status, kept map[string]core.Protection) error {
+	o, current := f.Guests[guest], kept[guest]
 	for _, name := range o.After {
-		if _, listed := f.Guests[name]; !listed && have[name].Domain == "" {
+		if _, listed := f.Guests[name]; listed || kept[name].Domain != "" {
+			continue
+		}
+		pruned := slices.ContainsFunc(s.Protections, func(p client.ProtectionStatus) bool { return p.Domain == name })
+		if pruned || !slices.Equal(slices.Sorted(slices.Values(o.After)), slices.Sorted(slices.Values(current.After))) {
 			return fmt.Errorf("after: %q is not in the file, and will not be protected", name)
 		}
 	}
-	for _, host := range []string{o.Backup, o.Prefer} {
-		if host != "" && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == host && !n.Witness }) {
-			return fmt.Errorf("there is no host %q", host)
+	for _, host := range []struct{ wanted, current string }{{o.Backup, current.Pinned}, {o.Prefer, current.Prefer}} {
+		exists := slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == host.wanted && !n.Witness })
+		if host.wanted != "" && host.wanted != host.current && !exists {
+			return fmt.Errorf("there is no host %.80q", host.wanted)
 		}
 	}
 	return nil
@@ -132,6 +143,18 @@ func text(v reflect.Value) string {
 		return ""
 	}
 	return fmt.Sprint(reflect.Indirect(v).Interface())
+}
+
+// CheckRequest asks whether the step can be carried out.
+func (s Step) CheckRequest() client.PlanStep {
+	q := client.PlanStep{Guest: s.Guest}
+	switch s.Action {
+	case Protect:
+		q.Protect = new(s.ProtectRequest())
+	case Change:
+		q.Change = new(s.ChangeRequest())
+	}
+	return q
 }
 
 // ProtectRequest is for a step that protects a guest.

@@ -1,0 +1,71 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/cmd/internal/guestfile"
+	"github.com/hamgr/hamgr/hamgr/client"
+)
+
+// maxPlanProblems is the number of failed steps after which hamgr apply stops checking.
+const maxPlanProblems = 5
+
+// checkPlan asks the cluster whether every step can be carried out. It reports several problems at once, with the exit
+// code and the advice of the first.
+func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
+	c, reserved := a.Client(), map[string]uint64{}
+	var problems []*client.Error
+	for _, step := range steps {
+		request := step.CheckRequest()
+		request.Reserved = reserved
+		result, err := c.CheckPlanStep(ctx, request)
+		switch {
+		case errors.Is(err, client.ErrCannotCheckPlan):
+			return a.checkGuestsExist(ctx, steps)
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err != nil:
+			e := client.AsError(err)
+			problems = append(problems, client.Failure(e.Code, e.Advice, "cannot %s %s: %s", step.Action, step.Guest, e.Message))
+			if len(problems) == maxPlanProblems || e.Code == client.CodeUnreachable {
+				return planError(problems)
+			}
+		case result.MemoryBytes > 0:
+			reserved[result.Backup] += result.MemoryBytes
+		}
+	}
+	return planError(problems)
+}
+
+// checkGuestsExist is the check that is left with an older leader, or with read-only access.
+func (a *App) checkGuestsExist(ctx context.Context, steps []guestfile.Step) error {
+	fmt.Fprintln(a.ErrOut, "warning: only the guests' names were checked; a full check needs an upgraded leader and an operator's access")
+	guests, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	if err != nil {
+		return err
+	}
+	var problems []*client.Error
+	for _, step := range steps {
+		exists := slices.ContainsFunc(guests, func(g client.HostGuest) bool { return g.Domain == step.Guest })
+		if step.Action == guestfile.Protect && !exists && len(problems) < maxPlanProblems {
+			problems = append(problems, client.Failure(client.CodeNotFound, "check the name with virsh list --all",
+				"cannot protect %s: no reachable host has a guest of that name", step.Guest))
+		}
+	}
+	return planError(problems)
+}
+
+func planError(problems []*client.Error) error {
+	if len(problems) == 0 {
+		return nil
+	}
+	var messages []string
+	for _, e := range problems {
+		messages = append(messages, e.Message)
+	}
+	return client.Failure(problems[0].Code, problems[0].Advice, "nothing was changed: %s", strings.Join(messages, "; "))
+}

@@ -1,0 +1,105 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// checkPlanStep runs the checks of a request to protect, change or unprotect a guest, and changes nothing. It is a
+// route of its own because an older leader would ignore a dry-run option, and carry the request out.
+func (s *Server) checkPlanStep(r *http.Request, step client.PlanStep) (any, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
+	defer cancel()
+	st, err := s.caughtUp(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if step.Protect != nil {
+		return s.checkProtectStep(ctx, st, *step.Protect, step.Reserved)
+	}
+	p, protected := st.Protections[step.Guest]
+	switch {
+	case !protected:
+		err = Failure(CodeNotFound, "", "%.80q is not protected", step.Guest)
+	case step.Change != nil:
+		err = s.checkChangeStep(ctx, st, p, *step.Change)
+	default:
+		err = s.checkUnprotectStep(p)
+	}
+	return client.PlanStepResult{}, err
+}
+
+func (s *Server) checkProtectStep(ctx context.Context, st core.State, q ProtectRequest, reserved map[string]uint64) (any, error) {
+	after := q.After
+	q.After = nil // earlier steps may protect these guests; the caller has checked the names
+	p, err := s.order(q, st)
+	if err != nil {
+		return nil, err
+	}
+	node, info, err := s.findToProtect(ctx, st, q.Domain)
+	if err == nil {
+		_, err = s.place(ctx, st, q, node, info, &p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.After = after
+	if err := st.Understood(core.Command{Kind: core.Protect, Protection: &p}); err != nil {
+		return nil, olderHost(err)
+	}
+	if p.Backup == "" || p.Mode == core.ModeRestart { // no memory is set aside for this guest
+		return client.PlanStepResult{Backup: p.Backup}, nil
+	}
+	if len(reserved) > 0 {
+		p.Backup, err = s.backupAfter(ctx, st, p, reserved)
+	}
+	return client.PlanStepResult{Backup: p.Backup, MemoryBytes: p.Memory}, err
+}
+
+// backupAfter chooses a backup host as if the reserved memory were already in use.
+func (s *Server) backupAfter(ctx context.Context, st core.State, p core.Protection, reserved map[string]uint64) (string, error) {
+	p.Backup = ""
+	alive := s.askCandidates(ctx, st, p)
+	v := s.View()
+	left := map[string]uint64{}
+	for host, free := range v.MemoryFree {
+		left[host] = free - min(free, reserved[host])
+	}
+	v.Alive, v.MemoryFree = alive, left
+	v.Dead = func(string) (bool, string) { return false, "" }
+	backup, why := core.ChooseBackup(st, v, p)
+	if backup == "" {
+		return "", Failure(CodeRefused, "add memory or a host, or use mode restart, which needs no memory for the replica",
+			"no backup host for %s after the other guests of the plan are protected: %s", p.Domain, why)
+	}
+	return backup, nil
+}
+
+func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Protection, q ChangeRequest) error {
+	after := q.After
+	q.After = nil
+	o, err := s.options(p, q)
+	if err != nil {
+		return err
+	}
+	o.After = after
+	if err := st.Understood(core.Command{Options: &o, Mode: q.Mode}); err != nil {
+		return olderHost(err)
+	}
+	if err := s.mayChangeMode(ctx, p, q.Mode); err != nil || o.Probe == nil {
+		return err
+	}
+	return s.tryProbe(ctx, p.With(o))
+}
+
+func (s *Server) checkUnprotectStep(p core.Protection) error {
+	if dead, _ := s.View().Dead(p.Primary); p.Phase == core.Recovering || dead && p.Phase == core.Protected {
+		return Failure(CodeConflict, "see hamgr explain "+shell.Arg(p.Domain),
+			"%s cannot be unprotected while its host is down or it is failing over", p.Domain)
+	}
+	return nil
+}
