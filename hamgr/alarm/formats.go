@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 const (
@@ -126,7 +129,7 @@ func webhook(n Notice, s sources) any {
 	return struct {
 		told
 		Text string `json:"text"`
-	}{told{s.Cluster, n}, chatText(n, s)}
+	}{told{s.Cluster, n}, slackText(n, s)}
 }
 
 // The incoming webhooks of team chats. Each takes its own fields alone: Google Chat refuses others, and Mattermost takes "type" for its own.
@@ -134,24 +137,36 @@ func webhook(n Notice, s sources) any {
 // longestMessage is below what any of the chats takes; Discord takes the least, 2000 characters.
 const longestMessage = 1900
 
-func chatText(n Notice, s sources) string {
-	text := []rune(s.Cluster + ": " + n.text())
-	return string(text[:min(len(text), longestMessage)])
+// An alarm can quote a guest or a monitor, so its text must not be able to mention people or to disguise a link.
+var (
+	slackEscapes    = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
+	markdownEscapes = strings.NewReplacer("<", "\u2039") // a single angle quotation mark
+	mention         = regexp.MustCompile(`\B@`)
+)
+
+func slackText(n Notice, s sources) string    { return chatText(n, s, slackEscapes) }
+func markdownText(n Notice, s sources) string { return chatText(n, s, markdownEscapes) }
+
+func chatText(n Notice, s sources, escapes *strings.Replacer) string {
+	text := escapes.Replace(safetext.Block(s.Cluster + ": " + n.text()))
+	text = strings.ReplaceAll(text, "](", "] (")
+	runes := []rune(mention.ReplaceAllString(text, "@\u200b")) // a zero-width space
+	return string(runes[:min(len(runes), longestMessage)])
 }
 
 // chat is for Slack, and for those that take its format: Mattermost, Rocket.Chat and Google Chat.
-func chat(n Notice, s sources) any { return map[string]any{"text": chatText(n, s)} }
+func chat(n Notice, s sources) any { return map[string]any{"text": slackText(n, s)} }
 
 // discord notifies nobody whose name is in the text.
 func discord(n Notice, s sources) any {
-	return map[string]any{"content": chatText(n, s), "allowed_mentions": map[string]any{"parse": []string{}}}
+	return map[string]any{"content": markdownText(n, s), "allowed_mentions": map[string]any{"parse": []string{}}}
 }
 
 // teams is for a workflow of Microsoft Teams, which shows Adaptive Cards alone.
 func teams(n Notice, s sources) any {
 	card := map[string]any{
 		"type": "AdaptiveCard", "$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "version": "1.4",
-		"body": []any{map[string]any{"type": "TextBlock", "text": chatText(n, s), "wrap": true}},
+		"body": []any{map[string]any{"type": "TextBlock", "text": markdownText(n, s), "wrap": true}},
 	}
 	return map[string]any{"type": "message", "attachments": []any{map[string]any{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
 }

@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"os"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // syslogSeverities are those of RFC 5424, for the facility daemon.
@@ -25,7 +27,8 @@ func (s sources) syslogLine(n Notice) string {
 	if n.Stage == Ends || !known {
 		severity = 5 // notice
 	}
-	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity, n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type, n.text())
+	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity, n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type,
+		safetext.Line(n.text(), safetext.MaxCause))
 }
 
 func (s sources) syslog(ctx context.Context, n Notice) error {
