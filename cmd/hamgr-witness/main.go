@@ -18,7 +18,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	a := &command.App{Release: release, Out: os.Stdout, ErrOut: os.Stderr}
 	root := a.Root()
-	root.AddCommand(member.Join(a, true), member.Witness(a))
+	root.AddCommand(member.Join(a, true), member.Witness(a), member.SupportBundle(a))
 	code := a.Run(ctx, root, os.Args[1:])
 	stop()
 	os.Exit(code)

@@ -1,0 +1,97 @@
+package support
+
+import (
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/internal/yamlfile"
+)
+
+const redacted = "REDACTED"
+
+// secretPatterns match secrets by their form, so they also find those of earlier configurations in old log lines.
+var secretPatterns = []struct {
+	pattern     *regexp.Regexp
+	replacement string
+}{
+	// The credentials, path and query of a URL. The path of a chat webhook is its password.
+	{regexp.MustCompile(`(://)[^\s/"\\]*@`), "${1}" + redacted + "@"},
+	{regexp.MustCompile(`(://[^\s/?"\\]+[/?])(?:[^\s"\\]|\\u[0-9a-f]{4})+`), "${1}" + redacted},
+	// The secret of a join token.
+	{regexp.MustCompile(`(/[0-9a-f]{32}/)[A-Z2-7]{16,}`), "${1}" + redacted},
+	// A password in a guest's XML or on QEMU's command line, which libvirt's errors may quote.
+	{regexp.MustCompile(`(?i)(passw(?:or)?d=(?:\\?["'])?)[^\s"'\\,]+`), "${1}" + redacted},
+	{regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?-----END [A-Z ]*PRIVATE KEY-----`), redacted},
+}
+
+// minSecretLength keeps a trivial token from garbling the whole bundle.
+const minSecretLength = 4
+
+// redactor removes secrets from text.
+type redactor struct{ literals *strings.Replacer }
+
+// newRedactor also knows the receivers' tokens, which a receiver may have quoted in a response.
+func newRedactor(cfg config.Config) redactor {
+	var pairs []string
+	for _, r := range cfg.Receivers() {
+		for _, secret := range []string{readToken(r.TokenFile), passwordOf(r.URL)} {
+			if len(secret) >= minSecretLength {
+				pairs = append(pairs, secret, redacted)
+			}
+		}
+	}
+	return redactor{strings.NewReplacer(pairs...)}
+}
+
+func readToken(path string) string {
+	text, _ := yamlfile.ReadFile(path) // the daemon cannot have used a file that root cannot read
+	return strings.TrimSpace(string(text))
+}
+
+func passwordOf(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return ""
+	}
+	password, _ := u.User.Password()
+	return password
+}
+
+func (r redactor) redact(text string) string {
+	text = r.literals.Replace(text)
+	for _, s := range secretPatterns {
+		text = s.pattern.ReplaceAllString(text, s.replacement)
+	}
+	return text
+}
+
+// effectiveConfig returns the settings as YAML. The file itself is not used, because its comments may contain secrets.
+// URLs are reduced to their origin here, because the patterns would miss the secret in a malformed one.
+func effectiveConfig(cfg config.Config) ([]byte, error) {
+	cfg.InspectorURL, cfg.Alarms = origin(cfg.InspectorURL), slices.Clone(cfg.Alarms)
+	for i := range cfg.Alarms {
+		cfg.Alarms[i].URL = origin(cfg.Alarms[i].URL)
+	}
+	text, err := yaml.Marshal(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("encode the configuration: %w", err)
+	}
+	return text, nil
+}
+
+func origin(address string) string {
+	u, err := url.Parse(address)
+	switch {
+	case address == "":
+		return ""
+	case err != nil || u.Host == "":
+		return redacted
+	}
+	return u.Scheme + "://" + u.Host
+}
