@@ -7,11 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
-	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,9 +23,9 @@ func (a *app) cluster() *cobra.Command {
 	var l member.Local
 	var hosts int
 	begin := &cobra.Command{
-		Use: "init", Short: "Make this host the first node of a new cluster", Args: cobra.NoArgs,
-		Long: `Makes the authority of a new cluster, which signs the certificates of its nodes, and this host's own certificate, and starts
-the service. It prints the command for the other hosts. With -o json it invites none, unless --hosts is given.`,
+		Use: "init", Short: "Create a cluster with this host as its first node", Args: cobra.NoArgs,
+		Long: `Create the cluster's certificate authority (CA) and this host's certificate, and start the service. The command prints
+a join command to run on the other hosts. With -o json, it only creates a token if you pass --hosts.`,
 		Example: "  hamgr cluster init\n  hamgr cluster init --addr 10.0.0.1 --hosts 4",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := l.Configuration()
@@ -40,7 +37,7 @@ the service. It prints the command for the other hosts. With -o json it invites 
 				return err
 			}
 			if err := config.CheckName(cfg.Node); err != nil {
-				return api.Failure(api.CodeBadRequest, "give --node, such as --node h1", "%v", err)
+				return api.Failure(api.CodeBadRequest, "pass a name, such as --node h1", "%v", err)
 			}
 			if err := cmp.Or(checkHosts(hosts), member.IsNew(cfg)); err != nil {
 				return err
@@ -71,17 +68,14 @@ the service. It prints the command for the other hosts. With -o json it invites 
 	}
 	l.Add(begin)
 	l.AddStart(begin)
-	begin.Flags().IntVar(&hosts, "hosts", 2, "how many other hosts can join with the token that is printed")
-	begin.Flags().StringVar(&l.Node, "node", "", "name of this node (default: the host's)")
-	return command.Group(&cobra.Command{Use: "cluster", GroupID: "Cluster", Short: "Create a cluster, or recover it when most managers are gone"}, begin, a.recoverCluster())
+	begin.Flags().IntVar(&hosts, "hosts", 2, "number of hosts that can join with the printed token")
+	begin.Flags().StringVar(&l.Node, "node", "", "name of this node (default: the hostname)")
+	return command.Group(&cobra.Command{Use: "cluster", GroupID: "Cluster", Short: "Create a cluster, or recover it after losing its quorum"}, begin, a.recoverCluster())
 }
-
-// tokenLasts is the default of hamgr token create --ttl.
-const tokenLasts = time.Hour
 
 func checkHosts(n int) error {
 	if n < 0 || n > 1000 {
-		return api.Failure(api.CodeBadRequest, "", "--hosts %d; a token is for 1000 hosts at most", n)
+		return api.Failure(api.CodeBadRequest, "", "invalid --hosts %d: a token is for at most 1000 hosts", n)
 	}
 	return nil
 }
@@ -107,13 +101,15 @@ func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts
 func (a *app) recoverCluster() *cobra.Command {
 	var q api.RecoverRequest
 	c := &cobra.Command{
-		Use: "recover", Short: "Continue when most managers are gone for good", Args: cobra.NoArgs,
-		Long: `Continue with this manager when too few are left for a quorum. Name each host that does not answer. It must be switched off, and must never
-be started again as it is, because it would decide on its own. Guests with a copy on another host continue there. Keep hamgr running on the
-hosts that are left, as their replicas end with it.`,
+		Use: "recover", Short: "Recover a cluster that has permanently lost its quorum", Args: cobra.NoArgs,
+		Long: `Continue with this manager when too few managers are left for a quorum. Name every host that is down. Those hosts must
+be powered off, and must never start again with their old data, because that would cause a split brain.
+
+Guests that have a replica on a remaining host fail over to it. Keep hamgr running on the remaining hosts, because
+stopping it discards their replicas.`,
 		Example: "  hamgr cluster recover --without h1,h3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := command.Confirm(cmd, "The other managers must never be started again as they are."); err != nil {
+			if err := command.Confirm(cmd, "The named hosts must never start again with their old data."); err != nil {
 				return err
 			}
 			var m api.Managers
@@ -123,7 +119,7 @@ hosts that are left, as their replicas end with it.`,
 			return a.PrintManagers(m, "The cluster continues without "+strings.Join(q.Without, " and "))
 		},
 	}
-	c.Flags().StringSliceVar(&q.Without, "without", nil, "hosts that are gone for good, with commas")
+	c.Flags().StringSliceVar(&q.Without, "without", nil, "comma-separated hosts that are permanently lost")
 	_ = c.RegisterFlagCompletionFunc("without", a.CompleteNodes)
 	return command.Confirmed(c)
 }
@@ -131,139 +127,7 @@ hosts that are left, as their replicas end with it.`,
 // noAuthority says where hosts and users are invited: only managers have the authority's key, and only root reads it.
 func noAuthority(cfg config.Config, err error) error {
 	if errors.Is(err, identity.ErrNoAuthority) && !identity.Exists(cfg.Identity) {
-		return api.Failure(api.CodeRefused, "hamgr cluster init begins one, hamgr join joins one", "this host is in no cluster yet")
+		return api.Failure(api.CodeRefused, "create one with hamgr cluster init, or join one with hamgr join", "this host is not part of a cluster yet")
 	}
-	return api.Failure(api.CodeRefused, "run this as root on a manager that is a host; hamgr manager list names them", "%v", err)
-}
-
-func (a *app) token() *cobra.Command {
-	var l member.Local
-	var lasts time.Duration
-	var hosts int
-	create := &cobra.Command{
-		Use: "create [<node>]", Short: "Create a token with which one host can join once, or several", Example: "  hamgr token create h2\n  hamgr token create --hosts 5 --ttl 24h",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if hosts != 0 && len(args) > 0 || hosts == 0 && len(args) == 0 {
-				return errors.New("name one host, or give --hosts with their number")
-			}
-			return cobra.MaximumNArgs(1)(cmd, args)
-		},
-		RunE: func(_ *cobra.Command, args []string) error {
-			cfg, err := l.Configuration()
-			if err = cmp.Or(err, checkHosts(hosts)); err != nil {
-				return err
-			}
-			var t identity.Token
-			at, who := net.JoinHostPort(cfg.Addr, strconv.Itoa(cfg.Port)), fmt.Sprint(hosts, " hosts")
-			if hosts > 0 {
-				t, err = identity.InviteSeveral(cfg.Identity, at, hosts, lasts)
-			} else if who = args[0]; config.CheckName(who) != nil {
-				return api.Failure(api.CodeBadRequest, "", "%v", config.CheckName(who))
-			} else {
-				t, err = identity.Invite(cfg.Identity, at, who, lasts)
-			}
-			if err != nil {
-				return noAuthority(cfg, err)
-			}
-			return a.Print(map[string]string{"node": t.Node, "token": t.String()}, func(w io.Writer) {
-				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", who, lasts, t)
-			})
-		},
-	}
-	create.Flags().IntVar(&hosts, "hosts", 0, "for so many hosts, each of which joins under its own name")
-	l.Add(create)
-	create.Flags().DurationVar(&lasts, "ttl", tokenLasts, "how long the token is valid")
-	command.Older(create, "lasts", "ttl")
-	return command.Group(&cobra.Command{Use: "token", GroupID: "Hosts", Short: "Invite hosts to this cluster"}, create)
-}
-
-func (a *app) user() *cobra.Command {
-	return command.Group(&cobra.Command{Use: "user", GroupID: "Cluster", Short: "Users of hamgr on other machines",
-		Long: `People and programs that use hamgr from machines that are not nodes. Each has a key file. On the nodes themselves, root has all rights, and
-members of the group hamgr have those of a viewer.`}, a.createUser(), &cobra.Command{
-		Use: "list", Short: "List the users", Args: cobra.NoArgs, Example: "  hamgr user list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			var users []api.User
-			if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/users", nil, &users); err != nil {
-				return err
-			}
-			return a.Print(users, func(w io.Writer) {
-				var rows [][]string
-				for _, u := range users {
-					rows = append(rows, []string{u.Name, string(u.Role)})
-				}
-				command.Table(w, "USER\tROLE", rows)
-			})
-		},
-	}, &cobra.Command{
-		Use: "remove <user>", Short: "Revoke the access of a user", Args: cobra.ExactArgs(1), Example: "  hamgr user remove alice",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.Client().Do(cmd.Context(), http.MethodDelete, "/v1/users/"+url.PathEscape(args[0]), nil, nil); err != nil {
-				return err
-			}
-			return a.Print(map[string]string{"user": args[0], "state": "removed"}, func(w io.Writer) { fmt.Fprintf(w, "%s: access revoked\n", args[0]) })
-		},
-	})
-}
-
-func (a *app) createUser() *cobra.Command {
-	var l member.Local
-	var role, file string
-	var lasts time.Duration
-	c := &cobra.Command{
-		Use: "create <user>", Short: "Create the key file of a user on another machine", Args: cobra.ExactArgs(1),
-		Long: `Create a key file with which a user works from another machine. Anybody with the file has the rights of that user. If it is lost, create the
-user again, which revokes the old file.
-
-  viewer    may look: status, explain, events, and the metrics for Prometheus
-  operator  may also protect and move guests, and drain nodes
-  monitor   may report that a host fails (hamgr node report), and nothing else`,
-		Example: "  hamgr user create alice --role operator\n  hamgr-client --as alice.pem --url https://10.0.0.1:7400 status",
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			cfg, err := l.Configuration()
-			if err != nil {
-				return err
-			}
-			u := api.User{Name: args[0], Role: api.Role(role)}
-			if config.CheckName(u.Name) != nil {
-				return api.Failure(api.CodeBadRequest, "use letters, digits, - and _", "%q is not a valid name", u.Name)
-			}
-			authority, err := identity.LoadAuthority(cfg.Identity)
-			if err != nil {
-				return noAuthority(cfg, err)
-			}
-			text, fingerprint, err := authority.User(u.ID(), lasts)
-			if err != nil {
-				return err
-			}
-			file = cmp.Or(file, u.Name+".pem")
-			f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-			if err != nil {
-				return api.Failure(api.CodeConflict, "give another --file", "%v", err)
-			}
-			_, err = f.Write(text)
-			if err = cmp.Or(err, f.Close()); err == nil {
-				u.Certificate = fingerprint
-				err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/users", u, nil)
-			}
-			if err != nil {
-				os.Remove(file)
-				return err
-			}
-			return a.Print(map[string]string{"user": u.Name, "role": role, "file": file}, func(w io.Writer) {
-				try := "status"
-				if u.Role == api.Monitor {
-					try = "node report --help"
-				}
-				fmt.Fprintf(w, "%s is the key of %s (%s). Keep it secret. From another machine:\n  hamgr-client --as %s --url https://%s %s\n", file, u.Name, role, file, cfg.HeartbeatAddr(cfg.Addr), try)
-			})
-		},
-	}
-	l.Add(c)
-	c.Flags().StringVar(&role, "role", string(api.Viewer), "viewer, operator or monitor")
-	c.Flags().StringVar(&file, "file", "", "where to write it (default <user>.pem)")
-	c.Flags().DurationVar(&lasts, "ttl", 365*24*time.Hour, "how long it is valid")
-	command.Older(c, "lasts", "ttl")
-	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{string(api.Viewer), string(api.Operator), string(api.Monitor)}, cobra.ShellCompDirectiveNoFileComp))
-	return c
+	return api.Failure(api.CodeRefused, "run this as root on a manager that is not a witness; see hamgr manager list", "%v", err)
 }

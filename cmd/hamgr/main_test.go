@@ -80,7 +80,7 @@ func TestJoinNeedsItsDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.Want(t, 1, "", "cannot be written", "join", ln.Addr().String()+"/h2/00/secret", "--config", config, "--identity", "/proc/none/identity")
-	n.Want(t, 1, "", "this host is in no cluster yet", "token", "create", "h3", "--config", config, "--identity", t.TempDir())
+	n.Want(t, 1, "", "this host is not part of a cluster yet", "token", "create", "h3", "--config", config, "--identity", t.TempDir())
 }
 
 // TestAddressIsFinal: what cannot be the host's address is refused before the host joins with another one.
@@ -93,7 +93,7 @@ func TestAddressIsFinal(t *testing.T) {
 	for addr, says := range map[string]string{
 		"kvm3-storage": `"kvm3-storage" is not the IP address of a host`,
 		"0.0.0.0":      `"0.0.0.0" is not the IP address of a host`,
-		"192.0.2.1":    "give --addr with an address of this host", // reserved for documentation
+		"192.0.2.1":    "pass --addr with a permanent address", // reserved for documentation
 	} {
 		n.Want(t, 2, "", says, "join", "127.0.0.1:1/h2/00/secret", "--addr", addr, "--config", config, "--identity", t.TempDir())
 	}

@@ -19,7 +19,7 @@ func (a *app) serve() *cobra.Command {
 	var check bool
 	var flags config.Config
 	c := &cobra.Command{
-		Use: "serve", GroupID: "Hosts", Short: "Run this node", Args: cobra.NoArgs,
+		Use: "serve", GroupID: "Hosts", Short: "Run the hamgr daemon", Args: cobra.NoArgs,
 		Example: "  hamgr serve\n  hamgr serve --node h1 --addr 10.0.0.1 --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("socket") {
@@ -45,19 +45,19 @@ func (a *app) serve() *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&path, "config", config.DefaultPath, "configuration file; flags override it")
-	f.BoolVar(&check, "check", false, "only say what is wrong with the configuration file")
-	f.StringVar(&flags.Node, "node", "", "name of this node (default: the host's)")
-	f.StringVar(&flags.Addr, "addr", "", "IP address of this node, at which the other nodes reach it")
-	f.StringVar(&flags.Second, "second-addr", "", "its address on a second network with switches of its own; a node whose heartbeats still arrive there is not failed over at once")
-	f.StringVar(&managers, "managers", "", "managers that a new cluster begins with, as name=address,name=address; the same on every node")
-	f.StringVar(&flags.DataDir, "data", "", "directory for the log of the cluster (default /var/lib/hamgr)")
+	f.BoolVar(&check, "check", false, "only validate the configuration file")
+	f.StringVar(&flags.Node, "node", "", "name of this node (default: the hostname)")
+	f.StringVar(&flags.Addr, "addr", "", "IP address at which the other nodes reach this node")
+	f.StringVar(&flags.Second, "second-addr", "", "this node's address on a second, independent network; failover is delayed while heartbeats still arrive there")
+	f.StringVar(&managers, "managers", "", "initial managers of a new cluster, as name=address,name=address; must be the same on every node")
+	f.StringVar(&flags.DataDir, "data", "", "directory for the Raft log (default /var/lib/hamgr)")
 	f.StringVar(&flags.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
 	f.StringVar(&flags.LibvirtURI, "libvirt", "", "libvirt connection (default qemu:///system)")
-	f.StringVar(&flags.MemoryDir, "memory-dir", "", "a tmpfs for what replicas have beside their main memory (default /dev/shm/hamgr)")
+	f.StringVar(&flags.MemoryDir, "memory-dir", "", "tmpfs directory for replicas' memory other than main RAM (default /dev/shm/hamgr)")
 	f.StringVar(&flags.DiskDir, "disk-dir", "", "directory for the disks of replicas, and of guests that were restored here (default /var/lib/hamgr/disks)")
-	f.StringVar(&flags.InspectorURL, "inspector", "", "URL of an inspector that takes OPNFV Doctor's events")
+	f.StringVar(&flags.InspectorURL, "inspector", "", "URL of an OPNFV Doctor inspector that receives events")
 	f.StringVar(&flags.LogLevel, "log-level", "", member.LogLevelUsage)
-	f.StringVar(&flags.Trace, "trace", "", "file for the times of each epoch, to look into problems (default: none)")
+	f.StringVar(&flags.Trace, "trace", "", "file that records the timing of each checkpoint, for troubleshooting (default: none)")
 	return c
 }
 

@@ -134,7 +134,7 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) (json.RawMessage,
 
 func decode(in json.RawMessage, out any) error {
 	if err := json.Unmarshal(in, out); err != nil {
-		return Failure(CodeBadRequest, "", "the request: %v", err)
+		return Failure(CodeBadRequest, "", "invalid request: %v", err)
 	}
 	return nil
 }
@@ -171,11 +171,11 @@ func reply(w http.ResponseWriter, out any, err error) {
 
 // olderHost is for a core.ErrOlderHost.
 func olderHost(err error) error {
-	return Failure("older-host", "hamgr node list has the versions; for a host that is gone for good, hamgr node remove", "%v", err)
+	return Failure("older-host", "hamgr node list shows the versions; if a host is permanently lost, run hamgr node remove", "%v", err)
 }
 
 func noRoute(r *http.Request, _ json.RawMessage) (any, error) {
-	return nil, Failure(CodeNotFound, "is the other side of another version?", "there is no %s %s in this API", r.Method, r.URL.Path)
+	return nil, Failure(CodeNotFound, "check that the client and the daemon run the same version", "there is no %s %s in this API", r.Method, r.URL.Path)
 }
 
 func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {

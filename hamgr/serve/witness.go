@@ -69,7 +69,7 @@ func (n *Node) vote(ctx context.Context) {
 		}
 		if err != nil && err.Error() != said && ctx.Err() == nil {
 			said = err.Error()
-			n.Log.Warn("this witness does not decide with the hosts yet", "err", err)
+			n.Log.Warn("this witness does not have a vote yet", "err", err)
 		}
 		if wait.For(ctx, voteAgain) != nil {
 			return
@@ -103,7 +103,7 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	at := api.NewPeerClient(n.Endpoint, leader)
 	at.User = "witness " + n.Config.Node
 	if err := at.Do(ctx, http.MethodPost, "/v1/managers/"+url.PathEscape(name)+"?unasked", nil, nil); err != nil {
-		return fmt.Errorf("%s is to be a manager: %w", name, err)
+		return fmt.Errorf("make %s a manager: %w", name, err)
 	}
 	return nil
 }
@@ -151,13 +151,13 @@ func (w noGuests) Check(context.Context) []api.CheckResult {
 	for range diskTries {
 		began := time.Now()
 		if err := durable.Replace(file, []byte("hamgr check")); err != nil {
-			return []api.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some room there, or set data_dir to another disk" + config.InFile}}
+			return []api.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some space there, or set data_dir to another disk" + config.InFile}}
 		}
 		slowest = max(slowest, time.Since(began))
 	}
 	r.Detail = fmt.Sprintf("a write in %s takes %d ms at most", w.cfg.DataDir, slowest.Milliseconds())
 	if r.OK = slowest <= uselessDisk; slowest > slowDisk {
-		r.Advice = "when the manager that leads dies, this vote may come too late: set data_dir to a faster disk, or election_timeout to 2s on all nodes"
+		r.Advice = "leader elections may be slow: set data_dir to a faster disk, or election_timeout to 2s on all nodes"
 	}
 	return []api.CheckResult{r}
 }

@@ -2,6 +2,7 @@
 package member
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -39,7 +40,7 @@ type Local struct {
 func (l *Local) Add(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
-	f.StringVar(&l.Addr, "addr", "", "IP address of this node, at which the other nodes reach it (default: the configuration's)")
+	f.StringVar(&l.Addr, "addr", "", "IP address at which the other nodes reach this node (default: as configured)")
 	f.StringVar(&l.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
 }
 
@@ -62,12 +63,12 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 		addr, err = netcheck.AddressTo(ctx, node)
 	default:
 		if addr, err = netip.ParseAddr(cfg.Addr); err != nil || addr.IsUnspecified() || addr.IsMulticast() {
-			return addr, client.Failure(client.CodeBadRequest, "give --addr, such as --addr 10.0.0.1", "%q is not the IP address of a host", cfg.Addr)
+			return addr, client.Failure(client.CodeBadRequest, "pass an address, such as --addr 10.0.0.1", "%q is not the IP address of a host", cfg.Addr)
 		}
 		err = netcheck.CheckAddress(addr)
 	}
 	if err != nil {
-		return addr, client.Failure(client.CodeBadRequest, "give --addr with an address of this host that other hosts reach, and that it keeps", "%v", err)
+		return addr, client.Failure(client.CodeBadRequest, "pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
 	}
 	return addr, nil
 }
@@ -75,10 +76,10 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 // IsNew refuses a machine that is a node, or was one.
 func IsNew(cfg config.Config) error {
 	if identity.Exists(cfg.Identity) {
-		return client.Failure(client.CodeConflict, "to make it one of another, stop hamgr, and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is a node of a cluster already")
+		return client.Failure(client.CodeConflict, "to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is already part of a cluster")
 	}
 	if _, err := os.Stat(serve.RaftDir(cfg.DataDir)); err == nil {
-		return client.Failure(client.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; what it protected can be restored after hamgr state save --data "+cfg.DataDir+" FILE", "this host has the log of an earlier cluster")
+		return client.Failure(client.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host has the log of an earlier cluster")
 	}
 	return nil
 }
@@ -86,32 +87,33 @@ func IsNew(cfg config.Config) error {
 // Join is the command of a machine with a token. onlyWitness: the program cannot be a host.
 func Join(a *command.App, onlyWitness bool) *cobra.Command {
 	var l Local
-	witness, example := onlyWitness, "  hamgr join 10.0.0.1:7400/h2/3b7c.../WX5T..."
+	witness := onlyWitness
 	c := &cobra.Command{
-		Use: "join <token>", GroupID: "Hosts", Short: "Make this host a node of a cluster", Args: cobra.ExactArgs(1),
-		Long: `Makes this host a node of the cluster that has made the token (hamgr cluster init, hamgr token create), and starts the service.
+		Use: "join <token>", GroupID: "Hosts", Short: "Join this machine to a cluster", Args: cobra.ExactArgs(1),
+		Long: `Join a cluster with a token from hamgr cluster init or hamgr token create, and start the service. Pass - to read the
+token from standard input, which keeps it out of the process list and the shell's history.
 
-A witness is a machine without guests: the third vote (tie-breaker) of a cluster of two hosts.`,
-		Example: example,
+A witness is a machine without guests. It provides the third vote in a cluster of two hosts.`,
+		Example: "  hamgr join 10.0.0.1:7400/h2/3b7c.../WX5T...\n  hamgr join - < token.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
 			if err != nil {
 				return err
 			}
-			token, err := identity.ParseToken(args[0])
+			token, err := ReadToken(args[0], cmd.InOrStdin())
 			if err != nil {
 				return client.Failure(client.CodeBadRequest, "", "%v", err)
 			}
 			if token.Node == identity.AnyName {
 				token.Node = cfg.Node
 				if err := config.CheckName(token.Node); err != nil {
-					return client.Failure(client.CodeBadRequest, "give --node, such as --node h2", "%v", err)
+					return client.Failure(client.CodeBadRequest, "pass a name, such as --node h2", "%v", err)
 				}
 			} else if l.Node != "" && l.Node != token.Node {
-				return client.Failure(client.CodeBadRequest, "leave --node out", "the token is for %s, and not for %s", token.Node, l.Node)
+				return client.Failure(client.CodeBadRequest, "omit --node", "the token is for %s, not for %s", token.Node, l.Node)
 			}
 			if host, _, _ := strings.Cut(cfg.Node, "."); host != token.Node && !witness {
-				if err := command.Confirm(cmd, "The token is for %s, and this host is called %s.", token.Node, cfg.Node); err != nil {
+				if err := command.Confirm(cmd, "The token is for %s, but this host is named %s.", token.Node, cfg.Node); err != nil {
 					return err
 				}
 			}
@@ -121,13 +123,13 @@ A witness is a machine without guests: the third vote (tie-breaker) of a cluster
 			}
 			said := fmt.Sprintf("This host is now node %s of cluster %s.\n", known.Node, known.Cluster)
 			s, todo := l.Start(cmd.Context(), cfg)
-			if witness {
+			if known.Witness {
 				said = fmt.Sprintf("This machine is now witness %s of cluster %s.\n", known.Node, known.Cluster)
 			}
 			switch {
 			case todo == "":
 				said += nextStep(s) + "\n"
-			case witness:
+			case known.Witness:
 				said += "  start it:  " + todo + ", or without systemd: hamgr witness\n"
 			default:
 				said += "  start it:  " + todo + "\n"
@@ -137,9 +139,9 @@ A witness is a machine without guests: the third vote (tie-breaker) of a cluster
 	}
 	l.Add(c)
 	l.AddStart(c)
-	c.Flags().StringVar(&l.Node, "node", "", "name of this node, with a token for several hosts (default: the host's)")
+	c.Flags().StringVar(&l.Node, "node", "", "name of this node, if the token is for several hosts (default: the hostname)")
 	if !onlyWitness {
-		c.Flags().BoolVar(&witness, "witness", false, "join as a witness: a vote without guests")
+		c.Flags().BoolVar(&witness, "witness", false, "join as a witness, which votes but runs no guests")
 	}
 	return command.Confirmed(c)
 }
@@ -159,6 +161,7 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 	if err != nil { // the token is good once: it is not spent on this
 		return known, client.Failure(client.CodeRefused, "run it as root", "%s cannot be written: %v", cfg.Identity, err)
 	}
+	token.Witness = witness
 	err = identity.Join(ctx, cfg.Identity, token, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
 		if err := json.Unmarshal(text, &known); err != nil {
 			return err
@@ -167,12 +170,34 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 		return config.WriteKnown(cfg.Identity, known)
 	})
 	if errors.Is(err, identity.ErrRefused) {
-		return known, client.Failure(client.CodeRefused, "hamgr token create, on a host of the cluster, makes another one", "%v", err)
+		return known, client.Failure(client.CodeRefused, "a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
 	}
 	if err != nil {
-		return known, client.Failure(client.CodeUnreachable, "does hamgr run there, and is its port open?", "%v", err)
+		return known, client.Failure(client.CodeUnreachable, "check that hamgr is running there, and that its port is open", "%v", err)
 	}
-	return known, nil
+	who, err := identity.Load(cfg.Identity)
+	if err != nil || witness || !who.Credential().Witness {
+		return known, err
+	}
+	known.Witness = true // the token was created with --witness
+	return known, config.WriteKnown(cfg.Identity, known)
+}
+
+// maxTokenInput is far more than a token needs.
+const maxTokenInput = 4096
+
+// ReadToken parses a token from the command line, or from the first line of stdin if arg is "-".
+func ReadToken(arg string, stdin io.Reader) (identity.Token, error) {
+	if arg != "-" {
+		return identity.ParseToken(arg)
+	}
+	line, err := bufio.NewReader(io.LimitReader(stdin, maxTokenInput)).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return identity.Token{}, fmt.Errorf("read the token from standard input: %w", err)
+	}
+	// The line may be the whole command that hamgr token create prints, or start with a byte order mark.
+	line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+	return identity.ParseToken(strings.TrimPrefix(line, "hamgr join "))
 }
 
 // LogLevelUsage describes the --log-level flag.
@@ -184,10 +209,10 @@ func Witness(a *command.App) *cobra.Command {
 	var level string
 	c := &cobra.Command{
 		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which has no guests", Args: cobra.NoArgs,
-		Long: `Run this node as a witness: the third vote (tie-breaker) of a cluster of two hosts. Without it, no guest survives the death of its host
-there. A witness never gets a guest or a replica, and needs no KVM.
+		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third vote, guests cannot
+fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need KVM.
 
-The machine has to join the cluster first: run hamgr token create on a host, and here what that prints.`,
+The machine must join the cluster first. Run hamgr token create on a host, and then run the printed command here.`,
 		Example: "  hamgr witness",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load := func(path string) (config.Config, error) {

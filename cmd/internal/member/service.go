@@ -38,7 +38,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 	defer cancel()
 	for _, args := range [][]string{{"enable", "hamgr"}, {"restart", "--no-block", "hamgr"}} { // it may run already, without an identity
 		if text, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-			return s, fmt.Sprintf("%s, which has failed now: %s", byHand, strings.TrimSpace(string(text)))
+			return s, fmt.Sprintf("%s, which just failed: %s", byHand, strings.TrimSpace(string(text)))
 		}
 	}
 	c := client.NewSocketClient(cfg.Socket)
@@ -51,7 +51,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 			}
 		}
 	}
-	return s, "it was started, and is no part of the cluster yet; journalctl -u hamgr says why"
+	return s, "the service has started, but has not joined the cluster yet; see journalctl -u hamgr"
 }
 
 // awaitVotes waits until the third node has made a failover possible.
@@ -66,7 +66,7 @@ func awaitVotes(ctx context.Context, s client.Status, status func(context.Contex
 // nextStep is for somebody who has just added a node.
 func nextStep(s client.Status) string {
 	if len(s.Nodes) < 3 {
-		return "Next: run hamgr join on a third host, or on a witness. Two nodes cannot decide a failover."
+		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
 	}
 	return "Next: hamgr protect GUEST, on any host. hamgr check says whether this host has all that it needs."
 }

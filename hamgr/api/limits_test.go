@@ -1,0 +1,77 @@
+package api
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestUnknownNodeIsNotCached(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	for i := range 5 {
+		if err := get(t, w.client("h1"), fmt.Sprintf("/v1/nodes/x%d/drain?until-restart", i), nil); !isCode(err, CodeNotFound) {
+			t.Errorf("got %v, want not found", err)
+		}
+	}
+	w.nodes["h1"].server.copies.hosts.Range(func(name, _ any) bool {
+		t.Errorf("got a cache entry for %v, want none", name)
+		return true
+	})
+}
+
+func TestOversizedRequestsOfAViewer(t *testing.T) {
+	w := newWorld(t, "h1", "h1")
+	srv := httptest.NewUnstartedServer(nil)
+	srv.Config = NewHTTPServer(w.nodes["h1"].http.Config.Handler, slog.New(slog.DiscardHandler))
+	srv.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		return context.WithValue(ctx, callerKey{}, caller{role: Viewer})
+	}
+	srv.Start()
+	defer srv.Close()
+	for _, c := range []struct {
+		query, body string
+		want        int
+	}{
+		{"", "null", http.StatusOK},
+		{strings.Repeat("x", 2*maxHeaderBytes), "", http.StatusRequestHeaderFieldsTooLarge},
+		{"", strings.Repeat("1", 2*maxReadOnlyBody), http.StatusBadRequest},
+	} {
+		q, err := http.NewRequestWithContext(t.Context(), http.MethodGet, srv.URL+"/v1/status?"+c.query, strings.NewReader(c.body))
+		check.Must(t, err)
+		response, err := check.Web.Do(q)
+		check.Must(t, err)
+		if response.Body.Close(); response.StatusCode != c.want {
+			t.Errorf("query of %d and body of %d bytes: got %s, want %d", len(c.query), len(c.body), response.Status, c.want)
+		}
+	}
+}
+
+func TestConnectionsAreLimitedPerUser(t *testing.T) {
+	limit := &connectionLimit{owners: map[net.Conn]string{}, counts: map[string]int{}}
+	connect := func(peer string) (net.Conn, bool) {
+		conn := net.Conn(transport.Conn{Conn: tls.Client(nil, nil), Peer: peer})
+		return conn, limit.add(conn)
+	}
+	first, _ := connect("viewer/ann")
+	for range maxUserConnections - 1 {
+		connect("viewer/ann")
+	}
+	for peer, want := range map[string]bool{"viewer/ann": false, "viewer/bob": true, "h2": true} {
+		if _, got := connect(peer); got != want {
+			t.Errorf("%s: got accepted=%v, want %v", peer, got, want)
+		}
+	}
+	limit.track(first, http.StateClosed)
+	if _, ok := connect("viewer/ann"); !ok {
+		t.Error("a closed connection still counts")
+	}
+}
