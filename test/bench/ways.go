@@ -31,8 +31,8 @@ type subject struct {
 }
 
 // while does something with the guest while it is protected.
-func (s subject) while(ctx context.Context, w way, do func() error) error {
-	if text, err := s.Protect(ctx, s.host, s.name, "--mode", string(w)); err != nil {
+func (s subject) while(ctx context.Context, w way, do func() error, flags ...string) error {
+	if text, err := s.Protect(ctx, s.host, s.name, append([]string{"--mode", string(w)}, flags...)...); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
 	if err := do(); err != nil {

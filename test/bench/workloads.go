@@ -54,8 +54,8 @@ const (
 	small = "cd /proc/sys/net/ipv4; echo 4096 16384 4194304 > tcp_wmem; echo 4096 131072 6291456 > tcp_rmem; "
 	large = "cd /proc/sys/net/ipv4; echo 4096 16384 33554432 > tcp_wmem; echo 4096 131072 33554432 > tcp_rmem; "
 	// The lab's machine may have another congestion control than a kernel's default. A connection's first seconds are its slow start.
-	upload   = "iperf3 -C cubic -f m -c $guest -O 3 -t $seconds | awk '/receiver/ {print $(NF-2)}'"
-	download = "iperf3 -R -C cubic -f m -c $guest -O 3 -t $seconds | awk '/receiver/ {print $(NF-2)}'"
+	upload   = "sleep 1; iperf3 -C cubic -f m -c $guest -O 3 -t $seconds | awk '/receiver/ {print $(NF-2)}'"
+	download = "sleep 1; iperf3 -R -C cubic -f m -c $guest -O 3 -t $seconds | awk '/receiver/ {print $(NF-2)}'"
 	get      = "/opt/hamgr/bin/workload -for ${seconds}s -clients $clients -rate $rate get $guest:80"
 	wrk      = "wrk -t1 -c$clients -d$seconds http://$guest/ | awk '/^Requests.sec/ {print $2}'"
 )
@@ -187,30 +187,60 @@ func (w *workloadLab) compare(ctx context.Context, ways ...protection) (err erro
 // turn runs all workloads. A guest without protection says what half of its load is.
 func (w *workloadLab) turn(ctx context.Context, mode way, seconds int) (t turn, err error) {
 	t = turn{}
-	var numbers []string
+	var numbers []float64
 	for _, l := range workloadList {
 		if l.name == "half_load_latency" && mode == unprotected {
 			w.half = t["nginx_64"] / 2
 		}
-		settings, text := fmt.Sprintf("guest=%s seconds=%d half=%f; ", lab.DebianIP, seconds, w.half), ""
-		if l.guest != "" {
-			text, err = w.InDebian(ctx, settings+l.guest)
-		}
-		if l.client != "" && err == nil {
-			text, err = w.Host("client").Exec(ctx, "sh", "-c", settings+l.client)
-		}
 		if l.guest+l.client != "" {
-			numbers = strings.Fields(text)
+			if numbers, err = w.sample(ctx, l, seconds); err != nil {
+				return nil, err
+			}
 		}
-		if err != nil || len(numbers) == 0 {
-			return nil, fmt.Errorf("%s: %w in %q", l.name, cmp.Or(err, errors.New("no number")), text)
+		if len(numbers) == 0 {
+			return nil, fmt.Errorf("%s: the workload before it printed too few numbers", l.name)
 		}
-		if t[l.name], err = strconv.ParseFloat(numbers[0], 64); err != nil {
-			return nil, fmt.Errorf("%s: %w in %q", l.name, err, text)
-		}
-		numbers = numbers[1:]
+		t[l.name], numbers = numbers[0], numbers[1:]
 	}
 	return t, nil
+}
+
+// sampleAttempts is how often a workload may fail before the run does. iperf3's server, for one, takes a moment to listen again.
+const sampleAttempts = 3
+
+// sample runs a workload, and returns the numbers that it printed: at least one.
+func (w *workloadLab) sample(ctx context.Context, l workload, seconds int) (numbers []float64, err error) {
+	for range sampleAttempts {
+		if numbers, err = w.sampleOnce(ctx, l, seconds); err == nil {
+			return numbers, nil
+		}
+		w.say("%v", err)
+		if wait(ctx, time.Second) != nil {
+			break
+		}
+	}
+	return nil, err
+}
+
+func (w *workloadLab) sampleOnce(ctx context.Context, l workload, seconds int) (numbers []float64, err error) {
+	settings, text := fmt.Sprintf("guest=%s seconds=%d half=%f; ", lab.DebianIP, seconds, w.half), ""
+	if l.guest != "" {
+		text, err = w.InDebian(ctx, settings+l.guest)
+	}
+	if l.client != "" && err == nil {
+		text, err = w.Host("client").Exec(ctx, "sh", "-c", settings+l.client)
+	}
+	if err != nil || strings.TrimSpace(text) == "" {
+		return nil, fmt.Errorf("%s: %w in %q", l.name, cmp.Or(err, errors.New("no number")), text)
+	}
+	for field := range strings.FieldsSeq(text) {
+		n, err := strconv.ParseFloat(field, 64)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w in %q", l.name, err, text)
+		}
+		numbers = append(numbers, n)
+	}
+	return numbers, nil
 }
 
 // protectedTurn also has what hamgr says of it.

@@ -252,9 +252,9 @@ func (r *rows) end() (time.Duration, error) {
 	return r.slow, r.err
 }
 
-// FillDatabase makes what Pgbench works with.
+// FillDatabase makes what Pgbench works with. With a scale below the number of clients, these would wait for each other.
 func (b *Bed) FillDatabase(ctx context.Context) error {
-	if text, err := b.InDebian(ctx, "su postgres -c 'createdb bench && /usr/lib/postgresql/*/bin/pgbench -i -q -s 5 bench'"); err != nil {
+	if text, err := b.InDebian(ctx, "su postgres -c 'createdb bench && /usr/lib/postgresql/*/bin/pgbench -i -q -s 8 bench'"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
 	return nil

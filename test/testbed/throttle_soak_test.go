@@ -17,11 +17,7 @@ func TestGuestOutrunsLink(t *testing.T) {
 	must(t, b.StartGuest(t.Context(), "h1", 256))
 	c := protect(t, b)
 	p := protectedNow(t, b)
-	// Heartbeats are UDP, and bypass the limit. On real hosts, fq_codel keeps them from queueing behind checkpoints.
-	onHost(t, b, p.Primary, `set -e; tc qdisc add dev eth0 root handle 1: htb default 2
-tc class add dev eth0 parent 1: classid 1:2 htb rate 100mbit burst 256k quantum 65536
-tc class add dev eth0 parent 1: classid 1:3 htb rate 100mbit quantum 65536
-tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:3`)
+	must(t, b.LimitLink(t.Context(), p.Primary, "100mbit"))
 	_, err := b.Memory(t.Context(), "/dirty?pages_per_s=12200&mb=128")
 	must(t, err)
 	await(t, b, "g1 is reported as throttled", func(_ api.Status, g *api.ProtectionStatus) bool {

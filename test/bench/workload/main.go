@@ -1,5 +1,5 @@
 // Command workload is what a benchmark asks of a guest that no installed program does: "get ADDR" is a given load for a web server, and
-// "write FILE" writes to random places of a file.
+// "write FILE" writes to random places of a file. "spin" keeps one CPU busy, and "dirty" rewrites -rate pages of memory a second.
 package main
 
 import (
@@ -25,7 +25,7 @@ func main() {
 	clients := flag.Int("clients", 16, "so many requests or writes at a time, at most")
 	rate := flag.Float64("rate", 20, "requests a second, of all clients")
 	flag.Parse()
-	err := errors.New("want get or write")
+	err := errors.New("want get, write, spin or dirty")
 	switch flag.Arg(0) {
 	case "get":
 		var served int
@@ -34,6 +34,10 @@ func main() {
 			at := func(q int) float64 { return float64(took[(len(took)-1)*q/100].Microseconds()) / 1000 }
 			fmt.Println(at(50), at(99), float64(served)/float64(len(took)))
 		}
+	case "spin":
+		_, err = fmt.Println(spin(*during))
+	case "dirty":
+		_, err = fmt.Println(dirty(*rate, *during))
 	case "write":
 		var blocks int64
 		if blocks, err = write(flag.Arg(1), *clients, *during); err == nil {

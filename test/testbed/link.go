@@ -1,0 +1,22 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+)
+
+// LimitLink limits what a host sends on the cluster network to a rate as tc writes it, such as 1gbit. An empty rate removes
+// the limit. UDP has a queue of its own, so that heartbeats do not wait behind checkpoints: on real hosts fq_codel sees to that.
+func (b *Bed) LimitLink(ctx context.Context, host, rate string) error {
+	script := "tc qdisc del dev eth0 root"
+	if rate != "" {
+		script = `set -e; tc qdisc add dev eth0 root handle 1: htb default 2
+tc class add dev eth0 parent 1: classid 1:2 htb rate "$1" burst 128k cburst 128k quantum 65536
+tc class add dev eth0 parent 1: classid 1:3 htb rate "$1" quantum 65536
+tc filter add dev eth0 parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:3`
+	}
+	if text, err := b.Host(host).Exec(ctx, "sh", "-c", script, "sh", rate); err != nil {
+		return fmt.Errorf("limit the link of %s to %q: %w: %s", host, rate, err, text)
+	}
+	return nil
+}
