@@ -11,6 +11,9 @@
 // found means something. What two or three faults close together are needed for,
 // drawTakeover draws.
 //
+// Every tenth seed changes the managers while hosts are away (membership.go). All runs check that a live majority
+// elects a leader, and that every live host rejoins.
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide

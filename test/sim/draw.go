@@ -10,6 +10,9 @@ import (
 
 // Draw is the schedule of a seed.
 func Draw(seed uint64) Schedule {
+	if seed%membershipEvery == membershipEvery-1 {
+		return drawMembership(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]

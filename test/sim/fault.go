@@ -260,6 +260,9 @@ func (w *World) calm() {
 	if w.away > 0 {
 		w.hosts[w.away-1].powerOff()
 	}
+	if w.schedule.Outage {
+		w.beginOutage()
+	}
 	w.stable, w.healed = true, w.now
 	w.net.loss = 0
 	if w.say != nil {

@@ -27,8 +27,10 @@ const (
 
 	FormerManagers         Mutant = "former-managers"           // a lease is by the word of those who were managers first
 	GrantsOfFormerManagers Mutant = "grants-of-former-managers" // a grant does not tell of a change of the managers
+
+	VotesForKnownVoters Mutant = "votes-for-known-voters" // the voting rule of hashicorp/raft, unchanged
 )
 
 // Mutants are all of them.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
-	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers}
+	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters}

@@ -78,7 +78,10 @@ func (r *raft) asked(m *rpc) {
 	last, lastTerm := d.last()
 	upToDate := m.logTerm > lastTerm || m.logTerm == lastTerm && m.index >= last
 	quiet := m.handed || r.leader < 0 || r.role != leading && r.p.w.now-r.heard >= r.p.local(raftTimeout)
-	ok := upToDate && quiet && r.voters.has(m.from)
+	// hashicorp/raft adopts the term of a candidate that is no voter in its own log, but refuses the vote and the
+	// pre-vote. hamgr/cluster (votes.go) switches that check off.
+	eligible := r.voters.has(m.from) || r.p.w.mutant != VotesForKnownVoters
+	ok := upToDate && quiet && eligible
 	if m.kind == preVote {
 		r.send(m.from, rpc{kind: voted, pre: true, term: m.term, ok: ok && m.term >= d.term})
 		return

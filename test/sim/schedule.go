@@ -25,6 +25,8 @@ type Schedule struct {
 	Faults   []Fault       `json:"faults"`
 	Calm     time.Duration `json:"calm_ns"`        // when all faults end
 	Away     int           `json:"away,omitempty"` // the host of that number, from 1, has no power then, until all is well without it
+	// Outage switches off the leader and a minority of the managers at Calm, until the other hosts have a leader.
+	Outage bool `json:"outage,omitempty"`
 }
 
 // Check says what is wrong with a schedule that was not drawn.

@@ -14,6 +14,10 @@ func (w *World) settled() bool {
 	}
 	w.look = w.now + 50*time.Millisecond
 	w.undrain()
+	if !w.joined() {
+		w.well = 0
+		return false
+	}
 	if why := w.miscast(); why != "" {
 		if w.well = 0; w.now > w.healed+patience {
 			w.harmed(Unserved, "%s after the last fault: %s", ms(w.now-w.healed), why)

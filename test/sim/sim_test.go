@@ -23,8 +23,11 @@ func TestSchedules(t *testing.T) {
 	if sum.Failovers < n/10 || sum.Solos < n/10 {
 		t.Error("hardly anything happened: nothing was tested")
 	}
+	if want := int64(n / membershipEvery / 2); sum.Outages < want {
+		t.Errorf("got %d elections after a change of the managers, want at least %d", sum.Outages, want)
+	}
 	for _, f := range faults {
-		if sum.Faults[f.kind] < n/200 {
+		if sum.Faults[f.kind] < n/300 {
 			t.Errorf("%s happened %d times only", f.kind, sum.Faults[f.kind])
 		}
 	}

@@ -11,6 +11,7 @@ type Stats struct {
 	Moves     int64               `json:"moves"`  // planned failovers that were carried out
 	Failovers int64               `json:"failovers"`
 	GivenBack int64               `json:"given_back"` // guests that could not be restored, and went on where they had been
+	Outages   int64               `json:"outages"`    // after which a bare majority of the managers had a leader
 	Solos     int64               `json:"solos"`
 	Lost      int64               `json:"lost"` // guests whose every copy died
 	// Forsaken are those of them whose former primary still had a copy: the cluster had given
@@ -34,6 +35,7 @@ func (s *Stats) add(o Stats) {
 	s.Moves += o.Moves
 	s.Failovers += o.Failovers
 	s.GivenBack += o.GivenBack
+	s.Outages += o.Outages
 	s.Solos += o.Solos
 	s.Lost += o.Lost
 	s.Forsaken += o.Forsaken

@@ -75,6 +75,7 @@ func (m *manager) changeVote(c core.Command) {
 	if after := changed(r.state.managers, c); !m.canDecide(after) {
 		m.p.w.harmed("votes", "%s %s leaves the managers %v, who cannot decide", c.Kind, c.Node.Name, after.names())
 	}
+	m.checkSwap(r.state.managers, changed(r.state.managers, c))
 	if c.Kind == core.ManagerAdded && r.match[hostOf(c.Node.Name)] < int(r.state.s.ManagersIndex) {
 		m.NotDone(c.Domain, true, m.p.clock())
 		return

@@ -31,6 +31,7 @@ type World struct {
 	stable    bool     // the faults are over
 	healed    time.Duration
 	away      int                     // Schedule.Away, while it lasts
+	outage    hostSet                 // the hosts that are off for Schedule.Outage
 	look      time.Duration           // when to look again whether all is well
 	undrained [maxHosts]time.Duration // when the operator may ask for that again
 	well      int                     // looks that found it so, one after the other
@@ -40,7 +41,7 @@ type World struct {
 
 // Violation is what a checker found.
 type Violation struct {
-	Check string        `json:"check"` // I1 to I6, harm, raft, or Unserved
+	Check string        `json:"check"` // I1 to I6, harm, raft, votes, Leaderless or Unserved
 	At    time.Duration `json:"at_ns"`
 	What  string        `json:"what"`
 }
