@@ -88,7 +88,8 @@ func (s *Server) explainStale(r *http.Request, st core.State, stale *client.Stal
 	name := r.PathValue("domain")
 	p, known := st.Protections[name]
 	if !known {
-		return nil, Failure(CodeUnreachable, stale.Reason, "%s is not protected in the last state that %s knows", name, s.Node)
+		return nil, Failure(CodeUnreachable, "see hamgr status", "%s is not protected in the last state that %s knows; %s",
+			name, s.Node, stale.Reason)
 	}
 	e := core.Explanation{
 		Domain: name, Phase: p.Phase, Since: p.Since, Because: st.Because(p), Stale: true,

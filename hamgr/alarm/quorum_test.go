@@ -1,0 +1,75 @@
+package alarm
+
+import (
+	"context"
+	"log/slog"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/inspector/strict"
+)
+
+func TestQuorumWatch(t *testing.T) {
+	var w quorumWatch
+	for _, step := range []struct {
+		second int64
+		reason string
+		want   Stage
+	}{
+		{0, "election", ""}, {29, "election", ""}, {30, "", ""}, // too short
+		{31, "start h2", ""}, {60, "start h2", ""}, {61, "start h2", Begins}, {99, "start h2", ""},
+		{100, "", Ends}, {101, "", ""},
+	} {
+		if n, _ := w.step("h1", step.reason, time.Unix(step.second, 0), quorumAfter); n.Stage != step.want {
+			t.Errorf("second %d: got stage %q, want %q", step.second, n.Stage, step.want)
+		}
+	}
+}
+
+// TestQuorumAlarm runs a node that is not the leader.
+func TestQuorumAlarm(t *testing.T) {
+	receiver := strict.New("webhook")
+	srv := httptest.NewServer(news.Of(receiver))
+	defer srv.Close()
+	cfg := config.Config{Node: "h1", Alarms: []config.Receiver{{Type: "webhook", URL: srv.URL}}}
+	a := New(cfg, member{newAgreed(t), "h1"}, nil, slog.New(slog.DiscardHandler))
+	var reason atomic.Value
+	reason.Store("no leader; start h2 or h3")
+	a.QuorumLost = func() string { return reason.Load().(string) }
+	a.lookEvery, a.quorumAfter = time.Millisecond, 0
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { a.Run(ctx) })
+	defer wg.Wait()
+	defer cancel()
+
+	news.Await(t, "the alarm", func() bool { return len(words(receiver)) > 0 })
+	if got := a.LastKnown(core.State{}); len(got) != 1 || got[0].Severity != "CRITICAL" || got[0].Cause != reason.Load() {
+		t.Errorf("got the list %+v, want the quorum alarm with its reason", got)
+	}
+	reason.Store("")
+	news.Await(t, "the end of the alarm", func() bool { return len(words(receiver)) > 1 })
+	want := []string{"hamgr.cluster.quorum/h1 begins", "hamgr.cluster.quorum/h1 ends"}
+	if got := words(receiver); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestWaitingAlarm(t *testing.T) {
+	c := newAgreed(t)
+	l, s := queued(c, func(string) bool { return true })
+	texts(s)
+	waits := map[string]core.Wait{"web1": {For: "db", Why: "it waits for db"}}
+	l.waits = func(core.State) map[string]core.Wait { return waits }
+	tells(t, c, l, s, nil)
+	l.since["hamgr.guest.waiting/web1"] = time.Now().Add(-waitingAfter)
+	tells(t, c, l, s, []string{"hamgr.guest.waiting/web1 begins"})
+	waits = nil
+	tells(t, c, l, s, []string{"hamgr.guest.waiting/web1 ends"})
+}

@@ -1,0 +1,95 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/alarm"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var _ localAlarms = (*alarm.Alarms)(nil)
+
+// configured is the alarms of a node with some receivers.
+type configured struct {
+	alarmsOf
+	receivers []client.AlarmReceiver
+}
+
+func (c configured) Receivers() []client.AlarmReceiver { return c.receivers }
+
+func (c configured) LastKnown(core.State) []client.Alarm { return []client.Alarm{{Stale: true}} }
+
+func (c configured) Test(context.Context, string) (list []client.AlarmTest) {
+	for _, r := range c.receivers {
+		list = append(list, client.AlarmTest{Receiver: r.Name, Problem: r.Problem})
+	}
+	return list
+}
+
+// withReceivers returns a cluster with the managers h1 to h3, and two hosts without receivers.
+func withReceivers(t *testing.T, receivers map[string][]client.AlarmReceiver) *world {
+	w := managed(t)
+	for name, n := range w.nodes {
+		n.server.Alarms = configured{alarmsOf{n}, receivers[name]}
+	}
+	return w
+}
+
+var (
+	mailReceiver = client.AlarmReceiver{Name: "mail smtp://a", Audience: "mail to ops@example.org"}
+	chatReceiver = client.AlarmReceiver{Name: "chat https://c", Audience: "chat"}
+)
+
+func TestAlarmProblems(t *testing.T) {
+	failing, otherRelay := mailReceiver, mailReceiver
+	failing.Problem, otherRelay.Name = "550 no such user", "mail smtp://b"
+	type list = []client.AlarmReceiver
+	for name, c := range map[string]struct {
+		h1, h2, h3 list
+		want       string
+	}{
+		"no receivers at all": {},
+		"different relays":    {list{mailReceiver}, list{mailReceiver}, list{otherRelay}, ""},
+		"a new manager":       {list{mailReceiver}, list{mailReceiver}, nil, "h3 lacks alarm receivers"},
+		"a second chat": {
+			list{chatReceiver}, list{chatReceiver, chatReceiver}, list{chatReceiver, chatReceiver}, "h1 lacks alarm receivers",
+		},
+		"a closed mailbox": {
+			list{mailReceiver}, list{failing}, list{mailReceiver}, "h2 cannot deliver alarms to mail smtp://a: 550",
+		},
+	} {
+		w := withReceivers(t, map[string]list{"h1": c.h1, "h2": c.h2, "h3": c.h3})
+		health, err := client.Get[client.Health](t.Context(), w.client("h1"), "/v1/health")
+		check.Must(t, err)
+		if health.OK != (c.want == "") || !strings.Contains(health.Text, c.want) || len(health.Missing) > 0 {
+			t.Errorf("%s: got %+v, want the problem %q, and nothing to wait for", name, health, c.want)
+		}
+	}
+}
+
+func TestAlarmTestOnEveryManager(t *testing.T) {
+	w := withReceivers(t, map[string][]client.AlarmReceiver{"h1": {mailReceiver}, "h2": {mailReceiver}})
+	expect := func(want ...string) {
+		t.Helper()
+		var results []client.AlarmTest
+		check.Must(t, w.client("h5").Do(t.Context(), http.MethodPost, "/v1/alarms/test", nil, &results))
+		var got []string
+		for _, r := range results {
+			got = append(got, fmt.Sprintf("%s %s failed=%v %s", r.Node, r.Receiver, r.Problem != "", r.Skipped))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	expect("h1 mail smtp://a failed=false ", "h2 mail smtp://a failed=false ", "h3 mail to ops@example.org failed=true ")
+	w.nodes["h3"].http.Close()
+	w.set(func() { w.live["h3"] = silent })
+	expect("h1 mail smtp://a failed=false ", "h2 mail smtp://a failed=false ", "h3  failed=false it is down")
+}

@@ -1,0 +1,66 @@
+package core
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// viewWithout sees all hosts alive except some, which have been silent for a time.
+func viewWithout(silence time.Duration, dead ...string) View {
+	return View{
+		Self:  "h3",
+		Alive: slices.DeleteFunc([]string{"h1", "h2", "h3"}, func(n string) bool { return slices.Contains(dead, n) }),
+		Dead:  func(n string) (bool, string) { return slices.Contains(dead, n), "no heartbeat" },
+		HostSilence: func(n string) time.Duration {
+			if slices.Contains(dead, n) {
+				return silence
+			}
+			return 0
+		},
+	}
+}
+
+func TestWaits(t *testing.T) {
+	c := newBusyCluster(t, NewRunID("run"))
+	c.protect(Order{Domain: "web", Mode: ModeRestart, Disks: true, After: []string{"db"}})
+	if got := Waits(c.State, viewWithout(0)); len(got) > 0 {
+		t.Errorf("all hosts alive: got %v, want no waits", got)
+	}
+	if got := Waits(c.State, viewWithout(time.Minute, "h1")); len(got) != 1 || got["web"].For != "db" {
+		t.Errorf("the primary is dead: got %v, want web to wait for db", got)
+	}
+	if got := Waits(c.State, viewWithout(DefaultAfterLimit, "h1")); len(got) > 0 {
+		t.Errorf("the limit has passed: got %v, want no waits", got)
+	}
+	if got := Waits(c.State, viewWithout(time.Minute, "h1", "h2")); !strings.Contains(got["db"].Why, "h1 or h2") {
+		t.Errorf("both hosts are dead: got %v, want db to wait for one of them", got)
+	}
+}
+
+// TestShortagesOnHosts covers the memory that Shortages must not count on.
+func TestShortagesOnHosts(t *testing.T) {
+	const gib = 1 << 30
+	c := newBusyCluster(t, NewRunID("run"))
+	added := Protection{Order: Order{Domain: "app", Mode: Buffer, Memory: gib}, Owner: Owner{Primary: "h1", Backup: "h3"}}
+	v := viewWithout(0)
+	v.MemoryFree = map[string]uint64{"h2": gib}
+	if got := NewShortagesOnHosts(c.State, v, added); len(got) > 0 {
+		t.Errorf("enough memory: got %v, want no shortage", got)
+	}
+
+	unfit := v
+	unfit.Unfit = func(p Protection, node string) (string, bool) {
+		return map[string]string{"app h2": "no bridge br1"}[p.Domain+" "+node], true
+	}
+	got := NewShortagesOnHosts(c.State, unfit, added)
+	if len(got) != 2 || !strings.Contains(got[0].String(), "h2 cannot run app: no bridge br1") {
+		t.Errorf("the spare host cannot run the guest: got %v, want shortages after a failure of h1 or h3", got)
+	}
+
+	c.protect(Order{Domain: "web", Mode: ModeRestart, Disks: true, Memory: gib})
+	if got := NewShortages(c.State, v, added); len(got) != 1 || got[0].Node != "h1" {
+		t.Errorf("a guest boots on the spare host: got %v, want a shortage after a failure of h1", got)
+	}
+}
