@@ -129,7 +129,7 @@ func found(s core.State) map[string]Notice {
 			lost.Time = p.Since
 			add(lost)
 		case p.Phase != core.Protected && p.OutputFenced: // not while it gets its first replica
-			solo := with(Solo, p.Reason)
+			solo := with(Solo, s.Because(p))
 			if p.Phase == core.Syncing && p.Reason == "" {
 				solo.Cause = p.Backup + " is getting its new replica"
 			}

@@ -55,8 +55,8 @@ var formats = map[string]format{
 
 // The kinds of failures. All others are of a receiver that is away, or not set up yet: they end some day.
 var (
-	errRefused = errors.New("it refuses this alarm")  // and would do so again
-	errFailed  = errors.New("it fails at this alarm") // and may do so again, while it takes others
+	errRefused = errors.New("the receiver rejected the alarm")          // and would do so again
+	errFailed  = errors.New("the receiver failed to process the alarm") // and may do so again, while it takes others
 )
 
 // errBusy is of a receiver that says for how long it wants to be left alone, as chats do.
@@ -139,16 +139,16 @@ func (s sources) send(ctx context.Context, f format, body any) error {
 
 func (s sources) judge(resp *http.Response, f format) error {
 	code := resp.StatusCode
-	answer := fmt.Errorf("it answers %s", resp.Status)
+	answer := fmt.Errorf("the receiver responded with %s", resp.Status)
 	switch to, _ := resp.Location(); {
 	case code < 300:
 		return nil
 	case code < 400 && to != nil:
-		return fmt.Errorf("%w, and names %s://%s instead", answer, to.Scheme, to.Host)
+		return fmt.Errorf("%w and redirects to %s://%s", answer, to.Scheme, to.Host)
 	case code == http.StatusConflict && f.known:
 		return onMaintenance(resp.Body)
 	case code == http.StatusBadRequest && s.Type == "webhook":
-		return fmt.Errorf("%w: %s; a team's chat may need type chat, discord or teams", errRefused, resp.Status)
+		return fmt.Errorf("%w: %s; a chat service may need type chat, discord or teams", errRefused, resp.Status)
 	case slices.Contains([]int{400, 405, 406, 409, 410, 413, 415, 422}, code):
 		return fmt.Errorf("%w: %s", errRefused, resp.Status)
 	case code == 500 || code == 501:
@@ -171,7 +171,7 @@ func (s sources) authorize(req *http.Request, f format) error {
 	case err != nil:
 		return fmt.Errorf("token_file: %w", err)
 	case token == "" || strings.ContainsAny(token, "\r\n"):
-		return fmt.Errorf("token_file: %s is not one line with a token", s.TokenFile)
+		return fmt.Errorf("token_file: %s must contain one line with the token", s.TokenFile)
 	case f.token != "":
 		req.Header.Set(f.token, token)
 	case req.URL.User != nil:
@@ -212,7 +212,7 @@ func (s sources) tls() (*tls.Config, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("ca_file: %s has no certificate in PEM's format", s.CAFile)
+		return nil, fmt.Errorf("ca_file: %s contains no certificate in PEM format", s.CAFile)
 	}
 	return &tls.Config{RootCAs: pool}, nil
 }

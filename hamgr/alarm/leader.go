@@ -74,7 +74,7 @@ func newLeader(s core.State, senders []*sender, alive func(string) bool, limits 
 		}
 		missed, all := s.EventsAfter(behind - min(behind, 1))
 		if !all {
-			log.Warn("a receiver has missed alarms, and gets what lasts", "receiver", to.Name())
+			log.Warn("a receiver has missed alarms; resending the active ones", "receiver", to.Name())
 			for _, n := range m.Lasting {
 				n.repeated = true
 				to.add(n)
@@ -218,7 +218,7 @@ func (l *leader) addAway(now map[string]Notice, since map[string]time.Time, s co
 		if n.Leaving {
 			after = rebootedAfter
 		}
-		l.addAfter(after, now, since, Notice{Type: Away, Host: name, Cause: "it does not answer", Index: s.Index})
+		l.addAfter(after, now, since, Notice{Type: Away, Host: name, Cause: "the host is unreachable", Index: s.Index})
 	}
 }
 

@@ -234,13 +234,13 @@ func TestAnswers(t *testing.T) {
 		receiver   config.Receiver
 		asked, err string
 	}{
-		{config.Receiver{Type: "chat", URL: srv.URL + "/moved"}, "/moved  ", "it answers 301 Moved Permanently, and names https://chat.example.com instead"},
-		{config.Receiver{Type: "chat", URL: srv.URL + "/busy"}, "/busy  ", "it answers 429 Too Many Requests"},
+		{config.Receiver{Type: "chat", URL: srv.URL + "/moved"}, "/moved  ", "the receiver responded with 301 Moved Permanently and redirects to https://chat.example.com"},
+		{config.Receiver{Type: "chat", URL: srv.URL + "/busy"}, "/busy  ", "the receiver responded with 429 Too Many Requests"},
 		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/x/?a=b"}, "/hooks/x/?a=b  ", ""}, // a path of the user's own stays as it is
 		{config.Receiver{Type: "webhook", URL: srv.URL + "/hooks/"}, "/hooks/  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/"}, "/proxy/api/v2/alerts  ", ""},
 		{config.Receiver{Type: "alertmanager", URL: srv.URL + "/proxy/api/v2/alerts"}, "/proxy/api/v2/alerts  ", ""},
-		{config.Receiver{Type: "chat", URL: "http://me:pass%2Fword@" + host + "/moved"}, "/moved me pass/word", "it answers 301"},
+		{config.Receiver{Type: "chat", URL: "http://me:pass%2Fword@" + host + "/moved"}, "/moved me pass/word", "the receiver responded with 301"},
 		{config.Receiver{Type: "chat", URL: "http://me@" + host + "/x", TokenFile: file(t, "word\n")}, "/x me word", ""},
 	} {
 		s := newSender(sources{Receiver: c.receiver}, slog.New(slog.DiscardHandler))
@@ -270,7 +270,7 @@ func TestAway(t *testing.T) {
 	news.Await(t, "the quick one is told", func() bool { return len(quick.Taken()) == 2 })
 	for _, status := range []int{http.StatusUnauthorized, http.StatusNotFound, http.StatusTooManyRequests} {
 		slow.SetAway(status)
-		news.Await(t, "it is said", func() bool { return strings.Contains(l.String(), "alarms wait for a receiver") })
+		news.Await(t, "it is said", func() bool { return strings.Contains(l.String(), "its alarms are queued") })
 	}
 	slow.SetAway(0)
 	news.Await(t, "the slow one is told", func() bool { return len(slow.Taken()) == 2 })

@@ -40,7 +40,7 @@ func newSender(s sources, log *slog.Logger) *sender {
 // add never waits.
 func (s *sender) add(n Notice) {
 	if dropped := s.queue.add(n); dropped > 0 {
-		s.log.Warn("too many alarms wait for a receiver: it gets only the last word of each", "dropped", dropped)
+		s.log.Warn("the queue of a receiver is full; keeping only the latest update of each alarm", "dropped", dropped)
 	}
 }
 
@@ -127,7 +127,7 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 			pause = max(next, busy.wait)
 		}
 		if !said && pause >= s.maxWait {
-			s.log.Warn("alarms wait for a receiver", "err", err)
+			s.log.Warn("a receiver is unavailable; its alarms are queued", "err", err)
 			s.outcome(err)
 			said = true
 		}

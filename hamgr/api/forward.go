@@ -56,7 +56,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(s.leaderWait, leaderWait))
 		defer cancel()
-		why := "no manager leads"
+		why := "the cluster has no leader"
 		for {
 			if s.Cluster.IsLeader() {
 				out, err := h(r, in)
@@ -76,7 +76,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 				if !replaced(err) && !isCode(err, CodeUnreachable) {
 					return out, err
 				}
-				why = name + " led last: " + err.Error()
+				why = name + " was the last leader: " + err.Error()
 			}
 			if wait.For(ctx, leaderPoll) != nil {
 				return nil, s.noLeader(why)
@@ -196,7 +196,7 @@ func (s *Server) byUser(r *http.Request) string { return "asked by " + s.user(r)
 func (s *Server) watchLeader(ctx context.Context, name string, deposed context.CancelCauseFunc) {
 	for wait.For(ctx, leaderPoll) == nil {
 		if now, _ := s.Cluster.Leader(); now != "" && now != name {
-			deposed(Failure(CodeUnknown, "hamgr status shows what has come of it", "%s took the request, and %s has become the leader since", name, now))
+			deposed(Failure(CodeUnknown, "run hamgr status to see whether it took effect", "%s accepted the request, but %s became the leader before it answered", name, now))
 			return
 		}
 	}

@@ -54,9 +54,9 @@ func (s *Server) managersOf(st core.State) Managers {
 	case onlyTwoHosts(st) && up == total:
 		out.Warning = twoHosts
 	case total == 1 && len(st.Hosts()) > 2 && st.AutoManagers:
-		out.Warning = "there is one manager: the cluster gives other hosts a vote as soon as they follow it"
+		out.Warning = "there is one manager: other hosts get a vote as soon as they have caught up"
 	case total == 1 && len(st.Nodes) > 1:
-		out.Warning = "there is one manager: if it fails, no guest moves to another host; hamgr manager auto has the cluster choose enough of them"
+		out.Warning = "there is one manager: if it fails, no failover is possible; run hamgr manager auto to add managers automatically"
 	case total > 0 && up < out.Majority:
 		out.Warning = fmt.Sprintf("%d of %d managers alive (quorum %d): nothing can be decided", up, total, out.Majority)
 	case up == out.Majority && up < total:
@@ -98,11 +98,11 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 		return nil, Failure(CodeConflict, "see hamgr manager list", "%s is a manager already", name)
 	}
 	if state := s.stateOf(name); state != alive {
-		return nil, Failure(CodeConflict, "a manager has to run; see hamgr node list", "%s is %s", name, state)
+		return nil, Failure(CodeConflict, "a manager must be running; see hamgr node list", "%s is %s", name, state)
 	}
 	after := append(st.Voters(), name)
 	if len(after) > managersMost {
-		return nil, Failure(CodeConflict, "remove one first; 3 or 5 are usual", "there are %d managers, and more make each decision slower", len(st.Managers))
+		return nil, Failure(CodeConflict, "remove one first; 3 or 5 are usual", "there are %d managers, and more would slow down every decision", len(st.Managers))
 	}
 	if err := s.canDecide(after, "with "+name); err != nil {
 		return nil, err
@@ -139,13 +139,13 @@ func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 	}
 	after := slices.DeleteFunc(st.Voters(), func(n string) bool { return n == name })
 	if len(after) == 0 {
-		return nil, Failure(CodeConflict, "hamgr manager add another first", "%s is the only manager", name)
+		return nil, Failure(CodeConflict, "add another one first with hamgr manager add", "%s is the only manager", name)
 	}
 	if err := s.canDecide(after, "without "+name); err != nil {
 		return nil, err
 	}
 	if name == s.Node {
-		return nil, Failure(client.CodeLeads, "hamgr manager remove it again", "%s leads", name)
+		return nil, Failure(client.CodeLeads, "run hamgr manager remove again", "%s leads", name)
 	}
 	if !staysAutomatic {
 		if err := s.chosenByHand(r); err != nil {
@@ -199,11 +199,11 @@ const recoverTimeout = 15 * time.Second
 // recover has this manager decide again when most of them are gone for good, by the word of whoever asks.
 func (s *Server) recover(r *http.Request, q RecoverRequest) (any, error) {
 	if len(q.Without) == 0 {
-		return nil, Failure(CodeBadRequest, "name each host that does not answer: --without h1,h3", "no host is gone")
+		return nil, Failure(CodeBadRequest, "list every unreachable host, for example --without h1,h3", "no host is gone")
 	}
 	for _, name := range q.Without {
 		if l, known := s.Liveness()[name]; name == s.Node || known && l.State != silent {
-			return nil, Failure(CodeConflict, "this is for hosts that are switched off, and do not come back", "%s is %s", name, s.stateOf(name))
+			return nil, Failure(CodeConflict, "only list hosts that are switched off and will not return", "%s is %s", name, s.stateOf(name))
 		}
 	}
 	if leader, _ := s.Cluster.Leader(); leader != "" && leader != s.Node {
@@ -214,7 +214,7 @@ func (s *Server) recover(r *http.Request, q RecoverRequest) (any, error) {
 	if err := s.Cluster.Recover(ctx, q.Without, s.byUser(r)); core.Refused(err) {
 		return nil, err
 	} else if err != nil {
-		return nil, Failure(CodeConflict, "run this on another manager that is alive; a host that does not answer has to be switched off and named, too",
+		return nil, Failure(CodeConflict, "run this on another running manager; switch off every unreachable host and list it in --without",
 			"%s cannot decide without %s: %v", s.Node, strings.Join(q.Without, " and "), err)
 	}
 	st, err := s.latestState(r.Context())
@@ -267,7 +267,7 @@ const (
 // reportLostLog is for a node that starts without its log.
 func (s *Server) reportLostLog(r *http.Request, n core.Node) (any, error) {
 	if n.Name == "" || n.ID == "" || n.Addr == "" || n.Name != r.PathValue("node") {
-		return nil, Failure(CodeBadRequest, "", "a node needs name, id and address, and the name of the path")
+		return nil, Failure(CodeBadRequest, "", "the request needs a node's name, id and address, and the name must match the path")
 	}
 	return nil, s.changeFailed(r.Context(), s.Cluster.ReportLostLog(r.Context(), n))
 }
@@ -290,7 +290,7 @@ func (s *Server) waitUntilFollowed(ctx context.Context, n core.Node, index uint6
 			if err != nil {
 				return err
 			}
-			return Failure(CodeConflict, "try again; see its log if that does not help", "%s has followed the cluster up to %d only, of %d", n.Name, at.Applied, index)
+			return Failure(CodeConflict, "try again; see its log if that does not help", "%s has not caught up: it has applied %d of %d log entries", n.Name, at.Applied, index)
 		}
 	}
 }
@@ -316,5 +316,5 @@ func (s *Server) handOver(r *http.Request, _ json.RawMessage) (any, error) {
 			return nil, nil
 		}
 	}
-	return nil, Failure(CodeConflict, "see hamgr manager list", "%s leads, and no other manager took over (%v)", s.Node, last)
+	return nil, Failure(CodeConflict, "see hamgr manager list", "%s could not transfer its leadership to another manager (%v)", s.Node, last)
 }

@@ -197,7 +197,7 @@ func TestBlank(t *testing.T) {
 	if err := w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2", ID: "h2", Addr: "10.0.0.2"}); err != nil || len(w.agreed.Managers) != 2 {
 		t.Fatalf("%v, managers %v", err, w.agreed.Managers)
 	}
-	wantError(t, w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2"}), CodeBadRequest, 2, "a node needs name, id and address")
+	wantError(t, w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2"}), CodeBadRequest, 2, "name, id and address")
 	if st, err := w.client("h3").LogStatus(t.Context()); err != nil || st.Applied != w.agreed.Index {
 		t.Fatalf("%+v, %v", st, err)
 	}

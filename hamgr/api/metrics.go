@@ -122,8 +122,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		counter(suspectedDesc, n.Suspicions, n.Name)
 	}
+	waits := c.s.waits(st)
 	for name, p := range st.Protections {
-		gauge(protectionDesc, 1, name, p.Primary, p.Backup, string(p.Phase))
+		gauge(protectionDesc, 1, name, p.Primary, p.Backup, string(shownPhase(p.Phase, waits[name])))
 		gauge(generationDesc, float64(p.Generation), name)
 		gauge(degradedDesc, yes(p.Degraded != ""), name)
 		if p.Probe.URL != "" {

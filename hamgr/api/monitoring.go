@@ -16,7 +16,7 @@ func (s *Server) notReady() string {
 		return s.Node + " is not a node of the cluster"
 	}
 	if leader, _ := s.Cluster.Leader(); leader == "" {
-		return "no manager leads: more than half of the managers must run hamgr and reach each other"
+		return "the cluster has no leader: more than half of the managers must run hamgr and reach each other"
 	}
 	return ""
 }

@@ -105,7 +105,7 @@ func TestReady(t *testing.T) {
 	wants("/healthz", 200, "ok\n")
 	wants("/readyz", 200, "ok\n")
 	w.set(func() { w.leader = "" })
-	wants("/readyz", 503, "no manager leads")
+	wants("/readyz", 503, "the cluster has no leader")
 	wants("/healthz", 200, "ok\n")
 	w.set(func() { w.leader = "h1" })
 	w.manage("h1")

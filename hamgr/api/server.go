@@ -185,7 +185,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	leader, _ := s.Cluster.Leader()
 	managers := CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}
 	if !managers.OK {
-		managers.Detail = "no manager leads"
+		managers.Detail = "the cluster has no leader"
 		managers.Advice = "more than half of the managers must run hamgr serve and reach each other"
 		if stale := s.leaderless(); stale != nil {
 			managers.Advice = stale.Reason

@@ -36,7 +36,7 @@ func (s *Server) leaderless() *client.Stale {
 
 // lastKnown returns the state for read requests. Without a leader it may be outdated, so no decision may rely on it.
 func (s *Server) lastKnown() core.State {
-	if c, ok := s.Cluster.(remembering); ok && s.leaderless() != nil {
+	if c, ok := s.Cluster.(remembering); ok {
 		return c.LastKnown()
 	}
 	return s.Cluster.State()
@@ -101,6 +101,11 @@ func (s *Server) explainStale(r *http.Request, st core.State, stale *client.Stal
 		}
 	}
 	return e, nil
+}
+
+// noForecast refuses to predict failovers while none can be decided.
+func (s *Server) noForecast(*http.Request, core.State, *client.Stale) (any, error) {
+	return nil, s.noLeader("the cluster has no leader, so no guest can fail over")
 }
 
 // noLeader is the error for a request that needs a leader. why describes the last attempt.

@@ -125,6 +125,12 @@ func TestWaitingGuest(t *testing.T) {
 	if health, _ := status.Health("web"); len(health.Missing) == 0 {
 		t.Errorf("got %+v, want a guest that status --wait waits for", health)
 	}
+	if e, err := client.Get[core.Explanation](t.Context(), c, "/v1/protections/web/explain"); e.Phase != web.Phase {
+		t.Errorf("explain: got phase %q, %v, want %s", e.Phase, err, web.Phase)
+	}
+	if metrics, err := client.Get[client.Octets](t.Context(), c, "/metrics"); !strings.Contains(string(metrics), `domain="web",phase="recovering"`) {
+		t.Errorf("metrics: got %s, %v, want web as recovering", metrics, err)
+	}
 	var started core.Protection
 	check.Must(t, c.Do(t.Context(), http.MethodPost, "/v1/protections/web/failover", FailoverRequest{}, &started))
 	if started.Phase != core.Recovering || started.Primary != "h2" {

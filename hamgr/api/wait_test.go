@@ -157,7 +157,7 @@ func TestShared(t *testing.T) {
 func TestNoLeader(t *testing.T) {
 	w := newWorld(t, "", "h1", "h2")
 	w.nodes["h1"].server.leaderWait = 50 * time.Millisecond
-	wantError(t, post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "x"}, nil), CodeUnreachable, 5, "no manager leads", "more than half")
+	wantError(t, post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "x"}, nil), CodeUnreachable, 5, "the cluster has no leader", "more than half")
 }
 
 // TestLeaderElectedMeanwhile: the request waits for the election, and passes over a
@@ -209,7 +209,7 @@ func TestLeaderDiesInTheMiddle(t *testing.T) {
 		if err := check.Receive(t, done, "an answer from the new leader"); want == "" && err != nil {
 			t.Errorf("%s: %v", path, err)
 		} else if want != "" {
-			wantError(t, err, want, 5, "h3 has become the leader since")
+			wantError(t, err, want, 5, "h3 became the leader before it answered")
 		}
 		close(hang)
 		silent.Close()

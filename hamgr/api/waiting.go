@@ -1,27 +1,52 @@
 package api
 
 import (
+	"encoding/json"
 	"net/http"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// markWaiting marks the guests that are down and waiting. Only a manager with a leader knows which hosts are dead.
-//
-// A guest that waits for a dependency is shown as recovering, although the state calls it protected until its failover
-// is decided. Programs that only look at the phase would otherwise take it for running.
-func (s *Server) markWaiting(st core.State, list []ProtectionStatus) {
+// waits returns the guests that are down and waiting. Only a manager with a leader knows which hosts are dead.
+func (s *Server) waits(st core.State) map[string]core.Wait {
 	if !s.seesAll() || s.stale() != nil {
-		return
+		return nil
 	}
-	waits := core.Waits(st, s.View())
+	return core.Waits(st, s.View())
+}
+
+// shownPhase reports a guest that waits for a dependency as recovering, although the state calls it protected until
+// its failover is decided. Programs that only look at the phase would otherwise assume that it runs.
+func shownPhase(phase core.Phase, w core.Wait) core.Phase {
+	if w.For != "" && phase == core.Protected {
+		return core.Recovering
+	}
+	return phase
+}
+
+// markWaiting marks the guests that are down and waiting.
+func (s *Server) markWaiting(st core.State, list []ProtectionStatus) {
+	waits := s.waits(st)
 	for i := range list {
 		p, w := &list[i], waits[list[i].Domain]
 		p.Waiting = w.Why
-		if w.For != "" && p.Phase == core.Protected {
-			p.Phase, p.Reason = core.Recovering, w.Why
+		if shown := shownPhase(p.Phase, w); shown != p.Phase {
+			p.Phase, p.Reason = shown, w.Why
 		}
 	}
+}
+
+// explainWithWait is explain, with the phase that status shows for a guest that waits.
+func (s *Server) explainWithWait(r *http.Request, in json.RawMessage) (any, error) {
+	out, err := s.explain(r, in)
+	e, ok := out.(core.Explanation)
+	if err != nil || !ok {
+		return out, err
+	}
+	if w := s.waits(s.Cluster.State())[e.Domain]; shownPhase(e.Phase, w) != e.Phase {
+		e.Phase, e.Because = shownPhase(e.Phase, w), w.Why
+	}
+	return e, nil
 }
 
 // waitsForDependency reports whether only the start order delays the failover of a guest.

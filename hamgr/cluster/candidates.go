@@ -73,7 +73,7 @@ func (c *Candidates) Ask(ctx context.Context, s core.State, p core.Protection, n
 		wg.Go(func() {
 			err := unknown
 			if err != nil {
-				err = fmt.Errorf("it is not known what %s needs: %w", p.Domain, err)
+				err = fmt.Errorf("cannot determine what %s needs: %w", p.Domain, err)
 			} else {
 				err = c.hosts.CanTake(ctx, s.Nodes[name], needs)
 			}

@@ -316,7 +316,7 @@ func TestNewClusterWaitsForAll(t *testing.T) {
 	l.start("h1", "h2", "h4")
 	l.waits("h1", "h3 does not answer")
 	l.waits("h2", "h3 does not answer")
-	l.waits("h4", "h1 waits itself")
+	l.waits("h4", "h1 is also waiting to join")
 	for name, c := range l.hosts {
 		if at := c.LogStatus(); at.Last != 0 {
 			t.Errorf("%s has begun: %+v", name, at)
@@ -383,7 +383,7 @@ func TestTwoWipedManagers(t *testing.T) {
 	l.waits("h1", "h3 does not answer")
 	l.waits("h2", "h3 does not answer")
 	l.start("h3")
-	l.waits("h1", "by way of h3, which knows of a cluster")
+	l.waits("h1", "join the existing cluster through h3")
 	for name, c := range l.hosts {
 		if c.IsLeader() || name != "h3" && c.LogStatus().Last != 0 {
 			t.Errorf("%s takes part: %+v", name, c.LogStatus())
@@ -391,7 +391,7 @@ func TestTwoWipedManagers(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if err := l.hosts["h1"].Register(ctx, l.forward); !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "by way of h3") {
+	if err := l.hosts["h1"].Register(ctx, l.forward); !errors.Is(err, ErrNotLeader) || !strings.Contains(err.Error(), "through h3") {
 		t.Errorf("registered: %v", err)
 	}
 }

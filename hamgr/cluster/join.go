@@ -68,7 +68,7 @@ func (c *Cluster) join() {
 		c.waitsFor.Store(&why)
 		if text := why.Error(); text != said {
 			said = text
-			c.log.Warn("this node has no log and waits to take part", "because", text)
+			c.log.Warn("this node has no Raft log and is waiting to join", "because", text)
 		}
 		if wait.For(c.ctx, joinPause) != nil {
 			return
@@ -103,16 +103,16 @@ func (c *Cluster) tryJoin() error {
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		switch a := answers[name]; {
 		case a.err != nil:
-			return fmt.Errorf("a new cluster begins when all its managers are there, and %s does not answer: %w", name, a.err)
+			return fmt.Errorf("a new cluster needs all of its managers, and %s does not answer: %w", name, a.err)
 		case !maps.Equal(a.Managers, c.cfg.Managers):
 			return fmt.Errorf("%s is configured with the managers %v, this node with %v", name, a.Managers, c.cfg.Managers)
 		case a.Last == 0:
-			waitsFor = fmt.Errorf("%s has not begun yet", name)
+			waitsFor = fmt.Errorf("%s has not created its log yet", name)
 		}
 	}
 	if !begun {
 		if err := c.raft.BootstrapCluster(c.cfg.voters()).Error(); err != nil {
-			return fmt.Errorf("begin a cluster: %w", err)
+			return fmt.Errorf("create the cluster: %w", err)
 		}
 	}
 	return waitsFor
@@ -123,7 +123,7 @@ func (c *Cluster) joinExisting(name, addr string) error {
 	ctx, cancel := context.WithTimeout(c.ctx, lostLogTimeout)
 	defer cancel()
 	if err := c.cfg.Peer(addr).ReportLostLog(ctx, c.node()); err != nil {
-		return fmt.Errorf("by way of %s, which knows of a cluster: %w", name, err)
+		return fmt.Errorf("join the existing cluster through %s: %w", name, err)
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func summary(answers map[string]reply) string {
 		if err := answers[name].err; err != nil {
 			text = append(text, name+": "+err.Error())
 		} else {
-			text = append(text, name+" waits itself")
+			text = append(text, name+" is also waiting to join")
 		}
 	}
 	return strings.Join(text, "; ")
@@ -213,7 +213,7 @@ func (c *Cluster) Register(ctx context.Context, forward forwarder) error {
 				return fmt.Errorf("register %s: %w", c.cfg.Node, last)
 			}
 			if last == nil {
-				next, last = now.Add(registerAgain), errors.New("the leader has taken it, its log has not arrived here")
+				next, last = now.Add(registerAgain), errors.New("the leader accepted the registration, but its log has not arrived yet")
 			}
 		}
 		select {
@@ -242,13 +242,13 @@ func (c *Cluster) stayRegistered(forward forwarder) {
 	for {
 		var again <-chan time.Time
 		if certificate, noted := c.machine.state.Load().Certificates[c.cfg.Node]; noted && certificate == "" {
-			c.log.Error("this host was removed from the cluster; to use it again, have it join with a new token")
+			c.log.Error("this host was removed from the cluster; to use it again, run hamgr join with a new token")
 			return
 		}
 		if s := c.machine.state.Load(); !c.registered(s) {
 			err := c.register(c.ctx, forward)
 			if !c.isPresent(s) {
-				c.log.Warn("the cluster took an earlier process for this one", "registered again", err == nil, "err", err)
+				c.log.Warn("the cluster has registered an earlier hamgr process of this host", "registered again", err == nil, "err", err)
 			}
 			if core.Refused(err) {
 				return // it is somebody else's name

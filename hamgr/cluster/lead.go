@@ -121,7 +121,7 @@ func (c *Cluster) standForElection() {
 	self := raft.ServerAddress(c.cfg.Endpoint.Addr)
 	request := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	if err := c.transport.TimeoutNow(raft.ServerID(c.cfg.Node), self, &request, new(raft.TimeoutNowResponse)); err != nil {
-		c.log.Warn("this node could not stand for election before raft's timeout", "err", err)
+		c.log.Warn("failed to start an early election", "err", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func (l *leader) HandOver(to string) {
 	ctx, cancel := context.WithTimeout(l.ctx, yieldTimeout)
 	defer cancel()
 	if err := l.Cluster.HandOver(ctx, to); err != nil {
-		l.log.Warn("the leadership could not be given to a host without protected guests", "err", err)
+		l.log.Warn("failed to transfer the leadership to a host without protected guests", "err", err)
 	}
 }
 
@@ -175,7 +175,7 @@ func (l *leader) changeVote(decided core.State, cmd core.Command) {
 	if cmd.Kind == core.ManagerAdded {
 		var at client.LogStatus
 		if at, err = l.cfg.Peer(decided.Nodes[name].Addr).LogStatus(ctx); err == nil && at.Applied < decided.ManagersIndex {
-			err = fmt.Errorf("%s has followed the cluster up to %d only", name, at.Applied)
+			err = fmt.Errorf("%s has not caught up: it has applied %d log entries", name, at.Applied)
 		}
 	}
 	if err == nil {
@@ -190,7 +190,7 @@ func (l *leader) changeVote(decided core.State, cmd core.Command) {
 		})
 	}
 	if err != nil && l.ctx.Err() == nil {
-		l.log.Warn("who votes could not be changed, will try again", "change", cmd.Kind, "node", name, "err", err)
+		l.log.Warn("failed to change the managers, will retry", "change", cmd.Kind, "node", name, "err", err)
 		l.manager.NotDone(cmd.Domain, true, time.Now())
 	}
 }

@@ -381,7 +381,7 @@ func TestNeedsAreNotKnown(t *testing.T) {
 	c, p := NewCandidates(h), core.Protection{Order: core.Order{Domain: "g1"}}
 	s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}}}
 	c.Ask(t.Context(), s, p, []string{"h2"})
-	if why, _ := c.Unfit(s.Nodes, time.Now())(p, "h2"); why != "it is not known what g1 needs: libvirt does not answer" || h.asked["h2"] > 0 {
+	if why, _ := c.Unfit(s.Nodes, time.Now())(p, "h2"); why != "cannot determine what g1 needs: libvirt does not answer" || h.asked["h2"] > 0 {
 		t.Errorf("%q, and h2 was asked %d times", why, h.asked["h2"])
 	}
 }

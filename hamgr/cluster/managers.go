@@ -80,7 +80,7 @@ func (c *Cluster) change(ctx context.Context, kind core.Kind, name, cause string
 		return nil
 	}
 	if err := c.Propose(ctx, core.Command{Kind: kind, Node: &core.Node{Name: name}, Cause: cause}); err != nil {
-		c.log.Warn("a change of the managers leaves no event", "change", kind, "node", name, "err", err)
+		c.log.Warn("failed to record the event for a change of the managers", "change", kind, "node", name, "err", err)
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (c *Cluster) alignServers() {
 			continue
 		}
 		if err := c.wait(c.raft.RemoveServer(s.ID, 0, enqueueTimeout)); err != nil {
-			c.log.Warn("a node that was removed still follows, will try again", "node", name, "err", err)
+			c.log.Warn("failed to stop replicating the log to a removed node, will retry", "node", name, "err", err)
 		}
 	}
 	for name, n := range state.Nodes {
@@ -176,7 +176,7 @@ func (c *Cluster) alignServers() {
 			continue
 		}
 		if err := c.wait(c.raft.AddNonvoter(raft.ServerID(name), want, 0, enqueueTimeout)); err != nil {
-			c.log.Warn("a registered node could not be added as a follower, will try again", "node", name, "err", err)
+			c.log.Warn("failed to add a registered node as a follower, will retry", "node", name, "err", err)
 		}
 	}
 }

@@ -40,13 +40,13 @@ func (c *Cluster) LogStatus() client.LogStatus {
 	}
 }
 
-// LastKnown returns State once this node has caught up. Before that it returns the state at the end of the local log,
-// which may be outdated or contain entries that were never committed. It is for display only.
+// LastKnown returns State, unless this node has started and found no leader. Then it returns the state at the end of
+// the local log, which may be outdated or contain entries that were never committed. It is for diagnosis only.
 func (c *Cluster) LastKnown() core.State {
-	applied := c.machine.state.Load()
-	if c.caughtUp(applied) {
-		return *applied
+	if leader, _ := c.Leader(); leader != "" || c.State().Index > 0 {
+		return c.State()
 	}
+	applied := c.machine.state.Load()
 	o := &c.outage
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -66,7 +66,7 @@ func openStore(dir string, log hclog.Logger) (_ *store, err error) {
 	}
 	s.wal = &disk{WAL: w, dir: logDir, end: endProcess(log)}
 	if err := readable(s.wal); err != nil {
-		return nil, fmt.Errorf("cluster: the log in %s is damaged, %w; move %s away and start hamgr again: a node without its log gets it from the others, and its vote by hamgr manager add", logDir, err, dir)
+		return nil, fmt.Errorf("cluster: the log in %s is damaged, %w; move %s away and start hamgr again: the node then fetches the log from the others; if the managers are chosen manually, restore its vote with hamgr manager add", logDir, err, dir)
 	}
 	if s.logs, err = raft.NewLogCache(logCache, s.wal); err != nil {
 		return nil, fmt.Errorf("cluster: log cache: %w", err)
@@ -108,7 +108,7 @@ func entry(logs raft.LogStore, index uint64) (err error) {
 		return err
 	}
 	if l.Index != index {
-		return fmt.Errorf("in its place is entry %d", l.Index)
+		return fmt.Errorf("found entry %d instead", l.Index)
 	}
 	return nil
 }

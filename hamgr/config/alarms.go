@@ -67,7 +67,7 @@ func checkAlarms(c Config) (errs []error) {
 	for i, r := range c.Alarms {
 		err := r.check()
 		if same := (Receiver{Type: r.Type, URL: r.URL, To: r.To}); err == nil && seen[same] {
-			err = fmt.Errorf("url: this one of %s is there twice", r.Name())
+			err = fmt.Errorf("url: %s is listed twice", r.Name())
 		} else {
 			seen[same] = true
 		}
@@ -82,12 +82,12 @@ func checkAlarms(c Config) (errs []error) {
 func (r Receiver) check() error {
 	schemes, known := receiverSchemes[r.Type]
 	if !known {
-		return fmt.Errorf("type: there is no %q; there are %s", r.Type, strings.Join(slices.Sorted(maps.Keys(receiverSchemes)), ", "))
+		return fmt.Errorf("type: %q is unknown; valid types are %s", r.Type, strings.Join(slices.Sorted(maps.Keys(receiverSchemes)), ", "))
 	}
 	u, err := url.Parse(r.URL)
 	if err != nil || u.Hostname() == "" || !slices.Contains(schemes, u.Scheme) {
 		if strings.Contains(r.URL, "@") { // and nobody else is to see the password
-			return errors.New("url: it cannot be read; write / in a password as %2F, # as %23, ? as %3F and % as %25")
+			return errors.New("url: invalid URL; write / in a password as %2F, # as %23, ? as %3F and % as %25")
 		}
 		return fmt.Errorf("url: %q does not begin with %s:// and a host", r.URL, strings.Join(schemes, ":// or "))
 	}
@@ -100,29 +100,29 @@ func (r Receiver) check() error {
 	case r.Type == "mail":
 		return r.checkMail(u)
 	case r.To != "" || r.From != "":
-		return errors.New("to, from: they are for type mail alone")
+		return errors.New("to, from: only valid for type mail")
 	case r.Type == "syslog" && (r.TokenFile != "" || u.User != nil):
-		return errors.New("syslog has neither tokens nor passwords")
+		return errors.New("syslog does not support tokens or passwords")
 	case r.CAFile != "" && u.Scheme != "https" && u.Scheme != "tls":
-		return fmt.Errorf("ca_file: %s is without TLS, so nobody shows a certificate", origin(r.URL))
+		return fmt.Errorf("ca_file: %s does not use TLS", origin(r.URL))
 	case r.Fenced && r.Type != "masakari":
-		return errors.New("fenced: it is for type masakari alone")
+		return errors.New("fenced: only valid for type masakari")
 	}
 	return nil
 }
 
 func (r Receiver) checkMail(u *url.URL) error {
 	if _, err := mail.ParseAddressList(r.To); err != nil {
-		return fmt.Errorf("to: %q is not one or more addresses, such as ops@example.org, with commas", r.To)
+		return fmt.Errorf("to: %q is not a comma-separated list of addresses such as ops@example.org", r.To)
 	}
 	if _, err := mail.ParseAddress(r.From); err != nil && r.From != "" {
 		return fmt.Errorf("from: %q is not an address", r.From)
 	}
 	if r.TokenFile != "" && u.User == nil {
-		return errors.New("token_file: it has the password of a user, and the URL names none; write smtp://USER@HOST")
+		return errors.New("token_file: a password needs a user in the URL; write smtp://USER@HOST")
 	}
 	if r.Fenced {
-		return errors.New("fenced: it is for type masakari alone")
+		return errors.New("fenced: only valid for type masakari")
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (h HostEvents) For(typ string) Policy { return cmp.Or(h[typ], h[anyType], W
 func checkHostEvents(c Config) (errs []error) {
 	for _, typ := range slices.Sorted(maps.Keys(c.HostEvents)) {
 		if p := c.HostEvents[typ]; !slices.Contains(policies, p) {
-			errs = append(errs, fmt.Errorf("host_events: %s: there is no %q; there are %s", typ, p, strings.Trim(fmt.Sprint(policies), "[]")))
+			errs = append(errs, fmt.Errorf("host_events: %s: %q is unknown; valid policies are %s", typ, p, strings.Trim(fmt.Sprint(policies), "[]")))
 		}
 	}
 	return errs

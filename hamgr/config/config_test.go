@@ -167,8 +167,8 @@ func TestValidate(t *testing.T) {
 		"port: 70000":                   func(c *Config) { c.Port = 70000 },
 		"identity: ":                    func(c *Config) { c.Identity = "identity" },
 		"trace: \"epochs\"":             func(c *Config) { c.Trace = "epochs" },
-		`host_events: x: there is no "kill"; there are ignore warn move dead`: func(c *Config) { c.HostEvents = HostEvents{"x": "kill"} },
-		"must be written as fd00::1":                                          func(c *Config) { c.Addr = "fd00:0::1" },
+		`host_events: x: "kill" is unknown; valid policies are ignore warn move dead`: func(c *Config) { c.HostEvents = HostEvents{"x": "kill"} },
+		"must be written as fd00::1": func(c *Config) { c.Addr = "fd00:0::1" },
 	} {
 		c := good()
 		breakIt(&c)
@@ -181,19 +181,19 @@ func TestValidate(t *testing.T) {
 // TestReceivers: each mistake has one error, with its key.
 func TestReceivers(t *testing.T) {
 	for text, want := range map[string]string{
-		"{type: pager, url: 'http://x'}": `type: there is no "pager"; there are alertmanager, chat, cloudevents, discord,`,
+		"{type: pager, url: 'http://x'}": `type: "pager" is unknown; valid types are alertmanager, chat, cloudevents, discord,`,
 		"{type: webhook}":                `url: "" does not begin with http:// or https:// and a host`,
-		"{type: mail, url: 'smtp://x'}":  "is not one or more addresses",
-		"{type: mail, url: 'smtp://x', to: a@example.org, token_file: /token}":                       "the URL names none",
-		"{type: chat, url: 'https://x', to: a@example.org}":                                          "for type mail alone",
+		"{type: mail, url: 'smtp://x'}":  "is not a comma-separated list of addresses",
+		"{type: mail, url: 'smtp://x', to: a@example.org, token_file: /token}":                       "needs a user in the URL",
+		"{type: chat, url: 'https://x', to: a@example.org}":                                          "only valid for type mail",
 		"{type: syslog, url: 'http://x'}":                                                            "does not begin with udp:// or tcp:// or tls:// and a host",
-		"{type: webhook, url: 'http://me:secr/et@x'}":                                                "url: it cannot be read; write / in a password as %2F",
-		"{type: syslog, url: 'tls://me:secret@x'}":                                                   "syslog has neither tokens nor passwords",
+		"{type: webhook, url: 'http://me:secr/et@x'}":                                                "url: invalid URL; write / in a password as %2F",
+		"{type: syslog, url: 'tls://me:secret@x'}":                                                   "syslog does not support tokens or passwords",
 		"{type: webhook, url: 'http://x', token_file: token}":                                        `token_file: "token" is not an absolute path`,
-		"{type: syslog, url: 'udp://x', token_file: /token}":                                         "syslog has neither tokens nor passwords",
-		"{type: webhook, url: 'http://x', ca_file: /ca}":                                             "ca_file: http://x is without TLS",
-		"{type: webhook, url: 'http://x', fenced: true}":                                             "fenced: it is for type masakari",
-		"{type: webhook, url: 'http://x'}, {type: webhook, url: 'http://x'}":                         "receiver 2: url: this one of webhook http://x is there twice",
+		"{type: syslog, url: 'udp://x', token_file: /token}":                                         "syslog does not support tokens or passwords",
+		"{type: webhook, url: 'http://x', ca_file: /ca}":                                             "ca_file: http://x does not use TLS",
+		"{type: webhook, url: 'http://x', fenced: true}":                                             "fenced: only valid for type masakari",
+		"{type: webhook, url: 'http://x'}, {type: webhook, url: 'http://x'}":                         "receiver 2: url: webhook http://x is listed twice",
 		"{type: webhook, url: 'http://x', token: abc}":                                               "there is no key token",
 		"{type: webhook, url: 'https://x', ca_file: /ca}, {type: doctor, url: 'http://me:secret@x'}": "",
 	} {

@@ -35,7 +35,7 @@ const (
 	// renewEvery is much less than a kept address lasts.
 	renewEvery = 10 * time.Second
 
-	keptAdvice = "; hamgr keeps it for itself. If the host is to have another one, run there: hamgr node set-address"
+	keptAdvice = "; hamgr keeps it for cluster traffic. To switch to the new address, run hamgr node set-address on that host"
 )
 
 // atCertificate has this node use the address in its certificate, at which the others reach it, whatever its settings say. problem is for people;
@@ -44,7 +44,7 @@ func atCertificate(cfg *config.Config, who *identity.Identity) (problem string) 
 	if who.CheckAddr(cfg.Addr) == nil || who.Addr() == "" {
 		return ""
 	}
-	problem = fmt.Sprintf("its settings have the address %s, and the cluster knows it at %s, which counts; remove addr from the settings, and use hamgr node set-address", cfg.Addr, who.Addr())
+	problem = fmt.Sprintf("its settings contain the address %s, but hamgr uses %s, at which the cluster knows it; remove addr from the settings and use hamgr node set-address", cfg.Addr, who.Addr())
 	cfg.Addr = who.Addr()
 	if cfg.Managers[cfg.Node] != "" {
 		cfg.Managers = maps.Clone(cfg.Managers)
@@ -77,7 +77,7 @@ func newOwnAddress(cfg config.Config, log *slog.Logger) *ownAddress {
 		err = yaml.Unmarshal(text, &a.place)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("it is not known where this host had its address", "err", err)
+		log.Warn("failed to read the last known interface of this host's address", "err", err)
 	}
 	return a
 }
@@ -123,7 +123,7 @@ func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
 			}
 		}
 		if a.place.Interface == "" || time.Since(began) > addressLimit {
-			return fmt.Errorf("this host does not have its address %s: %w; if it has another one for good, run hamgr node set-address", a.addr, err)
+			return fmt.Errorf("this host does not have its address %s: %w; if the address has changed permanently, run hamgr node set-address", a.addr, err)
 		}
 		if err := wait.For(ctx, addressEvery); err != nil {
 			return err
@@ -181,7 +181,7 @@ func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem stri
 			return problem + fmt.Sprintf("; hamgr cannot keep it: %v", err), err
 		}
 		if a.renewed.IsZero() {
-			a.log.Warn("this host has lost its address; hamgr keeps it for itself", "addr", a.addr, "interface", a.place.Interface)
+			a.log.Warn("this host has lost its address; hamgr keeps it for cluster traffic", "addr", a.addr, "interface", a.place.Interface)
 		}
 		a.kept, a.renewed = true, time.Now()
 	}
@@ -217,7 +217,7 @@ func (a *ownAddress) reach(ctx context.Context, silent []netip.Addr) {
 	for _, peer := range slices.AppendSeq(silent, maps.Keys(a.beside)) {
 		ok, err := a.place.Reach(ctx, a.addr, peer)
 		if err != nil && ctx.Err() == nil {
-			a.log.Warn("another node may be out of reach", "addr", peer, "err", err)
+			a.log.Warn("failed to set up a route to another node", "addr", peer, "err", err)
 		}
 		if delete(a.beside, peer); ok {
 			a.beside[peer] = true

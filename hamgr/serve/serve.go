@@ -89,7 +89,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.report("address", own.resume())
 	n.report("second_addr", onePath)
 	endpoint.SetStanding(n.cluster.Standing)
-	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.State, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
+	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.cluster.LastKnown, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
 	defer n.watch()()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup

@@ -98,7 +98,7 @@ func (r refusals) managersOutOfReach() {
 	_, err := r.WaitStatus(r.Context(), "h1", time.Minute, "nobody leads", func(s api.Status, _ *api.ProtectionStatus) bool { return s.Leader == "" })
 	must(r.T, err)
 	r.host = "h1"
-	r.refused(5, "no manager leads", "protect", "g1")
+	r.refused(5, "the cluster has no leader", "protect", "g1")
 	for _, h := range []string{"h2", "h3"} {
 		must(r.T, r.Host(h).Heal("mgmt"))
 	}

@@ -144,7 +144,7 @@ func (a *App) Root() *cobra.Command {
 	f.StringVarP(&a.format, "output", "o", "table", "output format: table, wide (all columns) or json")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	help(c, a.Out)
-	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.alarm(), a.check(), a.dashboard(), a.version())
+	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(), a.version())
 	if a.Elsewhere {
 		c.Long = aboutElsewhere + exitCodes
 		a.rename(c)

@@ -51,7 +51,7 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
-			if err := Confirm(cmd, "A guest has no other replica while one is copied to its home."); err != nil {
+			if err := Confirm(cmd, "Each guest is unprotected while its replica is copied to its preferred host."); err != nil {
 				return err
 			}
 			status := a.runBalance(cmd, moves, limit, &out)
@@ -109,7 +109,7 @@ func (a *App) recheckMove(ctx context.Context, h core.Homecoming) error {
 
 func showMoves(w io.Writer, moves []core.Homecoming) {
 	if len(moves) == 0 {
-		fmt.Fprintln(w, "all guests are at home")
+		fmt.Fprintln(w, "all guests are on their preferred hosts")
 		return
 	}
 	var rows [][]string
@@ -120,7 +120,7 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 		}
 		rows = append(rows, []string{h.Domain, h.From, h.To, plan})
 	}
-	Table(w, "GUEST\tHOST\tHOME\tPLAN", rows)
+	Table(w, "GUEST\tHOST\tPREFERRED\tPLAN", rows)
 }
 
 // bringHome returns when the guest runs there and has a replica again.

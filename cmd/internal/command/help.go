@@ -58,7 +58,7 @@ func (a *App) name() string {
 
 // ordered are the commands in a text that hamgr-client has, too.
 var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|failover|` +
-	`drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|event|events|alarm|check|tune|disks|` +
+	`drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|tune|disks|` +
 	`verify|dashboard|version)\b`)
 
 // named has a text say how the commands in it are typed on this machine.

@@ -17,7 +17,7 @@ import (
 )
 
 func (a *App) alarm() *cobra.Command {
-	return Group(&cobra.Command{Use: "alarm", GroupID: "When something is wrong", Short: "The active alarms, and a test of their receivers"}, &cobra.Command{
+	return Group(&cobra.Command{Use: "alarm", GroupID: "When something is wrong", Short: "List active alarms and test their receivers"}, &cobra.Command{
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs, Example: "  hamgr alarm list\n  hamgr alarm list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list []client.Alarm
@@ -83,8 +83,18 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 	return nil
 }
 
+func (a *App) monitor() *cobra.Command {
+	return Group(&cobra.Command{
+		Use: "monitor", GroupID: "Hosts", Short: "Receive reports about failing hosts from external monitors",
+	}, a.relayEvents())
+}
+
+// event is the earlier name of monitor. It was easily confused with events.
 func (a *App) event() *cobra.Command {
-	return Group(&cobra.Command{Use: "event", GroupID: "Hosts", Short: "Receive reports of monitors about failing hosts"}, a.sendEvent(), a.relayEvents())
+	c := a.monitor()
+	c.Use, c.Hidden = "event", true
+	c.AddCommand(a.sendEvent())
+	return c
 }
 
 // sendEvent is the older name of reportNode, for which a host fails if nothing else is said.
@@ -100,16 +110,17 @@ func (a *App) reportNode() *cobra.Command {
 	e := client.HostEvent{}
 	var failing, over bool
 	c := &cobra.Command{
-		Use: "report <host>", Short: "Report that a host fails, or has recovered", Args: cobra.ExactArgs(1),
-		Long: `Report that a host fails, or has recovered: for scripts and monitors that notice it before its heartbeats stop. The setting host_events
-says what is done then, by the type of the event. Without it, an alarm is sent, and hamgr events has the report.
+		Use: "report <host>", Short: "Report that a host is failing or has recovered", Args: cobra.ExactArgs(1),
+		Long: `Report that a host is failing or has recovered. Use this in scripts and monitors that detect a fault before the
+host's heartbeats stop. The host_events setting selects the action for each type of event. By default, hamgr sends an
+alarm and records the report in hamgr events.
 
-A user with the role monitor may do this, and nothing else.`,
+This is the only command that a user with the monitor role may run.`,
 		Example:           "  hamgr node report h2 --failing --cause \"fan 3 has stopped\"\n  hamgr node report h2 --recovered",
 		ValidArgsFunction: a.CompleteNodes,
 		PreRunE: func(*cobra.Command, []string) error {
 			if failing == over {
-				return client.Failure(client.CodeBadRequest, "give --failing or --recovered", "nothing is said of the state of the host")
+				return client.Failure(client.CodeBadRequest, "give --failing or --recovered", "the state of the host is missing")
 			}
 			return nil
 		},
@@ -139,9 +150,9 @@ A user with the role monitor may do this, and nothing else.`,
 	f.StringVar(&e.Type, "type", "compute.host.down", "the type of the event, as in host_events")
 	f.StringVar(&e.Details.Cause, "cause", "", "the reason, for operators")
 	f.StringVar(&e.Details.Monitor, "monitor", "", "name of the monitor")
-	f.StringVar(&e.Details.ID, "id", "", "of the event: the same counts once in ten minutes (default: the cause)")
-	f.BoolVar(&failing, "failing", false, "the host fails")
-	f.BoolVar(&over, "recovered", false, "the host has recovered: it is back in service if it was drained for this")
+	f.StringVar(&e.Details.ID, "id", "", "event ID; repeats within ten minutes are ignored (default: the cause)")
+	f.BoolVar(&failing, "failing", false, "the host is failing")
+	f.BoolVar(&over, "recovered", false, "the host has recovered; undrain it if the report caused a drain")
 	return c
 }
 
@@ -164,27 +175,28 @@ func inWords(r client.HostEventResult) string {
 func (a *App) relayEvents() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
-		Use: "relay", Short: "Receive events of monitors without a key, and forward them", Args: cobra.NoArgs,
-		Long: `Receive events of monitors on this machine that have no key and use plain HTTP, such as those of OPNFV Doctor, and forward them, until
-Ctrl-C. The printed address is that of their inspector. They must run as the same user as this command, or as root.`,
-		Example: "  hamgr-client event relay",
+		Use: "relay", Short: "Forward events from monitors that have no client certificate", Args: cobra.NoArgs,
+		Long: `Accept events over plain HTTP from monitors on this machine, such as those of OPNFV Doctor, and forward them to the
+cluster. Configure the printed URL as their inspector. The monitors must run as root or as the same user as this
+command. Press Ctrl-C to stop.`,
+		Example: "  hamgr-client monitor relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenHere(listen, "127.0.0.1:12345", client.Failure(client.CodeBadRequest, "run hamgr-client event relay where the monitor runs",
+			ln, err := listenHere(listen, "127.0.0.1:12345", client.Failure(client.CodeBadRequest, "run hamgr-client monitor relay where the monitor runs",
 				"anybody on the network of %s could report hosts", listen))
 			if err != nil {
 				return err
 			}
 			url := "http://" + ln.Addr().String()
-			if err := a.Print(map[string]string{"url": url}, func(w io.Writer) { fmt.Fprintf(w, "%s\nCtrl-C ends it\n", url) }); err != nil {
+			if err := a.Print(map[string]string{"url": url}, func(w io.Writer) { fmt.Fprintf(w, "%s\nPress Ctrl-C to stop.\n", url) }); err != nil {
 				return err
 			}
 			relay, m := a.relay(), http.NewServeMux()
 			m.HandleFunc("PUT /events", relay)
 			m.HandleFunc("POST /events", relay)
-			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("event relay")), http.NewCrossOriginProtection().Handler(m))
+			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("monitor relay")), http.NewCrossOriginProtection().Handler(m))
 		},
 	}
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345", "address and port of this machine alone; port 0: any free one")
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345", "loopback address and port to listen on; port 0 selects a free port")
 	return c
 }
 

@@ -112,7 +112,7 @@ func (h *host) join(ctx context.Context, n *serve.Node, libvirt *domain.Host) er
 		return err
 	}
 	if waiting := agent.ReleaseSure(ctx, libvirt, h.cfg.DataDir, h.log); len(waiting) > 0 {
-		h.log.Warn("this host reaches no cluster, so that guests wait; "+agent.ReleaseAdvice(waiting), "err", err)
+		h.log.Warn("this host cannot reach the cluster, and its protected guests are waiting; "+agent.ReleaseAdvice(waiting), "err", err)
 	}
 	return n.Join(ctx)
 }
