@@ -106,6 +106,9 @@ func (s *Server) newHome(r *http.Request, host string) string {
 // ordered has the cluster agree on what somebody has ordered for a guest, and returns its protection after that.
 func (s *Server) ordered(r *http.Request, c core.Command) (core.Protection, error) {
 	c.Cause = s.byUser(r)
+	if warning := s.Cluster.State().Protections[c.Domain].Spare.Warning(); warning != "" && c.Kind == core.BootSpare {
+		c.Cause += "; " + warning
+	}
 	err := s.agree(r.Context(), c)
 	return s.Cluster.State().Protections[c.Domain], err
 }

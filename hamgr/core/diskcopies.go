@@ -116,10 +116,26 @@ func (r Spare) diskCopy() DiskCopy {
 	if r.durable() {
 		c.FlushedAt = r.Of
 	}
-	if !r.stale() {
+	switch {
+	case r.Unclean:
+		c.State, c.FlushedAt = CopyUnclean, r.Of
+	case !r.stale():
 		c.State = CopyUpToDate
 	}
 	return c
+}
+
+func (r Spare) uncleanCopy() string {
+	return "an unclean copy of its disks, which is not crash-consistent: it contains all writes until " + moment(r.Of) +
+		" and an arbitrary part of the later ones, so file systems and databases on it may be corrupt"
+}
+
+// Warning returns a clause that describes an unclean stale replica, or "" if the replica is crash-consistent.
+func (r Spare) Warning() string {
+	if !r.Unclean {
+		return ""
+	}
+	return r.Node + " has " + r.uncleanCopy()
 }
 
 // CopyDiverged reports whether a host's copy, in the directory of a generation, is off the guest's current timeline. A

@@ -197,7 +197,7 @@ func outcome(before, after Protection, node string) string {
 	case before.Phase == Lost:
 		return "it is already lost"
 	case after.SpareAdvice() != "":
-		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s", after.Primary, after.Spare.Node, moment(after.Spare.Of))
+		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s", after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning())
 	case after.Phase == Lost:
 		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
 	case after.Primary != before.Primary && before.Mode == Checkpoint:

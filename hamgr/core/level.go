@@ -34,6 +34,7 @@ var Since = map[string]int{
 	"Command.report": 2, "Report.host": 2, "Report.type": 2, "Report.monitor": 2, "Report.id": 2, "Report.time": 2, "Report.taken": 2, "Report.over": 2, "Report.drains": 2, "Node.reported": 2,
 	"Mode=restart":     2,
 	"Protection.spare": 2, "Protection.newest_disks": 2, "Spare.node": 2, "Spare.of": 2, "Spare.ran": 2, "Request.lose_newer_writes": 2,
+	"Spare.unclean": 5,
 	"Command.spare": 3, "Spare.not_booted": 3,
 	"Protection.diverged": 5, "Protection.chosen": 5, "Command.disks_since": 5,
 	"Protection.disks_since": 4, "Protection.older_disks": 4, "Command.leaves_newer": 4,

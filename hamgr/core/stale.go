@@ -19,6 +19,7 @@ type Spare struct {
 
 	NotBooted string `json:"not_booted,omitempty"` // why the boot after a failover failed; empty: the replica lacks writes
 	Complete  bool   `json:"complete,omitempty"`   // the guest is off, and the replica has all of its writes, flushed
+	Unclean   bool   `json:"unclean,omitempty"`    // it is not crash-consistent; see CopyUnclean
 }
 
 // stale reports whether the replica may lack acknowledged writes.
@@ -72,6 +73,9 @@ func (p Protection) BootedSpare() string {
 	if !p.Spare.stale() {
 		return "booted from its disks, which have all that it had acknowledged"
 	}
+	if p.Spare.Unclean {
+		return fmt.Sprintf("booted from %s; the newer disks are on %s", p.Spare.uncleanCopy(), p.Former)
+	}
 	return fmt.Sprintf("booted from its disks as of %s, without what was written since; the newer disks are on %s", moment(p.Spare.Of), p.Former)
 }
 
@@ -103,7 +107,7 @@ func spareFound(_ *State, p *Protection, c Command) (Event, bool, error) {
 func (p Protection) LacksSpare(found Spare) bool {
 	known := p.Spare
 	newer := known.NotBooted == "" && found.Of.After(known.Of)
-	otherCause := known.Node == found.Node && known.NotBooted != found.NotBooted
+	otherCause := known.Node == found.Node && (known.NotBooted != found.NotBooted || found.Unclean && !known.Unclean)
 	return p.mayBootOn(found.Node) && (known.Node == "" || newer || otherCause)
 }
 
@@ -147,6 +151,10 @@ func (p Protection) SpareAdvice() string {
 	if p.Spare.NotBooted != "" {
 		return fmt.Sprintf("%s has all of its disks, and could not boot it: %s. It is booted there when that is repaired; hamgr start %s tries it at once",
 			p.Spare.Node, p.Spare.NotBooted, shell.Arg(p.Domain))
+	}
+	if p.Spare.Unclean {
+		return fmt.Sprintf("%s has %s. If %s is off and cannot be back soon, hamgr start --lose-newer-writes %s starts it from that copy",
+			p.Spare.Node, p.Spare.uncleanCopy(), p.Primary, shell.Arg(p.Domain))
 	}
 	return fmt.Sprintf("%s has its disks as of %s; if %s is off and cannot be back soon, hamgr start --lose-newer-writes %s starts it from them, without what was written since",
 		p.Spare.Node, moment(p.Spare.Of), p.Primary, shell.Arg(p.Domain))

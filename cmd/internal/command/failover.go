@@ -27,7 +27,7 @@ command.
 With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
 that host is not responding. Without --now, this is the same as hamgr move, or as hamgr start for a lost guest.`,
 		Example: "  hamgr failover web1 --now",
-		PreRunE: func(cmd *cobra.Command, args []string) error { return confirmLoss(cmd, args[0], q) },
+		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmLoss(cmd, args[0], q) },
 	})
 	c.Flags().BoolVar(&q.Now, "now", false, "resume from the last checkpoint without waiting for the current host")
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false, "same as for hamgr start")
@@ -110,7 +110,7 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 			if err != nil {
 				return err
 			}
-			return confirmLoss(cmd, p.Domain, q)
+			return a.confirmLoss(cmd, p.Domain, q)
 		},
 	})
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
@@ -130,9 +130,12 @@ func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
 }
 
 // confirmLoss is for requests after which the guest lacks something.
-func confirmLoss(cmd *cobra.Command, guest string, q client.FailoverRequest) error {
+func (a *App) confirmLoss(cmd *cobra.Command, guest string, q client.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
+		if p, err := a.find(cmd.Context(), guest); err == nil && p.Spare.Unclean {
+			return Confirm(cmd, "%s. %s will boot from that copy. Its last host must be powered off.", p.Spare.Warning(), guest)
+		}
 		return Confirm(cmd, "%s will boot from a stale copy of its disks and lose all later writes. "+
 			"Its last host must be powered off.", guest)
 	case q.Now:

@@ -298,8 +298,14 @@ func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
 			c.wantStates(want)
 			c.apply(core.Command{Kind: core.MarkLost})
 			c.offerSpares(t.Context(), c.State())
-			if advice := c.guest().SpareAdvice(); advice == "" {
-				t.Errorf("got advice %q, want an offer", advice)
+			const warning = "not crash-consistent"
+			for _, text := range []string{c.guest().SpareAdvice(), c.guest().BootedSpare()} {
+				if text == "" || strings.Contains(text, warning) != (want == core.CopyUnclean) {
+					t.Errorf("got %q, want an offer of a copy that is %s", text, want)
+				}
+			}
+			if want == core.CopyUnclean {
+				c.wantEvent(core.SpareFound, warning)
 			}
 		})
 	}

@@ -108,7 +108,10 @@ func (b *Backups) offerSpares(ctx context.Context, known core.State) {
 				c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: b.node.Name, Of: p.Spare.Of, NotBooted: lacks.Error()}
 			}
 		} else if found := b.spareOf(ctx, known, p); found.Node != "" {
-			c.Kind, c.Spare = core.SpareFound, &found
+			c.Kind, c.Spare, c.Cause = core.SpareFound, &found, found.Warning()
+			if known.Level() < core.Since["Spare.unclean"] { // during an upgrade only the event carries the warning
+				found.Unclean = false
+			}
 		}
 		if c.Kind == core.BootSpare || c.Spare != nil && p.LacksSpare(*c.Spare) {
 			_ = b.node.Propose(ctx, c) // it is tried again
@@ -136,7 +139,7 @@ func (b *Backups) withdrawFailedSpare(ctx context.Context, p core.Protection) (w
 // spareOf is what a lost guest could be started from here: the disks from which it ran here last, or a replica.
 func (b *Backups) spareOf(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
 	if c, err := b.newestBootable(p); err == nil {
-		found = core.Spare{Node: b.node.Name, Of: c.Info.Until}
+		found = core.Spare{Node: b.node.Name, Of: c.Info.Until, Unclean: c.State == core.CopyUnclean}
 	}
 	left := known.Left(p, b.node.Name)
 	if !p.Disks || !left.After(found.Of) || p.Spare.Node == b.node.Name && p.Spare.Ran {
