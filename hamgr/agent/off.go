@@ -35,6 +35,14 @@ func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol
 		if err := a.node.Propose(ctx, c); !core.Refused(err) {
 			return true, err
 		}
+	default:
+		err := primary.WatchImages(a.node, p, func() bool {
+			now, err := a.node.Libvirt.Inspect(ctx, p.Domain)
+			return err == nil && now.IsOff()
+		})
+		if err != nil {
+			return true, err
+		}
 	}
 	return !a.settled(p.Domain, 1), nil
 }

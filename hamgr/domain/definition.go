@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/durable"
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 )
@@ -34,10 +34,9 @@ func (h *Host) notePath(uuid string) string {
 	return filepath.Join(h.Images.Own, "definitions", filepath.Base(uuid))
 }
 
-func (h *Host) definitionNote(uuid string) (n definitionNote) {
-	if text, err := os.ReadFile(h.notePath(uuid)); err != nil || json.Unmarshal(text, &n) != nil {
-		return definitionNote{}
-	}
+// definitionNote returns an empty note if there is none or it cannot be read. Without a note nothing is removed.
+func (h *Host) definitionNote(uuid string) definitionNote {
+	n, _, _ := durable.Record[definitionNote](h.notePath(uuid)).Load()
 	return n
 }
 
@@ -119,15 +118,8 @@ func (h *Host) writeNote(uuid string, n definitionNote) error {
 	if n == h.definitionNote(uuid) {
 		return nil
 	}
-	out, err := json.Marshal(n)
-	if err == nil {
-		err = os.MkdirAll(filepath.Dir(h.notePath(uuid)), 0o711) // QEMU passes through the directories above
-	}
-	if err == nil {
-		err = os.WriteFile(h.notePath(uuid), out, 0o600)
-	}
-	if err != nil {
-		return fmt.Errorf("note which definition is hamgr's to remove: %w", err)
+	if err := durable.Record[definitionNote](h.notePath(uuid)).Store(n); err != nil {
+		return fmt.Errorf("record which definition hamgr may remove: %w", err)
 	}
 	return nil
 }
@@ -191,7 +183,7 @@ func usesNVRAM(c *libvirt.Connect, file, uuid string) (used bool, err error) {
 
 // ForgetDefinition leaves a guest's definition to its user.
 func (h *Host) ForgetDefinition(uuid string) error {
-	if err := os.Remove(h.notePath(uuid)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := durable.Remove(h.notePath(uuid)); err != nil {
 		return err
 	}
 	_ = os.Remove(filepath.Dir(h.notePath(uuid))) // if it was the last one

@@ -29,19 +29,20 @@ type stories struct {
 }
 
 func (s *stories) read() (list []client.Failover, err error) {
-	if err = durable.ReadJSON(s.path, &list); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+	list, _, err = durable.Record[[]client.Failover](s.path).Load()
 	return list, err
 }
 
-// add keeps a story, instead of what is known of the same failover. A file that cannot be read is begun anew.
+// add keeps a story, instead of what is known of the same failover. It replaces a file that is damaged, but not one that cannot be read.
 func (s *stories) add(f client.Failover) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	list, _ := s.read()
+	list, err := s.read()
+	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+		return err
+	}
 	list = append(slices.DeleteFunc(list, func(o client.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }), f)
-	return durable.ReplaceJSON(s.path, list[max(0, len(list)-storiesKept):])
+	return durable.Record[[]client.Failover](s.path).Store(list[max(0, len(list)-storiesKept):])
 }
 
 // Failovers are those of a guest that have brought it here.

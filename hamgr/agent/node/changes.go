@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"sync"
 
@@ -88,7 +87,7 @@ func (c *Changes) saveLocked(next map[string]protocol.Change) error {
 	}
 	text, err := json.MarshalIndent(next, "", " ")
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(c.path), 0o711) // QEMU passes through to its disks
+		err = durable.MkdirAll(filepath.Dir(c.path), 0o711) // QEMU passes through to its disks
 	}
 	if err == nil {
 		err = durable.Replace(c.path, text)

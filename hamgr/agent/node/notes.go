@@ -1,9 +1,7 @@
 package node
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -29,14 +27,11 @@ type Notes struct {
 // then this host has nothing to say for its guests.
 func OpenNotes(dir string, log *slog.Logger) *Notes {
 	n := &Notes{path: filepath.Join(dir, "notes.json"), log: log, all: map[string]core.Note{}}
-	err := durable.ReadJSON(n.path, &n.all)
-	if errors.Is(err, fs.ErrNotExist) {
-		return n
+	all, _, err := durable.Record[map[string]core.Note](n.path).Load()
+	if err != nil {
+		log.Warn("failed to read this host's notes of its guests; hamgr state restore will not find them", "err", err)
 	}
-	if err != nil || n.all == nil {
-		log.Warn("what this host had noted of its guests is lost; a restore of the cluster's state will not know them", "file", n.path, "err", err)
-		n.all = map[string]core.Note{}
-	}
+	maps.Copy(n.all, all)
 	return n
 }
 
@@ -58,7 +53,7 @@ func (n *Notes) Primary(o core.Protection) error {
 func (n *Notes) Alone(o core.Protection) {
 	o.Backup = ""
 	if err := n.Primary(o); err != nil {
-		n.log.Error("it could not be noted that a guest runs here alone; a restore of the cluster's state will not know it", "domain", o.Domain, "err", err)
+		n.log.Error("failed to record that the guest runs here without a replica; hamgr state restore will not find it", "domain", o.Domain, "err", err)
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		delete(n.all, o.Domain)
@@ -96,7 +91,7 @@ func (n *Notes) Forget(s core.State) {
 		return
 	}
 	if err := n.saveLocked(next); err != nil {
-		n.log.Warn("notes of protections that are over could not be dropped", "err", err)
+		n.log.Warn("failed to remove the notes of ended protections", "err", err)
 	}
 }
 
@@ -111,10 +106,10 @@ func (n *Notes) List() map[string]core.Note {
 func (n *Notes) saveLocked(next map[string]core.Note) error {
 	err := os.MkdirAll(filepath.Dir(n.path), 0o755)
 	if err == nil {
-		err = durable.ReplaceJSON(n.path, next)
+		err = durable.Record[map[string]core.Note](n.path).Store(next)
 	}
 	if err != nil {
-		return fmt.Errorf("note in %s: %w", n.path, err)
+		return fmt.Errorf("record this host's part in a protection: %w", err)
 	}
 	n.all = next
 	return nil

@@ -2,9 +2,8 @@ package primary
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -50,33 +49,70 @@ type imagesNote struct {
 	Session string  `json:"session"` // which has brought the last writes to the backup
 	Images  []image `json:"images"`
 	Certain bool    `json:"certain"` // only the guest had written to them
+
+	// Ctimes are those of the images when the guest was first seen off. libvirt changes them at each start and shutdown.
+	Ctimes []int64 `json:"ctimes_ns,omitempty"`
 }
 
-func imagesNotePath(n *node.Node, uuid string) string { return n.NoteOf("images", uuid) }
+// imagesNotes keeps WatchImages from storing a note again that TrackWrites has just removed.
+var imagesNotes sync.Mutex
+
+func imagesRecord(n *node.Node, uuid string) durable.Record[imagesNote] {
+	return durable.Record[imagesNote](n.NoteOf("images", uuid))
+}
 
 func (note imagesNote) save(n *node.Node, uuid string) error {
-	path := imagesNotePath(n, uuid)
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	return durable.ReplaceJSON(path, note)
+	imagesNotes.Lock()
+	defer imagesNotes.Unlock()
+	return imagesRecord(n, uuid).Store(note)
 }
 
-// ImagesChanged reports whether somebody has written to the images of a guest that is off.
+// ImagesChanged reports whether somebody may have written to the images of a guest that is off.
 func ImagesChanged(n *node.Node, o core.Protection) bool {
-	var note imagesNote
-	if durable.ReadJSON(imagesNotePath(n, o.UUID), &note) != nil {
-		return true
+	note, found, _ := imagesRecord(n, o.UUID).Load() // an unreadable note proves nothing
+	return !found || slices.ContainsFunc(note.Images, func(i image) bool { return imageAt(i.Target, i.Path) != i })
+}
+
+// WatchImages notices when an image of a guest that is off was changed and its modification time restored, as rsync and
+// cp -p do. The next resync then compares checksums. isOff must ask libvirt afresh.
+func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
+	imagesNotes.Lock()
+	defer imagesNotes.Unlock()
+	record := imagesRecord(n, o.UUID)
+	note, _, _ := record.Load() // an unreadable note is not used for a resync either
+	if !note.Certain {
+		return nil
 	}
-	return slices.ContainsFunc(note.Images, func(i image) bool { return imageAt(i.Target, i.Path) != i })
+	var ctimes []int64
+	for _, i := range note.Images {
+		var st unix.Stat_t
+		_ = unix.Stat(i.Path, &st) // an error counts as a change
+		ctimes = append(ctimes, st.Ctim.Nano())
+	}
+	if slices.Equal(ctimes, note.Ctimes) || !isOff() {
+		return nil
+	}
+	note.Certain, note.Ctimes = note.Ctimes == nil, ctimes
+	if record.Store(note) != nil && !note.Certain {
+		return record.Remove()
+	}
+	return nil
+}
+
+// takeImagesNote returns the note of a guest's shutdown and durably removes it, so that it is used only once.
+func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
+	imagesNotes.Lock()
+	defer imagesNotes.Unlock()
+	record := imagesRecord(n, uuid)
+	note, found, _ := record.Load() // without the note the resync compares checksums
+	return note, record.Remove() == nil && found
 }
 
 // TrackWrites begins a dirty bitmap for a guest that has just been started. The next session takes it for all writes since the
 // shutdown if nothing had been written when it began. Only the first call after a shutdown does something.
 func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
-	var note imagesNote
-	path := imagesNotePath(n, o.UUID)
-	if durable.ReadJSON(path, &note) != nil || os.Remove(path) != nil {
+	note, ok := takeImagesNote(n, o.UUID)
+	if !ok {
 		return
 	}
 	if !note.Certain || slices.ContainsFunc(note.Images, func(i image) bool { return i.Inode == 0 }) {
