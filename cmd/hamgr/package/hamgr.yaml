@@ -42,16 +42,11 @@
 #verify_interval: 720h0m0s
 #verify_mib_per_s: 50
 
-<<<<<<< HEAD
-# In checkpoint mode, the interval between checkpoints. In buffer mode, a checkpoint starts at most four times this
-# long after the guest has sent a packet.
-=======
-# The limit for each guest's cache of the pages that were sent last, which are then sent as deltas. 0 turns it off.
+# The size limit of each guest's cache of recently sent pages, which are then sent as deltas. 0 disables the cache.
 #delta_cache_mib: 256
 
-# In mode buffer, a quarter of the longest time that an answer of a guest waits for its checkpoint. In mode checkpoint, the time
-# between two checkpoints.
->>>>>>> 10b87705 (Send pages as deltas, and compress pages and disk writes)
+# In checkpoint mode, the interval between checkpoints. In buffer mode, a checkpoint starts at most four times this
+# long after the guest has sent a packet.
 #epoch: 25ms
 
 # The longest interval between checkpoints of a guest that sends no packets. After a failover, the guest repeats the
