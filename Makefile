@@ -111,9 +111,10 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	echo "slowest:"; $(GO) run $(GOTESTSUM) tool slowest --num 10 --jsonfile $(OUT)/test.json; \
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
 
-# UNIT lists the packages whose short tests need no root, no test hosts and no browser.
+# UNIT lists the packages whose short tests need no root, no test hosts and no browser, apart from NEEDS_ROOT.
+NEEDS_ROOT := ^(TestConnContext|TestFullDiskLeavesTheLastBackup)$$
 UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/guestfile ./cmd/internal/member \
-	./detector/judge ./detector/lease ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/archive \
+	./detector/judge ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/archive \
 	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts \
 	./hamgr/identity ./hamgr/internal/history ./hamgr/probe ./hamgr/saved ./hamgr/scale ./hamgr/trace \
 	./internal/safetext ./internal/shell ./qmp ./storage/nbd ./storage/qcow2 ./storage/wire ./test/conditions
@@ -121,7 +122,7 @@ UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/gu
 test-unit: ## run the unit tests; needs no root and installs nothing
 	@command -v gcc >/dev/null && test -e /usr/include/libvirt/libvirt.h || \
 	  { echo 'make test-unit needs gcc, pkg-config and libvirt-dev; install them, or run "make deps" as root'; exit 1; }
-	$(GO) test -short -vet=off $(UNIT)
+	$(GO) test -short -vet=off -skip '$(NEEDS_ROOT)' $(UNIT)
 
 reference: ## regenerate docs/reference from the code
 	$(GO) run ./test/surface -reference

@@ -38,5 +38,6 @@ body:
     id: logs
     attributes:
       label: Logs
-      description: The relevant part of `journalctl -u hamgr`, from the guest's host and from its backup host.
-      render: text
+      description: >-
+        Attach the archives that `hamgr support-bundle` writes on the guest's host and on its backup host.
+        They contain host names and addresses, so review them first.
