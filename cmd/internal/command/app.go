@@ -27,8 +27,9 @@ type App struct {
 	// Preflight checks this host when its daemon is not running. It is nil in programs that cannot host guests.
 	Preflight func(context.Context) ([]client.CheckResult, error)
 
-	hosts   *client.Hosts  // of the cluster at url
-	running *cobra.Command // set once the command line has been parsed
+	hosts   *client.Hosts        // of the cluster at url
+	onStale func(warning string) // nil: the command reports stale answers itself
+	running *cobra.Command       // set once the command line has been parsed
 	url     string
 	as      string // the file of a user
 	format  string
@@ -124,6 +125,7 @@ func (a *App) Root() *cobra.Command {
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			a.started, a.running = true, cmd
+			a.warnOnceIfStale()
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
 			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {

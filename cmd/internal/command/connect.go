@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,8 +45,14 @@ func (a *App) Client() *client.Client {
 	default:
 		c = client.NewSocketClient(cmp.Or(a.Socket, socketIn(configPath)))
 	}
-	c.User = person()
+	c.User, c.OnStale = person(), a.onStale
 	return c
+}
+
+// warnOnceIfStale makes the command print the first warning about an answer that may be out of date.
+func (a *App) warnOnceIfStale() {
+	var once sync.Once
+	a.onStale = func(warning string) { once.Do(func() { a.warnf("%s", warning) }) }
 }
 
 // Local reports whether commands go to the daemon of this host.
@@ -135,7 +142,9 @@ func (a *App) learnHosts(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, hostsTimeout)
 	defer cancel()
-	if nodes, err := a.Client().Nodes(ctx); err == nil {
+	c := a.Client()
+	c.OnStale = nil
+	if nodes, err := c.Nodes(ctx); err == nil {
 		a.rememberHosts(nodes)
 	}
 }

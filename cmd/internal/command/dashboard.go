@@ -37,6 +37,7 @@ current one fails.
 The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			a.onStale = nil // The page shows it.
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}

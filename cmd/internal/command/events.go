@@ -61,6 +61,7 @@ With a guest name, show only the events of that guest.`,
 			if err := a.checkEventSubject(cmd.Context(), filter.guest, list); err != nil {
 				return err
 			}
+			a.noteDiscardedEvents(cmd.Context(), filter.since)
 			if follow {
 				return a.followEvents(cmd.Context(), list, filter)
 			}
@@ -96,6 +97,16 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 	}
 	return time.Time{}, client.Failure(client.CodeBadRequest,
 		`use a duration such as 30m, 2h or 7d, or a time such as "2026-03-01 08:00"`, "invalid --since %q", text)
+}
+
+// noteDiscardedEvents tells the user if the cluster has discarded events that are newer than since.
+func (a *App) noteDiscardedEvents(ctx context.Context, since time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	if s, err := a.Client().Status(ctx); err == nil && s.EventsSince.After(since) {
+		fmt.Fprintf(a.ErrOut, "Routine events before %s were discarded; failovers are kept longer. "+
+			"For older events, run journalctl -u hamgr on the managers.\n", s.EventsSince.Local().Format(moment))
+	}
 }
 
 // checkEventSubject returns an error if a guest has no events and does not exist either.

@@ -95,11 +95,16 @@ writes. Power off the failed host first, because hamgr cannot tell whether it is
 A lost guest starts on the host that has its most recent disks. If that host is unreachable, the command fails and names
 the host.
 
+If a guest is waiting for its --after dependencies, this command starts it without them.
+
 hamgr status reports when another host has a stale copy of the disks. Use --lose-newer-writes to boot from that copy.
 This discards all later writes, even acknowledged ones. Power off the guest's last host first.`,
 		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			p, err := a.find(cmd.Context(), args[0])
+			if err == nil && p.Waiting != "" && !q.LoseNewer {
+				return nil
+			}
 			if err == nil && p.Phase == core.Off && !q.LoseNewer {
 				return a.confirmElsewhere(cmd, p.Protection)
 			}

@@ -29,6 +29,9 @@ func (a *App) inventory(ctx context.Context) (inv inventory, err error) {
 	if err = cmp.Or(err, s.Known()); err != nil {
 		return inv, err
 	}
+	if s.Stale != nil {
+		return inv, errors.New(s.Stale.Reason)
+	}
 	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
 	inv.guests = append(guestNames(all), s.ScaleGroups...)
 	for _, p := range s.Protections {

@@ -1,11 +1,9 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -43,6 +40,7 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 		Example:           "  hamgr status\n  hamgr status web1\n  hamgr status --all\n  hamgr status --watch\n  hamgr status --check\n  hamgr status --wait --timeout 1h\n  hamgr status -o json",
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			a.onStale = nil
 			domain := strings.Join(args, "")
 			if cmd.Flags().Changed("timeout") {
 				limit = timeout
@@ -103,7 +101,7 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 	}
 	var one *client.ProtectionStatus
 	if len(args) == 1 {
-		p, err := s.Guest(args[0])
+		p, err := lastKnown(s, args[0])
 		if err != nil {
 			return err
 		}
@@ -113,9 +111,12 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 		fmt.Fprint(a.Out, "\x1b[H\x1b[2J") // home, clear: ECMA-48 CUP and ED
 	}
 	if one != nil {
+		if s.Stale != nil {
+			a.warnf("%s", s.Stale)
+		}
 		return a.Print(one, func(w io.Writer) {
-			details(w, *one, s.LimitsOf(one.Domain))
-			if !watch {
+			details(w, *one, s)
+			if !watch && s.Stale == nil {
 				a.showGain(cmd.Context(), w, one.Protection)
 			}
 		})
@@ -129,9 +130,24 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 	return nil
 }
 
+// lastKnown finds a protected guest, even in a status that may be out of date.
+func lastKnown(s client.Status, guest string) (client.ProtectionStatus, error) {
+	i := slices.IndexFunc(s.Protections, func(p client.ProtectionStatus) bool { return p.Domain == guest })
+	switch {
+	case s.Stale == nil:
+		return s.Guest(guest)
+	case i < 0:
+		return client.ProtectionStatus{}, client.Failure(client.CodeUnreachable, "run hamgr status for the last known state",
+			"cannot tell whether %s is protected: %s", guest, s.Stale.Reason)
+	}
+	return s.Protections[i], nil
+}
+
 // protections is the table, and below it what needs a word of explanation.
 func protections(w io.Writer, s everything, wide bool) {
-	if s.Leader == "" {
+	if s.Stale != nil {
+		fmt.Fprintln(w, "warning:", s.Stale)
+	} else if s.Leader == "" {
 		fmt.Fprintf(w, "warning: the cluster has no leader; showing the last state known to %s\n", s.Node)
 	}
 	for _, l := range s.Limits {
@@ -143,10 +159,10 @@ func protections(w io.Writer, s everything, wide bool) {
 	if s.Warning != "" && len(s.Limits) == 0 {
 		fmt.Fprintln(w, "warning:", s.Warning)
 	}
-	for _, problem := range s.NodeProblems() {
+	for _, problem := range slices.Concat(s.NodeProblems(), s.AlarmProblems) {
 		fmt.Fprintln(w, "warning:", problem)
 	}
-	if len(s.Protections) == 0 {
+	if len(s.Protections) == 0 && s.Stale == nil {
 		fmt.Fprintln(w, "No guests are protected. To protect one, run hamgr protect GUEST.")
 	}
 	var rows [][]string
@@ -162,7 +178,7 @@ func protections(w io.Writer, s everything, wide bool) {
 			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, phase(p), fmt.Sprint(p.Generation), epoch(p),
 				pause, dirty, held, since(p.Since)})
 		} else {
-			marked := markedPhase(p, s.LimitsOf(p.Domain))
+			marked := markedPhase(p, s.Status)
 			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, marked, string(p.Mode), since(p.Since)})
 		}
 		notes = append(notes, p.Remarks()...)
@@ -170,10 +186,13 @@ func protections(w io.Writer, s everything, wide bool) {
 			notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
 				"install qemu-guest-agent or chrony in the guest", p.Domain, slow(*x)))
 		}
-		if p.Phase == core.Off {
+		switch {
+		case p.Waiting != "":
+			notes = append(notes, p.Domain+" is down: "+p.Waiting)
+		case p.Phase == core.Off:
 			notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
 				p.Domain, p.Primary, p.OffAdvice()))
-		} else if p.Phase != core.Protected && p.Reason != "" {
+		case p.Phase != core.Protected && p.Reason != "":
 			notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
 		}
 		if p.Phase == core.Lost {
@@ -264,11 +283,13 @@ func phase(p client.ProtectionStatus) string {
 }
 
 // markedPhase qualifies the phase "protected" if the guest would not survive the next failure or has a problem.
-func markedPhase(p client.ProtectionStatus, limits []core.Limit) string {
+func markedPhase(p client.ProtectionStatus, s client.Status) string {
 	switch {
+	case p.Waiting != "":
+		return "down (waiting)"
 	case p.Phase != core.Protected:
 		return phase(p)
-	case len(limits) > 0:
+	case s.Stale != nil || s.Leader == "" || len(s.LimitsOf(p.Domain)) > 0:
 		return "protected (at risk)"
 	case len(p.Problems()) > 0:
 		return "protected (degraded)"
@@ -278,195 +299,3 @@ func markedPhase(p client.ProtectionStatus, limits []core.Limit) string {
 
 // since is clipped at zero: the time is another host's.
 func since(t time.Time) string { return max(0, time.Since(t)).Round(time.Second).String() }
-
-func epochs(p client.ProtectionStatus) string {
-	if p.Mode == core.ModeRestart {
-		return "disks only, reboots after a host failure"
-	}
-	if p.MaxPause > 0 && p.Mode == core.Buffer {
-		return fmt.Sprintf("checkpoints on demand (paused at most %d%% of the time, started within %s)",
-			p.MaxPause, core.LongWait*p.Epoch)
-	}
-	return "a checkpoint every " + p.Epoch.String()
-}
-
-func details(w io.Writer, p client.ProtectionStatus, limits []core.Limit) {
-	rows := [][]string{
-		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
-		{"phase", markedPhase(p, limits) + ", for " + since(p.Since)},
-		{"reason", p.Reason}, {"generation", fmt.Sprint(p.Generation)},
-	}
-	if !p.Function {
-		rows = append(rows, []string{"mode", mode(p) + ", " + epochs(p)}, []string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
-	}
-	for _, row := range [][]string{
-		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
-		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
-		{"verified", verified(p)},
-		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
-		{"warning", p.Mismatch},
-	} {
-		if row[1] != "" {
-			rows = append(rows, row)
-		}
-	}
-	for _, l := range limits {
-		rows = append(rows, []string{"warning", l.String()})
-	}
-	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
-		rows = append(rows, []string{"rejected by", n + ": " + p.Refused[n]})
-	}
-	switch x := p.Stats; {
-	case p.Phase == core.Off:
-		rows = append(rows, []string{"if " + p.Primary + " fails", p.OffAdvice()})
-	case x == nil:
-		rows = append(rows, []string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
-	case x.Function != nil:
-		rows = append(rows, functionRows(*x)...)
-	default:
-		rows = append(rows, measured(*x)...)
-		rows = append(rows, []string{"clock", clock(*x)})
-		if x.ReplicaDisk > 0 {
-			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", x.ReplicaDisk>>20, p.Backup)})
-		}
-	}
-	Table(w, "domain\t"+p.Domain, rows)
-}
-
-func functionRows(x client.Stats) [][]string {
-	f := *x.Function
-	rows := [][]string{
-		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
-		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, x.Dropped)},
-		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms", float64(x.BytesSent)/(1<<20), f.DelayMS)},
-	}
-	if f.Address != "" {
-		rows = append(rows, []string{"address", f.Address})
-	}
-	if f.Problem != "" {
-		rows = append(rows, []string{"warning", f.Problem})
-	}
-	return rows
-}
-
-func home(p client.ProtectionStatus) string {
-	if home := p.HomeHost(); home != "" && home != p.Primary {
-		return home + " (run hamgr balance to move it back)"
-	}
-	return p.Prefer
-}
-
-func rehearsed(p client.ProtectionStatus) string {
-	if p.Rehearsed.IsZero() {
-		return ""
-	}
-	return "passed at " + p.Rehearsed.Format(time.RFC3339)
-}
-
-// verified returns the result of the last hamgr verify. It is empty for a guest without disks.
-func verified(p client.ProtectionStatus) string {
-	switch {
-	case !p.Verified.Time.IsZero():
-		return p.Verified.Time.Format(time.RFC3339) + ": " + p.Verified.String()
-	case p.Disks:
-		return "never"
-	}
-	return ""
-}
-
-// group is empty if the guest is in none.
-func group(p client.ProtectionStatus) string {
-	switch {
-	case p.AntiAffinity == "":
-		return ""
-	case p.Together != "":
-		return fmt.Sprintf("group %s (violated: %s)", p.AntiAffinity, p.Together)
-	}
-	return "group " + p.AntiAffinity
-}
-
-// probed is empty if the service is not asked.
-func probed(p client.ProtectionStatus) string {
-	if p.Probe.URL == "" {
-		return ""
-	}
-	text := fmt.Sprintf("%s, every %s: %s", safetext.RedactURLs(p.Probe.URL), p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
-	if p.Probe.RestartAfter > 0 {
-		text += fmt.Sprintf("; reset after failing for %s (%d of %d resets used in the last hour)",
-			p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)
-	}
-	return text
-}
-
-func mode(p client.ProtectionStatus) string {
-	if p.WantedMode != "" {
-		return fmt.Sprintf("%s (changing to %s)", p.Mode, p.WantedMode)
-	}
-	return string(p.Mode)
-}
-
-func measured(x client.Stats) [][]string {
-	zero := 0.0
-	if x.Pages > 0 {
-		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
-	}
-	return [][]string{
-		{"epochs", fmt.Sprint(x.Epochs)},
-		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",
-			x.PauseP50, x.PauseP99, x.Stood, x.Lost)},
-		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", x.CommitP50, x.CommitP99)},
-		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", x.DirtyP50, zero)},
-		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(x.BytesSent)/(1<<20), x.Rate/(1<<20))},
-		{"output", output(x)},
-		{"input", input(x)},
-	}
-}
-
-// clock is what becomes of the guest's own, which stands still with it.
-func clock(x client.Stats) string {
-	switch {
-	case x.ClockKept:
-		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
-	case x.ClockProblem == "":
-		return "not measured yet"
-	}
-	return fmt.Sprintf("loses up to %.1f s per minute: %s", slow(x), x.ClockProblem)
-}
-
-// slow is how many seconds a minute the guest's clock loses if nothing corrects it.
-func slow(x client.Stats) float64 { return 60 * x.Stood / 100 }
-
-// slowMatters is from where on people are told so without asking.
-const slowMatters = 0.5
-
-func output(x client.Stats) string {
-	switch {
-	case x.Backend != "":
-		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
-		if x.OutputP50 > 0 {
-			text += fmt.Sprintf("; added latency %.1f ms median, %.1f ms p99", x.OutputP50, x.OutputP99)
-		}
-		return text
-	case x.Leased:
-		return fmt.Sprintf("not buffered, host lease valid; %d packets dropped without a lease", x.Dropped)
-	}
-	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
-}
-
-func input(x client.Stats) string {
-	switch {
-	case x.InputProblem != "":
-		return x.InputProblem
-	case x.InputCopied == 0:
-		return "no packets copied to the backup host"
-	}
-	text := fmt.Sprintf("%d packets copied to the backup host, %d stored, %d lost",
-		x.InputCopied, x.InputKept, x.InputDropped+x.InputMissing)
-	if x.InputLapse != "" {
-		text += "; packets that arrive after a QEMU crash cannot be copied: " + x.InputLapse
-	}
-	if given := x.InputReplayed + x.InputHeard; given > 0 {
-		text += fmt.Sprintf("; %d replayed after the last failover", given)
-	}
-	return text
-}

@@ -241,3 +241,31 @@ func TestCheckBeforeCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestStaleStatus(t *testing.T) {
+	n := newNode(t)
+	s := threeHosts(core.Protected, "h1", "h2")
+	s.Index, s.Leader, s.Stale = 0, "", &client.Stale{Reason: "no leader: start h2"}
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Want(t, 0, "warning: no leader: start h2\nDOMAIN", "", "status")
+	n.Want(t, 0, "protected (at risk)", "warning: no leader: start h2\n", "status", "web1")
+	n.Want(t, 5, "", "cannot tell whether web2 is protected: no leader", "status", "web2")
+	s.Protections = nil
+	n.Answers["GET /v1/status"] = []any{s}
+	if _, out, _ := n.Hamgr(t, "status"); strings.Contains(out, "No guests") {
+		t.Errorf("got %q, want no claim about the guests", out)
+	}
+}
+
+func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
+	n := newNode(t)
+	s := protection(core.Recovering, 1, func(p *client.ProtectionStatus) { p.Waiting = "waiting for db1" })
+	s.EventsSince = time.Now()
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{}}
+	n.Answers["POST /v1/protections/web1/failover"] = []any{protection(core.Recovering, 2, nil).Protections[0].Protection}
+	n.Answers["GET /v1/protections/web1"] = []any{client.GuestOf(protection(core.Solo, 2, nil).Protections[0])}
+	n.Want(t, 0, "web1 is down: waiting for db1\n", "", "status")
+	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
+	n.Want(t, 0, "TIME", "were discarded", "events")
+}

@@ -1,0 +1,207 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+func epochs(p client.ProtectionStatus) string {
+	if p.Mode == core.ModeRestart {
+		return "disks only, reboots after a host failure"
+	}
+	if p.MaxPause > 0 && p.Mode == core.Buffer {
+		return fmt.Sprintf("checkpoints on demand (paused at most %d%% of the time, started within %s)",
+			p.MaxPause, core.LongWait*p.Epoch)
+	}
+	return "a checkpoint every " + p.Epoch.String()
+}
+
+func details(w io.Writer, p client.ProtectionStatus, s client.Status) {
+	rows := [][]string{
+		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
+		{"phase", markedPhase(p, s) + ", for " + since(p.Since)},
+		{"reason", cmp.Or(p.Waiting, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
+	}
+	if !p.Function {
+		rows = append(rows, []string{"mode", mode(p) + ", " + epochs(p)}, []string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
+	}
+	for _, row := range [][]string{
+		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
+		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
+		{"verified", verified(p)},
+		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
+		{"warning", p.Mismatch},
+	} {
+		if row[1] != "" {
+			rows = append(rows, row)
+		}
+	}
+	for _, l := range s.LimitsOf(p.Domain) {
+		rows = append(rows, []string{"warning", l.String()})
+	}
+	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
+		rows = append(rows, []string{"rejected by", n + ": " + p.Refused[n]})
+	}
+	switch x := p.Stats; {
+	case p.Phase == core.Off:
+		rows = append(rows, []string{"if " + p.Primary + " fails", p.OffAdvice()})
+	case x == nil:
+		rows = append(rows, []string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
+	case x.Function != nil:
+		rows = append(rows, functionRows(*x)...)
+	default:
+		rows = append(rows, measured(*x)...)
+		rows = append(rows, []string{"clock", clock(*x)})
+		if x.ReplicaDisk > 0 {
+			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", x.ReplicaDisk>>20, p.Backup)})
+		}
+	}
+	Table(w, "domain\t"+p.Domain, rows)
+}
+
+func functionRows(x client.Stats) [][]string {
+	f := *x.Function
+	rows := [][]string{
+		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
+		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, x.Dropped)},
+		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms", float64(x.BytesSent)/(1<<20), f.DelayMS)},
+	}
+	if f.Address != "" {
+		rows = append(rows, []string{"address", f.Address})
+	}
+	if f.Problem != "" {
+		rows = append(rows, []string{"warning", f.Problem})
+	}
+	return rows
+}
+
+func home(p client.ProtectionStatus) string {
+	if home := p.HomeHost(); home != "" && home != p.Primary {
+		return home + " (run hamgr balance to move it back)"
+	}
+	return p.Prefer
+}
+
+func rehearsed(p client.ProtectionStatus) string {
+	if p.Rehearsed.IsZero() {
+		return ""
+	}
+	return "passed at " + p.Rehearsed.Format(time.RFC3339)
+}
+
+// verified returns the result of the last hamgr verify. It is empty for a guest without disks.
+func verified(p client.ProtectionStatus) string {
+	switch {
+	case !p.Verified.Time.IsZero():
+		return p.Verified.Time.Format(time.RFC3339) + ": " + p.Verified.String()
+	case p.Disks:
+		return "never"
+	}
+	return ""
+}
+
+// group is empty if the guest is in none.
+func group(p client.ProtectionStatus) string {
+	switch {
+	case p.AntiAffinity == "":
+		return ""
+	case p.Together != "":
+		return fmt.Sprintf("group %s (violated: %s)", p.AntiAffinity, p.Together)
+	}
+	return "group " + p.AntiAffinity
+}
+
+// probed is empty if the service is not asked.
+func probed(p client.ProtectionStatus) string {
+	if p.Probe.URL == "" {
+		return ""
+	}
+	text := fmt.Sprintf("%s, every %s: %s", safetext.RedactURLs(p.Probe.URL), p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
+	if p.Probe.RestartAfter > 0 {
+		text += fmt.Sprintf("; reset after failing for %s (%d of %d resets used in the last hour)",
+			p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)
+	}
+	return text
+}
+
+func mode(p client.ProtectionStatus) string {
+	if p.WantedMode != "" {
+		return fmt.Sprintf("%s (changing to %s)", p.Mode, p.WantedMode)
+	}
+	return string(p.Mode)
+}
+
+func measured(x client.Stats) [][]string {
+	zero := 0.0
+	if x.Pages > 0 {
+		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
+	}
+	return [][]string{
+		{"epochs", fmt.Sprint(x.Epochs)},
+		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",
+			x.PauseP50, x.PauseP99, x.Stood, x.Lost)},
+		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", x.CommitP50, x.CommitP99)},
+		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", x.DirtyP50, zero)},
+		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(x.BytesSent)/(1<<20), x.Rate/(1<<20))},
+		{"output", output(x)},
+		{"input", input(x)},
+	}
+}
+
+// clock is what becomes of the guest's own, which stands still with it.
+func clock(x client.Stats) string {
+	switch {
+	case x.ClockKept:
+		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
+	case x.ClockProblem == "":
+		return "not measured yet"
+	}
+	return fmt.Sprintf("loses up to %.1f s per minute: %s", slow(x), x.ClockProblem)
+}
+
+// slow is how many seconds a minute the guest's clock loses if nothing corrects it.
+func slow(x client.Stats) float64 { return 60 * x.Stood / 100 }
+
+// slowMatters is from where on people are told so without asking.
+const slowMatters = 0.5
+
+func output(x client.Stats) string {
+	switch {
+	case x.Backend != "":
+		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
+		if x.OutputP50 > 0 {
+			text += fmt.Sprintf("; added latency %.1f ms median, %.1f ms p99", x.OutputP50, x.OutputP99)
+		}
+		return text
+	case x.Leased:
+		return fmt.Sprintf("not buffered, host lease valid; %d packets dropped without a lease", x.Dropped)
+	}
+	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
+}
+
+func input(x client.Stats) string {
+	switch {
+	case x.InputProblem != "":
+		return x.InputProblem
+	case x.InputCopied == 0:
+		return "no packets copied to the backup host"
+	}
+	text := fmt.Sprintf("%d packets copied to the backup host, %d stored, %d lost",
+		x.InputCopied, x.InputKept, x.InputDropped+x.InputMissing)
+	if x.InputLapse != "" {
+		text += "; packets that arrive after a QEMU crash cannot be copied: " + x.InputLapse
+	}
+	if given := x.InputReplayed + x.InputHeard; given > 0 {
+		text += fmt.Sprintf("; %d replayed after the last failover", given)
+	}
+	return text
+}
