@@ -78,7 +78,13 @@ var desk, phone = screen{width: 1440, height: 900}, screen{width: 390, height: 8
 func open(browser context.Context, t *testing.T, c *cluster, s screen, address string) *tab {
 	t.Helper()
 	api := httptest.NewServer(c)
-	page := httptest.NewServer(dashboard.Handler(client.NewClient(api.URL, nil), key))
+	hosts := client.NewHosts([]string{api.URL}, nil)
+	if c.standby != nil {
+		second := httptest.NewServer(c.standby)
+		t.Cleanup(second.Close)
+		hosts.Add(second.URL)
+	}
+	page := httptest.NewServer(dashboard.Handler(hosts.Client(), key))
 	ctx, done := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	x := &tab{T: t, ctx: ctx, server: page}
 	t.Cleanup(func() {

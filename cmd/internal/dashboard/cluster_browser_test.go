@@ -27,6 +27,8 @@ type cluster struct {
 	free    map[string]uint64  // memory of hosts, as the managers know it
 	refuse  *client.Error      // the answer to every order
 	away    bool               // nobody answers
+	standby *cluster           // the same cluster, as a second host serves it; nil: the dashboard knows one host
+	name    string             // of the host that answers
 	asked   []string           // orders
 	changed chan struct{}      // closed when there is an event
 	now     time.Time
@@ -35,7 +37,7 @@ type cluster struct {
 const gib = 1 << 30
 
 func newCluster(hosts int) *cluster {
-	c := &cluster{dead: map[string]bool{}, changed: make(chan struct{}), now: time.Now().Add(-3 * time.Hour)}
+	c := &cluster{name: "h1", dead: map[string]bool{}, changed: make(chan struct{}), now: time.Now().Add(-3 * time.Hour)}
 	c.state.Managers = map[string]string{}
 	for i := range hosts {
 		name := "h" + strconv.Itoa(i+1)
@@ -150,8 +152,8 @@ func (c *cluster) sorted() (list []core.Protection) {
 }
 
 func (c *cluster) status() client.Status {
-	s := client.Status{Node: "h1", Leader: c.leader(), Index: c.state.Index, Nodes: []client.NodeStatus{}, Protections: []client.ProtectionStatus{}}
-	s.Shortages = core.Shortages(c.state, c.view())
+	s := client.Status{Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []client.NodeStatus{}, Protections: []client.ProtectionStatus{}}
+	s.Shortages, s.Limits = core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
 	used := map[string]uint64{}
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory

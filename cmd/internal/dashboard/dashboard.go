@@ -43,7 +43,8 @@ func Handler(c *client.Client, key string) http.Handler {
 	m := http.NewServeMux()
 	m.Handle("/", http.FileServerFS(page))
 	m.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, client.Failure(client.CodeForbidden, "use hamgr on a host", "%s %s is not for the page", r.Method, r.URL.Path))
+		refuse(w, client.Failure(client.CodeForbidden, "use the hamgr command on a host",
+			"%s %s is not available through the dashboard", r.Method, r.URL.Path))
 	})
 	for _, pattern := range passedOn {
 		m.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { pass(c, w, r) })
@@ -55,7 +56,7 @@ func Handler(c *client.Client, key string) http.Handler {
 func pass(c *client.Client, w http.ResponseWriter, r *http.Request) {
 	in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	if err != nil {
-		refuse(w, client.Failure(client.CodeBadRequest, "", "the request could not be read: %v", err))
+		refuse(w, client.Failure(client.CodeBadRequest, "", "cannot read the request: %v", err))
 		return
 	}
 	if len(in) == 0 {

@@ -34,7 +34,8 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		if at := localAddr(r); !knownHost(r.Context(), r.Host, at) {
-			refuse(w, client.Failure(client.CodeForbidden, "open "+pageAt(at), "%s is not known as a name of the machine that serves the page", r.Host))
+			refuse(w, client.Failure(client.CodeForbidden, "open "+pageAt(at),
+				"%s is not a known name of the machine that serves the dashboard", r.Host))
 			return
 		}
 		if given := r.URL.Query().Get("key"); r.URL.Path == "/" && same(given, key) {
@@ -55,21 +56,22 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 // stranger says why a request is not one of the page's.
 func stranger(r *http.Request, name, key string) *client.Error {
 	if c, err := r.Cookie(name); err != nil || !same(c.Value, key) {
-		return client.Failure(client.CodeForbidden, "open "+pageAt(r.Host), "this browser has no key for the page, or that of an earlier hamgr dashboard")
+		return client.Failure(client.CodeForbidden, "open "+pageAt(r.Host),
+			"the access key is missing or has expired")
 	}
 	// A page on another port of this machine has the same cookies. "none" is an address that somebody has typed.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "same-origin" && from != "none" {
-		return client.Failure(client.CodeForbidden, "", "another page has sent this request")
+		return client.Failure(client.CodeForbidden, "", "cross-site requests are not allowed")
 	}
 	if r.Method != http.MethodGet && r.Header.Get(orderHeader) != "1" {
-		return client.Failure(client.CodeForbidden, "set "+orderHeader+": 1", "an order needs the header %s", orderHeader)
+		return client.Failure(client.CodeForbidden, "set "+orderHeader+": 1", "requests that change something need the header %s", orderHeader)
 	}
 	return nil
 }
 
 // pageAt says what to open, with a host and port by which the browser reaches the page.
 func pageAt(host string) string {
-	return "http://" + host + "/?key=KEY, with the key that hamgr dashboard has printed; each start has a new one"
+	return "http://" + host + "/?key=KEY, using the key that hamgr dashboard printed when it started"
 }
 
 // localAddr is the address at which the browser has reached this machine, with the port that it has asked for: there may be a tunnel between.

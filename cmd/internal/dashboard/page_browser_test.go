@@ -2,7 +2,6 @@ package dashboard_test
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"go/ast"
@@ -10,8 +9,6 @@ import (
 	"go/token"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,6 +63,9 @@ func TestPage(t *testing.T) {
 		"times in the reader's zone":     readsLocalTimes,
 		"every kind of event has words":  knowsAllKinds,
 		"home, start order, rehearsal":   seesSiteOptions,
+		"guests at risk are not green":   seesGuestsAtRisk,
+		"the mode of each guest":         seesModes,
+		"its host dies":                  survivesItsHost,
 		"no room for the next failure":   seesShortage,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,23 +80,23 @@ type opener func(c *cluster, s screen, address string) *tab
 func seesCluster(_ *testing.T, open opener) {
 	c := small()
 	x := open(c, desk, "")
-	x.untilText("h1", "All is well.")
-	x.untilText(".events", "web1 is protected: h2 has its replica.")
+	x.untilText("h1", "Cluster healthy")
+	x.untilText(".events", "web1 is protected, with its replica on h2.")
 	x.untilText(".rows li", "web1 protected")
 	x.untilText(".chart", "Added latency")
 	c.do(func() { c.dead["h1"] = true; c.settle() })
-	x.untilText("h1", "h1 does not answer.")
+	x.untilText("h1", "h1 is unreachable.")
 	x.click(`nav a[href="#events"]`)
-	x.untilText(".events", "web1 continues on h2; it ran on h1.")
-	x.untilText(".events", "web1 is protected: h3 has its replica.")
+	x.untilText(".events", "web1 failed over from h1 to h2.")
+	x.untilText(".events", "web1 is protected, with its replica on h3.")
 	x.click(`a[href="#if-dead"]`)
-	x.untilText(".death", "Without h2")
+	x.untilText(".death", "If h2 fails")
 }
 
 func saysWhatIsWrong(_ *testing.T, open opener) {
 	c := small()
 	x := open(c, desk, "")
-	x.untilText("h1", "All is well.")
+	x.untilText("h1", "Cluster healthy")
 	about := func(kind core.Kind, domain, cause string) {
 		c.do(func() {
 			c.must(core.Command{Kind: kind, Domain: domain, Generation: c.state.Protections[domain].Generation, Cause: cause, Backup: c.state.Protections[domain].Backup, CannotEmit: true})
@@ -105,19 +105,19 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 	about(core.ProbeFailed, "web2", "http://10.0.0.5 does not answer")
 	x.untilText("h1", "web2 is degraded: http://10.0.0.5 does not answer")
 	about(core.GoSolo, "cache", "no room")
-	x.untilText("h1", "cache has no replica: if its host dies, it dies, too.")
+	x.untilText("h1", "cache has no replica and would not survive a host failure.")
 	about(core.MarkLost, "web1", "both of its hosts have lost their power")
-	x.untilText("h1", "web1 is lost: it runs nowhere that hamgr knows of.")
+	x.untilText("h1", "web1 is lost and not running.")
 	x.untilText(".findings", "cache has no replica")
 	c.do(func() { c.dead["h1"], c.dead["h2"], c.dead["h3"] = true, true, true })
-	x.untilText(".findings", "No manager leads: no guest would survive the loss of its host now.")
-	x.untilText(".rows li", "web2 host silent")
+	x.untilText(".findings", "The cluster has no leader, so failover is not possible.")
+	x.untilText(".rows li", "web2 host down")
 }
 
 // strange are names that a page might take for something else.
 var strange = []string{
 	`<img src=x onerror=alert(1)>`, `</title><script>alert(2)</script>`, `"'&lt;b>&amp;`, `javascript:alert(3)`, `a#guest/b?c%2Fd%`, `__proto__`,
-	"\u202eניצול\u202c", strings.Repeat("long-", 40), " leading and trailing ", "ünïcödé 机器 🖥", "h1 is protected, but: no",
+	"\u202eניצול\u202c", strings.Repeat("long-", 40), " leading and trailing ", "ünïcödé 机器 🖥", "h1 is degraded: no",
 }
 
 func seesStrangeNames(_ *testing.T, open opener) {
@@ -133,7 +133,7 @@ func seesStrangeNames(_ *testing.T, open opener) {
 		x.until("the guests are listed", `document.querySelectorAll('.rows .name').length === `+fmt.Sprint(len(strange)))
 		x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`[...document.querySelectorAll('.rows .name')].find((a) => a.textContent === %s).click()`, quoted(name))))
 		x.until("the guest's page is there", fmt.Sprintf(`document.getElementById('title').textContent === %s && document.querySelector('.subject') !== null`, quoted(name)))
-		x.untilText(".card", "continues on h2")
+		x.untilText(".card", "h1: ")
 	}
 	for _, view := range []string{"", "events", "if-dead", "host/h1", "guest/nobody", "guest/%", "nothing/like/this"} {
 		x.do(chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`location.hash = %q`, view)))
@@ -147,26 +147,26 @@ func movesByKeyboard(t *testing.T, open opener) {
 	x.untilText(".rows li", "web1")
 	x.tabTo("web1")
 	x.do(chromedp.KeyEvent(kb.Enter))
-	x.untilText("#move", "Move to h2 …")
-	x.tabTo("Move to h2 …")
+	x.untilText("#move", "Move to h2…")
+	x.tabTo("Move to h2…")
 	x.do(chromedp.KeyEvent(kb.Enter))
-	x.untilText("dialog[open] .will", "web1 moves from h1 to h2. It loses nothing, and keeps its connections. Afterwards another host gets its replica, probably h1.")
+	x.untilText("dialog[open] .will", "web1 will move from h1 to h2. No data or connections are lost. A new replica will be created, probably on h1.")
 	x.do(chromedp.KeyEvent(kb.Escape))
 	x.until("Escape closes it, and the focus is back", `!document.querySelector('dialog[open]') && document.activeElement.id === 'move'`)
 	if given := c.orders(); given != "" {
 		t.Errorf("ordered before anybody said so: %s", given)
 	}
 	x.do(chromedp.KeyEvent(kb.Enter))
-	x.untilText("dialog[open]", "Move it to h2")
-	x.tabTo("Move it to h2")
+	x.untilText("dialog[open]", "Move guest")
+	x.tabTo("Move guest")
 	x.do(chromedp.KeyEvent(kb.Enter))
-	x.untilText("dialog .progress", "web1 runs on h2. h1 has its replica: web1 is protected.")
+	x.untilText("dialog .progress", "web1 is running on h2. web1 is protected, with its replica on h1.")
 	if given := c.orders(); given != "POST /v1/protections/web1/failover" {
 		t.Errorf("ordered: %s", given)
 	}
 	x.do(chromedp.KeyEvent(kb.Enter)) // the button that closes it has the focus
 	x.until("it is closed", `!document.querySelector('dialog[open]')`)
-	x.untilText(".events", "web1 has moved from h1 to h2.")
+	x.untilText(".events", "web1 moved from h1 to h2.")
 }
 
 func isRefused(_ *testing.T, open opener) {
@@ -175,7 +175,7 @@ func isRefused(_ *testing.T, open opener) {
 	x := open(c, desk, "#guest/db1")
 	x.expected = "403"
 	x.click("#unprotect")
-	x.untilText("dialog .will", "db1 keeps running on h1. Its replica on h3 is deleted. If h1 dies, db1 dies with it.")
+	x.untilText("dialog .will", "db1 will keep running on h1. Its replica on h3 will be deleted. It will stop if h1 fails.")
 	x.click("#do")
 	x.untilText("dialog .progress", "alice may only look ask an administrator for the role operator")
 }
@@ -185,11 +185,11 @@ func isAskedAgain(t *testing.T, open opener) {
 	c := small()
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
-	x.untilText("dialog .will", "web1 moves from h1 to h2.")
+	x.untilText("dialog .will", "web1 will move from h1 to h2.")
 	c.do(func() { c.dead["h1"] = true; c.settle() })
 	x.click("#do")
-	x.untilText("dialog", "The cluster has changed meanwhile.")
-	x.untilText("dialog .will", "web1 moves from h2 to h3.")
+	x.untilText("dialog", "The cluster has changed. Review")
+	x.untilText("dialog .will", "web1 will move from h2 to h3.")
 	if given := c.orders(); given != "" {
 		t.Errorf("ordered: %s", given)
 	}
@@ -200,16 +200,18 @@ func protectsAndDrains(t *testing.T, open opener) {
 	c.other = []client.HostGuest{{Domain: "new", Node: "h2", MemoryBytes: gib, Running: true}}
 	x := open(c, desk, "#guest/new")
 	x.click("#protect")
-	x.untilText("dialog .will", "new keeps running on h2.")
+	x.untilText("dialog .will", "new will keep running on h2.")
 	x.untilText("dialog .progress", "its guest agent does not answer install qemu-guest-agent in it")
 	x.click("#do")
-	x.untilText("dialog .progress", "new is protected: h1 has its replica.")
+	x.untilText("dialog .progress", "new is protected, with its replica on h1.")
 	x.click("#close")
 	x.do(chromedp.Evaluate[chromedp.Void](`location.hash = 'host/h1'`))
 	x.click("#drain")
-	x.untilText("dialog .will", "2 guests move and lose nothing: db1 to h3; web1 to h2. 2 replicas are made on other hosts: cache; new.")
+	x.untilText("dialog .will", "2 guests will move: db1 to h3, web1 to h2. 2 replicas will be rebuilt elsewhere: cache, new.")
 	x.click("#do")
-	x.untilText("dialog .progress", "h1 has no protected guest and no replica.")
+	x.untilText("dialog .progress", "h1 is drained: no protected guests or replicas remain. Waiting for new replicas")
+	c.do(func() { c.settle() })
+	x.untilText("dialog .progress", "All affected guests are protected again.")
 	x.click("#close")
 	x.click("#undrain")
 	x.click("#do")
@@ -257,19 +259,19 @@ func seesMany(t *testing.T, open opener) {
 	x.untilText(".found", "of 500")
 	x.until("only what fits is listed", `[...document.querySelectorAll('.rows .guest')].every((li) => li.textContent.includes('mail') && li.textContent.includes('h3'))`)
 	x.do(chromedp.Evaluate[chromedp.Void](`location.hash = 'if-dead'`))
-	x.untilText(".death", "Without h10")
+	x.untilText(".death", "If h10 fails")
 }
 
 func losesConnection(_ *testing.T, open opener) {
 	c := small()
 	x := open(c, desk, "")
 	x.expected = "Failed to load resource"
-	x.untilText("h1", "All is well.")
+	x.untilText("h1", "Cluster healthy")
 	c.do(func() { c.away = true })
 	c.hangUp()
-	x.untilText("#lost", "No connection to hamgr since")
-	x.untilText("h1", "Nobody knows how the cluster is.")
-	x.untilText(".headline", "All is well.")
+	x.untilText("#lost", "Connection lost at")
+	x.untilText("h1", "Cluster unreachable")
+	x.untilText(".headline", "Cluster healthy")
 	x.until("the old picture stays, marked as old", `document.body.classList.contains('old') && document.querySelectorAll('.rows .guest').length === 4`)
 	c.do(func() { c.away = false })
 	x.until("it goes on", `document.getElementById('lost').textContent === '' && !document.body.classList.contains('old')`)
@@ -277,7 +279,7 @@ func losesConnection(_ *testing.T, open opener) {
 		x.Fatal(err)
 	}
 	x.do(chromedp.Reload())
-	x.untilText("#lost", "hamgr does not let this page see the cluster: this browser has no key for the page, or that of an earlier hamgr dashboard; open http://127.0.0.1:")
+	x.untilText("#lost", "Cannot load the cluster status: the access key is missing or has expired; open http://127.0.0.1:")
 }
 
 // tooWide says what makes a page scroll sideways.
@@ -422,34 +424,4 @@ func trouble() *cluster {
 		c.step()
 	}
 	return c
-}
-
-// takePictures is for who changes how the page looks. ONLY=many-cluster takes some of them.
-func takePictures(browser context.Context, t *testing.T, dir string) {
-	only, err := regexp.Compile("^" + os.Getenv("ONLY"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, s := range []screen{desk, phone, {1440, 900, true}, {390, 844, true}} {
-		for name, c := range map[string]func() *cluster{"few": small, "many": many, "trouble": trouble} {
-			views := map[string]string{"cluster": "", "guest": "guest/" + c().sorted()[0].Domain, "host": "host/h2", "if-dead": "if-dead", "events": "events", "hour": "hour"}
-			for view, address := range views {
-				file := fmt.Sprintf("%s-%s-%d%s.png", name, view, s.width, map[bool]string{true: "-dark"}[s.dark])
-				if !only.MatchString(file) {
-					continue
-				}
-				t.Run(file, func(t *testing.T) {
-					x := open(browser, t, c(), s, "#"+address)
-					x.until("all is answered", `document.querySelector('.view') !== null && !document.body.innerText.includes('being asked')`)
-					png, err := chromedp.Run(x.ctx, chromedp.CaptureScreenshot())
-					if err == nil {
-						err = os.WriteFile(filepath.Join(dir, file), png, 0o644)
-					}
-					if err != nil {
-						t.Fatal(err)
-					}
-				})
-			}
-		}
-	}
 }

@@ -15,13 +15,13 @@ func seesSiteOptions(_ *testing.T, open opener) {
 		})
 	}
 	x := open(c, desk, "#guest/shop")
-	x.untilText("main", "h3: hamgr balance moves it there")
+	x.untilText("main", "h3 (run hamgr balance to move it back)")
 	x.untilText("main", "db1, cache")
 	rehearse(core.RehearsalPassed, "")
 	x.untilText("main", "passed at")
-	x.untilText(".events", "The replica of shop on h2 has passed its rehearsal.")
+	x.untilText(".events", "The replica of shop on h2 passed its rehearsal.")
 	rehearse(core.RehearsalFailed, "it failed its rehearsal on h2: its probe got no answer")
-	x.untilText(".events", "The replica of shop on h2 has failed its rehearsal.")
+	x.untilText(".events", "The replica of shop on h2 failed its rehearsal.")
 	open(c, desk, "").untilText("h1", "shop is degraded: it failed its rehearsal on h2: its probe got no answer")
 }
 

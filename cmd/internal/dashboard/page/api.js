@@ -1,6 +1,6 @@
 // Requests to hamgr. They go to where the page comes from, which passes them on.
 
-const usual = 5000; // ms: who looks is to hear soon that nobody answers
+const usual = 10000; // ms: enough for hamgr dashboard to switch to another host
 
 // Refusal is what the API says when it does not do something, or what is to be said when nobody answers.
 export class Refusal extends Error {
@@ -28,12 +28,17 @@ async function request(method, path, body, patience) {
     answer = await fetch(path, init);
     data = await answer.json();
   } catch (e) {
-    if (answer && e instanceof SyntaxError) throw new Refusal({code: 'failed', message: `hamgr's answer makes no sense (${answer.status})`, advice: 'Is it of the same version?'});
-    if (e.name === 'TimeoutError') throw new Refusal({code: 'outcome-unknown', message: 'hamgr takes too long to answer'});
-    throw new Refusal({code: 'gone', message: 'the command hamgr dashboard does not answer', advice: 'if it has ended, start it again and open the address that it prints'});
+    if (answer && e instanceof SyntaxError) {
+      throw new Refusal({code: 'failed', message: `invalid response from hamgr (HTTP ${answer.status})`, advice: 'check that the versions are compatible'});
+    }
+    if (e.name === 'TimeoutError') throw new Refusal({code: 'outcome-unknown', message: 'the request timed out'});
+    throw new Refusal({
+      code: 'gone', message: 'the hamgr dashboard command has stopped, or its machine is down',
+      advice: 'run it again, on another host if necessary, and open the URL that it prints',
+    });
   }
   if (answer.ok) return data;
-  throw new Refusal(data && data.error ? data.error : {code: 'failed', message: `hamgr answers ${answer.status}`});
+  throw new Refusal(data && data.error ? data.error : {code: 'failed', message: `hamgr returned HTTP ${answer.status}`});
 }
 
 export const get = (path, patience = usual) => request('GET', path, undefined, patience);

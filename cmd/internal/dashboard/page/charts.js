@@ -6,9 +6,9 @@ import {hourOf, ms, percent, rate} from './words.js';
 const [width, height] = [360, 56];
 
 const measures = [
-  {field: 'output_ms', name: 'Added latency', unit: ms, least: 10, about: 'how much later answers leave the host because of protection'},
-  {field: 'stood_percent', name: 'Pauses', unit: percent, least: 5, about: 'the share of its time for which a guest is paused for checkpoints'},
-  {field: 'bytes_per_s', name: 'Sent to replicas', unit: rate, least: 1 << 20, about: 'what checkpoints take of the network'},
+  {field: 'output_ms', name: 'Added latency', unit: ms, least: 10, about: 'How long outgoing packets wait for a checkpoint'},
+  {field: 'stood_percent', name: 'Time paused', unit: percent, least: 5, about: 'Share of time that a guest is paused for checkpoints'},
+  {field: 'bytes_per_s', name: 'Replication traffic', unit: rate, least: 1 << 20, about: 'Network bandwidth used by checkpoints'},
 ];
 
 // nice is a round figure above the highest one, for the top of the chart.
@@ -37,12 +37,12 @@ function line(values, top) {
 function chart(m, history) {
   const values = history[m.field] || [];
   const there = values.filter((v) => v !== null);
-  if (there.length === 0) return h('figure', {class: 'chart'}, h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, 'not measured')));
+  if (there.length === 0) return h('figure', {class: 'chart'}, h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, 'no data')));
   const most = Math.max(...there);
   const top = nice(Math.max(most, m.least));
   const moment = Date.parse(history.end) - (values.length - 1 - values.indexOf(most)) * history.step_s * 1000;
   const now = values.at(-1) ?? values.at(-2);
-  const text = `highest ${m.unit(most)} at ${hourOf(moment)}`;
+  const text = `peak ${m.unit(most)} at ${hourOf(moment)}`;
   return h('figure', {class: 'chart'},
     h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, now === null || now === undefined ? '–' : m.unit(now))),
     h('svg', {viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${m.name} over the last hour: ${text}`},
@@ -60,7 +60,7 @@ function table(history) {
     const there = (history[field] || []).slice(i * each, (i + 1) * each).filter((v) => v !== null);
     return there.length ? Math.max(...there) : null;
   };
-  return h('details', {class: 'figures'}, h('summary', null, 'Figures'),
+  return h('details', {class: 'figures'}, h('summary', null, 'Show as table'),
     h('table', null,
       h('thead', null, h('tr', null, h('th', {scope: 'col'}, 'Until'), measures.map((m) => h('th', {scope: 'col'}, m.name)))),
       h('tbody', null, Array.from({length: Math.ceil(steps / (each || 1))}, (_, i) => i).reverse().map((i) => h('tr', null,
@@ -72,6 +72,6 @@ function table(history) {
 }
 
 export function charts(history) {
-  if (!history) return h('p', {class: 'none'}, history === undefined ? 'The hosts are being asked …' : 'Nothing is known of it.');
+  if (!history) return h('p', {class: 'none'}, history === undefined ? 'Loading…' : 'No data available.');
   return h('div', {class: 'charts'}, measures.map((m) => chart(m, history)), table(history));
 }

@@ -26,9 +26,9 @@ function names(list) {
 
 export function summary(death) {
   const gone = death.guests.filter((g) => !g.survives).length;
-  if (death.guests.length === 0) return ['quiet', 'No protected guest has to do with it.'];
-  if (gone === 0) return ['good', 'Every protected guest would survive.'];
-  return ['bad', gone === 1 ? 'One guest would not survive.' : `${gone} guests would not survive.`];
+  if (death.guests.length === 0) return ['quiet', 'No protected guests are affected.'];
+  if (gone === 0) return ['good', 'All protected guests would survive.'];
+  return ['bad', gone === 1 ? '1 guest would not survive.' : `${gone} guests would not survive.`];
 }
 
 export function fateList(death) {
@@ -48,16 +48,19 @@ const living = (deaths, nodes) => deaths.filter((d) => nodes.some((n) => n.name 
 export function deathCards(deaths, nodes, heading) {
   return h('div', {class: 'deaths'}, living(deaths, nodes).map((d) => {
     const [tone, text] = summary(d);
-    return h('section', {class: 'card death', key: d.node}, h(heading, null, 'Without ', toHost(d.node)), h('p', {class: 'sum ' + tone}, text), d.guests.length > 0 && fateList(d));
+    return h('section', {class: 'card death', key: d.node},
+      h(heading, null, 'If ', toHost(d.node), ' fails'), h('p', {class: 'sum ' + tone}, text), d.guests.length > 0 && fateList(d));
   }));
 }
 
 export function deathView(deaths, nodes) {
-  if (!deaths) return h('p', {class: 'none'}, deaths === undefined ? 'The managers are being asked …' : 'The managers have not answered.');
+  if (!deaths) return h('p', {class: 'none'}, deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.');
   const bad = living(deaths, nodes).filter((d) => summary(d)[0] === 'bad');
   return [
     h('p', {class: 'sum ' + (bad.length ? 'bad' : 'good')}, shape(bad.length ? 'bad' : 'good'), ' ',
-      bad.length ? ['Not every guest would survive without ', bad.slice(0, 12).map((d, i) => [i > 0 && ' or ', h('bdi', null, d.node)]), bad.length > 12 && ' and others', '.'] : 'Any one of the hosts may die: each protected guest would survive.'),
+      bad.length
+        ? ['Some guests would not survive a failure of ', bad.slice(0, 12).map((d, i) => [i > 0 && ' or ', h('bdi', null, d.node)]), bad.length > 12 && ' and others', '.']
+        : 'All protected guests would survive the failure of any one host.'),
     deathCards(deaths, nodes, 'h2'),
   ];
 }

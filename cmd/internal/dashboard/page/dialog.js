@@ -12,12 +12,12 @@ export async function ask(plan, run, more) {
   const o = {plan, run, stage: 'asking', steps: [], shown: null, changed: false, more: null};
   await look();
   if (known.lost) o.steps = [refusal(known.lost.error)];
-  o.shown = known.status ? plan() : {title: 'hamgr does not answer', what: []};
+  o.shown = known.status ? plan() : {title: 'Cluster unreachable', what: []};
   draw(o);
   dialog.onclose = () => { o.closed = !dialog.open; }; // the last order's dialog may only now say that it is closed
   dialog.showModal();
   if (!more || o.shown.no) return;
-  o.more = {tone: 'busy', text: 'hamgr looks whether that can be done …'};
+  o.more = {tone: 'busy', text: 'Checking requirements…'};
   draw(o);
   o.more = await more();
   draw(o);
@@ -63,11 +63,11 @@ function draw(o) {
   const button = document.activeElement && document.activeElement.id;
   patch(dialog, h('form', {method: 'dialog', onsubmit: (e) => { if (e.submitter && e.submitter.id === 'do') { e.preventDefault(); go(o); } }},
     h('h2', {id: 'order-title'}, title, asking && !no && '?'),
-    o.changed && h('p', {class: 'changed', role: 'alert'}, 'The cluster has changed meanwhile. This is what would happen now:'),
+    o.changed && h('p', {class: 'changed', role: 'alert'}, 'The cluster has changed. Review the updated plan:'),
     no ? h('p', null, no) : h('ul', {class: 'will', id: 'order-what'}, what.filter(Boolean).map((text) => h('li', null, text))),
     asking && !no && [fields, o.more && h('ul', {class: 'progress', role: 'status'}, [o.more].flat().map(step))],
     h('ol', {class: 'progress', role: 'status'}, o.steps.map(step)),
-    o.stage === 'doing' && h('p', {class: 'none'}, 'You may close this: it continues.'),
+    o.stage === 'doing' && h('p', {class: 'none'}, 'You can close this dialog. The operation will continue.'),
     h('div', {class: 'buttons'},
       h('button', {id: 'close', value: 'close', class: asking || o.stage === 'doing' ? '' : 'main'}, asking && !no ? 'Cancel' : 'Close'),
       asking && !no && verb && h('button', {id: 'do', class: 'main', value: 'do'}, verb))));

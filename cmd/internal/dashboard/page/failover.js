@@ -12,7 +12,8 @@ function steps(f) {
     const took = after - total;
     total = after;
     const who = {'last heartbeat': ` from ${f.from}`, running: ` on ${f.to}`}[m.what] || '';
-    return {ends: ({ordered: 'requested', 'order received': 'command received'}[m.what] || m.what) + who, after, took};
+    const what = {ordered: 'requested', 'order received': 'command received'}[m.what] || m.what;
+    return {ends: what + who, after, took};
   });
   return {list, total};
 }
@@ -60,7 +61,7 @@ async function copy(event, text) {
     const pre = button.closest('section').querySelector('pre');
     pre.closest('details').open = true;
     getSelection().selectAllChildren(pre);
-    button.textContent = 'Selected: copy it now';
+    button.textContent = 'Selected. Press Ctrl-C to copy.';
   }
 }
 
@@ -72,11 +73,11 @@ export function failoverPicture(f) {
     h('h3', null, h('bdi', null, title(f))),
     reasons(f).map((r) => h('p', {class: 'cause'}, h('bdi', null, r))),
     h('table', {class: 'steps'},
-      h('thead', {class: 'unseen'}, h('tr', null, h('th', {scope: 'col'}, 'What had happened'), h('th', {scope: 'col'}, 'It took'))),
+      h('thead', {class: 'unseen'}, h('tr', null, h('th', {scope: 'col'}, 'Step'), h('th', {scope: 'col'}, 'Duration'))),
       h('tbody', null, list.map((s) => h('tr', null,
         h('th', {scope: 'row'}, h('bdi', null, s.ends)),
         h('td', null, h('span', {class: 'track'}, h('i', {style: {'margin-left': share(s.after - s.took), width: share(s.took)}}), h('span', null, inMS(s.took)))))))),
-    h('p', {class: 'total'}, `${inMS(total)} in all`),
-    h('details', null, h('summary', null, 'As text, for a report'), h('pre', {tabindex: '0'}, text)),
+    h('p', {class: 'total'}, `Total: ${inMS(total)}`),
+    h('details', null, h('summary', null, 'Show as text'), h('pre', {tabindex: '0'}, text)),
     h('button', {type: 'button', class: 'small', onclick: (e) => copy(e, text)}, 'Copy as text'));
 }

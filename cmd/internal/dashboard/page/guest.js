@@ -2,11 +2,11 @@
 
 import {get, guestPath} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, lasting, many, ms, ours, percent, rate, shape, when} from './words.js';
+import {bytes, lasting, many, modes, ms, ours, percent, problemsOf, rate, shape, when} from './words.js';
 import {charts} from './charts.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
-import {guestsOf, oneGuest, remarks} from './picture.js';
+import {guestsOf, oneGuest} from './picture.js';
 import {known, question} from './store.js';
 import {moveGuest, protectGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
@@ -29,51 +29,57 @@ export function guestQuestions(name) {
   ];
 }
 
-const modes = {
-  buffer: 'buffer: what it sends waits until its replica has what led to it',
-  checkpoint: 'checkpoint: what it sends does not wait; the last moments may be undone by a failover',
-  restart: 'restart: its disks are copied, and after a failure it is booted from them',
-};
-
 function facts(rows) {
   return h('dl', {class: 'facts'}, rows.filter(([, value]) => value).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value))));
 }
 
 function measured(p) {
   const x = p.stats;
-  if (!x) return [['Measured', 'nothing: its host did not answer, or has only begun']];
-  if (x.function) return [['Requests', `${x.function.turns} since its program was started`], ['Tables', many(x.function.entries, 'entry', 'entries')]];
+  if (!x) return [['Statistics', 'not available: the host is not responding or has just started']];
+  if (x.function) return [['Requests', `${x.function.turns} since the program started`], ['Tables', many(x.function.entries, 'entry', 'entries')]];
   return [
-    ['Added latency', x.output_ms_p50 && `${ms(x.output_ms_p50)}; one in a hundred waits ${ms(x.output_ms_p99)}`],
-    ['Pauses', x.epochs > 0 && `${ms(x.pause_ms_p50)} each, ${percent(x.stood_percent)} of its time`],
-    ['Checkpoints', x.bytes_per_s > 0 && rate(x.bytes_per_s)],
+    ['Added latency', x.output_ms_p50 && `${ms(x.output_ms_p50)} median, ${ms(x.output_ms_p99)} p99`],
+    ['Pauses', x.epochs > 0 && `${ms(x.pause_ms_p50)} median, ${percent(x.stood_percent)} of the time`],
+    ['Traffic', x.bytes_per_s > 0 && rate(x.bytes_per_s)],
     ['Clock', x.clock_problem && ours(x.clock_problem)],
   ];
 }
 
+// verified is the result of the last hamgr verify.
+function verified({verified: v, disks}) {
+  if (!v) return disks && 'never';
+  const result = v.mismatched_blocks ? `${many(v.mismatched_blocks, 'block')} differed, ${v.repaired_blocks || 0} repaired` : 'no differences';
+  return [when(v.time), `: ${result}`, v.incomplete && h('bdi', null, ` (incomplete: ${ours(v.incomplete)})`)];
+}
+
+// withoutSecrets hides the credentials and the query of a URL.
+const withoutSecrets = (url) => url.replace(/:\/\/[^/?#]*@/, '://xxxxx@').replace(/\?.*/, '?xxxxx');
+
 function options(p) {
+  const preferred = p.prefer || p.home;
   return [
-    ['Mode', (modes[p.mode] || p.mode) + (p.wanted_mode ? `; to be ${p.wanted_mode}` : '')],
+    ['Mode', p.mode + (modes[p.mode] ? `: ${modes[p.mode].about}` : '') + (p.wanted_mode ? ` (changing to ${p.wanted_mode})` : '')],
     ['Memory', p.memory_bytes && bytes(p.memory_bytes)],
-    ['Only backup', p.pinned_backup && toHost(p.pinned_backup)],
-    ['Group', p.anti_affinity && say`${p.anti_affinity}: no two of it are to be on one host`],
-    ['Home', (p.prefer || p.home) && [toHost(p.prefer || p.home), (p.prefer || p.home) !== p.primary && ': hamgr balance moves it there']],
+    ['Pinned backup', p.pinned_backup && toHost(p.pinned_backup)],
+    ['Anti-affinity', p.anti_affinity && say`group ${p.anti_affinity}`],
+    ['Preferred host', preferred && [toHost(preferred), preferred !== p.primary && ' (run hamgr balance to move it back)']],
     ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
     ['Last rehearsal', p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)]],
-    ['Service', p.probe && p.probe.url && h('bdi', null, p.probe.url)],
-    ['If all copies are lost', p.on_loss === 'restart' ? 'it is started again, without its memory' : 'it stays off until an operator starts it'],
+    ['Last verified', verified(p)],
+    ['Health probe', p.probe && p.probe.url && h('bdi', null, withoutSecrets(p.probe.url))],
+    ['If it is lost', p.on_loss === 'restart' ? 'reboot it automatically' : 'leave it off until an operator starts it'],
     ['Shared disks', p.shared_disks && h('bdi', null, p.shared_disks)],
   ];
 }
 
 function ifDead(e) {
   const all = e.if_dead || [];
-  const matters = all.filter((d) => d.outcome !== 'nothing changes');
+  const matters = all.filter((d) => !['not affected', 'nothing changes'].includes(d.outcome));
   const rest = all.length - matters.length;
-  return h('section', {class: 'card'}, h('h2', null, 'If a host died now'),
+  return h('section', {class: 'card'}, h('h2', null, 'If a host fails now'),
     h('ul', {class: 'fates'}, matters.map((d) => h('li', {key: d.node}, shape(d.survives ? 'good' : 'bad'), h('div', null, h('p', null, toHost(d.node), ': ', h('bdi', null, ours(d.outcome))))))),
-    rest > 0 && h('p', {class: 'none'}, `${many(rest, 'other host')}: nothing would change.`),
-    (e.unfit || []).length > 0 && [h('h3', null, 'Cannot be its backup'), h('ul', {class: 'plain'}, e.unfit.map((u) => h('li', {key: u.node}, toHost(u.node), ': ', h('bdi', null, ours(u.why)))))]);
+    rest > 0 && h('p', {class: 'none'}, `${many(rest, 'other host')}: no effect.`),
+    (e.unfit || []).length > 0 && [h('h3', null, 'Unsuitable as backup host'), h('ul', {class: 'plain'}, e.unfit.map((u) => h('li', {key: u.node}, toHost(u.node), ': ', h('bdi', null, ours(u.why)))))]);
 }
 
 // explained is what the managers say of the guest as it is now; undefined while they are asked.
@@ -82,49 +88,52 @@ function explained(p) {
   return e && e.phase !== p.phase ? undefined : e;
 }
 
-function why(p, but) {
+function why(p) {
   const e = explained(p);
-  const next = e && e.next.replace(/^nothing: it is protected/, 'nothing to do: it is protected');
+  const limits = (known.status.limits || []).filter((l) => (l.guests || []).includes(p.domain));
+  const next = e === undefined ? 'Loading…' : e && h('bdi', null, ours(e.next));
   return facts([
-    ['But', but && h('bdi', null, ours(but))],
-    ['Because', p.phase !== 'protected' && p.reason && h('bdi', null, ours(p.reason))],
-    ['Next', e === undefined ? 'hamgr is being asked …' : next && h('bdi', null, ours(next))],
+    ...limits.map((l) => ['At risk', h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`)]),
+    ...problemsOf(p, known.health).map((text) => ['Warning', h('bdi', null, ours(text))]),
+    ['Paused', p.suspended && say`Run virsh resume ${p.domain} to continue.`],
+    ['Reason', (p.waiting || p.phase !== 'protected' && p.reason) && h('bdi', null, ours(p.waiting || p.reason))],
+    ['Next step', (p.phase !== 'protected' || p.moving) && next],
   ]);
 }
 
 function stories() {
   const list = known.view.failovers;
-  if (list === undefined) return h('p', {class: 'none'}, 'The hosts are being asked …');
-  if (!list || list.length === 0) return h('p', {class: 'none'}, list ? 'It has not moved, as far as the hosts remember.' : 'Nothing is known of them.');
+  if (list === undefined) return h('p', {class: 'none'}, 'Loading…');
+  if (!list || list.length === 0) return h('p', {class: 'none'}, list ? 'No failovers on record.' : 'The failover history is not available.');
   const [last, ...older] = list.toReversed();
-  return [failoverPicture(last), older.length > 0 && h('details', null, h('summary', null, `${older.length} before that`), older.map(failoverPicture))];
+  return [failoverPicture(last), older.length > 0 && h('details', null, h('summary', null, many(older.length, 'earlier failover')), older.map(failoverPicture))];
 }
 
 export function guestView(name) {
   const p = find(name);
   const g = guestsOf(known).find((x) => x.name === name);
   if (!g) {
-    return [h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)), h('p', null, known.guests === undefined ? 'hamgr is being asked …' : 'No host runs a guest of this name, and none is protected.'), known.view.failovers?.length > 0 && stories()];
+    const missing = known.guests === undefined ? 'Loading…' : 'No running or protected guest has this name.';
+    return [h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)), h('p', null, missing), known.view.failovers?.length > 0 && stories()];
   }
-  const but = remarks(known.health).get(name);
   const {tone, word} = g.state;
   return [
     h('header', {class: 'subject'},
       h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
-      h('p', {class: 'state ' + tone}, shape(tone), h('span', null, word, p && h('span', {class: 'since'}, word.endsWith('but') ? ' see below' : ` for ${lasting(p.since)}`))),
+      h('p', {class: 'state ' + tone}, shape(tone), h('span', null, word, p && tone === 'good' && h('span', {class: 'since'}, ` for ${lasting(p.since)}`))),
       h('div', {class: 'orders'}, p ? [
-        p.phase === 'protected' && !p.moving && h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup} …`),
-        h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Stop protecting …'),
-      ] : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect …'))),
+        p.phase === 'protected' && !p.moving && h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),
+        h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Unprotect…'),
+      ] : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect…'))),
     oneGuest(g, known.status.nodes),
-    p ? why(p, but) : h('p', null, 'If its host dies, it dies, too.'),
+    p ? why(p) : h('p', null, 'This guest will stop if its host fails.'),
     h('div', {class: 'columns'},
       h('div', null,
         h('section', {class: 'card'}, h('h2', null, 'Failovers'), stories()),
         p && explained(p) && ifDead(explained(p))),
       h('div', null,
-        p && h('section', {class: 'card'}, h('h2', null, 'The last hour'), charts(known.view.history)),
-        p && h('section', {class: 'card'}, h('h2', null, 'How it is protected'), facts([...options(p), ...measured(p), ['Shorter pauses', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)]])),
+        p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history)),
+        p && h('section', {class: 'card'}, h('h2', null, 'Protection'), facts([...options(p), ...measured(p), ['Tuning', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)]])),
         h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.events.filter((e) => e.domain === name), 50)))),
   ];
 }

@@ -35,17 +35,37 @@ const views = {
       h('div', {class: 'overview' + (isSmall(known) ? ' few' : '')},
         h('div', null,
           h('section', {id: 'picture', own: true}),
-          known.view.deaths && known.status.protections.length > 0 && h('section', {class: 'below'}, h('h2', null, 'If a host died now'), deathCards(known.view.deaths, known.status.nodes, 'h3'))),
-        h('aside', {'aria-label': 'Lately'},
+          known.view.deaths && known.status.protections.length > 0 && h('section', {class: 'below'}, h('h2', null, 'Failure impact'), deathCards(known.view.deaths, known.status.nodes, 'h3'))),
+        h('aside', {'aria-label': 'Recent activity'},
           known.alarms && known.alarms.length > 0 && alarms(5),
-          h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'The last hour'), charts(known.view.history)),
+          h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'Last hour'), charts(known.view.history)),
           h('section', {class: 'card', key: 'events'}, h('h2', null, h('a', {href: '#events'}, 'Events')), eventList(known.events, 8)))),
     ],
     then: () => picture(document.getElementById('picture'), known),
   },
-  hour: {name: 'Last hour', questions: () => [allHistory], draw: () => [heading('The last hour'), h('p', {class: 'lead'}, 'Of all guests: the highest latency and pauses, and the sum of what is sent.'), h('section', {class: 'card big'}, charts(known.view.history))]},
-  events: {name: 'Events', questions: () => [], draw: () => [heading('Events'), alarms(), h('section', {class: 'card'}, h('h2', null, 'What has happened'), eventList(known.events, 300))]},
-  'if-dead': {name: 'If a host died', questions: hostQuestions, draw: () => [heading('If a host died now'), h('p', {class: 'lead'}, 'What the managers would decide, as the cluster is at the moment.'), deathView(known.view.deaths, known.status.nodes)]},
+  hour: {
+    name: 'Performance', questions: () => [allHistory],
+    draw: () => [
+      heading('Performance'),
+      h('p', {class: 'lead'}, 'The last hour. Latency and time paused are those of the worst guest. Traffic is the total for all guests.'),
+      h('section', {class: 'card big'}, charts(known.view.history)),
+    ],
+  },
+  events: {
+    name: 'Events', questions: () => [],
+    draw: () => [
+      heading('Events'), alarms(),
+      h('section', {class: 'card'}, h('h2', null, 'Event log'), eventList(known.events, 300),
+        known.status.events_since && h('p', {class: 'none'}, `Routine events before ${at(known.status.events_since)} were discarded.`)),
+    ],
+  },
+  'if-dead': {
+    name: 'Failure impact', questions: hostQuestions,
+    draw: () => [
+      heading('Failure impact'), h('p', {class: 'lead'}, 'What would happen to the protected guests if a host failed now.'),
+      deathView(known.view.deaths, known.status.nodes),
+    ],
+  },
   guest: {questions: guestQuestions, draw: guestView},
   host: {questions: hostQuestions, draw: hostView},
 };
@@ -56,10 +76,11 @@ function connection() {
   const {lost, asOf} = known;
   document.body.classList.toggle('old', Boolean(lost && asOf));
   patch(document.getElementById('lost'), lost && h('div', {class: 'lost'},
-    h('strong', null, !lost.error.away ? 'hamgr does not let this page see the cluster' : 'No connection to hamgr', asOf > 0 && ` since ${at(lost.since)}`),
-    lost.error.code !== 'outcome-unknown' && [': ', h('bdi', null, lost.error.message), lost.error.advice && ['; ', h('bdi', null, lost.error.advice)]],
-    '. ', asOf > 0 && `What you see is as of ${at(asOf)}.`));
-  patch(document.getElementById('asof'), asOf > 0 && [lost ? 'old: ' : 'as of ', at(asOf), h('span', {class: 'unseen'}, known.status && say` as ${known.status.node} sees it`)]);
+    h('strong', null, lost.error.away ? 'Connection lost' : 'Cannot load the cluster status', asOf > 0 && ` at ${at(lost.since)}`),
+    ': ', h('bdi', null, lost.error.message), lost.error.advice && ['; ', h('bdi', null, lost.error.advice)],
+    '. ', asOf > 0 && `Showing data from ${at(asOf)}.`));
+  const source = known.status && say` via ${known.status.node}`;
+  patch(document.getElementById('asof'), asOf > 0 && [lost ? 'Last updated ' : 'Updated ', at(asOf), source]);
 }
 
 function draw() {

@@ -1,14 +1,14 @@
 // The cluster as a picture: a column for each host, a row for each guest, with a box where it runs and another where its replica is.
 
 import {h, patch, plain, say} from './dom.js';
-import {bytes, guestState, hostState, many, ms, shape} from './words.js';
+import {bytes, guestState, hostState, many, modes, ms, shape} from './words.js';
 import {fit, guestLink, hostLink, toHost} from './routes.js';
 import {Rows} from './rows.js';
 
 const few = 24; // guests up to which rows are large, and nobody needs to search
 const narrowest = 62; // px of a column that has room for a word
 const narrowestWithWords = 96; // the same where its figures have their names there, too
-const labelWidth = 260; // px, as in page.css
+const labelWidth = 280; // px, as in page.css
 
 const list = h('ul', {class: 'rows', own: true, 'aria-label': 'Guests'});
 const choice = {text: '', by: ''};
@@ -18,21 +18,16 @@ const rows = new Rows((top) => { // the names of the hosts stay in sight
 });
 let redraw = () => {};
 
-// remarks finds what hamgr says against guests that are protected, by guest.
-export function remarks(health) {
-  const out = new Map();
-  for (const text of health.problems) {
-    const found = text.match(/^([^]*?) is (?:degraded: |suspended; )([^]*)$/);
-    if (found) out.set(found[1], (out.has(found[1]) ? out.get(found[1]) + '; ' : '') + found[2]);
-  }
-  return out;
-}
-
-// guestsOf are those that are protected, and those that only run.
+// guestsOf returns the protected guests and the unprotected ones that are running.
 export function guestsOf(known) {
-  const but = remarks(known.health);
-  const unheard = new Set(known.status.nodes.filter((n) => n.state === 'silent').map((n) => n.name));
-  const guests = known.status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, but.get(p.domain), unheard)}));
+  const {status} = known;
+  const cluster = {
+    unreachable: new Set(status.nodes.filter((n) => n.state === 'silent').map((n) => n.name)),
+    atRisk: new Set((status.limits || []).flatMap((l) => l.guests || [])),
+    health: known.health,
+    stale: !status.leader || Boolean(status.stale),
+  };
+  const guests = status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, cluster)}));
   const there = new Set(guests.map((g) => g.name));
   for (const g of known.guests || []) {
     if (g.running && !g.protected && !there.has(g.domain)) guests.push({name: g.domain, p: {domain: g.domain, primary: g.node}, at: g.node, state: guestState({})});
@@ -47,9 +42,9 @@ const urgency = {bad: 0, warn: 1, busy: 2, good: 3, quiet: 4};
 const byName = (a, b) => a.name.localeCompare(b.name, undefined, {numeric: true});
 
 const groupings = {
-  state: ['by state', (g) => [urgency[g.state.tone], g.state.word.replace(/,? \d+ %$/, '')]],
+  state: ['by state', (g) => [urgency[g.state.tone], g.state.word.replace(/ \d+%$/, '')]],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
-  replica: ['by replica', (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'without a replica']],
+  replica: ['by backup host', (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'no replica']],
   name: ['by name', () => null],
 };
 
@@ -69,7 +64,7 @@ function grouped(guests, by) {
 
 function matches(g, text) {
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  const all = `${g.name} ${g.at} ${g.p.backup || ''} ${g.state.word}`.toLowerCase();
+  const all = `${g.name} ${g.at} ${g.p.backup || ''} ${g.state.word} ${g.p.mode || ''}`.toLowerCase();
   return words.every((w) => all.includes(w));
 }
 
@@ -86,11 +81,13 @@ function box(column, width, kind, text) {
 function lanes(g, hosts) {
   const width = 100 / hosts.length;
   const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.p.backup)];
-  const runs = g.state.away ? ['runs', '?'] : {lost: ['lost', 'lost'], off: ['alone', 'off'], recovering: ['coming', 'starts']}[g.p.phase] || (g.p.phase ? ['runs', 'runs'] : ['alone', 'runs']);
+  const special = {lost: ['lost', 'lost'], off: ['alone', 'off'], recovering: ['coming', 'starting']}[g.p.phase];
+  const runs = g.state.box || special || [g.p.phase ? 'runs' : 'alone', 'running'];
+  const replica = g.p.phase === 'protected' ? ['replica', g.p.mode === 'restart' ? 'disks' : 'replica'] : ['filling', 'syncing'];
   return h('span', {class: 'lanes', 'aria-hidden': 'true'},
     from >= 0 && to >= 0 && wire(from, to, width, g.p.phase !== 'protected' || g.p.moving),
     from >= 0 && box(from, width, ...runs),
-    to >= 0 && box(to, width, g.p.phase === 'protected' ? 'replica' : 'filling', g.p.phase === 'protected' ? 'replica' : 'copying'));
+    to >= 0 && box(to, width, ...replica));
 }
 
 function delay(p) {
@@ -99,10 +96,12 @@ function delay(p) {
 
 function row(g, hosts, drawn) {
   const late = delay(g.p);
+  const mode = !g.p.function && modes[g.p.mode];
   const where = g.p.backup ? say`${g.at} → ${g.p.backup}` : say`${g.at}`;
   return h('li', {class: 'guest ' + g.state.tone},
     h('a', {class: 'name', href: guestLink(g.name), title: g.name}, h('bdi', null, fit(g.name))),
-    h('span', {class: 'state'}, shape(g.state.tone), g.state.word, late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`)),
+    h('span', {class: 'state'}, shape(g.state.tone), g.state.word, late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`),
+      mode && [' ', h('span', {class: 'mode', title: `${g.p.mode} mode: ${mode.about}`}, mode.label)]),
     drawn ? lanes(g, hosts) : h('span', {class: 'where', 'aria-hidden': 'true'}, where),
     h('span', {class: 'unseen'}, {lost: 'was on ', off: 'is off on '}[g.p.phase] || 'runs on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`));
 }
@@ -110,8 +109,8 @@ function row(g, hosts, drawn) {
 function fullness(what, total, free) {
   const full = total ? Math.round(100 * (1 - free / total)) : 0;
   if (!total) return h('div', {class: 'full'}, h('span', {class: 'what'}, what), ' ?');
-  return h('div', {class: 'full' + (full >= 90 ? ' tight' : ''), title: `${what}: ${bytes(free)} of ${bytes(total)} are free`},
-    h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, `${full} %`), h('span', {class: 'bar'}, h('i', {style: {width: `${full}%`}})));
+  return h('div', {class: 'full' + (full >= 90 ? ' tight' : ''), title: `${what}: ${bytes(free)} free of ${bytes(total)}`},
+    h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, `${full}%`), h('span', {class: 'bar'}, h('i', {style: {width: `${full}%`}})));
 }
 
 // shortNames are those of the hosts without the domain that they all have.
@@ -125,7 +124,7 @@ function head(n, name, counts) {
   const count = (what, figure) => h('div', null, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure));
   return h('li', {class: 'host ' + state.tone, key: n.name},
     h('div', {class: 'hostname'}, shape(state.tone), h('a', {href: hostLink(n.name), title: n.name}, h('bdi', null, fit(name)))),
-    h('div', {class: 'word'}, n.leader && state.tone === 'good' ? h('span', {title: 'It is alive, and leads the managers.'}, 'leads') : state.word),
+    h('div', {class: 'word'}, n.leader && state.tone === 'good' ? 'up, leader' : state.word),
     count('guests', counts.runs), count('replicas', counts.replicas),
     fullness('memory', n.memory_total_bytes, n.memory_free_bytes), fullness('disk', n.disk_total_bytes, n.disk_free_bytes));
 }
@@ -146,7 +145,7 @@ function heads(nodes, names, guests) {
 function tools(total, found) {
   const changed = (field) => (e) => { choice[field] = e.target.value; redraw(); };
   return h('form', {class: 'tools', role: 'search', onsubmit: (e) => e.preventDefault()},
-    h('label', null, h('span', {class: 'unseen'}, 'Find guests by name, host or state'), h('input', {type: 'search', id: 'find', placeholder: 'Find: name, host, state', autocomplete: 'off', spellcheck: 'false', '.value': choice.text, oninput: changed('text')})),
+    h('label', null, h('span', {class: 'unseen'}, 'Filter guests by name, host, state or mode'), h('input', {type: 'search', id: 'find', placeholder: 'Filter: name, host, state, mode', autocomplete: 'off', spellcheck: 'false', '.value': choice.text, oninput: changed('text')})),
     h('label', null, h('span', {class: 'unseen'}, 'Group the guests'), h('select', {id: 'group', onchange: changed('by')}, Object.entries(groupings).map(([key, [text]]) => h('option', {value: key, selected: key === choice.by}, text)))),
     h('span', {class: 'found', role: 'status'}, choice.text ? `${found} of ${total}` : many(total, 'guest')));
 }
@@ -157,7 +156,7 @@ export function picture(section, known) {
   const nodes = known.status.nodes.filter((n) => !n.witness).sort(byName);
   const witnesses = known.status.nodes.filter((n) => n.witness);
   const hosts = nodes.map((n) => n.name);
-  if (nodes.length === 0) return patch(section, h('p', {class: 'none'}, 'No host is known yet.'));
+  if (nodes.length === 0) return patch(section, h('p', {class: 'none'}, 'No hosts yet.'));
   const names = shortNames(nodes);
   const guests = guestsOf(known);
   const large = isSmall(known);
@@ -176,10 +175,10 @@ export function picture(section, known) {
       h('div', {class: 'bands', 'aria-hidden': 'true'}, nodes.map((n) => h('i', {key: n.name, class: hostState(n).tone}))),
       h('div', {class: 'strip', 'aria-hidden': 'true'}, h('div', null, nodes.map((n) => h('span', {key: n.name}, shape(hostState(n).tone), h('bdi', null, fit(names.get(n.name))))))),
       heads(nodes, names, guests), list),
-    guests.length === 0 && h('p', {class: 'none'}, 'There are no guests.'),
-    witnesses.map((n) => h('p', {class: 'witness', key: 'witness ' + n.name}, shape(hostState(n).tone), h('span', null, say`Witness ${toHost(n.name)}: ${hostState(n).word}. It decides with the hosts, and has no guests.`))));
+    guests.length === 0 && h('p', {class: 'none'}, 'No guests.'),
+    witnesses.map((n) => h('p', {class: 'witness', key: 'witness ' + n.name}, shape(hostState(n).tone), h('span', null, say`Witness ${toHost(n.name)}: ${hostState(n).word}`))));
   rows.list = section.querySelector('.rows');
-  const height = wide ? (!large ? 32 : guests.length > 8 ? 46 : 62) : drawn ? 74 : 52;
+  const height = wide ? (!large ? 38 : guests.length > 8 ? 46 : 62) : drawn ? 74 : 52;
   rows.show(grouped(found, large ? 'name' : choice.by).flatMap((group) => [
     ...(group.title ? [{key: 'group ' + group.title, height: 40, draw: () => h('li', {class: 'group'}, h('h3', null, group.title, ' ', h('span', {class: 'figure'}, group.guests.length)))}] : []),
     ...group.guests.map((g) => ({key: 'guest ' + g.name, height, draw: () => row(g, hosts, drawn)})),
@@ -194,5 +193,5 @@ export function oneGuest(g, nodes) {
     h('div', {class: 'bands', 'aria-hidden': 'true'}, hosts.map((n) => h('i', {key: n.name, class: hostState(n).tone}))),
     h('ul', {class: 'heads', 'aria-label': 'Its hosts'}, hosts.map((n) => h('li', {class: 'host ' + hostState(n).tone, key: n.name},
       h('div', {class: 'hostname'}, toHost(n.name)), h('div', {class: 'state'}, shape(hostState(n).tone), hostState(n).word)))),
-    h('div', {class: 'guest'}, lanes(g, names), h('span', {class: 'unseen'}, 'It runs on ', plain(g.at), g.p.backup && `, its replica is on ${plain(g.p.backup)}`)));
+    h('div', {class: 'guest ' + g.state.tone}, lanes(g, names), h('span', {class: 'unseen'}, 'Running on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`)));
 }

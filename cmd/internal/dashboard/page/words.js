@@ -17,34 +17,53 @@ export function shape(tone) {
     filled && h('path', {class: 'filled', d: filled}), h('path', {class: 'lines', d: lines}));
 }
 
-// guestState is the state of a guest in a word. What hamgr says against it (but) matters also while it is protected. What was agreed on may not hold
-// while its hosts are not heard.
-export function guestState(p, but, unheard = new Set()) {
-  if (!p.phase) return {tone: 'quiet', word: 'not protected'};
+export const modes = {
+  buffer: {label: 'buffer mode', about: 'continues after a host failure, with no data loss'},
+  checkpoint: {label: 'checkpoint mode', about: 'continues after a host failure, but may roll back recent work'},
+  restart: {label: 'restart mode: reboots', about: 'reboots from its replicated disks after a host failure'},
+};
+
+// problemsOf returns the faults of a guest that its phase does not show. They come from the health report, so that the
+// dashboard agrees with hamgr status --check. Older hosts word the prefix differently.
+export function problemsOf(p, health) {
+  const prefixes = [`${p.domain} is degraded: `, `${p.domain}: `, `${p.domain} is ${p.phase}, but: `];
+  return health.problems.flatMap((text) => prefixes.filter((prefix) => text.startsWith(prefix)).map((prefix) => text.slice(prefix.length)))
+    .filter((text) => text !== p.waiting);
+}
+
+// guestState returns a guest's state as a tone and a word. Only a guest that would survive the next failure is green.
+// cluster has the names of unreachable hosts and of guests at risk, the health report, and whether the status may be out of date.
+export function guestState(p, cluster) {
+  if (!p.phase) return {tone: 'quiet', word: 'unprotected'};
   if (p.phase === 'off') return {tone: 'quiet', word: 'off'};
-  if (p.phase !== 'lost' && unheard.has(p.primary)) return {tone: 'warn', word: 'host silent', away: true};
-  if (p.phase === 'protected' && unheard.has(p.backup)) return {tone: 'warn', word: 'replica away'};
+  if (p.phase === 'lost') return {tone: 'bad', word: 'lost'};
+  if (p.waiting) return {tone: 'warn', word: 'down, waiting', box: ['alone', 'down']};
+  if (cluster.unreachable.has(p.primary)) return {tone: 'warn', word: 'host down', box: ['runs', 'unknown']};
   const copied = p.stats && p.stats.sync_percent;
   switch (p.phase) {
-    case 'protected':
-      if (p.moving) return {tone: 'busy', word: 'moving'};
-      if (p.suspended) return {tone: 'warn', word: 'paused'};
-      return but ? {tone: 'warn', word: 'protected, but'} : {tone: 'good', word: 'protected'};
-    case 'syncing': return {tone: 'busy', word: copied ? `copying, ${Math.min(copied, 99)} %` : 'copying'};
-    case 'recovering': return {tone: 'busy', word: p.cold_start ? 'starting anew' : 'recovering'};
+    case 'protected': return protectedState(p, cluster);
+    case 'syncing': return {tone: 'busy', word: copied ? `syncing ${Math.min(copied, 99)}%` : 'syncing'};
+    case 'recovering': return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over'};
     case 'solo': return {tone: 'warn', word: 'no replica'};
-    case 'lost': return {tone: 'bad', word: 'lost'};
   }
   return {tone: 'warn', word: p.phase};
 }
 
+function protectedState(p, cluster) {
+  if (cluster.unreachable.has(p.backup)) return {tone: 'warn', word: 'backup host down'};
+  if (cluster.stale || cluster.atRisk.has(p.domain)) return {tone: 'warn', word: 'at risk'};
+  if (p.moving) return {tone: 'busy', word: 'moving'};
+  if (p.suspended || p.stats?.asleep || p.stats?.panicked) return {tone: 'warn', word: 'paused'};
+  return problemsOf(p, cluster.health).length > 0 ? {tone: 'warn', word: 'degraded'} : {tone: 'good', word: 'protected'};
+}
+
 const hostWords = {
-  alive: ['good', 'alive'],
-  unknown: ['quiet', 'not known'],
-  silent: ['bad', 'silent'],
+  alive: ['good', 'up'],
+  unknown: ['quiet', 'unknown'],
+  silent: ['bad', 'unreachable'],
   deaf: ['bad', 'isolated'],
-  'second-path': ['warn', 'second path only'],
-  'process-down': ['bad', 'hamgr is down'],
+  'second-path': ['warn', 'second network only'],
+  'process-down': ['bad', 'daemon down'],
 };
 
 export function hostState(n) {
@@ -66,7 +85,7 @@ export function bytes(n) {
 
 export const rate = (n) => bytes(n) + '/s';
 export const ms = (n) => n >= 10000 ? `${(n / 1000).toFixed(0)} s` : n >= 1000 ? `${(n / 1000).toFixed(1)} s` : `${n < 9.95 && !Number.isInteger(n) ? n.toFixed(1) : Math.round(n)} ms`;
-export const percent = (n) => `${n > 0 && n < 9.95 ? n.toFixed(1) : Math.round(n)} %`;
+export const percent = (n) => `${n > 0 && n < 9.95 ? n.toFixed(1) : Math.round(n)}%`;
 
 // lasting is a time in its two largest units.
 export function lasting(since, now = Date.now()) {

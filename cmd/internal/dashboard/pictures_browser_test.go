@@ -1,0 +1,82 @@
+package dashboard_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// scene is one view of the dashboard to take a screenshot of.
+type scene struct {
+	cluster func() *cluster
+	address string
+	prepare func(*tab, *cluster) // Optional.
+}
+
+func dialogScene(build func() *cluster, address, button string) scene {
+	return scene{build, address, func(x *tab, _ *cluster) {
+		x.click(button)
+		x.until("the dialog is open", `document.querySelector('dialog[open]') !== null`)
+	}}
+}
+
+func scenes() map[string]scene {
+	all := map[string]scene{
+		"dialog-move":      dialogScene(small, "guest/web1", "#move"),
+		"dialog-unprotect": dialogScene(small, "guest/web1", "#unprotect"),
+		"dialog-drain":     dialogScene(small, "host/h1", "#drain"),
+		"dialog-protect":   dialogScene(trouble, "guest/build", "#protect"),
+		"unreachable-cluster": {small, "", func(x *tab, c *cluster) {
+			x.expected = "Failed to load resource"
+			c.do(func() { c.away = true })
+			c.hangUp()
+			x.untilText("h1", "Cluster unreachable")
+		}},
+	}
+	clusters := map[string]func() *cluster{"few": mixedModes, "many": many, "trouble": trouble, "risk": oneHostDown}
+	for name, c := range clusters {
+		for view, address := range map[string]string{
+			"cluster": "", "guest": "guest/" + c().sorted()[0].Domain, "host": "host/h2",
+			"if-dead": "if-dead", "events": "events", "hour": "hour",
+		} {
+			all[name+"-"+view] = scene{cluster: c, address: address}
+		}
+	}
+	return all
+}
+
+// takePictures writes a screenshot of every scene to dir. ONLY is a pattern that selects some, such as many-cluster.
+func takePictures(browser context.Context, t *testing.T, dir string) {
+	only, err := regexp.Compile("^(" + os.Getenv("ONLY") + ")")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, scene := range scenes() {
+		for _, s := range []screen{desk, phone, {1440, 900, true}, {390, 844, true}} {
+			file := fmt.Sprintf("%s-%d%s.png", name, s.width, map[bool]string{true: "-dark"}[s.dark])
+			if !only.MatchString(file) {
+				continue
+			}
+			t.Run(file, func(t *testing.T) {
+				c := scene.cluster()
+				x := open(browser, t, c, s, "#"+scene.address)
+				if scene.prepare != nil {
+					scene.prepare(x, c)
+				}
+				x.until("everything has loaded", `!/Loading|Checking/.test(document.body.innerText)`)
+				png, err := chromedp.Run(x.ctx, chromedp.CaptureScreenshot())
+				if err == nil {
+					err = os.WriteFile(filepath.Join(dir, file), png, 0o644)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			})
+		}
+	}
+}
