@@ -263,6 +263,7 @@ func (d *Disks) Commit(epoch uint64) error {
 	}
 	if d.copied && epoch == d.committed {
 		delete(d.epochs, epoch)
+		d.until = time.Now()
 		return nil
 	}
 	e := d.epoch(epoch)

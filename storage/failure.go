@@ -13,7 +13,12 @@ import (
 )
 
 // FailedError is the first failed write or flush of a copy. It matches ErrBroken.
-type FailedError struct{ Cause error }
+type FailedError struct {
+	Cause error
+	// Unrecorded means that the file system did not accept the record of the failure either. The copy can look intact
+	// after a remount, so the caller has to remember the failure elsewhere.
+	Unrecorded bool
+}
 
 func (e *FailedError) Error() string {
 	return "storage: the copy of the disks has failed: " + e.Cause.Error()
@@ -65,16 +70,13 @@ func (d *Disks) fail(cause error) error {
 	if d.broken != nil {
 		return d.broken
 	}
-	if err := d.markFailed(cause); err != nil {
-		cause = fmt.Errorf("%w (recording the failure also failed: %w)", cause, err)
-	}
-	return d.stop(cause)
+	return d.stop(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
 }
 
 // failWrite fails the session. The old copy of a resync stays usable if only its staging overlays are affected.
 func (d *Disks) failWrite(cause error) error {
 	if d.later != nil && d.later.phase == collecting {
-		return d.stop(cause)
+		return d.stop(&FailedError{Cause: cause})
 	}
 	return d.fail(cause)
 }
@@ -88,17 +90,17 @@ func (d *Disks) failInitialWrite(err error) error {
 	return d.failWrite(err)
 }
 
-func (d *Disks) stop(cause error) error {
-	d.broken = &FailedError{Cause: cause}
+func (d *Disks) stop(err *FailedError) error {
+	d.broken = err
 	d.end()
 	close(d.fails)
 	return d.broken
 }
 
 // markFailed records a failure in two ways, because either may not reach a device that is failing. One is enough.
-func (d *Disks) markFailed(cause error) error {
+func (d *Disks) markFailed(cause error) (recorded bool) {
 	if !d.whole {
-		return nil // the mark is empty, so the copy claims nothing
+		return true // the mark is empty, so the copy claims nothing
 	}
 	f, created := os.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
 	if created == nil {
@@ -110,11 +112,8 @@ func (d *Disks) markFailed(cause error) error {
 	}
 	// Older versions know only the mark and the flush record.
 	spoiled := d.syncMark(note{Moment: wire.Moment{Epoch: d.noted.Epoch}})
-	removed := flushRecordIn(d.dir).Remove()
-	if created == nil || spoiled == nil {
-		return nil
-	}
-	return errors.Join(created, spoiled, removed)
+	_ = flushRecordIn(d.dir).Remove() // the spoiled mark already voids it
+	return created == nil || spoiled == nil
 }
 
 // Spoil marks a replica as Failed because a process that may write to it could not be stopped.

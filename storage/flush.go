@@ -31,7 +31,8 @@ func (d *Disks) Flush() (done bool, err error) {
 	return err == nil, err
 }
 
-// beginFlush returns the time up to which a flush that starts now covers the acknowledged writes.
+// beginFlush returns the time of the last commit. A later time would claim too much, because the primary may have given
+// this replica up without it knowing.
 func (d *Disks) beginFlush() (until time.Time, ready bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -41,9 +42,6 @@ func (d *Disks) beginFlush() (until time.Time, ready bool, err error) {
 	hasCommit := d.whole && d.noted.Session == d.session
 	if !hasCommit || d.mark == nil || d.kept || d.baseUnchanged() {
 		return until, false, nil
-	}
-	if !d.ended {
-		d.until = time.Now()
 	}
 	return d.until, true, nil
 }

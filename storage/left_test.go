@@ -242,15 +242,18 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 		t.Error("the copies are those of s1")
 	}
 	before := time.Now()
+	if err := d.Commit(1); err != nil {
+		t.Fatal(err)
+	}
+	after := time.Now()
 	if done, err := d.Flush(); !done || err != nil {
 		t.Fatal(done, err)
 	}
-	after := time.Now()
 	if err := errors.Join(d.Close(), reboot()); err != nil {
 		t.Fatal(err)
 	}
 	if until := WholeUntil(dir, "s1"); until.Before(before) || until.After(after) {
-		t.Errorf("flushed between %v and %v, and whole until %v", before, after, until)
+		t.Errorf("got a copy as of %v, want the last commit between %v and %v", until, before, after)
 	}
 	if _, err := LeftDisks(dir, "s1", twoDisks); err == nil {
 		t.Error("copies that may lack something pass for whole ones")

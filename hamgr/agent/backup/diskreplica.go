@@ -58,8 +58,8 @@ func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
 		return nil
 	}
 	dir := b.node.Disks().CopyDir(guestOf(o), o.Generation-1)
-	info, stale := storage.Inspect(dir), o.BootsSpare(b.node.Name)
-	if info.Hello == nil {
+	info, stale := b.node.Disks().Inspect(dir), o.BootsSpare(b.node.Name)
+	if info.Hello == nil || info.Err != nil {
 		if info.Err != nil && !errors.Is(info.Err, fs.ErrNotExist) {
 			b.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "dir", dir, "err", info.Err)
 		}

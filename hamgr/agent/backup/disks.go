@@ -56,7 +56,7 @@ func (s *standby) resumeDisks() error {
 	}
 	resume := &storage.Resume{Known: h.Known, Dir: s.diskDir()}
 	for _, c := range slices.Backward(copies) {
-		if c.Role != core.RoleReplica {
+		if c.Role != core.RoleReplica || c.State == core.CopyFailed || c.State == core.CopyUnknown {
 			continue
 		}
 		s.disks, err = storage.Open(c.Dir, storage.OpenOptions{Session: h.Session, Disks: h.Disks, Resume: resume})

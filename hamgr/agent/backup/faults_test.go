@@ -187,6 +187,20 @@ func TestFailedReplicaIsGivenUpAndReplaced(t *testing.T) {
 	c.wantStates(core.CopyUpToDate)
 }
 
+// TestFailureSurvivesARemount has a file system that stops and is mounted again, without a reboot of the host.
+func TestFailureSurvivesARemount(t *testing.T) {
+	c, s := newSite(t)
+	must(t, c.volume.CutPower())
+	s.flushDisks()
+	must(t, s.End())
+	c.work.Wait()
+	must(t, c.volume.PowerOn())
+	c.wantStates(core.CopyFailed)
+	if s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1}); s.resync != protocol.ResyncChecksum {
+		t.Errorf("got a %s resync, want checksums", s.resync)
+	}
+}
+
 func TestFailureAfterTheStreamIsReported(t *testing.T) {
 	c, s := newSite(t)
 	c.apply(core.Command{Kind: core.GoSolo})

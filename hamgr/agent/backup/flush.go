@@ -87,6 +87,11 @@ func (s *standby) startFailureReport() <-chan struct{} {
 	s.reported.Do(func() {
 		s.givenUp = make(chan struct{})
 		s.log.Error("the replica has failed", "dir", s.diskDir(), "err", failed.Cause)
+		if failed.Unrecorded {
+			if err := s.set.node.Disks().RememberFailure(s.hello.Session, failed.Cause); err != nil {
+				s.log.Error("failed to record the replica's failure; delete its directory", "dir", s.diskDir(), "err", err)
+			}
+		}
 		s.set.work.Go(func() { s.reportFailure(failureCause(s.set.node.Name, failed.Cause)) })
 	})
 	return s.givenUp

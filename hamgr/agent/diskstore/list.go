@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -74,9 +77,34 @@ var states = map[storage.State]core.CopyState{
 	storage.Unknown:      core.CopyUnknown,
 }
 
+func (s Store) failureOf(session string) durable.Record[string] {
+	return durable.Record[string](filepath.Join(s.RunDir, "failed-replicas", fmt.Sprintf("%x", session)))
+}
+
+// RememberFailure makes the replica of a session count as failed until the host reboots. It is for a file system that
+// has stopped accepting writes, and that may be mounted again with old metadata. After a reboot the replica is unclean.
+func (s Store) RememberFailure(session string, cause error) error {
+	return s.failureOf(session).Store(cause.Error())
+}
+
+// Inspect is storage.Inspect with the failures of RememberFailure.
+func (s Store) Inspect(dir string) storage.Info {
+	info := storage.Inspect(dir)
+	if info.Commit.Session == "" {
+		return info
+	}
+	switch cause, found, err := s.failureOf(info.Commit.Session).Load(); {
+	case err != nil:
+		info.State, info.Err, info.Until = storage.Unknown, err, time.Time{}
+	case found:
+		info.State, info.Err, info.Until = storage.Failed, errors.New(cause), time.Time{}
+	}
+	return info
+}
+
 func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
 	dir := s.CopyDir(g, generation)
-	info := storage.Inspect(dir)
+	info := s.Inspect(dir)
 	c := protocol.Copy{Domain: g.Name, UUID: g.UUID, Dir: dir, DirGeneration: generation, Overlay: info.HasOverlay()}
 	c.DiskCopy = core.DiskCopy{
 		Host:      s.Host,

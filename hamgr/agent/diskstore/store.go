@@ -31,6 +31,8 @@ const maxName = 255 - 37
 type Store struct {
 	Host string
 	Dir  string
+	// RunDir is on a tmpfs, and holds the failures that the file system of Dir did not accept.
+	RunDir string
 }
 
 // Guest identifies a guest. Its name alone does not, because a later guest can have the same one.

@@ -8,7 +8,9 @@ import (
 )
 
 // Disks returns the store with this host's copies of guests' disks.
-func (n *Node) Disks() diskstore.Store { return diskstore.Store{Host: n.Name, Dir: n.DiskDir} }
+func (n *Node) Disks() diskstore.Store {
+	return diskstore.Store{Host: n.Name, Dir: n.DiskDir, RunDir: n.RunDir}
+}
 
 // DisksOf returns the directory with all copies that this host has of a guest.
 func (n *Node) DisksOf(name, uuid string) string {
