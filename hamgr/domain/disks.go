@@ -44,7 +44,7 @@ func (h *Host) Disks(ctx context.Context, i Info) ([]Disk, error) {
 	for _, disk := range disks {
 		in, ok := drives[aliasOf(disk)]
 		if !ok {
-			return nil, fmt.Errorf("QEMU does not say what is in disk %s of %s; see virsh domblklist %s", disk.Target.Dev, i.Name, shell.Arg(i.Name))
+			return nil, fmt.Errorf("QEMU did not report the image of disk %s of %s; see virsh domblklist %s", disk.Target.Dev, i.Name, shell.Arg(i.Name))
 		}
 		d := Disk{Target: disk.Target.Dev, Size: in.Image.Size, Node: in.Node, Image: Image{Path: in.Image.File, Format: in.Image.Format}}
 		if path := fileOf(disk); path != "" { // QEMU has another name for some

@@ -51,7 +51,7 @@ func (s *standby) notCopied(text string) (list []string, err error) {
 		return nil, err
 	}
 	if d.UUID != s.hello.UUID || d.Name != s.hello.Domain {
-		return nil, errors.New("that is another guest")
+		return nil, errors.New("the definition belongs to a different guest")
 	}
 	for _, disk := range guestxml.WritableDisks(d) {
 		if !slices.ContainsFunc(s.hello.Disks, func(w wire.Disk) bool { return w.Target == disk.Target.Dev }) {

@@ -26,7 +26,7 @@ func (p *memoryReplica) recordInput() {
 	}
 	k, err := input.NewRecorder(c)
 	if err != nil {
-		p.log.Warn("no copies of the guest's input are kept", "err", err)
+		p.log.Warn("cannot record the guest's incoming packets", "err", err)
 		return
 	}
 	p.recorder = k
@@ -39,7 +39,7 @@ func (p *memoryReplica) recordInput() {
 		taps = append(taps, t)
 	}
 	if err := k.PrepareTaps(taps); err != nil {
-		p.log.Warn("after a failover, live traffic may overtake the copies of the guest's input", "err", err)
+		p.log.Warn("after a failover, new packets may reach the guest before the replayed ones", "err", err)
 	}
 }
 
@@ -53,7 +53,7 @@ func (p *memoryReplica) openTaps(o core.Protection) {
 		err = input.Clear(node.Taps(p.domain.NICs))
 	}
 	if err != nil {
-		p.log.Warn("what the network sends to the restored guest may be lost, or overtake its copies", "err", err)
+		p.log.Warn("packets for the restored guest may be lost or arrive before the replayed ones", "err", err)
 	}
 }
 
@@ -118,6 +118,6 @@ func (p *memoryReplica) close() {
 		return
 	}
 	if err := p.recorder.Close(); err != nil {
-		p.log.Warn("the input handler was not removed cleanly", "err", err)
+		p.log.Warn("failed to remove the input handler", "err", err)
 	}
 }

@@ -140,7 +140,7 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 	image := restoreImage(r)
 	if o.Suspended {
 		if err := p.domain.StaySuspended(ctx); err != nil {
-			p.log.Warn("the guest was suspended, and will run", "err", err)
+			p.log.Warn("failed to keep the guest suspended; it will run", "err", err)
 		}
 	}
 	promote := p.disks.Keep
@@ -177,7 +177,7 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	p.log.Info("the guest runs", "took", fmt.Sprintf("%+v", p.domain.Timing))
 	p.keepDisks() // before a definition would start the guest from them
 	if err := p.set.node.Libvirt.FinishSleep(p.ctx, o.Domain); err != nil {
-		p.log.Warn("if the guest was about to fall asleep, it may hang: run virsh reset", "err", err)
+		p.log.Warn("failed to complete the guest's suspend to RAM; if it hangs, run virsh reset", "err", err)
 	}
 	p.makeOrdinary(p.domain)
 	p.forgetHello()
@@ -192,7 +192,7 @@ func (s *standby) makeOrdinary(d *domain.Standby) {
 		if err == nil || errors.Is(err, domain.ErrNoDomain) {
 			return
 		}
-		s.log.Warn("the restored guest could not be made an ordinary domain yet", "err", err)
+		s.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)
 		if node.Sleep(s.ctx, settleAgain) != nil {
 			return
 		}

@@ -36,7 +36,7 @@ func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	var asked node.MoveRequest
 	if err := json.NewDecoder(conn).Decode(&asked); err != nil {
-		b.node.Log.Warn("rejected a guest that is to move here", "node", transport.PeerOf(conn), "reason", err)
+		b.node.Log.Warn("rejected an incoming live migration", "node", transport.PeerOf(conn), "reason", err)
 		return
 	}
 	g, err := b.moving(asked, transport.PeerOf(conn))
@@ -46,7 +46,7 @@ func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 	}
 	answer := node.MoveAnswer{Boots: errors.Is(err, domain.ErrBootsOnly)}
 	if err != nil {
-		b.node.Log.Warn("a guest cannot come here with its memory", "domain", asked.Domain, "err", err)
+		b.node.Log.Warn("cannot receive the guest by live migration", "domain", asked.Domain, "err", err)
 		answer.Refused = err.Error()
 	}
 	conn.SetDeadline(time.Time{})
@@ -81,7 +81,7 @@ func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Sta
 	go func() {
 		select {
 		case <-b.over:
-			cancel(errors.New("the primary does not send the guest's disks any more"))
+			cancel(errors.New("the primary stopped replicating the guest's disks"))
 		case <-ctx.Done():
 		}
 	}()
@@ -92,7 +92,7 @@ func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Sta
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.over {
-		return nil, errors.New("the replica of its disks is not in use any more")
+		return nil, errors.New("the replica of its disks is no longer in use")
 	}
 	if m.domain != nil { // of an earlier attempt: the guest has one primary, which makes one at a time
 		if err := m.domain.Discard(); err != nil {
@@ -112,7 +112,7 @@ func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Sta
 
 // awaitMerged: a guest that stands still must not wait for its disks.
 func (b *diskReplica) awaitMerged(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, errors.New("the backup is still putting together the disks that it was sent; move the guest later"))
+	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, errors.New("the backup host is still merging a resync; move the guest later"))
 	defer cancel()
 	for {
 		if done, err := b.disks.Merged(); done || err != nil {
@@ -180,7 +180,7 @@ func (b *diskReplica) goOn(ctx context.Context, o core.Protection, d *domain.Sta
 		return err
 	}
 	if err := b.set.node.Libvirt.Suspend(ctx, o.Domain); err != nil {
-		b.log.Warn("the guest was suspended, and runs", "err", err)
+		b.log.Warn("failed to keep the guest suspended; it is running", "err", err)
 	}
 	return nil
 }

@@ -154,9 +154,9 @@ func (x *rehearsal) runs(ctx context.Context) error {
 	defer cancel()
 	is, err := x.set.node.Libvirt.RunState(ctx, x.copy.Name)
 	if err != nil {
-		return fmt.Errorf("it has ended, see /var/log/libvirt/qemu/%s.log: %w", x.copy.Name, err)
+		return fmt.Errorf("the test copy exited; see /var/log/libvirt/qemu/%s.log: %w", x.copy.Name, err)
 	} else if is != "running" && is != "suspended" {
-		return fmt.Errorf("it has stopped in the state %s", is)
+		return fmt.Errorf("the test copy stopped in state %s", is)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (x *rehearsal) runs(ctx context.Context) error {
 func (x *rehearsal) end() {
 	if x.copy != nil {
 		if err := x.copy.End(); err != nil {
-			x.log.Warn("a rehearsal was not ended cleanly", "err", err)
+			x.log.Warn("failed to clean up after a rehearsal", "err", err)
 		}
 	}
 	x.disks.close()

@@ -402,6 +402,6 @@ func (s *standby) Restore(o core.Protection) (from string, err error) {
 
 func (s *standby) announce(since time.Time) {
 	if err := hostnet.AnnounceAll(context.WithoutCancel(s.ctx), s.cards, since); err != nil {
-		s.log.Warn("the restored guest was not announced on the network; switches learn with its first packet", "err", err)
+		s.log.Warn("failed to announce the restored guest on the network; switches will learn its location from its first packet", "err", err)
 	}
 }

@@ -70,7 +70,7 @@ func (s *standby) tell(o core.Protection, received time.Time, c core.Command) cl
 
 func (s *standby) keep(f client.Failover) {
 	if err := s.set.stories.add(f); err != nil {
-		s.log.Warn("hamgr trace will know less of this failover", "err", err)
+		s.log.Warn("failed to save the failover record for hamgr trace", "err", err)
 	}
 }
 
@@ -87,7 +87,7 @@ func (s *standby) tellReply(f client.Failover, r replies) {
 func (s *standby) watchReplies() replies {
 	r, err := watchReplies(s.cards)
 	if err != nil {
-		s.log.Warn("hamgr trace may not know when the guest replied first", "err", err)
+		s.log.Warn("failed to record the guest's first reply for hamgr trace", "err", err)
 	}
 	return r
 }

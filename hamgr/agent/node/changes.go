@@ -26,7 +26,7 @@ type Changes struct {
 func ReadChanges(dataDir string) (map[string]protocol.Change, error) {
 	all := map[string]protocol.Change{}
 	if err := durable.ReadJSON(changesFile(dataDir), &all); err != nil {
-		return map[string]protocol.Change{}, fmt.Errorf("what hamgr has changed for the guests of this host is not known: %w", err)
+		return map[string]protocol.Change{}, fmt.Errorf("read the record of hamgr's changes to this host's guests: %w", err)
 	}
 	return all, nil
 }
@@ -93,7 +93,7 @@ func (c *Changes) saveLocked(next map[string]protocol.Change) error {
 		err = durable.Replace(c.path, text)
 	}
 	if err != nil {
-		return fmt.Errorf("note what hamgr changes for this host's guests: %w", err)
+		return fmt.Errorf("record hamgr's changes to this host's guests: %w", err)
 	}
 	c.all = next
 	return nil
