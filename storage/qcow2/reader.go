@@ -1,0 +1,184 @@
+package qcow2
+
+import (
+	"compress/flate"
+	"errors"
+	"fmt"
+	"io"
+)
+
+// TableEntries is the number of clusters that one L2 table maps.
+const TableEntries = perTable
+
+const (
+	offsetMask = 0x00ff_ffff_ffff_fe00 // selects the file offset in an L1, L2 or refcount table entry
+	compressed = 1 << 62
+	// compressedOffsetBits is the width of the file offset in the entry of a compressed cluster.
+	compressedOffsetBits = 62 - (clusterBits - 8)
+	dirtyFeature         = 1 << 0   // stale reference counts, which do not matter to a reader
+	maxTable             = 32 << 20 // QEMU's limit for the L1 table, in bytes
+)
+
+// Reader reads a single image with 64 KiB clusters. It never opens another file, so it is safe to use on images from
+// an untrusted source. The caller follows the backing chain.
+type Reader struct {
+	Size    uint64 // of the disk, in bytes
+	Backing string // the name of the backing file, if there is one
+
+	from   io.ReaderAt
+	header []byte
+	l1     []byte
+}
+
+// Entry describes where one cluster of the disk is stored.
+type Entry uint64
+
+// Inherited reports whether the cluster comes from the backing file.
+func (e Entry) Inherited() bool { return e&^copied == 0 }
+
+// HasData reports whether the image stores data for the cluster. If not, the cluster is inherited or zero.
+func (e Entry) HasData() bool { return e&compressed != 0 || e&readsAsZero == 0 && !e.Inherited() }
+
+// NewReader reads the header and the L1 table of an image.
+func NewReader(from io.ReaderAt) (*Reader, error) {
+	r := &Reader{from: from}
+	h, err := r.load("header", 0, Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkHeader(h); err != nil {
+		return nil, err
+	}
+	r.header, r.Size = h, be.Uint64(h[24:])
+	if at, n := be.Uint64(h[8:]), uint64(be.Uint32(h[16:])); at != 0 {
+		if n > MaxBackingName || at > Cluster-n {
+			return nil, errors.New("qcow2: the name of the backing file is outside the header")
+		}
+		r.Backing = string(h[at : at+n])
+	}
+	entries := uint64(be.Uint32(h[36:]))
+	if entries > maxTable/8 || entries*perTable*Cluster < r.Size {
+		return nil, fmt.Errorf("qcow2: an L1 table of %d entries does not fit a disk of %d bytes", entries, r.Size)
+	}
+	if r.l1, err = r.load("L1 table", be.Uint64(h[40:]), entries*8); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+func checkHeader(h []byte) error {
+	switch {
+	case string(h[:4]) != "QFI\xfb" || be.Uint32(h[4:]) != 3:
+		return errors.New("qcow2: the file is not a version 3 image")
+	case be.Uint32(h[20:]) != clusterBits:
+		return errors.New("qcow2: the cluster size is not 64 KiB")
+	case be.Uint32(h[32:]) != 0:
+		return errors.New("qcow2: the image is encrypted")
+	case be.Uint64(h[72:])&^dirtyFeature != 0:
+		return fmt.Errorf("qcow2: the image uses unsupported features (%#x)", be.Uint64(h[72:]))
+	}
+	return nil
+}
+
+// RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
+// file. It accepts any version and cluster size.
+func RefersToFiles(data []byte) bool {
+	const externalData = 1 << 2
+	if len(data) < headerSize || string(data[:4]) != "QFI\xfb" {
+		return false
+	}
+	return be.Uint64(data[8:]) != 0 || be.Uint32(data[4:]) >= 3 && be.Uint64(data[72:])&externalData != 0
+}
+
+func (r *Reader) load(what string, at, length uint64) ([]byte, error) {
+	data := make([]byte, length)
+	return data, r.readAt(what, data, at)
+}
+
+func (r *Reader) readAt(what string, data []byte, at uint64) error {
+	if at%Cluster != 0 || at > offsetMask {
+		return fmt.Errorf("qcow2: the %s has the invalid offset %d", what, at)
+	}
+	n, err := r.from.ReadAt(data, int64(at))
+	switch {
+	case n == len(data):
+		return nil
+	case errors.Is(err, io.EOF):
+		return fmt.Errorf("qcow2: the %s at offset %d is beyond the end of the file", what, at)
+	}
+	return fmt.Errorf("qcow2: read the %s at offset %d: %w", what, at, err)
+}
+
+// Table returns the TableEntries entries that start at cluster index*TableEntries. It returns nil if all of these
+// clusters are inherited.
+func (r *Reader) Table(index uint64) ([]Entry, error) {
+	if index >= uint64(len(r.l1)/8) {
+		return nil, nil
+	}
+	at := be.Uint64(r.l1[index*8:]) &^ copied
+	if at == 0 {
+		return nil, nil
+	}
+	data, err := r.load("L2 table", at, Cluster)
+	if err != nil {
+		return nil, err
+	}
+	table := make([]Entry, perTable)
+	for i := range table {
+		table[i] = Entry(be.Uint64(data[i*8:]))
+	}
+	return table, nil
+}
+
+// Read fills data, which is at most one cluster long, from an entry that has data.
+func (r *Reader) Read(e Entry, data []byte) error {
+	if e&compressed == 0 {
+		return r.readAt("data cluster", data, uint64(e&^copied))
+	}
+	at := int64(e & (1<<compressedOffsetBits - 1))
+	if _, err := io.ReadFull(flate.NewReader(io.NewSectionReader(r.from, at, 2*Cluster)), data); err != nil {
+		return fmt.Errorf("qcow2: read the compressed cluster at offset %d: %w", at, err)
+	}
+	return nil
+}
+
+// WriteMetadata copies everything except the data clusters to w: the header, the L1 table, the L2 tables, the
+// refcount table and the refcount blocks, in that order.
+func (r *Reader) WriteMetadata(w io.Writer) error {
+	length := uint64(be.Uint32(r.header[56:])) * Cluster
+	if length > maxTable {
+		return fmt.Errorf("qcow2: the refcount table is too large (%d bytes)", length)
+	}
+	counts, err := r.load("refcount table", be.Uint64(r.header[48:]), length)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(r.header); err != nil {
+		return err
+	}
+	if err := r.writeTree(w, "L2 table", r.l1); err != nil {
+		return err
+	}
+	return r.writeTree(w, "refcount block", counts)
+}
+
+// writeTree copies a table to w, followed by the clusters that it points to.
+func (r *Reader) writeTree(w io.Writer, what string, table []byte) error {
+	if _, err := w.Write(table); err != nil {
+		return err
+	}
+	cluster := make([]byte, Cluster)
+	for ; len(table) >= 8; table = table[8:] {
+		at := be.Uint64(table) & offsetMask
+		if at == 0 {
+			continue
+		}
+		if err := r.readAt(what, cluster, at); err != nil {
+			return err
+		}
+		if _, err := w.Write(cluster); err != nil {
+			return err
+		}
+	}
+	return nil
+}
