@@ -280,8 +280,22 @@ func ReadImages(ctx context.Context, limit time.Duration, emulator string, image
 		conns, err = serve(opening, qmp.New(monitor), disks, nil)
 	}
 	if err != nil {
+		err = explain(ctx, q, err)
 		stop()
-		return nil, nil, fmt.Errorf("a QEMU that is to read %s: %w", images[0].Path, err)
+		return nil, nil, fmt.Errorf("open %s with QEMU: %w", images[0].Path, err)
 	}
 	return conns, stop, nil
+}
+
+// explain replaces the error of a lost monitor connection with the reason that QEMU printed before it exited.
+func explain(ctx context.Context, q *qmp.Process, err error) error {
+	select {
+	case <-q.Ctx.Done(): // unless ctx has ended, QEMU has exited and its output is complete
+	case <-time.After(stopTimeout):
+		return err
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	return errors.New(q.Says(context.Cause(q.Ctx)))
 }
