@@ -22,47 +22,57 @@ import (
 const soloLimit = 30 * time.Second
 
 func (a *App) solo() *cobra.Command {
-	var last, limit time.Duration
+	job := soloJob{App: a}
 	c := &cobra.Command{
-		Use: "solo <guest> [-- <command> ...]", GroupID: "Guests", Short: "Run a guest without its replica for a while, to work with virsh",
+		Use:     "solo <guest> [-- <command> ...]",
+		GroupID: "Guests",
+		Short:   "Run a guest without its replica for a while, to work with virsh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if n := cmd.ArgsLenAtDash(); n < 0 || n == len(args) {
 				return cobra.ExactArgs(1)(cmd, args)
 			} else if n != 1 {
-				return errors.New("one guest comes before --")
+				return errors.New("expected exactly one guest before --")
 			}
 			return nil
 		},
-		Long: `Run a guest without its replica for a while. Meanwhile virsh and backup tools can do what is refused while the guest is protected: back up
-disks, take snapshots, attach and detach devices, resize disks. If the host dies in that time, the guest is lost.
+		Long: `Run a guest without its replica for a while. This allows operations that QEMU refuses while the guest is
+protected: backing up disks with virsh, taking snapshots, attaching and detaching devices, and resizing disks. If the
+host fails during that time, the guest is lost.
 
-With a command, that runs as soon as there are no checkpoints, and the guest is protected again when it has ended. The exit status is the command's,
-or 125 if hamgr could not run it. On a guest that is off or not protected, the command just runs: scripts need not know.
+If you pass a command, hamgr runs it once the checkpoints have stopped, and protects the guest again when it exits,
+however long it takes. The exit code is the command's, or 125 if hamgr did not run it. If the guest is off or
+unprotected, the command simply runs. hamgr refuses to run the command where it could see outdated disks of the guest,
+such as on the host that had the guest before a failover. The variable HAMGR_HOST contains the guest's current host.
 
-Without a command, the replica is resumed after --for, or by hamgr protect, as soon as no backup of the disks is running. Only the writes since then are copied.`,
+Without a command, protection resumes after --for or when you run hamgr protect, as soon as no backup job is running in
+libvirt. Only the blocks that were written in the meantime are copied.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
   hamgr solo web1 -- sh -c 'virsh domfsfreeze web1; lvcreate -s -n night -L 5G vg/web1; virsh domfsthaw web1'
   hamgr solo web1 --for 2h`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			seconds := int(last / time.Second)
-			if seconds <= 0 {
-				return client.Failure(client.CodeBadRequest, "1h is usual", "--for %s; give a time such as 30m", last)
+			if job.period < time.Second {
+				return client.Failure(client.CodeBadRequest, "use a duration such as 30m or 1h",
+					"--for %s is too short", job.period)
 			}
-			if len(args) > 1 {
-				return a.whileSolo(cmd.Context(), args[0], args[1:], seconds, limit)
+			if job.guest = args[0]; len(args) > 1 {
+				return job.run(cmd.Context(), args[1:])
 			}
-			p, err := a.beginSolo(cmd.Context(), args[0], seconds)
+			p, err := a.beginSolo(cmd.Context(), args[0], int(job.period.Seconds()))
 			if err != nil {
 				return err
 			}
 			return a.Print(p, func(w io.Writer) {
-				fmt.Fprintf(w, "%s runs without a replica until %s; hamgr protect %s ends that\n", p.Domain, p.Alone.Local().Format(moment), shell.Arg(p.Domain))
+				fmt.Fprintf(w, "%s runs without a replica until %s; run hamgr protect %s to protect it sooner\n",
+					p.Domain, p.Alone.Local().Format(moment), shell.Arg(p.Domain))
 			})
 		},
 	}
-	c.Flags().DurationVar(&last, "for", time.Hour, "how long, 24h at most; with a command, until then if hamgr is killed meanwhile")
-	c.Flags().DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait until the guest is protected again after a command")
+	f := c.Flags()
+	f.DurationVar(&job.period, "for", time.Hour,
+		"how long, at most 24h; with a command, this applies only if hamgr is killed")
+	f.DurationVar(&job.timeout, "timeout", 10*time.Minute, "how long to wait for protection after the command")
+	f.BoolVar(&job.anyDisks, "ignore-outdated-disks", false, "run the command even if it could see outdated disks")
 	return c
 }
 
@@ -76,35 +86,13 @@ func (a *App) beginSolo(ctx context.Context, domain string, seconds int) (p core
 // notRun is the exit status if the command was not run, as env, timeout and others have it.
 const notRun = 125
 
-// whileSolo runs a command while QEMU makes no checkpoints of a guest.
-func (a *App) whileSolo(ctx context.Context, domain string, command []string, seconds int, limit time.Duration) error {
-	now, err := a.find(ctx, domain)
-	if exitCode(err) == 3 || now.Phase == core.Off {
-		return a.RunHere(ctx, command)
-	}
-	if err == nil && now.Alone.IsZero() { // else it is its user's to end
-		defer func() {
-			p, err := a.endSolo(ctx, domain, true, limit)
-			if err != nil {
-				fmt.Fprintf(a.ErrOut, "%s: %s is not protected again yet: %v; see hamgr explain %s\n", a.name(), domain, err, shell.Arg(domain))
-				return
-			}
-			fmt.Fprint(a.ErrOut, replicaOf(p)) // the output is the command's
-		}()
-		_, err = a.beginSolo(ctx, domain, seconds)
-	}
-	if err != nil {
-		return &exitStatus{notRun, err}
-	}
-	return a.RunHere(ctx, command)
-}
-
 // commandEnd is how long an interrupted command may take to end.
 const commandEnd = 30 * time.Second
 
 // RunHere runs a user's command. Its failure gives the exit status.
-func (a *App) RunHere(ctx context.Context, command []string) error {
+func (a *App) RunHere(ctx context.Context, command []string, environment ...string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
+	c.Env = append(os.Environ(), environment...)
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, unfiltered(a.ErrOut)
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandEnd
 	err := c.Run()
@@ -132,7 +120,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
-			return p, client.Failure(client.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host does not answer", p.Domain)
+			return p, client.Failure(client.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
 		}
 	}
 }
@@ -158,5 +146,5 @@ func replicaOf(p core.Protection) string {
 	if p.Phase == core.Off {
 		return fmt.Sprintf("%s is off on %s, and is protected when it starts\n", p.Domain, p.Primary)
 	}
-	return p.Domain + " gets a replica now\n"
+	return p.Domain + " is getting a new replica\n"
 }

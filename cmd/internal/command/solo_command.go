@@ -1,0 +1,174 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// soloPoll is how often a running command's solo period is checked.
+const soloPoll = time.Second
+
+// soloJob runs a command while a guest has no replica. The solo period is a lease that the job renews, so the guest
+// is protected again even if the job is killed.
+type soloJob struct {
+	*App
+	guest           string
+	period, timeout time.Duration
+	anyDisks        bool
+
+	earlier time.Time // the end of a period that somebody else had requested before
+	own     time.Time // the end of the period that this job requested last, by the cluster's clock
+	renewed time.Time // when it did so, by this machine's clock; zero if it never did
+}
+
+func (j *soloJob) run(ctx context.Context, command []string) error {
+	status, err := j.Client().Status(ctx)
+	if err != nil {
+		return &exitStatus{notRun, err}
+	}
+	now, err := status.Guest(j.guest)
+	if exitCode(err) == 3 {
+		return j.RunHere(ctx, command)
+	}
+	if err == nil && !j.anyDisks {
+		err = j.checkDisks(ctx, status.Node, now.Protection)
+	}
+	if err != nil {
+		return &exitStatus{notRun, err}
+	}
+	host := "HAMGR_HOST=" + now.Primary
+	if now.Phase == core.Off {
+		return j.RunHere(ctx, command, host)
+	}
+	j.earlier = now.Alone
+	defer j.finish(ctx)
+	if err := j.renewIfDue(ctx, now.Protection); err != nil {
+		return &exitStatus{notRun, err}
+	}
+	solo, err := j.waitForSolo(ctx, now.Protection)
+	if err == nil && solo.Primary != "" && solo.Primary != now.Primary {
+		err = client.Failure(client.CodeConflict, "run the command again", "%s has just moved to %s", j.guest, solo.Primary)
+	}
+	if err != nil {
+		return &exitStatus{notRun, err}
+	}
+	var keeper sync.WaitGroup
+	defer keeper.Wait()
+	keeping, stop := context.WithCancel(context.WithoutCancel(ctx)) // an interrupted command may still be cleaning up
+	defer stop()
+	keeper.Go(func() { j.keepSolo(keeping) })
+	return j.RunHere(ctx, command, host)
+}
+
+// checkDisks refuses to run the command if it would find outdated disks of the guest. It warns if it might.
+func (j *soloJob) checkDisks(ctx context.Context, node string, p core.Protection) error {
+	const override = ", or pass --ignore-outdated-disks"
+	if p.OlderDisks != "" {
+		return client.Failure(client.CodeConflict, "see hamgr disks "+shell.Arg(p.Domain)+override,
+			"the command could see outdated disks of %s: %s", p.Domain, p.OlderDisks)
+	}
+	if p.Shared != "" && !p.CopyShared {
+		fmt.Fprintf(j.ErrOut, "warning: the shared images of %s lack all writes since it was protected, which are in "+
+			"overlays on %s; virsh domblklist shows the current files\n", p.Domain, p.Primary)
+	}
+	if j.Elsewhere || j.url != "" || node == p.Primary || !p.Disks {
+		return nil
+	}
+	outdated, err := j.outdatedCopy(ctx, node, p)
+	if err != nil || outdated == "" {
+		return err
+	}
+	return client.Failure(client.CodeConflict, "run the command on "+p.Primary+override,
+		"%s is on %s, and the command would see %s on this host", p.Domain, p.Primary, outdated)
+}
+
+// outdatedCopy describes what a guest that runs elsewhere has left on this host. It is empty if there is nothing.
+func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protection) (string, error) {
+	for _, origin := range p.Origins {
+		if _, err := os.Stat(origin.Path); err == nil && (p.Shared == "" || p.CopyShared) {
+			return "its outdated image " + origin.Path, nil
+		}
+	}
+	guests, err := client.Get[[]client.HostGuest](ctx, j.Client(), "/v1/guests")
+	if slices.ContainsFunc(guests, func(g client.HostGuest) bool { return g.Node == node && g.UUID == p.UUID }) {
+		return "its outdated definition", nil
+	}
+	return "", err
+}
+
+// keepSolo renews the period until ctx ends. It also starts a new one if somebody has ended it.
+func (j *soloJob) keepSolo(ctx context.Context) {
+	for warned := false; wait.For(ctx, min(soloPoll, j.period/4)) == nil; {
+		now, err := j.find(ctx, j.guest)
+		if err == nil {
+			err = j.renewIfDue(ctx, now.Protection)
+		}
+		if err != nil && exitCode(err) != 3 && ctx.Err() == nil && !warned {
+			fmt.Fprintf(j.ErrOut, "warning: checkpoints of %s may resume while the command runs: %v\n", j.guest, err)
+			warned = true
+		}
+	}
+}
+
+// renewIfDue requests a new period if less than half of one remains.
+func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
+	remaining := time.Until(p.Alone)
+	if !j.renewed.IsZero() && !p.Alone.IsZero() && !p.Alone.After(j.own) {
+		remaining = j.period - time.Since(j.renewed) // independent of the leader's clock
+	}
+	if remaining > j.period/2 || p.Phase == core.Off {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // finish must know the outcome
+	defer cancel()
+	began := time.Now()
+	if j.renewed.IsZero() {
+		j.renewed = began.Add(-j.period) // a failed request may still take effect
+	}
+	changed, err := j.request(ctx, j.period)
+	if err == nil {
+		j.own, j.renewed = changed.Alone, began
+	}
+	return err
+}
+
+func (j *soloJob) request(ctx context.Context, period time.Duration) (p core.Protection, err error) {
+	q := client.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}
+	err = j.Client().Do(ctx, http.MethodPatch, protectionPath(j.guest), q, &p)
+	return p, err
+}
+
+// finish ends the job's own period. A period that somebody else requested, before or since, continues.
+func (j *soloJob) finish(ctx context.Context) {
+	if j.renewed.IsZero() {
+		return
+	}
+	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit)
+	defer cancel()
+	now, err := j.find(asking, j.guest)
+	var p core.Protection
+	switch remaining := time.Until(j.earlier); {
+	case exitCode(err) == 3, !j.own.IsZero() && now.Alone.After(j.own):
+		return
+	case remaining > time.Second:
+		_, err = j.request(asking, remaining)
+	default:
+		if p, err = j.endSolo(ctx, j.guest, true, j.timeout); err == nil {
+			fmt.Fprint(j.ErrOut, replicaOf(p)) // standard output belongs to the command
+		}
+	}
+	if err != nil {
+		fmt.Fprintf(j.ErrOut, "%s: %s is not protected again yet: %v; see hamgr explain %s\n",
+			j.name(), j.guest, err, shell.Arg(j.guest))
+	}
+}
