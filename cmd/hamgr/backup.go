@@ -4,195 +4,256 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"path/filepath"
-	"strings"
+	"io/fs"
+	"regexp"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/hamgr/domain"
-	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/internal/safetext"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// backupJob is one call of hamgr backup.
+// backupJob holds the arguments and flags of hamgr backup and its subcommands.
 type backupJob struct {
 	*app
 	guest, dir string
-	program    []string // that reads over NBD
+	program    []string // reads the disks over NBD
 
-	since, freeze, socket, disks string
-	restore                      bool
+	since, freeze, socket       string
+	freezeTimeout, overdueAfter time.Duration
+	maxChain                    int
+	verifyChain, escaped        bool
+
+	policy archive.Policy
+	dryRun bool
+
+	restore                       bool
+	disks                         string
+	trustDefinition, skipFirmware bool
 }
+
+const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for which the
+guest agent freezes the file systems. The guest stays protected. Run the command on the host that has the directory.
+
+Each backup is a subdirectory with qcow2 images, the guest's definition and checksums. With --since, only changed blocks
+are written, even after a failover. The new backup then depends on the earlier one, so delete old backups only with
+"hamgr backup prune" or the --keep flags. "hamgr backup verify" checks backups by reading all of their data.
+
+With --nbd, a program reads the disks from a Unix socket instead. Each disk is an export named after its target, such as
+vda, and the dirty bitmap "since" marks the changed blocks. If the program succeeds, the directory receives the
+definition and the checksums.
+
+A failed backup raises an alarm, which the next successful backup clears.`
 
 func (a *app) backup() *cobra.Command {
 	j := &backupJob{app: a}
 	c := &cobra.Command{
-		Use: "backup <guest> <directory> [-- <program> ...]", GroupID: "Guests", Short: "Back up a protected guest from its replica, or restore it",
-		Long: `Back up a protected guest from its replica, as of one checkpoint. Its agent freezes its file systems for that checkpoint. The guest stays
-protected, and its host reads nothing. Run this on the host that has the directory.
-
-Each backup is a directory with qcow2 images and the guest's definition. With --since only the blocks that have changed are written, also
-after a failover; the image of the earlier backup is then the backing file, and has to stay.
-
-With --nbd a program reads the disks from a unix socket instead. Each disk is an export with its name, such as vda, and the dirty bitmap
-"since" has what has changed. The directory gets the definition and the checksums, if the program succeeds.
-
-With --restore the guest is defined on this host, with new images. Name one backup, or the directory with all for the newest.`,
+		Use:     "backup <guest> <directory> [-- <program> ...]",
+		GroupID: "Guests",
+		Short:   "Back up a protected guest, and list, verify, prune or restore backups",
+		Long:    backupHelp,
 		Example: `  hamgr backup web1 /srv/backups
-  hamgr backup web1 /srv/backups --since last
-  hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw
-  hamgr backup web1 /srv/backups --restore`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			own := args
-			if n := cmd.ArgsLenAtDash(); n >= 0 {
-				own = args[:n]
-			}
-			if (len(own) < len(args)) != (j.socket != "") {
-				return errors.New("--nbd and a program after -- go together")
-			}
-			return cobra.ExactArgs(2)(cmd, own)
-		},
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 0 {
-				return nil, cobra.ShellCompDirectiveFilterDirs
-			}
-			return a.CompleteDomains(cmd, args, text)
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			j.guest, j.dir, j.program = args[0], args[1], args[2:]
-			if j.restore {
-				return j.runRestore(cmd)
-			}
-			if cmd.Flags().Changed("disks") {
-				return client.Failure(client.CodeBadRequest, "give --restore, too", "--disks is where a restored guest gets its images")
-			}
-			return j.run(cmd.Context())
-		},
+  hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
+  hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
+		Args:              j.checkArguments,
+		ValidArgsFunction: j.complete,
+		RunE:              j.runBackupCommand,
 	}
+	j.addFlags(c)
+	c.AddCommand(
+		j.subcommand(listCommand(), j.runList),
+		j.subcommand(verifyCommand(), j.runVerify),
+		j.subcommand(pruneCommand(), j.runPrune, "keep-last", "keep-daily", "keep-weekly", "keep-monthly", "dry-run"),
+		j.subcommand(restoreCommand("hamgr backup restore"), j.runRestore, restoreFlags...),
+	)
+	return c
+}
+
+// addFlags defines the flags of all backup commands.
+func (j *backupJob) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&j.since, "since", "", "an earlier backup, or last for the newest in the directory; last makes a full backup if it has to")
-	f.StringVar(&j.freeze, "freeze", client.FreezeAuto, "freeze its file systems: auto if its agent answers, on fails without that, off")
-	f.StringVar(&j.socket, "nbd", "", "serve the disks at this unix socket while the program runs")
-	f.BoolVar(&j.restore, "restore", false, "define the guest on this host from a backup")
-	f.StringVar(&j.disks, "disks", "/var/lib/libvirt/images", "where --restore puts the images")
+	f.StringVar(&j.since, "since", "",
+		`write only the changes since this backup; "last" uses the newest one, or makes a full backup if necessary`)
+	f.IntVar(&j.maxChain, "max-chain", 0,
+		"start a new chain after this many backups (default 100, or 7 with a --keep flag)")
+	f.BoolVar(&j.verifyChain, "verify-chain", false,
+		"read all data of the earlier backups before building on them, instead of a part")
+	f.StringVar(&j.freeze, "freeze", client.FreezeAuto,
+		"freeze the file systems: auto (if possible), on (fail otherwise) or off")
+	f.DurationVar(&j.freezeTimeout, "freeze-timeout", client.DefaultFreezeTimeout,
+		"how long the guest agent may take to freeze the file systems")
+	f.DurationVar(&j.overdueAfter, "overdue-after", 0,
+		"raise an alarm if no further backup succeeds within this time; remains in effect until set to 0")
+	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")
+	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
+
+	f.IntVar(&j.policy.Last, "keep-last", 0, "prune, but keep this many of the newest backups")
+	f.IntVar(&j.policy.Daily, "keep-daily", 0, "prune, but keep the newest backup of this many days")
+	f.IntVar(&j.policy.Weekly, "keep-weekly", 0, "prune, but keep the newest backup of this many weeks")
+	f.IntVar(&j.policy.Monthly, "keep-monthly", 0, "prune, but keep the newest backup of this many months")
+
+	f.BoolVar(&j.restore, "restore", false, `restore the guest, like "hamgr restore"`)
+	j.addRestoreFlags(c)
+	for _, name := range []string{"systemd-instance", "trust-definition", "skip-firmware"} {
+		_ = f.MarkHidden(name)
+	}
 	for _, other := range []string{"since", "freeze", "nbd"} {
 		c.MarkFlagsMutuallyExclusive("restore", other)
 	}
-	_ = c.RegisterFlagCompletionFunc("freeze", cobra.FixedCompletions([]string{client.FreezeAuto, client.FreezeOn, client.FreezeOff}, cobra.ShellCompDirectiveNoFileComp))
-	return command.Confirmed(c)
+	modes := []string{client.FreezeAuto, client.FreezeOn, client.FreezeOff}
+	_ = c.RegisterFlagCompletionFunc("freeze", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// backupResult is what the command prints as JSON.
-type backupResult struct {
-	archive.Backup
-	Node      string  `json:"node"` // that has the replica
-	FrozenMS  float64 `json:"frozen_ms,omitempty"`
-	NotFrozen string  `json:"not_frozen,omitempty"` // why
-	Seconds   float64 `json:"seconds"`
-}
-
-func (j *backupJob) run(ctx context.Context) error {
-	began := time.Now()
-	since, err := j.earlier()
-	if err != nil {
-		return err
+// subcommand completes a subcommand of hamgr backup. With only one argument, it backs up the guest that has the
+// subcommand's name, as earlier releases did. It therefore accepts all flags, but shows only its own.
+func (j *backupJob) subcommand(c *cobra.Command, run func(*cobra.Command) error, own ...string) *cobra.Command {
+	j.addFlags(c)
+	if c.Name() == "prune" {
+		c.Flags().BoolVar(&j.dryRun, "dry-run", false, "show what would be removed, but remove nothing")
 	}
-	from, end, err := j.snapshot(ctx)
-	if err != nil {
-		return err
+	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+	for _, name := range own {
+		c.Flags().Lookup(name).Hidden = false
 	}
-	defer end()
-	bar := j.Progress(j.guest + ": reading its replica on " + from.Node)
-	defer bar.End()
-	o := archive.Options{Since: since, Define: domain.WithImages, Progress: bar.Set}
-	r := backupResult{Node: from.Node, FrozenMS: from.FrozenMS, NotFrozen: from.NotFrozen}
-	if j.socket == "" {
-		r.Backup, err = archive.Write(j.dir, from, o)
-	} else {
-		r.Backup, err = archive.Export(j.dir, from, o, func(disks []nbd.Export) error { bar.End(); return j.serveNBD(ctx, disks) })
-	}
-	if err != nil {
-		return fmt.Errorf("%s was not backed up, and earlier backups are as they were: %w", j.guest, err)
-	}
-	bar.End()
-	r.Seconds = time.Since(began).Round(time.Millisecond).Seconds()
-	if r.External { // the output is the program's
-		j.Out = j.ErrOut
-	}
-	return j.Print(r, r.describe)
-}
-
-func (r backupResult) describe(w io.Writer) {
-	what := fmt.Sprintf("%d MiB", r.Stored()>>20)
-	if r.External {
-		what = "read over NBD"
-	}
-	if r.Since != "" {
-		what += ", the changes since " + filepath.Base(r.Since)
-	}
-	fmt.Fprintf(w, "%s is backed up in %s: %s, in %.1f s\n", r.Domain, r.Dir, what, r.Seconds)
-	switch r.Consistency {
-	case client.Frozen:
-		fmt.Fprintf(w, "Its file systems were frozen for %.0f ms.\n", r.FrozenMS)
-	case client.CrashConsistent:
-		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is as after a power cut.\n", r.NotFrozen)
-	}
-}
-
-// earlier is the backup that --since names; nil: this one is a full one.
-func (j *backupJob) earlier() (*archive.Backup, error) {
-	if j.since == "" {
-		return nil, nil
-	}
-	last, external := strings.EqualFold(j.since, "last"), j.socket != ""
-	b, err := archive.Open(j.since)
-	if last {
-		b, err = archive.Last(j.dir, j.guest, external)
-	} else if err != nil && j.since == filepath.Base(j.since) {
-		b, err = archive.Open(filepath.Join(j.dir, j.since))
-	}
-	if err == nil && b.Domain != j.guest {
-		err = fmt.Errorf("%s is a backup of %s", b.Dir, b.Domain)
-	}
-	if err == nil && !external {
-		err = b.CanExtend()
-	}
-	switch {
-	case err == nil:
-		return &b, nil
-	case last:
-		fmt.Fprintf(j.ErrOut, "%s: this is a full backup: %v\n", j.guest, err)
-		return nil, nil
-	}
-	return nil, client.Failure(client.CodeRefused, "leave --since out for a full backup", "--since %s: %v", j.since, err)
-}
-
-// endTimeout bounds the wait for the end of a snapshot, which its lease ends otherwise.
-const endTimeout = 5 * time.Second
-
-// snapshot begins one, and renews its lease until end is called.
-func (j *backupJob) snapshot(ctx context.Context) (from archive.Source, end func(), err error) {
-	api := j.Client()
-	s, err := api.Snapshot(ctx, j.guest, client.SnapshotRequest{Freeze: j.freeze})
-	if err != nil {
-		return from, nil, err
-	}
-	reading, stop := context.WithCancel(ctx)
-	from = archive.Source{Snapshot: s, Read: func(q client.SnapshotRead) ([]byte, error) { return api.ReadSnapshot(reading, s.Node, s.ID, q) }}
-	go func() {
-		for wait.For(reading, client.SnapshotLease/4) == nil {
-			_, _ = from.Read(client.SnapshotRead{}) // the next read has the error
+	namesGuest := func(args []string) bool { return len(ownArguments(c, args)) == 1 && !j.dryRun }
+	c.ValidArgsFunction = j.complete
+	c.Args = func(_ *cobra.Command, args []string) (err error) {
+		if namesGuest(args) {
+			return j.checkProgram(c, args)
 		}
-	}()
-	return from, func() {
-		stop()
-		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
-		defer cancel()
-		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, client.SnapshotRead{End: true})
-	}, nil
+		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Hidden && f.Changed {
+				err = fmt.Errorf("--%s cannot be used with %s", f.Name, c.CommandPath())
+			}
+		})
+		return errors.Join(err, guestAndDirectory(args))
+	}
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		if !namesGuest(args) {
+			j.guest, j.dir = args[0], args[1]
+			return run(c)
+		}
+		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
+		if e, ok := errors.AsType[*client.Error](err); ok && e.Code == client.CodeNotFound {
+			advice := fmt.Sprintf("to %s backups, name the guest too: %s GUEST DIRECTORY", c.Name(), c.CommandPath())
+			return client.Failure(e.Code, advice, "%s", e.Message)
+		}
+		return err
+	}
+	return c
+}
+
+// ownArguments returns the arguments before "--".
+func ownArguments(cmd *cobra.Command, args []string) []string {
+	if n := cmd.ArgsLenAtDash(); n >= 0 {
+		return args[:n]
+	}
+	return args
+}
+
+func guestAndDirectory(args []string) error {
+	if len(args) != 2 || args[0] == "" || args[1] == "" {
+		return errors.New("expected two arguments: the guest and the backup directory")
+	}
+	return nil
+}
+
+func (j *backupJob) checkArguments(cmd *cobra.Command, args []string) error {
+	if err := j.checkProgram(cmd, args); err != nil {
+		return err
+	}
+	return guestAndDirectory(ownArguments(cmd, args))
+}
+
+func (j *backupJob) checkProgram(cmd *cobra.Command, args []string) error {
+	if hasProgram := len(ownArguments(cmd, args)) < len(args); hasProgram != (j.socket != "") {
+		return errors.New("--nbd and a program after -- must be used together")
+	}
+	return nil
+}
+
+func (j *backupJob) complete(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveFilterDirs
+	}
+	return j.CompleteDomains(cmd, args, text)
+}
+
+func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
+	j.guest, j.dir, j.program = args[0], args[1], args[2:]
+	if j.escaped {
+		j.guest = unescapeInstance(j.guest)
+	}
+	if j.restore {
+		if j.prunes(cmd) {
+			return client.Failure(client.CodeBadRequest, "", "the --keep flags cannot be used with --restore")
+		}
+		return j.runRestore(cmd)
+	}
+	if err := j.checkBackupFlags(cmd); err != nil {
+		return err
+	}
+	return j.runBackup(cmd)
+}
+
+var escapedByte = regexp.MustCompile(`\\x[0-9a-f]{2}`)
+
+// unescapeInstance decodes the instance name of a systemd unit. Unlike systemd's %I, it leaves dashes as they are.
+func unescapeInstance(name string) string {
+	return escapedByte.ReplaceAllStringFunc(name, func(sequence string) string {
+		value, _ := strconv.ParseUint(sequence[2:], 16, 8) // the pattern admits only valid numbers
+		return string([]byte{byte(value)})
+	})
+}
+
+// warn prints a warning. The text may come from a backup or a guest.
+func (j *backupJob) warn(format string, args ...any) {
+	fmt.Fprintln(j.ErrOut, "warning:", printable(fmt.Sprintf(format, args...)))
+}
+
+// printable makes text from a backup safe for a terminal.
+func printable(text string) string { return safetext.Line(text, safetext.MaxCause) }
+
+// backups returns the backups of the guest in the directory. If the directory is itself a backup, it returns that one.
+func (j *backupJob) backups() (archive.Listing, error) {
+	if b, single, err := j.singleBackup(); single {
+		return archive.Listing{Backups: []archive.Backup{b}}, err
+	}
+	l, err := archive.List(j.dir, j.guest)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(l.Backups)+len(l.Unreadable) == 0 {
+		return l, j.noBackups()
+	}
+	return l, err
+}
+
+// singleBackup opens the directory as one backup. single is false if it has no manifest.
+func (j *backupJob) singleBackup() (b archive.Backup, single bool, err error) {
+	b, err = archive.Open(j.dir)
+	if err == nil && b.Domain != j.guest {
+		err = client.Failure(client.CodeConflict, "name that guest, or another backup",
+			"%s is a backup of %s", b.Dir, printable(b.Domain))
+	}
+	return b, !errors.Is(err, fs.ErrNotExist), err
+}
+
+func (j *backupJob) noBackups() error {
+	return client.Failure(client.CodeNotFound, "check the guest's name, and that the directory is mounted",
+		"there is no backup of %s in %s", j.guest, shell.Arg(j.dir))
+}
+
+// bar starts a progress bar.
+func (j *backupJob) bar(format string, args ...any) *command.Progress {
+	return j.Progress(printable(j.guest + ": " + fmt.Sprintf(format, args...)))
+}
+
+// briefly returns a context for a last request that must be made even if the command was interrupted.
+func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
+	const limit = 10 * time.Second
+	return context.WithTimeout(context.WithoutCancel(ctx), limit)
 }

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
+	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,107 +21,281 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/shell"
-	"github.com/hamgr/hamgr/qmp/mirror"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// restoreLimit bounds each answer of libvirt, and each read of an image.
-const restoreLimit = time.Minute
+// restoreConnectTimeout limits the wait for a connection to libvirt.
+const restoreConnectTimeout = time.Minute
 
-// restoreResult is what hamgr backup --restore prints as JSON.
-type restoreResult struct {
-	Domain string            `json:"domain"`
-	From   string            `json:"from"`
-	Time   time.Time         `json:"time"` // of the backup
-	Images map[string]string `json:"images"`
+var restoreFlags = []string{"disks", "yes", "trust-definition", "skip-firmware"}
+
+// restoreCommand describes the command that is available as both "hamgr restore" and "hamgr backup restore".
+func restoreCommand(path string) *cobra.Command {
+	return &cobra.Command{
+		Use:   "restore <guest> <directory>",
+		Short: "Restore a guest from a backup",
+		Long: `Define a guest on this host from a backup. Name one backup, or the directory that contains the backups to
+use the newest one. The guest must be shut down and unprotected. The command needs libvirt, but no cluster.
+
+The disks are copied into new images, and every block is compared with its checksum. The guest changes only if
+everything succeeds, so an interrupted restore can be repeated. The current images and UEFI variables stay where they
+are, and hamgr saves a copy of the current definition and TPM state.
+
+The definition in a backup is not trusted. If it gives the guest access to files or devices of this host that the
+current definition does not, the command lists them and stops.`,
+		Example: fmt.Sprintf(`  %[1]s web1 /srv/backups
+  %[1]s web1 /srv/backups/web1-20261226T013045Z --disks /srv/images`, path),
+	}
 }
 
-// runRestore needs libvirt, and no hamgr or cluster: a backup may be all that is left.
+func (a *app) restore() *cobra.Command {
+	j := &backupJob{app: a}
+	c := restoreCommand("hamgr restore")
+	c.GroupID, c.ValidArgsFunction = "Guests", j.complete
+	c.Args = func(_ *cobra.Command, args []string) error { return guestAndDirectory(args) }
+	c.RunE = func(_ *cobra.Command, args []string) error {
+		j.guest, j.dir = args[0], args[1]
+		return j.runRestore(c)
+	}
+	j.addRestoreFlags(c)
+	return c
+}
+
+func (j *backupJob) addRestoreFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&j.disks, "disks", "/var/lib/libvirt/images", "directory for the restored images")
+	f.BoolVar(&j.trustDefinition, "trust-definition", false,
+		"allow the definition in the backup to use any file, device or privilege of this host")
+	f.BoolVar(&j.skipFirmware, "skip-firmware", false, "do not restore the UEFI variables and the TPM state")
+	command.Confirmed(c)
+}
+
+// restoreResult is the JSON output of hamgr restore.
+type restoreResult struct {
+	Domain   string            `json:"domain"`
+	From     string            `json:"from"`
+	Time     time.Time         `json:"time"` // of the backup
+	Images   map[string]string `json:"images"`
+	Previous domain.Replaced   `json:"previous,omitzero"`
+	Missing  []string          `json:"missing,omitempty"`
+	Warnings []string          `json:"warnings,omitempty"`
+}
+
+// runRestore needs libvirt, but neither the daemon nor a cluster, because a backup may be all that is left.
 func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	ctx := cmd.Context()
+	if !signal.Ignored(syscall.SIGHUP) { // clean up when an SSH connection breaks, unless the user ran nohup
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+		cmd.SetContext(ctx)
+	}
 	b, err := j.toRestore()
 	if err != nil {
 		return err
 	}
-	if j.disks, err = filepath.Abs(j.disks); err != nil {
+	r, err := j.restoreFrom(cmd, b)
+	if ctx.Err() != nil && err != nil {
+		return ctx.Err()
+	}
+	if _, coded := errors.AsType[*client.Error](err); coded {
 		return err
 	}
-	if err := j.runsNowhere(ctx, b); err != nil {
-		return err
-	}
-	cfg, _ := config.Load(config.DefaultPath, "") // without one, the defaults count
-	asking, cancel := context.WithTimeout(ctx, restoreLimit)
-	defer cancel()
-	host, err := domain.Open(asking, cfg.LibvirtURI)
 	if err != nil {
-		return err
+		return fmt.Errorf("%s was not restored: %w", j.guest, err)
+	}
+	// Without this, hamgr protect would ask whether the guest is meant to run from older disks.
+	asking, cancel := briefly(ctx)
+	defer cancel()
+	_, _ = j.Client().DisksHere(asking, b.Domain, &client.DisksRequest{KeepOlder: true})
+	for _, warning := range r.Warnings {
+		j.warn("%s", warning)
+	}
+	return j.Print(r, r.describe)
+}
+
+func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restoreResult, err error) {
+	ctx := cmd.Context()
+	r = restoreResult{Domain: b.Domain, From: b.Dir, Time: b.Time}
+	chain, err := b.OpenChain(ctx)
+	if err != nil {
+		return r, err
+	}
+	defer chain.Close()
+	if err := chain.Validate(); err != nil {
+		return r, err
+	}
+	from, err := j.readGuest(b, &r)
+	if err != nil {
+		return r, err
+	}
+	if err := j.checkCluster(ctx, &from, &r); err != nil {
+		return r, err
+	}
+	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
+	from.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
+	connecting, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
+	defer cancel()
+	host, err := domain.Open(connecting, cfg.LibvirtURI)
+	if err != nil {
+		return r, err
 	}
 	defer host.Close()
-	host.Images.Own = cfg.DiskDir
-	defined, err := host.MayRestore(asking, b.Domain, b.UUID)
-	if err == nil && defined {
-		err = command.ConfirmOrYes(cmd, "give --yes", "%s is defined here, and would go back to %s. Its present images stay.", b.Domain, b.Time.Format(time.RFC3339))
-	}
+	plan, err := host.PlanRestore(ctx, from)
 	if err != nil {
-		return err
+		return r, err
 	}
-	bar := j.Progress(b.Domain + ": restoring " + filepath.Base(b.Dir))
-	images, err := b.Restore(j.disks, archive.Restorer{
-		Define: domain.WithImages, Progress: bar.Set,
-		Open: func(image string) (archive.ImageReader, error) {
-			open, err := host.OpenImages(ctx, restoreLimit, mirror.Image{Name: "disk", Path: image, Format: "qcow2"})
-			if err != nil {
-				return nil, err
-			}
-			return open[0], nil
-		},
-		Install: func(xml string, firmware wire.Firmware) error {
-			ctx, cancel := context.WithTimeout(ctx, restoreLimit)
-			defer cancel()
-			return host.DefineRestored(ctx, xml, firmware)
-		},
-	})
-	if bar.End(); err != nil {
-		return fmt.Errorf("%s was not restored: %w", b.Domain, err)
+	if err := j.confirm(cmd, b, plan); err != nil {
+		return r, err
 	}
-	_, _ = j.Client().DisksHere(ctx, b.Domain, &client.DisksRequest{KeepOlder: true}) // else hamgr protect asks whether it is to go back in time
-	return j.Print(restoreResult{b.Domain, b.Dir, b.Time, images}, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is defined as of %s, with these images:\n", b.Domain, b.Time.Format(time.RFC3339))
-		for _, target := range slices.Sorted(maps.Keys(images)) {
-			fmt.Fprintf(w, "  %s  %s\n", target, images[target])
-		}
-		fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(b.Domain))
-	})
+	err = j.install(ctx, chain, plan, &r)
+	r.Warnings = append(r.Warnings, plan.Warnings...)
+	return r, err
 }
 
-// toRestore is the backup in the directory, or the newest of those below it.
+// toRestore returns the backup that the directory is, or the newest one that it contains.
 func (j *backupJob) toRestore() (archive.Backup, error) {
-	b, err := archive.Open(j.dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		b, err = archive.Last(j.dir, j.guest, false)
+	if b, single, err := j.singleBackup(); single {
+		return b, err
 	}
+	b, err := archive.Last(j.dir, j.guest, false)
 	switch {
 	case errors.Is(err, archive.ErrNone):
-		return b, client.Failure(client.CodeNotFound, "name the directory that hamgr backup has written to", "there is %v", err)
-	case err == nil && b.Domain != j.guest:
-		return b, client.Failure(client.CodeConflict, "name that guest, or another backup", "%s is a backup of %s", b.Dir, b.Domain)
+		return b, j.noBackups()
+	case err != nil:
+		return b, client.Failure(client.CodeFailed, "choose another backup from hamgr backup list", "%v", err)
 	}
-	return b, err
+	return b, nil
 }
 
-// runsNowhere refuses a guest of which the cluster has a copy. A hamgr that does not answer refuses nothing.
-func (j *backupJob) runsNowhere(ctx context.Context, b archive.Backup) error {
-	guests, _ := client.Get[[]client.HostGuest](ctx, j.Client(), "/v1/guests")
-	if s, err := j.Client().Status(ctx); err == nil {
-		if p, err := s.Guest(b.Domain); err == nil {
-			return client.Failure(client.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(b.Domain), "%s is protected: it is %s on %s", b.Domain, p.Phase, p.Primary)
+// readGuest reads everything but the disks from the backup, and notes what the backup lacks.
+func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBackup, error) {
+	from := domain.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
+	var err error
+	from.XML, from.Firmware, err = b.Guest(!j.skipFirmware)
+	if errors.Is(err, archive.ErrFirmware) {
+		advice := "restore another backup, or pass --skip-firmware to restore only the disks and the definition"
+		return from, client.Failure(client.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
+	}
+	if err != nil {
+		return from, err
+	}
+	for _, d := range b.Disks {
+		from.Targets = append(from.Targets, d.Target)
+	}
+	if r.Missing = b.Missing; b.Legacy() {
+		has := guestxml.Contents{Disks: from.Targets, Variables: from.Firmware.Variables != nil, TPM: from.Firmware.TPM != nil}
+		_, r.Missing, err = guestxml.ForBackup(from.XML, "", false, has)
+	}
+	return from, err
+}
+
+// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only warns.
+func (j *backupJob) checkCluster(ctx context.Context, from *domain.FromBackup, r *restoreResult) error {
+	status, unknown := j.Client().Status(ctx)
+	for _, p := range status.Protections {
+		if p.Domain == from.Name {
+			return client.Failure(client.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
+				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		}
 	}
+	guests, err := client.Get[[]client.HostGuest](ctx, j.Client(), "/v1/guests")
+	if unknown == nil {
+		unknown = errors.Join(status.Known(), err)
+	}
+	if unknown != nil {
+		r.Warnings = append(r.Warnings,
+			"the cluster could not be asked about the guest; make sure that it does not run on another host")
+	}
 	for _, g := range guests {
-		if g.UUID == b.UUID && g.Running {
-			return client.Failure(client.CodeConflict, "shut it down first", "%s runs on %s", g.Domain, g.Node)
+		switch {
+		case g.UUID != from.UUID:
+		case g.Running:
+			return client.Failure(client.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
+		case g.Node != status.Node && from.Autostart != nil && *from.Autostart:
+			from.Autostart = nil
+			r.Warnings = append(r.Warnings, fmt.Sprintf(
+				"autostart was not enabled, because the guest is also defined on %s and could start twice", g.Node))
 		}
 	}
 	return nil
+}
+
+// confirm asks before the restore replaces a definition or lets the guest use the host's files.
+func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *domain.RestorePlan) error {
+	if access := slices.Concat(plan.Privileges, plan.Reads); len(access) > 0 {
+		fmt.Fprintf(j.ErrOut, "The definition in the backup gives %s access to the following on this host:\n", j.guest)
+		for _, what := range access {
+			fmt.Fprintln(j.ErrOut, " ", printable(what))
+		}
+	}
+	if len(plan.Privileges) > 0 && !j.trustDefinition {
+		return client.Failure(client.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
+			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
+	}
+	var questions []string
+	if plan.Replaces {
+		questions = append(questions, fmt.Sprintf("%s is defined on this host and would go back to %s. "+
+			"Its current images and a copy of its definition are kept.", j.guest, b.Time.Format(time.RFC3339)))
+	}
+	if plan.ReplacesTPM {
+		questions = append(questions, "Its TPM state is replaced, and a copy is kept.")
+	}
+	if len(plan.Reads) > 0 && !j.trustDefinition {
+		questions = append(questions, j.guest+" would be able to read the files listed above.")
+	}
+	if len(questions) == 0 {
+		return nil
+	}
+	return command.ConfirmOrYes(cmd, "pass --yes to confirm", "%s", strings.Join(questions, " "))
+}
+
+// install copies the disks and defines the guest.
+func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *domain.RestorePlan, r *restoreResult) error {
+	dir, err := filepath.Abs(j.disks)
+	if err != nil {
+		return err
+	}
+	lock, err := plan.Lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		j.warn("%s did not exist and is being created", dir)
+	}
+	bar := j.bar("restoring %s", c.Name())
+	r.Images, err = c.Extract(ctx, dir, bar.Set)
+	bar.End()
+	if err != nil {
+		return err
+	}
+	r.Previous, err = plan.Install(ctx, r.Images)
+	if errors.Is(err, domain.ErrOutcomeUnknown) {
+		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
+		return client.Failure(client.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
+	}
+	if err != nil {
+		return errors.Join(err, archive.RemoveImages(r.Images))
+	}
+	return nil
+}
+
+func (r restoreResult) describe(w io.Writer) {
+	fmt.Fprintf(w, "%s is restored to its state of %s, with these images:\n", r.Domain, r.Time.Format(time.RFC3339))
+	for _, target := range slices.Sorted(maps.Keys(r.Images)) {
+		fmt.Fprintf(w, "  %s  %s\n", target, r.Images[target])
+	}
+	describeMissing(w, r.Missing)
+	if r.Previous.Definition != "" || r.Previous.TPM != "" {
+		fmt.Fprintln(w, "To return to its previous state, run these commands while it is shut down:")
+	}
+	if r.Previous.Definition != "" {
+		fmt.Fprintf(w, "  virsh define %s\n", shell.Arg(r.Previous.Definition))
+	}
+	if r.Previous.TPM != "" {
+		fmt.Fprintf(w, "  cp %s %s  # its TPM state\n", shell.Arg(r.Previous.TPM), shell.Arg(r.Previous.TPMPath))
+	}
+	fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
 }

@@ -30,7 +30,7 @@ func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol
 	case info.UUID != p.UUID:
 	case here.Stray:
 		primary.TrackWrites(ctx, a.node, p)
-	case p.Spare.Complete && primary.ImagesChanged(a.node, p):
+	case p.Spare.Complete && (primary.ImagesChanged(a.node, p) || primary.DisksRedefined(a.node, p, info)):
 		c := core.Command{Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node}}
 		if err := a.node.Propose(ctx, c); !core.Refused(err) {
 			return true, err

@@ -144,6 +144,9 @@ func found(s core.State) map[string]Notice {
 		if cause := p.Divergence(); cause != "" {
 			add(Notice{Type: Diverged, Host: p.Diverged[0], Guest: p.Domain, Cause: cause, Generation: p.Generation})
 		}
+		if cause := p.Backups.Problem(time.Now()); cause != "" {
+			add(with(Backup, cause))
+		}
 		for _, host := range p.Copies {
 			add(Notice{Type: Copy, Host: host, Guest: p.Domain, Target: p.Primary, Generation: p.Generation})
 		}
@@ -266,6 +269,9 @@ const (
 	// A verification found blocks in which the replica's disks differed from the guest's. hamgr copies them again.
 	// Action: Check the storage of both hosts, then run `hamgr verify GUEST`. A clean result ends the alarm.
 	Mismatch = "hamgr.protection.mismatch"
+	// The last `hamgr backup` of the guest failed, or none has succeeded within the time set by `--overdue-after`.
+	// Action: Check `journalctl -u hamgr-backup@GUEST` on the host that makes the backups. A successful backup ends the alarm.
+	Backup = "hamgr.guest.backup"
 	// The host's configuration file is invalid, or the host has lost its address. hamgr keeps working in the meantime.
 	// Action: Run `hamgr status` for the details. Fix the file, or run `hamgr node set-address`.
 	Problem = "hamgr.host.problem"
@@ -311,6 +317,7 @@ var forms = map[core.Kind]form{
 	core.ProbePassed:     {Service, "up", "CLEARED", Ends},
 	core.RehearsalFailed: {Rehearsal, "down", "MAJOR", Begins}, // it ends when the state has it no more
 	core.ReplicaMismatch: {Mismatch, "down", "MAJOR", Begins},  // it ends with the next clean verification
+	core.BackupFailed:    {Backup, "down", "MAJOR", Begins},    // it ends with the next successful backup
 	core.Reset:           {Reset, "down", "MAJOR", Message},
 	core.Unprotect:       {Ended, "down", "MINOR", Message}, // not if it was ordered
 	core.ShutDown:        {Ended, "down", "MINOR", Message},

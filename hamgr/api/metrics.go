@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 )
@@ -20,6 +21,8 @@ var (
 	shortageDesc   = desc("node_failure_unplaced_guests", "Number of guests that could not get a new replica after a failure of this node, for lack of memory. Only managers export it.", "node")
 	rehearsalDesc  = desc("protection_rehearsal_failed", "1 if the guest's replica failed its last rehearsal.", "domain")
 	rehearsedDesc  = desc("protection_rehearsed_timestamp_seconds", "Unix time of the last successful rehearsal.", "domain")
+	backupDesc     = desc("protection_backup_problem", "1 if the guest's last backup failed, or a backup is overdue.", "domain")
+	backedUpDesc   = desc("protection_backup_timestamp_seconds", "Unix time of the last successful backup.", "domain")
 	nodeDesc       = desc("node_alive", "1 if heartbeats arrive from the node. Hosts that are not managers export it only for managers.", "node")
 	witnessDesc    = desc("node_witness", "1 if the node is a witness.", "node")
 	suspectedDesc  = desc("node_suspicions_total", "Number of times that the node's heartbeats timed out, as seen from the exporting node.", "node")
@@ -133,6 +136,10 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(rehearsalDesc, yes(p.RehearsalFailed != ""), name)
 		if !p.Rehearsed.IsZero() {
 			gauge(rehearsedDesc, float64(p.Rehearsed.Unix()), name)
+		}
+		gauge(backupDesc, yes(p.Backups.Problem(time.Now()) != ""), name)
+		if !p.Backups.Succeeded.IsZero() {
+			gauge(backedUpDesc, float64(p.Backups.Succeeded.Unix()), name)
 		}
 		gauge(mismatchDesc, yes(p.Mismatch != ""), name)
 		if !p.Verified.Time.IsZero() {

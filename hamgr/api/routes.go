@@ -73,6 +73,7 @@ func (s *Server) routes() []route {
 
 		{"POST /v1/guests/{domain}/disk-move", onlyNodes, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request until the move is done."},
 		{"POST /v1/guests/{domain}/snapshots", onlyNodes, s.afterCatchUp(taking(s.snapshot)), "SnapshotRequest -> Snapshot: Take a snapshot of a guest's replica. It contains secrets, and expires when it is no longer read. ?here: Look only on this host."},
+		{"POST /v1/protections/{domain}/backup-report", onlyNodes, s.onAnyLeader(taking(s.reportBackup)), "BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
 		{"POST /v1/snapshots/{id}", onlyNodes, answer(taking(s.readSnapshot)), "SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds the snapshot."},
 
 		{"GET /v1/nodes/{node}/chaos", onlyNodes, s.atNode(s.chaos), "Chaos: Get the fault that is active on a host, and the guests that a fault would affect."},

@@ -4,21 +4,28 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// snapshot begins one of a guest's replica. The primary leads that, as it freezes the guest.
+// snapshot starts a snapshot of a guest's replica. The primary coordinates this, because it freezes the guest.
 func (s *Server) snapshot(r *http.Request, q client.SnapshotRequest) (any, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
-	defer cancel()
 	if !slices.Contains([]string{"", client.FreezeAuto, client.FreezeOn, client.FreezeOff}, q.Freeze) {
-		return nil, Failure(CodeBadRequest, "auto freezes a guest that has an agent", "freeze %.80q; give auto, on or off", q.Freeze)
+		return nil, Failure(CodeBadRequest, "use auto, on or off", "invalid freeze mode %.80q", q.Freeze)
 	}
+	if most := int(client.MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
+		return nil, Failure(CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), q.Timeout())
+	defer cancel()
 	if r.URL.Query().Has("here") {
 		return s.Agent.Snapshot(ctx, r.PathValue("domain"), q)
 	}
@@ -29,21 +36,63 @@ func (s *Server) snapshot(r *http.Request, q client.SnapshotRequest) (any, error
 	if err := s.Cluster.State().Understood(core.Command{Kind: core.Freezing}); err != nil {
 		return nil, s.outcome(ctx, err)
 	}
+	var snapshot client.Snapshot
 	switch name := shell.Arg(p.Domain); {
 	case !p.Disks:
-		return nil, Failure(CodeRefused, "virsh dumpxml "+name+" has all of it", "%s has no disk that it writes to", p.Domain)
+		return nil, Failure(CodeRefused, "save its definition with virsh dumpxml "+name,
+			"%s has no writable disk to back up", p.Domain)
 	case p.Phase == core.Off && p.Spare.Complete && s.isOff(ctx, p):
-		return s.host(p.Spare.Node).SnapshotReplica(ctx, p.Domain, p.Generation)
+		snapshot, err = s.snapshotWhileOff(ctx, p)
 	case p.Phase == core.Off:
-		return nil, Failure(CodeConflict, "copy its images on "+p.Primary+", or start it", "%s is off, and no replica has all of its disks", p.Domain)
+		return nil, Failure(CodeConflict, "start the guest, or copy its images on "+p.Primary,
+			"%s is off, and its replica is incomplete or older than its disks or its definition", p.Domain)
 	case p.Phase != core.Protected:
-		return nil, Failure(CodeConflict, "hamgr status --wait "+name+" waits until it has one", "%s is %s, and has no complete replica", p.Domain, p.Phase)
+		return nil, Failure(CodeConflict, "wait for the replica with hamgr status --wait "+name,
+			"%s is %s and has no complete replica", p.Domain, p.Phase)
+	default:
+		snapshot, err = s.host(p.Primary).Snapshot(ctx, p.Domain, q)
 	}
-	return s.host(p.Primary).Snapshot(ctx, p.Domain, q)
+	snapshot.Autostart = &p.Autostart
+	return snapshot, err
+}
+
+// snapshotWhileOff adds the guest's current definition to the snapshot, as it may have changed since the shutdown.
+func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (client.Snapshot, error) {
+	definition, unknown := "", errors.New("the host is down")
+	if s.stateOf(p.Primary) == alive {
+		definition, unknown = s.host(p.Primary).Definition(ctx, p.Domain)
+	}
+	snapshot, err := s.host(p.Spare.Node).SnapshotReplica(ctx, p.Domain, p.Generation)
+	snapshot.PersistentXML = definition
+	if unknown != nil {
+		snapshot.Warnings = append(snapshot.Warnings, fmt.Sprintf(
+			"any changes made on %s since the guest was shut down are not in the backup: %v", p.Primary, unknown))
+	}
+	return snapshot, err
+}
+
+// reportBackup records the result of a backup in the cluster state.
+func (s *Server) reportBackup(r *http.Request, q client.BackupReport) (any, error) {
+	p, err := s.protection(r)
+	if err != nil {
+		return nil, err
+	}
+	overdueAfter := p.Backups.OverdueAfter
+	if seconds := q.OverdueAfterS; seconds != nil {
+		if *seconds < 0 || *seconds > int64(core.MaxOverdueAfter.Seconds()) {
+			return nil, Failure(CodeBadRequest, "", "overdue_after_s must be between 0 and one year")
+		}
+		overdueAfter = time.Duration(*seconds) * time.Second
+	}
+	c := core.Command{Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, OverdueAfter: overdueAfter}
+	if q.Error != "" {
+		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
+	}
+	return nil, s.agree(r.Context(), c)
 }
 
 func (s *Server) snapshotReplica(r *http.Request, _ json.RawMessage) (any, error) {
-	generation, err := number(r, "generation", "give that of the protection")
+	generation, err := number(r, "generation", "pass the generation of the protection")
 	if err != nil {
 		return nil, err
 	}

@@ -1,69 +1,106 @@
-// Package archive keeps backups of guests in a directory. Each is a directory of its own, which gets its name when it is complete:
+// Package archive stores backups of guests in a directory. Each backup is a subdirectory, which receives its final
+// name only when it is complete:
 //
 //	web1-20261225T213400Z/
-//	    backup.json   the Backup
-//	    domain.xml    the guest's definition, with the images beside it as its disks
-//	    original.xml  the same, with the files that the guest had
-//	    vda.qcow2     the disk, or what has changed of it; then the image of an earlier backup is its backing file
-//	    vda.sums      16 bytes for each block of 64 KiB: the first half of its SHA-256, or zeroes for an empty one
-//	    nvram, tpm    UEFI variables and TPM state, if the guest has them
+//	    backup.json   the manifest: a Backup, including a checksum of every other file
+//	    domain.xml    the guest's definition, with the images in this directory as its disks
+//	    original.xml  the guest's definition, with its original paths
+//	    vda.qcow2     the disk, or only its changes, with the parent backup's image as the backing file
+//	    vda.sums      16 bytes for each 64 KiB block: the first half of its SHA-256, or zeroes for an empty block
+//	    nvram, tpm    the UEFI variables and the TPM state, if the guest has them
+//	    damaged       the reason, if a verification found damage
+//	    needed-by-*   the path of a backup in another directory that builds on this one
 //
-// Checksums say what has changed, so an incremental backup needs nothing of the hosts, and does not care on which one the guest has
-// run since. The package has no goroutines, and knows neither libvirt nor the network.
+// Changed blocks are found by comparing checksums, so an incremental backup needs no state on the hosts and works
+// across failovers.
+//
+// Everything in a backup directory is untrusted input. The package reads images itself instead of passing them to
+// QEMU, follows no symbolic link inside a backup, and compares every block with its checksum.
+//
+// Readers hold a shared lock on each manifest of their chain, and Prune needs an exclusive lock to delete a backup.
+// Only Write starts goroutines, and they exit before it returns. The package knows neither libvirt nor the network.
 package archive
 
 import (
-	"cmp"
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/hamgr/hamgr/internal/durable"
 )
 
 const (
-	format       = 1
+	// format changes only if earlier releases can no longer read new backups. They ignore added fields.
+	format = 1
+
 	manifestFile = "backup.json"
 	xmlFile      = "domain.xml"
 	originalFile = "original.xml"
 	nvramFile    = "nvram"
 	tpmFile      = "tpm"
+	damagedFile  = "damaged"
 
-	// maxDepth bounds a chain of incremental backups. libvirt opens 200 images above each other.
-	maxDepth = 100
+	maxDisks    = 1024
+	maxDiskSize = 1 << 51 // the largest qcow2 image that QEMU opens
 )
 
-// Backup describes one.
+// Backup describes one backup. It is stored as the manifest.
 type Backup struct {
-	Dir string `json:"dir,omitempty"` // where it is; not stored
+	Dir string `json:"dir,omitempty"` // absolute and without symbolic links; not stored
 
 	Format      int       `json:"format"`
 	Domain      string    `json:"domain"`
 	UUID        string    `json:"uuid"`
 	Time        time.Time `json:"time"`
-	Consistency string    `json:"consistency"` // client.Snapshot's
+	Consistency string    `json:"consistency"` // see client.Snapshot
 	Disks       []Disk    `json:"disks"`
 
-	Since    string `json:"since,omitempty"`    // the earlier backup that it needs, from its own directory
-	External bool   `json:"external,omitempty"` // a backup program has read the disks over NBD, so there are no images
+	Since    string `json:"since,omitempty"`    // the parent backup, relative to Dir
+	External bool   `json:"external,omitempty"` // a backup program read the disks over NBD, so there are no images
+
+	// The remaining fields are empty in backups from releases up to 07082d03.
+
+	Autostart *bool    `json:"autostart,omitempty"` // libvirt's autostart setting
+	Missing   []string `json:"missing,omitempty"`   // what the guest uses but the backup does not contain
+	Files     []File   `json:"files,omitempty"`
+	// Checksum is the SHA-256 of the manifest file, with the digits of this value replaced by zeroes.
+	Checksum string `json:"manifest_sha256,omitempty"`
+
+	named string // the absolute path by which the backup was opened; it may contain symbolic links
 }
 
-// Disk is one of a Backup.
+// Disk is one disk of a Backup.
 type Disk struct {
 	Target   string `json:"target"`
 	Size     uint64 `json:"size"`
-	Stored   uint64 `json:"stored_bytes"`          // of data in its own image
-	Modified int64  `json:"modified_ns,omitempty"` // of that file, when it was complete
+	Stored   uint64 `json:"stored_bytes"`          // the data in this backup's own image
+	Modified int64  `json:"modified_ns,omitempty"` // the modification time of that image when it was completed
 }
 
-func (b Backup) image(d Disk) string { return filepath.Join(b.Dir, d.Target+".qcow2") }
-func (b Backup) sums(d Disk) string  { return filepath.Join(b.Dir, d.Target+".sums") }
+// File is one file of a Backup.
+type File struct {
+	Name string `json:"name"`
+	Size int64  `json:"size"`
+	// SHA256 covers the whole file, except for an image. There it covers the qcow2 metadata, because the data
+	// clusters are covered by the disk's .sums file.
+	SHA256 string `json:"sha256"`
+}
 
-// Stored is how much data the backup has itself, in bytes.
+func (d Disk) imageName() string { return d.Target + imageSuffix }
+func (d Disk) sumsName() string  { return d.Target + ".sums" }
+
+func (b Backup) path(name string) string { return filepath.Join(b.Dir, name) }
+
+// Name returns the name of the backup's directory.
+func (b Backup) Name() string { return filepath.Base(b.Dir) }
+
+// Stored returns the number of data bytes in the backup itself, without its parents.
 func (b Backup) Stored() (bytes uint64) {
 	for _, d := range b.Disks {
 		bytes += d.Stored
@@ -71,80 +108,102 @@ func (b Backup) Stored() (bytes uint64) {
 	return bytes
 }
 
-// Open reads the backup in a directory. Errors: fs.ErrNotExist, if there is none.
-func Open(dir string) (b Backup, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
-		return b, err
+// Size returns the total size of the guest's disks in bytes.
+func (b Backup) Size() (bytes uint64) {
+	for _, d := range b.Disks {
+		bytes += d.Size
 	}
-	if err := durable.ReadJSON(filepath.Join(dir, manifestFile), &b); err != nil {
-		return b, fmt.Errorf("%s is no backup of hamgr: %w", dir, err)
+	return bytes
+}
+
+// Legacy reports whether the backup was written before manifests listed files and their checksums.
+func (b Backup) Legacy() bool { return b.Checksum == "" }
+
+// matching returns the disk of b that has the same target and size as d.
+func (b Backup) matching(d Disk) (Disk, bool) {
+	i := slices.IndexFunc(b.Disks, func(o Disk) bool { return o.Target == d.Target && o.Size == d.Size })
+	if i < 0 {
+		return Disk{}, false
 	}
-	b.Dir = dir
-	if b.Format != format {
-		return b, fmt.Errorf("%s has format %d, and this hamgr reads format %d", dir, b.Format, format)
+	return b.Disks[i], true
+}
+
+// Open reads the manifest of the backup in dir. The error is fs.ErrNotExist if there is no manifest.
+func Open(dir string) (Backup, error) {
+	named, err := filepath.Abs(dir)
+	if err != nil {
+		return Backup{}, err
 	}
-	if slices.ContainsFunc(b.Disks, func(d Disk) bool { return !isName(d.Target) }) {
-		return b, fmt.Errorf("%s names a disk outside of it", filepath.Join(dir, manifestFile))
+	resolved, err := filepath.EvalSymlinks(named)
+	if err != nil {
+		return Backup{}, fmt.Errorf("open backup: %w", err)
 	}
+	path := filepath.Join(resolved, manifestFile)
+	text, err := readSmall(path)
+	if err != nil {
+		return Backup{}, fmt.Errorf("open backup: %w", err)
+	}
+	b, err := parseManifest(text)
+	if err != nil {
+		return Backup{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	b.Dir, b.named = resolved, named
 	return b, nil
 }
 
-func isName(name string) bool { return filepath.IsLocal(name) && name == filepath.Base(name) }
+var (
+	zeroChecksum = strings.Repeat("0", 2*sha256.Size)
+	validTarget  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.:-]{0,31}$`)
+)
 
-// ErrNone says that a directory has no backup of a guest.
-var ErrNone = errors.New("no backup")
-
-// Last returns the newest backup of a guest in a directory, of those with images or of the external ones. Errors: ErrNone.
-func Last(dir, domain string, external bool) (Backup, error) {
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Backup{}, err
-	}
-	var all []Backup
-	for _, e := range entries {
-		if b, err := Open(filepath.Join(dir, e.Name())); err == nil && !isPartial(e.Name()) && b.Domain == domain && b.External == external {
-			all = append(all, b)
-		}
-	}
-	if len(all) == 0 {
-		return Backup{}, fmt.Errorf("%w of %s in %s", ErrNone, domain, dir)
-	}
-	return slices.MaxFunc(all, func(a, b Backup) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir)) }), nil
+func checksum(data []byte) string {
+	digest := sha256.Sum256(data)
+	return hex.EncodeToString(digest[:])
 }
 
-// CanExtend says why no incremental backup can be put over b. Its images, and those below, must be as they were written.
-func (b Backup) CanExtend() (err error) {
-	for depth := 1; ; depth++ {
-		switch {
-		case b.External:
-			return fmt.Errorf("%s was read over NBD, and has no images", b.Dir)
-		case depth >= maxDepth:
-			return fmt.Errorf("its chain has %d backups", depth)
-		}
-		for _, d := range b.Disks {
-			if st, err := os.Stat(b.image(d)); err != nil {
-				return err
-			} else if st.ModTime().UnixNano() != d.Modified {
-				return fmt.Errorf("%s was changed after the backup", b.image(d))
-			}
-		}
-		if b.Since == "" {
-			return nil
-		}
-		if b, err = Open(filepath.Join(b.Dir, b.Since)); err != nil {
-			return err
-		}
+// manifest returns the content of the manifest file.
+func (b Backup) manifest() ([]byte, error) {
+	b.Dir, b.Checksum = "", zeroChecksum
+	text, err := json.MarshalIndent(b, "", "  ")
+	if err != nil {
+		return nil, err
 	}
+	copy(text[bytes.LastIndex(text, []byte(zeroChecksum)):], checksum(text))
+	return text, nil
 }
 
-// same returns the disk of b that another one can be compared with.
-func (b *Backup) same(d Disk) (old Disk, ok bool) {
-	if b == nil {
-		return old, false
+func parseManifest(text []byte) (b Backup, err error) {
+	if err := json.Unmarshal(text, &b); err != nil {
+		return b, damage(err)
 	}
-	i := slices.IndexFunc(b.Disks, func(o Disk) bool { return o.Target == d.Target && o.Size == d.Size })
-	if i < 0 {
-		return old, false
+	if b.Format != format {
+		return b, fmt.Errorf("the backup has format %d, but this version of hamgr reads only format %d", b.Format, format)
 	}
-	return b.Disks[i], true
+	if b.Checksum != "" || len(b.Files) > 0 {
+		zeroed := bytes.Replace(text, []byte(b.Checksum), []byte(zeroChecksum), 1)
+		if checksum(zeroed) != b.Checksum {
+			return b, damage(errors.New("the manifest does not match its checksum"))
+		}
+	}
+	return b, damage(b.validate())
+}
+
+// validate rejects values that could lead outside the backup's directory or exhaust memory.
+func (b Backup) validate() error {
+	if b.Domain == "" || len(b.Disks) > maxDisks || len(b.Files) > 3*maxDisks {
+		return errors.New("the manifest names no guest, or lists too many disks or files")
+	}
+	seen := map[string]bool{}
+	for _, d := range b.Disks {
+		if !validTarget.MatchString(d.Target) || seen[d.Target] || d.Size > maxDiskSize {
+			return fmt.Errorf("disk %.40q has an invalid name or size, or is listed twice", d.Target)
+		}
+		seen[d.Target] = true
+	}
+	for _, f := range b.Files {
+		if !filepath.IsLocal(f.Name) || f.Name != filepath.Base(f.Name) {
+			return fmt.Errorf("file %.80q is outside the backup", f.Name)
+		}
+	}
+	return nil
 }

@@ -2,11 +2,13 @@ package archive
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,143 +16,384 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// guest has one disk of eight blocks and a sector.
+const testUUID = "6f1d3c0a-52f4-4c7e-9d59-0c1b7a3e8f21"
+
+// guest stands in for a backup host. It starts with one disk of eight blocks and one sector.
 type guest struct {
-	disk []byte
-	at   time.Time
+	name     string
+	disks    [][]byte
+	firmware *client.Firmware
+	at       time.Time
+	oldHost  bool // ignores SnapshotRead.Allocation
+	reads    atomic.Int64
 }
 
-func newGuest() *guest { return &guest{disk: make([]byte, 8*blockSize+512), at: time.Unix(1e9, 0)} }
+func newGuest() *guest {
+	return &guest{name: "web 1", disks: [][]byte{make([]byte, 8*blockSize+512)}, at: time.Unix(1e9, 0)}
+}
 
 func (g *guest) fill(block int, value byte) {
-	copy(g.disk[block*blockSize:], bytes.Repeat([]byte{value}, blockSize))
+	copy(g.disks[0][block*blockSize:], bytes.Repeat([]byte{value}, blockSize))
 }
 
+func target(disk int) string { return "vd" + string(rune('a'+disk)) }
+
+// source takes a snapshot one day after the previous one.
 func (g *guest) source() Source {
-	g.at = g.at.Add(time.Hour)
-	block := func(n uint64) []byte { return g.disk[n*blockSize : min((n+1)*blockSize, uint64(len(g.disk)))] }
-	return Source{
-		Snapshot: client.Snapshot{Domain: "web 1", Time: g.at, XML: "xml", Disks: []client.SnapshotDisk{{Target: "vda", Size: uint64(len(g.disk))}}},
-		Read: func(q client.SnapshotRead) (data []byte, _ error) {
-			for n := range q.Sums {
-				s := wire.SumOf(block(q.First + n))
-				data = append(data, s[:]...)
+	g.at = g.at.AddDate(0, 0, 1)
+	s := client.Snapshot{Domain: g.name, UUID: testUUID, Time: g.at, Firmware: g.firmware,
+		XML: fmt.Sprintf("<domain><name>%s</name><uuid>%s</uuid></domain>", g.name, testUUID)}
+	for i, d := range g.disks {
+		s.Disks = append(s.Disks, client.SnapshotDisk{Target: target(i), Size: uint64(len(d))})
+	}
+	return Source{Snapshot: s, Read: g.read}
+}
+
+func (g *guest) read(q client.SnapshotRead) ([]byte, error) {
+	disk := g.disks[q.Disk]
+	block := func(n uint64) []byte { return disk[n*blockSize : min((n+1)*blockSize, uint64(len(disk)))] }
+	data := make([]byte, 0, len(q.Blocks)*blockSize)
+	for n := q.First; n < q.First+q.Sums; n++ {
+		switch {
+		case !q.Allocation || g.oldHost:
+			s := wire.SumOf(block(n))
+			data = append(data, s[:]...)
+			g.reads.Add(1)
+		case wire.IsZero(block(n)) && n%2 == 0: // other empty blocks are allocated
+			data = append(data, 0)
+		default:
+			data = append(data, 1)
+		}
+	}
+	for _, n := range q.Blocks {
+		data = append(data, block(n)...)
+		g.reads.Add(1)
+	}
+	return data, nil
+}
+
+func options(parent *Chain) Options {
+	define := func(xml string, files map[string]string) (string, error) { return fmt.Sprint(xml, files), nil }
+	return Options{Since: parent, Define: define}
+}
+
+func chainOf(t testing.TB, b Backup) *Chain {
+	t.Helper()
+	c, err := b.OpenChain(t.Context())
+	check.Must(t, err)
+	t.Cleanup(c.Close)
+	return c
+}
+
+// nightly does what hamgr backup --since last does.
+func nightly(ctx context.Context, dir string, from Source, limit int) (Backup, error) {
+	var parent *Chain
+	if last, err := Last(dir, from.Domain, false); err == nil {
+		c, err := last.OpenChain(ctx)
+		if err != nil {
+			return Backup{}, err
+		}
+		defer c.Close()
+		if c.CanExtend(dir, limit) == nil && c.Scrub(ctx, false, nil) == nil {
+			parent = c
+		}
+	}
+	return Write(ctx, dir, from, options(parent))
+}
+
+// night changes the given blocks and makes a backup.
+func (g *guest) night(t *testing.T, dir string, blocks ...int) Backup {
+	t.Helper()
+	for _, block := range blocks {
+		g.fill(block, byte(g.at.YearDay()%255+1))
+	}
+	b, err := nightly(t.Context(), dir, g.source(), MaxChain)
+	check.Must(t, err)
+	return b
+}
+
+// restored extracts a backup and returns the content of its disks.
+func restored(t *testing.T, b Backup) ([][]byte, error) {
+	t.Helper()
+	c, err := b.OpenChain(t.Context())
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	images, err := c.Extract(t.Context(), t.TempDir(), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { check.Must(t, RemoveImages(images)) }()
+	var disks [][]byte
+	for _, d := range b.Disks {
+		disks = append(disks, contentOf(t, images[d.Target]))
+	}
+	return disks, nil
+}
+
+func contentOf(t *testing.T, path string) []byte {
+	t.Helper()
+	file, err := os.ReadFile(path)
+	check.Must(t, err)
+	r, err := qcow2.NewReader(bytes.NewReader(file))
+	check.Must(t, err)
+	if r.Backing != "" {
+		t.Fatalf("got the backing file %s, want a standalone image", r.Backing)
+	}
+	disk := make([]byte, r.Size)
+	for at := uint64(0); at < r.Size; at += blockSize * qcow2.TableEntries {
+		table, err := r.Table(at / blockSize / qcow2.TableEntries)
+		check.Must(t, err)
+		for i, e := range table {
+			if start := at + uint64(i)*blockSize; e.HasData() {
+				check.Must(t, r.Read(e, disk[start:min(start+blockSize, r.Size)]))
 			}
-			for _, n := range q.Blocks {
-				data = append(data, block(n)...)
-			}
-			return data, nil
-		},
+		}
+	}
+	return disk
+}
+
+func wantRestored(t *testing.T, b Backup, want []byte) {
+	t.Helper()
+	if got, err := restored(t, b); err != nil || !bytes.Equal(got[0], want) {
+		t.Errorf("restore %s: got error %v or other data, want the guest's disk", b.Name(), err)
 	}
 }
 
-func since(b *Backup) Options {
-	return Options{Since: b, Progress: func(uint64, uint64) {}, Define: func(xml string, files map[string]string) (string, error) { return fmt.Sprint(xml, files), nil }}
+func wantError(t *testing.T, what string, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("%s: got error %v, want one that contains %q", what, err, text)
+	}
+}
+
+func wantEntries(t *testing.T, dir string, want int) {
+	t.Helper()
+	if got, err := os.ReadDir(dir); err != nil || len(got) != want {
+		t.Errorf("got %v in %s (%v), want %d entries", got, dir, err, want)
+	}
+}
+
+// patch overwrites part of a file without changing its modification time, as a failing disk would.
+func patch(t *testing.T, path string, at int64, data []byte) {
+	t.Helper()
+	st, err := os.Stat(path)
+	check.Must(t, err)
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	check.Must(t, err)
+	_, err = f.WriteAt(data, at)
+	check.Must(t, errors.Join(err, f.Close(), os.Chtimes(path, time.Time{}, st.ModTime())))
+}
+
+func smallFileSystem(t *testing.T, size string) string {
+	t.Helper()
+	dir := t.TempDir()
+	check.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
+	t.Cleanup(func() { check.Must(t, unix.Unmount(dir, 0)) })
+	return dir
 }
 
 func TestChain(t *testing.T) {
-	dir, g := t.TempDir(), newGuest()
-	g.fill(1, 1)
-	g.fill(2, 2)
-	g.fill(8, 8)
-	full, err := Write(dir, g.source(), since(nil))
-	check.Must(t, err)
-	g.fill(1, 0)
-	g.fill(3, 3)
-	next, err := Write(dir, g.source(), since(&full))
-	check.Must(t, err)
-	if full.Stored() != 2*blockSize+512 || next.Stored() != blockSize || next.Since != "../"+filepath.Base(full.Dir) {
-		t.Errorf("%+v, then %+v", full, next)
-	}
-	if xml, err := os.ReadFile(filepath.Join(next.Dir, xmlFile)); err != nil || !strings.Contains(string(xml), next.Dir+"/vda.qcow2") {
-		t.Errorf("%s %v", xml, err)
-	}
-	last, err := Last(dir, "web 1", false)
-	if err != nil || last.Dir != next.Dir || last.CanExtend() != nil {
-		t.Errorf("%+v: %v, %v", last, err, last.CanExtend())
-	}
-	check.Must(t, os.Chtimes(filepath.Join(full.Dir, "vda.qcow2"), time.Time{}, time.Unix(1, 0))) // somebody has booted it
-	if err := last.CanExtend(); err == nil || !strings.Contains(err.Error(), "was changed") {
-		t.Error(err)
-	}
-	if _, err := Last(dir, "web", false); !errors.Is(err, ErrNone) {
-		t.Error(err)
+	for _, oldHost := range []bool{false, true} {
+		dir, g := t.TempDir(), newGuest()
+		g.oldHost = oldHost
+		full := g.night(t, dir, 1, 2, 8)
+		first := bytes.Clone(g.disks[0])
+		g.fill(1, 0)
+		next := g.night(t, dir, 3)
+		if full.Stored() != 2*blockSize+512 || next.Stored() != blockSize || next.Since != "../"+full.Name() {
+			t.Errorf("got %+v and then %+v, want a full and an incremental backup", full, next)
+		}
+		wantRestored(t, full, first)
+		wantRestored(t, next, g.disks[0])
+		xml, err := os.ReadFile(next.path(xmlFile))
+		if err != nil || !strings.Contains(string(xml), next.Dir+"/vda.qcow2") {
+			t.Errorf("got the definition %s (%v), want one with the backup's image", xml, err)
+		}
+		wantEntries(t, next.Dir, len(next.Files)+1)
+
+		check.Must(t, os.Chtimes(full.path("vda.qcow2"), time.Time{}, time.Unix(1, 0))) // somebody has booted it
+		wantError(t, "extend", chainOf(t, next).CanExtend(dir, MaxChain), "was changed")
+		if _, err := Last(dir, "web", false); !errors.Is(err, ErrNone) {
+			t.Errorf("got %v for another guest, want ErrNone", err)
+		}
 	}
 }
 
-// TestFullDiskLeavesTheLastBackup: nothing stays of the one that did not fit.
-func TestFullDiskLeavesTheLastBackup(t *testing.T) {
+func TestFullBackupReadsEachBlockOnce(t *testing.T) {
+	const blocks = 2*client.MaxBlocks + 3
+	g := newGuest()
+	g.disks[0] = make([]byte, blocks*blockSize)
+	for block := range blocks {
+		g.fill(block, byte(block%251+1))
+	}
+	b := g.night(t, t.TempDir())
+	if got := g.reads.Load(); got != blocks {
+		t.Errorf("got %d block reads, want %d", got, blocks)
+	}
+	wantRestored(t, b, g.disks[0])
+}
+
+// TestLongNames follows the path that QEMU builds while it opens a chain.
+func TestLongNames(t *testing.T) {
 	dir, g := t.TempDir(), newGuest()
-	check.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=600k"))
-	defer func() { check.Must(t, unix.Unmount(dir, 0)) }()
-	g.fill(0, 1)
-	first, err := Write(dir, g.source(), since(nil))
-	check.Must(t, err)
-	for block := range 8 {
-		g.fill(block, 2)
+	g.name = strings.Repeat("n", 250)
+	chains, toBase := 0, ""
+	for range 20 {
+		b := g.night(t, dir, 1)
+		if toBase = "/" + b.Since + toBase; b.Since == "" {
+			chains, toBase = chains+1, ""
+		}
+		if _, err := os.Stat(b.Dir + toBase + "/vda.qcow2"); err != nil {
+			t.Fatalf("the base of %s cannot be opened: %v", b.Name(), err)
+		}
 	}
-	if _, err := Write(dir, g.source(), since(&first)); !errors.Is(err, unix.ENOSPC) {
-		t.Error(err)
-	}
-	last, err := Last(dir, "web 1", false)
-	if left, _ := os.ReadDir(dir); err != nil || len(left) != 1 || last.CanExtend() != nil {
-		t.Errorf("%v: %v, %v", left, err, last.CanExtend())
+	if chains != 2 {
+		t.Errorf("got %d chains, want 2", chains)
 	}
 }
 
-type inMemory struct{ *bytes.Reader }
-
-func (inMemory) Close() error { return nil }
-
-func TestRestoreChecksEachBlock(t *testing.T) {
-	g, to, installed := newGuest(), t.TempDir(), ""
-	g.fill(4, 4)
-	b, err := Write(t.TempDir(), g.source(), since(nil))
+func TestSymbolicLinks(t *testing.T) {
+	root, g := t.TempDir(), newGuest()
+	g.name = "db1"
+	dir, elsewhere := filepath.Join(root, "full"), filepath.Join(root, "mnt/disk/daily")
+	var b Backup
+	for night := range 3 {
+		b = g.night(t, dir, night)
+		_ = os.Remove(filepath.Join(dir, "latest"))
+		check.Must(t, os.Symlink(b.Dir, filepath.Join(dir, "latest")))
+		if strings.Contains(b.Since, "latest") {
+			t.Errorf("got the parent %s, want a backup", b.Since)
+		}
+	}
+	check.Must(t, os.MkdirAll(elsewhere, 0o700))
+	check.Must(t, os.Symlink(elsewhere, filepath.Join(root, "daily")))
+	latest, err := Open(filepath.Join(dir, "latest"))
 	check.Must(t, err)
-	r := Restorer{Define: since(nil).Define, Progress: func(uint64, uint64) {},
-		Open:    func(string) (ImageReader, error) { return inMemory{bytes.NewReader(g.disk)}, nil },
-		Install: func(xml string, _ wire.Firmware) error { installed = xml; return nil },
+	g.fill(5, 5)
+	b, err = Write(t.Context(), filepath.Join(root, "daily"), g.source(), options(chainOf(t, latest)))
+	check.Must(t, err)
+	if _, err := os.Stat(b.Dir + "/" + b.Since + "/vda.qcow2"); err != nil {
+		t.Errorf("the kernel cannot follow the backing file: %v", err)
 	}
-	g.disk[4*blockSize+7]++
-	_, err = b.Restore(to, r)
-	if left, _ := os.ReadDir(to); err == nil || len(left) > 0 || installed != "" {
-		t.Errorf("a damaged backup: %v, %v, %q", err, left, installed)
+	wantRestored(t, b, g.disks[0])
+}
+
+func TestBackupLeavesAReserve(t *testing.T) {
+	dir, g := smallFileSystem(t, "20m"), newGuest()
+	first := g.night(t, dir, 0, 1, 2, 3)
+	var fs unix.Statfs_t
+	check.Must(t, unix.Statfs(dir, &fs))
+	// Another full backup would fit, but only by using the reserve of 1 MiB.
+	filler := make([]byte, int64(fs.Bavail)*fs.Bsize-1200<<10)
+	check.Must(t, os.WriteFile(filepath.Join(dir, "filler"), filler, 0o600))
+	if _, err := Write(t.Context(), dir, g.source(), options(nil)); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
 	}
-	g.disk[4*blockSize+7]--
-	images, err := b.Restore(to, r)
-	if err != nil || !strings.Contains(installed, images["vda"]) {
-		t.Errorf("%v, %v, %q", images, err, installed)
+	wantEntries(t, dir, 2)
+	if _, err := chainOf(t, first).Extract(t.Context(), dir, nil); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("restore: got %v, want ENOSPC", err)
 	}
-	if _, err := b.Restore(to, r); !errors.Is(err, os.ErrExist) || !exists(images["vda"]) {
-		t.Errorf("a second restore: %v", err)
+	wantEntries(t, dir, 2)
+	check.Must(t, chainOf(t, first).CanExtend(dir, MaxChain))
+}
+
+func TestBackupOnAChainThatBreaksMeanwhileFails(t *testing.T) {
+	dir, g := t.TempDir(), newGuest()
+	base := g.night(t, dir, 1)
+	parent := chainOf(t, g.night(t, dir, 2))
+	check.Must(t, os.RemoveAll(base.Dir))
+	_, err := Write(t.Context(), dir, g.source(), options(parent))
+	wantError(t, "backup", err, "needs the earlier backup "+base.Name())
+	wantEntries(t, dir, 1)
+}
+
+func TestRestoreCanBeRepeated(t *testing.T) {
+	g, to := newGuest(), t.TempDir()
+	c := chainOf(t, g.night(t, t.TempDir(), 4))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := c.Extract(ctx, to, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want an interruption", err)
 	}
+	wantEntries(t, to, 0)
+	killed := filepath.Join(to, c.Name()+partialInfix+"vda.qcow2")
+	check.Must(t, os.WriteFile(killed, []byte("left by a killed restore"), 0o600))
+	first, err := c.Extract(t.Context(), to, nil)
+	check.Must(t, err)
+	check.Must(t, os.WriteFile(first["vda"], []byte("the guest's only disk"), 0o600))
+	second, err := c.Extract(t.Context(), to, nil)
+	check.Must(t, err)
+	if got, _ := os.ReadFile(first["vda"]); string(got) != "the guest's only disk" {
+		t.Errorf("got %.30q in the first image, want it unchanged", got)
+	}
+	if !bytes.Equal(contentOf(t, second["vda"]), g.disks[0]) {
+		t.Error("the second image differs from the guest's disk")
+	}
+	wantEntries(t, to, 2)
 }
 
 func TestExport(t *testing.T) {
 	dir, g := t.TempDir(), newGuest()
 	g.fill(1, 1)
-	first, err := Export(dir, g.source(), since(nil), func([]nbd.Export) error { return nil })
+	first, err := Export(t.Context(), dir, g.source(), options(nil), func([]nbd.Export) error { return nil })
 	check.Must(t, err)
+	check.Must(t, errors.Join(first.CheckSums(), new(Verifier).Verify(t.Context(), first)))
 	g.fill(2, 2)
 	failed := errors.New("the program has failed")
-	_, err = Export(dir, g.source(), since(&first), func(disks []nbd.Export) error {
+	_, err = Export(t.Context(), dir, g.source(), options(chainOf(t, first)), func(disks []nbd.Export) error {
 		flags := ""
 		for block := range uint64(4) {
 			hole, _ := disks[0].Contexts[nbd.Allocation](block)
 			dirty, _ := disks[0].Contexts[nbd.Bitmap+SinceBitmap](block)
 			flags += fmt.Sprint(hole, dirty, ";")
 		}
+		if want := "3 0;0 0;0 1;3 0;"; flags != want {
+			t.Errorf("got the flags %s, want %s", flags, want)
+		}
 		got := make([]byte, 2)
-		if _, err := disks[0].Data.ReadAt(got, 2*blockSize-1); err != nil || string(got) != "\x01\x02" || flags != "3 0;0 0;0 1;3 0;" {
-			t.Errorf("%v, %v, %s", got, err, flags)
+		if _, err := disks[0].Data.ReadAt(got, 2*blockSize-1); err != nil || string(got) != "\x01\x02" {
+			t.Errorf("got %v (%v), want [1 2]", got, err)
 		}
 		return failed
 	})
-	if last, _ := Last(dir, "web 1", true); !errors.Is(err, failed) || last.Dir != first.Dir || last.CanExtend() == nil {
-		t.Errorf("%v, and the last is %+v", err, last)
+	if last, _ := Last(dir, g.name, true); !errors.Is(err, failed) || last.Dir != first.Dir {
+		t.Errorf("got %v and the last backup %s, want the program's error and %s", err, last.Dir, first.Dir)
 	}
+	wantError(t, "extend", chainOf(t, first).CanExtend(dir, MaxChain), "no images")
+}
+
+func BenchmarkFullBackup(b *testing.B) {
+	g := newGuest()
+	g.disks[0] = bytes.Repeat([]byte("data"), 64<<20)
+	b.SetBytes(int64(len(g.disks[0])))
+	for b.Loop() {
+		made, err := Write(b.Context(), b.TempDir(), g.source(), options(nil))
+		check.Must(b, err)
+		check.Must(b, os.RemoveAll(made.Dir))
+	}
+}
+
+func FuzzManifest(f *testing.F) {
+	text, err := Backup{Format: format, Domain: "web1", Disks: []Disk{{Target: "vda", Size: 512}}}.manifest()
+	check.Must(f, err)
+	f.Add(text)
+	f.Add([]byte(`{"format":1,"domain":"web1","disks":[{"target":"../../etc/x"}]}`))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		b, err := parseManifest(text)
+		if err != nil {
+			return
+		}
+		for _, name := range b.requiredFiles() {
+			if !filepath.IsLocal(name) || strings.Contains(name, "/") {
+				t.Errorf("got the file %q, want a name inside the backup", name)
+			}
+		}
+	})
 }

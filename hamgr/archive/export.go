@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -9,33 +10,35 @@ import (
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
-// SinceBitmap is the name of the dirty bitmap with the blocks that have changed since the earlier backup.
+// SinceBitmap is the name of the dirty bitmap that marks the blocks which differ from the parent backup.
 const SinceBitmap = "since"
 
-// Export has serve offer the disks to a backup program. If that succeeds, the directory gets a backup without images: the definition,
-// and the checksums for the next incremental one. An error of a read counts, whatever the program makes of it.
-func Export(dir string, from Source, o Options, serve func([]nbd.Export) error) (Backup, error) {
-	return write(dir, from, o, func(p *partial) error {
+// Export calls serve to offer the disks to a backup program. If that succeeds, dir receives a backup without images:
+// the definition, and the checksums for the next incremental backup. A failed read fails the export, even if the
+// program ignores it.
+func Export(ctx context.Context, dir string, from Source, o Options, serve func([]nbd.Export) error) (Backup, error) {
+	return write(ctx, dir, from, o, func(p *partial) error {
 		p.External = true
 		var exports []nbd.Export
 		failed := make(chan error, 1)
 		for i, d := range p.Disks {
-			if err := p.eachSums(i, func(uint64, []sum) error { return nil }); err != nil {
+			if err := p.copySums(i); err != nil {
 				return err
 			}
-			now, err := openSums(p.sums(d), d)
+			now, err := p.openSums(d)
 			if err != nil {
 				return err
 			}
-			defer now.Close()
-			before, err := p.earlier(d)
+			defer now.close()
+			before, err := p.parentSums(d)
 			if err != nil {
 				return err
 			}
-			if before != nil {
-				defer before.Close()
-			}
-			exports = append(exports, nbd.Export{Name: d.Target, Size: d.Size, Block: blockSize, Data: &remote{from, i, d, failed}, Contexts: contexts(before, now)})
+			defer before.close()
+			exports = append(exports, nbd.Export{
+				Name: d.Target, Size: d.Size, Block: blockSize,
+				Data: &remote{from, i, d, failed}, Contexts: contexts(before, now),
+			})
 		}
 		err := serve(exports)
 		select {
@@ -46,7 +49,23 @@ func Export(dir string, from Source, o Options, serve func([]nbd.Export) error) 
 	})
 }
 
-// contexts describe a disk by its checksums. Without earlier ones, all of it has changed.
+// copySums stores the checksums of a disk without its data.
+func (p *partial) copySums(i int) error {
+	d := p.Disks[i]
+	return p.writeSums(d, func(store func([]sum)) error {
+		for first := uint64(0); first < d.blocks(); first += client.MaxSums {
+			list, err := readSums(p.from, i, first, int(min(client.MaxSums, d.blocks()-first)))
+			if err != nil {
+				return err
+			}
+			store(list)
+			p.progress.add(d.bytesIn(first, len(list)))
+		}
+		return nil
+	})
+}
+
+// contexts describes a disk by its checksums. Without a parent, every block counts as changed.
 func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
 	return map[string]func(uint64) (uint32, error){
 		nbd.Allocation: func(block uint64) (uint32, error) {
@@ -61,7 +80,7 @@ func contexts(before, now *sums) map[string]func(uint64) (uint32, error) {
 			if err != nil || before == nil {
 				return nbd.Dirty, err
 			}
-			if changed, err := before.changed(block, list); err != nil || len(changed) > 0 {
+			if old, err := before.read(block, 1); err != nil || old[0] != list[0] {
 				return nbd.Dirty, err
 			}
 			return 0, nil
@@ -74,10 +93,10 @@ type remote struct {
 	from   Source
 	index  int
 	disk   Disk
-	failed chan<- error // gets the first error
+	failed chan<- error // receives the first error
 }
 
-// ReadAt is for parts that are inside of the disk.
+// ReadAt reads a range that lies within the disk.
 func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
 	var blocks []uint64
 	for block := uint64(at) / blockSize; block*blockSize < uint64(at)+uint64(len(b)); block++ {

@@ -1,10 +1,15 @@
 package archive
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -12,107 +17,135 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// sum is the checksum of a block; zero: the block is empty.
+// sum is the checksum of a block. It is zero for an empty block.
 type sum = wire.Sum
 
 const (
-	blockSize = qcow2.Cluster // and wire.SumBlock
-	sumSize   = uint64(len(sum{}))
+	blockSize   = qcow2.Cluster // equal to wire.SumBlock
+	sumSize     = uint64(len(sum{}))
+	imageSuffix = ".qcow2"
+
+	// maxSmallFile limits the files that are read into memory. The largest UEFI variable store has 64 MiB.
+	maxSmallFile = 64 << 20
 )
 
 func (d Disk) blocks() uint64               { return (d.Size + blockSize - 1) / blockSize }
 func (d Disk) lengthOf(block uint64) uint64 { return min(blockSize, d.Size-block*blockSize) }
 
-func parseSums(data []byte) (list []sum) {
+// bytesIn returns the length of n blocks that start at first.
+func (d Disk) bytesIn(first uint64, n int) uint64 {
+	return min(uint64(n)*blockSize, d.Size-first*blockSize)
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// openRegular opens a file of a backup. It refuses symbolic links, devices and named pipes.
+func openRegular(path string, flag int) (*os.File, error) {
+	before, err := os.Lstat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !before.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := os.OpenFile(path, flag|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if opened, err := f.Stat(); err != nil || !opened.Mode().IsRegular() {
+		return nil, errors.Join(fmt.Errorf("%s was replaced while it was opened", path), err, f.Close())
+	}
+	return f, nil
+}
+
+func readSmall(path string) ([]byte, error) {
+	f, err := openRegular(path, os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxSmallFile+1))
+	if len(data) > maxSmallFile {
+		return nil, fmt.Errorf("%s is larger than %d MiB", path, maxSmallFile>>20)
+	}
+	return data, err
+}
+
+// dropCache evicts a file from the page cache. The guests on this host need the memory, and a verification has to
+// read what is on the disk.
+func dropCache(f *os.File) {
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
+}
+
+// describeFile computes the manifest entry of a file.
+func describeFile(path string) (File, error) {
+	f, err := openRegular(path, os.O_RDONLY)
+	if err != nil {
+		return File{}, err
+	}
+	defer f.Close()
+	st, err := f.Stat()
+	if err != nil {
+		return File{}, err
+	}
+	hash := sha256.New()
+	if strings.HasSuffix(path, imageSuffix) {
+		err = writeMetadata(hash, f)
+	} else {
+		_, err = io.Copy(hash, f)
+	}
+	if err != nil {
+		return File{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	return File{Name: filepath.Base(path), Size: st.Size(), SHA256: hex.EncodeToString(hash.Sum(nil))}, nil
+}
+
+func writeMetadata(w io.Writer, image io.ReaderAt) error {
+	r, err := qcow2.NewReader(image)
+	if err != nil {
+		return err
+	}
+	return r.WriteMetadata(w)
+}
+
+func parseSums(data []byte) []sum {
+	list := make([]sum, 0, len(data)/int(sumSize))
 	for s := range slices.Chunk(data, int(sumSize)) {
 		list = append(list, sum(s))
 	}
 	return list
 }
 
-// sums is the file with the checksums of a disk. nil stands for an empty disk.
+// sums is the file with the block checksums of a disk. A nil *sums stands for an empty disk.
 type sums struct{ *os.File }
 
-func openSums(path string, d Disk) (*sums, error) {
-	f, err := os.Open(path)
+func (b Backup) openSums(d Disk) (*sums, error) {
+	f, err := openRegular(b.path(d.sumsName()), os.O_RDONLY)
 	if err != nil {
-		return nil, err
+		return nil, damage(err)
 	}
 	if st, err := f.Stat(); err != nil || uint64(st.Size()) != d.blocks()*sumSize {
-		return nil, errors.Join(fmt.Errorf("%s does not have the checksums of %d blocks", path, d.blocks()), err, f.Close())
+		wrong := fmt.Errorf("%s does not contain the checksums of %d blocks", f.Name(), d.blocks())
+		return nil, damage(errors.Join(wrong, err, f.Close()))
 	}
 	return &sums{f}, nil
+}
+
+func (s *sums) close() {
+	if s != nil {
+		s.Close()
+	}
 }
 
 func (s *sums) read(first uint64, n int) ([]sum, error) {
 	data := make([]byte, uint64(n)*sumSize)
 	if s != nil {
 		if _, err := s.ReadAt(data, int64(first*sumSize)); err != nil {
-			return nil, err
+			return nil, damage(err)
 		}
 	}
 	return parseSums(data), nil
-}
-
-// changed returns the blocks that have other checksums now.
-func (s *sums) changed(first uint64, now []sum) (blocks []uint64, err error) {
-	before, err := s.read(first, len(now))
-	for i := range before {
-		if before[i] != now[i] {
-			blocks = append(blocks, first+uint64(i))
-		}
-	}
-	return blocks, err
-}
-
-// flushEvery bounds what an image takes of the page cache, which the guests of this host need, in blocks.
-const flushEvery = 1024
-
-// image is a qcow2 file that is being written.
-type image struct {
-	file    *os.File
-	writer  *qcow2.Writer
-	written int
-}
-
-func createImage(path string, size uint64, backing string) (*image, error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	w, err := qcow2.NewWriter(f, size, backing)
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return &image{file: f, writer: w}, nil
-}
-
-func (i *image) write(block uint64, data []byte) error {
-	if err := i.writer.Write(block, data); err != nil || data == nil {
-		return err
-	}
-	if i.written++; i.written%flushEvery != 0 {
-		return nil
-	}
-	return i.flush()
-}
-
-func (i *image) flush() error {
-	if err := i.file.Sync(); err != nil {
-		return err
-	}
-	_ = unix.Fadvise(int(i.file.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
-	return nil
-}
-
-// complete returns the file's time of change.
-func (i *image) complete() (modified int64, err error) {
-	if err := errors.Join(i.writer.Close(), i.flush(), i.file.Close()); err != nil {
-		return 0, err
-	}
-	st, err := os.Stat(i.file.Name())
-	if err != nil {
-		return 0, err
-	}
-	return st.ModTime().UnixNano(), nil
 }

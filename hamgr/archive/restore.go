@@ -1,116 +1,130 @@
 package archive
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/storage/wire"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// Restorer is what a restore needs of its host.
-type Restorer struct {
-	Open     func(image string) (ImageReader, error) // a qcow2 image, with those below it
-	Define   Definer
-	Install  func(xml string, firmware wire.Firmware) error
-	Progress func(done, total uint64) // bytes of the disks
-}
+// partialInfix marks the temporary name of an image that is being restored.
+const partialInfix = ".partial-"
 
-// ImageReader reads a disk.
-type ImageReader interface {
-	io.ReaderAt
-	io.Closer
-}
-
-// Restore copies the disks of a backup into new images in dir, which need no other file, and installs the guest with them. Each block
-// is checked. It returns the images by target; after an error none stays.
-func (b Backup) Restore(dir string, r Restorer) (images map[string]string, err error) {
-	if b.External {
-		return nil, fmt.Errorf("%s has no images: a backup program has read them over NBD", b.Dir)
+// Validate checks that a restore can open every disk, without reading the data.
+func (c *Chain) Validate() error {
+	if c.External {
+		return fmt.Errorf("%s contains no images, because a backup program read the disks over NBD", c.Dir)
 	}
-	xml, firmware, err := b.smallFiles()
-	if err != nil {
+	for _, d := range c.Disks {
+		r, err := c.openDisk(d)
+		if err != nil {
+			return c.record(err)
+		}
+		r.close()
+	}
+	return nil
+}
+
+// Extract copies the disks into new, standalone qcow2 images in dir, and returns their paths by target. It compares
+// every block with its checksum. The images receive their final names only when all of them are complete, and no
+// existing file is replaced. A failed call leaves nothing behind.
+func (c *Chain) Extract(ctx context.Context, dir string, report Progress) (map[string]string, error) {
+	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	made := map[string]string{}
-	defer func() {
-		for _, path := range made {
-			if err != nil {
-				_ = os.Remove(path)
-			}
-		}
-	}()
-	var done, total uint64
-	for _, d := range b.Disks {
-		total += d.Size
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return nil, err
 	}
-	for _, d := range b.Disks {
-		out, err := createImage(filepath.Join(dir, filepath.Base(b.Dir)+"-"+d.Target+".qcow2"), d.Size, "")
+	removePartialImages(dir, c.Domain)
+	base := filepath.Join(dir, baseName(c.Domain, c.Time))
+	temporary := map[string]string{}
+	p := &progress{report: report, total: c.Size()}
+	for _, d := range c.Disks {
+		out, err := createImage(base+partialInfix+d.imageName(), d.Size, "")
 		if err != nil {
 			return nil, err
 		}
-		made[d.Target] = out.file.Name()
-		err = b.restoreDisk(d, r, out, func(bytes uint64) { done += bytes; r.Progress(done, total) })
-		if out.file.Close(); err != nil {
-			return nil, err
+		defer os.Remove(out.file.Name()) // on success it has been renamed
+		defer out.file.Close()
+		_ = unix.Flock(int(out.file.Fd()), unix.LOCK_EX|unix.LOCK_NB) // protects it from removePartialImages
+		if err := c.extractDisk(ctx, d, out, p); err != nil {
+			return nil, c.record(err)
 		}
+		temporary[d.Target] = out.file.Name()
 	}
-	if xml, err = r.Define(xml, made); err != nil {
-		return nil, err
-	}
-	return made, r.Install(xml, firmware)
+	return c.nameImages(base, temporary)
 }
 
-func (b Backup) smallFiles() (xml string, f wire.Firmware, err error) {
-	text, err := os.ReadFile(filepath.Join(b.Dir, originalFile))
-	for name, data := range map[string]*[]byte{nvramFile: &f.Variables, tpmFile: &f.TPM} {
-		var failed error
-		if *data, failed = os.ReadFile(filepath.Join(b.Dir, name)); !errors.Is(failed, fs.ErrNotExist) {
-			err = errors.Join(err, failed)
-		}
-	}
-	return string(text), f, err
-}
-
-func (b Backup) restoreDisk(d Disk, r Restorer, out *image, advance func(bytes uint64)) error {
-	sums, err := openSums(b.sums(d), d)
+func (c *Chain) extractDisk(ctx context.Context, d Disk, out *image, p *progress) error {
+	r, err := c.openDisk(d)
 	if err != nil {
 		return err
 	}
-	defer sums.Close()
-	from, err := r.Open(b.image(d))
-	if err != nil {
+	defer r.close()
+	if err := r.scan(ctx, scan{read: readAll, emit: out.Write, progress: p}); err != nil {
 		return err
 	}
-	defer from.Close()
-	buf := make([]byte, blockSize)
-	for first := uint64(0); first < d.blocks(); first += client.MaxSums {
-		list, err := sums.read(first, int(min(client.MaxSums, d.blocks()-first)))
-		if err != nil {
-			return err
-		}
-		for i, want := range list {
-			number := first + uint64(i)
-			if want == (sum{}) {
-				continue
-			}
-			block := buf[:d.lengthOf(number)]
-			if _, err := from.ReadAt(block, int64(number*blockSize)); err != nil {
-				return fmt.Errorf("%s: %w", b.image(d), err)
-			}
-			if wire.SumOf(block) != want {
-				return fmt.Errorf("%s, or an image below it, was changed or damaged after the backup: block %d has another checksum", b.image(d), number)
-			}
-			if err := out.write(number, block); err != nil {
-				return err
-			}
-		}
-		advance(min(client.MaxSums*blockSize, d.Size-first*blockSize))
+	return out.complete()
+}
+
+// nameImages renames the temporary images. If a backup was restored before, the new names include a counter.
+func (c *Chain) nameImages(base string, temporary map[string]string) (map[string]string, error) {
+	prefix := base
+	taken := func(d Disk) bool { return exists(prefix + "-" + d.imageName()) }
+	for n := 2; slices.ContainsFunc(c.Disks, taken); n++ {
+		prefix = fmt.Sprint(base, ".", n)
 	}
-	_, err = out.complete()
+	images := map[string]string{}
+	for _, d := range c.Disks {
+		path := prefix + "-" + d.imageName()
+		if err := renameExclusive(temporary[d.Target], path); err != nil {
+			return nil, errors.Join(err, RemoveImages(images))
+		}
+		images[d.Target] = path
+	}
+	if err := durable.SyncDir(filepath.Dir(base)); err != nil {
+		return nil, errors.Join(err, RemoveImages(images))
+	}
+	return images, nil
+}
+
+// renameExclusive renames a file without replacing another one.
+func renameExclusive(from, to string) error {
+	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_NOREPLACE)
+	if errors.Is(err, unix.EINVAL) { // NFS lacks the flag; the caller removes the old name
+		return os.Link(from, to)
+	}
+	if err != nil {
+		return fmt.Errorf("rename %s to %s: %w", from, to, err)
+	}
+	return nil
+}
+
+// RemoveImages deletes the images that Extract has returned.
+func RemoveImages(images map[string]string) (err error) {
+	for _, path := range images {
+		err = errors.Join(err, os.Remove(path))
+	}
 	return err
+}
+
+// removePartialImages deletes what an interrupted restore of the guest has left in dir.
+func removePartialImages(dir, domain string) {
+	entries, _ := os.ReadDir(dir) // creating the images reports the error
+	for _, e := range entries {
+		at := strings.LastIndex(e.Name(), partialInfix)
+		if at < 0 || !e.Type().IsRegular() || !strings.HasSuffix(e.Name(), imageSuffix) {
+			continue
+		}
+		if parts := backupName.FindStringSubmatch(e.Name()[:at]); parts != nil && parts[1] == safeName(domain) {
+			removeUnlocked(filepath.Join(dir, e.Name()), os.O_RDWR)
+		}
+	}
 }

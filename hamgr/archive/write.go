@@ -1,43 +1,40 @@
 package archive
 
 import (
-	"encoding/json"
-	"errors"
+	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Source is a snapshot of a guest, and the way to read it.
+// Source is a snapshot of a guest and the means to read it.
 type Source struct {
 	client.Snapshot
-	Read func(client.SnapshotRead) ([]byte, error)
+	Read func(client.SnapshotRead) ([]byte, error) // must be safe for concurrent use
 }
 
-// Options say how a backup is made.
+// Options control how a backup is written.
 type Options struct {
-	Since    *Backup // nil: a full one
+	Since    *Chain   // the parent; nil for a full backup
+	Missing  []string // see Backup.Missing
 	Define   Definer
-	Progress func(done, total uint64) // bytes of the disks
+	Progress Progress
 }
 
-// Definer returns a definition with other files, as domain.WithImages does.
+// Definer returns a definition that uses the given files, as domain.WithImages does.
 type Definer func(xml string, files map[string]string) (string, error)
 
-// Write adds a backup to a directory. After an error nothing of it stays, and earlier ones are never touched.
-func Write(dir string, from Source, o Options) (Backup, error) {
-	return write(dir, from, o, func(p *partial) error {
+// Write adds a backup to dir. It opens the result the way a restore would before it reports success. A failed call
+// leaves nothing behind, and the data of earlier backups is never modified.
+func Write(ctx context.Context, dir string, from Source, o Options) (Backup, error) {
+	return write(ctx, dir, from, o, func(p *partial) error {
 		for i := range p.Disks {
-			if err := p.copyDisk(i); err != nil {
+			if err := p.copyDisk(ctx, i); err != nil {
 				return err
 			}
 		}
@@ -45,262 +42,166 @@ func Write(dir string, from Source, o Options) (Backup, error) {
 	})
 }
 
-// partial is a backup that is being written. Its Dir is a hidden one.
+// partial is a backup that is being written. Its Dir is a hidden directory next to the final one.
 type partial struct {
 	Backup
-	Options
-	from  Source
-	final string // its directory afterwards
-	done  uint64 // bytes of the disks
+	from     Source
+	parent   *Chain
+	define   Definer
+	progress *progress
 }
 
-func write(dir string, from Source, o Options, fill func(*partial) error) (Backup, error) {
-	p := &partial{Options: o, from: from, Backup: Backup{Format: format, Domain: from.Domain, UUID: from.UUID, Time: from.Time, Consistency: from.Consistency}}
+func write(ctx context.Context, dir string, from Source, o Options, fill func(*partial) error) (Backup, error) {
+	p := &partial{from: from, parent: o.Since, define: o.Define, Backup: Backup{
+		Format: format, Domain: from.Domain, UUID: from.UUID, Time: from.Time, Consistency: from.Consistency,
+		Autostart: from.Autostart, Missing: o.Missing,
+	}}
 	for _, d := range from.Disks {
-		if !isName(d.Target) {
-			return Backup{}, fmt.Errorf("%q is no name of a disk", d.Target)
-		}
 		p.Disks = append(p.Disks, Disk{Target: d.Target, Size: d.Size})
 	}
-	lock, err := p.begin(dir)
+	if err := p.validate(); err != nil {
+		return Backup{}, err
+	}
+	p.progress = &progress{report: o.Progress, total: p.Size()}
+	dir, err := Prepare(dir)
+	if err != nil {
+		return Backup{}, err
+	}
+	lock, err := makePartial(dir)
 	if err != nil {
 		return Backup{}, err
 	}
 	defer lock.Close()
-	defer os.RemoveAll(p.Dir) // which is gone if all went well
+	p.Dir = lock.Name()
+	defer os.RemoveAll(p.Dir) // on success it has been renamed
 	if err := fill(p); err != nil {
 		return Backup{}, err
 	}
-	return p.complete()
+	return p.publish(ctx)
 }
 
-const (
-	partialPrefix = ".hamgr-partial-"
-	// nameMost leaves room for the time in the name of a directory.
-	nameMost = 200
-)
-
-func isPartial(name string) bool { return strings.HasPrefix(name, partialPrefix) }
-
-// begin makes the hidden directory, and locks it. Those that nobody has locked are of processes that were killed.
-func (p *partial) begin(dir string) (lock *os.File, err error) {
-	if dir, err = filepath.Abs(dir); err != nil {
-		return nil, err
+// Prepare creates the directory for backups if necessary, cleans up after interrupted runs and checks that there is
+// free space. It returns the directory's path without symbolic links.
+func Prepare(dir string) (string, error) {
+	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU runs as its own user and must be able to pass
+		return "", err
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU has a user of its own, and has to pass
-		return nil, err
-	}
-	parent, err := locked(dir, unix.LOCK_EX|unix.LOCK_NB)
-	if err == nil { // else another backup begins in this moment, or the file system has no locks
-		defer parent.Close()
-		removeAbandoned(dir)
-	}
-	if p.Dir, err = os.MkdirTemp(dir, partialPrefix); err != nil {
-		return nil, err
-	}
-	name := strings.ToValidUTF8(p.Domain[:min(len(p.Domain), nameMost)], "")
-	base := filepath.Join(dir, strings.ReplaceAll(name, "/", "_")+"-"+p.Time.UTC().Format("20060102T150405Z"))
-	p.final = base
-	for n := 2; exists(p.final); n++ {
-		p.final = fmt.Sprint(base, ".", n)
-	}
-	if lock, err = locked(p.Dir, unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		return os.Open(p.Dir)
-	}
-	return lock, nil
-}
-
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
-}
-
-func locked(dir string, how int) (*os.File, error) {
-	f, err := os.Open(dir)
+	dir, err := resolve(dir)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	if err := unix.Flock(int(f.Fd()), how); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
+	removeAbandoned(dir)
+	return dir, CheckSpace(dir, 0)
 }
 
-// removeAbandoned leaves what has changed lately: a lock on a directory does not reach other hosts that share it.
-func removeAbandoned(dir string) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
-		if !isPartial(e.Name()) || time.Since(lastChange(path)) < abandonedAfter {
-			continue
-		}
-		if lock, err := locked(path, unix.LOCK_EX|unix.LOCK_NB); err == nil {
-			_ = os.RemoveAll(path) // the next backup tries again
-			lock.Close()
-		}
+// parentSums opens the parent's checksums of a disk. It returns nil if the disk is new or was resized.
+func (p *partial) parentSums(d Disk) (*sums, error) {
+	if p.parent == nil {
+		return nil, nil
 	}
-}
-
-const abandonedAfter = time.Hour
-
-func lastChange(dir string) (last time.Time) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range append([]string{"."}, names(entries)...) {
-		if st, err := os.Stat(filepath.Join(dir, e)); err == nil && st.ModTime().After(last) {
-			last = st.ModTime()
-		}
-	}
-	return last
-}
-
-func names(entries []os.DirEntry) (list []string) {
-	for _, e := range entries {
-		list = append(list, e.Name())
-	}
-	return list
-}
-
-func (p *partial) advance(bytes uint64) {
-	var total uint64
-	for _, d := range p.Disks {
-		total += d.Size
-	}
-	p.done += bytes
-	p.Progress(p.done, total)
-}
-
-// earlier opens the checksums of the same disk in the earlier backup; nil: all of the disk is new.
-func (p *partial) earlier(d Disk) (*sums, error) {
-	old, ok := p.Options.Since.same(d)
+	old, ok := p.parent.matching(d)
 	if !ok {
 		return nil, nil
 	}
 	var err error
-	if p.Backup.Since, err = filepath.Rel(p.final, p.Options.Since.Dir); err != nil {
+	if p.Since, err = filepath.Rel(p.Dir, p.parent.Dir); err != nil {
 		return nil, err
 	}
-	return openSums(p.Options.Since.sums(old), d)
+	return p.parent.openSums(old)
 }
 
-func (p *partial) copyDisk(i int) error {
-	d := &p.Disks[i]
-	before, err := p.earlier(*d)
+// publish completes the backup, checks it and gives it its final name.
+func (p *partial) publish(ctx context.Context) (Backup, error) {
+	base := filepath.Join(filepath.Dir(p.Dir), baseName(p.Domain, p.Time))
+	final := base
+	for n := 2; exists(final); n++ {
+		final = fmt.Sprint(base, ".", n)
+	}
+	if err := p.writeSmallFiles(final); err != nil {
+		return Backup{}, err
+	}
+	b, err := p.selfCheck(ctx)
 	if err != nil {
-		return err
+		return Backup{}, fmt.Errorf("check the new backup: %w", err)
 	}
-	backing := ""
-	if before != nil {
-		defer before.Close()
-		backing = filepath.Join(p.Backup.Since, filepath.Base(p.image(*d)))
+	b.Dir, b.named = final, final
+	if err := b.notifyParent(); err != nil {
+		return Backup{}, err
 	}
-	out, err := createImage(p.image(*d), d.Size, backing)
-	if err != nil {
-		return err
+	if err := os.Chmod(p.Dir, 0o711); err != nil {
+		return Backup{}, err
 	}
-	defer out.file.Close()
-	err = p.eachSums(i, func(first uint64, now []sum) error {
-		changed, err := before.changed(first, now)
-		for chunk := range slices.Chunk(changed, client.MaxBlocks) {
-			if err == nil {
-				err = p.copyBlocks(i, chunk, func(block uint64) sum { return now[block-first] }, out)
-			}
-		}
-		return err
-	})
-	if err == nil {
-		d.Modified, err = out.complete()
+	if err := os.Rename(p.Dir, final); err != nil {
+		return Backup{}, err
 	}
-	return err
+	return b, durable.SyncDir(filepath.Dir(final))
 }
 
-// copyBlocks fetches the blocks that are not empty, and checks them.
-func (p *partial) copyBlocks(disk int, blocks []uint64, sumOf func(uint64) sum, out *image) (err error) {
-	d := &p.Disks[disk]
-	var data []byte
-	if full := slices.DeleteFunc(slices.Clone(blocks), func(b uint64) bool { return sumOf(b) == sum{} }); len(full) > 0 {
-		if data, err = p.from.Read(client.SnapshotRead{Disk: disk, Blocks: full}); err != nil {
-			return err
-		}
-	}
-	for _, number := range blocks {
-		var block []byte
-		if want := sumOf(number); want != (sum{}) {
-			n := min(uint64(len(data)), d.lengthOf(number))
-			if block, data = data[:n], data[n:]; wire.SumOf(block) != want {
-				return fmt.Errorf("block %d of disk %s has arrived damaged", number, d.Target)
-			}
-		}
-		if err := out.write(number, block); err != nil {
-			return err
-		}
-		d.Stored += uint64(len(block))
-	}
-	return nil
-}
-
-// eachSums fetches the checksums of a disk piece by piece, and stores them.
-func (p *partial) eachSums(disk int, take func(first uint64, list []sum) error) error {
-	d := p.Disks[disk]
-	f, err := os.OpenFile(p.sums(d), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	for first := uint64(0); first < d.blocks(); first += client.MaxSums {
-		n := min(client.MaxSums, d.blocks()-first)
-		data, err := p.from.Read(client.SnapshotRead{Disk: disk, First: first, Sums: n})
-		if err != nil {
-			return err
-		}
-		if uint64(len(data)) != n*sumSize {
-			return fmt.Errorf("%d bytes have arrived for %d checksums of disk %s", len(data), n, d.Target)
-		}
-		if _, err := f.Write(data); err != nil {
-			return err
-		}
-		if err := take(first, parseSums(data)); err != nil {
-			return err
-		}
-		p.advance(min(n*blockSize, d.Size-first*blockSize))
-	}
-	return f.Sync()
-}
-
-// complete writes the small files, and gives the directory its name.
-func (p *partial) complete() (Backup, error) {
-	b := p.Backup
-	b.Dir = p.final
-	images, small := map[string]string{}, map[string][]byte{originalFile: []byte(p.from.XML)}
+// writeSmallFiles writes the definitions, the firmware state and finally the manifest.
+func (p *partial) writeSmallFiles(final string) error {
+	small := map[string][]byte{originalFile: []byte(p.from.XML)}
 	if f := p.from.Firmware; f != nil {
 		small[nvramFile], small[tpmFile] = f.Variables, f.TPM
 	}
-	for _, d := range b.Disks {
-		images[d.Target] = b.image(d)
+	maps.DeleteFunc(small, func(_ string, data []byte) bool { return data == nil })
+
+	var names []string
+	files := map[string]string{}
+	for _, d := range p.Disks {
+		names = append(names, d.sumsName())
+		if !p.External {
+			names = append(names, d.imageName())
+			files[d.Target] = filepath.Join(final, d.imageName())
+		}
 	}
-	if small[nvramFile] != nil {
-		images[nvramFile] = filepath.Join(b.Dir, nvramFile)
+	if small[nvramFile] != nil && !p.External {
+		files[nvramFile] = filepath.Join(final, nvramFile)
 	}
-	if b.External {
-		images = nil
+	xml, err := p.define(p.from.XML, files)
+	if err != nil {
+		return err
 	}
-	xml, err := p.Define(p.from.XML, images)
+	small[xmlFile] = []byte(xml)
+	for name, data := range small {
+		if err := durable.Replace(p.path(name), data); err != nil {
+			return err
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return p.writeManifest(names)
+}
+
+func (p *partial) writeManifest(names []string) error {
+	for _, name := range names {
+		f, err := describeFile(p.path(name))
+		if err != nil {
+			return err
+		}
+		p.Files = append(p.Files, f)
+	}
+	text, err := p.manifest()
+	if err != nil {
+		return err
+	}
+	return durable.Replace(p.path(manifestFile), text)
+}
+
+// selfCheck opens the new backup as a restore does. It checks all metadata in the chain and a sample of the data.
+func (p *partial) selfCheck(ctx context.Context) (Backup, error) {
+	const sampleEvery = 1024 // blocks
+	b, err := Open(p.Dir)
 	if err != nil {
 		return b, err
 	}
-	stored := b
-	stored.Dir = ""
-	manifest, err := json.MarshalIndent(stored, "", "  ")
-	small[xmlFile], small[manifestFile] = []byte(xml), manifest
-	for name, data := range small {
-		if err == nil && data != nil {
-			err = durable.Replace(filepath.Join(p.Dir, name), data)
-		}
+	if _, _, err := b.Guest(true); err != nil {
+		return b, err
 	}
-	if err == nil {
-		err = errors.Join(os.Chmod(p.Dir, 0o711), os.Rename(p.Dir, b.Dir))
+	c, err := b.OpenChain(ctx)
+	if err != nil {
+		return b, err
 	}
-	if err == nil {
-		err = durable.SyncDir(filepath.Dir(b.Dir))
-	}
-	return b, err
+	defer c.Close()
+	sample := func(block uint64, inherited bool) bool { return !inherited && block%sampleEvery == 0 }
+	return b, c.check(ctx, scan{read: sample, trustParent: true}, nil)
 }

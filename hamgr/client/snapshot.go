@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -9,7 +10,32 @@ import (
 
 // SnapshotRequest asks for a guest's disks as of one checkpoint.
 type SnapshotRequest struct {
-	Freeze string `json:"freeze,omitempty"` // its file systems, through its agent: one of the Freeze constants; empty: FreezeAuto
+	// Freeze says whether the guest agent freezes the file systems: "auto" (the default), "on" or "off".
+	Freeze string `json:"freeze,omitempty"`
+	// FreezeTimeoutS is how many seconds the guest agent may take to freeze. The default is 60, the maximum 3600.
+	FreezeTimeoutS int `json:"freeze_timeout_s,omitempty"`
+}
+
+// The default and the largest value of SnapshotRequest.FreezeTimeoutS.
+const (
+	DefaultFreezeTimeout = time.Minute
+	MaxFreezeTimeout     = time.Hour
+)
+
+// ThawTimeout is how long the guest agent may take to thaw, including the guest's hooks.
+const ThawTimeout = 3 * time.Minute
+
+// FreezeTimeout returns how long the guest agent may take to freeze.
+func (q SnapshotRequest) FreezeTimeout() time.Duration {
+	return cmp.Or(time.Duration(q.FreezeTimeoutS)*time.Second, DefaultFreezeTimeout)
+}
+
+// Timeout returns how long the whole request may take.
+func (q SnapshotRequest) Timeout() time.Duration {
+	if q.Freeze == FreezeOff {
+		return callTimeout
+	}
+	return callTimeout + q.FreezeTimeout() + ThawTimeout
 }
 
 // The values of SnapshotRequest.Freeze.
@@ -44,6 +70,13 @@ type Snapshot struct {
 	Disks    []SnapshotDisk `json:"disks"`
 	XML      string         `json:"xml"` // the guest's definition, with its secrets
 	Firmware *Firmware      `json:"firmware,omitempty"`
+
+	// PersistentXML is the definition that the guest's next start would use. It is empty if that is not known.
+	PersistentXML string `json:"persistent_xml,omitempty"`
+	// Autostart is libvirt's autostart setting, as it is when the guest is not protected.
+	Autostart *bool `json:"autostart,omitempty"`
+	// Warnings are problems that did not prevent the snapshot.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // SnapshotDisk is one that the guest writes to.
@@ -65,6 +98,10 @@ type SnapshotRead struct {
 	First  uint64   `json:"first,omitempty"`  // the checksums of Sums blocks from this one on
 	Sums   uint64   `json:"sums,omitempty"`   // MaxSums at most
 	End    bool     `json:"end,omitempty"`    // instead: the snapshot ends
+
+	// Allocation asks for one byte per block instead of the checksums: 0 if the block is certainly empty, otherwise
+	// 1. Older hosts ignore it.
+	Allocation bool `json:"allocation,omitempty"`
 }
 
 // The limits of a SnapshotRead.
@@ -78,12 +115,23 @@ type Octets []byte
 
 // Snapshot begins one of a protected guest.
 func (c *Client) Snapshot(ctx context.Context, domain string, q SnapshotRequest) (s Snapshot, err error) {
-	return guestSnapshot.ask(ctx, c, domain, "", &q)
+	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "", &q)
 }
 
 // SnapshotHere is Snapshot for a guest that runs on the node that is asked.
 func (c *Client) SnapshotHere(ctx context.Context, domain string, q SnapshotRequest) (s Snapshot, err error) {
-	return guestSnapshot.ask(ctx, c, domain, "?here", &q)
+	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "?here", &q)
+}
+
+// snapshotMargin lets the server's timeout expire first, because its error is more specific.
+const snapshotMargin = 5 * time.Second
+
+// withTimeout returns a copy of the client whose calls may take longer.
+func (c *Client) withTimeout(limit time.Duration) *Client {
+	patient, transport := *c, *c.http
+	transport.Timeout = limit
+	patient.http = &transport
+	return &patient
 }
 
 var guestSnapshot = guestPart[SnapshotRequest, Snapshot]{command: "backup", path: "/snapshots", to: "back up"}
@@ -92,4 +140,18 @@ var guestSnapshot = guestPart[SnapshotRequest, Snapshot]{command: "backup", path
 func (c *Client) ReadSnapshot(ctx context.Context, node, id string, q SnapshotRead) (data Octets, err error) {
 	err = c.Do(ctx, http.MethodPost, "/v1/snapshots/"+url.PathEscape(id)+"?node="+url.QueryEscape(node), q, &data)
 	return data, err
+}
+
+// BackupReport tells the cluster the result of a backup, so that it can raise or clear the backup alarm.
+type BackupReport struct {
+	// Error is why the backup failed. It is empty after a success.
+	Error string `json:"error,omitempty"`
+	// OverdueAfterS is after how many seconds without a successful backup the alarm is raised. With 0 it never is.
+	// If the field is absent, the previous setting remains.
+	OverdueAfterS *int64 `json:"overdue_after_s,omitempty"`
+}
+
+// ReportBackup records the result of a backup of a protected guest.
+func (c *Client) ReportBackup(ctx context.Context, domain string, r BackupReport) error {
+	return c.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(domain)+"/backup-report", r, nil)
 }

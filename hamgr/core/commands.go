@@ -91,6 +91,8 @@ func init() { // a table that is initialized with its declaration must not name 
 		RehearsalFailed:   {apply: ofGuest(noteRehearsal), since: 4},
 		Verified:          {apply: ofGuest(noteVerification), since: 5},
 		ReplicaMismatch:   {apply: ofGuest(noteVerification), since: 5},
+		BackupSucceeded:   {apply: ofGuest(noteBackup), since: 5},
+		BackupFailed:      {apply: ofGuest(noteBackup), since: 5},
 		Together:          {apply: ofGuest(note), urgency: 14},
 		Apart:             {apply: ofGuest(note), urgency: 15},
 		Suspended:         {apply: ofGuest(noteSuspended)},

@@ -170,6 +170,8 @@ type Command struct {
 
 	Verification *Verification `json:"verification,omitempty"` // of Verified, ReplicaMismatch
 
+	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // of BackupSucceeded, BackupFailed
+
 	Spare *Spare `json:"spare,omitempty"` // SpareFound; GiveBack: the copy from which the guest did not boot; BootSpare: set if the former host has it
 
 	RestorePlan *RestorePlan `json:"restore_plan,omitempty"` // RestoreState; Generation is the State.GenerationFloor that it was made for

@@ -47,6 +47,8 @@ var Since = map[string]int{
 	"Command.verification": 5, "Protection.verified": 5, "Protection.replica_mismatch": 5,
 	"Verification.time": 5, "Verification.backup": 5, "Verification.bytes": 5, "Verification.incomplete": 5,
 	"Verification.mismatched_blocks": 5, "Verification.repaired_blocks": 5,
+	"Command.overdue_after_ns": 5, "Protection.backups": 5,
+	"BackupHistory.succeeded": 5, "BackupHistory.failed": 5, "BackupHistory.overdue_after_ns": 5,
 	"Command.renews": 4, "Node.problem": 4,
 	"Command.revokes": 5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,

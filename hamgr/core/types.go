@@ -152,6 +152,8 @@ type Remarks struct {
 	Diverged []string `json:"diverged,omitempty"` // hosts with a copy on another timeline, see timeline.go
 	Chosen   string   `json:"chosen,omitempty"`   // the host whose copy an operator has chosen, until the guest runs there
 
+	Backups BackupHistory `json:"backups,omitzero"` // the results of hamgr backup
+
 	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
 	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
 

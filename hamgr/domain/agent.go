@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/wait"
 	"libvirt.org/go/libvirt"
 )
@@ -23,12 +25,21 @@ const (
 	clockReadings = 3
 )
 
-// agentCalls are the questions to guest agents under way. An agent that hangs keeps one of libvirtd's 20 workers busy until
-// it is given up.
-var agentCalls = make(chan struct{}, 4)
+// An agent that hangs keeps one of libvirtd's 20 workers busy until the call times out, so calls are limited. Each
+// guest has at most one call in progress, and can therefore not use up the slots of the others. Freezes take long and
+// have their own slots. A thaw never waits for another guest.
+var (
+	agentCalls  = make(chan struct{}, 6)
+	freezeCalls = make(chan struct{}, 3)
+	agentTurns  sync.Map // a channel with one slot for each guest, by name
+)
 
-// ErrNoAgent says that the guest has no agent (qemu-guest-agent), or none that answers.
-var ErrNoAgent = errors.New("its guest agent does not answer")
+// ErrNoAgent is libvirt's verdict that the guest has no agent (qemu-guest-agent), or that the agent is not responding.
+// It is never returned if libvirt could not be asked.
+var ErrNoAgent = errors.New("its guest agent is not responding")
+
+// ErrAgentNotConfigured is the ErrNoAgent of a guest whose definition has no channel for an agent.
+var ErrAgentNotConfigured = fmt.Errorf("%w", ErrNoAgent)
 
 // Ahead is by how much a guest's clock is ahead of this host's: between From and To.
 type Ahead struct{ From, To time.Duration }
@@ -103,14 +114,14 @@ func setByDate(d *libvirt.Domain, ahead time.Duration) error {
 			return err
 		}
 		if end.Exited && end.ExitCode != 0 {
-			return fmt.Errorf("date -s ended with %d", end.ExitCode)
+			return fmt.Errorf("date -s exited with status %d", end.ExitCode)
 		}
 		if end.Exited {
 			return nil
 		}
 		time.Sleep(agentPause)
 	}
-	return errors.New("date -s does not end")
+	return errors.New("date -s did not exit")
 }
 
 // PingAgent returns no error if the guest's agent answers. Errors: ErrNoAgent.
@@ -121,57 +132,124 @@ func (h *Host) PingAgent(ctx context.Context, name string) error {
 	return err
 }
 
+// ProbeAgent gives the guest's agent the given time to answer, and then waits for libvirt's verdict. Unlike a deadline
+// in ctx, this tells a silent agent from a slow libvirt. Errors: ErrNoAgent.
+func (h *Host) ProbeAgent(ctx context.Context, name string, timeout time.Duration) error {
+	_, err := callAgent(ctx, h, name, agentCalls, timeout+agentLimit, func(d *libvirt.Domain) (none struct{}, err error) {
+		return none, askAgentFor(d, inSeconds(timeout), `{"execute":"guest-ping"}`, &none)
+	})
+	return err
+}
+
 // Frozen reports whether the guest's file systems are frozen. Errors: ErrNoAgent.
 func (h *Host) Frozen(ctx context.Context, name string) (bool, error) {
-	return withAgent(ctx, h, name, func(d *libvirt.Domain) (bool, error) {
+	return callAgent(ctx, h, name, nil, 2*agentLimit, func(d *libvirt.Domain) (bool, error) {
 		var status string
 		err := askAgent(d, `{"execute":"guest-fsfreeze-status"}`, &status)
 		return status == "frozen", err
 	})
 }
 
-// freezeTimeout leaves a busy guest time to flush its caches, within agentLimit.
-const freezeTimeout = 14 // seconds
-
-// Freeze has the guest's agent flush and freeze its file systems, and returns how many. After an error they may still become frozen.
-func (h *Host) Freeze(ctx context.Context, name string) (int, error) {
-	return withAgent(ctx, h, name, func(d *libvirt.Domain) (n int, err error) {
-		err = askAgentFor(d, freezeTimeout, `{"execute":"guest-fsfreeze-freeze"}`, &n)
-		return n, err
-	})
-}
-
-// Thaw ends that. It does no harm to a guest that is not frozen.
-func (h *Host) Thaw(ctx context.Context, name string) error {
-	_, err := withAgent(ctx, h, name, func(d *libvirt.Domain) (n int, err error) {
-		err = askAgent(d, `{"execute":"guest-fsfreeze-thaw"}`, &n)
-		return n, err
-	})
-	return err
-}
-
-// withAgent runs f with a connection of its own: libvirt answers one client only so many questions at a time, and others wait.
-func withAgent[T any](ctx context.Context, h *Host, name string, f func(*libvirt.Domain) (T, error)) (none T, err error) {
-	ctx, cancel := context.WithTimeout(ctx, agentLimit)
-	defer cancel()
-	select {
-	case agentCalls <- struct{}{}:
-	case <-ctx.Done():
-		return none, context.Cause(ctx)
-	}
-	return bounded(ctx, "guest agent of "+name, func() (out T, err error) {
-		defer func() { <-agentCalls }()
-		c, err := connect(h.uri)
-		if err != nil {
-			return none, fmt.Errorf("libvirt %s: %w", h.uri, err)
+// Freeze asks the guest's agent to flush and freeze the file systems, and returns their number. After an error they
+// may still become frozen.
+func (h *Host) Freeze(ctx context.Context, name string, timeout time.Duration) (int, error) {
+	return callAgent(ctx, h, name, freezeCalls, timeout+agentLimit, func(d *libvirt.Domain) (n int, err error) {
+		began := time.Now()
+		err = askAgentFor(d, inSeconds(timeout), `{"execute":"guest-fsfreeze-freeze"}`, &n)
+		if errors.Is(err, ErrNoAgent) && time.Since(began) >= timeout {
+			err = fmt.Errorf("the freeze did not finish within %v; see --freeze-timeout", timeout)
 		}
-		defer c.Close()
-		err = find(c, name, func(d *libvirt.Domain) error {
-			out, err = f(d)
+		return n, err
+	})
+}
+
+// Thaw ends a freeze, and returns the number of file systems that were frozen. The agent runs the guest's thaw hook
+// each time, and may report an error although the file systems are thawed.
+func (h *Host) Thaw(ctx context.Context, name string, timeout time.Duration) (int, error) {
+	return callAgent(ctx, h, name, nil, timeout+agentLimit, func(d *libvirt.Domain) (n int, err error) {
+		err = askAgentFor(d, inSeconds(timeout), `{"execute":"guest-fsfreeze-thaw"}`, &n)
+		return n, err
+	})
+}
+
+// inSeconds rounds a timeout up to libvirt's unit.
+func inSeconds(timeout time.Duration) libvirt.DomainQemuAgentCommandTimeout {
+	return libvirt.DomainQemuAgentCommandTimeout(max(1, (timeout+time.Second-1)/time.Second))
+}
+
+// withAgent runs a short call to a guest's agent.
+func withAgent[T any](ctx context.Context, h *Host, name string, f func(*libvirt.Domain) (T, error)) (T, error) {
+	return callAgent(ctx, h, name, agentCalls, agentLimit, f)
+}
+
+// callAgent runs f once it is the guest's turn and one of the slots, if any, is free. f has its own connection,
+// because libvirt handles only a few requests of one client at a time. A call that is abandoned after limit keeps its
+// turn and its slot until libvirt returns.
+func callAgent[T any](ctx context.Context, h *Host, name string, slots chan struct{}, limit time.Duration,
+	f func(*libvirt.Domain) (T, error),
+) (none T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	turn, _ := agentTurns.LoadOrStore(name, make(chan struct{}, 1))
+	release, err := acquire(ctx, turn.(chan struct{}), slots)
+	if err != nil {
+		return none, fmt.Errorf("earlier calls to guest agents have not returned: %w", err)
+	}
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		defer release()
+		var r result
+		r.err = h.onOwnConnection(name, func(d *libvirt.Domain) (err error) {
+			if err := ctx.Err(); err != nil { // a freeze must not start after its caller has given up
+				return err
+			}
+			r.value, err = f(d)
 			return err
 		})
-		return out, err
-	})
+		done <- r
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		return none, fmt.Errorf("libvirt did not answer in time (guest agent of %s): %w", name, context.Cause(ctx))
+	}
+}
+
+// acquire takes one slot of each channel that is not nil, in order.
+func acquire(ctx context.Context, channels ...chan struct{}) (release func(), err error) {
+	var held []chan struct{}
+	release = func() {
+		for _, c := range held {
+			<-c
+		}
+	}
+	for _, c := range channels {
+		if c == nil {
+			continue
+		}
+		select {
+		case c <- struct{}{}:
+			held = append(held, c)
+		case <-ctx.Done():
+			release()
+			return nil, context.Cause(ctx)
+		}
+	}
+	return release, nil
+}
+
+func (h *Host) onOwnConnection(name string, f func(*libvirt.Domain) error) error {
+	c, err := connect(h.uri)
+	if err != nil {
+		return fmt.Errorf("libvirt %s: %w", h.uri, err)
+	}
+	defer c.Close()
+	return find(c, name, f)
 }
 
 // askAgent asks until the guest runs: libvirt refuses that while it stands still, as in each checkpoint.
@@ -185,16 +263,28 @@ func askAgentFor(d *libvirt.Domain, seconds libvirt.DomainQemuAgentCommandTimeou
 		time.Sleep(agentPause)
 		text, err = d.QemuAgentCommand(command, seconds, 0)
 	}
-	switch {
-	case hasCode(err, libvirt.ERR_AGENT_UNRESPONSIVE), hasCode(err, libvirt.ERR_ARGUMENT_UNSUPPORTED), hasCode(err, libvirt.ERR_AGENT_COMMAND_TIMEOUT):
-		said, _ := errors.AsType[libvirt.Error](err)
-		return fmt.Errorf("%w: %s", ErrNoAgent, said.Message)
-	case err != nil:
-		return err
+	if err != nil {
+		return agentError(err)
 	}
 	var reply struct{ Return json.RawMessage }
 	if err := json.Unmarshal([]byte(text), &reply); err != nil {
 		return fmt.Errorf("guest agent: %w", err)
 	}
 	return json.Unmarshal(reply.Return, out)
+}
+
+// agentError classifies libvirt's error, and shortens its text, which may come from the guest.
+func agentError(err error) error {
+	said, ok := errors.AsType[libvirt.Error](err)
+	if !ok {
+		return err
+	}
+	said.Message = safetext.Line(said.Message, safetext.MaxForeign)
+	switch said.Code {
+	case libvirt.ERR_AGENT_UNRESPONSIVE, libvirt.ERR_AGENT_COMMAND_TIMEOUT:
+		return fmt.Errorf("%w: %s", ErrNoAgent, said.Message)
+	case libvirt.ERR_ARGUMENT_UNSUPPORTED:
+		return fmt.Errorf("%w: %s", ErrAgentNotConfigured, said.Message)
+	}
+	return errors.New(said.Message)
 }

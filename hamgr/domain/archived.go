@@ -2,18 +2,15 @@ package domain
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/internal/shell"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// WithImages returns a guest's definition in its user's words, with these qcow2 files as its disks, by target. A path for
-// Variables replaces that of its UEFI variables.
+// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
+// for Variables replaces the path of the UEFI variables. The cache and discard settings of the disks are preserved.
 func WithImages(xml string, files map[string]string) (string, error) {
 	text, err := plainXML(xml)
 	if err != nil {
@@ -29,57 +26,36 @@ func WithImages(xml string, files map[string]string) (string, error) {
 		if file == "" {
 			continue
 		}
-		cache := e.SelectElement("driver").NotNil().SelectAttrValue("cache", "")
+		before := e.SelectElement("driver").NotNil().Copy()
 		useImage(e, Image{Path: file, Format: "qcow2"}, Image{})
-		if driver := e.SelectElement("driver"); cache == "" {
-			driver.RemoveAttr("cache")
-		} else {
-			driver.CreateAttr("cache", cache)
+		for _, setting := range []string{"cache", "discard"} {
+			if value := before.SelectAttrValue(setting, ""); value != "" {
+				e.SelectElement("driver").CreateAttr(setting, value)
+			} else {
+				e.SelectElement("driver").RemoveAttr(setting)
+			}
 		}
 	}
-	if nvram := t.FindElement("os/nvram"); nvram != nil && files[Variables] != "" && len(nvram.ChildElements()) == 0 {
+	if nvram := t.FindElement("os/nvram"); nvram != nil && files[Variables] != "" {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
 		nvram.SetText(files[Variables])
 	}
 	return t.String(), nil
 }
 
-// MayRestore says why a guest cannot be defined here from a backup. defined: that would replace its present definition.
-func (h *Host) MayRestore(ctx context.Context, name, uuid string) (defined bool, err error) {
-	err = h.on(ctx, name, "look at", func(d *libvirt.Domain) error {
-		i, err := inspect(d)
+// PersistentDefinition returns the definition that the guest's next start would use, including its secrets. It is
+// empty for a transient guest. Errors: ErrNoDomain.
+func (h *Host) PersistentDefinition(ctx context.Context, name string) (string, error) {
+	return ask(ctx, h, name, "read the definition of "+name, always, func(d *libvirt.Domain) (string, error) {
+		persistent, err := d.IsPersistent()
+		if err != nil || !persistent {
+			return "", err
+		}
+		text, err := describe(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
 		if err != nil {
-			return err
+			return "", fmt.Errorf("read the definition: %w", err)
 		}
-		saved, err := d.HasManagedSaveImage(0)
-		switch {
-		case i.UUID != uuid:
-			return fmt.Errorf("it is another guest of that name (UUID %s); rename it with virsh domrename", i.UUID)
-		case !i.IsOff():
-			return fmt.Errorf("it is %s; shut it down first", i.State)
-		case saved:
-			return fmt.Errorf("it would continue with its saved memory; remove that with virsh managedsave-remove %s", shell.Arg(name))
-		}
-		return err
+		return text, nil
 	})
-	if errors.Is(err, ErrNoDomain) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// DefineRestored defines a guest from a backup, without the media that this host lacks.
-func (h *Host) DefineRestored(ctx context.Context, xml string, firmware wire.Firmware) error {
-	t, err := guestxml.ReadTree(xml)
-	if err != nil {
-		return err
-	}
-	withoutMissing(t)
-	d, err := t.Domain()
-	if err != nil {
-		return err
-	}
-	if err := h.Define(ctx, t.String()); err != nil {
-		return err
-	}
-	return h.putFirmware(ctx, d, firmware)
 }

@@ -18,10 +18,10 @@ func ReadFirmware(d *libvirtxml.Domain) (*wire.Firmware, error) {
 	var f wire.Firmware
 	var err error
 	if f.Variables, err = readIfAny(guestxml.VariablesFile(d)); err != nil {
-		return nil, fmt.Errorf("the variables of its firmware: %w", err)
+		return nil, fmt.Errorf("read the UEFI variables: %w", err)
 	}
 	if f.TPM, err = readIfAny(guestxml.TPMFile(guestxml.TPMDir, d)); err != nil {
-		return nil, fmt.Errorf("the state of its TPM: %w", err)
+		return nil, fmt.Errorf("read the TPM state: %w", err)
 	}
 	if f.Variables == nil && f.TPM == nil {
 		return nil, nil
@@ -41,7 +41,7 @@ func readIfAny(path string) ([]byte, error) {
 func (h *Host) putFirmware(ctx context.Context, d *libvirtxml.Domain, f wire.Firmware) error {
 	if file := guestxml.TPMFile(guestxml.TPMDir, d); file != "" && f.TPM != nil {
 		if err := replaceTPM(file, f.TPM); err != nil {
-			return fmt.Errorf("the state of its TPM: %w", err)
+			return fmt.Errorf("write the TPM state: %w", err)
 		}
 	}
 	file := guestxml.VariablesFile(d)
@@ -53,7 +53,7 @@ func (h *Host) putFirmware(ctx context.Context, d *libvirtxml.Domain, f wire.Fir
 		err = replace(file, f.Variables)
 	}
 	if err != nil {
-		return fmt.Errorf("the variables of its firmware: %w", err)
+		return fmt.Errorf("write the UEFI variables: %w", err)
 	}
 	return h.own(ctx, d, []string{file})
 }

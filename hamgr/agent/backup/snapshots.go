@@ -156,6 +156,9 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q client.Snapshot
 	if err != nil {
 		return nil, err
 	}
+	if q.Allocation {
+		return s.Allocation(q.Disk, q.First, q.Sums, under)
+	}
 	var buf [storage.Block]byte
 	data = slices.Grow(data, len(q.Blocks)*storage.Block)
 	for i := uint64(0); i < q.Sums && err == nil; i++ {

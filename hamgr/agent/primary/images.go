@@ -6,10 +6,12 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -106,6 +108,22 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 	record := imagesRecord(n, uuid)
 	note, found, _ := record.Load() // without the note the resync compares checksums
 	return note, record.Remove() == nil && found
+}
+
+// DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
+// have at its shutdown, and that its replica therefore lacks.
+func DisksRedefined(n *node.Node, o core.Protection, info domain.Info) bool {
+	var note imagesNote
+	if durable.ReadJSON(imagesNotePath(n, o.UUID), &note) != nil {
+		return true
+	}
+	return slices.ContainsFunc(guestxml.WritableDisks(info.Domain), func(d *libvirtxml.DomainDisk) bool {
+		i := slices.IndexFunc(note.Images, func(i image) bool { return i.Target == d.Target.Dev })
+		if i < 0 || d.Source.File == nil {
+			return i < 0
+		}
+		return imageAt(d.Target.Dev, d.Source.File.File).Inode != note.Images[i].Inode
+	})
 }
 
 // TrackWrites begins a dirty bitmap for a guest that has just been started. The next session takes it for all writes since the

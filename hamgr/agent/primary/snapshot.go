@@ -1,10 +1,10 @@
 package primary
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,122 +12,228 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// A guest that hamgr freezes must be thawed whatever fails. Its replica is frozen, too, so the cluster knows of the freeze before it
-// begins, and until a checkpoint of the thawed guest is committed. Whichever job has the guest meanwhile thaws it.
+// A guest that hamgr freezes must be thawed whatever fails. Its replica is frozen too, so the cluster records the
+// freeze before it begins, and until a checkpoint of the thawed guest is committed. Whichever job has the guest in the
+// meantime thaws it.
 
 const (
-	// thawEvery is the time between two looks whether the cluster takes the guest for frozen.
+	// thawEvery is how often a job checks whether the cluster considers its guest frozen.
 	thawEvery = 250 * time.Millisecond
-	// thawTries fail before people are told.
+	// thawTries is the number of failed thaws after which the failure is reported and the attempts slow down.
 	thawTries = 10
-	// snapshotTimeout bounds the time for which a frozen guest waits for its backup.
+	// thawRetry is the time between two attempts after that. Each one runs the guest's thaw hook.
+	thawRetry = 5 * time.Second
+	// snapshotTimeout limits how long a frozen guest waits for its backup host.
 	snapshotTimeout = 5 * time.Second
 )
 
-// freezer is what a job knows of its guest's freeze.
-type freezer struct {
-	sync.Mutex        // held during a snapshot, and while the cluster is told of the thaw
-	thawed     bool   // by this job
-	epochs     uint64 // that were committed then
+// freezeAgent is the part of a guest agent that freezes file systems. It is implemented by domain.Host.
+type freezeAgent interface {
+	Frozen(ctx context.Context, name string) (bool, error)
+	Freeze(ctx context.Context, name string, timeout time.Duration) (int, error)
+	Thaw(ctx context.Context, name string, timeout time.Duration) (int, error)
 }
 
-// Snapshot has the backup begin a snapshot of the guest's disks. Any goroutine may call it.
-func (j *Job) Snapshot(ctx context.Context, q client.SnapshotRequest) (s client.Snapshot, err error) {
+// freezer is what a job knows about its guest's freeze.
+type freezer struct {
+	sync.Mutex        // held during a snapshot, and while the thaw is reported to the cluster
+	thawed     bool   // this job has seen the guest thawed since the last freeze
+	epochs     uint64 // the number of committed epochs at that time
+}
+
+// Snapshot asks the backup host to start a snapshot of the guest's disks. Any goroutine may call it.
+func (j *Job) Snapshot(ctx context.Context, q client.SnapshotRequest) (client.Snapshot, error) {
 	j.freezer.Lock()
 	defer j.freezer.Unlock()
 	o, queue := j.Order(), j.disks.serving.Load()
 	if o == nil || o.Phase != core.Protected || queue == nil {
-		return s, fmt.Errorf("%s has no complete replica of its disks now", j.domain)
+		return client.Snapshot{}, fmt.Errorf("%s currently has no complete replica of its disks", j.domain)
 	}
 	info, err := j.node.Libvirt.Inspect(ctx, j.domain)
 	if err != nil {
-		return s, err
+		return client.Snapshot{}, err
 	}
-	began := time.Now()
-	thaw, notFrozen := j.freeze(ctx, *o, q)
-	defer func() {
-		if thaw(); notFrozen == nil {
-			s.Consistency, s.FrozenMS = client.Frozen, float64(time.Since(began).Milliseconds())
-		}
-	}()
-	if notFrozen != nil && q.Freeze == client.FreezeOn {
-		return s, fmt.Errorf("%s could not be frozen: %w", j.domain, notFrozen)
-	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
-	defer cancel()
-	if notFrozen == nil {
-		if err := queue.flush(ctx); err != nil {
-			return s, fmt.Errorf("the backup of %s has not committed its frozen disks: %w", j.domain, err)
-		}
-	}
-	firmware, err := domain.ReadFirmware(info.Domain)
+	persistent, err := j.node.Libvirt.PersistentDefinition(ctx, j.domain)
 	if err != nil {
-		return s, err
+		return client.Snapshot{}, err
 	}
-	s, err = j.node.Host(j.node.Cluster.State().Nodes[o.Backup]).SnapshotReplica(ctx, j.domain, o.Generation)
-	if s.Firmware = (*client.Firmware)(firmware); notFrozen != nil {
+	f := freeze{
+		agent: j.node.Libvirt, guest: j.domain, windows: guestxml.IsWindows(info.Domain),
+		announce: func() error { return j.announceFreeze(ctx, *o) }, thawed: j.noteThawed,
+	}
+	if now, _ := j.runsHere(); now.Frozen && !j.freezer.thawed {
+		f.impossible = errors.New("it has not been thawed yet after an earlier backup")
+	}
+	s, err := f.around(ctx, q, func(frozen bool) (s client.Snapshot, err error) {
+		ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+		defer cancel()
+		if frozen {
+			if err := queue.flush(ctx); err != nil {
+				return s, fmt.Errorf("the backup host has not committed the frozen disks of %s: %w", j.domain, err)
+			}
+		}
+		firmware, err := domain.ReadFirmware(info.Domain)
+		if err != nil {
+			return s, err
+		}
+		s, err = j.node.Host(j.node.Cluster.State().Nodes[o.Backup]).SnapshotReplica(ctx, j.domain, o.Generation)
+		s.Firmware = (*client.Firmware)(firmware)
+		return s, err
+	})
+	s.PersistentXML = persistent
+	return s, err
+}
+
+func (j *Job) announceFreeze(ctx context.Context, o core.Protection) error {
+	j.freezer.thawed = false
+	return j.node.Propose(ctx, core.Command{Kind: core.Freezing, Domain: o.Domain, Generation: o.Generation})
+}
+
+func (j *Job) noteThawed() { j.freezer.thawed, j.freezer.epochs = true, j.stats.epochs() }
+
+// freeze is one attempt to freeze a guest for a snapshot.
+type freeze struct {
+	agent      freezeAgent
+	guest      string
+	windows    bool
+	impossible error        // a reason not to try
+	announce   func() error // records the freeze in the cluster
+	thawed     func()       // called once the guest is known to be thawed
+
+	attempted bool // the guest may be frozen because of this attempt
+}
+
+// around calls take while the guest is frozen, if that is requested and possible. The snapshot counts as frozen only
+// if the freeze is known to have lasted.
+func (f *freeze) around(
+	ctx context.Context, q client.SnapshotRequest, take func(frozen bool) (client.Snapshot, error),
+) (s client.Snapshot, err error) {
+	began := time.Now()
+	notFrozen := f.begin(ctx, q)
+	if notFrozen == nil || q.Freeze != client.FreezeOn {
+		s, err = take(notFrozen == nil)
+	}
+	broken, warning := f.end(context.WithoutCancel(ctx), notFrozen == nil)
+	if notFrozen == nil {
+		notFrozen = broken
+	}
+	if warning != "" {
+		s.Warnings = append(s.Warnings, warning)
+	}
+	switch {
+	case notFrozen == nil:
+		s.Consistency, s.FrozenMS = client.Frozen, float64(time.Since(began).Milliseconds())
+	case q.Freeze == client.FreezeOn:
+		err = errors.Join(err, fmt.Errorf("%s could not be frozen: %w", f.guest, notFrozen))
+	default:
 		s.NotFrozen = notFrozen.Error()
 	}
 	return s, err
 }
 
-// freeze returns what undoes it, also with an error. A guest that somebody else has frozen stays so.
-func (j *Job) freeze(ctx context.Context, o core.Protection, q client.SnapshotRequest) (thaw func(), err error) {
-	host, nothing := j.node.Libvirt, func() {}
+// begin returns the reason why the guest is not frozen. A guest that somebody else has frozen stays frozen.
+func (f *freeze) begin(ctx context.Context, q client.SnapshotRequest) error {
 	if q.Freeze == client.FreezeOff {
-		return nothing, errors.New("that was not wanted")
+		return errors.New("a freeze was not requested")
 	}
-	if now, _ := j.runsHere(); now.Frozen && !j.freezer.thawed {
-		return nothing, errors.New("it is being thawed after an earlier backup")
+	if f.impossible != nil {
+		return f.impossible
 	}
-	if frozen, err := host.Frozen(ctx, j.domain); errors.Is(err, domain.ErrNoAgent) {
-		return nothing, domain.ErrNoAgent
-	} else if frozen || err != nil {
-		return nothing, err
+	frozen, err := f.agent.Frozen(ctx, f.guest)
+	switch {
+	case errors.Is(err, domain.ErrNoAgent):
+		return domain.ErrNoAgent
+	case frozen && f.windows: // VSS resumes writes after 10 s, but the agent's status stays until a thaw
+		return errors.New("another program has left its guest agent in the frozen state; run virsh domfsthaw")
+	case frozen || err != nil:
+		return err
 	}
-	j.freezer.thawed = false
-	if err := j.node.Propose(ctx, core.Command{Kind: core.Freezing, Domain: o.Domain, Generation: o.Generation}); err != nil {
-		return nothing, err
+	if err := f.announce(); err != nil {
+		return err
 	}
-	n, err := host.Freeze(ctx, j.domain)
+	f.attempted = true
+	n, err := f.agent.Freeze(ctx, f.guest, q.FreezeTimeout())
 	if err == nil && n == 0 {
-		err = errors.New("its agent has found no file system to freeze")
+		err = errors.New("its guest agent found no file system to freeze")
 	}
-	return func() { _ = j.thaw(context.WithoutCancel(ctx)) }, err // thawLeftovers tries again
-}
-
-func (j *Job) thaw(ctx context.Context) error {
-	if j.freezer.thawed {
-		return nil
-	}
-	err := j.node.Libvirt.Thaw(ctx, j.domain)
-	j.freezer.thawed, j.freezer.epochs = err == nil, j.stats.epochs()
 	return err
 }
 
-// thawLeftovers ends the freeze that the cluster knows of.
+// end thaws the guest. If it was frozen, broken says why the freeze may not have lasted.
+func (f *freeze) end(ctx context.Context, wasFrozen bool) (broken error, warning string) {
+	if !f.attempted {
+		if wasFrozen { // by somebody else
+			if still, err := f.agent.Frozen(ctx, f.guest); err != nil || !still {
+				return errors.New("the program that had frozen it may have thawed it too early"), ""
+			}
+		}
+		return nil, ""
+	}
+	n, complaint, thawed := thaw(ctx, f.agent, f.guest)
+	if thawed {
+		f.thawed()
+	} else {
+		warning = fmt.Sprintf("the guest may still be frozen, and hamgr keeps trying to thaw it: %v", complaint)
+	}
+	switch {
+	case !wasFrozen:
+	case complaint == nil && n == 0:
+		broken = errors.New("another program thawed it too early")
+	case complaint != nil && (f.windows || strings.Contains(complaint.Error(), "couldn't hold writes")):
+		broken = fmt.Errorf("VSS did not confirm that the freeze lasted: %w", complaint)
+	case complaint != nil && thawed:
+		warning = fmt.Sprintf("the guest is thawed, but its agent reported an error: %v", complaint)
+	}
+	return broken, warning
+}
+
+// thaw returns the agent's answer, and whether the guest is known to be thawed. An agent also reports an error if
+// only its hook fails or if thawing is disabled, so after an error it is asked for the real state.
+func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, complaint error, thawed bool) {
+	if n, complaint = agent.Thaw(ctx, guest, client.ThawTimeout); complaint == nil {
+		return n, nil, true
+	}
+	frozen, err := agent.Frozen(ctx, guest)
+	return n, complaint, err == nil && !frozen
+}
+
+// thawLeftovers ends the freeze that the cluster has recorded.
 func (j *Job) thawLeftovers(ctx context.Context) {
-	for failures := 0; node.Sleep(ctx, thawEvery) == nil; {
-		if o, runs := j.runsHere(); !runs || !o.Frozen || !j.freezer.TryLock() {
+	for failures, pause := 0, thawEvery; node.Sleep(ctx, pause) == nil; {
+		if o, runs := j.runsHere(); !runs || !o.Frozen {
+			failures, pause = 0, thawEvery
+			continue
+		}
+		if !j.freezer.TryLock() {
 			continue
 		}
 		o, _ := j.runsHere()
-		c := core.Command{Kind: core.Thawed, Domain: o.Domain, Generation: o.Generation}
-		err := j.thaw(ctx)
-		if failures++; err == nil {
-			failures = 0
-		}
-		// The epoch under way at the thaw may have ended before it, and is counted when the next one begins.
-		committed := j.stats.epochs() > j.freezer.epochs+2 || o.Phase == core.Solo || o.Mode == core.ModeRestart
-		switch {
-		case failures == thawTries:
-			c.Kind, c.Cause = core.Trouble, "its file systems may still be frozen after a backup: "+cmp.Or(err, ctx.Err()).Error()
-			_ = j.node.Propose(ctx, c)
-		case err == nil && committed:
-			_ = j.node.Propose(ctx, c) // it is tried again
-		}
+		err := j.finishThaw(ctx, o)
 		j.freezer.Unlock()
+		if err == nil {
+			failures, pause = 0, thawEvery
+		} else if failures++; failures == thawTries {
+			pause = thawRetry
+			cause := "its file systems may still be frozen after a backup: " + err.Error()
+			_ = j.node.Propose(ctx, core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause})
+		}
 	}
+}
+
+// finishThaw thaws the guest if necessary, and tells the cluster once the replica is thawed too.
+func (j *Job) finishThaw(ctx context.Context, o core.Protection) error {
+	if !j.freezer.thawed {
+		if _, complaint, thawed := thaw(ctx, j.node.Libvirt, j.domain); !thawed {
+			return complaint
+		}
+		j.noteThawed()
+	}
+	// The epoch in progress at the thaw may have ended before it, and is counted when the next one begins.
+	if j.stats.epochs() > j.freezer.epochs+2 || o.Phase == core.Solo || o.Mode == core.ModeRestart {
+		_ = j.node.Propose(ctx, core.Command{Kind: core.Thawed, Domain: o.Domain, Generation: o.Generation}) // repeated
+	}
+	return nil
 }

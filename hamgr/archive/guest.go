@@ -1,0 +1,118 @@
+package archive
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/google/uuid"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// Guest returns the guest's original definition and, if asked, its UEFI variables and TPM state. It checks them
+// against the manifest, but the definition can still refer to any file on the host.
+func (b Backup) Guest(withFirmware bool) (xml string, f wire.Firmware, err error) {
+	text, err := b.read(originalFile)
+	if err != nil {
+		return "", f, err
+	}
+	d, err := b.parseDefinition(string(text))
+	if err != nil {
+		return "", f, damage(fmt.Errorf("%s: %w", b.path(originalFile), err))
+	}
+	if withFirmware {
+		f, err = b.firmware(d)
+	}
+	return string(text), f, err
+}
+
+// read returns the content of a small file, after comparing it with the manifest.
+func (b Backup) read(name string) ([]byte, error) {
+	data, err := readSmall(b.path(name))
+	if err != nil {
+		return nil, damage(err)
+	}
+	if f, _ := b.file(name); !b.Legacy() && f.SHA256 != checksum(data) {
+		return nil, b.mismatch(name)
+	}
+	return data, nil
+}
+
+func (b Backup) parseDefinition(xml string) (*libvirtxml.Domain, error) {
+	d, err := guestxml.Parse(xml)
+	if err != nil {
+		return nil, err
+	}
+	if d.Name != b.Domain || d.UUID != b.UUID || uuid.Validate(d.UUID) != nil {
+		return nil, fmt.Errorf("it defines the guest %.80q with UUID %.40q, but the manifest names %.80q with UUID %.40q",
+			d.Name, d.UUID, b.Domain, b.UUID)
+	}
+	return d, nil
+}
+
+// ErrFirmware matches the errors that concern only the UEFI variables or the TPM state.
+var ErrFirmware = errors.New("the UEFI variables or the TPM state cannot be restored")
+
+func (b Backup) firmware(d *libvirtxml.Domain) (f wire.Firmware, err error) {
+	tpm := guestxml.EmulatedTPM(d)
+	f.Variables, err = b.readFirmware(nvramFile, guestxml.VariablesFile(d) != "", checkVariables)
+	if err == nil {
+		f.TPM, err = b.readFirmware(tpmFile, tpm != nil && tpm.Source == nil, nil)
+	}
+	if err == nil && qcow2.RefersToFiles(f.Variables) {
+		err = damage(fmt.Errorf("%s is an image that refers to other files", b.path(nvramFile)))
+	}
+	if err != nil {
+		return wire.Firmware{}, fmt.Errorf("%w: %w", ErrFirmware, err)
+	}
+	return f, nil
+}
+
+// readFirmware returns nil if the backup is not meant to contain the file. A legacy manifest lists no files, so
+// there the definition decides whether one is expected, and plausible replaces the checksum.
+func (b Backup) readFirmware(name string, expected bool, plausible func([]byte) error) ([]byte, error) {
+	if !b.Legacy() {
+		if _, listed := b.file(name); !listed {
+			return nil, nil
+		}
+		return b.read(name)
+	}
+	data, err := b.read(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && !expected:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case len(data) == 0:
+		err = errors.New("it is empty")
+	case plausible != nil:
+		err = plausible(data)
+	}
+	if err != nil {
+		return nil, damage(fmt.Errorf("%s is damaged: %w", b.path(name), err))
+	}
+	return data, nil
+}
+
+// checkVariables detects a truncated UEFI variable store. A raw store is a whole number of flash sectors, and its
+// firmware volume header states its length.
+func checkVariables(data []byte) error {
+	const sector = 4096
+	truncated := fmt.Errorf("it is truncated to %d bytes", len(data))
+	switch {
+	case len(data) < sector:
+		return truncated
+	case string(data[:4]) == "QFI\xfb":
+		return nil
+	case len(data)%sector != 0:
+		return truncated
+	case string(data[40:44]) == "_FVH" && binary.LittleEndian.Uint64(data[32:]) > uint64(len(data)):
+		return truncated
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package archive
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxNameLength leaves space for the timestamp and a disk's target in a file name.
+const maxNameLength = 180
+
+// backupName matches the directory name of a backup, and captures the part that comes from the guest's name.
+var backupName = regexp.MustCompile(`(?s)^(.*)-\d{8}T\d{6}Z(\.\d+)?$`)
+
+// safeName returns a guest's name in a form that can be part of a file name.
+func safeName(domain string) string {
+	name := strings.ToValidUTF8(domain[:min(len(domain), maxNameLength)], "")
+	return strings.ReplaceAll(name, "/", "_")
+}
+
+// baseName returns the name for a backup that was taken at the given time.
+func baseName(domain string, at time.Time) string {
+	return safeName(domain) + "-" + at.UTC().Format("20060102T150405Z")
+}
+
+// Listing contains the backups of one guest in a directory.
+type Listing struct {
+	Backups    []Backup     // oldest first
+	Unreadable []Unreadable // directories that may be backups of the guest
+}
+
+// Unreadable is a directory whose manifest is missing or cannot be read.
+type Unreadable struct {
+	Dir string
+	Err error
+}
+
+// List finds the backups of a guest in dir. It skips symbolic links, such as one named "latest".
+func List(dir, domain string) (Listing, error) {
+	var l Listing
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return l, fmt.Errorf("list backups: %w", err)
+	}
+	for _, e := range entries {
+		if !e.IsDir() || isPartial(e.Name()) {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		b, err := Open(path)
+		switch {
+		case err == nil && b.Domain == domain:
+			l.Backups = append(l.Backups, b)
+		case err != nil && mayBeBackupOf(path, domain):
+			l.Unreadable = append(l.Unreadable, Unreadable{path, err})
+		}
+	}
+	slices.SortFunc(l.Backups, func(a, b Backup) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir)) })
+	return l, nil
+}
+
+// mayBeBackupOf decides by the directory's name. A directory with an unusual name may be a renamed backup if it
+// contains a manifest or a definition. A directory that no longer exists was pruned a moment ago.
+func mayBeBackupOf(dir, domain string) bool {
+	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	if parts := backupName.FindStringSubmatch(filepath.Base(dir)); parts != nil {
+		return safeName(parts[1]) == safeName(domain)
+	}
+	return exists(filepath.Join(dir, manifestFile)) || exists(filepath.Join(dir, originalFile))
+}
+
+// ErrNone means that a directory contains no backup of a guest.
+var ErrNone = errors.New("no backup")
+
+// Last returns the newest backup of a guest in dir, either among the external backups or among the others. It fails
+// if an unreadable backup may be newer. The error is ErrNone if there is no backup.
+func Last(dir, domain string, external bool) (Backup, error) {
+	l, err := List(dir, domain)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return Backup{}, err
+	}
+	var last Backup
+	for _, b := range l.Backups {
+		if b.External == external {
+			last = b
+		}
+	}
+	for _, u := range l.Unreadable {
+		if name := filepath.Base(u.Dir); backupName.MatchString(name) && (last.Dir == "" || name > last.Name()) {
+			return Backup{}, fmt.Errorf("the newest backup cannot be read: %w", u.Err)
+		}
+	}
+	if last.Dir == "" {
+		return last, fmt.Errorf("%w of %s in %s", ErrNone, domain, dir)
+	}
+	return last, nil
+}

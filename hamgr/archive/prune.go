@@ -1,0 +1,335 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+// Policy says which backups to keep. Days, weeks and months count only if they have a backup, so a pause in the
+// backups never causes the old ones to expire.
+type Policy struct {
+	Last    int // the newest backups
+	Daily   int // the newest backup of each day, in local time
+	Weekly  int // the newest backup of each ISO week
+	Monthly int // the newest backup of each month
+}
+
+// Validate rejects a policy that would remove every backup.
+func (p Policy) Validate() error {
+	if min(p.Last, p.Daily, p.Weekly, p.Monthly) < 0 || p == (Policy{}) {
+		return errors.New("the retention policy must keep at least one backup, and no count may be negative")
+	}
+	return nil
+}
+
+// Verdict is the decision about one backup.
+type Verdict struct {
+	Backup
+	Keep    []string `json:"keep,omitempty"` // the reasons to keep the backup; empty if it is to be removed
+	Removed bool     `json:"removed"`
+}
+
+// reasons returns why the policy keeps some of the backups, by directory. The backups are sorted oldest first.
+func (p Policy) reasons(backups []Backup) map[string][]string {
+	rules := []struct {
+		name   string
+		count  int
+		period func(Backup) string
+	}{
+		{"last", p.Last, func(b Backup) string { return b.Dir }},
+		{"daily", p.Daily, func(b Backup) string { return b.Time.Local().Format(time.DateOnly) }},
+		{"weekly", p.Weekly, func(b Backup) string { return fmt.Sprint(b.Time.Local().ISOWeek()) }},
+		{"monthly", p.Monthly, func(b Backup) string { return b.Time.Local().Format("2006-01") }},
+	}
+	keep := map[string][]string{}
+	for _, rule := range rules {
+		periods := map[string]bool{}
+		for _, b := range slices.Backward(backups) {
+			if period := rule.period(b); len(periods) < rule.count && !periods[period] {
+				periods[period] = true
+				keep[b.Dir] = append(keep[b.Dir], rule.name)
+			}
+		}
+	}
+	return keep
+}
+
+// Plan applies a policy to the backups of a guest in dir without removing anything. The result is sorted oldest
+// first. Plan fails if a manifest cannot be read, because that backup may need any of the others.
+func Plan(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) {
+	if err := p.Validate(); err != nil {
+		return nil, err
+	}
+	l, err := List(dir, domain)
+	if err != nil {
+		return nil, err
+	}
+	if len(l.Unreadable) > 0 {
+		u := l.Unreadable[0]
+		return nil, fmt.Errorf("%s may depend on other backups; repair it or move it away: %w", u.Dir, u.Err)
+	}
+	parents, err := parentsOf(ctx, l.Backups)
+	if err != nil {
+		return nil, err
+	}
+	keep := p.choose(l.Backups, parents)
+	for _, b := range l.Backups {
+		dependents, err := b.dependents()
+		if err != nil {
+			return nil, err
+		}
+		keep[b.Dir] = append(keep[b.Dir], dependents...)
+	}
+	for _, b := range l.Backups {
+		keepAncestors(b, keep, parents)
+	}
+	verdicts := make([]Verdict, len(l.Backups))
+	for i, b := range l.Backups {
+		verdicts[i] = Verdict{Backup: b, Keep: keep[b.Dir]}
+	}
+	return verdicts, nil
+}
+
+// link is what a plan knows about a backup.
+type link struct {
+	parent  string // its directory; empty if there is none or it is gone
+	damaged bool   // the backup itself is damaged, or its parent is gone
+}
+
+// parentsOf reads the links between backups, including those to ancestors in other directories.
+func parentsOf(ctx context.Context, backups []Backup) (map[string]link, error) {
+	links := map[string]link{}
+	for queue := slices.Clone(backups); len(queue) > 0; queue = queue[1:] {
+		b := queue[0]
+		if _, seen := links[b.Dir]; seen {
+			continue
+		}
+		var l link
+		problem := b.knownDamage()
+		if b.hasParent() {
+			parent, err := b.parent()
+			switch {
+			case err == nil:
+				l.parent = parent.Dir
+				queue = append(queue, parent)
+			case !errors.Is(err, fs.ErrNotExist):
+				return nil, err
+			default:
+				problem = err
+			}
+		}
+		if problem != nil && !errors.Is(problem, ErrDamaged) {
+			return nil, problem
+		}
+		l.damaged = problem != nil
+		links[b.Dir] = l
+	}
+	return links, ctx.Err()
+}
+
+// choose applies the policy separately to each guest that has had the name, and to external backups. A backup that is
+// damaged or dated in the future is kept like any other, but does not take the place of a good one.
+func (p Policy) choose(backups []Backup, links map[string]link) map[string][]string {
+	all, good := map[string][]Backup{}, map[string][]Backup{}
+	for _, b := range backups {
+		group := fmt.Sprint(b.UUID, b.External)
+		all[group] = append(all[group], b)
+		if intact(b.Dir, links) && time.Until(b.Time) < time.Hour {
+			good[group] = append(good[group], b)
+		}
+	}
+	keep := map[string][]string{}
+	for _, groups := range []map[string][]Backup{all, good} {
+		for _, group := range groups {
+			for dir, reasons := range p.reasons(group) {
+				keep[dir] = reasons
+			}
+		}
+	}
+	return keep
+}
+
+func intact(dir string, links map[string]link) bool {
+	for range len(links) + 1 { // more steps would be a cycle
+		if dir == "" {
+			return true
+		}
+		if links[dir].damaged {
+			return false
+		}
+		dir = links[dir].parent
+	}
+	return false
+}
+
+func keepAncestors(b Backup, keep map[string][]string, links map[string]link) {
+	if len(keep[b.Dir]) == 0 {
+		return
+	}
+	dir := b.Dir
+	for range len(links) {
+		parent := links[dir].parent
+		if parent == "" {
+			return
+		}
+		if len(keep[parent]) == 0 {
+			keep[parent] = []string{"needed by " + filepath.Base(dir)}
+		}
+		dir = parent
+	}
+}
+
+// Prune removes the backups of a guest in dir that neither the policy nor a remaining backup needs. It skips
+// backups that are in use. Every remaining backup is complete at every moment, so Prune may be interrupted.
+// The verdicts say what was removed, even if there is an error.
+func Prune(ctx context.Context, dir, domain string, p Policy) ([]Verdict, error) {
+	verdicts, err := Plan(ctx, dir, domain, p)
+	if err != nil {
+		return nil, err
+	}
+	defer removeAbandoned(dir) // runs after the locks are released, as NFS cannot delete open files
+	locks, err := lockExpired(verdicts)
+	defer func() {
+		for _, f := range locks {
+			f.Close()
+		}
+	}()
+	if err != nil {
+		return nil, err
+	}
+	// A backup that finished before the locks were taken may need an expired one, so the plan is made again.
+	if verdicts, err = Plan(ctx, dir, domain, p); err != nil {
+		return nil, err
+	}
+	return verdicts, removeExpired(ctx, verdicts, locks)
+}
+
+// lockExpired locks the expired backups that are not in use, and returns the locks by directory.
+func lockExpired(verdicts []Verdict) (map[string]*os.File, error) {
+	locks := map[string]*os.File{}
+	for _, v := range verdicts {
+		if len(v.Keep) > 0 {
+			continue
+		}
+		f, err := openRegular(v.path(manifestFile), os.O_RDWR) // NFS requires write access for an exclusive lock
+		if err != nil {
+			return locks, err
+		}
+		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if err == nil {
+			locks[v.Dir] = f
+			continue
+		}
+		f.Close()
+		if !errors.Is(err, unix.EWOULDBLOCK) {
+			return locks, fmt.Errorf("lock %s: %w", f.Name(), err)
+		}
+	}
+	return locks, nil
+}
+
+// removeExpired removes the locked backups, always a child before its parent.
+func removeExpired(ctx context.Context, verdicts []Verdict, locks map[string]*os.File) error {
+	backups := make([]Backup, len(verdicts))
+	for i, v := range verdicts {
+		backups[i] = v.Backup
+	}
+	links, err := parentsOf(ctx, backups)
+	if err != nil {
+		return err
+	}
+	children := map[string]int{}
+	for _, l := range links {
+		children[l.parent]++
+	}
+	removable := func(v Verdict) bool {
+		return len(v.Keep) == 0 && !v.Removed && locks[v.Dir] != nil && children[v.Dir] == 0
+	}
+	for i := slices.IndexFunc(verdicts, removable); i >= 0; i = slices.IndexFunc(verdicts, removable) {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := verdicts[i].remove(); err != nil {
+			return err
+		}
+		verdicts[i].Removed = true
+		children[links[verdicts[i].Dir].parent]--
+	}
+	for i, v := range verdicts {
+		if len(v.Keep) == 0 && !v.Removed {
+			verdicts[i].Keep = []string{"in use"}
+		}
+	}
+	return nil
+}
+
+// remove hides a backup in one durable step. removeAbandoned deletes its files.
+func (b Backup) remove() error {
+	dir := filepath.Dir(b.Dir)
+	hidden := filepath.Join(dir, fmt.Sprint(prunedPrefix, checksum([]byte(b.Dir))[:16], "-", time.Now().UnixNano()))
+	if err := os.Rename(b.Dir, hidden); err != nil {
+		return err
+	}
+	if err := durable.SyncDir(dir); err != nil {
+		return err
+	}
+	if marker := b.dependentMarker(); marker != "" {
+		_ = os.Remove(marker) // a leftover marker only keeps the parent longer
+	}
+	return nil
+}
+
+const dependentPrefix = "needed-by-"
+
+// dependentMarker returns the file that tells a parent in another directory about b. It is empty if b needs none.
+func (b Backup) dependentMarker() string {
+	parent := b.path(b.Since)
+	if !b.hasParent() || filepath.Dir(parent) == filepath.Dir(b.Dir) {
+		return ""
+	}
+	return filepath.Join(parent, dependentPrefix+checksum([]byte(b.Dir))[:16])
+}
+
+// notifyParent protects a parent in another directory from being pruned there. A read-only parent needs no protection.
+func (b Backup) notifyParent() error {
+	marker := b.dependentMarker()
+	if marker == "" {
+		return nil
+	}
+	if err := durable.Replace(marker, []byte(b.Dir+"\n")); err != nil && !errors.Is(err, unix.EROFS) {
+		return fmt.Errorf("record the new backup in its parent: %w", err)
+	}
+	return nil
+}
+
+// dependents returns a reason for each backup in another directory that builds on b. A dependent that cannot be
+// found still counts, because its file system may not be mounted.
+func (b Backup) dependents() (reasons []string, err error) {
+	entries, err := os.ReadDir(b.Dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), dependentPrefix) {
+			continue
+		}
+		path, err := readSmall(b.path(e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		reasons = append(reasons, "needed by "+safetext.Line(strings.TrimSpace(string(path)), maxReason))
+	}
+	return reasons, nil
+}
