@@ -14,6 +14,14 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+// Limits in bytes.
+const (
+	maxURL    = 2048
+	maxHeader = 64 << 10 // of a response
 )
 
 // Target is a service to ask.
@@ -31,18 +39,21 @@ func (t Target) Through(dial dialer) Target {
 
 // Parse reads a target as an operator writes it.
 func Parse(text string) (Target, error) {
+	if len(text) > maxURL {
+		return Target{}, fmt.Errorf("the URL is longer than %d bytes", maxURL)
+	}
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		return Target{}, err
+		return Target{}, fmt.Errorf("the URL is invalid: %w", errors.Unwrap(err)) // without the URL itself
 	case u.Scheme != "tcp" && u.Scheme != "http":
-		return Target{}, errors.New("a probe begins with tcp:// or http://")
+		return Target{}, errors.New("the URL must begin with tcp:// or http://")
 	case u.Hostname() == "" || u.Port() == "" && u.Scheme == "tcp":
-		return Target{}, errors.New("it needs a host and a port")
+		return Target{}, errors.New("the URL needs a host and a port")
 	case u.Scheme == "tcp" && (u.Path != "" || u.RawQuery != ""):
 		return Target{}, errors.New("tcp:// takes a host and a port only")
 	case u.User != nil:
-		return Target{}, errors.New("it must hold no password: everybody can see it")
+		return Target{}, errors.New("the URL must not contain a password, because every user can read it")
 	}
 	return Target{url: u}, nil
 }
@@ -77,16 +88,29 @@ func (t Target) get(ctx context.Context) error {
 		return err
 	}
 	client := http.Client{
-		Transport:     &http.Transport{DialContext: t.connect, DisableKeepAlives: true},
+		Transport:     &http.Transport{DialContext: t.connect, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeader},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return err
+		return quoted{err}
 	}
 	resp.Body.Close()
 	if resp.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("GET %s: %s", t.url, resp.Status)
+		// The reason phrase in resp.Status is the guest's own text.
+		return quoted{fmt.Errorf("GET %s: %d %s", t.url, resp.StatusCode, http.StatusText(resp.StatusCode))}
 	}
 	return nil
 }
+
+// quoted is an error whose text may contain a secret from the URL or bytes from the guest.
+type quoted struct{ error }
+
+func (e quoted) Error() string {
+	return safetext.Line(safetext.RedactURLs(e.error.Error()), safetext.MaxForeign)
+}
+
+func (e quoted) Unwrap() error { return e.error }
+
+// Host returns the target's host name or address.
+func (t Target) Host() string { return t.url.Hostname() }

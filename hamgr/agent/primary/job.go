@@ -104,10 +104,7 @@ func (j *Job) Start(ctx context.Context) {
 	go func() {
 		defer close(j.done)
 		var observers sync.WaitGroup
-		prober := &prober{
-			node: j.node.Name, state: j.runsHere, try: ProbeFrom(j.node, j.domain), tell: j.node.Propose,
-			excused: j.excused, reset: func(ctx context.Context) error { return j.node.Libvirt.Reset(ctx, j.domain) },
-		}
+		prober := j.newProber()
 		observers.Go(func() { j.thawLeftovers(ctx) })
 		observers.Go(func() { j.verifier.schedule(ctx) })
 		observers.Go(func() { j.watchConnections(ctx, j.UUID) })

@@ -3,6 +3,7 @@ package primary
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -27,8 +28,11 @@ type prober struct {
 
 	excused func(o core.Protection) bool // the guest's silence may have another cause than the guest
 	reset   func(context.Context) error
+	// reachedElsewhere reports whether the service answers another host. It may be nil.
+	reachedElsewhere func(context.Context, core.Protection) bool
 
-	silent time.Time  // since when it has not answered, without an excuse or a reset; zero: it answers
+	silent time.Time  // when the current run of failures that count against the guest began; zero: there is none
+	proven int        // the length of that run
 	asked  core.Probe // what follows is about it
 	failed int        // in a row
 	ever   bool       // it has answered this host
@@ -53,22 +57,27 @@ func ProbeFrom(n *node.Node, guest string) func(context.Context, core.Probe) err
 			defer cancel()
 			return n.Libvirt.PingAgent(ctx, guest)
 		}
-		err := Probe(ctx, q)
-		if err == nil {
-			n.Reached.Store(q.URL, true)
-		}
-		return err
+		return probeNetwork(ctx, n, q)
 	}
 }
 
-// excused reports whether a guest may be well although it does not answer: it sleeps, is frozen or has just been reset, or its host
-// has no way to it.
+// newProber connects a prober to the job's guest.
+func (j *Job) newProber() *prober {
+	output := outputWatch{quiet: j.node.QuietEpoch}
+	return &prober{
+		node: j.node.Name, state: j.runsHere, try: j.probe, tell: j.node.Propose, reachedElsewhere: j.reachedElsewhere,
+		excused: func(o core.Protection) bool { return output.stalled(o, j.stats.epochs()) || j.excused(o) },
+		reset:   func(ctx context.Context) error { return j.node.Libvirt.Reset(ctx, j.domain) },
+	}
+}
+
+// excused reports whether a guest may be healthy although it does not answer: it is paused, frozen or rebooting, or
+// its host has lost the connection to its network.
 func (j *Job) excused(o core.Protection) bool {
-	_, reached := j.node.Reached.Load(o.Probe.URL)
-	unreachable := !o.Probe.Agent && (!reached || j.network.unreachable() != "")
+	unreachable := !o.Probe.Agent && j.network.unreachable() != ""
 	rebooting := time.Since(j.fate.known().reset) < o.Probe.Interval+o.Probe.Timeout
-	paused := domain.PauseReason(j.domain)
-	return unreachable || rebooting || o.Frozen || slices.Contains([]string{domain.Asleep, domain.ByUser, domain.ByDisk}, paused)
+	paused := slices.Contains([]string{domain.Asleep, domain.ByUser, domain.ByDisk}, domain.PauseReason(j.domain))
+	return unreachable || rebooting || o.Frozen || paused
 }
 
 // run begins anew with what a probe is by then after each interval.
@@ -102,7 +111,7 @@ func (r *prober) round(ctx context.Context, o core.Protection) {
 		if o.ProbeFailed == "" {
 			return
 		}
-		c.Kind, c.Cause = core.ProbePassed, o.Probe.URL+" answers again"
+		c.Kind, c.Cause = core.ProbePassed, o.Probe.URL+" is responding again"
 	default:
 		r.restartIfDue(ctx, o, err)
 		if r.failed++; r.failed < o.Probe.Failures || o.ProbeFailed != "" {
@@ -115,34 +124,48 @@ func (r *prober) round(ctx context.Context, o core.Protection) {
 	}
 }
 
-// restartIfDue resets a guest that has been silent for long enough. The cluster counts the reset before, and refuses one too many.
+// restartIfDue resets a guest after an unbroken run of failures that count against it. Any failure that may have
+// another cause ends the run. The cluster counts the reset first, and refuses one beyond the hourly limit.
 func (r *prober) restartIfDue(ctx context.Context, o core.Protection, why error) {
 	if o.Probe.RestartAfter == 0 {
 		return
 	}
-	if r.silent.IsZero() || r.excused(o) {
-		r.silent = time.Now()
+	if r.excused(o) || errors.Is(why, errInconclusive) {
+		r.silent = time.Time{}
+		return
 	}
+	if r.silent.IsZero() {
+		r.silent, r.proven = time.Now(), 0
+	}
+	r.proven++
 	done, silence := len(o.RecentResets(time.Now())), time.Since(r.silent)
-	if silence < o.Probe.RestartAfter || o.ProbeFailed == "" || done >= o.Probe.Restarts {
+	if silence < o.Probe.RestartAfter || r.proven < o.Probe.Failures || o.ProbeFailed == "" || done >= o.Probe.Restarts {
+		return
+	}
+	r.silent, r.proven = time.Now(), 0 // whatever happens now, the next reset needs a new run
+	if r.reachedElsewhere != nil && r.reachedElsewhere(ctx, o) {
 		return
 	}
 	c := core.Command{Kind: core.Reset, Domain: o.Domain, Generation: o.Generation,
-		Cause: fmt.Sprintf("it has not answered for %v: %v; reset %d of %d within an hour", silence.Round(time.Second), why, done+1, o.Probe.Restarts)}
-	if r.tell(ctx, c) != nil {
+		Cause: fmt.Sprintf("the guest has not responded for %v: %v; reset %d of %d within an hour",
+			silence.Round(time.Second), why, done+1, o.Probe.Restarts)}
+	if r.tell(ctx, c) != nil { // this host may be the one that is cut off
 		return
 	}
 	if err := r.reset(ctx); err != nil {
-		c.Kind, c.Cause = core.Trouble, "it could not be reset: "+err.Error()
-		_ = r.tell(ctx, c) // the alarm of its probe stands anyway
+		c.Kind, c.Cause = core.Trouble, "the guest could not be reset: "+err.Error()
+		_ = r.tell(ctx, c) // the probe's alarm remains anyway
 	}
 	r.silent = time.Now()
 }
 
 func (r *prober) cause(err error, took time.Duration) string {
-	text := fmt.Sprintf("its service has not answered %d times, the last after %v: %v", r.failed, took.Round(time.Millisecond), err)
-	if !r.ever && !r.asked.Agent {
-		return text + fmt.Sprintf("; nor ever to %s, which may have no way into its network", r.node)
+	text := fmt.Sprintf("its probe has failed %d times, most recently after %v: %v", r.failed, took.Round(time.Millisecond), err)
+	switch {
+	case !r.ever && !r.asked.Agent:
+		return text + fmt.Sprintf("; it has never succeeded from %s, which may have no route to the guest", r.node)
+	case errors.Is(err, errInconclusive):
+		return text + fmt.Sprintf("; check %s, as the guest is not reset for this", r.node)
 	}
-	return text + "; a failover would not help: the replica is a copy"
+	return text + "; a failover would not help, because the replica is an exact copy"
 }

@@ -101,7 +101,7 @@ func TestProbeFailsAndPasses(t *testing.T) {
 		s.expect(t, 7)
 		s.rounds(20)
 		s.expect(t, 27, "probe-failed")
-		if why := s.failed(); !strings.Contains(why, "not answered 3 times") || !strings.Contains(why, "connection refused; a failover would not help") {
+		if why := s.failed(); !strings.Contains(why, "has failed 3 times") || !strings.Contains(why, "connection refused; a failover would not help") {
 			t.Error(why)
 		}
 		s.set(func() { s.answer = nil })
@@ -116,7 +116,7 @@ func TestProbeFromAHostWithoutAWay(t *testing.T) {
 		s := asked(t)
 		s.set(func() { s.answer = errRefused })
 		s.rounds(3)
-		if why := s.failed(); !strings.Contains(why, "nor ever to h1, which may have no way") {
+		if why := s.failed(); !strings.Contains(why, "never succeeded from h1, which may have no route") {
 			t.Error(why)
 		}
 	})
@@ -210,7 +210,7 @@ func TestProbeResets(t *testing.T) {
 				return nil
 			}
 		})
-		for _, step := range []struct{ seconds, resets int }{{60, 0}, {9, 0}, {1, 1}, {9, 1}, {1, 2}, {3000, 2}, {600, 4}} {
+		for _, step := range []struct{ seconds, resets int }{{60, 0}, {10, 0}, {1, 1}, {9, 1}, {1, 2}, {3000, 2}, {600, 4}} {
 			if s.rounds(step.seconds); resets != step.resets {
 				t.Fatalf("%d resets, want %+v", resets, step)
 			}
