@@ -113,10 +113,7 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 // DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
 // have at its shutdown, and that its replica therefore lacks.
 func DisksRedefined(n *node.Node, o core.Protection, info domain.Info) bool {
-	var note imagesNote
-	if durable.ReadJSON(imagesNotePath(n, o.UUID), &note) != nil {
-		return true
-	}
+	note, _, _ := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
 	return slices.ContainsFunc(guestxml.WritableDisks(info.Domain), func(d *libvirtxml.DomainDisk) bool {
 		i := slices.IndexFunc(note.Images, func(i image) bool { return i.Target == d.Target.Dev })
 		if i < 0 || d.Source.File == nil {
