@@ -136,7 +136,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = unanswered(ctx, err)
+		err = unanswered(ctx, method, err)
 		if e, ok := errors.AsType[*Error](err); ok && c.plain && e.Code == CodeUnknown {
 			e.Advice += "; if this is hamgr's own port, use https://"
 		}
@@ -145,7 +145,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	defer resp.Body.Close()
 	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxAnswer)+bytes.MinRead))
 	if _, err := answer.ReadFrom(io.LimitReader(resp.Body, maxAnswer)); err != nil {
-		return 0, unanswered(ctx, err)
+		return 0, unanswered(ctx, method, err)
 	}
 	data := answer.Bytes()
 	if resp.StatusCode != http.StatusOK {
@@ -170,7 +170,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 }
 
 // unanswered tells a request that was never sent from one whose outcome is unknown.
-func unanswered(ctx context.Context, err error) error {
+func unanswered(ctx context.Context, method string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
@@ -187,8 +187,11 @@ func unanswered(ctx context.Context, err error) error {
 		return hostFailure(CodeUnreachable, "check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
-	return hostFailure(CodeUnknown, "the request may have taken effect; check hamgr status before you retry",
-		"no response from hamgr: %v", err)
+	advice := "the request may have taken effect; check hamgr status before you retry"
+	if method == http.MethodGet {
+		advice = "check that the host is up, and try again"
+	}
+	return hostFailure(CodeUnknown, advice, "no response from hamgr: %v", err)
 }
 
 func decodeError(status string, data []byte) *Error {

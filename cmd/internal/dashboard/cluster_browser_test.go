@@ -27,6 +27,7 @@ type cluster struct {
 	free    map[string]uint64  // memory of hosts, as the managers know it
 	refuse  *client.Error      // the answer to every order
 	away    bool               // nobody answers
+	stale   *client.Stale      // set while there is no leader
 	standby *cluster           // the same cluster, as a second host serves it; nil: the dashboard knows one host
 	name    string             // of the host that answers
 	asked   []string           // orders
@@ -154,6 +155,9 @@ func (c *cluster) sorted() (list []core.Protection) {
 func (c *cluster) status() client.Status {
 	s := client.Status{Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []client.NodeStatus{}, Protections: []client.ProtectionStatus{}}
 	s.Shortages, s.Limits = core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
+	if c.stale != nil {
+		s.Stale, s.Leader, s.Limits = c.stale, "", nil
+	}
 	used := map[string]uint64{}
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory

@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -11,6 +12,22 @@ func oneHostDown() *cluster {
 	c := small()
 	c.name, c.dead["h1"] = "h2", true
 	return c.settle()
+}
+
+// withoutLeader returns a cluster that has lost two of its three managers.
+func withoutLeader() *cluster {
+	c := small()
+	c.name, c.dead["h1"], c.dead["h2"] = "h3", true, true
+	c.stale = &client.Stale{Reason: "no leader: start h1 or h2"}
+	return c
+}
+
+func seesStaleState(t *testing.T, open opener) {
+	x := open(withoutLeader(), desk, "")
+	x.untilText(".headline", "no leader: start h1 or h2. Showing the last known state.")
+	if green := ask[int](x, `document.querySelectorAll('.guest.good').length`); green != 0 {
+		t.Errorf("got %d green guests, want 0", green)
+	}
 }
 
 func mixedModes() *cluster {

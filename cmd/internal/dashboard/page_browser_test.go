@@ -65,6 +65,7 @@ func TestPage(t *testing.T) {
 		"home, start order, rehearsal":   seesSiteOptions,
 		"guests at risk are not green":   seesGuestsAtRisk,
 		"the mode of each guest":         seesModes,
+		"there is no leader":             seesStaleState,
 		"its host dies":                  survivesItsHost,
 		"no room for the next failure":   seesShortage,
 	} {

@@ -27,10 +27,12 @@ func dialogScene(build func() *cluster, address, button string) scene {
 
 func scenes() map[string]scene {
 	all := map[string]scene{
-		"dialog-move":      dialogScene(small, "guest/web1", "#move"),
-		"dialog-unprotect": dialogScene(small, "guest/web1", "#unprotect"),
-		"dialog-drain":     dialogScene(small, "host/h1", "#drain"),
-		"dialog-protect":   dialogScene(trouble, "guest/build", "#protect"),
+		"dialog-move":        dialogScene(small, "guest/web1", "#move"),
+		"dialog-unprotect":   dialogScene(small, "guest/web1", "#unprotect"),
+		"dialog-drain":       dialogScene(small, "host/h1", "#drain"),
+		"dialog-protect":     dialogScene(trouble, "guest/build", "#protect"),
+		"failover-guest":     {cluster: oneHostDown, address: "guest/web1"},
+		"leaderless-cluster": {cluster: withoutLeader},
 		"unreachable-cluster": {small, "", func(x *tab, c *cluster) {
 			x.expected = "Failed to load resource"
 			c.do(func() { c.away = true })

@@ -129,11 +129,11 @@ export function guestView(name) {
     p ? why(p) : h('p', null, 'This guest will stop if its host fails.'),
     h('div', {class: 'columns'},
       h('div', null,
+        p && h('section', {class: 'card'}, h('h2', null, 'Protection'), facts([...options(p), ...measured(p), ['Tuning', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)]])),
         h('section', {class: 'card'}, h('h2', null, 'Failovers'), stories()),
         p && explained(p) && ifDead(explained(p))),
       h('div', null,
         p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history)),
-        p && h('section', {class: 'card'}, h('h2', null, 'Protection'), facts([...options(p), ...measured(p), ['Tuning', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)]])),
         h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.events.filter((e) => e.domain === name), 50)))),
   ];
 }

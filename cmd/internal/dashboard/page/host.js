@@ -30,7 +30,7 @@ export function hostView(name) {
   const guests = guestsOf(known);
   const here = guests.filter((g) => g.at === name);
   const replicas = guests.filter((g) => g.p.backup === name);
-  const death = (known.view.deaths || []).find((d) => d.node === name);
+  const death = (known.status.leader && known.view.deaths || []).find((d) => d.node === name);
   const fact = (what, value) => h('div', null, h('dt', null, what), h('dd', null, value));
   return [
     h('header', {class: 'subject'},

@@ -35,7 +35,7 @@ const views = {
       h('div', {class: 'overview' + (isSmall(known) ? ' few' : '')},
         h('div', null,
           h('section', {id: 'picture', own: true}),
-          known.view.deaths && known.status.protections.length > 0 && h('section', {class: 'below'}, h('h2', null, 'Failure impact'), deathCards(known.view.deaths, known.status.nodes, 'h3'))),
+          known.view.deaths && known.status.leader && known.status.protections.length > 0 && h('section', {class: 'below'}, h('h2', null, 'Failure impact'), deathCards(known.view.deaths, known.status.nodes, 'h3'))),
         h('aside', {'aria-label': 'Recent activity'},
           known.alarms && known.alarms.length > 0 && alarms(5),
           h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'Last hour'), charts(known.view.history)),
@@ -63,7 +63,7 @@ const views = {
     name: 'Failure impact', questions: hostQuestions,
     draw: () => [
       heading('Failure impact'), h('p', {class: 'lead'}, 'What would happen to the protected guests if a host failed now.'),
-      deathView(known.view.deaths, known.status.nodes),
+      deathView(known.status.leader ? known.view.deaths : null, known.status.nodes),
     ],
   },
   guest: {questions: guestQuestions, draw: guestView},

@@ -124,7 +124,7 @@ function head(n, name, counts) {
   const count = (what, figure) => h('div', null, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure));
   return h('li', {class: 'host ' + state.tone, key: n.name},
     h('div', {class: 'hostname'}, shape(state.tone), h('a', {href: hostLink(n.name), title: n.name}, h('bdi', null, fit(name)))),
-    h('div', {class: 'word'}, n.leader && state.tone === 'good' ? 'up, leader' : state.word),
+    h('div', {class: 'word'}, n.leader && state.tone === 'good' ? 'leader' : state.word),
     count('guests', counts.runs), count('replicas', counts.replicas),
     fullness('memory', n.memory_total_bytes, n.memory_free_bytes), fullness('disk', n.disk_total_bytes, n.disk_free_bytes));
 }
@@ -145,7 +145,7 @@ function heads(nodes, names, guests) {
 function tools(total, found) {
   const changed = (field) => (e) => { choice[field] = e.target.value; redraw(); };
   return h('form', {class: 'tools', role: 'search', onsubmit: (e) => e.preventDefault()},
-    h('label', null, h('span', {class: 'unseen'}, 'Filter guests by name, host, state or mode'), h('input', {type: 'search', id: 'find', placeholder: 'Filter: name, host, state, mode', autocomplete: 'off', spellcheck: 'false', '.value': choice.text, oninput: changed('text')})),
+    h('label', null, h('span', {class: 'unseen'}, 'Filter guests by name, host, state or mode'), h('input', {type: 'search', id: 'find', placeholder: 'Filter guests', autocomplete: 'off', spellcheck: 'false', '.value': choice.text, oninput: changed('text')})),
     h('label', null, h('span', {class: 'unseen'}, 'Group the guests'), h('select', {id: 'group', onchange: changed('by')}, Object.entries(groupings).map(([key, [text]]) => h('option', {value: key, selected: key === choice.by}, text)))),
     h('span', {class: 'found', role: 'status'}, choice.text ? `${found} of ${total}` : many(total, 'guest')));
 }
