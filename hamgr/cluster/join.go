@@ -79,7 +79,8 @@ func (c *Cluster) join() {
 // reply is one node's LogStatus.
 type reply struct {
 	client.LogStatus
-	err error
+	err     error
+	refused bool // the node completed the TLS handshake, and then closed the connection or denied the request
 }
 
 // tryJoin is one attempt to join. Its error says what this node waits for.
@@ -137,9 +138,13 @@ func (c *Cluster) askAll(addrs map[string]string) map[string]reply {
 	for name, addr := range addrs {
 		wg.Go(func() {
 			s, err := c.cfg.Peer(addr).LogStatus(ctx)
+			r := reply{LogStatus: s, err: err}
+			if e, ok := errors.AsType[*client.Error](err); ok && ctx.Err() == nil {
+				r.refused = e.Code == client.CodeUnknown || e.Code == client.CodeForbidden
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			out[name] = reply{s, err}
+			out[name] = r
 		})
 	}
 	wg.Wait()

@@ -131,10 +131,19 @@ func newestVoters(self string, replies map[string]reply) map[string]string {
 // diagnose explains from the replies of a survey why self has no leader.
 func diagnose(self string, managers map[string]string, replies map[string]reply) *client.Stale {
 	s := &client.Stale{Managers: slices.Sorted(maps.Keys(managers))}
+	var refusing []string
 	for _, name := range s.Managers {
-		if r, asked := replies[name]; !asked || r.err != nil {
+		switch r, asked := replies[name]; {
+		case r.refused:
+			refusing = append(refusing, name)
+		case !asked || r.err != nil:
 			s.Down = append(s.Down, name)
 		}
+	}
+	if len(refusing) > 0 {
+		s.Reason = fmt.Sprintf("%s is refused by %s; it may have been removed from the cluster, see hamgr node list there",
+			self, strings.Join(refusing, " and "))
+		return s
 	}
 	for _, name := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[name]; r.err == nil && r.Leader != "" && r.Leader != self {
