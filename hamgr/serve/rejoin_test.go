@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -32,7 +33,12 @@ func (m *testNode) lead(others ...*testNode) {
 
 func threeManagers(t *testing.T) (s *site, h1, h2, h3 *testNode) {
 	s, h1 = newSite(t)
-	h2, h3 = s.join(h1, "h2").start(), s.join(h1, "h3").start()
+	h2, h3 = s.join(h1, "h2"), s.join(h1, "h3")
+	h1.stop()
+	for _, m := range []*testNode{h1, h2, h3} {
+		m.cfg.Heartbeat.Timeout = time.Second // these tests wait until a stopped host counts as down
+		m.start()
+	}
 	for _, m := range []*testNode{h1, h2, h3} {
 		m.awaitManagers("h1 h2 h3")
 	}
@@ -68,6 +74,7 @@ func TestStatusNamesManagersToStart(t *testing.T) {
 	s, h1, h2, h3 := threeManagers(t)
 	h4 := s.join(h1, "h4").start()
 	h3.stop()
+	h1.do(http.MethodPost, "/v1/nodes/h3/drain", nil)
 	h1.do(http.MethodDelete, "/v1/managers/h3", nil)
 	h2.awaitManagers("h1 h2 h4")
 	for _, m := range []*testNode{h1, h2, h4} {
