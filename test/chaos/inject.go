@@ -141,7 +141,7 @@ func (i *injector) standing(guest string) (standing, error) {
 
 func (i *injector) start(ctx context.Context, d *done, id string) error {
 	if d.fault.Storage != "" && !d.fault.Power {
-		return i.failStorage(d)
+		return i.failStorage(ctx, d)
 	}
 	if d.fault.Do != "" {
 		ctx, cancel := context.WithTimeout(ctx, extra)

@@ -17,25 +17,33 @@ import (
 // storageExecutor is an executor whose hosts keep disk_dir on a device that can fail.
 type storageExecutor interface {
 	// failStorage starts a fault of the device, which lasts until heal is called.
-	failStorage(host, fault string) (heal func() error, err error)
+	failStorage(ctx context.Context, d done) (heal func() error, err error)
 }
 
 // failStorage starts the device fault of a step.
-func (i *injector) failStorage(d *done) (err error) {
+func (i *injector) failStorage(ctx context.Context, d *done) (err error) {
 	storage, ok := i.executor.(storageExecutor)
 	if !ok {
 		return errors.New("these hosts have no volumes")
 	}
-	d.heal, err = storage.failStorage(d.Host, d.fault.Storage)
+	d.heal, err = storage.failStorage(ctx, *d)
 	return err
 }
 
-func (w *world) failStorage(host, fault string) (func() error, error) {
-	v, err := w.Host(host).Volume(w.site.Disks)
+// failStorage first moves other guests off the host. They would get I/O errors, as they would without hamgr.
+func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
+	v, err := w.Host(d.Host).Volume(w.site.Disks)
 	if err != nil {
 		return nil, err
 	}
-	if fault == catalogue.StorageEIO {
+	for _, g := range w.guests {
+		if now, _ := g.now(); now.Primary == d.Host && g.Name != d.Guest {
+			if err := w.switchToReplica(ctx, g); err != nil {
+				return nil, fmt.Errorf("%s: %w", g.Name, err)
+			}
+		}
+	}
+	if d.fault.Storage == catalogue.StorageEIO {
 		return v.Heal, v.FailIO()
 	}
 	return v.Heal, v.FillPool()
