@@ -3,30 +3,102 @@ package agent
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
-// DiskCopies lists the copies of a guest's disks on this host.
+// DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition.
 func (a *Agent) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy, error) {
 	if err := a.up(ctx); err != nil {
+		return nil, err
+	}
+	s := a.node.Cluster.State()
+	copies, err := a.storedCopies(name, s)
+	if err != nil {
 		return nil, err
 	}
 	images, err := a.node.Libvirt.ImagesOf(ctx, name)
 	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
 		return nil, err
 	}
-	if len(images.Paths) == 0 || images.UUID != a.node.Cluster.State().Protections[name].UUID {
-		return nil, nil
+	if p, protected := s.Protections[name]; len(images.Paths) == 0 || protected && p.UUID != images.UUID {
+		return copies, nil
 	}
-	c := client.DiskCopy{Host: a.node.Name, Role: "primary", Defined: true, Running: images.Running, Files: images.Paths}
-	for _, path := range images.Paths {
-		if _, err := os.Stat(path); err != nil && filepath.IsAbs(path) {
-			c.Defined = false
+	i := slices.IndexFunc(copies, func(c client.DiskCopy) bool {
+		return slices.ContainsFunc(images.Paths, func(path string) bool { return filepath.Dir(path) == c.Dir })
+	})
+	if i < 0 {
+		own := core.DiskCopy{Host: a.node.Name, Role: core.RolePrimary, State: core.CopyOutdated}
+		i, copies = len(copies), append(copies, client.DiskCopy{DiskCopy: own})
+	}
+	describeDefined(&copies[i], images)
+	placeDefined(&copies[i], name, images.UUID, s)
+	return copies, nil
+}
+
+// storedCopies lists the copies in disk_dir, including those of earlier guests with the same name.
+func (a *Agent) storedCopies(name string, s core.State) (copies []client.DiskCopy, err error) {
+	store := a.node.Disks()
+	guests, err := store.Guests(s)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range guests {
+		if g.Name != name {
+			continue
+		}
+		stored, err := store.Copies(g, s)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range stored {
+			copies = append(copies, client.DiskCopy{DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir})
 		}
 	}
-	return []client.DiskCopy{c}, nil
+	return copies, nil
+}
+
+// describeDefined adds what the files of the guest's definition show.
+func describeDefined(c *client.DiskCopy, images domain.GuestImages) {
+	c.Defined, c.Running, c.Files = true, images.Running, images.Paths
+	for _, path := range images.Paths {
+		if !filepath.IsAbs(path) { // QEMU reaches it over the network
+			continue
+		}
+		switch stat, err := os.Stat(path); {
+		case errors.Is(err, fs.ErrNotExist):
+			c.Defined, c.State, c.Problem = false, core.CopyFailed, path+" does not exist"
+		case err != nil:
+			c.Defined, c.State, c.Problem = false, core.CopyUnknown, err.Error()
+		case stat.Mode().IsRegular() && stat.ModTime().After(c.Written):
+			c.Written = stat.ModTime()
+		}
+	}
+}
+
+// placeDefined adds what only the cluster knows about the copy that this host's definition refers to.
+func placeDefined(c *client.DiskCopy, name, uuid string, s core.State) {
+	p, protected := s.Protections[name]
+	ended := s.Ended[name]
+	current, generation := false, uint64(0)
+	switch {
+	case protected:
+		ranLastHere := p.Primary == c.Host && p.Former == "" && p.OlderDisks == ""
+		current, generation = ranLastHere && c.Role == core.RolePrimary, p.Generation
+		c.Diverged = c.Diverged || slices.Contains(p.Diverged, c.Host) || c.Dir == "" && p.Newest == c.Host
+	case ended.UUID == uuid:
+		current, generation = ended.Primary == c.Host && ended.OlderOn != c.Host, ended.Generation
+		c.Diverged = c.Diverged || ended.OlderOn == c.Host
+	default: // it has never been protected
+		current = true
+	}
+	if current && (c.State == core.CopyOutdated || c.State == core.CopyUpToDate) {
+		c.State, c.Diverged, c.Position = core.CopyUpToDate, false, core.Position{Generation: generation}
+	}
 }

@@ -218,7 +218,7 @@ func releaseReport(s core.State, host, uuid string) (c core.Command, needed bool
 		}
 		p.Diverged, p.Chosen = []string{host}, ""
 		c.Kind, c.Cause = core.Diverged, p.Divergence() // the alarm shows the cause
-		return c, p.Disks && p.Newest != host           // an operator has already given up the writes on p.Newest
+		return c, p.Disks
 	}
 	for name, e := range s.Ended {
 		if _, reused := s.Protections[name]; e.UUID == uuid && e.Primary != host && !reused {

@@ -255,7 +255,7 @@ const trialsTimeout = 40 * time.Second
 
 // disks says from which files a guest ran last, and changeDisks from which it is started next.
 func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
-	return onItsHost(s, r, hosts.Host.Disks, nil)
+	return s.disksWithCopies(r)
 }
 
 func (s *Server) changeDisks(r *http.Request, q client.DisksRequest) (any, error) {

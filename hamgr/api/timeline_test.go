@@ -2,7 +2,10 @@ package api
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/client"
@@ -12,7 +15,7 @@ import (
 
 func (a *fakeAgent) DiskCopies(_ context.Context, name string) ([]client.DiskCopy, error) {
 	_, defined := a.domains[name]
-	return []client.DiskCopy{{Host: a.node, State: "outdated", Defined: defined}}, a.broken
+	return []client.DiskCopy{{DiskCopy: core.DiskCopy{Host: a.node, State: core.CopyOutdated}, Defined: defined}}, a.broken
 }
 
 // worldAfter protects web1 on h2 with its replica on h3, and then applies the commands.
@@ -49,6 +52,22 @@ func TestKeepCopy(t *testing.T) {
 	}
 	if p, err := keep("h2"); err != nil || p.Chosen != "" || len(p.Diverged) > 0 {
 		t.Errorf("got chosen %q, diverged %v and %v, want the divergence to be over", p.Chosen, p.Diverged, err)
+	}
+}
+
+func TestDisksListsUnknownHosts(t *testing.T) {
+	w := worldAfter(t)
+	w.set(func() { w.live["h2"] = "silent" })
+	w.nodes["h4"].agent.broken = errors.New("input/output error")
+	g, err := w.client("h1").Disks(t.Context(), "web1", nil)
+	check.Must(t, err)
+	var got []string
+	for _, c := range g.Copies {
+		got = append(got, fmt.Sprintf("%s %s %s %s", c.Host, c.Role, c.State, c.Problem))
+	}
+	want := []string{"h1  outdated ", "h2 primary unknown h2 is unreachable", "h3  outdated ", "h4  unknown input/output error"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -11,16 +11,9 @@ import (
 
 // DiskCopy is one set of a guest's disks on one host.
 type DiskCopy struct {
-	Host string `json:"host"`
-	// Role is "primary" if the guest runs or ran from the copy, and "replica" if it never did. It is empty if unknown.
-	Role string `json:"role,omitempty"`
-	// State is one of up-to-date, outdated, inconsistent, unclean, failed and unknown.
-	State string `json:"state"`
-	// Reason explains the states inconsistent, failed and unknown.
-	Reason   string       `json:"reason,omitempty"`
-	Position CopyPosition `json:"position,omitzero"`
-	// Diverged is set for a copy that is not on the current timeline. It may have writes that no other copy has.
-	Diverged bool `json:"diverged,omitempty"`
+	core.DiskCopy
+	// Problem explains the states inconsistent, failed and unknown.
+	Problem string `json:"problem,omitempty"`
 	// Defined is set if the host's definition of the guest refers to this copy, and all of its files exist.
 	Defined bool `json:"defined,omitempty"`
 	// Running is set if the guest runs from this copy.
@@ -28,12 +21,6 @@ type DiskCopy struct {
 	Written time.Time `json:"written,omitzero"` // the time of the last write, for display only
 	Dir     string    `json:"dir,omitempty"`    // in disk_dir; empty for images that hamgr has not created
 	Files   []string  `json:"files,omitempty"`  // the images that the definition refers to
-}
-
-// CopyPosition orders the copies on one timeline. A primary copy has no epoch.
-type CopyPosition struct {
-	Generation uint64 `json:"generation"`
-	Epoch      uint64 `json:"epoch,omitempty"`
 }
 
 // KeepRequest chooses between the diverged copies of a guest.

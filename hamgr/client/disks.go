@@ -16,6 +16,9 @@ type GuestDisks struct {
 	Running bool       `json:"running"`
 	Disks   []DiskFile `json:"disks"`
 
+	// Copies lists the copies on all hosts. A host that could not be asked has one entry with the state unknown.
+	Copies []DiskCopy `json:"copies,omitempty"`
+
 	Elsewhere string `json:"ran_last_on,omitempty"` // it runs here from disks that are older than those on that host
 	Replaced  bool   `json:"replaced,omitempty"`    // it runs from files that are newer than those from which it ran before, and may be copies of them or not
 	Changed   bool   `json:"changed,omitempty"`     // its definition was, as a request has asked

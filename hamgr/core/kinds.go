@@ -100,6 +100,12 @@ const (
 	AddUser    Kind = "user-added" // with the certificate that counts from now on
 	RemoveUser Kind = "user-removed"
 
+	// Timelines, see timeline.go.
+	Released     Kind = "released"      // the guest has run on its primary without hamgr: any phase but off -> solo
+	Diverged     Kind = "diverged"      // it has run without hamgr on Command.Node, which is not its primary
+	CopyChosen   Kind = "copy-chosen"   // an operator keeps the copy on Command.Backup
+	CopySwitched Kind = "copy-switched" // off or lost -> recovering, primary = Command.Backup, generation+1
+
 	// For people: whether the guest runs from its newest disks, and would be started from them.
 	DisksOlder  Kind = "older-disks"
 	DisksNewest Kind = "newest-disks"

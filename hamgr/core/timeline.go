@@ -14,12 +14,6 @@ import (
 // If its host is still the primary, nothing else has run, and that host's copy wins (Released). Otherwise there are two
 // histories that cannot be merged (Diverged). Both are kept until an operator chooses one (CopyChosen). If the choice
 // is not the current primary, that host stops the guest, and the chosen host then takes over (CopySwitched).
-const (
-	Released     Kind = "released"      // the guest has run on its primary without hamgr: any phase but off -> solo
-	Diverged     Kind = "diverged"      // it has run without hamgr on Command.Node, which is not its primary
-	CopyChosen   Kind = "copy-chosen"   // an operator keeps the copy on Command.Backup
-	CopySwitched Kind = "copy-switched" // off or lost -> recovering, primary = Command.Backup, generation+1
-)
 
 // released stops relying on any replica, because none has the writes that the guest has made since.
 func released(s *State, c Command) (Event, bool, error) {
@@ -28,6 +22,9 @@ func released(s *State, c Command) (Event, bool, error) {
 			p.distrustReplica()
 			return Event{Node: p.Primary}, true, nil
 		})(s, c)
+	}
+	if p, err := current(*s, c); err != nil || p.Phase == Solo && !p.trustsReplica() { // it may be known already
+		return Event{}, false, err
 	}
 	running := []Phase{Solo, Syncing, Protected, Recovering, Lost}
 	event, err := advance(s, c, step{from: running, to: Solo, raises: true, change: releasedToSolo})
@@ -84,6 +81,9 @@ func diverged(s *State, c Command) (Event, bool, error) {
 func copyChosen(_ *State, p *Protection, c Command) (Event, bool, error) {
 	switch {
 	case c.Backup == p.Primary:
+		if len(p.Diverged) > 0 {
+			p.Newest = p.Diverged[0]
+		}
 		p.Diverged, p.Chosen = nil, ""
 	case slices.Contains(p.Diverged, c.Backup):
 		p.Chosen = c.Backup

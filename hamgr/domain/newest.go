@@ -83,7 +83,10 @@ func (h *Host) LookAtDisks(ctx context.Context, name string, last LastRun, here 
 			return err
 		}
 		path := h.diskNotePath(name)
-		old := readDiskNote(path)
+		old, err := loadDiskNote(path)
+		if err != nil {
+			return err
+		}
 		look := diskLook{note: old, run: r, uuid: uuid, last: last, here: here, own: h.Images.Own}
 		if now != nil {
 			look.runs = writableImages(now)
@@ -110,24 +113,25 @@ func (h *Host) LookAtDisks(ctx context.Context, name string, last LastRun, here 
 // ReplacedDisksTold is for a guest of which the cluster knows now that it has other disks than before.
 func (h *Host) ReplacedDisksTold(ctx context.Context, name string) error {
 	return h.on(ctx, name, "note the disks of", func(*libvirt.Domain) error {
-		n := readDiskNote(h.diskNotePath(name))
+		n, err := loadDiskNote(h.diskNotePath(name))
+		if err != nil {
+			return err
+		}
 		n.Replaced = false
 		return n.save(h.diskNotePath(name))
 	})
 }
 
-func (n diskNote) save(path string) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU passes through the directories above
-		return err
-	}
-	return durable.ReplaceJSON(path, n)
-}
+func (n diskNote) save(path string) error { return durable.Record[diskNote](path).Store(n) }
 
-func readDiskNote(path string) (n diskNote) {
-	if durable.ReadJSON(path, &n) != nil {
-		return diskNote{}
+// loadDiskNote fails if the note cannot be read, because it may be the only record of the newest disks. A damaged note
+// will never be readable, so it counts as missing, and the guest's disks count as possibly replaced.
+func loadDiskNote(path string) (diskNote, error) {
+	n, _, err := durable.Record[diskNote](path).Load()
+	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+		return n, err
 	}
-	return n
+	return n, nil
 }
 
 // ForgetDisks is for guests that are gone: known are the names of those that libvirt or the cluster still knows.
@@ -138,6 +142,9 @@ func (h *Host) ForgetDisks(known []string) {
 	}
 	files, _ := filepath.Glob(filepath.Join(h.Images.Own, "newest", "*")) // none before the first note
 	for _, path := range files {
+		if name, temporary := durable.Replaces(path); temporary && stay[filepath.Join(filepath.Dir(path), name)] {
+			continue // it may be being written
+		}
 		if !stay[path] {
 			_ = os.Remove(path)
 		}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
@@ -81,7 +82,7 @@ func (h *Host) Overlay(ctx context.Context, name, dir string, disks []Disk) erro
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU has a user of its own, and has to pass
+	if err := durable.MkdirAll(dir, 0o711); err != nil { // QEMU has a user of its own, and has to pass
 		return fmt.Errorf("directory for overlays: %w", err)
 	}
 	for _, path := range overlays {

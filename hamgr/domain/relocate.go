@@ -134,11 +134,18 @@ func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, pr
 // RemoveRelocated removes the image that a guest has left, and with the last one its directory.
 func (h *Host) RemoveRelocated(ctx context.Context, m client.MovedDisk) {
 	dir := filepath.Dir(m.From)
-	if storage.NeededBy(dir) != "" || durable.SyncDir(filepath.Dir(m.To)) != nil { // the new name must survive a power cut
+	if image, err := storage.Dependent(dir); err != nil || image != "" {
+		return
+	}
+	if durable.SyncDir(filepath.Dir(m.To)) != nil { // the new file must survive a power cut first
 		return
 	}
 	h.removeUnused(ctx, m.From)
-	if used, err := h.UsesAny(ctx, storage.Made(dir), ""); err == nil && !used && !slices.ContainsFunc(storage.Made(dir), isDiskFile) {
+	files, err := storage.Files(dir)
+	if err != nil || slices.ContainsFunc(files, isDiskFile) {
+		return
+	}
+	if used, err := h.UsesAny(ctx, files, ""); err == nil && !used {
 		_, _ = storage.Remove(dir) // status names what stays
 		_ = os.Remove(filepath.Dir(dir))
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,6 +18,36 @@ import (
 
 // switchTimeout limits the wait for a guest to stop on one host and start on the other.
 const switchTimeout = 2 * time.Minute
+
+// showCopies prints a table of the copies, followed by the problems that explain their states.
+func showCopies(w io.Writer, copies []client.DiskCopy) {
+	var rows [][]string
+	for _, c := range copies {
+		state, position, written := string(c.State), "-", "-"
+		if c.Diverged {
+			state += ", diverged"
+		}
+		if c.Position.Generation > 0 {
+			position = fmt.Sprint(c.Position.Generation)
+		}
+		if c.Position.Epoch > 0 {
+			position += fmt.Sprint(".", c.Position.Epoch)
+		}
+		if c.Running {
+			written = "running"
+		} else if !c.Written.IsZero() {
+			written = c.Written.Local().Format(time.DateTime)
+		}
+		location := cmp.Or(c.Dir, strings.Join(c.Files, ", "), "-")
+		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written, location})
+	}
+	Table(w, "HOST\tROLE\tSTATE\tPOSITION\tLAST WRITE\tLOCATION", rows)
+	for _, c := range copies {
+		if c.Problem != "" {
+			fmt.Fprintf(w, "The copy on %s is %s: %s\n", c.Host, c.State, c.Problem)
+		}
+	}
+}
 
 // keepCopy carries out hamgr disks --keep.
 func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {

@@ -71,7 +71,7 @@ func goesBack(cmd *cobra.Command, err *error) bool {
 	if !ok || e.Code != client.CodeOlderDisks || !interactive(cmd) {
 		return false
 	}
-	*err = Confirm(cmd, "%s.\n%s.\nIt is about to go on from the older disks.", e.Message, e.Advice)
+	*err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
 	return *err == nil
 }
 
@@ -80,17 +80,24 @@ func showDisks(w io.Writer, g client.GuestDisks) {
 	for _, d := range g.Disks {
 		rows = append(rows, []string{d.Target, d.Newest})
 	}
-	if len(rows) > 0 {
+	switch {
+	case len(rows) > 0:
 		Table(w, "DISK\tNEWEST ON "+g.Node, rows)
-	} else {
-		fmt.Fprintf(w, "hamgr on %s knows no disk from which %s ran\n", g.Node, g.Domain)
+	case len(g.Copies) == 0:
+		fmt.Fprintf(w, "hamgr on %s has no record of any disk of %s\n", g.Node, g.Domain)
+	}
+	if len(g.Copies) > 0 {
+		if len(rows) > 0 {
+			fmt.Fprintln(w)
+		}
+		showCopies(w, g.Copies)
 	}
 	if g.Changed {
-		fmt.Fprintf(w, "the definition of %s names its newest disks again\n", g.Domain)
+		fmt.Fprintf(w, "the definition of %s points to its newest disks again\n", g.Domain)
 	}
 	switch {
 	case g.Changed && g.RunsOlder():
-		fmt.Fprintf(w, "it still runs from older ones: shut it down and start it (virsh shutdown %s)\n", shell.Arg(g.Domain))
+		fmt.Fprintf(w, "it is still running from the older disks; shut it down (virsh shutdown %s) and start it again\n", shell.Arg(g.Domain))
 	case g.Problem() != "":
 		fmt.Fprintf(w, "%s\n%s\n", g.Problem(), g.Advice())
 	}
@@ -114,7 +121,8 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (client.DiskMove
 			last, moved = done, time.Now()
 		}
 		if wait.For(ctx, lookPause) != nil || time.Since(moved) > copyLimit {
-			return m, client.Failure(client.CodeFailed, "hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" waits for it", "the copy of its disks continues")
+			return m, client.Failure(client.CodeFailed, "run hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" to wait for it",
+				"the move of the disks continues in the background")
 		}
 		m, err = a.Client().MoveDisks(ctx, guest, q)
 	}
@@ -140,6 +148,6 @@ func (a *App) showOwnDisks(ctx context.Context, w io.Writer, guest string) {
 		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
 	}
 	if len(own) > 0 {
-		fmt.Fprintf(w, "hamgr disks %s --move DIR moves its disks while it runs, into the format that they had.\n", shell.Arg(guest))
+		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move DIR.\n", shell.Arg(guest))
 	}
 }
