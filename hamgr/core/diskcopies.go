@@ -82,7 +82,8 @@ func (p Protection) DiskCopies() []DiskCopy {
 	add := func(c DiskCopy) {
 		if !seen[c.Host] {
 			seen[c.Host] = true
-			c.Diverged = c.Host == p.Newest && c.Host != p.Primary && c.Host != p.Backup
+			givenUp := c.Host == p.Newest && c.Host != p.Primary && c.Host != p.Backup
+			c.Diverged = c.Diverged || givenUp
 			copies = append(copies, c)
 		}
 	}
@@ -93,6 +94,10 @@ func (p Protection) DiskCopies() []DiskCopy {
 		primary.State = CopyUnknown
 	}
 	add(primary)
+
+	for _, host := range p.Diverged {
+		add(DiskCopy{Host: host, Role: RolePrimary, State: CopyOutdated, Diverged: true})
+	}
 
 	backup := DiskCopy{Host: p.Backup, Role: RoleReplica, State: CopyUpToDate, Position: now}
 	if p.Phase != Protected {
