@@ -41,7 +41,7 @@ func (c *Client) Size() uint64 { return c.size }
 func Open(conn net.Conn, export, bitmap string) (*Client, error) {
 	c := &Client{conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
 	if err := c.handshake(export, bitmap); err != nil {
-		return nil, fmt.Errorf("nbd: export %s of QEMU: %w", export, err)
+		return nil, fmt.Errorf("nbd: open export %s: %w", export, err)
 	}
 	return c, nil
 }
@@ -52,7 +52,7 @@ func (c *Client) handshake(export, bitmap string) error {
 		return err
 	}
 	if string(hello[:16]) != greeting {
-		return fmt.Errorf("the server begins with %x", hello)
+		return fmt.Errorf("unexpected greeting %x", hello)
 	}
 	if _, err := c.conn.Write(be.AppendUint32(nil, fixedNewstyle|noZeroes)); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (c *Client) option(number uint32, data []byte) (answers int, err error) {
 		}
 		kind, n := be.Uint32(h[12:]), be.Uint32(h[16:])
 		if be.Uint64(h[:]) != replyMagic || n > maxOption {
-			return 0, fmt.Errorf("an answer begins with %x", h)
+			return 0, fmt.Errorf("invalid option reply %x", h)
 		}
 		data := make([]byte, n)
 		if _, err := io.ReadFull(c.in, data); err != nil {
@@ -95,7 +95,7 @@ func (c *Client) option(number uint32, data []byte) (answers int, err error) {
 		}
 		switch {
 		case kind>>31 != 0:
-			return 0, fmt.Errorf("option %d is refused (%#x): %s", number, kind, data)
+			return 0, fmt.Errorf("the server refused option %d (%#x): %s", number, kind, data)
 		case kind == replyAck:
 			return answers, nil
 		case kind == replyInfo && len(data) >= 10 && be.Uint16(data) == infoExport:
@@ -119,14 +119,14 @@ func (c *Client) ask(command uint16, offset uint64, length uint32, take func(kin
 		}
 		flags, kind, n := be.Uint16(h[4:]), be.Uint16(h[6:]), be.Uint32(h[16:])
 		if be.Uint32(h[:]) != chunkMagic || be.Uint64(h[8:]) != c.cookie || n > maxChunk {
-			return fmt.Errorf("a chunk begins with %x", h)
+			return fmt.Errorf("invalid chunk header %x", h)
 		}
 		data := make([]byte, n)
 		if _, err := io.ReadFull(c.in, data); err != nil {
 			return err
 		}
 		if kind&chunkError != 0 {
-			return fmt.Errorf("QEMU's error %x", data)
+			return fmt.Errorf("the server reported error %x", data)
 		}
 		if err := take(kind, data); err != nil {
 			return err
@@ -157,10 +157,10 @@ func (c *Client) Dirty(yield func(offset, length uint64) error) error {
 			return nil
 		})
 		if err == nil && at == start {
-			err = errors.New("QEMU says nothing")
+			err = errors.New("the server returned no extents")
 		}
 		if err != nil {
-			return fmt.Errorf("nbd: what has changed from byte %d on: %w", start, err)
+			return fmt.Errorf("nbd: read the dirty bitmap at offset %d: %w", start, err)
 		}
 		for _, p := range parts {
 			if err := yield(p.offset, p.length); err != nil {
@@ -179,13 +179,13 @@ func (c *Client) Read(b []byte, offset uint64) error {
 			return nil
 		}
 		if len(data) < 8 || be.Uint64(data) < offset || be.Uint64(data)-offset > uint64(len(b)) || len(data)-8 > len(b)-int(be.Uint64(data)-offset) {
-			return fmt.Errorf("%d bytes that were not asked for", len(data))
+			return fmt.Errorf("received %d bytes outside the requested range", len(data))
 		}
 		copy(b[be.Uint64(data)-offset:], data[8:])
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("nbd: %d bytes at %d of the disk: %w", len(b), offset, err)
+		return fmt.Errorf("nbd: read %d bytes at offset %d: %w", len(b), offset, err)
 	}
 	return nil
 }

@@ -143,7 +143,12 @@ func (s *exporter) takeRequest(r request) error {
 	inside := r.length > 0 && r.offset <= s.size && r.length <= s.size-r.offset
 	switch {
 	case r.command == cmdWrite:
-		return errors.New("nbd: the client writes to a disk that is read-only")
+		if _, err := io.CopyN(io.Discard, s.in, int64(r.length)); err != nil {
+			return fmt.Errorf("nbd: skip a write to a read-only export: %w", err)
+		}
+		return s.fail(r, syscall.EPERM)
+	case r.command == cmdTrim || r.command == cmdZeroes:
+		return s.fail(r, syscall.EPERM)
 	case r.command == cmdRead && inside && r.length <= maxRequest:
 		return s.read(r)
 	case r.command == cmdStatus && inside && len(s.contexts) > 0:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/test/check"
@@ -58,4 +59,20 @@ func FuzzServeExports(f *testing.F) {
 			io.Writer
 		}{bytes.NewReader(in), io.Discard}, exports())
 	})
+}
+
+func TestExportRefusesWritesAndContinues(t *testing.T) {
+	in := slices.Concat([]byte{0, 0, 0, 3}, option(optGo, string(text("vdb"))+"\x00\x00"),
+		command(cmdWrite, 1, 0, 3), []byte("new"), command(cmdRead, 2, 0, 7))
+	var out bytes.Buffer
+	check.Must(t, ServeExports(struct {
+		io.Reader
+		io.Writer
+	}{bytes.NewReader(in), &out}, exports()))
+	reply := func(failure syscall.Errno, cookie uint64) []byte {
+		return be.AppendUint64(be.AppendUint32(be.AppendUint32(nil, responseMagic), uint32(failure)), cookie)
+	}
+	if want := slices.Concat(reply(syscall.EPERM, 1), reply(0, 2), []byte("0123456")); !bytes.HasSuffix(out.Bytes(), want) {
+		t.Errorf("got %x, want it to end with %x", out.Bytes(), want)
+	}
 }
