@@ -136,7 +136,13 @@ func (h *Host) PingAgent(ctx context.Context, name string) error {
 // in ctx, this tells a silent agent from a slow libvirt. Errors: ErrNoAgent.
 func (h *Host) ProbeAgent(ctx context.Context, name string, timeout time.Duration) error {
 	_, err := callAgent(ctx, h, name, agentCalls, timeout+agentLimit, func(d *libvirt.Domain) (none struct{}, err error) {
-		return none, askAgentFor(d, inSeconds(timeout), `{"execute":"guest-ping"}`, &none)
+		// libvirt refuses the call during a checkpoint, which takes long for a busy guest.
+		for end := time.Now().Add(timeout); ; {
+			err = askAgentFor(d, inSeconds(timeout), `{"execute":"guest-ping"}`, &none)
+			if !hasCode(err, libvirt.ERR_OPERATION_INVALID) || time.Now().After(end) {
+				return none, err
+			}
+		}
 	})
 	return err
 }
@@ -286,5 +292,11 @@ func agentError(err error) error {
 	case libvirt.ERR_ARGUMENT_UNSUPPORTED:
 		return fmt.Errorf("%w: %s", ErrAgentNotConfigured, said.Message)
 	}
-	return errors.New(said.Message)
+	return plainError{said}
 }
+
+// plainError shows only the message of a libvirt error.
+type plainError struct{ cause libvirt.Error }
+
+func (e plainError) Error() string { return e.cause.Message }
+func (e plainError) Unwrap() error { return e.cause }
