@@ -38,8 +38,9 @@ type backupJob struct {
 	trustDefinition, skipFirmware bool
 }
 
-const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for which the
-guest agent freezes the file systems. The guest stays protected. Run the command on the host that has the directory.
+const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for
+which the guest agent freezes the file systems. The guest stays protected. Run the command on the host that has the
+directory.
 
 Each backup is a subdirectory with qcow2 images, the guest's definition and checksums. With --since, only changed blocks
 are written, even after a failover. The new backup then depends on the earlier one, so delete old backups only with

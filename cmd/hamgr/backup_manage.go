@@ -137,7 +137,8 @@ func (j *backupJob) runVerify(cmd *cobra.Command) error {
 		return err
 	}
 	advice := fmt.Sprintf("make a new full backup with hamgr backup %s DIRECTORY", shell.Arg(j.guest))
-	return client.Failure(client.CodeFailed, advice, "%d of %s failed the verification", len(failed), countBackups(len(all)))
+	return client.Failure(client.CodeFailed, advice,
+		"%d of %s failed the verification", len(failed), countBackups(len(all)))
 }
 
 func describeBackups(w io.Writer, all []backupStatus) {

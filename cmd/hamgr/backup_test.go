@@ -61,7 +61,8 @@ func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	h.night++
 	s := client.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: id, XML: definition("vda"), Consistency: client.WasOff,
-		Time: time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC), Disks: []client.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
+		Time:  time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
+		Disks: []client.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
 	if h.addedVDB {
 		s.PersistentXML = definition("vda", "vdb")
 	}

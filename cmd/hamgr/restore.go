@@ -185,7 +185,8 @@ func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBa
 		from.Targets = append(from.Targets, d.Target)
 	}
 	if r.Missing = b.Missing; b.Legacy() {
-		has := guestxml.Contents{Disks: from.Targets, Variables: from.Firmware.Variables != nil, TPM: from.Firmware.TPM != nil}
+		f := from.Firmware
+		has := guestxml.Contents{Disks: from.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
 		_, r.Missing, err = guestxml.ForBackup(from.XML, "", false, has)
 	}
 	return from, err

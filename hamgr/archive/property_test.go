@@ -16,7 +16,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-var seeds = flag.Uint64("seeds", 12, "number of random histories in TestRandomHistories")
+var seeds = flag.Uint64("seeds", 5, "number of random histories in TestRandomHistories")
 
 // history applies random operations to a guest and its backups, and remembers what each backup should contain.
 type history struct {

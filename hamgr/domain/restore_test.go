@@ -49,7 +49,8 @@ func newRestoreBed(t *testing.T) *restoreBed {
 func (b *restoreBed) xml(nvram, devices string) string {
 	return fmt.Sprintf(`<domain type='test'><name>%s</name><uuid>%s</uuid><memory>1024</memory>
 		<os><type>hvm</type><loader readonly='yes' type='pflash'>/usr/share/OVMF/CODE.fd</loader><nvram>%s</nvram></os>
-		<devices><disk type='file'><driver type='raw' discard='ignore'/><source file='/srv/old.raw'/><target dev='vda'/></disk>
+		<devices><disk type='file'><driver type='raw' discard='ignore'/>
+		<source file='/srv/old.raw'/><target dev='vda'/></disk>
 		<tpm><backend type='emulator' version='2.0'/></tpm>%s</devices></domain>`, b.from.Name, b.from.UUID, nvram, devices)
 }
 
@@ -179,7 +180,7 @@ func TestRestoreDistrustsTheDefinition(t *testing.T) {
 	valid := b.from
 	for want, change := range map[string]func(*FromBackup){
 		"its <name> is not":    func(f *FromBackup) { f.XML = strings.Replace(f.XML, f.Name, "test", 1) },
-		"more than one <name>": func(f *FromBackup) { f.XML = strings.Replace(f.XML, "<name>", "<name>test</name><name>", 1) },
+		"more than one <name>": func(f *FromBackup) { f.XML = strings.Replace(f.XML, "<os>", "<name/><os>", 1) },
 		"disk vda 2 times":     func(f *FromBackup) { f.XML = b.xml(b.nvram, disk("disk", b.tpm, "vda")) },
 		"belongs to the guest": func(f *FromBackup) { f.XML, f.Name = strings.Replace(f.XML, f.Name, "new", 1), "new" },
 	} {

@@ -43,8 +43,8 @@ func TestSoloLastsAsLongAsItsCommand(t *testing.T) {
 func TestSoloRefusesOutdatedDisks(t *testing.T) {
 	image := filepath.Join(t.TempDir(), "web1.qcow2")
 	check.Must(t, os.WriteFile(image, nil, 0o600))
-	p := core.Protection{Order: core.Order{Domain: "web1", Disks: true, Origins: map[string]core.Origin{"vda": {Path: image}}},
-		Owner: core.Owner{Primary: "h2"}}
+	p := core.Protection{Order: core.Order{Domain: "web1", Disks: true}, Owner: core.Owner{Primary: "h2"}}
+	p.Origins = map[string]core.Origin{"vda": {Path: image}}
 	var warnings strings.Builder
 	j := soloJob{App: &App{ErrOut: &warnings}}
 	if err := j.checkDisks(t.Context(), "h1", p); err == nil || !strings.Contains(err.Error(), image) {

@@ -55,7 +55,8 @@ func TestFreezeReportsTheRealState(t *testing.T) {
 	} {
 		for _, mode := range []string{client.FreezeAuto, client.FreezeOn} {
 			agent, thawed := c.agent, false
-			f := freeze{agent: &agent, windows: c.windows, announce: func() error { return nil }, thawed: func() { thawed = true }}
+			f := freeze{agent: &agent, windows: c.windows,
+				announce: func() error { return nil }, thawed: func() { thawed = true }}
 			s, err := f.around(t.Context(), client.SnapshotRequest{Freeze: mode, FreezeTimeoutS: 90},
 				func(bool) (client.Snapshot, error) {
 					agent.frozen = agent.frozen && !c.otherThaws
@@ -64,7 +65,8 @@ func TestFreezeReportsTheRealState(t *testing.T) {
 			if wantErr := mode == client.FreezeOn && c.notFrozen != ""; (err != nil) != wantErr || thawed != c.thawed {
 				t.Errorf("%s, %s: got error %v and thawed %v, want %v and %v", c.name, mode, err, thawed, wantErr, c.thawed)
 			}
-			if err == nil && ((s.Consistency == client.Frozen) != (c.notFrozen == "") || !strings.Contains(s.NotFrozen, c.notFrozen)) {
+			frozen := s.Consistency == client.Frozen
+			if err == nil && (frozen != (c.notFrozen == "") || !strings.Contains(s.NotFrozen, c.notFrozen)) {
 				t.Errorf("%s: got %s because %q, want the reason %q", c.name, s.Consistency, s.NotFrozen, c.notFrozen)
 			}
 			if got := strings.Join(s.Warnings, ""); (got == "") != (c.warning == "") || !strings.Contains(got, c.warning) {

@@ -23,22 +23,25 @@ func TestHostAccess(t *testing.T) {
 		<q:commandline><q:arg value='-global'/><q:arg value='virtio-blk-pci.num-queues=1'/></q:commandline>`,
 		fileDisk("vda", "/own", "")+`<emulator>/usr/libexec/qemu-kvm</emulator>
 		<rng><backend model='random'>/dev/urandom</backend></rng><interface type='bridge'><source bridge='br0'/></interface>
-		<console type='pty' tty='/dev/pts/3'><source path='/dev/pts/3'/><log file='/var/log/libvirt/qemu/web1-serial.log'/></console>
+		<console type='pty' tty='/dev/pts/3'><source path='/dev/pts/3'/>
+		<log file='/var/log/libvirt/qemu/web1-serial.log'/></console>
 		<channel type='unix'><source path='/run/libvirt/qemu/channel/1-web1/org.qemu.guest_agent.0'/></channel>`)
-	for xml, want := range map[string]string{
-		ordinary: "",
-		withDevices("", fileDisk("vdb", "/srv/db1.raw", "")):                               "disk vdb: /srv/db1.raw",
-		withDevices("", fileDisk("vdb", "/srv/cd.iso", "<readonly/>")):                     "disk vdb: /srv/cd.iso (read-only)",
-		withDevices("", "<disk type='volume'><source pool='p' volume='db1'/></disk>"):      `<source pool="p" volume="db1"/>`,
-		withDevices("", "<serial type='file'><source path='srv/x'/></serial>"):             "serial: srv/x",
-		withDevices("", "<emulator>/srv/backups/qemu-system-x86_64</emulator>"):            "emulator: /srv/backups/qemu-system-x86_64",
-		withDevices("", "<hostdev type='pci'/>"):                                           `<hostdev type="pci"/>`,
-		withDevices("", "<future><place name='/srv/x'/></future>"):                         "place name: /srv/x",
-		withDevices("<seclabel type='none'/>", ""):                                         `<seclabel type="none"/>`,
-		withDevices("<os><kernel>/usr/share/../../srv/x</kernel></os>", ""):                "kernel: /usr/share/../../srv/x (read-only)",
-		withDevices("<os><loader type='pflash'>/usr/share/OVMF/OVMF.fd</loader></os>", ""): "loader: /usr/share/OVMF/OVMF.fd",
-		withDevices("<q:commandline><q:arg value='-drive'/></q:commandline>", ""):          `<q:commandline><q:arg value="-drive"/></q:commandline>`,
+	for _, c := range []struct{ xml, want string }{
+		{ordinary, ""},
+		{withDevices("", fileDisk("vdb", "/srv/db1.raw", "")), "disk vdb: /srv/db1.raw"},
+		{withDevices("", fileDisk("vdb", "/srv/cd.iso", "<readonly/>")), "disk vdb: /srv/cd.iso (read-only)"},
+		{withDevices("", "<disk><source pool='p' volume='db1'/></disk>"), `<source pool="p" volume="db1"/>`},
+		{withDevices("", "<serial type='file'><source path='srv/x'/></serial>"), "serial: srv/x"},
+		{withDevices("", "<emulator>/srv/qemu-kvm</emulator>"), "emulator: /srv/qemu-kvm"},
+		{withDevices("", "<hostdev type='pci'/>"), `<hostdev type="pci"/>`},
+		{withDevices("", "<future><place name='/srv/x'/></future>"), "place name: /srv/x"},
+		{withDevices("<seclabel type='none'/>", ""), `<seclabel type="none"/>`},
+		{withDevices("<os><kernel>/usr/share/../x</kernel></os>", ""), "kernel: /usr/share/../x (read-only)"},
+		{withDevices("<os><loader type='pflash'>/usr/share/x.fd</loader></os>", ""), "loader: /usr/share/x.fd"},
+		{withDevices("<q:commandline><q:arg value='-drive'/></q:commandline>", ""),
+			`<q:commandline><q:arg value="-drive"/></q:commandline>`},
 	} {
+		xml, want := c.xml, c.want
 		tree, err := ReadTree(xml)
 		check.Must(t, err)
 		var got []string
