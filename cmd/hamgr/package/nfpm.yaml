@@ -34,6 +34,11 @@ contents:
   - {src: cmd/hamgr/package/hamgr.cil, dst: /usr/share/selinux/packages/hamgr.cil, packager: rpm, file_info: {mode: 0644}}
   - {dst: /var/lib/hamgr/disks, type: dir, packager: rpm, file_info: {mode: 0711}}
   - {src: LICENSE, dst: /usr/share/doc/hamgr/copyright, file_info: {mode: 0644}}
+  - {src: README.md, dst: /usr/share/doc/hamgr/README.md, file_info: {mode: 0644}}
+  - {src: ARCHITECTURE.md, dst: /usr/share/doc/hamgr/ARCHITECTURE.md, file_info: {mode: 0644}}
+  - {src: CHANGELOG.md, dst: /usr/share/doc/hamgr/CHANGELOG.md, file_info: {mode: 0644}}
+  - {src: SECURITY.md, dst: /usr/share/doc/hamgr/SECURITY.md, file_info: {mode: 0644}}
+  - {src: ansible/README.md, dst: /usr/share/doc/hamgr/ansible/README.md, file_info: {mode: 0644}}
   - {src: docs, dst: /usr/share/doc/hamgr/docs, type: tree}
 scripts:
   postinstall: cmd/hamgr/package/installed.sh
