@@ -52,7 +52,8 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 			others := serve.OtherAddresses(cfg)
 			switch cfg.Addr = cmp.Or(strings.Join(args, ""), others); {
 			case cfg.Addr == "" || cfg.Addr == old:
-				return api.Failure(api.CodeBadRequest, specifyAddress, "found no address other than %s on this host's interface", old)
+				return api.Failure(api.CodeBadRequest, specifyAddress,
+					"found no address other than %s on this host's interface", old)
 			case len(args) == 0 && strings.Contains(others, ","):
 				return api.Failure(api.CodeBadRequest, specifyAddress, "this host has several addresses: %s", others)
 			}

@@ -20,7 +20,8 @@ import (
 )
 
 func (a *app) state() *cobra.Command {
-	return command.Group(&cobra.Command{Use: "state", GroupID: "Cluster", Short: "Save and restore the cluster state"}, a.saveState(), a.restoreState())
+	return command.Group(&cobra.Command{Use: "state", GroupID: "Cluster", Short: "Save and restore the cluster state"},
+		a.saveState(), a.restoreState())
 }
 
 func (a *app) saveState() *cobra.Command {

@@ -90,7 +90,8 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable bool) (info DomainInfo, err error) {
 	advice := "run hamgr explain " + shell.Arg(p.Domain) + " for details"
 	if !reachable {
-		return info, Failure(CodeUnreachable, advice, "%s is %s, and its host %s is unreachable", p.Domain, p.Phase, p.Primary)
+		return info, Failure(CodeUnreachable, advice,
+			"%s is %s, and its host %s is unreachable", p.Domain, p.Phase, p.Primary)
 	}
 	info, err = s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err == nil && !info.Running {
@@ -208,7 +209,8 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 		add("checkpoints", true, "hamgr on "+node+" is too old to detect slow devices", "upgrade hamgr on "+node)
 	}
 	if len(info.Problems)+len(info.SlowDevices) > 0 {
-		add("definition", true, "changes made with virsh edit "+shell.Arg(domain)+" on "+node+" take effect at the next start",
+		add("definition", true,
+			"changes made with virsh edit "+shell.Arg(domain)+" on "+node+" take effect at the next start",
 			"after editing, shut the guest down and start it"+again)
 	}
 	return rows, nil

@@ -184,7 +184,8 @@ func unanswered(ctx context.Context, method string, err error) error {
 		return Failure(CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
-		return hostFailure(CodeUnreachable, "check that the host is up and that hamgr is running on it (systemctl status hamgr)",
+		return hostFailure(CodeUnreachable,
+			"check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
 	advice := "the request may have taken effect; check hamgr status before you retry"

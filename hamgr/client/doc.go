@@ -14,6 +14,6 @@
 //	c := client.NewClient("https://10.0.0.1:7400", func() (*identity.Identity, error) { return identity.LoadUser("alice.pem") })
 //	s, err := c.Status(ctx)
 //
-// To keep working when that host fails, use NewHosts(urls, load).Client() instead. Such a client runs one goroutine for the
-// duration of each GET request, to notice a host that has died. The package has no other goroutines.
+// To keep working when that host fails, use NewHosts(urls, load).Client() instead. Such a client runs one goroutine
+// during each GET request, to notice a host that has died. The package has no other goroutines.
 package client

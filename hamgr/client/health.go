@@ -154,7 +154,8 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 		names = append(names, p.Domain)
 	}
 	advice := "run hamgr protect " + shell.Arg(domain) + " to protect it, or hamgr status --all to list all guests"
-	return ProtectionStatus{}, Failure(CodeNotFound, cmp.Or(DidYouMean(domain, names), advice), "%s is not protected", domain)
+	advice = cmp.Or(DidYouMean(domain, names), advice)
+	return ProtectionStatus{}, Failure(CodeNotFound, advice, "%s is not protected", domain)
 }
 
 // SyncStep is in percent: how far a copy is, is told in such steps where each is a line.

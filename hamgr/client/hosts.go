@@ -158,7 +158,7 @@ func (h *Hosts) getWhileAlive(ctx context.Context, c *Client, path string, out a
 	return err
 }
 
-// probeUntilDead returns when ctx ends or the host has stopped responding. Any response, even an error, is a sign of life.
+// probeUntilDead returns when ctx ends or the host has stopped responding. An error response is a sign of life.
 func (h *Hosts) probeUntilDead(ctx context.Context, c *Client) {
 	tick := time.NewTicker(h.probeInterval)
 	defer tick.Stop()

@@ -103,7 +103,8 @@ func TestHostsAbandonAHostThatHangs(t *testing.T) {
 	hosts := NewHosts([]string{first.URL}, nil)
 	hosts.probeInterval = time.Millisecond
 	hung := NewClient(first.URL, nil)
-	if err := hosts.getWhileAlive(t.Context(), hung, "/v1/events", nil); err == nil || err.Error() != "the host stopped responding" {
+	err := hosts.getWhileAlive(t.Context(), hung, "/v1/events", nil)
+	if err == nil || err.Error() != "the host stopped responding" {
 		t.Errorf("got %v, want the request to be abandoned", err)
 	}
 	hosts.probeInterval = defaultProbeInterval

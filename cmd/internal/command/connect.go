@@ -105,7 +105,8 @@ func parseURLs(list string) (urls []string, err error) {
 // hostsFile returns the file that caches the cluster's hosts for this --url and --as, or "" if there is none.
 //
 // The cache lets a command reach the cluster when the only host in --url is already down. It needs no protection,
-// because every host must still present a certificate of the cluster. Plain HTTP has no such check, so it is not cached.
+// because every host must still present a certificate of the cluster. Plain HTTP has no such check, so it is not
+// cached.
 func (a *App) hostsFile() string {
 	dir, err := os.UserCacheDir()
 	if err != nil || a.url == "" || strings.Contains(a.url, "http://") {

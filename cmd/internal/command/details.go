@@ -37,9 +37,9 @@ func details(w io.Writer, p client.ProtectionStatus, s client.Status) {
 	for _, row := range [][]string{
 		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
 		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
-		{"verified", verified(p)},
+		{"verified", verified(p)}, {"last backup", lastBackup(p)},
 		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
-		{"warning", p.Mismatch},
+		{"warning", p.Mismatch}, {"warning", p.Backups.Problem(time.Now())},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
@@ -73,7 +73,8 @@ func functionRows(x client.Stats) [][]string {
 	rows := [][]string{
 		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
 		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, x.Dropped)},
-		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms", float64(x.BytesSent)/(1<<20), f.DelayMS)},
+		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms",
+			float64(x.BytesSent)/(1<<20), f.DelayMS)},
 	}
 	if f.Address != "" {
 		rows = append(rows, []string{"address", f.Address})
@@ -96,6 +97,13 @@ func rehearsed(p client.ProtectionStatus) string {
 		return ""
 	}
 	return "passed at " + p.Rehearsed.Format(time.RFC3339)
+}
+
+func lastBackup(p client.ProtectionStatus) string {
+	if p.Backups.Succeeded.IsZero() {
+		return ""
+	}
+	return p.Backups.Succeeded.Format(time.RFC3339)
 }
 
 // verified returns the result of the last hamgr verify. It is empty for a guest without disks.
@@ -125,7 +133,8 @@ func probed(p client.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
-	text := fmt.Sprintf("%s, every %s: %s", safetext.RedactURLs(p.Probe.URL), p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
+	text := fmt.Sprintf("%s, every %s: %s",
+		safetext.RedactURLs(p.Probe.URL), p.Probe.Interval, cmp.Or(p.ProbeFailed, "passing"))
 	if p.Probe.RestartAfter > 0 {
 		text += fmt.Sprintf("; reset after failing for %s (%d of %d resets used in the last hour)",
 			p.Probe.RestartAfter, len(p.RecentResets(time.Now())), p.Probe.Restarts)

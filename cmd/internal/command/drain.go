@@ -34,7 +34,7 @@ type drainResult struct {
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
-var backupGrace = client.StuckAfter
+const backupGrace = client.StuckAfter
 
 func (a *App) drain() *cobra.Command {
 	var limit time.Duration
@@ -44,14 +44,17 @@ func (a *App) drain() *cobra.Command {
 		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
 		Short: "Move all guests and replicas off a host for maintenance",
 		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The host
-receives no new guests or replicas until you run hamgr undrain. Unprotected guests are not moved; the command lists them.
+receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
 
 The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
 guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.
 
 With --until-restart, the host returns to service as soon as its daemon restarts, and the command does not wait for new
 replicas. The hamgr service uses this when the host shuts down or reboots.`,
-		Example:           "  hamgr drain h1 --dry-run\n  hamgr drain h1\n  hamgr undrain h1\n  hamgr drain --until-restart h1",
+		Example: `  hamgr drain h1 --dry-run
+  hamgr drain h1
+  hamgr undrain h1
+  hamgr drain --until-restart h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r, err := a.planDrain(cmd.Context(), args)
@@ -188,9 +191,10 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 		if slices.ContainsFunc(pending, gettingReplica) {
 			progressAt = time.Now()
 		}
-		hopeless := time.Since(progressAt) > backupGrace || !slices.ContainsFunc(pending, func(p client.ProtectionStatus) bool {
+		possible := slices.ContainsFunc(pending, func(p client.ProtectionStatus) bool {
 			return gettingReplica(p) || mayGetReplica(s, p)
 		})
+		hopeless := !possible || time.Since(progressAt) > backupGrace
 		switch {
 		case err == nil && (hopeless || !await):
 			a.warnUnprotected(r, pending)
@@ -247,8 +251,8 @@ func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
 	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
 }
 
-// waitUntilEmpty waits, and says what is left when that changes. A node that stops should not lead the managers, either. It waits no
-// longer than there is hope: perhaps all hosts are shut down together.
+// waitUntilEmpty waits for the host to become empty, and prints what is left. A host that is shutting down must also
+// hand over leadership. It gives up if no other host takes its guests, because all hosts may be shutting down.
 func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
 	q := question[client.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
 	if stops {

@@ -73,7 +73,8 @@ With a guest name, show only the events of that guest.`,
 		},
 	}
 	c.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events (with -o json, one object per line)")
-	c.Flags().StringVar(&since, "since", "", "show events newer than a duration (30m, 2h, 7d) or a time (2026-03-01 08:00)")
+	c.Flags().StringVar(&since, "since", "",
+		"show events newer than a duration (30m, 2h, 7d) or a time (2026-03-01 08:00)")
 	return c
 }
 
@@ -164,7 +165,8 @@ func eventRows(w io.Writer, list []core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly), singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describe(e))
+		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly),
+			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describe(e))
 	}
 }
 

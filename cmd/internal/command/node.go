@@ -14,7 +14,7 @@ import (
 )
 
 func (a *App) node() *cobra.Command {
-	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "List and manage the cluster's nodes"}, &cobra.Command{
+	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "List and manage nodes"}, &cobra.Command{
 		Use: "list", Short: "List the hosts and witnesses", Args: cobra.NoArgs, Example: "  hamgr node list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			nodes, err := a.Client().Nodes(cmd.Context())
@@ -34,7 +34,8 @@ func (a *App) node() *cobra.Command {
 		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to lock
 out one that was stolen.
 
-Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run hamgr manager remove.`,
+Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run
+hamgr manager remove.`,
 		Example: "  hamgr drain h4\n  hamgr node remove h4", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, "/v1/nodes/"+url.PathEscape(args[0]), nil, nil); err != nil {

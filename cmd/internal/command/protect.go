@@ -203,9 +203,9 @@ func (a *App) unprotect() *cobra.Command {
 		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
 		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
 
-After a failover or a move, a guest runs from raw images in hamgr's disk_dir. Use --disks to move these images to another
-directory while the guest is running. They get their original names and formats back. Existing files are never
-overwritten.`,
+After a failover or a move, a guest runs from raw images in hamgr's disk_dir. Use --disks to move these images to
+another directory while the guest is running. They get their original names and formats back. Existing files are
+never overwritten.`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
@@ -273,7 +273,8 @@ func (p *probeFlags) add(c *cobra.Command) {
 	f.IntVar(&p.restarts, "max-restarts", client.RestartsPerHour, "maximum number of resets per hour")
 	_ = c.RegisterFlagCompletionFunc("on-failure", cobra.FixedCompletions([]string{"alarm", "restart"}, cobra.ShellCompDirectiveNoFileComp))
 	f.DurationVar(&p.interval, "probe-interval", client.ProbeInterval, "time between probes")
-	f.DurationVar(&p.timeout, "probe-timeout", 0, "timeout of each probe (default: 1s or eight epochs, whichever is longer)")
+	f.DurationVar(&p.timeout, "probe-timeout", 0,
+		"timeout of each probe (default: 1s or eight epochs, whichever is longer)")
 	f.IntVar(&p.failures, "probe-failures", client.ProbeFailures, "number of consecutive failures that raises the alarm")
 	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://", core.AgentProbe}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }

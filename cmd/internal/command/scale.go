@@ -61,7 +61,8 @@ func (o *scaleOptions) request(group string, members []string) (client.ScaleCrea
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
-			return q, client.Failure(client.CodeBadRequest, "", "invalid --own %q: must be GUEST=ADDRESS, such as fw2=192.0.2.7", text)
+			return q, client.Failure(client.CodeBadRequest, "",
+				"invalid --own %q: must be GUEST=ADDRESS, such as fw2=192.0.2.7", text)
 		}
 		q.Own[guest] = append(q.Own[guest], address)
 	}
@@ -301,7 +302,8 @@ func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args 
 		q.DeadlineSeconds = int(deadline / time.Second)
 		return a.followScale(cmd.Context(), g, q, follow && !detach)
 	}
-	c.Flags().DurationVar(&deadline, "deadline", 0, "drop remaining old flows after this time, such as 4h (default: never)")
+	c.Flags().DurationVar(&deadline, "deadline", 0,
+		"drop remaining old flows after this time, such as 4h (default: never)")
 	c.Flags().BoolVar(&follow, "wait", true, "wait until the change is complete")
 	c.Flags().BoolVar(&detach, "detach", false, "same as --wait=false")
 	_ = c.Flags().MarkHidden("detach")
@@ -355,5 +357,6 @@ func (a *App) replaced(ctx context.Context, g client.ScaleGroup, q client.ScaleR
 		}
 		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) { fmt.Fprintf(w, "%s is the only active guest now\n", e.Target) })
 	}
-	return client.Failure(client.CodeFailed, seeEvents, "scale group %s no longer exists, and no event explains why", g.Name)
+	return client.Failure(client.CodeFailed, seeEvents,
+		"scale group %s no longer exists, and no event explains why", g.Name)
 }

@@ -17,13 +17,15 @@ import (
 func (a *App) tune() *cobra.Command {
 	var yes, undo, diff bool
 	c := &cobra.Command{
-		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses", Args: cobra.ExactArgs(1),
+		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses",
+		Args: cobra.ExactArgs(1),
 		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply them.
 They take effect after a full shutdown and start.
 
 Devices that the guest uses are kept, as are the names of its disks and network interfaces. Windows does not detect any
 new hardware.`,
-		Example: "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo", ValidArgsFunction: a.completeGuests,
+		Example:           "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo",
+		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *client.TuneRequest
 			if yes || undo {

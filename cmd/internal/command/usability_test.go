@@ -57,7 +57,9 @@ func TestEventsSince(t *testing.T) {
 		}
 	}
 	n := newNode(t)
-	n.Answers["GET /v1/events"] = []any{[]core.Event{{Domain: "old", Time: now.Add(-time.Hour)}, {Domain: "new", Time: now}}}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{
+		{Domain: "old", Time: now.Add(-time.Hour)}, {Domain: "new", Time: now},
+	}}
 	_, out, _ := n.Hamgr(t, "events", "--since", now.Format(time.RFC3339))
 	if strings.Contains(out, "old") || !strings.Contains(out, "new") {
 		t.Errorf("got %q, want only the new event", out)
@@ -109,7 +111,8 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 	}
 
 	n.Answers["GET /v1/status"] = []any{before, syncing}
-	n.Want(t, 0, `"not_protected": [`, "web1 is not protected now (syncing)", "drain", "h1", "--until-restart", "-o", "json")
+	n.Want(t, 0, `"not_protected": [`, "web1 is not protected now (syncing)",
+		"drain", "h1", "--until-restart", "-o", "json")
 
 	solo.Nodes[0].Drained, solo.Nodes[2].Witness = true, true
 	n.Answers["GET /v1/status"] = []any{before, solo}
@@ -163,7 +166,9 @@ func TestControlCharactersNeverReachTheTerminal(t *testing.T) {
 
 func TestParseURLs(t *testing.T) {
 	got, err := parseURLs("10.0.0.2, h3:7500,https://h4/,fd00::5,http://proxy")
-	want := []string{"https://10.0.0.2:7400", "https://h3:7500", "https://h4:7400", "https://[fd00::5]:7400", "http://proxy"}
+	want := []string{
+		"https://10.0.0.2:7400", "https://h3:7500", "https://h4:7400", "https://[fd00::5]:7400", "http://proxy",
+	}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
@@ -268,4 +273,16 @@ func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 	n.Want(t, 0, "web1 is down: waiting for db1\n", "", "status")
 	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
 	n.Want(t, 0, "TIME", "were discarded", "events")
+}
+
+func TestStatusShowsBackupsAndVerification(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) {
+		p.Disks, p.Mismatch = true, "2 blocks differed"
+		p.Backups = core.BackupHistory{Succeeded: time.Now(), Failed: "the disk is full"}
+	})}
+	for _, want := range []string{"last backup", "the last backup failed: the disk is full", "never", "2 blocks differed"} {
+		n.Want(t, 0, want, "", "status", "web1")
+	}
+	n.Want(t, 1, "web1 is degraded: 2 blocks differed", "", "status", "--check")
 }

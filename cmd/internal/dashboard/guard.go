@@ -64,7 +64,8 @@ func stranger(r *http.Request, name, key string) *client.Error {
 		return client.Failure(client.CodeForbidden, "", "cross-site requests are not allowed")
 	}
 	if r.Method != http.MethodGet && r.Header.Get(orderHeader) != "1" {
-		return client.Failure(client.CodeForbidden, "set "+orderHeader+": 1", "requests that change something need the header %s", orderHeader)
+		return client.Failure(client.CodeForbidden, "set "+orderHeader+": 1",
+			"requests that change something need the header %s", orderHeader)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"go/token"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -386,22 +387,30 @@ func readsStory(t *testing.T, open opener) {
 // unseen leave no event behind.
 var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
 
+// eventKinds returns the values of all constants of type core.Kind that leave an event.
+func eventKinds(t *testing.T) (kinds []string) {
+	paths, _ := filepath.Glob("../../../hamgr/core/*.go")
+	for _, path := range paths {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ast.Inspect(file, func(n ast.Node) bool {
+			if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == 1 && fmt.Sprint(v.Type) == "Kind" {
+				text, _ := strconv.Unquote(v.Values[0].(*ast.BasicLit).Value)
+				if !slices.Contains(unseen, core.Kind(text)) {
+					kinds = append(kinds, text)
+				}
+			}
+			return true
+		})
+	}
+	return kinds
+}
+
 func knowsAllKinds(t *testing.T, open opener) {
 	x := open(small(), desk, "#events")
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../hamgr/core/kinds.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var kinds []string
-	ast.Inspect(file, func(n ast.Node) bool {
-		if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == 1 && fmt.Sprint(v.Type) == "Kind" {
-			text, _ := strconv.Unquote(v.Values[0].(*ast.BasicLit).Value)
-			if !slices.Contains(unseen, core.Kind(text)) {
-				kinds = append(kinds, text)
-			}
-		}
-		return true
-	})
+	kinds := eventKinds(t)
 	x.do(chromedp.Evaluate[chromedp.Void](`import('/events.js').then((m) => { window.kinds = m.kinds; })`))
 	x.until("the page says which kinds it knows", `window.kinds !== undefined`)
 	known := ask[[]string](x, `window.kinds`)

@@ -43,6 +43,12 @@ const told = {
   'rehearsal-failed': ['warn', (e) => say`The replica of ${guest(e)} on ${target(e)} failed its rehearsal.`],
   verified: ['', (e) => say`Verification of the replica of ${guest(e)} finished.`],
   'replica-mismatch': ['warn', (e) => say`The replica of ${guest(e)} on ${target(e)} did not match the guest's disks.`],
+  'backup-failed': ['warn', (e) => say`The backup of ${guest(e)} failed.`],
+  'backup-succeeded': ['good', (e) => say`The backup of ${guest(e)} succeeded.`],
+  released: ['warn', (e) => say`${guest(e)} ran on ${node(e)} without hamgr.`],
+  diverged: ['bad', (e) => say`Two copies of ${guest(e)} have diverged. An operator must choose one.`],
+  'copy-chosen': ['', (e) => say`An operator chose which copy of ${guest(e)} to keep.`],
+  'copy-switched': ['', (e) => say`Switching ${guest(e)} to the chosen copy.`],
   together: ['warn', (e) => say`${guest(e)} violates its anti-affinity rule.`],
   apart: ['good', (e) => say`${guest(e)} satisfies its anti-affinity rule again.`],
   degraded: ['warn', (e) => say`${guest(e)} is degraded.`],
@@ -118,6 +124,11 @@ const types = {
   'hamgr.guest.copy': 'a duplicate is running',
   'hamgr.guest.diverged': 'diverged disks',
   'hamgr.guest.older-disks': 'outdated disks',
+  'hamgr.guest.backup': 'backup failed or is overdue',
+  'hamgr.guest.diverged': 'copies have diverged',
+  'hamgr.guest.waiting': 'down and waiting to start',
+  'hamgr.cluster.quorum': 'the cluster has lost quorum',
+  'hamgr.host.problem': 'host needs attention',
   'hamgr.witness': 'witness is unreachable',
   'hamgr.host.away': 'host is unreachable',
   'hamgr.host.needed': 'single point of failure',
@@ -131,6 +142,8 @@ const types = {
 // wrong is what an alarm means.
 export const wrong = (type) => types[type] || type;
 
+export const subjectOf = (a) => a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) : 'Cluster';
+
 const worst = ['CRITICAL', 'MAJOR', 'MINOR', 'WARNING'];
 
 export function alarmList(all, most = 200) {
@@ -140,7 +153,7 @@ export function alarmList(all, most = 200) {
   return [h('ul', {class: 'events'}, alarms.slice(0, most).map((a) => h('li', {key: a.id},
     h('span', {class: 'mark'}, shape(severe[a.severity] || 'quiet')),
     h('div', null,
-      h('p', null, a.guest ? toGuest(a.guest) : a.host && toHost(a.host), ': ', wrong(a.type), h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`)),
+      h('p', null, subjectOf(a), ': ', wrong(a.type), h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`)),
       a.cause && h('p', {class: 'cause'}, h('bdi', null, ours(a.cause)))),
     h('span', {class: 'since'}, 'for ', lasting(a.since))))),
   all.length > most && h('p', null, h('a', {href: '#events'}, `${all.length - most} more`))];

@@ -66,6 +66,8 @@ function options(p) {
     ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
     ['Last rehearsal', p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)]],
     ['Last verified', verified(p)],
+    ['Last backup', p.backups?.succeeded && when(p.backups.succeeded)],
+    ['Backup failed', p.backups?.failed && h('bdi', null, ours(p.backups.failed))],
     ['Health probe', p.probe && p.probe.url && h('bdi', null, withoutSecrets(p.probe.url))],
     ['If it is lost', p.on_loss === 'restart' ? 'reboot it automatically' : 'leave it off until an operator starts it'],
     ['Shared disks', p.shared_disks && h('bdi', null, p.shared_disks)],

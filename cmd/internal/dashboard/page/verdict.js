@@ -3,7 +3,7 @@
 import {h, say} from './dom.js';
 import {at, many, ours, shape} from './words.js';
 import {toGuest, toHost} from './routes.js';
-import {wrong} from './events.js';
+import {subjectOf, wrong} from './events.js';
 
 const tones = ['bad', 'warn', 'busy'];
 const shown = 4; // findings; the others are folded away
@@ -63,7 +63,7 @@ function findings(status, health, alarms) {
   for (const text of health.problems) if (!missing.has(text)) add('warn', aboutGuest(status, text), '');
   for (const a of alarms || []) {
     const about = a.guest || a.host || '';
-    if (!health.problems.some((text) => text.includes(about))) add('warn', [a.guest ? toGuest(a.guest) : toHost(about), ': ', wrong(a.type), '.'], a.cause && h('bdi', null, ours(a.cause)));
+    if (!health.problems.some((text) => text.includes(about))) add('warn', [subjectOf(a), ': ', wrong(a.type), '.'], a.cause && h('bdi', null, ours(a.cause)));
   }
   if (!health.ok && out.length === 0) add('warn', h('bdi', null, ours(health.text)), '');
   return out.sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
