@@ -29,16 +29,23 @@ async function request(method, path, body, patience) {
     data = await answer.json();
   } catch (e) {
     if (answer && e instanceof SyntaxError) {
-      throw new Refusal({code: 'failed', message: `invalid response from hamgr (HTTP ${answer.status})`, advice: 'check that the versions are compatible'});
+      throw new Refusal({
+        code: 'failed',
+        message: `invalid response from hamgr (HTTP ${answer.status})`,
+        advice: 'check that the versions are compatible',
+      });
     }
     if (e.name === 'TimeoutError') throw new Refusal({code: 'outcome-unknown', message: 'the request timed out'});
     throw new Refusal({
-      code: 'gone', message: 'the hamgr dashboard command has stopped, or its machine is down',
+      code: 'gone',
+      message: 'the hamgr dashboard command has stopped, or its machine is down',
       advice: 'run it again, on another host if necessary, and open the URL that it prints',
     });
   }
   if (answer.ok) return data;
-  throw new Refusal(data && data.error ? data.error : {code: 'failed', message: `hamgr returned HTTP ${answer.status}`});
+  throw new Refusal(
+    data && data.error ? data.error : {code: 'failed', message: `hamgr returned HTTP ${answer.status}`},
+  );
 }
 
 export const get = (path, patience = usual) => request('GET', path, undefined, patience);

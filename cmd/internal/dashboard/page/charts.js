@@ -6,9 +6,27 @@ import {hourOf, ms, percent, rate} from './words.js';
 const [width, height] = [360, 56];
 
 const measures = [
-  {field: 'output_ms', name: 'Added latency', unit: ms, least: 10, about: 'How long outgoing packets wait for a checkpoint'},
-  {field: 'stood_percent', name: 'Time paused', unit: percent, least: 5, about: 'Share of time that a guest is paused for checkpoints'},
-  {field: 'bytes_per_s', name: 'Replication traffic', unit: rate, least: 1 << 20, about: 'Network bandwidth used by checkpoints'},
+  {
+    field: 'output_ms',
+    name: 'Added latency',
+    unit: ms,
+    least: 10,
+    about: 'How long outgoing packets wait for a checkpoint',
+  },
+  {
+    field: 'stood_percent',
+    name: 'Time paused',
+    unit: percent,
+    least: 5,
+    about: 'Share of time that a guest is paused for checkpoints',
+  },
+  {
+    field: 'bytes_per_s',
+    name: 'Replication traffic',
+    unit: rate,
+    least: 1 << 20,
+    about: 'Network bandwidth used by checkpoints',
+  },
 ];
 
 // nice is a round figure above the highest one, for the top of the chart.
@@ -26,8 +44,8 @@ function line(values, top) {
       drawing = false;
       return;
     }
-    const x = values.length > 1 ? i * width / (values.length - 1) : width;
-    const y = height - 1 - v / top * (height - 4);
+    const x = values.length > 1 ? (i * width) / (values.length - 1) : width;
+    const y = height - 1 - (v / top) * (height - 4);
     d += drawing ? `L${x.toFixed(1)} ${y.toFixed(1)}` : `M${x.toFixed(1)} ${y.toFixed(1)}h.1`;
     drawing = true;
   });
@@ -37,17 +55,39 @@ function line(values, top) {
 function chart(m, history) {
   const values = history[m.field] || [];
   const there = values.filter((v) => v !== null);
-  if (there.length === 0) return h('figure', {class: 'chart'}, h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, 'no data')));
+  if (there.length === 0)
+    return h(
+      'figure',
+      {class: 'chart'},
+      h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, 'no data')),
+    );
   const most = Math.max(...there);
   const top = nice(Math.max(most, m.least));
   const moment = Date.parse(history.end) - (values.length - 1 - values.indexOf(most)) * history.step_s * 1000;
   const now = values.at(-1) ?? values.at(-2);
   const text = `peak ${m.unit(most)} at ${hourOf(moment)}`;
-  return h('figure', {class: 'chart'},
-    h('figcaption', null, h('span', {title: m.about}, m.name), h('b', null, now === null || now === undefined ? '–' : m.unit(now))),
-    h('svg', {viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${m.name} over the last hour: ${text}`},
-      h('path', {class: 'grid', d: `M0 ${height - 1}H${width}M0 ${(height + 2) / 2}H${width}M0 3H${width}`}), h('path', {class: 'line', d: line(values, top)})),
-    h('div', {class: 'axis'}, h('span', null, '1 h ago'), h('span', null, text), h('span', null, 'now')));
+  return h(
+    'figure',
+    {class: 'chart'},
+    h(
+      'figcaption',
+      null,
+      h('span', {title: m.about}, m.name),
+      h('b', null, now === null || now === undefined ? '–' : m.unit(now)),
+    ),
+    h(
+      'svg',
+      {
+        viewBox: `0 0 ${width} ${height}`,
+        preserveAspectRatio: 'none',
+        role: 'img',
+        'aria-label': `${m.name} over the last hour: ${text}`,
+      },
+      h('path', {class: 'grid', d: `M0 ${height - 1}H${width}M0 ${(height + 2) / 2}H${width}M0 3H${width}`}),
+      h('path', {class: 'line', d: line(values, top)}),
+    ),
+    h('div', {class: 'axis'}, h('span', null, '1 h ago'), h('span', null, text), h('span', null, 'now')),
+  );
 }
 
 const slots = 12; // rows of the table
@@ -60,18 +100,54 @@ function table(history) {
     const there = (history[field] || []).slice(i * each, (i + 1) * each).filter((v) => v !== null);
     return there.length ? Math.max(...there) : null;
   };
-  return h('details', {class: 'figures'}, h('summary', null, 'Show as table'),
-    h('table', null,
-      h('thead', null, h('tr', null, h('th', {scope: 'col'}, 'Until'), measures.map((m) => h('th', {scope: 'col'}, m.name)))),
-      h('tbody', null, Array.from({length: Math.ceil(steps / (each || 1))}, (_, i) => i).reverse().map((i) => h('tr', null,
-        h('th', {scope: 'row'}, hourOf(Date.parse(history.end) - Math.max(0, steps - (i + 1) * each) * history.step_s * 1000)),
-        measures.map((m) => {
-          const v = highest(m.field, i);
-          return h('td', null, v === null ? '–' : m.unit(v));
-        }))))));
+  return h(
+    'details',
+    {class: 'figures'},
+    h('summary', null, 'Show as table'),
+    h(
+      'table',
+      null,
+      h(
+        'thead',
+        null,
+        h(
+          'tr',
+          null,
+          h('th', {scope: 'col'}, 'Until'),
+          measures.map((m) => h('th', {scope: 'col'}, m.name)),
+        ),
+      ),
+      h(
+        'tbody',
+        null,
+        Array.from({length: Math.ceil(steps / (each || 1))}, (_, i) => i)
+          .reverse()
+          .map((i) =>
+            h(
+              'tr',
+              null,
+              h(
+                'th',
+                {scope: 'row'},
+                hourOf(Date.parse(history.end) - Math.max(0, steps - (i + 1) * each) * history.step_s * 1000),
+              ),
+              measures.map((m) => {
+                const v = highest(m.field, i);
+                return h('td', null, v === null ? '–' : m.unit(v));
+              }),
+            ),
+          ),
+      ),
+    ),
+  );
 }
 
 export function charts(history) {
   if (!history) return h('p', {class: 'none'}, history === undefined ? 'Loading…' : 'No data available.');
-  return h('div', {class: 'charts'}, measures.map((m) => chart(m, history)), table(history));
+  return h(
+    'div',
+    {class: 'charts'},
+    measures.map((m) => chart(m, history)),
+    table(history),
+  );
 }

@@ -20,8 +20,16 @@ function fates(guests) {
 
 function names(list) {
   const items = (some) => some.map((name) => h('li', {key: name}, toGuest(name)));
-  return [h('ul', {class: 'names'}, items(list.slice(0, shown))),
-    list.length > shown && h('details', null, h('summary', null, `${list.length - shown} more`), h('ul', {class: 'names'}, items(list.slice(shown))))];
+  return [
+    h('ul', {class: 'names'}, items(list.slice(0, shown))),
+    list.length > shown &&
+      h(
+        'details',
+        null,
+        h('summary', null, `${list.length - shown} more`),
+        h('ul', {class: 'names'}, items(list.slice(shown))),
+      ),
+  ];
 }
 
 export function summary(death) {
@@ -32,35 +40,70 @@ export function summary(death) {
 }
 
 export function fateList(death) {
-  const item = (f) => h('li', {key: f.outcome}, shape(f.survives ? 'good' : 'bad'), h('div', null, names(f.names), h('p', null, h('bdi', null, ours(f.outcome)))));
+  const item = (f) =>
+    h(
+      'li',
+      {key: f.outcome},
+      shape(f.survives ? 'good' : 'bad'),
+      h('div', null, names(f.names), h('p', null, h('bdi', null, ours(f.outcome)))),
+    );
   const list = fates(death.guests);
   if (death.guests.length <= few) return h('ul', {class: 'fates'}, list.map(item));
   const well = list.filter((f) => f.survives);
-  return [h('ul', {class: 'fates'}, list.filter((f) => !f.survives).map(item)),
-    well.length > 0 && h('details', null, h('summary', null, `${well.reduce((sum, f) => sum + f.names.length, 0)} guests would survive`), h('ul', {class: 'fates'}, well.map(item)))];
+  return [
+    h('ul', {class: 'fates'}, list.filter((f) => !f.survives).map(item)),
+    well.length > 0 &&
+      h(
+        'details',
+        null,
+        h('summary', null, `${well.reduce((sum, f) => sum + f.names.length, 0)} guests would survive`),
+        h('ul', {class: 'fates'}, well.map(item)),
+      ),
+  ];
 }
 
 const inOrder = (a, b) => a.node.localeCompare(b.node, undefined, {numeric: true});
 
 // living are those of the hosts that could die.
-const living = (deaths, nodes) => deaths.filter((d) => nodes.some((n) => n.name === d.node && !n.witness && n.state !== 'silent')).sort(inOrder);
+const living = (deaths, nodes) =>
+  deaths.filter((d) => nodes.some((n) => n.name === d.node && !n.witness && n.state !== 'silent')).sort(inOrder);
 
 export function deathCards(deaths, nodes, heading) {
-  return h('div', {class: 'deaths'}, living(deaths, nodes).map((d) => {
-    const [tone, text] = summary(d);
-    return h('section', {class: 'card death', key: d.node},
-      h(heading, null, 'If ', toHost(d.node), ' fails'), h('p', {class: 'sum ' + tone}, text), d.guests.length > 0 && fateList(d));
-  }));
+  return h(
+    'div',
+    {class: 'deaths'},
+    living(deaths, nodes).map((d) => {
+      const [tone, text] = summary(d);
+      return h(
+        'section',
+        {class: 'card death', key: d.node},
+        h(heading, null, 'If ', toHost(d.node), ' fails'),
+        h('p', {class: 'sum ' + tone}, text),
+        d.guests.length > 0 && fateList(d),
+      );
+    }),
+  );
 }
 
 export function deathView(deaths, nodes) {
-  if (!deaths) return h('p', {class: 'none'}, deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.');
+  if (!deaths)
+    return h('p', {class: 'none'}, deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.');
   const bad = living(deaths, nodes).filter((d) => summary(d)[0] === 'bad');
   return [
-    h('p', {class: 'sum ' + (bad.length ? 'bad' : 'good')}, shape(bad.length ? 'bad' : 'good'), ' ',
+    h(
+      'p',
+      {class: 'sum ' + (bad.length ? 'bad' : 'good')},
+      shape(bad.length ? 'bad' : 'good'),
+      ' ',
       bad.length
-        ? ['Some guests would not survive a failure of ', bad.slice(0, 12).map((d, i) => [i > 0 && ' or ', h('bdi', null, d.node)]), bad.length > 12 && ' and others', '.']
-        : 'All protected guests would survive the failure of any one host.'),
+        ? [
+            'Some guests would not survive a failure of ',
+            bad.slice(0, 12).map((d, i) => [i > 0 && ' or ', h('bdi', null, d.node)]),
+            bad.length > 12 && ' and others',
+            '.',
+          ]
+        : 'All protected guests would survive the failure of any one host.',
+    ),
     deathCards(deaths, nodes, 'h2'),
   ];
 }

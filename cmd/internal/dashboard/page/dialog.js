@@ -14,7 +14,9 @@ export async function ask(plan, run, more) {
   if (known.lost) o.steps = [refusal(known.lost.error)];
   o.shown = known.status ? plan() : {title: 'Cluster unreachable', what: []};
   draw(o);
-  dialog.onclose = () => { o.closed = !dialog.open; }; // the last order's dialog may only now say that it is closed
+  dialog.onclose = () => {
+    o.closed = !dialog.open;
+  }; // the last order's dialog may only now say that it is closed
   dialog.showModal();
   if (!more || o.shown.no) return;
   o.more = {tone: 'busy', text: 'Checking requirements…'};
@@ -23,7 +25,10 @@ export async function ask(plan, run, more) {
   draw(o);
 }
 
-const refusal = (e) => ({tone: 'bad', text: [h('strong', null, e.message), e.advice && h('span', {class: 'advice'}, e.advice)]});
+const refusal = (e) => ({
+  tone: 'bad',
+  text: [h('strong', null, e.message), e.advice && h('span', {class: 'advice'}, e.advice)],
+});
 
 async function go(o) {
   o.stage = 'doing';
@@ -61,15 +66,42 @@ function draw(o) {
   const {title, what, verb, no, fields} = o.shown;
   const asking = o.stage === 'asking';
   const button = document.activeElement && document.activeElement.id;
-  patch(dialog, h('form', {method: 'dialog', onsubmit: (e) => { if (e.submitter && e.submitter.id === 'do') { e.preventDefault(); go(o); } }},
-    h('h2', {id: 'order-title'}, title, asking && !no && '?'),
-    o.changed && h('p', {class: 'changed', role: 'alert'}, 'The cluster has changed. Review the updated plan:'),
-    no ? h('p', null, no) : h('ul', {class: 'will', id: 'order-what'}, what.filter(Boolean).map((text) => h('li', null, text))),
-    asking && !no && [fields, o.more && h('ul', {class: 'progress', role: 'status'}, [o.more].flat().map(step))],
-    h('ol', {class: 'progress', role: 'status'}, o.steps.map(step)),
-    o.stage === 'doing' && h('p', {class: 'none'}, 'You can close this dialog. The operation will continue.'),
-    h('div', {class: 'buttons'},
-      h('button', {id: 'close', value: 'close', class: asking || o.stage === 'doing' ? '' : 'main'}, asking && !no ? 'Cancel' : 'Close'),
-      asking && !no && verb && h('button', {id: 'do', class: 'main', value: 'do'}, verb))));
+  patch(
+    dialog,
+    h(
+      'form',
+      {
+        method: 'dialog',
+        onsubmit: (e) => {
+          if (e.submitter && e.submitter.id === 'do') {
+            e.preventDefault();
+            go(o);
+          }
+        },
+      },
+      h('h2', {id: 'order-title'}, title, asking && !no && '?'),
+      o.changed && h('p', {class: 'changed', role: 'alert'}, 'The cluster has changed. Review the updated plan:'),
+      no
+        ? h('p', null, no)
+        : h(
+            'ul',
+            {class: 'will', id: 'order-what'},
+            what.filter(Boolean).map((text) => h('li', null, text)),
+          ),
+      asking && !no && [fields, o.more && h('ul', {class: 'progress', role: 'status'}, [o.more].flat().map(step))],
+      h('ol', {class: 'progress', role: 'status'}, o.steps.map(step)),
+      o.stage === 'doing' && h('p', {class: 'none'}, 'You can close this dialog. The operation will continue.'),
+      h(
+        'div',
+        {class: 'buttons'},
+        h(
+          'button',
+          {id: 'close', value: 'close', class: asking || o.stage === 'doing' ? '' : 'main'},
+          asking && !no ? 'Cancel' : 'Close',
+        ),
+        asking && !no && verb && h('button', {id: 'do', class: 'main', value: 'do'}, verb),
+      ),
+    ),
+  );
   if (button === 'do' && !document.getElementById('do')) document.getElementById('close').focus();
 }

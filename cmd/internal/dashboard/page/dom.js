@@ -6,7 +6,11 @@ const drawn = new Set(['svg', 'g', 'path', 'rect', 'line', 'circle', 'text']);
 // h is an element: its name, its attributes, what is in it. A key makes it known again among others. Functions named on… are its handlers,
 // style is an object of CSS properties, and a DOM property begins with a dot.
 export function h(tag, props, ...children) {
-  return {tag, props: props || {}, children: children.flat(Infinity).filter((c) => c !== null && c !== undefined && c !== false && c !== '')};
+  return {
+    tag,
+    props: props || {},
+    children: children.flat(Infinity).filter((c) => c !== null && c !== undefined && c !== false && c !== ''),
+  };
 }
 
 // say is a sentence with names in it. A name cannot change the direction of what is around it.

@@ -5,8 +5,8 @@ import {lasting, ours, shape, when} from './words.js';
 import {toGuest, toHost} from './routes.js';
 
 const guest = (e) => toGuest(e.domain);
-const node = (e) => e.node ? toHost(e.node) : 'a host';
-const target = (e) => e.target ? toHost(e.target) : 'another host';
+const node = (e) => (e.node ? toHost(e.node) : 'a host');
+const target = (e) => (e.target ? toHost(e.target) : 'another host');
 const group = (e) => h('bdi', null, e.domain);
 
 // planned says of a failover that somebody wanted it.
@@ -15,12 +15,30 @@ const planned = (e) => e.kind === 'failover' && /^handed over by /.test(e.cause)
 // told has each kind of event with its tone and its sentence.
 const told = {
   'register-node': ['', (e) => say`hamgr started on ${node(e)}.`],
-  protect: ['', (e) => e.target ? say`Protection enabled for ${guest(e)}, with ${target(e)} as backup host.` : say`Protection enabled for ${guest(e)}.`],
-  unprotect: ['', (e) => e.guest_ended ? say`${guest(e)} was removed and is no longer protected.` : say`${guest(e)} is no longer protected.`],
+  protect: [
+    '',
+    (e) =>
+      e.target
+        ? say`Protection enabled for ${guest(e)}, with ${target(e)} as backup host.`
+        : say`Protection enabled for ${guest(e)}.`,
+  ],
+  unprotect: [
+    '',
+    (e) =>
+      e.guest_ended
+        ? say`${guest(e)} was removed and is no longer protected.`
+        : say`${guest(e)} is no longer protected.`,
+  ],
   'assign-backup': ['', (e) => say`Started copying ${guest(e)} to ${target(e)}.`],
   protected: ['good', (e) => say`${guest(e)} is protected, with its replica on ${target(e)}.`],
   solo: ['warn', (e) => say`${guest(e)} lost its replica on ${node(e)}.`],
-  failover: ['warn', (e) => planned(e) ? say`${guest(e)} moved from ${node(e)} to ${target(e)}.` : say`${guest(e)} failed over from ${node(e)} to ${target(e)}.`],
+  failover: [
+    'warn',
+    (e) =>
+      planned(e)
+        ? say`${guest(e)} moved from ${node(e)} to ${target(e)}.`
+        : say`${guest(e)} failed over from ${node(e)} to ${target(e)}.`,
+  ],
   restored: ['good', (e) => say`${guest(e)} is running on ${node(e)}.`],
   lost: ['bad', (e) => say`${guest(e)} was lost on ${node(e)}.`],
   'given-back': ['warn', (e) => say`${guest(e)} returned to ${target(e)}, because ${node(e)} could not run it.`],
@@ -55,7 +73,10 @@ const told = {
   'fully-protected': ['good', (e) => say`${guest(e)} is fully protected again.`],
   suspended: ['warn', (e) => say`${guest(e)} was paused by a user.`],
   resumed: ['', (e) => say`${guest(e)} was resumed.`],
-  'copy-found': ['warn', (e) => say`A duplicate of ${guest(e)} is running on ${node(e)} and was isolated from the network.`],
+  'copy-found': [
+    'warn',
+    (e) => say`A duplicate of ${guest(e)} is running on ${node(e)} and was isolated from the network.`,
+  ],
   'copy-gone': ['good', (e) => say`The duplicate of ${guest(e)} on ${node(e)} has stopped.`],
   released: ['warn', (e) => say`${guest(e)} ran on ${node(e)} without hamgr, and continues from that copy.`],
   diverged: ['bad', (e) => say`${guest(e)} also ran on ${node(e)}. Its disks have diverged, and you must choose a copy.`],
@@ -84,7 +105,10 @@ const told = {
   'scale-split': ['', (e) => say`New flows of ${group(e)} were redirected.`],
   'scale-started': ['', (e) => say`${e.target || 'A member'} of ${group(e)} started.`],
   'scale-stopped': ['', (e) => say`${e.target || 'A member'} of ${group(e)} was shut down.`],
-  'scale-lost': ['warn', (e) => say`${e.target || 'A member'} of ${group(e)} was lost. New flows go to the other members.`],
+  'scale-lost': [
+    'warn',
+    (e) => say`${e.target || 'A member'} of ${group(e)} was lost. New flows go to the other members.`,
+  ],
   'scale-member': ['', (e) => say`Starting or stopping ${e.target || 'a member'} of ${group(e)}.`],
   'scale-drained': ['', (e) => say`${e.target || 'A member'} of ${group(e)} has no old flows left.`],
   'scale-announced': ['', (e) => say`The active member of ${group(e)} was announced on the network.`],
@@ -101,14 +125,25 @@ function sentence(e) {
   return text(e);
 }
 
-const tone = (e) => planned(e) ? '' : told[e.kind] && told[e.kind][0];
+const tone = (e) => (planned(e) ? '' : told[e.kind] && told[e.kind][0]);
 
 export function eventList(events, most) {
   if (events.length === 0) return h('p', {class: 'none'}, 'No events.');
-  return h('ol', {class: 'events'}, events.slice(0, most).map((e) => h('li', {key: e.index},
-    h('span', {class: 'mark'}, tone(e) && shape(tone(e))),
-    h('div', null, h('p', null, sentence(e)), e.cause && h('p', {class: 'cause'}, h('bdi', null, ours(e.cause)))),
-    when(e.time))));
+  return h(
+    'ol',
+    {class: 'events'},
+    events
+      .slice(0, most)
+      .map((e) =>
+        h(
+          'li',
+          {key: e.index},
+          h('span', {class: 'mark'}, tone(e) && shape(tone(e))),
+          h('div', null, h('p', null, sentence(e)), e.cause && h('p', {class: 'cause'}, h('bdi', null, ours(e.cause)))),
+          when(e.time),
+        ),
+      ),
+  );
 }
 
 const severe = {CRITICAL: 'bad', MAJOR: 'warn', MINOR: 'warn', WARNING: 'warn'};
@@ -142,19 +177,44 @@ const types = {
 // wrong is what an alarm means.
 export const wrong = (type) => types[type] || type;
 
-export const subjectOf = (a) => a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) : 'Cluster';
+export const subjectOf = (a) => (a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) : 'Cluster');
 
 const worst = ['CRITICAL', 'MAJOR', 'MINOR', 'WARNING'];
 
 export function alarmList(all, most = 200) {
   if (!all) return h('p', {class: 'none'}, all === undefined ? 'Loading…' : 'Alarms are not available.');
   if (all.length === 0) return h('p', {class: 'none'}, 'No active alarms.');
-  const alarms = all.toSorted((a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1));
-  return [h('ul', {class: 'events'}, alarms.slice(0, most).map((a) => h('li', {key: a.id},
-    h('span', {class: 'mark'}, shape(severe[a.severity] || 'quiet')),
-    h('div', null,
-      h('p', null, subjectOf(a), ': ', wrong(a.type), h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`)),
-      a.cause && h('p', {class: 'cause'}, h('bdi', null, ours(a.cause)))),
-    h('span', {class: 'since'}, 'for ', lasting(a.since))))),
-  all.length > most && h('p', null, h('a', {href: '#events'}, `${all.length - most} more`))];
+  const alarms = all.toSorted(
+    (a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1),
+  );
+  return [
+    h(
+      'ul',
+      {class: 'events'},
+      alarms
+        .slice(0, most)
+        .map((a) =>
+          h(
+            'li',
+            {key: a.id},
+            h('span', {class: 'mark'}, shape(severe[a.severity] || 'quiet')),
+            h(
+              'div',
+              null,
+              h(
+                'p',
+                null,
+                subjectOf(a),
+                ': ',
+                wrong(a.type),
+                h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`),
+              ),
+              a.cause && h('p', {class: 'cause'}, h('bdi', null, ours(a.cause))),
+            ),
+            h('span', {class: 'since'}, 'for ', lasting(a.since)),
+          ),
+        ),
+    ),
+    all.length > most && h('p', null, h('a', {href: '#events'}, `${all.length - most} more`)),
+  ];
 }

@@ -8,7 +8,10 @@ const barMost = 40; // characters, as hamgr trace has them
 function steps(f) {
   let total = 0;
   const list = f.moments.map((m) => {
-    const after = Math.max(total, Date.parse(m.time) - Date.parse(f.moments[0].time) + micro(m.time) - micro(f.moments[0].time));
+    const after = Math.max(
+      total,
+      Date.parse(m.time) - Date.parse(f.moments[0].time) + micro(m.time) - micro(f.moments[0].time),
+    );
     const took = after - total;
     total = after;
     const who = {'last heartbeat': ` from ${f.from}`, running: ` on ${f.to}`}[m.what] || '';
@@ -26,17 +29,35 @@ function micro(text) {
 
 const inMS = (n) => `${n.toFixed(1)} ms`;
 
-const parts = new Intl.DateTimeFormat('en-GB', {year: 'numeric', month: '2-digit', day: '2-digit', hour: '2-digit', minute: '2-digit', second: '2-digit', fractionalSecondDigits: 3, hourCycle: 'h23', timeZoneName: 'short'});
+const parts = new Intl.DateTimeFormat('en-GB', {
+  year: 'numeric',
+  month: '2-digit',
+  day: '2-digit',
+  hour: '2-digit',
+  minute: '2-digit',
+  second: '2-digit',
+  fractionalSecondDigits: 3,
+  hourCycle: 'h23',
+  timeZoneName: 'short',
+});
 
 function exactly(t, fraction = true) {
   const p = Object.fromEntries(parts.formatToParts(new Date(t)).map((x) => [x.type, x.value]));
   return `${p.year}-${p.month}-${p.day} ${p.hour}:${p.minute}:${p.second}${fraction ? '.' + p.fractionalSecond : ''} ${p.timeZoneName}`;
 }
 
-const title = (f) => `${f.domain}: ${f.from} -> ${f.to}, failover ${f.generation}` + (f.moments.length ? ', ' + exactly(f.moments[0].time) : '');
+const title = (f) =>
+  `${f.domain}: ${f.from} -> ${f.to}, failover ${f.generation}` +
+  (f.moments.length ? ', ' + exactly(f.moments[0].time) : '');
 
-const reasons = (f) => [f.cause, f.result].filter(Boolean).map((text) => text.replace(/\n/g, ' ')
-  .replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)/g, (t) => exactly(t, false)));
+const reasons = (f) =>
+  [f.cause, f.result]
+    .filter(Boolean)
+    .map((text) =>
+      text
+        .replace(/\n/g, ' ')
+        .replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)/g, (t) => exactly(t, false)),
+    );
 
 // story is the failover as text, for a report.
 function story(f) {
@@ -44,8 +65,8 @@ function story(f) {
   const lines = list.map((s) => {
     let bar = '';
     if (s.took > 0) {
-      const begins = Math.floor(barMost * (s.after - s.took) / total);
-      bar = ' '.repeat(begins) + '#'.repeat(Math.max(1, Math.floor(barMost * s.after / total) - begins));
+      const begins = Math.floor((barMost * (s.after - s.took)) / total);
+      bar = ' '.repeat(begins) + '#'.repeat(Math.max(1, Math.floor((barMost * s.after) / total) - begins));
     }
     return `${inMS(s.after).padStart(9)}  ${inMS(s.took).padStart(9)}  ${s.ends.padEnd(24)}  ${bar}`.trimEnd();
   });
@@ -67,17 +88,45 @@ async function copy(event, text) {
 
 export function failoverPicture(f) {
   const {list, total} = steps(f);
-  const share = (n) => total > 0 ? `${100 * n / total}%` : '0%';
+  const share = (n) => (total > 0 ? `${(100 * n) / total}%` : '0%');
   const text = story(f);
-  return h('section', {class: 'failover', key: f.generation},
+  return h(
+    'section',
+    {class: 'failover', key: f.generation},
     h('h3', null, h('bdi', null, title(f))),
     reasons(f).map((r) => h('p', {class: 'cause'}, h('bdi', null, r))),
-    h('table', {class: 'steps'},
-      h('thead', {class: 'unseen'}, h('tr', null, h('th', {scope: 'col'}, 'Step'), h('th', {scope: 'col'}, 'Duration'))),
-      h('tbody', null, list.map((s) => h('tr', null,
-        h('th', {scope: 'row'}, h('bdi', null, s.ends)),
-        h('td', null, h('span', {class: 'track'}, h('i', {style: {'margin-left': share(s.after - s.took), width: share(s.took)}}), h('span', null, inMS(s.took)))))))),
+    h(
+      'table',
+      {class: 'steps'},
+      h(
+        'thead',
+        {class: 'unseen'},
+        h('tr', null, h('th', {scope: 'col'}, 'Step'), h('th', {scope: 'col'}, 'Duration')),
+      ),
+      h(
+        'tbody',
+        null,
+        list.map((s) =>
+          h(
+            'tr',
+            null,
+            h('th', {scope: 'row'}, h('bdi', null, s.ends)),
+            h(
+              'td',
+              null,
+              h(
+                'span',
+                {class: 'track'},
+                h('i', {style: {'margin-left': share(s.after - s.took), width: share(s.took)}}),
+                h('span', null, inMS(s.took)),
+              ),
+            ),
+          ),
+        ),
+      ),
+    ),
     h('p', {class: 'total'}, `Total: ${inMS(total)}`),
     h('details', null, h('summary', null, 'Show as text'), h('pre', {tabindex: '0'}, text)),
-    h('button', {type: 'button', class: 'small', onclick: (e) => copy(e, text)}, 'Copy as text'));
+    h('button', {type: 'button', class: 'small', onclick: (e) => copy(e, text)}, 'Copy as text'),
+  );
 }

@@ -22,21 +22,29 @@ export function guestQuestions(name) {
   };
   return [
     // Hosts may have to try something before they can tell, so this is asked only when the guest's state is another.
-    question('explain', () => find(name) ? get(guestPath(name) + '/explain', 45000) : null, {stamp: owner}),
+    question('explain', () => (find(name) ? get(guestPath(name) + '/explain', 45000) : null), {stamp: owner}),
     question('failovers', () => get(guestPath(name) + '/failovers'), {stamp: owner}),
-    question('tuning', () => hasPauses(find(name)) ? get(`/v1/guests/${encodeURIComponent(name)}/tuning`) : null),
+    question('tuning', () => (hasPauses(find(name)) ? get(`/v1/guests/${encodeURIComponent(name)}/tuning`) : null)),
     question('history', () => get('/v1/history?domain=' + encodeURIComponent(name))),
   ];
 }
 
 function facts(rows) {
-  return h('dl', {class: 'facts'}, rows.filter(([, value]) => value).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value))));
+  return h(
+    'dl',
+    {class: 'facts'},
+    rows.filter(([, value]) => value).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value))),
+  );
 }
 
 function measured(p) {
   const x = p.stats;
   if (!x) return [['Statistics', 'not available: the host is not responding or has just started']];
-  if (x.function) return [['Requests', `${x.function.turns} since the program started`], ['Tables', many(x.function.entries, 'entry', 'entries')]];
+  if (x.function)
+    return [
+      ['Requests', `${x.function.turns} since the program started`],
+      ['Tables', many(x.function.entries, 'entry', 'entries')],
+    ];
   return [
     ['Added latency', x.output_ms_p50 && `${ms(x.output_ms_p50)} median, ${ms(x.output_ms_p99)} p99`],
     ['Pauses', x.epochs > 0 && `${ms(x.pause_ms_p50)} median, ${percent(x.stood_percent)} of the time`],
@@ -48,7 +56,9 @@ function measured(p) {
 // verified is the result of the last hamgr verify.
 function verified({verified: v, disks}) {
   if (!v) return disks && 'never';
-  const result = v.mismatched_blocks ? `${many(v.mismatched_blocks, 'block')} differed, ${v.repaired_blocks || 0} repaired` : 'no differences';
+  const result = v.mismatched_blocks
+    ? `${many(v.mismatched_blocks, 'block')} differed, ${v.repaired_blocks || 0} repaired`
+    : 'no differences';
   return [when(v.time), `: ${result}`, v.incomplete && h('bdi', null, ` (incomplete: ${ours(v.incomplete)})`)];
 }
 
@@ -58,13 +68,24 @@ const withoutSecrets = (url) => url.replace(/:\/\/[^/?#]*@/, '://xxxxx@').replac
 function options(p) {
   const preferred = p.prefer || p.home;
   return [
-    ['Mode', p.mode + (modes[p.mode] ? `: ${modes[p.mode].about}` : '') + (p.wanted_mode ? ` (changing to ${p.wanted_mode})` : '')],
+    [
+      'Mode',
+      p.mode +
+        (modes[p.mode] ? `: ${modes[p.mode].about}` : '') +
+        (p.wanted_mode ? ` (changing to ${p.wanted_mode})` : ''),
+    ],
     ['Memory', p.memory_bytes && bytes(p.memory_bytes)],
     ['Pinned backup', p.pinned_backup && toHost(p.pinned_backup)],
     ['Anti-affinity', p.anti_affinity && say`group ${p.anti_affinity}`],
-    ['Preferred host', preferred && [toHost(preferred), preferred !== p.primary && ' (run hamgr balance to move it back)']],
+    [
+      'Preferred host',
+      preferred && [toHost(preferred), preferred !== p.primary && ' (run hamgr balance to move it back)'],
+    ],
     ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
-    ['Last rehearsal', p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)]],
+    [
+      'Last rehearsal',
+      p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)],
+    ],
     ['Last verified', verified(p)],
     ['Last backup', p.backups?.succeeded && when(p.backups.succeeded)],
     ['Backup failed', p.backups?.failed && h('bdi', null, ours(p.backups.failed))],
@@ -78,10 +99,32 @@ function ifDead(e) {
   const all = e.if_dead || [];
   const matters = all.filter((d) => !['not affected', 'nothing changes'].includes(d.outcome));
   const rest = all.length - matters.length;
-  return h('section', {class: 'card'}, h('h2', null, 'If a host fails now'),
-    h('ul', {class: 'fates'}, matters.map((d) => h('li', {key: d.node}, shape(d.survives ? 'good' : 'bad'), h('div', null, h('p', null, toHost(d.node), ': ', h('bdi', null, ours(d.outcome))))))),
+  return h(
+    'section',
+    {class: 'card'},
+    h('h2', null, 'If a host fails now'),
+    h(
+      'ul',
+      {class: 'fates'},
+      matters.map((d) =>
+        h(
+          'li',
+          {key: d.node},
+          shape(d.survives ? 'good' : 'bad'),
+          h('div', null, h('p', null, toHost(d.node), ': ', h('bdi', null, ours(d.outcome)))),
+        ),
+      ),
+    ),
     rest > 0 && h('p', {class: 'none'}, `${many(rest, 'other host')}: no effect.`),
-    (e.unfit || []).length > 0 && [h('h3', null, 'Unsuitable as backup host'), h('ul', {class: 'plain'}, e.unfit.map((u) => h('li', {key: u.node}, toHost(u.node), ': ', h('bdi', null, ours(u.why)))))]);
+    (e.unfit || []).length > 0 && [
+      h('h3', null, 'Unsuitable as backup host'),
+      h(
+        'ul',
+        {class: 'plain'},
+        e.unfit.map((u) => h('li', {key: u.node}, toHost(u.node), ': ', h('bdi', null, ours(u.why)))),
+      ),
+    ],
+  );
 }
 
 // explained is what the managers say of the guest as it is now; undefined while they are asked.
@@ -95,10 +138,13 @@ function why(p) {
   const limits = (known.status.limits || []).filter((l) => (l.guests || []).includes(p.domain));
   const next = e === undefined ? 'Loading…' : e && h('bdi', null, ours(e.next));
   return facts([
-    ...limits.map((l) => ['At risk', h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`)]),
+    ...limits.map((l) => [
+      'At risk',
+      h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`),
+    ]),
     ...problemsOf(p, known.health).map((text) => ['Warning', h('bdi', null, ours(text))]),
     ['Paused', p.suspended && say`Run virsh resume ${p.domain} to continue.`],
-    ['Reason', (p.waiting || p.phase !== 'protected' && p.reason) && h('bdi', null, ours(p.waiting || p.reason))],
+    ['Reason', (p.waiting || (p.phase !== 'protected' && p.reason)) && h('bdi', null, ours(p.waiting || p.reason))],
     ['Next step', (p.phase !== 'protected' || p.moving) && next],
   ]);
 }
@@ -106,9 +152,14 @@ function why(p) {
 function stories() {
   const list = known.view.failovers;
   if (list === undefined) return h('p', {class: 'none'}, 'Loading…');
-  if (!list || list.length === 0) return h('p', {class: 'none'}, list ? 'No failovers on record.' : 'The failover history is not available.');
+  if (!list || list.length === 0)
+    return h('p', {class: 'none'}, list ? 'No failovers on record.' : 'The failover history is not available.');
   const [last, ...older] = list.toReversed();
-  return [failoverPicture(last), older.length > 0 && h('details', null, h('summary', null, many(older.length, 'earlier failover')), older.map(failoverPicture))];
+  return [
+    failoverPicture(last),
+    older.length > 0 &&
+      h('details', null, h('summary', null, many(older.length, 'earlier failover')), older.map(failoverPicture)),
+  ];
 }
 
 export function guestView(name) {
@@ -116,26 +167,73 @@ export function guestView(name) {
   const g = guestsOf(known).find((x) => x.name === name);
   if (!g) {
     const missing = known.guests === undefined ? 'Loading…' : 'No running or protected guest has this name.';
-    return [h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)), h('p', null, missing), known.view.failovers?.length > 0 && stories()];
+    return [
+      h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
+      h('p', null, missing),
+      known.view.failovers?.length > 0 && stories(),
+    ];
   }
   const {tone, word} = g.state;
   return [
-    h('header', {class: 'subject'},
+    h(
+      'header',
+      {class: 'subject'},
       h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
-      h('p', {class: 'state ' + tone}, shape(tone), h('span', null, word, p && tone === 'good' && h('span', {class: 'since'}, ` for ${lasting(p.since)}`))),
-      h('div', {class: 'orders'}, p ? [
-        p.phase === 'protected' && !p.moving && h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),
-        h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Unprotect…'),
-      ] : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect…'))),
+      h(
+        'p',
+        {class: 'state ' + tone},
+        shape(tone),
+        h('span', null, word, p && tone === 'good' && h('span', {class: 'since'}, ` for ${lasting(p.since)}`)),
+      ),
+      h(
+        'div',
+        {class: 'orders'},
+        p
+          ? [
+              p.phase === 'protected' &&
+                !p.moving &&
+                h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),
+              h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Unprotect…'),
+            ]
+          : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect…'),
+      ),
+    ),
     oneGuest(g, known.status.nodes),
     p ? why(p) : h('p', null, 'This guest will stop if its host fails.'),
-    h('div', {class: 'columns'},
-      h('div', null,
-        p && h('section', {class: 'card'}, h('h2', null, 'Protection'), facts([...options(p), ...measured(p), ['Tuning', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)]])),
+    h(
+      'div',
+      {class: 'columns'},
+      h(
+        'div',
+        null,
+        p &&
+          h(
+            'section',
+            {class: 'card'},
+            h('h2', null, 'Protection'),
+            facts([
+              ...options(p),
+              ...measured(p),
+              ['Tuning', known.view.tuning?.gain && h('bdi', null, known.view.tuning.gain)],
+            ]),
+          ),
         h('section', {class: 'card'}, h('h2', null, 'Failovers'), stories()),
-        p && explained(p) && ifDead(explained(p))),
-      h('div', null,
+        p && explained(p) && ifDead(explained(p)),
+      ),
+      h(
+        'div',
+        null,
         p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history)),
-        h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.events.filter((e) => e.domain === name), 50)))),
+        h(
+          'section',
+          {class: 'card'},
+          h('h2', null, 'Events'),
+          eventList(
+            known.events.filter((e) => e.domain === name),
+            50,
+          ),
+        ),
+      ),
+    ),
   ];
 }

@@ -15,42 +15,112 @@ const shown = 60; // names
 export const hostQuestions = () => [question('deaths', () => get('/v1/if-dead', 20000), {dear: true})];
 
 function names(guests) {
-  const item = (g) => h('li', {key: g.name}, shape(g.state.tone), toGuest(g.name), h('span', {class: 'word'}, ' ', g.state.word));
+  const item = (g) =>
+    h('li', {key: g.name}, shape(g.state.tone), toGuest(g.name), h('span', {class: 'word'}, ' ', g.state.word));
   const sorted = guests.toSorted((a, b) => a.name.localeCompare(b.name, undefined, {numeric: true}));
-  return [h('ul', {class: 'names even'}, sorted.slice(0, shown).map(item)),
-    sorted.length > shown && h('details', null, h('summary', null, `${sorted.length - shown} more`), h('ul', {class: 'names even'}, sorted.slice(shown).map(item)))];
+  return [
+    h('ul', {class: 'names even'}, sorted.slice(0, shown).map(item)),
+    sorted.length > shown &&
+      h(
+        'details',
+        null,
+        h('summary', null, `${sorted.length - shown} more`),
+        h('ul', {class: 'names even'}, sorted.slice(shown).map(item)),
+      ),
+  ];
 }
 
-const room = (total, free) => total ? `${bytes(free)} free of ${bytes(total)}` : 'unknown';
+const room = (total, free) => (total ? `${bytes(free)} free of ${bytes(total)}` : 'unknown');
 
 export function hostView(name) {
   const n = known.status.nodes.find((x) => x.name === name);
-  if (!n) return [h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)), h('p', null, 'The cluster has no host with this name.')];
+  if (!n)
+    return [
+      h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
+      h('p', null, 'The cluster has no host with this name.'),
+    ];
   const state = hostState(n);
   const guests = guestsOf(known);
   const here = guests.filter((g) => g.at === name);
   const replicas = guests.filter((g) => g.p.backup === name);
-  const death = (known.status.leader && known.view.deaths || []).find((d) => d.node === name);
+  const death = ((known.status.leader && known.view.deaths) || []).find((d) => d.node === name);
   const fact = (what, value) => h('div', null, h('dt', null, what), h('dd', null, value));
   return [
-    h('header', {class: 'subject'},
+    h(
+      'header',
+      {class: 'subject'},
       h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
-      h('p', {class: 'state ' + state.tone}, shape(state.tone), h('span', null, state.word, n.leader && ', leader', !n.leader && n.manager && ', manager')),
-      !n.witness && h('div', {class: 'orders'}, n.drained || n.leaving
-        ? h('button', {type: 'button', id: 'undrain', onclick: () => undrainHost(name)}, 'Undrain…')
-        : h('button', {type: 'button', id: 'drain', onclick: () => drainHost(name)}, 'Drain…'))),
-    h('dl', {class: 'facts beside'},
-      fact('Address', n.addr), !n.witness && [fact('Memory', room(n.memory_total_bytes, n.memory_free_bytes)), fact('Disk', room(n.disk_total_bytes, n.disk_free_bytes))],
-      n.version && fact('Version', n.version)),
-    h('div', {class: 'columns'},
-      !n.witness && h('div', null,
-        h('section', {class: 'card'}, h('h2', null, here.length === 0 ? 'No guests' : many(here.length, 'guest')), names(here)),
-        h('section', {class: 'card'}, h('h2', null, replicas.length === 0 ? 'No replicas' : many(replicas.length, 'replica')), names(replicas))),
-      h('div', null,
-        n.state !== 'silent' && h('section', {class: 'card death'}, h('h2', null, say`If ${name} fails now`),
-          death
-            ? [h('p', {class: 'sum ' + summary(death)[0]}, summary(death)[1]), fateList(death)]
-            : h('p', {class: 'none'}, known.view.deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.')),
-        h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.events.filter((e) => e.node === name || e.target === name), 30)))),
+      h(
+        'p',
+        {class: 'state ' + state.tone},
+        shape(state.tone),
+        h('span', null, state.word, n.leader && ', leader', !n.leader && n.manager && ', manager'),
+      ),
+      !n.witness &&
+        h(
+          'div',
+          {class: 'orders'},
+          n.drained || n.leaving
+            ? h('button', {type: 'button', id: 'undrain', onclick: () => undrainHost(name)}, 'Undrain…')
+            : h('button', {type: 'button', id: 'drain', onclick: () => drainHost(name)}, 'Drain…'),
+        ),
+    ),
+    h(
+      'dl',
+      {class: 'facts beside'},
+      fact('Address', n.addr),
+      !n.witness && [
+        fact('Memory', room(n.memory_total_bytes, n.memory_free_bytes)),
+        fact('Disk', room(n.disk_total_bytes, n.disk_free_bytes)),
+      ],
+      n.version && fact('Version', n.version),
+    ),
+    h(
+      'div',
+      {class: 'columns'},
+      !n.witness &&
+        h(
+          'div',
+          null,
+          h(
+            'section',
+            {class: 'card'},
+            h('h2', null, here.length === 0 ? 'No guests' : many(here.length, 'guest')),
+            names(here),
+          ),
+          h(
+            'section',
+            {class: 'card'},
+            h('h2', null, replicas.length === 0 ? 'No replicas' : many(replicas.length, 'replica')),
+            names(replicas),
+          ),
+        ),
+      h(
+        'div',
+        null,
+        n.state !== 'silent' &&
+          h(
+            'section',
+            {class: 'card death'},
+            h('h2', null, say`If ${name} fails now`),
+            death
+              ? [h('p', {class: 'sum ' + summary(death)[0]}, summary(death)[1]), fateList(death)]
+              : h(
+                  'p',
+                  {class: 'none'},
+                  known.view.deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.',
+                ),
+          ),
+        h(
+          'section',
+          {class: 'card'},
+          h('h2', null, 'Events'),
+          eventList(
+            known.events.filter((e) => e.node === name || e.target === name),
+            30,
+          ),
+        ),
+      ),
+    ),
   ];
 }

@@ -25,44 +25,83 @@ const main = document.getElementById('main');
 const allHistory = question('history', () => get('/v1/history'));
 
 const heading = (text) => h('h1', {id: 'title', tabindex: '-1'}, text);
-const alarms = (most) => h('section', {class: 'card', key: 'alarms'}, h('h2', null, 'Alarms'), alarmList(known.alarms, most));
+const alarms = (most) =>
+  h('section', {class: 'card', key: 'alarms'}, h('h2', null, 'Alarms'), alarmList(known.alarms, most));
 
 const views = {
   '': {
-    name: 'Cluster', questions: () => [allHistory, question('deaths', () => isSmall(known) ? get('/v1/if-dead') : null, {dear: true})],
+    name: 'Cluster',
+    questions: () => [allHistory, question('deaths', () => (isSmall(known) ? get('/v1/if-dead') : null), {dear: true})],
     draw: () => [
       verdict(known),
-      h('div', {class: 'overview' + (isSmall(known) ? ' few' : '')},
-        h('div', null,
+      h(
+        'div',
+        {class: 'overview' + (isSmall(known) ? ' few' : '')},
+        h(
+          'div',
+          null,
           h('section', {id: 'picture', own: true}),
-          known.view.deaths && known.status.leader && known.status.protections.length > 0 && h('section', {class: 'below'}, h('h2', null, 'Failure impact'), deathCards(known.view.deaths, known.status.nodes, 'h3'))),
-        h('aside', {'aria-label': 'Recent activity'},
+          known.view.deaths &&
+            known.status.leader &&
+            known.status.protections.length > 0 &&
+            h(
+              'section',
+              {class: 'below'},
+              h('h2', null, 'Failure impact'),
+              deathCards(known.view.deaths, known.status.nodes, 'h3'),
+            ),
+        ),
+        h(
+          'aside',
+          {'aria-label': 'Recent activity'},
           known.alarms && known.alarms.length > 0 && alarms(5),
           h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'Last hour'), charts(known.view.history)),
-          h('section', {class: 'card', key: 'events'}, h('h2', null, h('a', {href: '#events'}, 'Events')), eventList(known.events, 8)))),
+          h(
+            'section',
+            {class: 'card', key: 'events'},
+            h('h2', null, h('a', {href: '#events'}, 'Events')),
+            eventList(known.events, 8),
+          ),
+        ),
+      ),
     ],
     then: () => picture(document.getElementById('picture'), known),
   },
   hour: {
-    name: 'Performance', questions: () => [allHistory],
+    name: 'Performance',
+    questions: () => [allHistory],
     draw: () => [
       heading('Performance'),
-      h('p', {class: 'lead'}, 'The last hour. Latency and time paused are those of the worst guest. Traffic is the total for all guests.'),
+      h(
+        'p',
+        {class: 'lead'},
+        'The last hour. Latency and time paused are those of the worst guest. Traffic is the total for all guests.',
+      ),
       h('section', {class: 'card big'}, charts(known.view.history)),
     ],
   },
   events: {
-    name: 'Events', questions: () => [],
+    name: 'Events',
+    questions: () => [],
     draw: () => [
-      heading('Events'), alarms(),
-      h('section', {class: 'card'}, h('h2', null, 'Event log'), eventList(known.events, 300),
-        known.status.events_since && h('p', {class: 'none'}, `Routine events before ${at(known.status.events_since)} were discarded.`)),
+      heading('Events'),
+      alarms(),
+      h(
+        'section',
+        {class: 'card'},
+        h('h2', null, 'Event log'),
+        eventList(known.events, 300),
+        known.status.events_since &&
+          h('p', {class: 'none'}, `Routine events before ${at(known.status.events_since)} were discarded.`),
+      ),
     ],
   },
   'if-dead': {
-    name: 'Failure impact', questions: hostQuestions,
+    name: 'Failure impact',
+    questions: hostQuestions,
     draw: () => [
-      heading('Failure impact'), h('p', {class: 'lead'}, 'What would happen to the protected guests if a host failed now.'),
+      heading('Failure impact'),
+      h('p', {class: 'lead'}, 'What would happen to the protected guests if a host failed now.'),
       deathView(known.status.leader ? known.view.deaths : null, known.status.nodes),
     ],
   },
@@ -75,10 +114,25 @@ let shown = null; // the address of what is drawn
 function connection() {
   const {lost, asOf} = known;
   document.body.classList.toggle('old', Boolean(lost && asOf));
-  patch(document.getElementById('lost'), lost && h('div', {class: 'lost'},
-    h('strong', null, lost.error.away ? 'Connection lost' : 'Cannot load the cluster status', asOf > 0 && ` at ${at(lost.since)}`),
-    ': ', h('bdi', null, lost.error.message), lost.error.advice && ['; ', h('bdi', null, lost.error.advice)],
-    '. ', asOf > 0 && `Showing data from ${at(asOf)}.`));
+  patch(
+    document.getElementById('lost'),
+    lost &&
+      h(
+        'div',
+        {class: 'lost'},
+        h(
+          'strong',
+          null,
+          lost.error.away ? 'Connection lost' : 'Cannot load the cluster status',
+          asOf > 0 && ` at ${at(lost.since)}`,
+        ),
+        ': ',
+        h('bdi', null, lost.error.message),
+        lost.error.advice && ['; ', h('bdi', null, lost.error.advice)],
+        '. ',
+        asOf > 0 && `Showing data from ${at(asOf)}.`,
+      ),
+  );
   const source = known.status && say` via ${known.status.node}`;
   patch(document.getElementById('asof'), asOf > 0 && [lost ? 'Last updated ' : 'Updated ', at(asOf), source]);
 }
@@ -88,7 +142,8 @@ function draw() {
   const {view, name} = here();
   const v = Object.hasOwn(views, view) ? views[view] : views[''];
   if (!known.status) return known.lost && patch(main);
-  if (!document.querySelector('dialog[open]')) document.title = (name || v.name) + (known.health.ok ? '' : ' (!)') + ' – hamgr';
+  if (!document.querySelector('dialog[open]'))
+    document.title = (name || v.name) + (known.health.ok ? '' : ' (!)') + ' – hamgr';
   patch(main, h('div', {key: location.hash, class: 'view of-' + (view || 'all')}, v.draw(name)));
   if (v.then) v.then();
 }

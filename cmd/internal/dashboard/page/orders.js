@@ -11,21 +11,27 @@ const waitEach = 20; // s, for which one request stays open until there is somet
 const patience = 30000; // ms, for which hamgr may not answer while an order is followed
 
 const find = (name) => known.status.protections.find((p) => p.domain === name);
-const stampOf = (p) => p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none';
+const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none');
 
 // nextBackup is which host would probably get the replica of a guest that has moved: the one with the fewest.
 function nextBackup(p) {
   if (p.pinned_backup) return say`A new replica will be created on ${p.primary}.`;
   const count = (host) => known.status.protections.filter((x) => x.backup === host && x !== p).length;
-  const fit = known.status.nodes.filter((n) => n.state === 'alive' && !n.drained && !n.leaving && !n.witness && n.name !== p.backup);
-  if (fit.length === 0) return say`No host is available for a new replica, so it will not survive a failure of ${p.backup}.`;
+  const fit = known.status.nodes.filter(
+    (n) => n.state === 'alive' && !n.drained && !n.leaving && !n.witness && n.name !== p.backup,
+  );
+  if (fit.length === 0)
+    return say`No host is available for a new replica, so it will not survive a failure of ${p.backup}.`;
   fit.sort((a, b) => count(a.name) - count(b.name) || (a.name < b.name ? -1 : 1));
-  return fit.length === 1 ? say`A new replica will be created on ${fit[0].name}.` : say`A new replica will be created, probably on ${fit[0].name}.`;
+  return fit.length === 1
+    ? say`A new replica will be created on ${fit[0].name}.`
+    : say`A new replica will be created, probably on ${fit[0].name}.`;
 }
 
 function connections(p) {
   if (p.mode === 'restart') return 'If live migration is not possible, the guest will be rebooted.';
-  if (p.own_networks) return say`No data is lost, but connections through the host-local libvirt network ${p.own_networks} will be dropped.`;
+  if (p.own_networks)
+    return say`No data is lost, but connections through the host-local libvirt network ${p.own_networks} will be dropped.`;
   return 'No data or connections are lost.';
 }
 
@@ -35,7 +41,10 @@ async function each(path, closed, enough) {
   for (let silent = 0; !closed();) {
     try {
       const glue = path.includes('?') ? '&' : '?';
-      const answer = await get(path + (since ? `${glue}wait=${waitEach}s&since=${encodeURIComponent(since)}` : ''), (waitEach + 10) * 1000);
+      const answer = await get(
+        path + (since ? `${glue}wait=${waitEach}s&since=${encodeURIComponent(since)}` : ''),
+        (waitEach + 10) * 1000,
+      );
       [since, silent] = [answer.as_of, 0];
       if (await enough(answer)) return;
     } catch (e) {
@@ -59,7 +68,11 @@ async function untilProtected(name, tell, closed) {
       tell('quiet', say`${name} is off and will be protected when it starts.`, backup !== null);
       return true;
     }
-    if (p.phase === 'lost') throw new Refusal({message: `${name} is lost: ${ours(p.reason || '')}`, advice: 'Open the guest to see how to recover it.'});
+    if (p.phase === 'lost')
+      throw new Refusal({
+        message: `${name} is lost: ${ours(p.reason || '')}`,
+        advice: 'Open the guest to see how to recover it.',
+      });
     const text = p.backup ? say`Copying ${name} to ${p.backup}…` : 'Looking for a backup host…';
     tell('busy', text, backup !== null);
     backup = p.backup || '';
@@ -70,21 +83,38 @@ async function untilProtected(name, tell, closed) {
 export function moveGuest(name) {
   const plan = () => {
     const p = find(name);
-    if (!p || p.phase !== 'protected') return {title: say`Move ${name}`, what: [], stamp: stampOf(p), no: 'The guest cannot be moved until it has a complete replica.'};
-    return {title: say`Move ${name} to ${p.backup}`, stamp: stampOf(p), verb: 'Move guest', what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p), nextBackup(p)]};
+    if (!p || p.phase !== 'protected')
+      return {
+        title: say`Move ${name}`,
+        what: [],
+        stamp: stampOf(p),
+        no: 'The guest cannot be moved until it has a complete replica.',
+      };
+    return {
+      title: say`Move ${name} to ${p.backup}`,
+      stamp: stampOf(p),
+      verb: 'Move guest',
+      what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p), nextBackup(p)],
+    };
   };
   ask(plan, async (tell, closed) => {
     const from = find(name).primary;
     tell('busy', say`Moving ${name} off ${from}…`);
     await order('POST', guestPath(name) + '/failover?home', {});
     await each(guestPath(name), closed, (p) => {
-      if (p.phase === 'lost') throw new Refusal({message: `${name} was lost: ${ours(p.reason || '')}`, advice: 'Open the guest to see how to recover it.'});
+      if (p.phase === 'lost')
+        throw new Refusal({
+          message: `${name} was lost: ${ours(p.reason || '')}`,
+          advice: 'Open the guest to see how to recover it.',
+        });
       if (p.primary !== from && p.phase !== 'recovering') {
         tell('good', say`${name} is running on ${p.primary}.`, true);
         return true;
       }
       if (p.primary === from && !p.moving) {
-        const refused = Object.entries(p.refused || {}).map(([host, why]) => `${host} rejected it: ${why}`).join('; ');
+        const refused = Object.entries(p.refused || {})
+          .map(([host, why]) => `${host} rejected it: ${why}`)
+          .join('; ');
         throw new Refusal({
           message: `${name} stays on ${from}: ${ours(refused) || 'the handover failed'}`,
           advice: `If ${from} is not responding, run hamgr failover --now to resume from the last checkpoint.`,
@@ -100,13 +130,23 @@ export function unprotectGuest(name) {
   const plan = () => {
     const p = find(name);
     if (!p) return {title: say`Unprotect ${name}`, what: [], stamp: 'none', no: 'The guest is not protected.'};
-    const effect = {lost: say`${name} is lost, and hamgr will stop trying to recover it.`, off: say`${name} is off and will not be protected when it starts.`};
-    return {title: say`Unprotect ${name}`, stamp: stampOf(p), verb: 'Unprotect', what: [
-      effect[p.phase] || say`${name} will keep running on ${p.primary}.`,
-      p.backup && say`Its replica on ${p.backup} will be deleted.`,
-      say`It will stop if ${p.primary} fails.`,
-      p.shared_disks && !p.copy_shared && say`Its writes to ${p.shared_disks} will be merged into the shared images. Keep ${p.primary} running until that is done.`,
-    ]};
+    const effect = {
+      lost: say`${name} is lost, and hamgr will stop trying to recover it.`,
+      off: say`${name} is off and will not be protected when it starts.`,
+    };
+    return {
+      title: say`Unprotect ${name}`,
+      stamp: stampOf(p),
+      verb: 'Unprotect',
+      what: [
+        effect[p.phase] || say`${name} will keep running on ${p.primary}.`,
+        p.backup && say`Its replica on ${p.backup} will be deleted.`,
+        say`It will stop if ${p.primary} fails.`,
+        p.shared_disks &&
+          !p.copy_shared &&
+          say`Its writes to ${p.shared_disks} will be merged into the shared images. Keep ${p.primary} running until that is done.`,
+      ],
+    };
   };
   ask(plan, async (tell) => {
     await order('DELETE', guestPath(name));
@@ -117,13 +157,34 @@ export function unprotectGuest(name) {
 const chosen = {backup: '', mode: ''};
 
 function protectFields(hosts) {
-  const pick = (field) => (e) => { chosen[field] = e.target.value; };
-  const option = (field) => ([value, text]) => h('option', {value, selected: chosen[field] === value}, text);
-  const modes = [['', 'Continue without a reboot (buffer mode)'], ['restart', 'Reboot from its disks (restart mode)']];
+  const pick = (field) => (e) => {
+    chosen[field] = e.target.value;
+  };
+  const option =
+    (field) =>
+    ([value, text]) =>
+      h('option', {value, selected: chosen[field] === value}, text);
+  const modes = [
+    ['', 'Continue without a reboot (buffer mode)'],
+    ['restart', 'Reboot from its disks (restart mode)'],
+  ];
   const backups = [['', 'Automatic'], ...hosts.map((n) => [n, `${n} only`])];
-  return h('div', {class: 'fields'},
-    h('label', null, 'After a host failure ', h('select', {id: 'mode', onchange: pick('mode')}, modes.map(option('mode')))),
-    h('label', null, 'Backup host ', h('select', {id: 'backup', onchange: pick('backup')}, backups.map(option('backup')))));
+  return h(
+    'div',
+    {class: 'fields'},
+    h(
+      'label',
+      null,
+      'After a host failure ',
+      h('select', {id: 'mode', onchange: pick('mode')}, modes.map(option('mode'))),
+    ),
+    h(
+      'label',
+      null,
+      'Backup host ',
+      h('select', {id: 'backup', onchange: pick('backup')}, backups.map(option('backup'))),
+    ),
+  );
 }
 
 export function protectGuest(name) {
@@ -131,21 +192,43 @@ export function protectGuest(name) {
   const plan = () => {
     const g = (known.guests || []).find((x) => x.domain === name);
     const p = find(name);
-    if (p || !g) return {title: say`Protect ${name}`, what: [], stamp: stampOf(p), no: p ? 'The guest is already protected.' : 'The guest is not running.'};
-    const hosts = known.status.nodes.filter((n) => !n.witness && !n.drained && !n.leaving && n.name !== g.node).map((n) => n.name);
-    return {title: say`Protect ${name}`, stamp: g.node, verb: 'Protect', fields: protectFields(hosts), what: [
-      say`${name} will keep running on ${g.node}.`,
-      'hamgr will continuously replicate it to a backup host.',
-      'Its network latency will increase, because outgoing packets wait for the backup host.',
-    ]};
+    if (p || !g)
+      return {
+        title: say`Protect ${name}`,
+        what: [],
+        stamp: stampOf(p),
+        no: p ? 'The guest is already protected.' : 'The guest is not running.',
+      };
+    const hosts = known.status.nodes
+      .filter((n) => !n.witness && !n.drained && !n.leaving && n.name !== g.node)
+      .map((n) => n.name);
+    return {
+      title: say`Protect ${name}`,
+      stamp: g.node,
+      verb: 'Protect',
+      fields: protectFields(hosts),
+      what: [
+        say`${name} will keep running on ${g.node}.`,
+        'hamgr will continuously replicate it to a backup host.',
+        'Its network latency will increase, because outgoing packets wait for the backup host.',
+      ],
+    };
   };
-  ask(plan, async (tell, closed) => {
-    tell('busy', 'Checking requirements…');
-    const began = await order('POST', '/v1/protections', {domain: name, ...(chosen.backup && {backup: chosen.backup}), ...(chosen.mode && {mode: chosen.mode})});
-    tell('good', 'The guest can be protected.', true);
-    if (began.warning) tell('warn', h('bdi', null, ours(began.warning)));
-    await firstCopy(began, tell, closed);
-  }, () => checked(name));
+  ask(
+    plan,
+    async (tell, closed) => {
+      tell('busy', 'Checking requirements…');
+      const began = await order('POST', '/v1/protections', {
+        domain: name,
+        ...(chosen.backup && {backup: chosen.backup}),
+        ...(chosen.mode && {mode: chosen.mode}),
+      });
+      tell('good', 'The guest can be protected.', true);
+      if (began.warning) tell('warn', h('bdi', null, ours(began.warning)));
+      await firstCopy(began, tell, closed);
+    },
+    () => checked(name),
+  );
 }
 
 // checked says what keeps a guest from being protected, and what would make it slow.
@@ -153,7 +236,10 @@ async function checked(name) {
   try {
     const rows = (await get('/v1/check?domain=' + encodeURIComponent(name), 40000)).filter((r) => !r.ok || r.advice);
     if (rows.length === 0) return {tone: 'good', text: 'All checks passed.'};
-    return rows.map((r) => ({tone: r.ok ? 'warn' : 'bad', text: [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))]}));
+    return rows.map((r) => ({
+      tone: r.ok ? 'warn' : 'bad',
+      text: [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))],
+    }));
   } catch (e) {
     return {tone: e.code === 'forbidden' ? 'bad' : 'quiet', text: [e.message, h('span', {class: 'advice'}, e.advice)]};
   }
@@ -165,27 +251,38 @@ async function firstCopy(began, tell, closed) {
   let next = null;
   const copying = say`Copying ${name} to ${began.backup || 'a backup host'}`;
   tell('busy', [...copying, '…']);
-  await each(`${guestPath(name)}/copy?generation=${began.generation}&backup=${encodeURIComponent(began.backup || '')}`, closed, async (c) => {
-    if (c.state === 'copying') tell('busy', [...copying, `: ${c.percent}%`], true);
-    if (c.state === 'protected') tell('good', say`${name} is protected, with its replica on ${c.guest.backup}.`, true);
-    if (c.state === 'lost') throw new Refusal({message: `${name} was lost before it was protected: ${ours(c.cause || '')}`});
-    if (c.state === 'next') {
-      tell('warn', h('bdi', null, `The copy to ${began.backup} failed: ${ours(c.cause || '')}`), true);
-      next = c.guest;
-    }
-    if (c.state === 'failed') {
-      await order('DELETE', guestPath(name));
-      throw new Refusal({
-        message: `Cannot replicate ${name} to ${began.backup}: ${ours(c.cause || '')}`,
-        advice: `The guest is still running, unprotected. Run hamgr check on ${began.backup} for details.`,
-      });
-    }
-    return c.state !== 'copying';
-  });
+  await each(
+    `${guestPath(name)}/copy?generation=${began.generation}&backup=${encodeURIComponent(began.backup || '')}`,
+    closed,
+    async (c) => {
+      if (c.state === 'copying') tell('busy', [...copying, `: ${c.percent}%`], true);
+      if (c.state === 'protected')
+        tell('good', say`${name} is protected, with its replica on ${c.guest.backup}.`, true);
+      if (c.state === 'lost')
+        throw new Refusal({message: `${name} was lost before it was protected: ${ours(c.cause || '')}`});
+      if (c.state === 'next') {
+        tell('warn', h('bdi', null, `The copy to ${began.backup} failed: ${ours(c.cause || '')}`), true);
+        next = c.guest;
+      }
+      if (c.state === 'failed') {
+        await order('DELETE', guestPath(name));
+        throw new Refusal({
+          message: `Cannot replicate ${name} to ${began.backup}: ${ours(c.cause || '')}`,
+          advice: `The guest is still running, unprotected. Run hamgr check on ${began.backup} for details.`,
+        });
+      }
+      return c.state !== 'copying';
+    },
+  );
   if (next) await firstCopy(next, tell, closed);
 }
 
-const listed = (guests) => guests.slice(0, 8).flatMap((text, i) => [i > 0 && ', ', ...text]).concat(guests.length > 8 && ` and ${guests.length - 8} more`).filter(Boolean);
+const listed = (guests) =>
+  guests
+    .slice(0, 8)
+    .flatMap((text, i) => [i > 0 && ', ', ...text])
+    .concat(guests.length > 8 && ` and ${guests.length - 8} more`)
+    .filter(Boolean);
 
 const backupGrace = 15000; // ms for the cluster to choose a new backup host
 
@@ -194,11 +291,14 @@ async function untilReplicated(names, tell, closed) {
   let shown = false;
   for (let progress = Date.now(); !closed(); await pause(500)) {
     await look();
-    const pending = known.status.protections.filter((p) => names.includes(p.domain) && !['protected', 'off'].includes(p.phase));
+    const pending = known.status.protections.filter(
+      (p) => names.includes(p.domain) && !['protected', 'off'].includes(p.phase),
+    );
     const list = listed(pending.map((p) => say`${p.domain}`));
     if (!known.lost && pending.length === 0) return tell('good', 'All affected guests are protected again.', shown);
     if (!known.lost && pending.some((p) => ['syncing', 'recovering'].includes(p.phase))) progress = Date.now();
-    if (Date.now() - progress > backupGrace) return tell('warn', known.lost ? known.lost.error.message : ['Not protected now: ', ...list, '.'], shown);
+    if (Date.now() - progress > backupGrace)
+      return tell('warn', known.lost ? known.lost.error.message : ['Not protected now: ', ...list, '.'], shown);
     tell('busy', ['Waiting for new replicas: ', ...list, '.'], shown);
     shown = true;
   }
@@ -207,24 +307,52 @@ async function untilReplicated(names, tell, closed) {
 export function drainHost(name) {
   const plan = () => {
     const n = known.status.nodes.find((x) => x.name === name);
-    if (!n || n.drained) return {title: say`Drain ${name}`, what: [], stamp: 'drained', no: 'The host is already drained.'};
+    if (!n || n.drained)
+      return {title: say`Drain ${name}`, what: [], stamp: 'drained', no: 'The host is already drained.'};
     const here = guestsOf(known).filter((g) => g.at === name);
     const ready = here.filter((g) => g.p.phase === 'protected');
     const later = here.filter((g) => g.p.phase && !['protected', 'lost', 'off'].includes(g.p.phase));
     const stay = here.filter((g) => !g.p.phase);
     const replicas = known.status.protections.filter((p) => p.backup === name);
     const nothing = !ready.length && !later.length && !replicas.length;
-    return {title: say`Drain ${name}`, verb: 'Drain host', stamp: [...ready, ...later].map((g) => g.name + stampOf(g.p)).join() + replicas.length, what: [
-      nothing && say`${name} has no protected guests or replicas.`,
-      ready.length > 0 && [many(ready.length, 'guest'), ' will move: ', ...listed(ready.map((g) => say`${g.name} to ${g.p.backup}`)), '.'],
-      later.length > 0 && [many(later.length, 'guest'), ' will move when a replica is complete: ', ...listed(later.map((g) => say`${g.name}`)), '.'],
-      replicas.length > 0 && [many(replicas.length, 'replica'), ' will be rebuilt elsewhere: ', ...listed(replicas.map((p) => say`${p.domain}`)), '.'],
-      stay.length > 0 && [many(stay.length, 'unprotected guest'), ' will stay on the host: ', ...listed(stay.map((g) => say`${g.name}`)), '.'],
-      say`${name} will receive no guests or replicas until you undrain it.`,
-    ]};
+    return {
+      title: say`Drain ${name}`,
+      verb: 'Drain host',
+      stamp: [...ready, ...later].map((g) => g.name + stampOf(g.p)).join() + replicas.length,
+      what: [
+        nothing && say`${name} has no protected guests or replicas.`,
+        ready.length > 0 && [
+          many(ready.length, 'guest'),
+          ' will move: ',
+          ...listed(ready.map((g) => say`${g.name} to ${g.p.backup}`)),
+          '.',
+        ],
+        later.length > 0 && [
+          many(later.length, 'guest'),
+          ' will move when a replica is complete: ',
+          ...listed(later.map((g) => say`${g.name}`)),
+          '.',
+        ],
+        replicas.length > 0 && [
+          many(replicas.length, 'replica'),
+          ' will be rebuilt elsewhere: ',
+          ...listed(replicas.map((p) => say`${p.domain}`)),
+          '.',
+        ],
+        stay.length > 0 && [
+          many(stay.length, 'unprotected guest'),
+          ' will stay on the host: ',
+          ...listed(stay.map((g) => say`${g.name}`)),
+          '.',
+        ],
+        say`${name} will receive no guests or replicas until you undrain it.`,
+      ],
+    };
   };
   ask(plan, async (tell, closed) => {
-    const affected = known.status.protections.filter((p) => p.phase !== 'lost' && [p.primary, p.backup].includes(name)).map((p) => p.domain);
+    const affected = known.status.protections
+      .filter((p) => p.phase !== 'lost' && [p.primary, p.backup].includes(name))
+      .map((p) => p.domain);
     await order('POST', hostPath(name) + '/drain', {});
     tell('busy', say`Draining ${name}…`);
     await each(hostPath(name) + '/drain', closed, (d) => {
@@ -239,10 +367,17 @@ export function drainHost(name) {
 export function undrainHost(name) {
   const plan = () => {
     const n = known.status.nodes.find((x) => x.name === name);
-    if (!n || !n.drained && !n.leaving) return {title: say`Undrain ${name}`, what: [], stamp: 'used', no: 'The host is already in service.'};
-    return {title: say`Undrain ${name}`, verb: 'Undrain host', stamp: 'drained', what: [
-      say`${name} will accept guests and replicas again.`, 'Guests do not move back automatically. Run hamgr balance to move them.',
-    ]};
+    if (!n || (!n.drained && !n.leaving))
+      return {title: say`Undrain ${name}`, what: [], stamp: 'used', no: 'The host is already in service.'};
+    return {
+      title: say`Undrain ${name}`,
+      verb: 'Undrain host',
+      stamp: 'drained',
+      what: [
+        say`${name} will accept guests and replicas again.`,
+        'Guests do not move back automatically. Run hamgr balance to move them.',
+      ],
+    };
   };
   ask(plan, async (tell) => {
     await order('POST', hostPath(name) + '/undrain');

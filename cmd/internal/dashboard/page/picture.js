@@ -12,7 +12,8 @@ const labelWidth = 280; // px, as in page.css
 
 const list = h('ul', {class: 'rows', own: true, 'aria-label': 'Guests'});
 const choice = {text: '', by: ''};
-const rows = new Rows((top) => { // the names of the hosts stay in sight
+const rows = new Rows((top) => {
+  // the names of the hosts stay in sight
   const section = document.getElementById('picture');
   if (section) section.classList.toggle('scrolled', top < 0);
 });
@@ -30,13 +31,15 @@ export function guestsOf(known) {
   const guests = status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, cluster)}));
   const there = new Set(guests.map((g) => g.name));
   for (const g of known.guests || []) {
-    if (g.running && !g.protected && !there.has(g.domain)) guests.push({name: g.domain, p: {domain: g.domain, primary: g.node}, at: g.node, state: guestState({})});
+    if (g.running && !g.protected && !there.has(g.domain))
+      guests.push({name: g.domain, p: {domain: g.domain, primary: g.node}, at: g.node, state: guestState({})});
   }
   return guests;
 }
 
 // isSmall says that all guests fit on a screen, more or less.
-export const isSmall = (known) => known.status.protections.length + (known.guests || []).filter((g) => g.running && !g.protected).length <= few;
+export const isSmall = (known) =>
+  known.status.protections.length + (known.guests || []).filter((g) => g.running && !g.protected).length <= few;
 
 const urgency = {bad: 0, warn: 1, busy: 2, good: 3, quiet: 4};
 const byName = (a, b) => a.name.localeCompare(b.name, undefined, {numeric: true});
@@ -44,7 +47,10 @@ const byName = (a, b) => a.name.localeCompare(b.name, undefined, {numeric: true}
 const groupings = {
   state: ['by state', (g) => [urgency[g.state.tone], g.state.word.replace(/ \d+%$/, '')]],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
-  replica: ['by backup host', (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'no replica']],
+  replica: [
+    'by backup host',
+    (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'no replica'],
+  ],
   name: ['by name', () => null],
 };
 
@@ -57,7 +63,9 @@ function grouped(guests, by) {
     if (!groups.has(title)) groups.set(title, {rank, title, guests: []});
     groups.get(title).guests.push(g);
   }
-  const sorted = [...groups.values()].sort((a, b) => a.rank - b.rank || a.title.localeCompare(b.title, undefined, {numeric: true}));
+  const sorted = [...groups.values()].sort(
+    (a, b) => a.rank - b.rank || a.title.localeCompare(b.title, undefined, {numeric: true}),
+  );
   for (const group of sorted) group.guests.sort(byName);
   return sorted;
 }
@@ -71,11 +79,24 @@ function matches(g, text) {
 // wire is the way of the checkpoints from one column to another.
 function wire(from, to, width, moving) {
   const [left, right] = [Math.min(from, to), Math.max(from, to)];
-  return h('i', {class: 'wire' + (from > to ? ' back' : '') + (moving ? ' moving' : ''), style: {left: `calc(${(left + 1) * width}% - var(--inset))`, width: `calc(${(right - left - 1) * width}% + 2 * var(--inset))`}});
+  return h('i', {
+    class: 'wire' + (from > to ? ' back' : '') + (moving ? ' moving' : ''),
+    style: {
+      left: `calc(${(left + 1) * width}% - var(--inset))`,
+      width: `calc(${(right - left - 1) * width}% + 2 * var(--inset))`,
+    },
+  });
 }
 
 function box(column, width, kind, text) {
-  return h('b', {class: 'box ' + kind, style: {left: `calc(${column * width}% + var(--inset))`, width: `calc(${width}% - 2 * var(--inset))`}}, text);
+  return h(
+    'b',
+    {
+      class: 'box ' + kind,
+      style: {left: `calc(${column * width}% + var(--inset))`, width: `calc(${width}% - 2 * var(--inset))`},
+    },
+    text,
+  );
 }
 
 function lanes(g, hosts) {
@@ -83,11 +104,15 @@ function lanes(g, hosts) {
   const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.p.backup)];
   const special = {lost: ['lost', 'lost'], off: ['alone', 'off'], recovering: ['coming', 'starting']}[g.p.phase];
   const runs = g.state.box || special || [g.p.phase ? 'runs' : 'alone', 'running'];
-  const replica = g.p.phase === 'protected' ? ['replica', g.p.mode === 'restart' ? 'disks' : 'replica'] : ['filling', 'syncing'];
-  return h('span', {class: 'lanes', 'aria-hidden': 'true'},
+  const replica =
+    g.p.phase === 'protected' ? ['replica', g.p.mode === 'restart' ? 'disks' : 'replica'] : ['filling', 'syncing'];
+  return h(
+    'span',
+    {class: 'lanes', 'aria-hidden': 'true'},
     from >= 0 && to >= 0 && wire(from, to, width, g.p.phase !== 'protected' || g.p.moving),
     from >= 0 && box(from, width, ...runs),
-    to >= 0 && box(to, width, ...replica));
+    to >= 0 && box(to, width, ...replica),
+  );
 }
 
 function delay(p) {
@@ -98,19 +123,40 @@ function row(g, hosts, drawn) {
   const late = delay(g.p);
   const mode = !g.p.function && modes[g.p.mode];
   const where = g.p.backup ? say`${g.at} → ${g.p.backup}` : say`${g.at}`;
-  return h('li', {class: 'guest ' + g.state.tone},
+  return h(
+    'li',
+    {class: 'guest ' + g.state.tone},
     h('a', {class: 'name', href: guestLink(g.name), title: g.name}, h('bdi', null, fit(g.name))),
-    h('span', {class: 'state'}, shape(g.state.tone), g.state.word, late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`),
-      mode && [' ', h('span', {class: 'mode', title: `${g.p.mode} mode: ${mode.about}`}, mode.label)]),
+    h(
+      'span',
+      {class: 'state'},
+      shape(g.state.tone),
+      g.state.word,
+      late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`),
+      mode && [' ', h('span', {class: 'mode', title: `${g.p.mode} mode: ${mode.about}`}, mode.label)],
+    ),
     drawn ? lanes(g, hosts) : h('span', {class: 'where', 'aria-hidden': 'true'}, where),
-    h('span', {class: 'unseen'}, {lost: 'was on ', off: 'is off on '}[g.p.phase] || 'runs on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`));
+    h(
+      'span',
+      {class: 'unseen'},
+      {lost: 'was on ', off: 'is off on '}[g.p.phase] || 'runs on ',
+      plain(g.at),
+      g.p.backup && `, replica on ${plain(g.p.backup)}`,
+    ),
+  );
 }
 
 function fullness(what, total, free) {
   const full = total ? Math.round(100 * (1 - free / total)) : 0;
   if (!total) return h('div', {class: 'full'}, h('span', {class: 'what'}, what), ' ?');
-  return h('div', {class: 'full' + (full >= 90 ? ' tight' : ''), title: `${what}: ${bytes(free)} free of ${bytes(total)}`},
-    h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, `${full}%`), h('span', {class: 'bar'}, h('i', {style: {width: `${full}%`}})));
+  return h(
+    'div',
+    {class: 'full' + (full >= 90 ? ' tight' : ''), title: `${what}: ${bytes(free)} free of ${bytes(total)}`},
+    h('span', {class: 'what'}, what),
+    ' ',
+    h('span', {class: 'figure'}, `${full}%`),
+    h('span', {class: 'bar'}, h('i', {style: {width: `${full}%`}})),
+  );
 }
 
 // shortNames are those of the hosts without the domain that they all have.
@@ -121,12 +167,23 @@ function shortNames(nodes) {
 
 function head(n, name, counts) {
   const state = hostState(n);
-  const count = (what, figure) => h('div', null, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure));
-  return h('li', {class: 'host ' + state.tone, key: n.name},
-    h('div', {class: 'hostname'}, shape(state.tone), h('a', {href: hostLink(n.name), title: n.name}, h('bdi', null, fit(name)))),
+  const count = (what, figure) =>
+    h('div', null, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure));
+  return h(
+    'li',
+    {class: 'host ' + state.tone, key: n.name},
+    h(
+      'div',
+      {class: 'hostname'},
+      shape(state.tone),
+      h('a', {href: hostLink(n.name), title: n.name}, h('bdi', null, fit(name))),
+    ),
     h('div', {class: 'word'}, n.leader && state.tone === 'good' ? 'leader' : state.word),
-    count('guests', counts.runs), count('replicas', counts.replicas),
-    fullness('memory', n.memory_total_bytes, n.memory_free_bytes), fullness('disk', n.disk_total_bytes, n.disk_free_bytes));
+    count('guests', counts.runs),
+    count('replicas', counts.replicas),
+    fullness('memory', n.memory_total_bytes, n.memory_free_bytes),
+    fullness('disk', n.disk_total_bytes, n.disk_free_bytes),
+  );
 }
 
 // heads has the names of its figures once, beside or above them, unless each host has room for them.
@@ -137,17 +194,53 @@ function heads(nodes, names, guests) {
     if (counts.has(g.p.backup)) counts.get(g.p.backup).replicas++;
   }
   return [
-    h('div', {class: 'labels', 'aria-hidden': 'true'}, ['', '', 'guests', 'replicas', 'memory', 'disk'].map((text) => h('span', null, text))),
-    h('ul', {class: 'heads', 'aria-label': 'Hosts'}, nodes.map((n) => head(n, names.get(n.name), counts.get(n.name)))),
+    h(
+      'div',
+      {class: 'labels', 'aria-hidden': 'true'},
+      ['', '', 'guests', 'replicas', 'memory', 'disk'].map((text) => h('span', null, text)),
+    ),
+    h(
+      'ul',
+      {class: 'heads', 'aria-label': 'Hosts'},
+      nodes.map((n) => head(n, names.get(n.name), counts.get(n.name))),
+    ),
   ];
 }
 
 function tools(total, found) {
-  const changed = (field) => (e) => { choice[field] = e.target.value; redraw(); };
-  return h('form', {class: 'tools', role: 'search', onsubmit: (e) => e.preventDefault()},
-    h('label', null, h('span', {class: 'unseen'}, 'Filter guests by name, host, state or mode'), h('input', {type: 'search', id: 'find', placeholder: 'Filter guests', autocomplete: 'off', spellcheck: 'false', '.value': choice.text, oninput: changed('text')})),
-    h('label', null, h('span', {class: 'unseen'}, 'Group the guests'), h('select', {id: 'group', onchange: changed('by')}, Object.entries(groupings).map(([key, [text]]) => h('option', {value: key, selected: key === choice.by}, text)))),
-    h('span', {class: 'found', role: 'status'}, choice.text ? `${found} of ${total}` : many(total, 'guest')));
+  const changed = (field) => (e) => {
+    choice[field] = e.target.value;
+    redraw();
+  };
+  return h(
+    'form',
+    {class: 'tools', role: 'search', onsubmit: (e) => e.preventDefault()},
+    h(
+      'label',
+      null,
+      h('span', {class: 'unseen'}, 'Filter guests by name, host, state or mode'),
+      h('input', {
+        type: 'search',
+        id: 'find',
+        placeholder: 'Filter guests',
+        autocomplete: 'off',
+        spellcheck: 'false',
+        '.value': choice.text,
+        oninput: changed('text'),
+      }),
+    ),
+    h(
+      'label',
+      null,
+      h('span', {class: 'unseen'}, 'Group the guests'),
+      h(
+        'select',
+        {id: 'group', onchange: changed('by')},
+        Object.entries(groupings).map(([key, [text]]) => h('option', {value: key, selected: key === choice.by}, text)),
+      ),
+    ),
+    h('span', {class: 'found', role: 'status'}, choice.text ? `${found} of ${total}` : many(total, 'guest')),
+  );
 }
 
 // picture draws into a section, and draws it again whenever something changes.
@@ -168,30 +261,92 @@ export function picture(section, known) {
   const wide = all >= 640 && (beside || !above); // the names of guests are beside their boxes, not above them
   const drawn = wide ? beside : above;
   for (const [name, on] of Object.entries({cluster: true, wide, drawn, large})) section.classList.toggle(name, on);
-  patch(section,
+  patch(
+    section,
     h('h2', {class: 'unseen'}, 'Hosts and guests'),
     !large && tools(guests.length, found.length),
-    h('div', {class: 'field', style: {'--hosts': hosts.length}},
-      h('div', {class: 'bands', 'aria-hidden': 'true'}, nodes.map((n) => h('i', {key: n.name, class: hostState(n).tone}))),
-      h('div', {class: 'strip', 'aria-hidden': 'true'}, h('div', null, nodes.map((n) => h('span', {key: n.name}, shape(hostState(n).tone), h('bdi', null, fit(names.get(n.name))))))),
-      heads(nodes, names, guests), list),
+    h(
+      'div',
+      {class: 'field', style: {'--hosts': hosts.length}},
+      h(
+        'div',
+        {class: 'bands', 'aria-hidden': 'true'},
+        nodes.map((n) => h('i', {key: n.name, class: hostState(n).tone})),
+      ),
+      h(
+        'div',
+        {class: 'strip', 'aria-hidden': 'true'},
+        h(
+          'div',
+          null,
+          nodes.map((n) => h('span', {key: n.name}, shape(hostState(n).tone), h('bdi', null, fit(names.get(n.name))))),
+        ),
+      ),
+      heads(nodes, names, guests),
+      list,
+    ),
     guests.length === 0 && h('p', {class: 'none'}, 'No guests.'),
-    witnesses.map((n) => h('p', {class: 'witness', key: 'witness ' + n.name}, shape(hostState(n).tone), h('span', null, say`Witness ${toHost(n.name)}: ${hostState(n).word}`))));
+    witnesses.map((n) =>
+      h(
+        'p',
+        {class: 'witness', key: 'witness ' + n.name},
+        shape(hostState(n).tone),
+        h('span', null, say`Witness ${toHost(n.name)}: ${hostState(n).word}`),
+      ),
+    ),
+  );
   rows.list = section.querySelector('.rows');
   const height = wide ? (!large ? 38 : guests.length > 8 ? 46 : 62) : drawn ? 74 : 52;
-  rows.show(grouped(found, large ? 'name' : choice.by).flatMap((group) => [
-    ...(group.title ? [{key: 'group ' + group.title, height: 40, draw: () => h('li', {class: 'group'}, h('h3', null, group.title, ' ', h('span', {class: 'figure'}, group.guests.length)))}] : []),
-    ...group.guests.map((g) => ({key: 'guest ' + g.name, height, draw: () => row(g, hosts, drawn)})),
-  ]));
+  rows.show(
+    grouped(found, large ? 'name' : choice.by).flatMap((group) => [
+      ...(group.title
+        ? [
+            {
+              key: 'group ' + group.title,
+              height: 40,
+              draw: () =>
+                h(
+                  'li',
+                  {class: 'group'},
+                  h('h3', null, group.title, ' ', h('span', {class: 'figure'}, group.guests.length)),
+                ),
+            },
+          ]
+        : []),
+      ...group.guests.map((g) => ({key: 'guest ' + g.name, height, draw: () => row(g, hosts, drawn)})),
+    ]),
+  );
 }
 
 // oneGuest is the picture of a single guest, with the hosts that have to do with it.
 export function oneGuest(g, nodes) {
   const hosts = [g.at, g.p.backup].flatMap((name) => nodes.filter((n) => n.name === name));
   const names = hosts.map((n) => n.name);
-  return h('div', {class: 'field one drawn', style: {'--hosts': hosts.length}},
-    h('div', {class: 'bands', 'aria-hidden': 'true'}, hosts.map((n) => h('i', {key: n.name, class: hostState(n).tone}))),
-    h('ul', {class: 'heads', 'aria-label': 'Its hosts'}, hosts.map((n) => h('li', {class: 'host ' + hostState(n).tone, key: n.name},
-      h('div', {class: 'hostname'}, toHost(n.name)), h('div', {class: 'state'}, shape(hostState(n).tone), hostState(n).word)))),
-    h('div', {class: 'guest ' + g.state.tone}, lanes(g, names), h('span', {class: 'unseen'}, 'Running on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`)));
+  return h(
+    'div',
+    {class: 'field one drawn', style: {'--hosts': hosts.length}},
+    h(
+      'div',
+      {class: 'bands', 'aria-hidden': 'true'},
+      hosts.map((n) => h('i', {key: n.name, class: hostState(n).tone})),
+    ),
+    h(
+      'ul',
+      {class: 'heads', 'aria-label': 'Its hosts'},
+      hosts.map((n) =>
+        h(
+          'li',
+          {class: 'host ' + hostState(n).tone, key: n.name},
+          h('div', {class: 'hostname'}, toHost(n.name)),
+          h('div', {class: 'state'}, shape(hostState(n).tone), hostState(n).word),
+        ),
+      ),
+    ),
+    h(
+      'div',
+      {class: 'guest ' + g.state.tone},
+      lanes(g, names),
+      h('span', {class: 'unseen'}, 'Running on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`),
+    ),
+  );
 }

@@ -33,9 +33,14 @@ export class Rows {
     let y = 0;
     this.rows.forEach((row, i) => {
       const inSight = top + y + row.height > -beyond && top + y < innerHeight + beyond;
-      if (inSight || focused && focused.key === row.key) {
+      if (inSight || (focused && focused.key === row.key)) {
         const li = row.draw();
-        Object.assign(li.props, {key: row.key, style: {top: `${y}px`, height: `${row.height}px`}, 'aria-setsize': this.rows.length, 'aria-posinset': i + 1});
+        Object.assign(li.props, {
+          key: row.key,
+          style: {top: `${y}px`, height: `${row.height}px`},
+          'aria-setsize': this.rows.length,
+          'aria-posinset': i + 1,
+        });
         out.push(li);
       }
       y += row.height;

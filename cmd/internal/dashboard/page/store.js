@@ -9,7 +9,10 @@ const eventWait = 25000;
 const eventsKept = 500;
 
 export const known = {
-  status: null, health: null, alarms: undefined, guests: undefined,
+  status: null,
+  health: null,
+  alarms: undefined,
+  guests: undefined,
   events: [], // the newest first
   asOf: 0, // when the status came
   lost: null, // since when hamgr does not answer, and what is said of that
@@ -19,7 +22,10 @@ export const known = {
 let changed = () => {};
 let wake = () => {};
 let questions = [];
-const always = [question('alarms', () => get('/v1/alarms'), {of: known}), question('guests', () => get('/v1/guests'), {of: known})];
+const always = [
+  question('alarms', () => get('/v1/alarms'), {of: known}),
+  question('guests', () => get('/v1/guests'), {of: known}),
+];
 
 // question is something that is asked again and again: after some seconds, or, with a stamp, when that is another. One that is dear is not asked
 // sooner when something happens.
@@ -44,7 +50,9 @@ export async function start(tell) {
   changed = tell;
   follow();
   for (;;) {
-    const woken = new Promise((done) => { wake = done; });
+    const woken = new Promise((done) => {
+      wake = done;
+    });
     await look();
     changed();
     await Promise.all([pause(atMost), Promise.race([woken, pause(document.hidden ? slowEach : lookEach)])]);

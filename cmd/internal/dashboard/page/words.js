@@ -13,8 +13,12 @@ const shapes = {
 
 export function shape(tone) {
   const [filled, lines] = shapes[tone];
-  return h('svg', {class: 'shape ' + tone, viewBox: '0 0 16 16', 'aria-hidden': 'true'},
-    filled && h('path', {class: 'filled', d: filled}), h('path', {class: 'lines', d: lines}));
+  return h(
+    'svg',
+    {class: 'shape ' + tone, viewBox: '0 0 16 16', 'aria-hidden': 'true'},
+    filled && h('path', {class: 'filled', d: filled}),
+    h('path', {class: 'lines', d: lines}),
+  );
 }
 
 export const modes = {
@@ -27,7 +31,8 @@ export const modes = {
 // dashboard agrees with hamgr status --check. Older hosts word the prefix differently.
 export function problemsOf(p, health) {
   const prefixes = [`${p.domain} is degraded: `, `${p.domain}: `, `${p.domain} is ${p.phase}, but: `];
-  return health.problems.flatMap((text) => prefixes.filter((prefix) => text.startsWith(prefix)).map((prefix) => text.slice(prefix.length)))
+  return health.problems
+    .flatMap((text) => prefixes.filter((prefix) => text.startsWith(prefix)).map((prefix) => text.slice(prefix.length)))
     .filter((text) => text !== p.waiting);
 }
 
@@ -41,10 +46,14 @@ export function guestState(p, cluster) {
   if (cluster.unreachable.has(p.primary)) return {tone: 'warn', word: 'host down', box: ['runs', 'unknown']};
   const copied = p.stats && p.stats.sync_percent;
   switch (p.phase) {
-    case 'protected': return protectedState(p, cluster);
-    case 'syncing': return {tone: 'busy', word: copied ? `syncing ${Math.min(copied, 99)}%` : 'syncing'};
-    case 'recovering': return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over'};
-    case 'solo': return {tone: 'warn', word: 'no replica'};
+    case 'protected':
+      return protectedState(p, cluster);
+    case 'syncing':
+      return {tone: 'busy', word: copied ? `syncing ${Math.min(copied, 99)}%` : 'syncing'};
+    case 'recovering':
+      return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over'};
+    case 'solo':
+      return {tone: 'warn', word: 'no replica'};
   }
   return {tone: 'warn', word: p.phase};
 }
@@ -54,7 +63,9 @@ function protectedState(p, cluster) {
   if (cluster.stale || cluster.atRisk.has(p.domain)) return {tone: 'warn', word: 'at risk'};
   if (p.moving) return {tone: 'busy', word: 'moving'};
   if (p.suspended || p.stats?.asleep || p.stats?.panicked) return {tone: 'warn', word: 'paused'};
-  return problemsOf(p, cluster.health).length > 0 ? {tone: 'warn', word: 'degraded'} : {tone: 'good', word: 'protected'};
+  return problemsOf(p, cluster.health).length > 0
+    ? {tone: 'warn', word: 'degraded'}
+    : {tone: 'good', word: 'protected'};
 }
 
 const hostWords = {
@@ -84,7 +95,12 @@ export function bytes(n) {
 }
 
 export const rate = (n) => bytes(n) + '/s';
-export const ms = (n) => n >= 10000 ? `${(n / 1000).toFixed(0)} s` : n >= 1000 ? `${(n / 1000).toFixed(1)} s` : `${n < 9.95 && !Number.isInteger(n) ? n.toFixed(1) : Math.round(n)} ms`;
+export const ms = (n) =>
+  n >= 10000
+    ? `${(n / 1000).toFixed(0)} s`
+    : n >= 1000
+      ? `${(n / 1000).toFixed(1)} s`
+      : `${n < 9.95 && !Number.isInteger(n) ? n.toFixed(1) : Math.round(n)} ms`;
 export const percent = (n) => `${n > 0 && n < 9.95 ? n.toFixed(1) : Math.round(n)}%`;
 
 // lasting is a time in its two largest units.
@@ -97,9 +113,22 @@ export function lasting(since, now = Date.now()) {
   return many(Math.floor(s / 60 / 24), 'day');
 }
 
-const clock = new Intl.DateTimeFormat(undefined, {hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23'});
+const clock = new Intl.DateTimeFormat(undefined, {
+  hour: '2-digit',
+  minute: '2-digit',
+  second: '2-digit',
+  hourCycle: 'h23',
+});
 const short = new Intl.DateTimeFormat(undefined, {hour: '2-digit', minute: '2-digit', hourCycle: 'h23'});
-const dated = new Intl.DateTimeFormat(undefined, {day: 'numeric', month: 'short', year: 'numeric', hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23'});
+const dated = new Intl.DateTimeFormat(undefined, {
+  day: 'numeric',
+  month: 'short',
+  year: 'numeric',
+  hour: '2-digit',
+  minute: '2-digit',
+  second: '2-digit',
+  hourCycle: 'h23',
+});
 const whole = new Intl.DateTimeFormat(undefined, {dateStyle: 'full', timeStyle: 'long'});
 
 export const hourOf = (t) => short.format(new Date(t));
@@ -115,4 +144,4 @@ export const when = (t) => h('time', {datetime: new Date(t).toISOString(), title
 const written = /\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)/g;
 
 // ours puts the times in a text that a host has written into the reader's zone.
-export const ours = (text) => text.replace(written, (t) => Number.isNaN(Date.parse(t)) ? t : at(t));
+export const ours = (text) => text.replace(written, (t) => (Number.isNaN(Date.parse(t)) ? t : at(t)));
