@@ -259,10 +259,10 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 	if errors.Is(err, domain.ErrNoDomain) {
 		err = nil
 	}
-	add("libvirt", err, "answers", "start libvirtd, or give --libvirt another URI")
+	add("libvirt", err, "connected", "start libvirtd, or correct libvirt_uri"+config.InFile)
 	settings, err := domain.Unsuited()
 	if err != nil || len(settings) == 0 {
-		add("settings", err, "libvirt's settings suit hamgr", "let hamgr read the file")
+		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
 	}
 	for _, s := range settings {
 		out = append(out, client.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
@@ -284,23 +284,27 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 			r.Advice += "; or protect guests with --mode restart"
 		}
 	}
-	add("qemu", err, r.Version+" runs COLO checkpoints "+how, r.Advice)
+	add("qemu", err, r.Version+" supports COLO checkpoints "+how, r.Advice)
 	buffer := "plug: this kernel has sch_plug and ifb"
 	if plug.Probe() != nil {
-		buffer = "relay: this kernel has no sch_plug or ifb, but tun"
+		buffer = "relay: using tun, because this kernel lacks sch_plug or ifb"
 	}
-	add("output buffer", unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK), buffer, "modprobe tun, and sch_plug and ifb if there are")
-	add("input handler", input.Probe(), "copies of a guest's input can go to its backup", "modprobe vxlan cls_bpf sch_ingress; or protect with --input=off")
+	add("output buffer", unix.Access("/dev/net/tun", unix.R_OK|unix.W_OK), buffer,
+		"run modprobe tun, and modprobe -a sch_plug ifb if they are available")
+	add("input handler", input.Probe(), "incoming packets can be copied to a backup host",
+		"run modprobe -a vxlan cls_bpf sch_ingress, or protect guests with --input=off")
 	if a.node.EncryptInput {
-		add("encryption", input.ProbeESP(), "this kernel can encrypt these copies",
-			"modprobe esp4 esp6. Or, if nobody else is on the hosts' network: on each, set encrypt_input: false"+config.InFile)
+		add("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)",
+			"run modprobe -a esp4 esp6; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
 	}
 	if len(a.node.Switches) > 0 {
-		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "they can divide the flows of scale groups", "correct switches in the configuration, or the switch")
+		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "the switches can divide the flows of scale groups",
+			"check the switches setting and the switch itself")
 	}
 	out = append(out, checkBridges(ctx)...)
-	add("memory", a.node.CheckMemory(64<<20), "there is room for replicas", "free some; "+a.node.MemoryDir+" must be on a tmpfs")
-	add("disks", a.checkDisks(ctx), a.node.DiskDir+" can have the disks of replicas", "set disk_dir"+config.InFile)
+	add("memory", a.node.CheckMemory(64<<20), "memory is available for replicas",
+		"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs")
+	add("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks", "set disk_dir"+config.InFile)
 	return out
 }
 

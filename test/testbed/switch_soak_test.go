@@ -46,7 +46,7 @@ func TestSwitchIsTold(t *testing.T) {
 		return text
 	}
 	run("sh", "-c", startOpenVSwitch)
-	if text := run("hamgr", "check"); !strings.Contains(text, "they can divide the flows") {
+	if text := run("hamgr", "check"); !strings.Contains(text, "can divide the flows") {
 		t.Error("the check of a host does not know the switch")
 	}
 	must(t, b.StartFirewall(t.Context(), func(what string) { t.Log(what) }))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -74,7 +75,12 @@ func (a *App) beforeCluster(err error) bool {
 	if err != nil {
 		return false
 	}
-	files, err := os.ReadDir(cfg.Identity)
+	return isEmptyDir(cfg.Identity) && isEmptyDir(filepath.Join(cfg.DataDir, "raft"))
+}
+
+// isEmptyDir reports whether a directory is known to be empty or missing.
+func isEmptyDir(dir string) bool {
+	files, err := os.ReadDir(dir)
 	return errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0
 }
 

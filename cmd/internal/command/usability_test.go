@@ -219,7 +219,7 @@ func TestCheckBeforeCluster(t *testing.T) {
 	configPath = filepath.Join(dir, "hamgr.yaml")
 	t.Cleanup(func() { configPath = previous })
 	t.Setenv("HAMGR_URL", "")
-	settings := fmt.Appendf(nil, "socket: %s/none\nidentity: %s\n", dir, identity)
+	settings := fmt.Appendf(nil, "socket: %s/none\ndata_dir: %[1]s\nidentity: %s\n", dir, identity)
 	if err := os.WriteFile(configPath, settings, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -237,12 +237,17 @@ func TestCheckBeforeCluster(t *testing.T) {
 	if code, out := hamgr("status"); code != 5 || !strings.Contains(out, "cluster init") {
 		t.Errorf("got exit code %d and %q, want 5 and the next step", code, out)
 	}
-	if err := os.WriteFile(filepath.Join(identity, "node.pem"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, command := range []string{"check", "status"} {
-		if code, out := hamgr(command); code != 5 || strings.Contains(out, "cluster init") {
-			t.Errorf("%s in a cluster: got exit code %d and %q, want 5 and no advice to create one", command, code, out)
+	for _, trace := range []string{filepath.Join(identity, "node.pem"), filepath.Join(dir, "raft", "log")} {
+		if err := os.MkdirAll(trace, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for _, command := range []string{"check", "status"} {
+			if code, out := hamgr(command); code != 5 || strings.Contains(out, "cluster init") {
+				t.Errorf("%s with %s: got exit code %d and %q, want 5 and no cluster init", command, trace, code, out)
+			}
+		}
+		if err := os.Remove(trace); err != nil {
+			t.Fatal(err)
 		}
 	}
 }
