@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 const alive = "alive"
@@ -139,7 +140,7 @@ func (v view) refuse(s Step, o Options) *refusal {
 	}
 	for _, d := range v.deaths[s.Host] {
 		if !d.Survives && slices.Contains(o.Guests, d.Domain) {
-			return &refusal{Why: fmt.Sprintf("%s might not survive it: %s", d.Domain, d.Outcome), Help: "hamgr explain " + d.Domain}
+			return &refusal{Why: fmt.Sprintf("%s might not survive it: %s", d.Domain, d.Outcome), Help: "hamgr explain " + shell.Arg(d.Domain)}
 		}
 	}
 	return nil

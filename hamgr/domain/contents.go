@@ -237,12 +237,12 @@ func (h *Host) locate(ctx context.Context, name string) (path, missing string, e
 		}
 		defer p.Free()
 		if active, err := p.IsActive(); err != nil || !active {
-			missing = fmt.Sprintf("libvirt's storage pool %s, which contains a disk of the guest, is not active; run virsh pool-start %s", pool, pool)
+			missing = fmt.Sprintf("libvirt's storage pool %s, which contains a disk of the guest, is not active; run virsh pool-start %s", pool, shell.Arg(pool))
 			return err
 		}
 		v, err := p.LookupStorageVolByName(volume)
 		if hasCode(err, libvirt.ERR_NO_STORAGE_VOL) {
-			missing = fmt.Sprintf("libvirt's storage pool %s has no volume %s, which the guest uses; copy it from the guest's host, and run virsh pool-refresh %s", pool, volume, pool)
+			missing = fmt.Sprintf("libvirt's storage pool %s has no volume %s, which the guest uses; copy it from the guest's host, and run virsh pool-refresh %s", pool, volume, shell.Arg(pool))
 			return nil
 		}
 		if err != nil {

@@ -17,6 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // A host has things besides a guest's definition that libvirt applies to it: hooks, the rules of network filters, the VLANs of port groups. A guest
@@ -163,7 +165,7 @@ func attachMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, err
 		switch f, err := c.LookupNWFilterByName(name); {
 		case hasCode(err, libvirt.ERR_NO_NWFILTER):
 			list = append(list, fmt.Sprintf("libvirt has no network filter %s, which the guest's interface uses; "+
-				"copy it from the guest's host (virsh nwfilter-dumpxml %s, then virsh nwfilter-define)", name, name))
+				"copy it from the guest's host (virsh nwfilter-dumpxml %s, then virsh nwfilter-define)", name, shell.Arg(name)))
 		case err != nil:
 			return nil, err
 		default:
@@ -194,10 +196,10 @@ func networkMisfits(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) ([
 		case err != nil:
 			return nil, err
 		case !active:
-			return []string{fmt.Sprintf("libvirt's network %s, which the guest is attached to, is not active; run virsh net-start %s", name, name)}, nil
+			return []string{fmt.Sprintf("libvirt's network %s, which the guest is attached to, is not active; run virsh net-start %s", name, shell.Arg(name))}, nil
 		case group != "" && !slices.ContainsFunc(n.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == group }):
 			return []string{fmt.Sprintf("libvirt's network %s has no port group %s, which the guest's interface uses; "+
-				"add it as on the guest's host (virsh net-update %s add portgroup --live --config)", name, group, name)}, nil
+				"add it as on the guest's host (virsh net-update %s add portgroup --live --config)", name, group, shell.Arg(name))}, nil
 		}
 	}
 	return nil, nil
@@ -232,7 +234,7 @@ func neighbourMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, 
 		name, err := same.GetName()
 		same.Free()
 		if err == nil && name != d.Name {
-			return []string{fmt.Sprintf("its domain %s has the guest's UUID %s; if it is a clone, give it a new UUID or undefine it (virsh undefine %s)", name, d.UUID, name)}, nil
+			return []string{fmt.Sprintf("its domain %s has the guest's UUID %s; if it is a clone, give it a new UUID or undefine it (virsh undefine %s)", name, d.UUID, shell.Arg(name))}, nil
 		}
 	}
 	own := map[string]string{} // bridges, by address

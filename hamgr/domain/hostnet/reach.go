@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
@@ -46,7 +47,7 @@ func (r *Reach) Look(ctx context.Context, off map[string]bool) (string, error) {
 			return "", err
 		}
 		if off[n.Tap] {
-			why = fmt.Sprintf("its link is set to down; run virsh domif-setlink %s %s up", r.Guest, n.Tap)
+			why = fmt.Sprintf("its link is set to down; run virsh domif-setlink %s %s up", shell.Arg(r.Guest), n.Tap)
 		}
 		add(n.Tap, why)
 	}
