@@ -89,6 +89,8 @@ func unseen(text []byte) string {
 		switch {
 		case !utf8.Valid(line):
 			return fmt.Sprintf("; line %d is not in UTF-8: save the file as UTF-8", number)
+		case bytes.HasPrefix(line, []byte("```")):
+			return fmt.Sprintf("; line %d is a Markdown code fence: remove it", number)
 		case bytes.ContainsRune(line, '\u00a0'):
 			return fmt.Sprintf("; line %d has a no-break space: type an ordinary one", number)
 		case bytes.ContainsRune(indent, '\t') && len(indent) < len(line):

@@ -64,6 +64,7 @@ var refused = map[string]string{
 	"name: !vault abc":                   "the YAML tag !vault is not supported",
 	"address: {a: b}":                    "address must contain a single value",
 	"\naddress: 1.2.3":                   "line 2: ",
+	"```yaml\nname: a\n```":              "line 1 is a Markdown code fence",
 	"- a":                                "the file must contain keys with values, not a list",
 	"guests: &g {a: {guests: *g}}":       "limit of 32 levels",
 	`"\e[2J": 1`:                         "there is no key ?[2J",
