@@ -126,8 +126,10 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 	}
 	var errs []error
 	for _, name := range names {
-		c := changes[name]
-		r.record(ctx, name)
+		c, known := changes[name]
+		if !known || c.Copied { // otherwise no other host has a copy that could replace this one
+			r.record(ctx, name)
+		}
 		err := agent.Release(ctx, r.host, name, c, len(r.names) > 0)
 		if err == nil {
 			err = node.ForgetChange(r.cfg.DataDir, name)
@@ -136,6 +138,10 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 			r.done = append(r.done, releasedGuest{name, c.Autostart})
 		}
 		errs = append(errs, err)
+	}
+	if slices.ContainsFunc(r.done, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {
+		fmt.Fprintln(r.app.ErrOut, "note: when you repair the cluster, reconnect this host first. Otherwise the other hosts "+
+			"may start an outdated replica, unless they can hear this host on a second network (second_addr).")
 	}
 	return errors.Join(errs...)
 }
