@@ -164,7 +164,7 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 		return d.applyAtOnce(payload)
 	}
 	if d.staged+len(payload) > maxStaged {
-		return fmt.Errorf("storage: more than %d MiB of disk writes wait for a commit", maxStaged>>20)
+		return fmt.Errorf("storage: more than %d MiB of disk writes are waiting for a commit", maxStaged>>20)
 	}
 	if err := d.reserve(payload); err != nil {
 		return err

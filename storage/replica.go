@@ -231,7 +231,7 @@ func (r *Replica) Attach(d Disk) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.committed > 0 {
-		return errors.Join(ErrIncomplete, errors.New("storage: a disk comes before the first commit"))
+		return errors.Join(ErrIncomplete, errors.New("storage: disks must be attached before the first commit"))
 	}
 	r.disks = append(r.disks, d)
 	return nil

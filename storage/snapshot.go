@@ -121,7 +121,7 @@ func (s *Snapshot) saveBlock(disk int, block uint64) error {
 	has, err := s.live[disk].readBlock(data, block)
 	if err == nil && !wire.IsZero(data) {
 		if Room(s.of.dir) < maxStaged { // the replica needs it
-			return fmt.Errorf("%s has no room for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
+			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
 		}
 		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
 	}

@@ -39,19 +39,21 @@ func (a *app) release() *cobra.Command {
 	var l member.Local
 	var all, leave bool
 	c := &cobra.Command{
-		Use: "release [guest...]", GroupID: "Guests", Short: "Let guests of this host run without hamgr, also when it or the cluster is gone",
-		Long: `Take back what hamgr has changed for guests of this host: their protection ends, and they have their network and their autostart as before.
+		Use: "release [guest...]", GroupID: "Guests", Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
+		Long: `Undo hamgr's changes to guests on this host. Their protection ends, and their network access and autostart setting
+are restored.
 
-While a manager leads, the cluster makes sure that the guest runs on this host alone. Without one nobody knows whether a guest that had a replica
-runs on another host by now. Two copies of it would answer at the same address and damage its data. So make sure that it runs nowhere else; then
---yes releases it, and starts it if it is off. This needs no cluster, no configuration and no address, only libvirt.`,
+If the cluster has a leader, it ensures that the guest runs only on this host. Without a leader, a guest that had a
+replica may already be running on another host. Two copies would use the same address and corrupt the guest's data.
+Check that it is not running anywhere else, then pass --yes to release it, and to start it if it is off. This needs
+only libvirt: no cluster, configuration or network address.`,
 		Example: "  hamgr release web1\n  hamgr release web1 --yes\n  hamgr release --all", ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
-				return api.Failure(api.CodeBadRequest, "hamgr release web1, or hamgr release --all", "name the guests, or give --all")
+				return api.Failure(api.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all", "specify the guests, or pass --all")
 			}
 			if !a.Local() {
-				return api.Failure(api.CodeBadRequest, "run it on the guest's host, without --url", "this command is for the host on which it runs")
+				return api.Failure(api.CodeBadRequest, "run it on the guest's host, without --url", "this command works only on the local host")
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), releaseLimit)
 			defer cancel()
@@ -82,9 +84,9 @@ runs on another host by now. Two copies of it would answer at the same address a
 	}
 	f := c.Flags()
 	f.StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
-	f.StringVar(&l.DataDir, "data", "", "directory where this host's hamgr keeps its data (default /var/lib/hamgr)")
-	f.BoolVar(&all, "all", false, "all guests of this host that hamgr protects, and that surely run nowhere else")
-	f.BoolVar(&leave, "leave", false, "as the package is removed: also give up this host's vote")
+	f.StringVar(&l.DataDir, "data", "", "data directory of hamgr on this host (default /var/lib/hamgr)")
+	f.BoolVar(&all, "all", false, "release all protected guests on this host that cannot be running elsewhere")
+	f.BoolVar(&leave, "leave", false, "also give up this host's vote (used when the package is removed)")
 	_ = f.MarkHidden("leave")
 	return command.Confirmed(c)
 }
@@ -123,7 +125,7 @@ func (r *releaser) print(w io.Writer) {
 	for _, g := range r.done {
 		fmt.Fprintf(w, "%s no longer needs hamgr", g.Guest)
 		if g.Autostart {
-			fmt.Fprint(w, ", and starts with this host again")
+			fmt.Fprint(w, ", and its autostart is enabled again")
 		}
 		fmt.Fprintln(w)
 	}
@@ -156,9 +158,9 @@ func (r *releaser) unprotect(ctx context.Context, s client.Status) error {
 		switch {
 		case err != nil:
 		case p.Primary != s.Node:
-			err = api.Failure(api.CodeConflict, "run this there, or hamgr unprotect "+shell.Arg(name), "%s runs on %s", name, p.Primary)
+			err = api.Failure(api.CodeConflict, "run this command on that host, or run hamgr unprotect "+shell.Arg(name), "%s runs on %s", name, p.Primary)
 		case p.Phase == core.Lost:
-			err = api.Failure(api.CodeConflict, "hamgr explain "+shell.Arg(name)+" says how to start it", "%s does not run", name)
+			err = api.Failure(api.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it", "%s is not running", name)
 		default:
 			err = r.app.Client().Do(ctx, http.MethodDelete, "/v1/protections/"+url.PathEscape(name), nil, nil)
 		}
@@ -197,7 +199,7 @@ func (r *releaser) awaitFree(ctx context.Context, name string) error {
 			return nil
 		}
 		if wait.For(ctx, 100*time.Millisecond) != nil {
-			return api.Failure(api.CodeFailed, "see its log: journalctl -u hamgr", "hamgr has not given %s its network back yet", name)
+			return api.Failure(api.CodeFailed, "see its log: journalctl -u hamgr", "hamgr has not restored the network of %s yet", name)
 		}
 	}
 }

@@ -42,7 +42,7 @@ func unable(ctx context.Context, cfg config.Config, why error) error {
 	log := serve.Log(cfg)
 	host, err := domain.Open(ctx, cfg.LibvirtURI)
 	if err != nil {
-		log.Warn("what becomes of the guests of this host is not known", "err", err)
+		log.Warn("could not determine the state of this host's guests", "err", err)
 		return why
 	}
 	defer host.Close()
@@ -50,7 +50,7 @@ func unable(ctx context.Context, cfg config.Config, why error) error {
 	if len(waiting) == 0 {
 		return why
 	}
-	return api.Failure(api.CodeFailed, "mend that. Meanwhile, "+agent.ReleaseAdvice(waiting), "%v", why)
+	return api.Failure(api.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", why)
 }
 
 // waitingFor are the guests of this host that may wait for its hamgr.
@@ -68,7 +68,7 @@ func (a *app) sayWhoWaits() {
 	}
 	cfg, _ := config.Load(config.DefaultPath, "")
 	if names := waitingFor(cfg); len(names) > 0 {
-		fmt.Fprintln(a.ErrOut, "  journalctl -u hamgr says what is wrong. Meanwhile, "+agent.ReleaseAdvice(names))
+		fmt.Fprintln(a.ErrOut, "  journalctl -u hamgr shows the cause. Until it is fixed, "+agent.ReleaseAdvice(names))
 	}
 }
 
@@ -105,13 +105,13 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 		return err
 	}
 	c, known := changes[name]
-	advice := fmt.Sprintf("make sure that no other host runs it; then: hamgr release --yes %s", shell.Arg(name))
-	why := "%s may run on another host, which had a copy of it. Two copies would damage its data."
+	advice := fmt.Sprintf("check that no other host is running it, then run: hamgr release --yes %s", shell.Arg(name))
+	why := "%s may be running on another host, which had a replica of it. Two copies would corrupt its data."
 	switch {
 	case known && !c.Copied, !known && !held && info.Lives():
 		return nil
 	case !known:
-		why = "%s may run on another host, or have newer disks there. Two copies would damage its data."
+		why = "%s may be running on another host, or have newer disks there. Two copies would corrupt its data."
 	}
 	if len(r.names) == 0 {
 		return api.Failure(api.CodeRefused, advice, why, name)
@@ -165,22 +165,22 @@ func (r *releaser) withoutService(ctx context.Context, answers bool, f func() er
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
 	if is := strings.TrimSpace(string(state)); is != "active" && is != "activating" {
 		if answers {
-			return api.Failure(api.CodeConflict, "stop it, and repeat this", "a hamgr runs here that is not systemd's")
+			return api.Failure(api.CodeConflict, "stop it, and try again", "hamgr is running here outside systemd")
 		}
 		return f()
 	}
 	if replicas, err := r.host.Standbys(ctx); err != nil {
 		return err
 	} else if len(replicas) > 0 {
-		return api.Failure(api.CodeConflict, "if their hosts are dead, hamgr cluster recover continues them here, and then this works; if they run there, stop hamgr, and repeat this",
+		return api.Failure(api.CodeConflict, "if their hosts are down, run hamgr cluster recover to resume them here, and try again; if they are running, stop hamgr here and try again",
 			"this host has the replicas of %s, which would be lost", strings.Join(replicas, ", "))
 	}
 	if text, err := exec.CommandContext(ctx, "systemctl", "stop", "hamgr").CombinedOutput(); err != nil {
-		return api.Failure(api.CodeFailed, "stop it, and repeat this", "hamgr runs here, and cannot be stopped: %s", text)
+		return api.Failure(api.CodeFailed, "stop it, and try again", "could not stop hamgr on this host: %s", text)
 	}
 	err := f()
 	if text, startErr := exec.CommandContext(ctx, "systemctl", "start", "--no-block", "hamgr").CombinedOutput(); startErr != nil {
-		err = errors.Join(err, api.Failure(api.CodeFailed, "systemctl start hamgr", "hamgr was stopped, and is not started again: %s", text))
+		err = errors.Join(err, api.Failure(api.CodeFailed, "systemctl start hamgr", "hamgr was stopped, and failed to start again: %s", text))
 	}
 	return err
 }

@@ -77,13 +77,13 @@ func (a *Agent) Run(ctx context.Context, host *domain.Host, addOns ...func(conte
 	close(a.ready)
 	log := a.node.Log
 	if err := domain.CleanStale(ctx, host); err != nil {
-		log.Warn("left-over standbys could not be cleared", "err", err)
+		log.Warn("could not remove leftover standbys", "err", err)
 	}
 	if err := bufferqdisc.Sweep(); err != nil {
-		log.Warn("buffers left of guests that are gone could not be cleared", "err", err)
+		log.Warn("could not remove the output buffers of guests that no longer exist", "err", err)
 	}
 	if err := input.Sweep(); err != nil {
-		log.Warn("keys of an earlier process could not be removed from the kernel", "err", err)
+		log.Warn("could not remove an earlier process's keys from the kernel", "err", err)
 	}
 	ln, err := a.node.Endpoint.Listen(transport.Checkpoint)
 	if err != nil {
@@ -228,7 +228,7 @@ func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) err
 	defer cancel()
 	for !a.settled(name, index) {
 		if node.Sleep(ctx, 10*time.Millisecond) != nil {
-			return fmt.Errorf("%s has not ended its part in an earlier protection of %s yet; try again in a moment", a.node.Name, name)
+			return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
 		}
 	}
 	return nil
@@ -247,7 +247,7 @@ func (a *Agent) settled(name string, index uint64) bool {
 func Rescue(ctx context.Context, host *domain.Host, log *slog.Logger) {
 	names, err := host.Running(ctx)
 	if err != nil {
-		log.Warn("the guests of this host could not be listed", "err", err)
+		log.Warn("could not list the guests on this host", "err", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, primary.FreeTimeout)
 	defer cancel()
@@ -255,7 +255,7 @@ func Rescue(ctx context.Context, host *domain.Host, log *slog.Logger) {
 	for _, name := range names {
 		all.Go(func() {
 			if err := primary.Free(ctx, host, name); err != nil {
-				log.Warn("it is not known whether a guest stands still in a session that is over", "domain", name, "err", err)
+				log.Warn("could not check whether a guest is still paused by an earlier replication session", "domain", name, "err", err)
 			}
 		})
 	}
@@ -342,11 +342,11 @@ func (a *Agent) settle(name string, left protocol.Leftover) {
 	case protocol.Release:
 		err = errors.Join(bufferqdisc.Clear(taps), input.Clear(taps), primary.Unmark(a.ctx, a.node.Libvirt, name))
 	case protocol.Fence:
-		a.node.Log.Warn("ending a copy that an earlier process has left: another node owns the guest", "domain", name)
+		a.node.Log.Warn("stopping a copy left by an earlier process: another host owns the guest", "domain", name)
 		err = errors.Join(input.Cut(taps), bufferqdisc.Drop(taps), a.node.Libvirt.Destroy(a.ctx, name))
 	}
 	if err != nil {
-		a.node.Log.Error("what an earlier process has left could not be settled; the output stays cut", "domain", name, "err", err)
+		a.node.Log.Error("could not clean up after an earlier process; the guest's output stays blocked", "domain", name, "err", err)
 	}
 }
 

@@ -56,8 +56,8 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (client.D
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if user := domain.UserWith(name); user != "" && errors.Is(err, domain.ErrNoDomain) {
-		return client.DomainInfo{}, client.Failure(client.CodeNotFound, "hamgr protects the guests of qemu:///system, which root sees in virsh list; define it there: as "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" shows its definition",
-			"%s is in the own libvirt session of the user %s", name, user)
+		return client.DomainInfo{}, client.Failure(client.CodeNotFound, "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. As "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" prints its definition",
+			"%s is in the private libvirt session of the user %s", name, user)
 	}
 	if err != nil {
 		return client.DomainInfo{}, err
@@ -176,10 +176,10 @@ func (a *Agent) misfit(ctx context.Context, g client.GuestNeeds) error {
 	case err != nil:
 		return err
 	case here.Running() && a.settled(g.Domain, 1): // else it is a copy that hamgr is about to end
-		return fmt.Errorf("a domain named %s runs on %s already; shut it down", g.Domain, a.node.Name)
+		return fmt.Errorf("a domain named %s is already running on %s; shut it down", g.Domain, a.node.Name)
 	case here.PID == 0:
 		if err := a.node.Libvirt.RecogniseDefinition(ctx, g.Domain, g.XML); err != nil {
-			a.node.Log.Info("the definition of a guest of another host stays here", "domain", g.Domain, "err", err)
+			a.node.Log.Info("could not remove the definition of a guest that runs on another host", "domain", g.Domain, "err", err)
 		}
 	}
 	list, err := a.node.Libvirt.Misfits(ctx, g.Needs)
@@ -415,7 +415,7 @@ func (a *Agent) Tune(ctx context.Context, name string, q *client.TuneRequest) (c
 		t.Expect(pause, percent)
 	}
 	if t.Done {
-		a.node.Log.Info("the definition of a guest was changed, for shorter pauses or back", "domain", name, "changes", t.Changes)
+		a.node.Log.Info("tuned the guest's definition, or reverted the tuning", "domain", name, "changes", t.Changes)
 	}
 	return t, nil
 }

@@ -35,7 +35,7 @@ func (a *Agent) careForDisks(s core.State, here map[string]domain.Listed) {
 				continue
 			}
 			if err := a.lookAtDisks(a.ctx, s, name); err != nil && a.ctx.Err() == nil {
-				a.node.Log.Warn("it is not certain that the guest has its newest disks; looking again", "domain", name, "err", err)
+				a.node.Log.Warn("could not check whether the guest has its newest disks; retrying", "domain", name, "err", err)
 			}
 		}
 		a.node.Libvirt.ForgetDisks(names)
@@ -60,7 +60,7 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 			return nil
 		}
 	}
-	c := core.Command{Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name}, Cause: "it would be started from its newest disks"}
+	c := core.Command{Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name}, Cause: "its definition points to its newest disks"}
 	now := ""
 	if problem := g.Problem(); problem != "" {
 		now = core.CleanText(problem + "; " + g.Advice())
@@ -110,7 +110,7 @@ func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	if err := a.node.Libvirt.UseNewest(ctx, g); err != nil {
 		return g, err
 	}
-	a.node.Log.Info("the guest's definition names its newest disks again", "domain", name, "disks", g.Disks)
+	a.node.Log.Info("the guest's definition points to its newest disks again", "domain", name, "disks", g.Disks)
 	g, err = a.disksOf(ctx, s, name, false)
 	g.Changed = true
 	return g, err

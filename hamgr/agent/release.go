@@ -28,7 +28,7 @@ func Release(ctx context.Context, host *domain.Host, name string, c protocol.Cha
 		return err
 	}
 	if c.UUID != "" && c.UUID != info.UUID {
-		return fmt.Errorf("%w: another guest is called %s now", domain.ErrNoDomain, name)
+		return fmt.Errorf("%w: the name %s now belongs to another guest", domain.ErrNoDomain, name)
 	}
 	all, err := host.List(ctx)
 	if err != nil {
@@ -45,7 +45,7 @@ func Release(ctx context.Context, host *domain.Host, name string, c protocol.Cha
 		err = errors.Join(err, host.SetAutostart(ctx, name, true))
 	}
 	if err != nil {
-		return fmt.Errorf("%s is not as it was before hamgr: %w", name, err)
+		return fmt.Errorf("restore the original settings of %s: %w", name, err)
 	}
 	return nil
 }
@@ -55,14 +55,14 @@ func Release(ctx context.Context, host *domain.Host, name string, c protocol.Cha
 func ReleaseSure(ctx context.Context, host *domain.Host, dataDir string, log *slog.Logger) (waiting []string) {
 	changes, err := node.ReadChanges(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("a guest of this host may wait for hamgr", "err", err)
+		log.Warn("a guest on this host may be waiting for hamgr", "err", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		c := changes[name]
 		if c.Copied {
 			waiting = append(waiting, name)
 		} else if err := Release(ctx, host, name, c, false); err != nil && !errors.Is(err, domain.ErrNoDomain) {
-			log.Warn("a guest of this host may need hamgr", "domain", name, "err", err)
+			log.Warn("a guest on this host may still depend on hamgr", "domain", name, "err", err)
 		}
 	}
 	return waiting
@@ -103,5 +103,5 @@ func ReleaseAdvice(names []string) string {
 	for _, name := range names {
 		args = append(args, shell.Arg(name))
 	}
-	return "if no other host runs the guest, this starts it here and gives it its network: hamgr release " + strings.Join(args, " ")
+	return "if the guest is not running on another host, start it here and restore its network with: hamgr release " + strings.Join(args, " ")
 }

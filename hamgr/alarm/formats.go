@@ -104,7 +104,7 @@ func onMaintenance(answer io.Reader) error {
 	if !strings.Contains(string(text), "maintenance") {
 		return nil
 	}
-	return fmt.Errorf("%w: the host is on maintenance in Masakari, which ignores it until somebody runs: openstack segment host update --on_maintenance False SEGMENT HOST", errRefused)
+	return fmt.Errorf("%w: the host is on maintenance in Masakari, which ignores it until you run: openstack segment host update --on_maintenance False SEGMENT HOST", errRefused)
 }
 
 // vitrage is an event for OpenStack Vitrage, where the same type with the status "up" clears an alarm. A message would never be cleared.

@@ -50,7 +50,7 @@ func ofGuest[A any](ask func(ctx context.Context, name string) (A, error)) http.
 }
 
 func (s *Server) agentDomain(r *http.Request, _ json.RawMessage) (any, error) {
-	index, err := number(r, "index", "give the index of a decision, as in hamgr events -o json")
+	index, err := number(r, "index", "use the index of an event, as in hamgr events -o json")
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (s *Server) noteConnections(r *http.Request, list []client.Connection) (any
 }
 
 func (s *Server) agentInform(r *http.Request, _ json.RawMessage) (any, error) {
-	version, err := number(r, "version", "give that of the group")
+	version, err := number(r, "version", "use the version of the group")
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func authorizeUser(w http.ResponseWriter, r *http.Request, rt route) error {
 	case c.name == "" && !rt.allows(c.role):
 		return Failure(CodeForbidden, "use sudo", "only root may do this; members of the group hamgr have read-only access")
 	case !rt.allows(c.role):
-		return Failure(CodeForbidden, "run the command as root on a host", "%s is a user with the role %s, which may not do this", c.name, c.role)
+		return Failure(CodeForbidden, "run the command as root on a host", "%s is a user with the role %s, which does not permit this request", c.name, c.role)
 	case c.name != "":
 		w.Header().Set("Connection", "close") // the expiry date is only checked when a connection is opened
 		r.Header.Set(orderedBy, c.name)

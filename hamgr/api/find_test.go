@@ -72,9 +72,9 @@ func TestCheckGuest(t *testing.T) {
 	}
 	_, err := w.client("h3").CheckGuest(t.Context(), "nobody")
 	wantError(t, err, CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
-	w.nodes["h2"].agent.broken = Failure(CodeNotFound, "define it there", "annsvm is in the own libvirt session of the user ann")
+	w.nodes["h2"].agent.broken = Failure(CodeNotFound, "define it there", "annsvm is in the private libvirt session of the user ann")
 	_, err = w.client("h3").CheckGuest(t.Context(), "annsvm")
-	wantError(t, err, CodeNotFound, 3, "h2: annsvm is in the own libvirt session of the user ann", "define it there")
+	wantError(t, err, CodeNotFound, 3, "h2: annsvm is in the private libvirt session of the user ann", "define it there")
 	w.nodes["h2"].agent.broken = nil
 	_, err = w.client("h3").CheckGuest(t.Context(), "")
 	wantError(t, err, CodeBadRequest, 2, "name is empty")

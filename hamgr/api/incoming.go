@@ -61,10 +61,10 @@ func (s *Server) heed(ctx context.Context, r *http.Request, e hostEvent) (done, 
 		reason := s.mustStay(ctx, st, e, now)
 		switch {
 		case reason != "":
-			why = "its guests stay: " + reason
+			why = "its guests are not moved: " + reason
 			text += "; " + why
 		case policy == config.Move:
-			done, text = client.EventDrained, text+"; its guests go to other hosts"
+			done, text = client.EventDrained, text+"; its guests are moving to other hosts"
 		default:
 			done, text = client.EventDead, text+"; its guests fail over"
 		}
@@ -94,7 +94,7 @@ func (s *Server) noteReport(r *http.Request, e hostEvent, text string) error {
 
 // noteStranger is for a host that is none of ours, or is called otherwise here. People are told once: the monitor may watch many others.
 func (s *Server) noteStranger(r *http.Request, st core.State, e hostEvent, text string) (done, why string, err error) {
-	why = fmt.Sprintf("there is no host %s in this cluster; hamgr node list has the names", e.hostname)
+	why = fmt.Sprintf("there is no host %s in this cluster; see hamgr node list", e.hostname)
 	if last, known := st.LastReport(e.Report); !e.Over && (!known || time.Since(last.Taken).Abs() >= strangerFor) {
 		err = s.noteReport(r, e, text+"; "+why)
 	}
@@ -109,21 +109,21 @@ func (s *Server) idle(st core.State, e hostEvent, now time.Time) string {
 	case isOurs(e):
 		return "it is one of hamgr's own alarms"
 	case s.HostEvents.For(e.Type) == config.Ignore:
-		return "host_events in the configuration says so"
+		return "host_events in the configuration ignores this type"
 	case noted(st, now) >= eventsAMinute && (!e.Over || !st.Nodes[e.Host].Reported): // that host would stay drained
-		return fmt.Sprintf("there were %d others in the last minute", eventsAMinute)
+		return fmt.Sprintf("rate limit reached: %d events in the last minute", eventsAMinute)
 	case e.Host == "":
 	case e.Over && (!known || last.Over):
 		if r, failing := st.Failing(e.Host, now); failing && r.Monitor != "" {
-			return fmt.Sprintf("it was %s that has reported it; hamgr node report %s --recovered --type %s --monitor %s ends that", r.Monitor, e.Host, shell.Arg(r.Type), shell.Arg(r.Monitor))
+			return fmt.Sprintf("the report came from %s; clear it with hamgr node report %s --recovered --type %s --monitor %s", r.Monitor, e.Host, shell.Arg(r.Type), shell.Arg(r.Monitor))
 		}
-		return "nothing is known of it that could be over"
+		return "there is no active report to clear"
 	case recent && e.Time.Before(last.Time):
-		return "the same monitor has said something newer"
+		return "the same monitor has sent a newer event"
 	case recent && e.ID == last.ID && e.Over == last.Over:
-		return "it is known since " + last.Taken.Format(time.RFC3339)
+		return "already reported at " + last.Taken.Format(time.RFC3339)
 	case !e.Over && e.Host != s.Node && s.Liveness()[e.Host].State == silent:
-		return e.Host + " is silent, and hamgr has seen to its guests"
+		return e.Host + " is unreachable, and hamgr has already handled its guests"
 	}
 	return ""
 }
@@ -171,13 +171,13 @@ func hostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
 			list = append(list, *wrapped.Event)
 		}
 		if list == nil {
-			return nil, Failure(CodeBadRequest, `send [{"type": "compute.host.down", "details": {"hostname": "h1", "status": "down"}}]`, "there is no event in the request")
+			return nil, Failure(CodeBadRequest, `send [{"type": "compute.host.down", "details": {"hostname": "h1", "status": "down"}}]`, "the request contains no event")
 		}
 	} else if err := decode(in, &list); err != nil {
 		return nil, err
 	}
 	if len(list) > eventsAtOnce {
-		return nil, Failure(CodeBadRequest, "send them in several requests", "%d events are too many: %d may come at once", len(list), eventsAtOnce)
+		return nil, Failure(CodeBadRequest, "send them in several requests", "%d events are too many: the limit is %d per request", len(list), eventsAtOnce)
 	}
 	var out []hostEvent
 	for i, e := range list {
@@ -194,7 +194,7 @@ func reportOf(e client.HostEvent, now time.Time) (r core.Report, err error) {
 	d := e.Details
 	for _, f := range []struct{ key, text string }{{"type", e.Type}, {"details.hostname", d.Hostname}, {"details.monitor", d.Monitor}, {"details.monitor_event_id", d.ID}} {
 		if len(f.text) > longestName || printable(f.text) != f.text {
-			return r, fmt.Errorf("%s: %.40q is too long, or has characters that cannot be printed", f.key, f.text)
+			return r, fmt.Errorf("%s: %.40q is too long, or contains unprintable characters", f.key, f.text)
 		}
 	}
 	switch {
@@ -223,7 +223,7 @@ func eventTime(text string, now time.Time) (time.Time, error) {
 	const local = "2006-01-02T15:04:05"
 	utc, err := time.Parse(local, text)
 	if err != nil {
-		return utc, fmt.Errorf("time: %.40q is not like 2026-01-02T12:00:00Z", text)
+		return utc, fmt.Errorf("time: %.40q is not in the format 2026-01-02T12:00:00Z", text)
 	}
 	if here, err := time.ParseInLocation(local, text, now.Location()); err == nil && now.Sub(here).Abs() < now.Sub(utc).Abs() {
 		return here.UTC(), nil

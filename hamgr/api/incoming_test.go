@@ -61,12 +61,12 @@ func TestHostEvents(t *testing.T) {
 		done, why string
 	}{
 		{"an event", doctors("h2.example.com", "down", "1", 0), client.EventNoted, ""},
-		{"it comes again", doctors("h2", "down", "1", 0), client.EventIgnored, "it is known since"},
-		{"one that was late", doctors("h2", "down", "0", time.Minute), client.EventIgnored, "something newer"},
+		{"it comes again", doctors("h2", "down", "1", 0), client.EventIgnored, "already reported at"},
+		{"one that was late", doctors("h2", "down", "0", time.Minute), client.EventIgnored, "a newer event"},
 		{"another one", doctors("10.0.0.2", "down", "2", 0), client.EventNoted, ""},
-		{"somebody else says that it is over", client.HostEvent{Type: "compute.host.down", Details: client.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"}}, client.EventIgnored, "--monitor monitor_sample ends that"},
+		{"somebody else says that it is over", client.HostEvent{Type: "compute.host.down", Details: client.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"}}, client.EventIgnored, "--monitor monitor_sample"},
 		{"its end", doctors("H2", "up", "2", 0), client.EventNoted, ""},
-		{"the end again", doctors("h2", "up", "3", 0), client.EventIgnored, "nothing is known of it"},
+		{"the end again", doctors("h2", "up", "3", 0), client.EventIgnored, "no active report"},
 		{"it begins again, with the same name", doctors("h2", "down", "2", 0), client.EventNoted, ""},
 		{"of somebody else's host", doctors("compute7", "down", "3", 0), client.EventStranger, "there is no host compute7"},
 		{"of another one", doctors("compute8", "down", "4", 0), client.EventStranger, "there is no host compute8"},
@@ -87,7 +87,7 @@ func TestHostEvents(t *testing.T) {
 		t.Errorf("%+v", e)
 	}
 	w.set(func() { w.live["h1"] = silent })
-	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != client.EventIgnored || !strings.Contains(got.Why, "h1 is silent") {
+	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != client.EventIgnored || !strings.Contains(got.Why, "h1 is unreachable") {
 		t.Errorf("hamgr knows that already: %+v", got)
 	}
 }
@@ -122,12 +122,12 @@ func TestEventsDrain(t *testing.T) {
 	w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
 	before := doctors("h1", "down", "1", 2*time.Second)
 	before.Details.Monitor = "vitrage"
-	if got := w.tell(t, before); got.Done != client.EventNoted || got.Why != "its guests stay: hamgr on h1 has restarted since the event" {
+	if got := w.tell(t, before); got.Done != client.EventNoted || got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
 		t.Errorf("an event from before its restart: %+v", got)
 	}
 	late := doctors("h1", "down", "1", 2*freshFor)
 	late.Details.Monitor = "another"
-	if got := w.tell(t, late); got.Done != client.EventNoted || got.Why != "its guests stay: the event is 10m0s old" {
+	if got := w.tell(t, late); got.Done != client.EventNoted || got.Why != "its guests are not moved: the event is 10m0s old" {
 		t.Errorf("an old event: %+v", got)
 	}
 }
@@ -186,13 +186,13 @@ func TestBadHostEvents(t *testing.T) {
 	for in, want := range map[string]string{
 		`nonsense`:             "the request is not JSON",
 		`"x"`:                  "cannot unmarshal string",
-		`null`:                 "there is no event in the request",
-		`{"type": "t"}`:        "there is no event in the request",
+		`null`:                 "the request contains no event",
+		`{"type": "t"}`:        "the request contains no event",
 		`[` + good + `, {}]`:   "event 2 of 2: type is missing",
 		`[{"type": "t"}]`:      "event 1 of 1: details.hostname is missing",
 		`[{"type": "\u001b"}]`: "event 1 of 1: type:",
 		`[{"type": "t", "details": {"hostname": "h2", "status": "bad"}}]`:              `details.status: "bad" is neither down nor up`,
-		`[{"time": "noon", "type": "t", "details": {"hostname": "h2"}}]`:               `time: "noon" is not like`,
+		`[{"time": "noon", "type": "t", "details": {"hostname": "h2"}}]`:               `time: "noon" is not in the format`,
 		`[{"type": "t", "details": {"hostname": "` + strings.Repeat("x", 300) + `"}}]`: "details.hostname:",
 		`[` + strings.Repeat(good+",", eventsAtOnce) + good + `]`:                      "101 events are too many",
 	} {

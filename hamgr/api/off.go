@@ -79,7 +79,7 @@ func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protecti
 	}
 	if p = s.awaitBackup(r.Context(), p); p.Backup == "" && p.Phase != core.Off {
 		e, _ := core.Explain(s.Cluster.State(), s.View(), p.Domain)
-		return nil, Failure(CodeRefused, "hamgr tries again; see hamgr explain "+shell.Arg(p.Domain), "%s is %s: %s", p.Domain, p.Phase, e.Next)
+		return nil, Failure(CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain), "%s is %s: %s", p.Domain, p.Phase, e.Next)
 	}
 	return Protected{Protection: p}, nil
 }
@@ -138,7 +138,7 @@ func (s *Server) start(r *http.Request, p core.Protection, q FailoverRequest) (a
 	case p.Spare.Node == "" || !p.Spare.Complete && !q.LoseNewer:
 		return nil, Failure(CodeConflict, p.OffAdvice(), "%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
 	case s.stateOf(p.Spare.Node) != alive:
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the replica of %s, and is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
+		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
 	}
 	// The disks on its host stay: nobody here knows what was written to them since that host was last heard.
 	return s.ordered(r, core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true})

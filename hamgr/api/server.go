@@ -186,7 +186,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	managers := CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}
 	if !managers.OK {
 		managers.Detail = "the cluster has no leader"
-		managers.Advice = "more than half of the managers must run hamgr serve and reach each other"
+		managers.Advice = "more than half of the managers must be running and able to reach each other"
 		if stale := s.leaderless(); stale != nil {
 			managers.Advice = stale.Reason
 		}
@@ -238,6 +238,6 @@ func (s *Server) outcome(ctx context.Context, err error) error {
 	if errors.Is(err, cluster.ErrNotLeader) {
 		return Failure(CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
 	}
-	return Failure(CodeUnknown, "more than half of the managers must run and reach each other; hamgr status shows what has come of it",
-		"the managers have not agreed: %v", err)
+	return Failure(CodeUnknown, "more than half of the managers must be running and able to reach each other; check the outcome with hamgr status",
+		"the managers did not confirm the request: %v", err)
 }

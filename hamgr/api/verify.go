@@ -31,7 +31,7 @@ func (s *Server) verify(r *http.Request, q client.VerifyRequest) (any, error) {
 		case p.Phase == core.Off:
 			return nil, Failure(CodeConflict, "start it first", "%s is off, and only a running guest can be verified", p.Domain)
 		case p.Phase != core.Protected:
-			return nil, Failure(CodeConflict, "hamgr status --wait "+shell.Arg(p.Domain)+" waits until it has one",
+			return nil, Failure(CodeConflict, "run hamgr status --wait "+shell.Arg(p.Domain)+" to wait for the replica",
 				"%s is %s and has no complete replica", p.Domain, p.Phase)
 		}
 		q.Node = p.Primary

@@ -49,7 +49,7 @@ func waitQuery(r *http.Request) (wait time.Duration, err error) {
 func (s *Server) enter() (leave func(), err error) {
 	if s.waiting.Add(1) > waitsMost {
 		s.waiting.Add(-1)
-		return nil, Failure(CodeUnreachable, "try again later, or without wait", "%d requests wait at %s already", waitsMost, s.Node)
+		return nil, Failure(CodeUnreachable, "try again later, or without wait", "%d requests are already waiting on %s", waitsMost, s.Node)
 	}
 	return func() { s.waiting.Add(-1) }, nil
 }
@@ -110,7 +110,7 @@ func (s *Server) health(r *http.Request) (judge, error) {
 	q := r.URL.Query()
 	domain := q.Get("domain")
 	if q.Has("domain") && domain == "" {
-		return nil, Failure(CodeBadRequest, "leave domain out to ask for everything", "the guest's name is empty")
+		return nil, Failure(CodeBadRequest, "omit domain to check the whole cluster", "the guest's name is empty")
 	}
 	watch := client.WatchHealth(domain, client.SettledAfter)
 	return func(st Status) (client.Stamped, bool, error) {
@@ -130,7 +130,7 @@ func (s *Server) guest(r *http.Request) (judge, error) {
 // firstCopy follows the copy that ?generation and ?backup name, as the answer to protect had them.
 func (s *Server) firstCopy(r *http.Request) (judge, error) {
 	q := r.URL.Query()
-	generation, err := number(r, "generation", "give those of the answer to protect")
+	generation, err := number(r, "generation", "use the values returned by the protect request")
 	if err != nil {
 		return nil, err
 	}

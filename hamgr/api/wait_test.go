@@ -125,7 +125,7 @@ func TestWaitsAreBounded(t *testing.T) {
 	go func() { gone <- w.client("h1").Do(ctx, http.MethodGet, "/v1/events?since=99&wait", nil, nil) }()
 	check.Until(t, "the last request that may wait does so", func() bool { return s.waiting.Load() == waitsMost })
 	for _, path := range []string{"/v1/health?wait=1h", "/v1/events?since=99&wait=1h"} {
-		wantError(t, get(t, w.client("h1"), path, nil), CodeUnreachable, 5, "256 requests wait at h1 already", "or without wait")
+		wantError(t, get(t, w.client("h1"), path, nil), CodeUnreachable, 5, "256 requests are already waiting on h1", "or without wait")
 	}
 	if err := get(t, w.client("h1"), "/v1/health", nil); err != nil {
 		t.Error(err)

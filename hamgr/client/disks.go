@@ -58,20 +58,20 @@ func (g GuestDisks) Whole() bool {
 // Problem says how the guest goes back in time, or will at its next start, in words for people; empty: it does not.
 func (g GuestDisks) Problem() string {
 	if g.Elsewhere != "" {
-		return fmt.Sprintf("it runs from older disks: it ran last on %s, which has its newest ones", g.Elsewhere)
+		return fmt.Sprintf("it is running from outdated disks: its newest disks are on %s, where it last ran", g.Elsewhere)
 	}
 	for _, d := range g.Disks {
 		since := ""
 		if !d.Written.IsZero() {
-			since = ", written until " + d.Written.UTC().Format(time.RFC3339)
+			since = ", last written at " + d.Written.UTC().Format(time.RFC3339)
 		}
 		switch {
 		case d.Runs != "":
-			return fmt.Sprintf("it runs from another disk than before: %s is %s, and its newest data are in %s%s", d.Target, d.Runs, d.Newest, since)
+			return fmt.Sprintf("it is running from a different disk than before: %s is %s, but its newest data is in %s%s", d.Target, d.Runs, d.Newest, since)
 		case d.Defined != "" && g.Running:
-			return fmt.Sprintf("its definition names another disk than the one from which it runs: at its next start, %s would be %s, without the newest data in %s", d.Target, d.Defined, d.Newest)
+			return fmt.Sprintf("its definition points to a different disk than the one in use: at its next start, %s would be %s, without the newest data in %s", d.Target, d.Defined, d.Newest)
 		case d.Defined != "":
-			return fmt.Sprintf("its definition names another disk than the one from which it ran last: %s would be %s, and its newest data are in %s%s", d.Target, d.Defined, d.Newest, since)
+			return fmt.Sprintf("its definition points to a different disk than the one it last used: %s would be %s, but its newest data is in %s%s", d.Target, d.Defined, d.Newest, since)
 		}
 	}
 	return ""
@@ -84,9 +84,9 @@ func (g GuestDisks) Advice() string {
 	case g.Elsewhere != "":
 		return fmt.Sprintf("shut it down, and start it on %s", g.Elsewhere)
 	case g.RunsOlder():
-		return fmt.Sprintf("hamgr disks %s --use-newest corrects its definition; then shut it down and start it", name)
+		return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, then shut it down and start it", name)
 	}
-	return fmt.Sprintf("hamgr disks %s --use-newest corrects its definition, and --keep-older leaves it so", name)
+	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, or --keep-older to accept the older disks", name)
 }
 
 // Disks says from which files a guest of any node ran last. With q it changes what its next start takes.

@@ -95,7 +95,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 func (c *Cluster) startRaft() (*raft.Raft, error) {
 	var err error
 	if c.lastOldEntry, err = c.store.wal.LastIndex(); err != nil {
-		return nil, fmt.Errorf("cluster: read the log's end: %w", err)
+		return nil, fmt.Errorf("cluster: read the last log entry: %w", err)
 	}
 	known, err := raft.HasExistingState(c.store.logs, c.store.wal, c.store.snapshots)
 	if err != nil {
@@ -287,9 +287,9 @@ func (c Config) validate() error {
 	case c.Node == "" || c.Endpoint.Addr == "" || c.ID == "" || c.Dir == "":
 		return fmt.Errorf("cluster: node %q, address %q, id %q, directory %q: none may be empty", c.Node, c.Endpoint.Addr, c.ID, c.Dir)
 	case len(c.Managers) == 0:
-		return fmt.Errorf("cluster: no managers; name at least one")
+		return fmt.Errorf("cluster: no managers; at least one is required")
 	case manager && addr != c.Endpoint.Addr:
-		return fmt.Errorf("cluster: node %s has the address %s, the list of managers says %s", c.Node, c.Endpoint.Addr, addr)
+		return fmt.Errorf("cluster: node %s has the address %s, but the list of managers has %s", c.Node, c.Endpoint.Addr, addr)
 	case c.Peer == nil && (!manager || len(c.Managers) != 1):
 		return fmt.Errorf("cluster: node %s has no way to ask the others", c.Node)
 	}

@@ -55,7 +55,7 @@ func TestDowngraded(t *testing.T) {
 	for id, want := range map[string]bool{"a/2": false, "a": true} {
 		log.Reset()
 		c.warnOfOlder(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: "h3", RunID: id}})
-		if strings.Contains(log.String(), "older hamgr than before") != want {
+		if strings.Contains(log.String(), "was downgraded") != want {
 			t.Errorf("run id %q: %q", id, &log)
 		}
 	}

@@ -21,7 +21,7 @@ var (
 	// ErrClosed: this node has left the cluster.
 	ErrClosed = errors.New("cluster is closed")
 	// ErrNoMajority says that the managers have not confirmed in time that the state is the newest.
-	ErrNoMajority = errors.New("the managers do not answer")
+	ErrNoMajority = errors.New("the managers are not responding")
 )
 
 // enqueueTimeout bounds the wait for a leader that is too busy to take a command in.
@@ -36,7 +36,7 @@ type NotLeaderError struct {
 // Error says whom to ask.
 func (e *NotLeaderError) Error() string {
 	if e.Name == "" {
-		return "not the leader, and none is known: an election is under way, or most managers are out of reach"
+		return "not the leader, and no leader is known: an election is in progress, or most managers are unreachable"
 	}
 	return fmt.Sprintf("not the leader; ask %s at %s", e.Name, e.Addr)
 }
@@ -94,7 +94,7 @@ func (c *Cluster) Understood(cmd core.Command) error { return c.machine.state.Lo
 // warnOfOlder is for a host that goes back to an older hamgr. It is taken in, as it looks after guests.
 func (c *Cluster) warnOfOlder(cmd core.Command) {
 	if n := cmd.Node; cmd.Kind == core.RegisterNode && n != nil && n.Level() < c.machine.state.Load().Needs() {
-		c.log.Warn("a host runs an older hamgr than before, and does not know all options of the protected guests: upgrade it again", "node", n.Name)
+		c.log.Warn("a host was downgraded, and does not support all options of the protected guests; upgrade it again", "node", n.Name)
 	}
 }
 

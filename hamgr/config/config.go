@@ -218,7 +218,7 @@ func ParseManagers(s string) (map[string]string, error) {
 			return nil, fmt.Errorf("managers: %q is not name=address", part)
 		}
 		if _, twice := out[name]; twice {
-			return nil, fmt.Errorf("managers: %s is there twice", name)
+			return nil, fmt.Errorf("managers: %s is listed twice", name)
 		}
 		out[name] = addr
 	}

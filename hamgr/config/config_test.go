@@ -294,7 +294,7 @@ func TestOlderFile(t *testing.T) {
 func TestUnseen(t *testing.T) {
 	for text, want := range map[string]string{
 		"node: h1\nheartbeat:\n\ttimeout: 1s\n": "line 3 begins with a tab",
-		"node: h1\naddr:\u00a010.0.0.1\n":       "line 2 has a no-break space",
+		"node: h1\naddr:\u00a010.0.0.1\n":       "line 2 contains a no-break space",
 		"# H\xf4te\nnode: h1\n":                 "line 1 is not in UTF-8",
 	} {
 		if _, err := Load(write(t, text), t.TempDir()); err == nil || !strings.Contains(err.Error(), want) {

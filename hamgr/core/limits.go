@@ -96,6 +96,9 @@ func (l Limit) String() string {
 	switch more := len(l.Guests) - namesMost; {
 	case len(l.Guests) == 0:
 		return fmt.Sprintf("%s would make failover impossible: %s", failure, l.Why)
+	case more == 1:
+		return fmt.Sprintf("%s and 1 more guest would not survive %s: %s",
+			strings.Join(l.Guests[:namesMost], ", "), failure, l.Why)
 	case more > 0:
 		return fmt.Sprintf("%s and %d more guests would not survive %s: %s", strings.Join(l.Guests[:namesMost], ", "), more, failure, l.Why)
 	}

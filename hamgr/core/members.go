@@ -29,7 +29,7 @@ func admit(s *State, c Command) (Event, bool, error) {
 	}
 	old, known := s.Nodes[c.Node.Name]
 	if known && (!c.Renews || old.ID != c.Node.ID) {
-		return Event{}, false, fmt.Errorf("%w: %q is the host at %s; if that is gone, remove it first (hamgr node remove)", ErrNodeNameTaken, old.Name, old.Addr)
+		return Event{}, false, fmt.Errorf("%w: %q is the host at %s; if that host no longer exists, remove it first with hamgr node remove", ErrNodeNameTaken, old.Name, old.Addr)
 	}
 	revoke(s, c)
 	s.Certificates = with(s.Certificates, c.Node.Name, c.Certificate)
@@ -40,17 +40,17 @@ func admit(s *State, c Command) (Event, bool, error) {
 // node that was removed as dead (Cluster.View). Its certificate is refused from then on.
 func removeNode(s *State, c Command) (Event, bool, error) {
 	if c.Node == nil || c.Node.Name == "" {
-		return Event{}, false, fmt.Errorf("%w: %s of no node", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s lacks a node", ErrBadCommand, c.Kind)
 	}
 	name := c.Node.Name
 	if _, known := s.Nodes[name]; !known && s.Certificates[name] == "" { // it may have joined, and never run
 		return Event{}, false, unknownNode(name)
 	}
 	if _, manager := s.Managers[name]; manager {
-		return Event{}, false, fmt.Errorf("%w: %s is a manager; hamgr manager remove it first", ErrNodeBusy, name)
+		return Event{}, false, fmt.Errorf("%w: %s is a manager; run hamgr manager remove first", ErrNodeBusy, name)
 	}
 	if !c.HostDown && s.Busy()[name] {
-		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; hamgr drain it first, and hamgr unprotect guests that are off or were lost there", ErrNodeBusy, name)
+		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; run hamgr drain first, and hamgr unprotect for guests that are off or were lost there", ErrNodeBusy, name)
 	}
 	s.overruled(name)
 	revoke(s, c)
@@ -70,7 +70,7 @@ func isUser(name string) bool { return strings.Contains(name, "/") }
 // changeUser notes which certificate of a user counts from now on, and no other of theirs, or that none does.
 func changeUser(s *State, c Command) (Event, bool, error) {
 	if c.Node == nil || !isUser(c.Node.Name) || (c.Kind == AddUser) != (c.Certificate != "") {
-		return Event{}, false, fmt.Errorf("%w: %s needs a user, as role/name, and to add one a certificate", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s needs a user as role/name, and a certificate when adding one", ErrBadCommand, c.Kind)
 	}
 	name := c.Node.Name
 	if s.Certificates[name] == c.Certificate {
@@ -122,7 +122,7 @@ func (s State) CheckName(n Node) error {
 // managerEvent only leaves an event: Raft itself agrees on who the managers are (Manage).
 func managerEvent(_ *State, c Command) (Event, bool, error) {
 	if c.Node == nil || c.Node.Name == "" {
-		return Event{}, false, fmt.Errorf("%w: %s of no node", ErrBadCommand, c.Kind)
+		return Event{}, false, fmt.Errorf("%w: %s lacks a node", ErrBadCommand, c.Kind)
 	}
 	return Event{Node: c.Node.Name}, true, nil
 }

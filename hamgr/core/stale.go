@@ -48,7 +48,7 @@ func bootSpare(s State, p *Protection, c Command) (Event, error) {
 	case p.Spare.Node == "" || p.Spare.Node != c.Backup || p.Spare.Node == p.Primary:
 		return Event{}, fmt.Errorf("%w: %q has no older copy on %q", ErrWrongPhase, p.Domain, c.Backup)
 	case former != "":
-		return Event{}, fmt.Errorf("%w: %s may have its copy of %q still, and is to go on with that", ErrWrongPhase, former, p.Domain)
+		return Event{}, fmt.Errorf("%w: %s may still have a copy of %q, which takes precedence", ErrWrongPhase, former, p.Domain)
 	}
 	p.Former, p.Keeper = p.giveTo(p.Spare.Node), ""
 	p.forgetRefusals()
@@ -71,12 +71,12 @@ func (p Protection) BootsSpare(node string) bool {
 // BootedSpare says from what the guest was booted, in words for people.
 func (p Protection) BootedSpare() string {
 	if !p.Spare.stale() {
-		return "booted from its disks, which have all that it had acknowledged"
+		return "booted from its disks, with all acknowledged writes"
 	}
 	if p.Spare.Unclean {
 		return fmt.Sprintf("booted from %s; the newer disks are on %s", p.Spare.uncleanCopy(), p.Former)
 	}
-	return fmt.Sprintf("booted from its disks as of %s, without what was written since; the newer disks are on %s", moment(p.Spare.Of), p.Former)
+	return fmt.Sprintf("booted from its disks as of %s, without later writes; the newer disks are on %s", moment(p.Spare.Of), p.Former)
 }
 
 // spareGone records that the stale replica on a node can no longer be booted.
@@ -149,13 +149,13 @@ func (p Protection) SpareAdvice() string {
 		return ""
 	}
 	if p.Spare.NotBooted != "" {
-		return fmt.Sprintf("%s has all of its disks, and could not boot it: %s. It is booted there when that is repaired; hamgr start %s tries it at once",
+		return fmt.Sprintf("%s has all of its disks, but could not boot it: %s. It will be booted there once that is fixed; run hamgr start %s to retry now",
 			p.Spare.Node, p.Spare.NotBooted, shell.Arg(p.Domain))
 	}
 	if p.Spare.Unclean {
 		return fmt.Sprintf("%s has %s. If %s is off and cannot be back soon, hamgr start --lose-newer-writes %s starts it from that copy",
 			p.Spare.Node, p.Spare.uncleanCopy(), p.Primary, shell.Arg(p.Domain))
 	}
-	return fmt.Sprintf("%s has its disks as of %s; if %s is off and cannot be back soon, hamgr start --lose-newer-writes %s starts it from them, without what was written since",
+	return fmt.Sprintf("%s has its disks as of %s; if %s is powered off and will not be back soon, run hamgr start --lose-newer-writes %s to boot from them and discard all later writes",
 		p.Spare.Node, moment(p.Spare.Of), p.Primary, shell.Arg(p.Domain))
 }

@@ -42,7 +42,7 @@ func (h *Host) definitionNote(uuid string) definitionNote {
 
 // NoteDefinition is for a guest that is protected and runs here.
 func (h *Host) NoteDefinition(ctx context.Context, name string) error {
-	return h.on(ctx, name, "look at the definition of", func(d *libvirt.Domain) error { return h.noteDefinition(d, false) })
+	return h.on(ctx, name, "read the definition of", func(d *libvirt.Domain) error { return h.noteDefinition(d, false) })
 }
 
 // noteDefinition notes that a domain's definition says what the guest is that runs, or forgets the note.
@@ -75,7 +75,7 @@ func (h *Host) noteDefinition(d *libvirt.Domain, made bool) error {
 // RecogniseDefinition notes a definition that a hamgr without such notes has made: the guest runs elsewhere, as text says, from disks that
 // hamgr has copied, and nothing else is said here. One that names other images stays, as its user may have written it.
 func (h *Host) RecogniseDefinition(ctx context.Context, name, text string) error {
-	return h.on(ctx, name, "look at the definition of", func(d *libvirt.Domain) error {
+	return h.on(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
 		uuid, err := d.GetUUIDString()
 		if err != nil || h.definitionNote(uuid).Says != "" {
 			return err

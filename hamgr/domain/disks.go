@@ -250,7 +250,7 @@ func (h *Host) DefinedImages(ctx context.Context, name, uuid string) (map[string
 // UsesAny says that a domain of this host has one of these images, or one that lies over it. The definition of the domain with uuid is of former times:
 // its disks do not count. But what somebody has put over one of them needs it.
 func (h *Host) UsesAny(ctx context.Context, images []string, uuid string) (bool, error) {
-	return bounded(ctx, fmt.Sprintf("look who uses %q", images), func() (bool, error) {
+	return bounded(ctx, fmt.Sprintf("find the users of %q", images), func() (bool, error) {
 		var all, former []*libvirtxml.Domain
 		err := h.withConnection(func(c *libvirt.Connect) error {
 			return each(c, 0, func(d *libvirt.Domain) error {
@@ -333,7 +333,7 @@ const longRead = 128 << 30
 func ReadInVain(disks []Disk) (warnings []string) {
 	for _, d := range disks {
 		if strings.HasPrefix(d.Image.Path, "/dev/") && d.Backing == nil && d.Size-d.Allocated >= longRead {
-			warnings = append(warnings, fmt.Sprintf("its disks need room for what is in use only (about %d of %d GiB of %s), but the first copy reads all of a volume, which takes long", d.Allocated>>30, d.Size>>30, d.Target))
+			warnings = append(warnings, fmt.Sprintf("its replica needs space only for allocated data (about %d of %d GiB of %s), but the initial sync reads the whole volume, which is slow", d.Allocated>>30, d.Size>>30, d.Target))
 		}
 	}
 	return warnings

@@ -245,7 +245,7 @@ func TestLibvirtOverlay(t *testing.T) {
 			}
 		}
 		misfits, err := b.h.Misfits(b.ctx, needs)
-		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0], "is another file than on the guest's host") {
+		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0], "is not the same file as on the guest's host") {
 			t.Errorf("to copy: %v; %d overlays; with other files of the same names: %q, %v", copyShared, overlaid, misfits, err)
 		}
 	}

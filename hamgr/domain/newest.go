@@ -68,7 +68,7 @@ func runOf(d *libvirt.Domain, name string) (run, error) {
 // libvirt does not know, has none. keepOlder: those that it has now are its newest, whatever was before.
 func (h *Host) LookAtDisks(ctx context.Context, name string, last LastRun, here string, keepOlder bool) (g client.GuestDisks, err error) {
 	g = client.GuestDisks{Domain: name, Node: here, Disks: []client.DiskFile{}}
-	err = h.on(ctx, name, "look at the disks of", func(d *libvirt.Domain) error {
+	err = h.on(ctx, name, "inspect the disks of", func(d *libvirt.Domain) error {
 		now, defined, err := bothOf(d)
 		noGuest := now != nil && isStandby(now) || now == nil && defined == nil
 		if err != nil || noGuest {
@@ -112,7 +112,7 @@ func (h *Host) LookAtDisks(ctx context.Context, name string, last LastRun, here 
 
 // ReplacedDisksTold is for a guest of which the cluster knows now that it has other disks than before.
 func (h *Host) ReplacedDisksTold(ctx context.Context, name string) error {
-	return h.on(ctx, name, "note the disks of", func(*libvirt.Domain) error {
+	return h.on(ctx, name, "record the disks of", func(*libvirt.Domain) error {
 		n, err := loadDiskNote(h.diskNotePath(name))
 		if err != nil {
 			return err

@@ -56,7 +56,7 @@ func (h *Host) sharedOn(ctx context.Context, path string) (string, error) {
 			return dir, nil
 		}
 	}
-	fs, err := bounded(ctx, "look at the file system of "+path, func() (fs unix.Statfs_t, err error) {
+	fs, err := bounded(ctx, "inspect the file system of "+path, func() (fs unix.Statfs_t, err error) {
 		return fs, unix.Statfs(path, &fs)
 	})
 	if err != nil {
@@ -93,7 +93,7 @@ func (h *Host) Overlay(ctx context.Context, name, dir string, disks []Disk) erro
 	if err := h.makeEmpty(ctx, name, overlays); err != nil {
 		return err
 	}
-	err = h.on(ctx, name, "put overlays over its shared disks", func(d *libvirt.Domain) error {
+	err = h.on(ctx, name, "create overlays for the shared disks of", func(d *libvirt.Domain) error {
 		const flags = libvirt.DOMAIN_SNAPSHOT_CREATE_DISK_ONLY | libvirt.DOMAIN_SNAPSHOT_CREATE_NO_METADATA | libvirt.DOMAIN_SNAPSHOT_CREATE_ATOMIC
 		s, err := d.CreateSnapshotXML(string(text), flags)
 		if err != nil {
@@ -108,7 +108,7 @@ func (h *Host) Overlay(ctx context.Context, name, dir string, disks []Disk) erro
 			}
 		}
 		storage.RemoveEmpty(dir)
-		return fmt.Errorf("%s cannot have overlays over its disks on shared storage: %w; or protect it with --copy-shared", name, err)
+		return fmt.Errorf("create overlays for the disks of %s on shared storage: %w; alternatively, protect it with --copy-shared", name, err)
 	}
 	return nil
 }
@@ -179,9 +179,9 @@ func backingMisfits(disks []Disk) (list []string) {
 		var st unix.Stat_t
 		switch err := unix.Stat(d.Backing.Path, &st); {
 		case err != nil:
-			list = append(list, fmt.Sprintf("%s, which has the guest's disk %s, cannot be reached (%v); mount the shared storage here as on the guest's host, or protect the guest with --copy-shared", d.Backing.Path, d.Target, err))
+			list = append(list, fmt.Sprintf("%s, the guest's disk %s, cannot be reached (%v); mount the shared storage here as on the guest's host, or protect the guest with --copy-shared", d.Backing.Path, d.Target, err))
 		case d.Backing.Inode != 0 && st.Ino != d.Backing.Inode:
-			list = append(list, fmt.Sprintf("%s is another file than on the guest's host, where it has the guest's disk %s; mount the shared storage here, too, or protect the guest with --copy-shared", d.Backing.Path, d.Target))
+			list = append(list, fmt.Sprintf("%s is not the same file as on the guest's host, where it is the guest's disk %s; mount the shared storage here too, or protect the guest with --copy-shared", d.Backing.Path, d.Target))
 		}
 	}
 	return list
@@ -209,7 +209,7 @@ func allowWrites(ctx context.Context, uuid, path string) error {
 		return err
 	}
 	if text, err := exec.CommandContext(ctx, "apparmor_parser", "-r", profile).CombinedOutput(); err != nil {
-		return fmt.Errorf("AppArmor's rules for the guest could not be loaded: %w: %s", err, text)
+		return fmt.Errorf("load the guest's AppArmor profile: %w: %s", err, text)
 	}
 	return nil
 }

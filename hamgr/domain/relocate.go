@@ -125,7 +125,7 @@ func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, pr
 		},
 	})
 	if err != nil && ctx.Err() == nil { // else the copy goes on, for the next call
-		_ = h.on(ctx, name, "end the copy of", func(d *libvirt.Domain) error { return d.BlockJobAbort(m.Target, 0) })
+		_ = h.on(ctx, name, "abort the disk copy of", func(d *libvirt.Domain) error { return d.BlockJobAbort(m.Target, 0) })
 		h.removeUnused(ctx, m.To)
 	}
 	return err

@@ -103,7 +103,7 @@ func Inherit(conn net.Conn, dir string) error {
 		return err
 	}
 	if _, err := tls.X509KeyPair(files[0], key); err != nil {
-		return fmt.Errorf("identity: what was sent is not the key of %s: %w", authorityFile, err)
+		return fmt.Errorf("identity: the received key does not match %s: %w", authorityFile, err)
 	}
 	return write(dir, []file{{authorityKey, key}})
 }

@@ -41,7 +41,7 @@ const (
 )
 
 // ErrNone: the host is no node of a cluster yet.
-var ErrNone = errors.New("this host has no identity in a cluster")
+var ErrNone = errors.New("this host has no cluster certificate")
 
 // Identity is what a node proves who it is with.
 type Identity struct {

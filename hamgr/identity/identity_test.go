@@ -108,7 +108,7 @@ func TestJoin(t *testing.T) {
 		}
 	}
 
-	const strangers = "is not the cluster of this token"
+	const strangers = "does not belong to the cluster of this token"
 	refused := func(why string, token Token, want string) {
 		t.Helper()
 		dir := filepath.Join(t.TempDir(), "refused")

@@ -164,7 +164,7 @@ func (g Gate) redeem(q *request, admit func(node string) error) (node string, er
 // checkChosenName checks the name that a host has chosen, with a token for several hosts.
 func (g Gate) checkChosenName(i invitation, name string) error {
 	if g.Vacant == nil || name == "" || name == AnyName {
-		return errors.New("the token is for several hosts, which needs a newer hamgr on both")
+		return errors.New("a token for several hosts requires a newer hamgr on both sides")
 	}
 	if slices.Contains(i.Joined, name) {
 		return fmt.Errorf("a host has joined as %s with this token; choose another name with --node", name)
@@ -280,7 +280,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 	}
 	var a answer
 	if err := json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&a); err != nil {
-		return fmt.Errorf("the answer of %s: %w", t.Host, err)
+		return fmt.Errorf("read the response of %s: %w", t.Host, err)
 	}
 	if a.Error != "" {
 		return fmt.Errorf("%s %w: %s", t.Host, ErrRefused, a.Error)
@@ -289,7 +289,7 @@ func Join(ctx context.Context, dir string, t Token, addr netip.Addr, dial func(c
 		return fmt.Errorf("%s sent the certificate of a different CA", t.Host)
 	}
 	if err := keep(addr, a.Known); err != nil {
-		return fmt.Errorf("what %s says of the cluster: %w", t.Host, err)
+		return fmt.Errorf("read the cluster description from %s: %w", t.Host, err)
 	}
 	return save(dir, private, a.signed)
 }
@@ -317,7 +317,7 @@ func (t Token) config() *tls.Config {
 				return err
 			}
 			if _, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, DNSName: host}); err != nil {
-				return fmt.Errorf("%s is not the cluster of this token: %w", t.Host, err)
+				return fmt.Errorf("%s does not belong to the cluster of this token: %w", t.Host, err)
 			}
 			return nil
 		},

@@ -39,7 +39,7 @@ import (
 func Run(ctx context.Context, cfg config.Config, version string, role Role) error {
 	log := Log(cfg)
 	for _, old := range cfg.Outdated {
-		log.Warn("the configuration has an outdated key: " + old)
+		log.Warn("the configuration uses a deprecated key: " + old)
 	}
 	id, err := config.NodeID(cfg.DataDir)
 	if err != nil {

@@ -118,7 +118,7 @@ type noGuests struct {
 // newNoGuests has all questions about guests fail before anybody is asked.
 func newNoGuests(cfg config.Config, network hosts.Network) noGuests {
 	refuse := func() (*identity.Identity, error) {
-		return nil, client.Failure(client.CodeNotFound, "name a host, see hamgr node list", "%s is a witness, and has no guests", cfg.Node)
+		return nil, client.Failure(client.CodeNotFound, "specify a host; see hamgr node list", "%s is a witness, and has no guests", cfg.Node)
 	}
 	return noGuests{hosts.Over(client.NewClient("https://witness", refuse)), network, cfg}
 }
@@ -155,7 +155,7 @@ func (w noGuests) Check(context.Context) []api.CheckResult {
 		}
 		slowest = max(slowest, time.Since(began))
 	}
-	r.Detail = fmt.Sprintf("a write in %s takes %d ms at most", w.cfg.DataDir, slowest.Milliseconds())
+	r.Detail = fmt.Sprintf("the slowest test write in %s took %d ms", w.cfg.DataDir, slowest.Milliseconds())
 	if r.OK = slowest <= uselessDisk; slowest > slowDisk {
 		r.Advice = "leader elections may be slow: set data_dir to a faster disk, or election_timeout to 2s on all nodes"
 	}

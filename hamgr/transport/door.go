@@ -54,7 +54,7 @@ func (e *Endpoint) Listen(s Service) (net.Listener, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.services[s] != nil {
-		return nil, fmt.Errorf("something listens for %s already", s)
+		return nil, fmt.Errorf("a listener for %s already exists", s)
 	}
 	if d.ln == nil {
 		ln, err := net.Listen("tcp", net.JoinHostPort(e.Addr, strconv.Itoa(e.Port)))

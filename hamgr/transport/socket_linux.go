@@ -25,7 +25,7 @@ func ListenSocket(path string) (net.Listener, error) {
 	}
 	if old, err := os.Lstat(path); err == nil {
 		if old.Mode()&os.ModeSocket == 0 {
-			return nil, fmt.Errorf("%s is there already, and not a socket", path)
+			return nil, fmt.Errorf("%s exists and is not a socket", path)
 		}
 		if err := os.Remove(path); err != nil {
 			return nil, err

@@ -206,7 +206,7 @@ func dial(ctx context.Context, d net.Dialer, as *identity.Identity, s Service, h
 }
 
 // ErrNoService means that the other node runs a hamgr which does not know the service yet.
-var ErrNoService = errors.New("hamgr is older there")
+var ErrNoService = errors.New("the other node runs an older hamgr")
 
 // unmet says what a failed handshake means. Only a certificate that is refused shows that a host is no node: a node may be
 // slow, or end in the middle.
@@ -217,11 +217,11 @@ func unmet(host string, err error) error {
 	case strings.Contains(err.Error(), "no application protocol"): // RFC 7301, section 3.2; Go has no other word for it
 		return fmt.Errorf("%s: %w", host, ErrNoService)
 	case errors.As(err, &refused):
-		return fmt.Errorf("%s is no node of this cluster: %w", host, err)
+		return fmt.Errorf("%s is not a node of this cluster: %w", host, err)
 	case errors.As(err, &late) && late.Timeout():
 		return fmt.Errorf("%s does not answer: %w", host, err)
 	}
-	return fmt.Errorf("hamgr on %s did not take the connection: %w", host, err)
+	return fmt.Errorf("hamgr on %s did not accept the connection: %w", host, err)
 }
 
 // DialPlain is for a host that is no node yet, and for people who talk to something else than a node: the caller finds out

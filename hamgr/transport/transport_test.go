@@ -149,9 +149,9 @@ func TestUnmet(t *testing.T) {
 		}
 	}()
 	for addr, want := range map[string]string{
-		foreign[0].Addr: "127.0.22.3 is no node of this cluster: ",
+		foreign[0].Addr: "127.0.22.3 is not a node of this cluster: ",
 		"127.0.22.4":    "127.0.22.4 does not answer: ",
-		"127.0.22.5":    "hamgr on 127.0.22.5 did not take the connection: ",
+		"127.0.22.5":    "hamgr on 127.0.22.5 did not accept the connection: ",
 	} {
 		if _, err := h[1].Dial(t.Context(), API, addr); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

@@ -144,7 +144,7 @@ func (f Fault) check() error {
 	lasting := f.Lasts[1] > 0
 	switch {
 	case f.What == "" || strings.Contains(f.Name+f.What, "{"):
-		return fmt.Errorf("its description is not complete: %q", f.What)
+		return fmt.Errorf("its description is incomplete: %q", f.What)
 	case len(f.On) == 0 || slices.ContainsFunc(f.On, func(r Role) bool { return r != Primary && r != Backup && r != Other && r != Each }):
 		return fmt.Errorf("on %v", f.On)
 	case slices.ContainsFunc(f.Ends, func(e string) bool { return e != EndsGuest && e != EndsReplica && e != EndsMemory }):
@@ -156,13 +156,13 @@ func (f Fault) check() error {
 	case f.Users != "" && f.Users != UsersToo && f.Users != UsersOnly:
 		return fmt.Errorf("users %q", f.Users)
 	case f.Users != "" && (f.Switches() || f.Wish):
-		return fmt.Errorf("a user's host cannot do and undo it by itself")
+		return fmt.Errorf("a host cannot inject and revert it on its own")
 	case f.Order != "" && (f.Order != Move && f.Order != MoveNow || f.Users != UsersOnly || !f.Guest):
 		return fmt.Errorf("order %q", f.Order)
 	case !slices.Contains([]string{"", StoragePowerCut, StorageEIO, StorageThinFull}, f.Storage):
 		return fmt.Errorf("unknown storage fault %q", f.Storage)
 	case lasting != (f.Power || f.Storage != "" || f.Then == IsOff || f.Undo != ""):
-		return fmt.Errorf("what lasts has an end, and nothing else has")
+		return fmt.Errorf("a fault must have a way to end if and only if it has a duration")
 	case f.Power || f.Storage != "" || f.Order != "":
 		return nil
 	case f.Do == "" || f.Seen == "" && f.Then == "":

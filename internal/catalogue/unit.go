@@ -30,7 +30,7 @@ var beginning sync.Mutex
 // Begin has this host do a fault to itself.
 func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if f.Users == "" || f.Order != "" {
-		return fmt.Errorf("%s is nothing that a host does to itself", f.Name)
+		return fmt.Errorf("%s is not a fault that a host can inject itself", f.Name)
 	}
 	if err := f.Lacks(s); err != nil {
 		return err
@@ -40,7 +40,7 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if now, err := Now(ctx); err != nil {
 		return err
 	} else if now.Fault != "" {
-		return fmt.Errorf("%s is in force there already", now.Fault)
+		return fmt.Errorf("%s is already active there", now.Fault)
 	}
 	dir := filepath.Join(StateDir, unitDir)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)); err != nil {
@@ -66,7 +66,7 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	defer cancel()
 	_ = exec.CommandContext(ctx, "systemctl", "stop", Unit).Run() // there may be none
 	if on, e := active(ctx); on || e != nil {
-		return fmt.Errorf("systemd-run: %w, and %s may go on: systemctl stop %s ends it", err, f.Name, Unit)
+		return fmt.Errorf("systemd-run: %w; %s may still be active: run systemctl stop %s to end it", err, f.Name, Unit)
 	}
 	return errors.Join(fmt.Errorf("systemd-run: %w: %s", err, strings.TrimSpace(string(out))), os.RemoveAll(dir))
 }
@@ -130,7 +130,7 @@ func Now(ctx context.Context) (st State, err error) {
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "says"))
 	if err != nil {
-		return st, fmt.Errorf("%s has not begun: %w", name, err)
+		return st, fmt.Errorf("%s did not start: %w", name, err)
 	}
 	return judged(string(text)), nil
 }
@@ -151,9 +151,9 @@ func judged(says string) (st State) {
 	for i, line := range lines {
 		switch line {
 		case "failed":
-			st.Failed = cmp.Or(strings.Join(lines[:i], "; "), "it gives no reason")
+			st.Failed = cmp.Or(strings.Join(lines[:i], "; "), "no reason was given")
 		case "stuck":
-			st.Stuck = fmt.Sprintf("%s; sh %s tries again", strings.Join(lines, "; "), filepath.Join(StateDir, unitDir, "undo"))
+			st.Stuck = fmt.Sprintf("%s; run sh %s to try again", strings.Join(lines, "; "), filepath.Join(StateDir, unitDir, "undo"))
 		case "undone": // perhaps by hand
 			st.Stuck = ""
 		}

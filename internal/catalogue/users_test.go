@@ -122,8 +122,8 @@ func TestLastWords(t *testing.T) {
 	for says, want := range map[string]State{
 		"done\nundone\n": {}, "done\n": {},
 		"no such process\nfailed\nundone\n": {Failed: "no such process"},
-		"failed\n":                          {Failed: "it gives no reason"},
-		"done\niptables: busy\nstuck\n":     {Stuck: "done; iptables: busy; stuck; sh /run/hamgr-chaos/unit/undo tries again"},
+		"failed\n":                          {Failed: "no reason was given"},
+		"done\niptables: busy\nstuck\n":     {Stuck: "done; iptables: busy; stuck; run sh /run/hamgr-chaos/unit/undo to try again"},
 		"done\nstuck\nundone\n":             {},
 	} {
 		if got := judged(says); got != want {
@@ -140,7 +140,7 @@ func TestNothingIsBegun(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, f := range []Fault{clock, move} {
-		if err := f.Begin(ctx, Site{}, time.Second); err == nil || !strings.Contains(err.Error(), "is nothing that a host does to itself") {
+		if err := f.Begin(ctx, Site{}, time.Second); err == nil || !strings.Contains(err.Error(), "is not a fault that a host can inject itself") {
 			t.Errorf("%s: %v", f.Name, err)
 		}
 	}

@@ -92,7 +92,7 @@ func unseen(text []byte) string {
 		case bytes.HasPrefix(line, []byte("```")):
 			return fmt.Sprintf("; line %d is a Markdown code fence: remove it", number)
 		case bytes.ContainsRune(line, '\u00a0'):
-			return fmt.Sprintf("; line %d has a no-break space: type an ordinary one", number)
+			return fmt.Sprintf("; line %d contains a no-break space: replace it with an ordinary space", number)
 		case bytes.ContainsRune(indent, '\t') && len(indent) < len(line):
 			return fmt.Sprintf("; line %d begins with a tab: indent it with spaces", number)
 		}

@@ -78,7 +78,7 @@ func readState(out, old, payload []byte) (state []byte, differ []span, err error
 	at := 0
 	for len(payload) > 0 {
 		if len(payload) < stateRecord {
-			return nil, nil, fmt.Errorf("%w: half a record of device state", ErrCorrupt)
+			return nil, nil, fmt.Errorf("%w: truncated device state record", ErrCorrupt)
 		}
 		length, from := uint64(binary.BigEndian.Uint32(payload)), uint64(binary.BigEndian.Uint32(payload[4:]))
 		payload = payload[stateRecord:]
@@ -87,7 +87,7 @@ func readState(out, old, payload []byte) (state []byte, differ []span, err error
 			source, from = payload, 0
 		}
 		if from+length > uint64(len(source)) || uint64(at)+length > maxDeviceState {
-			return nil, nil, fmt.Errorf("%w: %d octets of device state from %d, of %d", ErrCorrupt, length, from, len(source))
+			return nil, nil, fmt.Errorf("%w: %d bytes of device state at offset %d, of %d", ErrCorrupt, length, from, len(source))
 		}
 		end := at + int(length)
 		if follows || from != uint64(at) {

@@ -98,7 +98,7 @@ func (s *Sender) writeDisk(frame []byte) error {
 func ParseDisk(payload []byte, yield func(DiskWrite) error) error {
 	for p := payload; len(p) > 0; {
 		if len(p) < diskRecordSize {
-			return fmt.Errorf("%w: half a disk record", ErrCorrupt)
+			return fmt.Errorf("%w: truncated disk record", ErrCorrupt)
 		}
 		w := DiskWrite{Disk: int(binary.BigEndian.Uint16(p)), Offset: binary.BigEndian.Uint64(p[8:]), Length: binary.BigEndian.Uint64(p[16:])}
 		kind := p[2]
@@ -168,7 +168,7 @@ func (s *Sender) Differ(ctx context.Context) (differ []bool, err error) {
 
 func parseSums(p []byte) (q Sums, err error) {
 	if len(p) < 10 || (len(p)-10)%len(Sum{}) != 0 || len(p) > 10+maxSums*len(Sum{}) {
-		return q, fmt.Errorf("%w: SUMS of %d octets", ErrCorrupt, len(p))
+		return q, fmt.Errorf("%w: SUMS of %d bytes", ErrCorrupt, len(p))
 	}
 	q.Disk, q.Offset = int(binary.BigEndian.Uint16(p)), binary.BigEndian.Uint64(p[2:])
 	for p = p[10:]; len(p) > 0; p = p[len(Sum{}):] {
@@ -201,7 +201,7 @@ const (
 func FileWrites(disk int, number uint64, data []byte) ([]DiskWrite, error) {
 	length := fileHeader + len(data)
 	if length > MaxDiskWrite {
-		return nil, fmt.Errorf("wire: a file of %d KiB is too large to travel as a whole", len(data)>>10)
+		return nil, fmt.Errorf("wire: a file of %d KiB is too large to send in one piece", len(data)>>10)
 	}
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, length), number)
 	b = binary.BigEndian.AppendUint64(b, uint64(len(data)))
@@ -236,7 +236,7 @@ func ReadFile(disk io.ReaderAt) (data []byte, err error) {
 		}
 	}
 	if newest == 0 {
-		return nil, fmt.Errorf("%w: no whole version of a file", ErrCorrupt)
+		return nil, fmt.Errorf("%w: no complete version of a file", ErrCorrupt)
 	}
 	return data, nil
 }

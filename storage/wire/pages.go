@@ -17,14 +17,14 @@ type Page struct {
 func ParsePages(p []byte, yield func(Page) error) error {
 	for len(p) > 0 {
 		if len(p) < recordSize {
-			return fmt.Errorf("%w: half a page record", ErrCorrupt)
+			return fmt.Errorf("%w: truncated page record", ErrCorrupt)
 		}
 		g := Page{Block: int(binary.BigEndian.Uint16(p)), Offset: binary.BigEndian.Uint64(p[8:]), Value: p[3]}
 		kind := p[2]
 		p = p[recordSize:]
 		if kind == 0 {
 			if len(p) < PageSize {
-				return fmt.Errorf("%w: half a page", ErrCorrupt)
+				return fmt.Errorf("%w: truncated page", ErrCorrupt)
 			}
 			g.Data, p = p[:PageSize:PageSize], p[PageSize:]
 		} else if kind != 1 {

@@ -110,7 +110,7 @@ func (r *Receiver) Next() (Frame, error) {
 		return f, err
 	}
 	if len(p) < shortest[t] {
-		return f, fmt.Errorf("%w: frame type %d has %d octets", ErrCorrupt, t, len(p))
+		return f, fmt.Errorf("%w: frame type %d has %d bytes", ErrCorrupt, t, len(p))
 	}
 	switch t {
 	case TypeLayout:
@@ -126,7 +126,7 @@ func (r *Receiver) Next() (Frame, error) {
 		f.Epoch, f.Payload = binary.BigEndian.Uint64(p), p[8:]
 	case TypeForget:
 		if len(p)%8 != 0 {
-			return f, fmt.Errorf("%w: FORGET of %d octets", ErrCorrupt, len(p))
+			return f, fmt.Errorf("%w: FORGET of %d bytes", ErrCorrupt, len(p))
 		}
 		for ; len(p) > 0; p = p[8:] {
 			f.Taken = append(f.Taken, binary.BigEndian.Uint64(p))

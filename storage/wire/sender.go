@@ -151,7 +151,7 @@ func (s *Sender) answer(want Type) ([]byte, error) {
 	t, p, err := readFrame(s.conn, &s.buf)
 	switch {
 	case errors.Is(err, io.EOF):
-		return nil, errors.New("the backup closed the connection")
+		return nil, errors.New("the backup host closed the connection")
 	case err != nil:
 		return nil, err
 	case t == TypeRefuse:
@@ -197,7 +197,7 @@ func (s *Sender) Ship(ctx context.Context, c *Checkpoint) error {
 	var differ []span
 	s.frame, differ = appendState(append(s.frame[:0], make([]byte, headerSize)...), s.state, c.state)
 	if most := cmp.Or(s.stateMost, oldDeviceState); max(len(c.state), len(s.frame)-headerSize) > most {
-		return fmt.Errorf("the guest's devices have a state of %d MiB, with the pictures of its screens, and the backup takes %d MiB at most; %s",
+		return fmt.Errorf("the guest's device state, including its framebuffers, is %d MiB, but the backup host accepts at most %d MiB; %s",
 			len(c.state)>>20, most>>20, "install a newer hamgr there, or give the guest fewer or smaller screens")
 	}
 	putHeader(s.frame, TypeDeviceState)

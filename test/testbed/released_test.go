@@ -26,7 +26,7 @@ func TestReleasedWithoutCluster(t *testing.T) {
 	}
 	awaitOn(t, b, at, "hamgr status 2>&1 | grep 'hamgr release g1'")
 	process := saidOn(t, b, at, "pgrep -f '"+agent+"'")
-	if text, err := b.Hamgr(t.Context(), at, "release", "g1"); err == nil || !strings.Contains(text, "hamgr release --yes g1") || !strings.Contains(text, "may run on another host") {
+	if text, err := b.Hamgr(t.Context(), at, "release", "g1"); err == nil || !strings.Contains(text, "hamgr release --yes g1") || !strings.Contains(text, "may be running on another host") {
 		t.Errorf("nobody knows where it runs, and it is released: %s, %v", text, err)
 	}
 	if now := saidOn(t, b, at, "pgrep -f '"+agent+"'"); now != process {

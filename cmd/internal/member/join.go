@@ -79,7 +79,7 @@ func IsNew(cfg config.Config) error {
 		return client.Failure(client.CodeConflict, "to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is already part of a cluster")
 	}
 	if _, err := os.Stat(serve.RaftDir(cfg.DataDir)); err == nil {
-		return client.Failure(client.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host has the log of an earlier cluster")
+		return client.Failure(client.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host still has the Raft log of an earlier cluster")
 	}
 	return nil
 }
@@ -208,7 +208,7 @@ func Witness(a *command.App) *cobra.Command {
 	var l Local
 	var level string
 	c := &cobra.Command{
-		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which has no guests", Args: cobra.NoArgs,
+		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which votes but runs no guests", Args: cobra.NoArgs,
 		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third vote, guests cannot
 fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need KVM.
 
@@ -235,6 +235,6 @@ The machine must join the cluster first. Run hamgr token create on a host, and t
 	}
 	l.Add(c)
 	c.Flags().StringVar(&level, "log-level", "", LogLevelUsage)
-	c.Flags().StringVar(&l.DataDir, "data", "", "directory for the log of the cluster (default /var/lib/hamgr)")
+	c.Flags().StringVar(&l.DataDir, "data", "", "directory for the Raft log (default /var/lib/hamgr)")
 	return c
 }

@@ -68,5 +68,5 @@ func nextStep(s client.Status) string {
 	if len(s.Nodes) < 3 {
 		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
 	}
-	return "Next: hamgr protect GUEST, on any host. hamgr check says whether this host has all that it needs."
+	return "Next: hamgr protect GUEST, on any host. Run hamgr check to verify this host's setup."
 }

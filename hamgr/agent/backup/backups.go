@@ -121,7 +121,7 @@ func (b *Backups) serve(ctx context.Context, conn net.Conn) {
 	h, err := r.Hello()
 	peer := transport.PeerOf(conn)
 	if err == nil && peer != h.Primary {
-		err = fmt.Errorf("it says that it is %s", h.Primary)
+		err = fmt.Errorf("it identifies itself as %s", h.Primary)
 	}
 	if err != nil {
 		b.node.Log.Warn("rejected checkpoint connection", "node", peer, "from", conn.RemoteAddr(), "reason", err)

@@ -100,7 +100,7 @@ func (b *diskReplica) accepted(a *wire.Accepted) { a.Beside = true }
 func (b *diskReplica) committed(*wire.Committed) {}
 
 func (b *diskReplica) take(f wire.Frame) error {
-	return fmt.Errorf("%w: frame type %d of a guest whose disks alone are copied", wire.ErrCorrupt, f.Type)
+	return fmt.Errorf("%w: unexpected frame type %d for a disk-only replica", wire.ErrCorrupt, f.Type)
 }
 
 func (b *diskReplica) commit(epoch, _ uint64) error {
@@ -161,7 +161,7 @@ func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 	b.cards, err = b.set.node.Libvirt.Boot(ctx, specOf(b.now(), b.disks))
 	b.tried, b.ran = !errors.Is(err, domain.ErrBusy), err == nil
 	if err == nil && protocol.Leased(o) && b.cards == nil {
-		err = errors.New("libvirt does not say through which devices it reaches the network")
+		err = errors.New("libvirt did not report its tap devices")
 	}
 	if err == nil && protocol.Leased(o) { // its firmware takes longer than this
 		b.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(b.cards), b.set.node.LeaseOf(o.Domain))

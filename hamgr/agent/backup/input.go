@@ -73,7 +73,7 @@ func (p *memoryReplica) committed(c *wire.Committed) {
 	c.Kept, c.Dropped, c.Missing = k.Kept, k.Dropped, k.Missing
 	if c.Dropped > 0 && !p.full {
 		p.full = true
-		p.log.Warn("there is no room for all copies of the guest's input: the oldest are dropped, and would be lost in a failover", "kept", c.Kept)
+		p.log.Warn("the buffer for copies of incoming packets is full: the oldest are dropped, and would be lost in a failover", "kept", c.Kept)
 	}
 }
 
@@ -104,7 +104,7 @@ func (p *memoryReplica) listen(ctx context.Context, o core.Protection, running <
 		err = errors.Join(err, p.recorder.ReplayLate(late))
 		k := p.recorder.Stats()
 		if err != nil || k.Undelivered > 0 {
-			p.log.Warn("the guest did not get all of its input", "lost", k.Undelivered, "err", err)
+			p.log.Warn("the guest did not receive all of its incoming packets", "lost", k.Undelivered, "err", err)
 		}
 		p.log.Info("input delivered", "copies", k.Replayed, "live", k.Heard, "dropped", k.Dropped, "missing", k.Missing)
 		p.set.owner.Delivered(p.hello.Domain, k)

@@ -174,7 +174,7 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	stood := since.Sub(p.arrived)
 	p.mu.Unlock()
 	p.set.owner.Stood(o.Domain, stood)
-	p.log.Info("the guest runs", "took", fmt.Sprintf("%+v", p.domain.Timing))
+	p.log.Info("the guest is running", "took", fmt.Sprintf("%+v", p.domain.Timing))
 	p.keepDisks() // before a definition would start the guest from them
 	if err := p.set.node.Libvirt.FinishSleep(p.ctx, o.Domain); err != nil {
 		p.log.Warn("failed to complete the guest's suspend to RAM; if it hangs, run virsh reset", "err", err)

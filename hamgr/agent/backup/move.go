@@ -56,7 +56,7 @@ func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 	}
 	node.Relay(conn.(transport.Conn), d.Incoming())
 	arrived, err := d.Arrived(ctx)
-	b.node.Log.Info("the memory of a guest that moves here has come to its end", "domain", asked.Domain, "whole", arrived, "err", err)
+	b.node.Log.Info("the incoming migration has ended", "domain", asked.Domain, "whole", arrived, "err", err)
 	if !arrived {
 		g.forgetMove(d)
 	}
@@ -136,7 +136,7 @@ func (b *diskReplica) forgetMove(d *domain.Standby) {
 		return
 	}
 	if err := d.Discard(); err != nil {
-		b.log.Warn("the QEMU of a guest that was to move here was not ended cleanly", "err", err)
+		b.log.Warn("the QEMU of a cancelled incoming migration did not stop cleanly", "err", err)
 		return
 	}
 	m.domain = nil
@@ -159,7 +159,7 @@ func (b *diskReplica) arrived(ctx context.Context) (*domain.Standby, error) {
 	if err == nil {
 		m.domain = nil
 	}
-	b.log.Info("the memory of the guest has not arrived", "discarded_in", time.Since(began), "err", err)
+	b.log.Info("the incoming migration did not complete", "discarded_in", time.Since(began), "err", err)
 	return nil, err
 }
 

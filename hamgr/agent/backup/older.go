@@ -72,7 +72,7 @@ func sized(disk wire.Disk, had uint64) error {
 	if had == disk.Size {
 		return nil
 	}
-	return fmt.Errorf("disk %s had %d MiB, and has %d now", disk.Target, had>>20, disk.Size>>20)
+	return fmt.Errorf("disk %s was resized from %d MiB to %d MiB", disk.Target, had>>20, disk.Size>>20)
 }
 
 // definedDisks are those of the definition that libvirt has here of the guest, in whatever format. A QEMU without a

@@ -42,7 +42,7 @@ func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time
 		return fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
 	}
 	if err := b.node.CheckMemory(p.Memory); err != nil {
-		return fmt.Errorf("there is no room for a second copy: %w", err)
+		return fmt.Errorf("not enough free space for a second copy: %w", err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

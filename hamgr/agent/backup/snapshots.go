@@ -73,7 +73,7 @@ func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks,
 	}
 	c, err := b.newestBootable(p)
 	if err != nil || c.Position.Generation != p.Generation {
-		return nil, errors.Join(fmt.Errorf("%s does not have the disks that %s had at its shutdown", b.node.Name, p.Domain), err)
+		return nil, errors.Join(fmt.Errorf("%s does not have the disks of %s as of its shutdown", b.node.Name, p.Domain), err)
 	}
 	s.hello = *c.Info.Hello
 	s.own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.hello.Session, Disks: s.hello.Disks})
@@ -84,7 +84,7 @@ func (b *Backups) addSnapshot(id string, s *snapshot) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.snapshots) >= maxSnapshots {
-		return fmt.Errorf("%d backups read from %s already", maxSnapshots, b.node.Name)
+		return fmt.Errorf("%d backups are already reading from %s", maxSnapshots, b.node.Name)
 	}
 	b.snapshots[id] = s
 	s.lease = time.AfterFunc(client.SnapshotLease, func() { b.endSnapshots(func(other *snapshot) bool { return other == s }) })
@@ -142,9 +142,9 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q client.Snapshot
 	b.mu.Unlock()
 	switch {
 	case s == nil:
-		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or nobody read it for %v", b.node.Name, client.SnapshotLease)
+		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v", b.node.Name, client.SnapshotLease)
 	case len(q.Blocks) > client.MaxBlocks || q.Sums > client.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
-		return nil, client.Failure(client.CodeBadRequest, "", "a read is of one disk, and has %d blocks and %d checksums at most", client.MaxBlocks, client.MaxSums)
+		return nil, client.Failure(client.CodeBadRequest, "", "a read is limited to one disk, %d blocks and %d checksums", client.MaxBlocks, client.MaxSums)
 	case q.End:
 		b.endSnapshots(func(other *snapshot) bool { return other == s })
 		return nil, nil

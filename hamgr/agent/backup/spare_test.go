@@ -168,7 +168,7 @@ func TestNoRoom(t *testing.T) {
 		must(t, sender.Disk(t.Context(), 2, []wire.DiskWrite{{Length: 1 << 20, Data: make([]byte, 1<<20)}}))
 	}
 	var refused *wire.RefusedError
-	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no room") || len(m.told) > 0 {
+	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no space left") || len(m.told) > 0 {
 		t.Errorf("the primary hears %v, and the managers %v", err, m.told)
 	}
 }

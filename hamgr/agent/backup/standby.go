@@ -186,7 +186,7 @@ func (s *standby) ended(refused protocol.Refusal, err error) {
 	case protocol.NotMine:
 		err = &wire.RefusedError{Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", s.set.node.Name, h.Domain)}
 	case protocol.Stale:
-		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s is over", h.Generation, h.Domain)}
+		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s has ended", h.Generation, h.Domain)}
 	}
 	if s.prepared {
 		s.announceFailure()
@@ -234,7 +234,7 @@ func (s *standby) giveUp(cause string) {
 // noRoom says why no more of the disks is taken. The primary does not wait for an answer before the first commit. After it, the replica is good until
 // the primary itself gives it up.
 func (s *standby) noRoom() {
-	cause := s.set.node.Name + " has no room left for the copy of its disks"
+	cause := s.set.node.Name + " has no space left for the replica's disks"
 	if _, err := s.disks.Committed(); errors.Is(err, storage.ErrEmpty) {
 		s.giveUp(cause)
 		return
@@ -248,7 +248,7 @@ func (s *standby) Receive() (epoch uint64, err error) {
 		s.boundSilence()
 		f, err := s.receiver.Next()
 		if errors.Is(err, io.EOF) {
-			return 0, errors.New("the primary hung up")
+			return 0, errors.New("the primary host closed the connection")
 		}
 		if err != nil {
 			return 0, err

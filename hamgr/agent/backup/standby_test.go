@@ -92,7 +92,7 @@ func TestRejected(t *testing.T) {
 	defer func() {
 		ln.Close()
 		check.Receive(t, served, "the server ends")
-		for _, reason := range []string{"it says that it is h3", "upgrade hamgr on the host of the backup"} {
+		for _, reason := range []string{"it identifies itself as h3", "upgrade hamgr on the host of the backup"} {
 			if !regexp.MustCompile(`"rejected checkpoint connection" .*node=h1 .*` + reason).MatchString(log.String()) {
 				t.Errorf("the log should say %q:\n%s", reason, &log)
 			}

@@ -114,7 +114,7 @@ func (n *Node) Tell(ctx context.Context, c core.Command) error {
 		if err == nil || core.Refused(err) || ctx.Err() != nil {
 			return err
 		}
-		n.Log.Warn("the managers did not answer, trying again", "command", c.Kind, "domain", c.Domain, "err", err)
+		n.Log.Warn("the managers did not respond; retrying", "command", c.Kind, "domain", c.Domain, "err", err)
 		if err := Sleep(ctx, Pause); err != nil {
 			return err
 		}

@@ -74,7 +74,7 @@ func sums(from *reader, disk int, at, size uint64) (q wire.Sums, next uint64, er
 func (d *disks) sendDifferent(q wire.Sums, size uint64, send func(offset, length uint64) error) error {
 	differ, err := d.session.sender.Differ(d.session.ctx)
 	if err == nil && len(differ) != len(q.Sums) {
-		err = errors.New("the backup has compared something else")
+		err = errors.New("the backup host compared a different range")
 	}
 	for i := 0; i < len(differ) && err == nil; i++ {
 		from := i
@@ -99,7 +99,7 @@ func (r *reader) Read(b []byte, offset uint64) error {
 	return r.Client.Read(b, offset)
 }
 
-var errCopyStall = errors.New("the copy of the disks gets no further; is the backup in reach, and its disk quick enough?")
+var errCopyStall = errors.New("the disk sync has stalled; check that the backup host is reachable and that its disk is fast enough")
 
 // read has QEMU serve the disks to read, with what was written since a mark. each gets one after another, and send
 // for the parts that the backup is to have.
@@ -171,7 +171,7 @@ func (m *marks) known(ctx context.Context, d *disks) (session string, list []wir
 	m.session = rand.Text() // and not the generation: that may come again when the managers' state was lost
 	names, err := mirror.Marks(ctx, d.client(), d.mirrored())
 	if err != nil {
-		d.log.Info("it is not known what was written to the disks since they had a backup", "err", err)
+		d.log.Info("could not determine which blocks changed since the last sync", "err", err)
 	}
 	for _, name := range names {
 		if moment, ok := momentOf(name); ok {
@@ -230,7 +230,7 @@ func (m *marks) next(d *disks, c *qmp.Client) {
 	if err == nil {
 		m.last = epoch
 	} else if ctx.Err() == nil {
-		d.log.Info("QEMU does not note where the guest writes; a backup that was away may get whole disks", "err", err)
+		d.log.Info("QEMU cannot track the guest's writes; a returning backup host may need a full sync", "err", err)
 	}
 }
 

@@ -29,7 +29,7 @@ const (
 	mirrorTimeout = 10 * time.Second
 )
 
-var errMirror = errors.New("QEMU does not mirror a disk any more, see its log")
+var errMirror = errors.New("QEMU stopped mirroring a disk; see its log")
 
 // disks is the part of a checkpoint that the guest has written to its disks. QEMU mirrors each disk to an
 // NBD server in this process. A write is done when it is in the queue, which sends it to the backup.
@@ -72,7 +72,7 @@ func (d *disks) Ready(o core.Protection) error {
 	rest := d.lacking(s.accepted)
 	err := d.copy(client, rest)
 	if err != nil && rest != nil && s.ctx.Err() == nil {
-		d.log.Warn("the backup gets the whole disks again, not only what it lacks", "err", err)
+		d.log.Warn("the incremental resync failed; sending the whole disks instead", "err", err)
 		if err = d.stopMirrors(s.ctx, client); err == nil {
 			d.hangUp()
 			// What the backup had is lost with the first of what comes: no later session may go on with it.
@@ -91,7 +91,7 @@ func (d *disks) Ready(o core.Protection) error {
 	}
 	copied := d.queue.open().bytes
 	d.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })
-	d.log.Info("the backup has the disks", "sent", copied, "all", rest == nil)
+	d.log.Info("the disk sync is complete", "sent", copied, "all", rest == nil)
 	d.marks.begin(s.ctx)
 	d.atExit = d.watchExit()
 	d.queue.session = s
@@ -166,7 +166,7 @@ func (d *disks) start(c *qmp.Client, i int, disk mirror.Disk) error {
 		d.conns = append(d.conns, conn)
 		d.servers.Go(func() {
 			if err := nbd.Serve(conn, d.session.volumes[i].Size, target{d.queue, d.cache, i}); err != nil {
-				d.log.Info("a disk is not mirrored any more", "disk", disk.Name, "cause", err)
+				d.log.Info("a disk is no longer mirrored", "disk", disk.Name, "cause", err)
 			}
 			conn.Close()
 		})
@@ -233,7 +233,7 @@ func (d *disks) awaitCopy(c *qmp.Client) error {
 		case p.Done > last.Done:
 			last, moved = p, time.Now()
 		case time.Since(moved) > mirrorStall:
-			return fmt.Errorf("the first copy of the disks gets no further than %d of %d MiB; is the backup in reach, and its disk quick enough?", p.Done>>20, p.Total>>20)
+			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
 		}
 		d.stats.sync(p.Done, p.Total+d.session.memory)
 		if err := node.Sleep(ctx, mirrorEvery); err != nil {
@@ -302,7 +302,7 @@ func (d *disks) Over(gone bool) {
 		return
 	}
 	if err := d.stopMirrors(context.WithoutCancel(d.session.ctx), d.client()); err != nil {
-		d.log.Warn("QEMU was not told to end its mirrors; they end with the next write", "err", err)
+		d.log.Warn("could not stop QEMU's mirror jobs; they will end at the next write", "err", err)
 	}
 }
 
@@ -315,7 +315,7 @@ func (d *disks) hangUp() {
 	d.conns = nil
 }
 
-var errOver = errors.New("the session is over")
+var errOver = errors.New("the session has ended")
 
 func (d *disks) stopMirrors(ctx context.Context, c *qmp.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
@@ -329,6 +329,6 @@ func (d *disks) Remove() {
 		return
 	}
 	if err := Unmark(context.WithoutCancel(d.lifetime), d.node.Libvirt, d.domain); err != nil {
-		d.log.Info("QEMU goes on to note where the guest writes, if it still runs; that does no harm", "err", err)
+		d.log.Info("could not remove QEMU's dirty bitmaps; this is harmless", "err", err)
 	}
 }

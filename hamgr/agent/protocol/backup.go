@@ -61,7 +61,7 @@ func TakeOver(o core.Protection, s Standby) core.Command {
 		return NotRestored(o, err.Error(), s.End() == nil)
 	}
 	if o.Shared != "" && o.CopyShared {
-		from += fmt.Sprintf("; it writes to copies of its shared disks now, and the originals are out of date: %s", o.Shared)
+		from += fmt.Sprintf("; it now writes to copies of its shared disks, and the originals are out of date: %s", o.Shared)
 	}
 	return core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: from}
 }

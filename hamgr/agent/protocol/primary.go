@@ -201,10 +201,10 @@ func (p *Primary) afterSession(cause error) func(core.Protection) (core.Command,
 		}
 		why := cause.Error()
 		if StartsHere(o, g) && errors.Is(cause, errRestarted) && len(o.After) > 0 { // its host may have booted: the leader starts it in its turn
-			return core.Command{Kind: core.GoSolo, Domain: o.Domain, Generation: o.Generation, Cause: "it has ended on " + o.Primary + ", and starts after other guests"}, true
+			return core.Command{Kind: core.GoSolo, Domain: o.Domain, Generation: o.Generation, Cause: "it stopped on " + o.Primary + ", and is waiting for other guests to start first"}, true
 		}
 		if StartsHere(o, g) && p.Machine.MayStart() && p.Machine.Start(o) == nil {
-			g, why = Running, "it had ended on "+o.Primary+", and was started there again"
+			g, why = Running, "it stopped on "+o.Primary+", and was started there again"
 		}
 		return AfterSession(o, g, why), g != Unknown
 	}
@@ -241,7 +241,7 @@ func (p *Primary) bootsOwnDisks(o core.Protection) bool {
 
 // start starts a lost guest from its definition, unless it runs here after all.
 func (p *Primary) start(o core.Protection) (core.Command, bool) {
-	c := core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: "started again; its memory is lost, unless libvirt had saved it"}
+	c := core.Command{Kind: core.Restored, Domain: o.Domain, Generation: o.Generation, Cause: "restarted; its memory was lost, unless libvirt had saved it"}
 	if o.Starting {
 		c.Cause = "it was started"
 	}
@@ -261,7 +261,7 @@ func (p *Primary) start(o core.Protection) (core.Command, bool) {
 		}
 	}
 	if err := p.Machine.Start(o); err != nil {
-		return NotRestored(o, "it did not start on "+o.Primary+": "+err.Error(), true), true
+		return NotRestored(o, "it failed to start on "+o.Primary+": "+err.Error(), true), true
 	}
 	return c, true
 }

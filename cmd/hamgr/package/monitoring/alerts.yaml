@@ -143,6 +143,13 @@ groups:
           summary: "The replica of {{ $labels.domain }} differs from the guest's disks"
           description: "A failover could resume the guest with wrong data. Run hamgr verify {{ $labels.domain }} again, and check the disks of both hosts."
 
+      - alert: HamgrBackupProblem
+        expr: max by (job, domain) (hamgr_protection_backup_problem == 1 and on (job, instance) hamgr:believed)
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.domain }} failed, or a backup is overdue"
+          description: "Run hamgr alarm list for the reason."
+
       - alert: HamgrCheckpointsLate
         expr: max by (job, domain) (hamgr_checkpoint_commit_p99_seconds) > 0.5
         for: 10m

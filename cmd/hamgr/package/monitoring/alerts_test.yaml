@@ -109,6 +109,17 @@ tests:
         eval_time: 5m
         exp_samples: [{labels: '{alertname="HamgrReplicaMismatch", domain="web1"}', value: 1}]
 
+  - name: the backup of one of two guests has failed
+    interval: 30s
+    input_series:
+      - {series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '1x20'}
+      - {series: 'hamgr_protection_backup_problem{job="hamgr", instance="h1", domain="web1"}', values: '1x20'}
+      - {series: 'hamgr_protection_backup_problem{job="hamgr", instance="h1", domain="db1"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'sum by (alertname, domain) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="HamgrBackupProblem", domain="web1"}', value: 1}]
+
   - name: nobody leads
     interval: 30s
     input_series: [{series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '0x20'}, {series: 'hamgr_leader_known{job="hamgr", instance="h1"}', values: '0x20'}]
