@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Variables is where the kernel shows those of the firmware (UEFI).
@@ -36,6 +37,10 @@ func askTPM(q url.Values) (any, error) {
 		return nil, err
 	}
 	defer f.Close()
+	// Go opens the device in non-blocking mode, in which a read returns nothing until the TPM has answered.
+	if err := syscall.SetNonblock(int(f.Fd()), false); err != nil {
+		return nil, err
+	}
 	if _, err := f.Write(command); err != nil {
 		return nil, err
 	}
