@@ -34,7 +34,7 @@ var witnessRoutes = []string{
 	"GET /v1/agent/paths", "GET /v1/agent/stats", "GET /v1/agent/room", "GET /v1/agent/history", "GET /v1/agent/scale",
 	"GET /v1/agent/guests", "GET /v1/agent/guest-reports",
 	"GET /v1/agent/domains/{name}", "GET /v1/agent/domains/{name}/needs", "GET /v1/agent/domains/{name}/bridges",
-	"GET /v1/agent/domains/{name}/failovers",
+	"GET /v1/agent/domains/{name}/failovers", "GET /v1/agent/domains/{name}/copies",
 	"POST /v1/agent/backup-check", "POST /v1/agent/bridges", "POST /v1/agent/probe",
 }
 
