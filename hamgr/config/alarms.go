@@ -89,7 +89,7 @@ func (r Receiver) check() error {
 		if strings.Contains(r.URL, "@") { // and nobody else is to see the password
 			return errors.New("url: invalid URL; write / in a password as %2F, # as %23, ? as %3F and % as %25")
 		}
-		return fmt.Errorf("url: %q does not begin with %s:// and a host", r.URL, strings.Join(schemes, ":// or "))
+		return fmt.Errorf("url: does not begin with %s:// and a host", strings.Join(schemes, ":// or ")) // the URL may be secret
 	}
 	for _, f := range []struct{ key, path string }{{"token_file", r.TokenFile}, {"ca_file", r.CAFile}} {
 		if f.path != "" && !filepath.IsAbs(f.path) {

@@ -182,7 +182,7 @@ func TestValidate(t *testing.T) {
 func TestReceivers(t *testing.T) {
 	for text, want := range map[string]string{
 		"{type: pager, url: 'http://x'}": `type: "pager" is unknown; valid types are alertmanager, chat, cloudevents, discord,`,
-		"{type: webhook}":                `url: "" does not begin with http:// or https:// and a host`,
+		"{type: webhook}":                `url: does not begin with http:// or https:// and a host`,
 		"{type: mail, url: 'smtp://x'}":  "is not a comma-separated list of addresses",
 		"{type: mail, url: 'smtp://x', to: a@example.org, token_file: /token}":                       "needs a user in the URL",
 		"{type: chat, url: 'https://x', to: a@example.org}":                                          "only valid for type mail",
