@@ -23,6 +23,8 @@ const (
 	receiversTimeout = time.Second
 	// alarmTestTimeout is longer than a manager waits for its receivers.
 	alarmTestTimeout = 8 * time.Second
+	// ownAlarmTestLevel is the first level (core.Node.Level) at which a node sends a test without being the leader.
+	ownAlarmTestLevel = 5
 )
 
 // Alarms is what this node knows of alarms.
@@ -125,9 +127,13 @@ func (s *Server) testOwnAlarms(r *http.Request, _ json.RawMessage) (any, error) 
 }
 
 // testAlarms has every manager send a test, because each has its own configuration and its own network path to the
-// receivers. It needs no leader.
-func (s *Server) testAlarms(r *http.Request, _ json.RawMessage) (any, error) {
+// receivers. It needs no leader. While the leader runs an older release, only the leader is tested.
+func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 	st := s.lastKnown()
+	leader, _ := s.Cluster.Leader()
+	if n, known := st.Nodes[leader]; known && n.Level() < ownAlarmTestLevel {
+		return s.lead(true, s.testOwnAlarms)(r, in)
+	}
 	managers := st.Voters()
 	if len(managers) == 0 {
 		managers = []string{s.Node}
@@ -163,9 +169,6 @@ func (s *Server) testFrom(r *http.Request, name, addr string) []client.AlarmTest
 	peer := s.peer(addr)
 	peer.User = s.user(r)
 	_, err := peer.SendOn(ctx, http.MethodPost, "/v1/agent/alarm-test", nil, &list)
-	if leader, _ := s.Cluster.Leader(); isCode(err, CodeNotFound) && name == leader {
-		_, err = peer.SendOn(ctx, http.MethodPost, "/v1/alarms/test", nil, &list) // an older release tests only as the leader
-	}
 	switch {
 	case err == nil:
 		return list
