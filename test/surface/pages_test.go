@@ -39,8 +39,11 @@ func newPage(text string) page {
 
 // calls are the commands that a page shows.
 func (p page) calls() (list []string) {
-	text := p.text
-	for _, code := range []*regexp.Regexp{fenced, indented, inline} {
+	for _, block := range fenced.FindAllString(p.text, -1) {
+		list = append(list, fencedCalls(block)...)
+	}
+	text := fenced.ReplaceAllString(p.text, "")
+	for _, code := range []*regexp.Regexp{indented, inline} {
 		for _, part := range code.FindAllString(text, -1) {
 			for _, m := range called.FindAllStringSubmatch(part, -1) {
 				list = append(list, m[1])
@@ -49,6 +52,29 @@ func (p page) calls() (list []string) {
 		text = code.ReplaceAllString(text, "")
 	}
 	return list
+}
+
+// fencedCalls returns the commands in a sh block, and those after a prompt in a console block.
+func fencedCalls(block string) (list []string) {
+	language, body, _ := strings.Cut(strings.TrimPrefix(block, "```"), "\n")
+	for line := range strings.Lines(strings.ReplaceAll(body, "\\\n", " ")) {
+		line, prompted := strings.CutPrefix(line, "$ ")
+		if language == "sh" && !strings.HasPrefix(line, "#") || language == "console" && prompted {
+			for _, m := range called.FindAllStringSubmatch(" "+strings.TrimPrefix(line, "sudo "), -1) {
+				list = append(list, strings.TrimSpace(m[1]))
+			}
+		}
+	}
+	return list
+}
+
+func TestFencedCalls(t *testing.T) {
+	page := newPage("```sh\n# hamgr is a comment\nsudo hamgr drain \\\n--yes && hamgr status\n```\n" +
+		"```console\n$ hamgr check\nhamgr is output\n```\n```text\nhamgr is text\n```\n")
+	got, want := strings.Join(page.calls(), "; "), "hamgr drain  --yes; hamgr status; hamgr check"
+	if got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 // wrong says what a call has that does not exist. known has the lines of surface, with the types of flags, and "command make TARGET".
