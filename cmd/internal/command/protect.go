@@ -239,6 +239,10 @@ never overwritten.`,
 				} else if p.Disks {
 					a.showOwnDisks(cmd.Context(), w, p.Domain)
 				}
+				if p.Autostart {
+					fmt.Fprintln(w, "hamgr is restoring its libvirt autostart, which was off during the protection. "+
+						"If you do not want that, run virsh autostart --disable once virsh dominfo shows it enabled.")
+				}
 				if p.Shared != "" && !p.CopyShared {
 					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
 						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
