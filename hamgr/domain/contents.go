@@ -161,7 +161,7 @@ func (h *Host) fileMisfits(ctx context.Context, d *libvirtxml.Domain, n Needs) (
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
 			missing = fmt.Sprintf("%s is missing, but the guest uses it; copy it from %s", path, from(n, f, path))
 			if n.Host != "" && f.Modified == 0 && f.Sum == "" {
-				missing = fmt.Sprintf("%s is missing, but the guest uses it, and %s cannot read it either; %s", path, n.Host, without(d, f.Path))
+				missing = fmt.Sprintf("%s is missing, and is gone or unreadable on %s too; %s", path, n.Host, without(d, f.Path))
 			}
 		}
 		if missing != "" {
@@ -281,6 +281,9 @@ func files(d *libvirtxml.Domain, anew bool) (list []File) {
 				add(File{Path: table.Path})
 			}
 		}
+	}
+	for _, path := range guestxml.FirmwareConfigFiles(d) {
+		add(File{Path: path})
 	}
 	v := guestxml.Devices(d)
 	for _, n := range v.Interfaces {

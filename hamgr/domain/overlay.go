@@ -56,6 +56,9 @@ func (h *Host) sharedOn(ctx context.Context, path string) (string, error) {
 			return dir, nil
 		}
 	}
+	if entry := h.sharedByAlias(ctx, path); entry != "" {
+		return entry, nil
+	}
 	fs, err := bounded(ctx, "inspect the file system of "+path, func() (fs unix.Statfs_t, err error) {
 		return fs, unix.Statfs(path, &fs)
 	})

@@ -303,6 +303,12 @@ func (d *disks) Over(gone bool) {
 	}
 	if err := d.stopMirrors(context.WithoutCancel(d.session.ctx), d.client()); err != nil {
 		d.log.Warn("could not stop QEMU's mirror jobs; they will end at the next write", "err", err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.session.ctx), mirrorTimeout)
+	defer cancel()
+	if err := d.node.Libvirt.CloseDetached(ctx, d.session.info, d.session.volumes); err != nil {
+		d.log.Warn("could not check whether QEMU keeps a detached disk open", "err", err)
 	}
 }
 
