@@ -137,6 +137,27 @@ paths:
       tags:
         - cluster
       x-required-role: viewer
+  /v1/agent/alarm-test:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-alarm-test
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/AlarmTest'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Send a test alarm from this node
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/backup-check:
     post:
       description: 'Lists what would differ for the guest. Required role: root.'
@@ -192,6 +213,23 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: List how this host's bridges differ from a guest's current ones
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/ca-key-status:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-ca-key-status
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/api.CAKeyStatus'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Report whether this node has the CA key
       tags:
         - internal
       x-required-role: root
@@ -314,9 +352,36 @@ paths:
       tags:
         - internal
       x-required-role: root
-  /v1/agent/domains/{name}/definition:
+  /v1/agent/domains/{name}/copies:
     get:
       description: 'Required role: root.'
+      operationId: get-v1-agent-domains-name-copies
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/DiskCopy'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List the copies of a guest's disks on this host
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/domains/{name}/definition:
+    get:
+      description: 'A witness receives it encrypted. Required role: root.'
       operationId: get-v1-agent-domains-name-definition
       parameters:
         - in: path
@@ -650,6 +715,21 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/host-key:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-host-key
+      responses:
+        "200":
+          content:
+            application/octet-stream: {}
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Get the secret key that hides guest definitions from witnesses
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/paths:
     get:
       description: 'Required role: root.'
@@ -692,6 +772,27 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Run a health probe from this host
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/receivers:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-receivers
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/AlarmReceiver'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List this node's alarm receivers and their delivery failures
       tags:
         - internal
       x-required-role: root
@@ -792,7 +893,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Send a test alarm to every receiver
+      summary: Send a test alarm from every manager to each of its receivers
       tags:
         - cluster
       x-required-role: operator
@@ -823,6 +924,21 @@ paths:
       tags:
         - cluster
       x-required-role: operator
+  /v1/debug/goroutines:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-debug-goroutines
+      responses:
+        "200":
+          content:
+            application/octet-stream: {}
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Get the daemon's stack traces as text
+      tags:
+        - cluster
+      x-required-role: root
   /v1/events:
     get:
       description: 'Required role: viewer.'
@@ -1514,6 +1630,28 @@ paths:
       tags:
         - nodes
       x-required-role: operator
+  /v1/plan-check:
+    post:
+      description: 'Nothing is changed. Required role: operator.'
+      operationId: post-v1-plan-check
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PlanStep'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/PlanStepResult'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Check whether a guest could be protected, changed or unprotected
+      tags:
+        - cluster
+      x-required-role: operator
   /v1/propose:
     post:
       description: 'Required role: root.'
@@ -1653,6 +1791,34 @@ paths:
       tags:
         - protections
       x-required-role: operator
+  /v1/protections/{domain}/backup-report:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-protections-domain-backup-report
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupReport'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: object
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Record the result of a backup, which raises or clears the backup alarm
+      tags:
+        - protections
+      x-required-role: root
   /v1/protections/{domain}/copy:
     get:
       description: 'Required role: viewer.'
@@ -1782,6 +1948,34 @@ paths:
       tags:
         - protections
       x-required-role: viewer
+  /v1/protections/{domain}/keep:
+    post:
+      description: 'The switch continues in the background. Required role: operator.'
+      operationId: post-v1-protections-domain-keep
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/KeepRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Choose between a guest's diverged copies
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/rehearsal:
     post:
       description: 'Repeat the request until the rehearsal is done. Required role: operator.'
@@ -2126,6 +2320,27 @@ paths:
       tags:
         - users
       x-required-role: root
+  /v1/voters:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-voters
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                additionalProperties:
+                  type: string
+                type:
+                  - object
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Get the managers' addresses, as confirmed by a majority (internal)
+      tags:
+        - internal
+      x-required-role: root
 components:
   responses:
     Failure:
@@ -2163,15 +2378,39 @@ components:
         since:
           format: date-time
           type: string
+        stale:
+          type: boolean
         type:
+          type: string
+      type: object
+    AlarmReceiver:
+      properties:
+        audience:
+          type: string
+        name:
+          type: string
+        problem:
           type: string
       type: object
     AlarmTest:
       properties:
+        node:
+          type: string
         problem:
           type: string
         receiver:
           type: string
+        skipped:
+          type: string
+      type: object
+    BackupReport:
+      properties:
+        error:
+          type: string
+        overdue_after_s:
+          anyOf:
+            - type: integer
+            - type: "null"
       type: object
     Block:
       properties:
@@ -2347,6 +2586,41 @@ components:
         size:
           type: integer
         target:
+          type: string
+      type: object
+    DiskCopy:
+      properties:
+        defined:
+          type: boolean
+        dir:
+          type: string
+        diverged:
+          type: boolean
+        files:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        flushed_at:
+          format: date-time
+          type: string
+        host:
+          type: string
+        position:
+          $ref: '#/components/schemas/core.Position'
+        problem:
+          type: string
+        role:
+          description: 'Known values: primary, replica.'
+          type: string
+        running:
+          type: boolean
+        state:
+          description: 'Known values: failed, inconsistent, outdated, unclean, unknown, up-to-date.'
+          type: string
+        written:
+          format: date-time
           type: string
       type: object
     DiskFile:
@@ -2618,8 +2892,12 @@ components:
           type: string
         backup_run_id:
           type: string
+        backups:
+          $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        chosen:
+          type: string
         cold_start:
           type: boolean
         copies:
@@ -2638,6 +2916,12 @@ components:
           type: boolean
         disks_since:
           type: integer
+        diverged:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         domain:
           type: string
         epoch_ns:
@@ -2759,6 +3043,8 @@ components:
           type: string
         verified:
           $ref: '#/components/schemas/core.Verification'
+        waiting:
+          type: string
         wanted_mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -2776,6 +3062,12 @@ components:
       properties:
         changed:
           type: boolean
+        copies:
+          items:
+            $ref: '#/components/schemas/DiskCopy'
+          type:
+            - array
+            - "null"
         disks:
           items:
             $ref: '#/components/schemas/DiskFile'
@@ -2860,6 +3152,10 @@ components:
             - "null"
         settled:
           type: boolean
+        stale:
+          anyOf:
+            - $ref: '#/components/schemas/Stale'
+            - type: "null"
         text:
           type: string
       type: object
@@ -2952,6 +3248,11 @@ components:
         path:
           type: string
       type: object
+    KeepRequest:
+      properties:
+        host:
+          type: string
+      type: object
     KeptDisks:
       properties:
         bytes:
@@ -2984,7 +3285,17 @@ components:
           type: integer
         last:
           type: integer
+        last_term:
+          type: integer
+        leader:
+          type: string
         managers:
+          additionalProperties:
+            type: string
+          type:
+            - object
+            - "null"
+        voters:
           additionalProperties:
             type: string
           type:
@@ -3003,6 +3314,10 @@ components:
           type:
             - array
             - "null"
+        stale:
+          anyOf:
+            - $ref: '#/components/schemas/Stale'
+            - type: "null"
         warning:
           type: string
       type: object
@@ -3077,6 +3392,8 @@ components:
           type: string
         silent:
           type: boolean
+        stale:
+          type: boolean
         started:
           type: integer
         state:
@@ -3147,6 +3464,32 @@ components:
           type:
             - array
             - "null"
+      type: object
+    PlanStep:
+      properties:
+        change:
+          anyOf:
+            - $ref: '#/components/schemas/ChangeRequest'
+            - type: "null"
+        guest:
+          type: string
+        protect:
+          anyOf:
+            - $ref: '#/components/schemas/ProtectRequest'
+            - type: "null"
+        reserved_bytes:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
+      type: object
+    PlanStepResult:
+      properties:
+        backup:
+          type: string
+        memory_bytes:
+          type: integer
       type: object
     ProbeRequest:
       properties:
@@ -3229,8 +3572,12 @@ components:
           type: string
         backup_run_id:
           type: string
+        backups:
+          $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        chosen:
+          type: string
         cold_start:
           type: boolean
         copies:
@@ -3249,6 +3596,12 @@ components:
           type: boolean
         disks_since:
           type: integer
+        diverged:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         domain:
           type: string
         epoch_ns:
@@ -3397,8 +3750,12 @@ components:
           type: string
         backup_run_id:
           type: string
+        backups:
+          $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        chosen:
+          type: string
         cold_start:
           type: boolean
         copies:
@@ -3417,6 +3774,12 @@ components:
           type: boolean
         disks_since:
           type: integer
+        diverged:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         domain:
           type: string
         epoch_ns:
@@ -3538,6 +3901,8 @@ components:
           type: string
         verified:
           $ref: '#/components/schemas/core.Verification'
+        waiting:
+          type: string
         wanted_mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -3804,6 +4169,10 @@ components:
       type: object
     Snapshot:
       properties:
+        autostart:
+          anyOf:
+            - type: boolean
+            - type: "null"
         consistency:
           type: string
         disks:
@@ -3826,11 +4195,19 @@ components:
           type: string
         not_frozen:
           type: string
+        persistent_xml:
+          type: string
         time:
           format: date-time
           type: string
         uuid:
           type: string
+        warnings:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         xml:
           type: string
       type: object
@@ -3843,6 +4220,8 @@ components:
       type: object
     SnapshotRead:
       properties:
+        allocation:
+          type: boolean
         blocks:
           items:
             type: integer
@@ -3861,6 +4240,30 @@ components:
     SnapshotRequest:
       properties:
         freeze:
+          type: string
+        freeze_timeout_s:
+          type: integer
+      type: object
+    Stale:
+      properties:
+        down:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        last_change:
+          format: date-time
+          type: string
+        managers:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        needed:
+          type: integer
+        reason:
           type: string
       type: object
     Stats:
@@ -3952,6 +4355,15 @@ components:
       type: object
     Status:
       properties:
+        alarm_problems:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        events_since:
+          format: date-time
+          type: string
         index:
           type: integer
         leader:
@@ -4000,6 +4412,10 @@ components:
           type:
             - array
             - "null"
+        stale:
+          anyOf:
+            - $ref: '#/components/schemas/Stale'
+            - type: "null"
         unprotected:
           items:
             $ref: '#/components/schemas/Unprotected'
@@ -4069,6 +4485,9 @@ components:
       properties:
         certificate:
           type: string
+        expires:
+          format: date-time
+          type: string
         name:
           type: string
         role:
@@ -4112,6 +4531,25 @@ components:
         stop:
           type: boolean
       type: object
+    api.CAKeyStatus:
+      properties:
+        keeps:
+          type: boolean
+        present:
+          type: boolean
+      type: object
+    core.BackupHistory:
+      properties:
+        failed:
+          type: string
+        overdue_after_ns:
+          description: Nanoseconds.
+          format: int64
+          type: integer
+        succeeded:
+          format: date-time
+          type: string
+      type: object
     core.Command:
       properties:
         alarms:
@@ -4126,7 +4564,12 @@ components:
           type: string
         definition:
           type: string
+        disks_since:
+          type: integer
         domain:
+          type: string
+        expires:
+          format: date-time
           type: string
         generation:
           type: integer
@@ -4134,8 +4577,10 @@ components:
           type: string
         host_down:
           type: boolean
+        keep:
+          type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, changed, copy-found, copy-gone, degraded, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -4150,6 +4595,10 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Options'
             - type: "null"
+        overdue_after_ns:
+          description: Nanoseconds.
+          format: int64
+          type: integer
         planned:
           type: boolean
         protection:
@@ -4166,6 +4615,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.RestorePlan'
             - type: "null"
+        revokes:
+          type: boolean
         scale:
           anyOf:
             - $ref: '#/components/schemas/core.ScaleStep'
@@ -4210,7 +4661,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, changed, copy-found, copy-gone, degraded, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -4260,6 +4711,8 @@ components:
         since:
           format: date-time
           type: string
+        stale:
+          type: boolean
         unfit:
           items:
             $ref: '#/components/schemas/core.Unfit'
@@ -4420,6 +4873,13 @@ components:
         path:
           type: string
       type: object
+    core.Position:
+      properties:
+        epoch:
+          type: integer
+        generation:
+          type: integer
+      type: object
     core.Probe:
       properties:
         agent:
@@ -4466,8 +4926,12 @@ components:
           type: string
         backup_run_id:
           type: string
+        backups:
+          $ref: '#/components/schemas/core.BackupHistory'
         booted:
           type: boolean
+        chosen:
+          type: string
         cold_start:
           type: boolean
         copies:
@@ -4486,6 +4950,12 @@ components:
           type: boolean
         disks_since:
           type: integer
+        diverged:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         domain:
           type: string
         epoch_ns:
@@ -4784,6 +5254,8 @@ components:
           type: integer
         node:
           type: string
+        unfit:
+          type: string
       type: object
     core.SlowDevice:
       properties:
@@ -4806,6 +5278,8 @@ components:
           format: date-time
           type: string
         ran:
+          type: boolean
+        unclean:
           type: boolean
       type: object
     core.Unfit:
