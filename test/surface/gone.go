@@ -12,6 +12,10 @@ func gone(old, now []string) (list []string) {
 		if slices.Contains(now, line) || slices.Contains(now, strings.TrimSuffix(line, " optional")) {
 			continue
 		}
+		// A response of unknown shape promises nothing beyond the fields that are listed separately.
+		if strings.HasPrefix(line, "answer ") && strings.HasSuffix(line, " : anything") {
+			continue
+		}
 		item, _, typed := strings.Cut(line, ": ")
 		i := slices.IndexFunc(now, func(other string) bool { return typed && strings.HasPrefix(other, item+": ") })
 		if i < 0 {

@@ -121,6 +121,11 @@ func TestPages(t *testing.T) {
 			known["group "+command[:strings.LastIndex(command, " ")]] = ""
 		}
 	}
+	for _, c := range mustCollect(t).programs["hamgr"].Root.Commands {
+		if takesArguments(c) { // A word after it need not be a subcommand.
+			delete(known, "group "+c.Path)
+		}
+	}
 	makefile, err := os.ReadFile(filepath.Join(top, "Makefile"))
 	if err != nil {
 		t.Fatal(err)

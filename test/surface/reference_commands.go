@@ -37,6 +37,9 @@ func subcommands(c inside.Command) (names []string) {
 	return names
 }
 
+// takesArguments reports whether the command's usage has required arguments.
+func takesArguments(c inside.Command) bool { return strings.Contains(c.Usage, "<") }
+
 func writeCommand(m *markdown, c inside.Command) {
 	depth := strings.Count(c.Path, " ")
 	m.block(strings.Repeat("#", max(2, depth+1)) + " " + c.Path)
@@ -45,11 +48,14 @@ func writeCommand(m *markdown, c inside.Command) {
 		m.code("text", c.Path+" <"+strings.Join(subcommands(c), "|")+">")
 		return
 	}
-	usage := c.Usage
-	if len(c.Commands) > 0 {
-		usage = c.Path + " <command> [flags]"
+	var usage []string
+	if len(c.Commands) == 0 || takesArguments(c) {
+		usage = append(usage, c.Usage)
 	}
-	m.code("text", usage)
+	if len(c.Commands) > 0 {
+		usage = append(usage, c.Path+" <command> [flags]")
+	}
+	m.code("text", strings.Join(usage, "\n"))
 	if len(c.Aliases) > 0 {
 		m.block("Aliases: `" + strings.Join(c.Aliases, "`, `") + "`")
 	}
