@@ -3,6 +3,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 
@@ -71,6 +72,14 @@ func RunState(ctx context.Context, c *qmp.Client) (string, error) {
 
 // HasKVM says that the guest's processors are the host's, and not emulated.
 func HasKVM(ctx context.Context, c *qmp.Client) (bool, error) {
-	kvm, err := c.Typed(ctx).QueryKVM()
+	var accelerators struct {
+		Enabled string `json:"enabled"`
+	}
+	err := c.Execute(ctx, "query-accelerators", nil, &accelerators)
+	var refused *qmp.CommandError
+	if !errors.As(err, &refused) {
+		return accelerators.Enabled == "kvm", err
+	}
+	kvm, err := c.Typed(ctx).QueryKVM() // QEMU before 10.2 has only this command, and later versions deprecate it.
 	return kvm.Enabled, err
 }
