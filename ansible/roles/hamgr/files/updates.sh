@@ -2,20 +2,20 @@
 # updates.sh check|installed|install [qemu]
 #
 # check and installed print a line "needs: ..." for each reason to reboot; only check looks for updates. install installs them.
-# QEMU stays as it is unless it is named: a replica needs the version under which its guest runs.
+# QEMU and the guests' firmware stay as they are unless qemu is given: a replica needs the same versions as its guest.
 set -eu
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 action=$1 qemu=${2:-}
 
 if command -v apt-get >/dev/null; then
   kept=
-  [ -n "$qemu" ] || kept=$(dpkg-query -W -f '${db:Status-Status} ${Package}=${Version}\n' 'qemu-*' 2>/dev/null | sed -n 's/^installed //p')
+  [ -n "$qemu" ] || kept=$(dpkg-query -W -f '${db:Status-Status} ${Package}=${Version}\n' 'qemu-*' ovmf 'ovmf-*' seabios 'ipxe-qemu*' 2>/dev/null | sed -n 's/^installed //p')
   # shellcheck disable=SC2086 # a list of packages
   upgrade() { apt-get -q -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@" --with-new-pkgs upgrade $kept; }
   pending() { apt-get -qq -o APT::Update::Error-Mode=any update >&2 && plan=$(upgrade -s) && echo "$plan" | sed -n 's/^Inst \([^ ]*\) .*/\1/p'; }
   outdated() { test -e /run/reboot-required; }
 else
-  kept='--exclude=qemu*'
+  kept='--exclude=qemu*,edk2-ovmf*,seabios*,seavgabios*,ipxe-roms-qemu*'
   [ -z "$qemu" ] || kept=--refresh
   upgrade() { dnf -q "$kept" "$@" upgrade; }
   pending() { plan=$(dnf -q "$kept" check-update) || [ $? = 100 ] && echo "$plan" | awk 'NF == 3 {print $1}'; }
