@@ -3,7 +3,7 @@
 # To apply a change, run these commands on one host at a time:
 #   hamgr serve --check
 #   hamgr drain --until-restart && systemctl restart hamgr
-# To change port or heartbeat, stop hamgr on all hosts, edit every file, and start hamgr again.
+# To change port or heartbeat, stop hamgr on all nodes, edit every file, and start hamgr again.
 
 # --- Common settings ------------------------------------------------------------------------------------------------
 
@@ -12,16 +12,16 @@
 #second_addr: ""
 
 # URL of an OPNFV Doctor inspector that receives alarms, such as http://10.0.0.9:12345. Use the same value on all
-# hosts.
+# nodes.
 #inspector_url: ""
 
 # Receivers of alarms, such as [{type: alertmanager, url: "http://10.0.0.9:9093"}]. The types are alertmanager, chat
 # (Slack, Mattermost, Rocket.Chat, Google Chat), cloudevents, discord, doctor, doctor-southbound, mail, masakari,
-# syslog, teams, vitrage and webhook. Use the same value on all hosts.
+# syslog, teams, vitrage and webhook. Use the same value on all nodes.
 #alarms: []
 
 # The action to take when a monitoring system reports a failing host, by event type, such as {compute.host.down:
-# move}. "*" matches all other types. Use the same value on all hosts. The actions are:
+# move}. "*" matches all other types. Use the same value on all nodes. The actions are:
 #   "ignore" does nothing.
 #   "warn" records an event and raises an alarm. This is the default.
 #   "move" also drains the host, if its guests stay protected.
@@ -53,7 +53,7 @@
 # work done since its last checkpoint.
 #quiet_epoch: 1s
 
-# --- Must be the same on every host ---------------------------------------------------------------------------------
+# --- Use the same values on every node-------------------------------------------------------------------------------
 
 # Switches that send flows directly to the right guest of a scale group (see "hamgr scale share"), such as [{kind:
 # openvswitch, address: "tcp:10.0.0.9:6653"}].
