@@ -66,7 +66,8 @@ func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
 		return nil
 	}
 	h := *info.Hello
-	if !h.Boot && !stale {
+	current := h.Boot && h.Generation == o.Generation-1 // a power cut can leave the copy from before a resync here
+	if !current && !stale {
 		return nil
 	}
 	h.Boot, h.Generation = true, o.Generation-1 // findSpare may have moved an older copy here
