@@ -110,6 +110,9 @@ func copySwitched(_ State, p *Protection, c Command) (Event, error) {
 // swapTimelines is called when the primary changes. If the new primary has a diverged copy, the previous primary's copy
 // is the diverged one from now on, and none of the existing copies may be deleted.
 func (p *Protection) swapTimelines(previous string) {
+	if p.Chosen == previous && p.Primary != previous { // otherwise the new primary would have to stop the guest
+		p.Chosen = ""
+	}
 	if slices.Contains(p.Diverged, p.Primary) {
 		p.Diverged = withHost(withoutHost(p.Diverged, p.Primary), previous)
 		p.DisksSince = p.Generation
