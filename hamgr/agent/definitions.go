@@ -90,7 +90,7 @@ func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid str
 		return true, host.ForgetGone(ctx, uuid)
 	}
 	noted, made := host.IsNoted(uuid)
-	if !noted {
+	if !noted || a.mayHaveDiverged(uuid) {
 		return false, nil
 	}
 	switch do, owner := protocol.DefinitionOf(a.node.Name, uuid, made, s); do {

@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+type fixedCluster struct {
+	noCluster
+	state core.State
+}
+
+func (c *fixedCluster) State() core.State { return c.state }
+
+// releasedHost returns h1, which has recorded the release of a guest.
+func releasedHost(t *testing.T, c *fixedCluster, uuid string) *node.Node {
+	releases := node.NewReleases(t.TempDir())
+	releases.MarkComplete()
+	check.Must(t, releases.Add(uuid))
+	return node.New(node.Config{
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), Releases: releases,
+	}, c)
+}
+
+func protectedOn(primary, uuid string, diverged ...string) core.State {
+	p := core.Protection{Order: core.Order{Domain: "released", UUID: uuid, Disks: true}}
+	p.Primary, p.Backup, p.Phase, p.Diverged = primary, "h3", core.Protected, diverged
+	return core.State{Index: 1, Protections: map[string]core.Protection{p.Domain: p}}
+}
+
+// The UEFI variables and the TPM state are deleted with a definition, and the copy cannot be started without it.
+func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
+	const name, uuid = "released", "0b1f3c52-6f0e-4d0a-9a55-3c1d7f2e8b41"
+	host, err := domain.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer host.Close()
+	host.Images.Own = t.TempDir()
+	check.Must(t, host.Define(t.Context(), "<domain type='test'><name>"+name+"</name><uuid>"+uuid+
+		"</uuid><memory>65536</memory><os><type>hvm</type></os></domain>"))
+	check.Must(t, host.NoteDefinition(t.Context(), name))
+	path := filepath.Join(host.Images.Own, "definitions", uuid)
+	note, err := os.ReadFile(path)
+	check.Must(t, err)
+	check.Must(t, os.WriteFile(path, bytes.Replace(note, []byte("false"), []byte("true"), 1), 0o600)) // made by hamgr
+
+	unaware := protectedOn("h2", uuid)
+	cluster := &fixedCluster{state: unaware}
+	a := New(releasedHost(t, cluster, uuid))
+	a.node.Libvirt = host
+	tidy := func(when string, want bool) {
+		t.Helper()
+		if gone, err := a.tidyDefinition(t.Context(), unaware, name, uuid); err != nil || gone != want {
+			t.Fatalf("%s: got removed %v, %v, want %v", when, gone, err, want)
+		}
+	}
+	tidy("before the report", false)
+	cluster.state = protectedOn("h2", uuid, "h1")
+	check.Must(t, a.node.Releases.Remove(uuid))
+	tidy("right after the report", false)
+	cluster.state = unaware
+	tidy("without a release", true)
+}
+
+// An isolated host still sees itself as the primary, although the guest may have been failed over.
+func TestIsolatedHostRemembersAReleaseDuringAnUpgrade(t *testing.T) {
+	s := protectedOn("h1", "u")
+	s.Nodes = map[string]core.Node{"h3": {Name: "h3", RunID: "h3/4"}}
+	for _, leased := range []bool{false, true} {
+		n := releasedHost(t, &fixedCluster{state: s}, "u")
+		if leased {
+			n.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
+		}
+		check.Must(t, (&timelines{node: n}).report(t.Context(), s, "u"))
+		if got := n.Releases.Pending("u"); got == leased {
+			t.Errorf("with a lease %v: got pending %v, want %v", leased, got, !leased)
+		}
+	}
+}
