@@ -124,6 +124,7 @@ func (s step) everywhere(hosts int) (out []step) {
 		one := s
 		one.Which, one.Stays = host, false
 		if i > 0 {
+			one.Phase = "" // the phase cannot change while hosts are off
 			one.After.Duration = time.Duration(random.Int64N(int64(within))).Round(time.Millisecond)
 		}
 		one.Lasts.Duration += time.Duration(random.Int64N(int64(3 * time.Second)))
