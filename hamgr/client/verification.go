@@ -33,8 +33,9 @@ type ChecksumRequest struct {
 	Generation uint64 `json:"generation"` // of the protection
 	Disk       int    `json:"disk"`
 	First      uint64 `json:"first"`
-	Count      uint64 `json:"count"`         // MaxSums at most
-	End        bool   `json:"end,omitempty"` // no more requests follow, so the host can close its files
+	Count      uint64 `json:"count"`             // MaxSums at most
+	End        bool   `json:"end,omitempty"`     // no more requests follow, so the host can close its files
+	Damaged    bool   `json:"damaged,omitempty"` // a repair did not hold, so the host must mark the replica as failed
 }
 
 // Verify returns when the verification is done, or after a second. Ask again then, with its ID and its node.

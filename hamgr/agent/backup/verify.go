@@ -22,6 +22,9 @@ func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumR
 		b.endView(id)
 		return nil, nil
 	}
+	if q.Damaged {
+		return nil, b.failReplica(name, q.Generation)
+	}
 	if s == nil {
 		var err error
 		if s, err = b.openView(id, name, q.Generation); err != nil {
@@ -46,11 +49,31 @@ func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumR
 	return data, err
 }
 
+func (b *Backups) replicaIn(name string, generation uint64) (*standby, error) {
+	s := b.of(name)
+	if s == nil || s.hello.Generation != generation {
+		return nil, fmt.Errorf("%s has no replica of %s in generation %d", b.node.Name, name, generation)
+	}
+	return s, nil
+}
+
+var errRepairLost = errors.New("a block still differed from the guest's disk after it was written again")
+
+// failReplica treats a repair that did not hold like a failed write. The standby reports that to the cluster, and the
+// copy is neither booted nor reused.
+func (b *Backups) failReplica(name string, generation uint64) error {
+	s, err := b.replicaIn(name, generation)
+	if err == nil {
+		_ = s.disks.Fail(errRepairLost) // It returns the failure that it has recorded.
+	}
+	return err
+}
+
 // openView opens the files of a verification. They are closed when it ends, or when it has not read for a while.
 func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error) {
-	standby := b.of(name)
-	if standby == nil || standby.hello.Generation != generation {
-		return nil, fmt.Errorf("%s has no replica of %s in generation %d", b.node.Name, name, generation)
+	standby, err := b.replicaIn(name, generation)
+	if err != nil {
+		return nil, err
 	}
 	view, err := standby.disks.View()
 	if errors.Is(err, storage.ErrMerging) {

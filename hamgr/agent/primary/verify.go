@@ -147,7 +147,7 @@ func (v *verifier) run(ctx context.Context, run *verification) {
 	}
 	run.stop(nil)
 	if errors.Is(err, verify.ErrNotRepaired) {
-		v.replaceReplica(run, err)
+		v.failReplica(run)
 	}
 	result := v.update(run, func(p *client.Verification) {
 		p.Time = time.Now()
@@ -229,19 +229,15 @@ func (v *verifier) closeReplica(run *verification) {
 	_, _ = backup.ReplicaChecksums(ctx, v.domain, client.ChecksumRequest{Generation: run.order.Generation, End: true})
 }
 
-// replaceReplica gives up a replica that does not keep what is written to it. The dirty bitmaps go first, because a
-// resync that relies on them would carry the damage over.
-func (v *verifier) replaceReplica(run *verification, cause error) {
-	if err := Unmark(v.lifetime, v.node.Libvirt, v.domain); err != nil {
-		v.log.Warn("could not remove the dirty bitmaps, so the next replica may reuse damaged blocks", "err", err)
-	}
+// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica as
+// failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries again.
+func (v *verifier) failReplica(run *verification) {
 	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
 	defer cancel()
-	o := run.order
-	c := core.Command{Kind: core.GoSolo, Domain: o.Domain, Generation: o.Generation, Backup: o.Backup}
-	c.Cause = fmt.Sprintf("the replica on %s is damaged: %v", o.Backup, cause)
-	if err := v.node.Tell(ctx, c); err != nil {
-		v.log.Warn("could not give up the damaged replica", "err", err)
+	backup := v.node.Host(v.node.Cluster.State().Nodes[run.order.Backup])
+	q := client.ChecksumRequest{Generation: run.order.Generation, Damaged: true}
+	if _, err := backup.ReplicaChecksums(ctx, v.domain, q); err != nil {
+		v.log.Warn("could not mark the damaged replica as failed", "backup", run.order.Backup, "err", err)
 	}
 }
 
