@@ -208,7 +208,8 @@ const (
 	// Action: No action is needed.
 	Protected = "hamgr.protection.protected"
 	// The guest is protected, but copies of its incoming packets do not reach the backup host, other hosts cannot
-	// reach the guest, or (in restart mode) the backup host could not boot it now.
+	// reach the guest, one of its disks is full, it is being throttled, or (in restart mode) the backup host could not
+	// boot it now.
 	// Action: Run `hamgr status GUEST` for the reason and a fix.
 	Degraded = "hamgr.protection.degraded"
 	// Guests of one anti-affinity group share a host, or would after one failure.
@@ -227,15 +228,17 @@ const (
 	// hamgr reset the guest because its health probe kept failing.
 	// Action: Look for the cause in the guest's own logs.
 	Reset = "hamgr.guest.reset"
-	// The guest's watchdog fired, or its QEMU process is not responding. hamgr took no action.
-	// Action: Check the guest, and the disks of its host.
+	// Something has happened to the guest that hamgr cannot repair. Its disks could not be flushed after a failover, so
+	// acknowledged writes may be lost; or its watchdog fired, its kernel panicked, its file systems may still be frozen,
+	// or its QEMU process is not responding.
+	// Action: Read the alarm's cause. Check the guest, its data, and the disks of its host.
 	Trouble = "hamgr.guest.trouble"
 	// The guest was booted from its disks, and the contents of its memory were lost.
 	// Action: Check that its services have started.
 	Restart = "hamgr.protection.restart"
 	// The guest runs from outdated disks, or will at its next start, because its definition does not point to its
 	// newest disks.
-	// Action: Run `hamgr disks GUEST`.
+	// Action: Compare the copies with `hamgr disks GUEST`, then run `hamgr disks GUEST --use-newest`.
 	OlderDisks = "hamgr.guest.older-disks"
 	// The guest has run on two hosts (split brain), and each copy of its disks may have writes that the other lacks.
 	// Action: Compare the copies with `hamgr disks GUEST`, and choose one with `hamgr disks GUEST --keep HOST`.
@@ -272,14 +275,15 @@ const (
 	// The last `hamgr backup` of the guest failed, or none has succeeded within the time set by `--overdue-after`.
 	// Action: Check `journalctl -u hamgr-backup@GUEST` on the host that makes the backups. A successful backup ends the alarm.
 	Backup = "hamgr.guest.backup"
-	// The host's configuration file is invalid, or the host has lost its address. hamgr keeps working in the meantime.
-	// Action: Run `hamgr status` for the details. Fix the file, or run `hamgr node set-address`.
+	// The host's configuration file is invalid, the host has lost its address, or a certificate is about to expire.
+	// hamgr keeps working in the meantime.
+	// Action: Run `hamgr status` for the details. Fix the file, run `hamgr node set-address`, or renew the certificate.
 	Problem = "hamgr.host.problem"
 	// A member of a scale group has stopped or its host has failed. Its flows are lost.
 	// Action: Run `hamgr scale status`, and start the member again if you need it.
 	Member = "hamgr.scale.member"
-	// The host has had no leader for 30 seconds. No failover is possible, and the output of a guest that has lost its
-	// backup host is held. Every host that is still running sends this alarm.
+	// The cluster has had no leader for 30 seconds. No failover is possible, and the output of a guest that has lost
+	// its backup host is held. Every host that is still running sends this alarm.
 	// Action: Start the managers that the alarm or `hamgr status` names, or repair the network between them.
 	Quorum = "hamgr.cluster.quorum"
 	// The guest is down and has been waiting for another guest to start first for more than 10 seconds.

@@ -53,7 +53,7 @@ type Config struct {
 	DiskDir string `yaml:"disk_dir"`
 
 	// Directories and devices that all hosts reach under the same path, such as a SAN volume. Disks there are not
-	// replicated. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
+	// copied; new writes go to a replicated overlay. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
 	SharedStorage []string `yaml:"shared_storage"`
 
 	// Switches between clients and scale groups. hamgr programs them to send each flow directly to the member that
@@ -76,8 +76,8 @@ type Config struct {
 	// Default checkpoint interval in checkpoint mode. In buffer mode, hamgr aims to hold outgoing packets for no more
 	// than four times this value.
 	Epoch time.Duration `yaml:"epoch"`
-	// Bandwidth limit for the initial sync of a guest's memory, in MiB/s. The default suits 10 Gbit/s; use 80 for 1
-	// Gbit/s.
+	// Bandwidth limit for the initial sync of a guest's memory and disks, in MiB/s. The default suits 10 Gbit/s; use 80
+	// for 1 Gbit/s.
 	SyncMiB uint64 `yaml:"sync_mib_per_s"`
 	// Settings for failure detection. They must be the same on all nodes at all times, so stop hamgr everywhere to
 	// change them.
@@ -107,7 +107,7 @@ type Config struct {
 	// Managers do not wait when heartbeats show that the leader's host is down. Use the same value on every node.
 	ElectionTimeout time.Duration `yaml:"election_timeout"`
 
-	// LogLevel is the least severe level that the daemon logs: debug, info, warn or error.
+	// The minimum log level: debug, info, warn or error.
 	LogLevel string `yaml:"log_level"`
 
 	Witness bool `yaml:"-"` // it has joined as a witness, and has no guests
