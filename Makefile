@@ -112,9 +112,9 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
 
 # UNIT lists the packages whose short tests need no root, no test hosts and no browser, apart from NEEDS_ROOT.
-NEEDS_ROOT := ^(TestConnContext|TestFullDiskLeavesTheLastBackup)$$
+NEEDS_ROOT := ^TestConnContext$$
 UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/guestfile ./cmd/internal/member \
-	./detector/judge ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/archive \
+	./detector/judge ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api \
 	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts \
 	./hamgr/identity ./hamgr/internal/history ./hamgr/probe ./hamgr/saved ./hamgr/scale ./hamgr/trace \
 	./internal/safetext ./internal/shell ./qmp ./storage/nbd ./storage/qcow2 ./storage/wire ./test/conditions
