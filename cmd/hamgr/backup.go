@@ -95,9 +95,9 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
 
 	f.IntVar(&j.policy.Last, "keep-last", 0, "prune, but keep this many of the newest backups")
-	f.IntVar(&j.policy.Daily, "keep-daily", 0, "prune, but keep the newest backup of this many days")
-	f.IntVar(&j.policy.Weekly, "keep-weekly", 0, "prune, but keep the newest backup of this many weeks")
-	f.IntVar(&j.policy.Monthly, "keep-monthly", 0, "prune, but keep the newest backup of this many months")
+	f.IntVar(&j.policy.Daily, "keep-daily", 0, "prune, keeping the newest backup of each of the last N days")
+	f.IntVar(&j.policy.Weekly, "keep-weekly", 0, "prune, keeping the newest backup of each of the last N weeks")
+	f.IntVar(&j.policy.Monthly, "keep-monthly", 0, "prune, keeping the newest backup of each of the last N months")
 
 	f.BoolVar(&j.restore, "restore", false, `restore the guest, like "hamgr restore"`)
 	j.addRestoreFlags(c)

@@ -25,7 +25,7 @@ func (a *app) cluster() *cobra.Command {
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a cluster with this host as its first node", Args: cobra.NoArgs,
 		Long: `Create the cluster's certificate authority (CA) and this host's certificate, and start the service. The command prints
-a join command to run on the other hosts. With -o json, it only creates a token if you pass --hosts.`,
+a join command to run on the other hosts. With -o json, no token is created unless you pass --hosts.`,
 		Example: "  hamgr cluster init\n  hamgr cluster init --addr 10.0.0.1 --hosts 4",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := l.Configuration()
@@ -102,7 +102,8 @@ func (a *app) recoverCluster() *cobra.Command {
 	var q api.RecoverRequest
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has permanently lost its quorum", Args: cobra.NoArgs,
-		Long: `Continue with this manager when too few managers are left for a quorum. Name every host that is down. Those hosts must
+		Long: `Force the cluster to continue without managers that are permanently lost.
+Run this on a surviving manager. Name every host that is down. Those hosts must
 be powered off, and must never start again with their old data, because that would cause a split brain.
 
 Guests that have a replica on a remaining host fail over to it. Keep hamgr running on the remaining hosts, because

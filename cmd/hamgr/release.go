@@ -40,8 +40,8 @@ func (a *app) release() *cobra.Command {
 	var all, leave bool
 	c := &cobra.Command{
 		Use: "release [guest...]", GroupID: "Guests", Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
-		Long: `Undo hamgr's changes to guests on this host. Their protection ends, and their network access and autostart setting
-are restored.
+		Long: `Undo hamgr's changes to guests on this host. Their network access and autostart setting are restored.
+If the cluster has no leader, protection resumes when this host reaches the cluster again. Otherwise it ends.
 
 If the cluster has a leader, it ensures that the guest runs only on this host. Without a leader, a guest that had a
 replica may already be running on another host. Two copies would use the same address and corrupt the guest's data.

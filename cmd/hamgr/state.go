@@ -31,8 +31,8 @@ func (a *app) saveState() *cobra.Command {
 		Long: `Save the current cluster state to a file, or to standard output if the file is "-". Only the owner can read
 the file, because it contains guest definitions, including their secrets.
 
-If the cluster has lost its quorum permanently, stop hamgr on a remaining manager and use --data to read the state
-directly from its data directory.`,
+If most managers have lost their Raft logs, stop hamgr on one that still has its log, and use --data to read the
+state from its data directory. If hosts are permanently lost, keep hamgr running and use hamgr cluster recover.`,
 		Example: "  hamgr state save /var/backups/hamgr.json\n  hamgr state save - | gpg -e -r ops > hamgr.json.gpg\n  hamgr state save --data /var/lib/hamgr hamgr.json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			get := a.agreed

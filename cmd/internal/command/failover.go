@@ -41,7 +41,7 @@ func (a *App) move() *cobra.Command {
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
 		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or state
-are lost.
+are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host.
 
 If you name a different host, hamgr first copies the guest to that host. The guest is not protected during this copy.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2",
@@ -176,7 +176,7 @@ func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Com
 		})
 	}
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
-		"how long to wait for the guest to run; 10m is added to the default if it must be copied first")
+		"how long to wait for the guest to run; by default 10m more if the guest must be copied first")
 	return Confirmed(c)
 }
 

@@ -90,8 +90,8 @@ kept.`,
 	f.StringVar(&input, "input", "on", "copy incoming packets to the backup host for replay after a failover: on or off")
 	f.StringVar(&loss, "on-loss", string(core.OnLossStop), "what to do if all copies of the guest's memory are lost: "+
 		"stop (leave it off) or restart (boot it; a guest with writable disks boots only on its last host)")
-	f.BoolVar(&q.CopyShared, "copy-shared", false, "replicate disks on shared storage in full, which leaves the shared "+
-		"image stale after a failover (default: replicate only new writes, in an overlay)")
+	f.BoolVar(&q.CopyShared, "copy-shared", false, "replicate disks on shared storage in full, so that the shared "+
+		"image stays current until the first failover (default: replicate only new writes, in an overlay)")
 	f.StringVar(&q.AntiAffinity, "anti-affinity", "",
 		"run the guests of this group on different hosts where possible; hamgr status warns if they share one")
 	f.StringSliceVar(&q.After, "after", nil,
@@ -252,7 +252,7 @@ never overwritten.`,
 	}
 	cmd.Flags().StringVar(&dir, "disks", "", "move the guest's disks from hamgr's disk_dir to this directory on its host")
 	cmd.Flags().BoolVar(&force, "force", false,
-		"proceed even if the guest's host is unreachable; the deleted replica may be the only copy")
+		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")
 	return Confirmed(cmd)
 }
 

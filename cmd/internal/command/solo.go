@@ -47,7 +47,7 @@ such as on the host that had the guest before a failover. The variable HAMGR_HOS
 Without a command, protection resumes after --for or when you run hamgr protect, as soon as no backup job is running in
 libvirt. Only the blocks that were written in the meantime are copied.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
-  hamgr solo web1 -- sh -c 'virsh domfsfreeze web1; lvcreate -s -n night -L 5G vg/web1; virsh domfsthaw web1'
+  hamgr solo web1 -- ssh web1 fstrim -av
   hamgr solo web1 --for 2h`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,8 +22,8 @@ func (a *App) tune() *cobra.Command {
 		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply them.
 They take effect after a full shutdown and start.
 
-Devices that the guest uses are kept, as are the names of its disks and network interfaces. Windows does not detect any
-new hardware.`,
+Devices that the guest uses are kept, as are the names of its disks and network interfaces.
+No new hardware is added to Windows guests.`,
 		Example:           "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo",
 		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {

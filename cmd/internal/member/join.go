@@ -212,7 +212,8 @@ func Witness(a *command.App) *cobra.Command {
 		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third vote, guests cannot
 fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need KVM.
 
-The machine must join the cluster first. Run hamgr token create on a host, and then run the printed command here.`,
+The machine must join the cluster first. Run hamgr token create NAME --witness on a manager, and then
+run the printed command here.`,
 		Example: "  hamgr witness",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load := func(path string) (config.Config, error) {

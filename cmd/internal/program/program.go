@@ -18,15 +18,15 @@ import (
 // New makes a program's command. load reads the file at path, which --config can change, and serve runs the function with it.
 func New(name, short, release string, path *string, load func() error, serve func(context.Context) error) *cobra.Command {
 	root := &cobra.Command{Use: name, Short: short, Version: release, SilenceUsage: true, SilenceErrors: true}
-	root.PersistentFlags().StringVar(path, "config", *path, "the configuration, which is the same on all hosts")
+	root.PersistentFlags().StringVar(path, "config", *path, "configuration file; use the same one on all hosts")
 	root.AddCommand(
-		&cobra.Command{Use: "serve", Short: "Run it on this host, until a signal comes", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		&cobra.Command{Use: "serve", Short: "Run the service on this host", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(); err != nil {
 				return err
 			}
 			return serve(cmd.Context())
 		}},
-		&cobra.Command{Use: "check", Short: "Say whether the configuration is right", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+		&cobra.Command{Use: "check", Short: "Validate the configuration file", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := load(); err != nil {
 				return err
 			}
