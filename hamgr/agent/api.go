@@ -168,6 +168,9 @@ func (a *Agent) misfit(ctx context.Context, g client.GuestNeeds) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
+	if err := a.node.Releases.CheckReplica(g.UUID); err != nil {
+		return err
+	}
 	if err := a.freeName(ctx, g); err != nil {
 		return err
 	}

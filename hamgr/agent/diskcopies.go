@@ -94,7 +94,7 @@ func placeDefined(c *client.DiskCopy, name, uuid string, s core.State) {
 		c.Diverged = c.Diverged || slices.Contains(p.Diverged, c.Host) || c.Dir == "" && p.Newest == c.Host
 	case ended.UUID == uuid:
 		current, generation = ended.Primary == c.Host && ended.OlderOn != c.Host, ended.Generation
-		c.Diverged = c.Diverged || ended.OlderOn == c.Host
+		c.Diverged = c.Diverged || ended.OlderOn == c.Host || slices.Contains(ended.Diverged, c.Host)
 	default: // it has never been protected
 		current = true
 	}

@@ -280,6 +280,7 @@ func unprotect(s *State, c Command) (Event, error) {
 		UUID: p.UUID, Primary: owner, Generation: p.Generation, Index: s.Index, Autostart: p.Autostart, Copies: p.Copies,
 		Gone: (ended || lost) && len(p.Copies) < 2, Lost: p.Phase == Lost, Off: p.Phase == Off, DisksSince: p.DisksSince, Origins: p.Origins,
 	}
+	e.Diverged = p.Diverged
 	if p.OlderDisks != "" {
 		e.OlderDisks, e.OlderOn = p.OlderDisks, owner
 	}

@@ -289,6 +289,7 @@ type Ended struct {
 	Index      uint64   `json:"index"`               // of the end
 	Autostart  bool     `json:"autostart,omitempty"` // the primary has yet to switch it on again
 	Copies     []string `json:"copies,omitempty"`    // Protection.Copies at the end
+	Diverged   []string `json:"diverged,omitempty"`  // likewise
 	Gone       bool     `json:"gone,omitempty"`      // the guest had ended, or was lost: one other copy, if there is any, is all that is left
 	Lost       bool     `json:"lost,omitempty"`      // it was: nobody knows which host has the newest of its disks
 
@@ -334,7 +335,7 @@ func (s State) Clone() State {
 	s.Definitions = maps.Clone(s.Definitions)
 	s.Ended = maps.Clone(s.Ended)
 	for name, e := range s.Ended {
-		e.Copies, e.Origins = slices.Clone(e.Copies), maps.Clone(e.Origins)
+		e.Copies, e.Diverged, e.Origins = slices.Clone(e.Copies), slices.Clone(e.Diverged), maps.Clone(e.Origins)
 		s.Ended[name] = e
 	}
 	s.Managers = maps.Clone(s.Managers)

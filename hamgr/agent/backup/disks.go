@@ -26,6 +26,9 @@ func (b *Backups) copiesOf(g diskstore.Guest) ([]diskstore.Copy, error) {
 
 // openDisks chooses the cheapest resync that this host's copies allow, and opens or creates the replica for it.
 func (s *standby) openDisks() error {
+	if err := s.set.node.Releases.CheckReplica(s.hello.UUID); err != nil {
+		return err
+	}
 	switch err := s.resumeDisks(); {
 	case err != nil:
 		return err

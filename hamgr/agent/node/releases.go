@@ -105,6 +105,16 @@ func (r *Releases) Pending(uuid string) bool {
 	return r != nil && (!r.complete.Load() || slices.Contains(r.UUIDs(), uuid))
 }
 
+// CheckReplica refuses a replica of a guest whose release the cluster does not know about yet. The replica's standby
+// could replace the definition and the firmware state of the released copy.
+func (r *Releases) CheckReplica(uuid string) error {
+	if r != nil && slices.Contains(r.UUIDs(), uuid) {
+		return errors.New("the guest has run on this host outside the cluster's control, " +
+			"and that copy must be kept; finish upgrading all hosts if this persists")
+	}
+	return nil
+}
+
 func secondAddrsFile(dataDir string) string { return filepath.Join(dataDir, "second-addrs.json") }
 
 // SecondAddrs returns the second-path addresses of the other nodes as SaveSecondAddrs last saw them. A host that

@@ -46,7 +46,7 @@ func DefinitionOf(node, uuid string, made bool, s core.State) (do Definition, ow
 		return LeaveIt, ""
 	case last.Primary == node:
 		return ItsUsers, node
-	case last.Lost || slices.Contains(last.Copies, node):
+	case last.Lost || slices.Contains(last.Copies, node) || slices.Contains(last.Diverged, node):
 		return LeaveIt, last.Primary
 	}
 	return AskOwner, last.Primary
