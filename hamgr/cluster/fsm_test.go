@@ -80,7 +80,7 @@ func TestNotUnderstood(t *testing.T) {
 		t.Errorf("a snapshot: %v", err)
 	}
 	lines := strings.Split(strings.TrimSpace(log.String()), "\n")
-	for i, want := range []string{`no kind "scale"`, `unknown field "colour"`, `unknown field "colours"`} {
+	for i, want := range []string{`unknown command kind "scale"`, `unknown field "colour"`, `unknown field "colours"`} {
 		if len(lines) != 3 || !strings.Contains(strings.ReplaceAll(lines[i], `\"`, `"`), want) || !strings.Contains(lines[i], "upgrade hamgr here") {
 			t.Fatalf("line %d should say %s:\n%s", i+1, want, &log)
 		}
