@@ -2555,6 +2555,8 @@ components:
       properties:
         count:
           type: integer
+        damaged:
+          type: boolean
         disk:
           type: integer
         end:
