@@ -19,9 +19,9 @@ import (
 // key when it gets a vote, and deletes it when it loses the vote.
 
 const (
-	// The pause between attempts to fetch or delete a key doubles from keyRetryMin to keyRetryMax.
-	keyRetryMin = 100 * time.Millisecond
-	keyRetryMax = 5 * time.Second
+	// The pause between attempts to fetch or delete a key doubles from firstKeyRetry to keyRetryMax.
+	firstKeyRetry = 100 * time.Millisecond
+	keyRetryMax   = 5 * time.Second
 	// keyTimeout limits one attempt.
 	keyTimeout = 10 * time.Second
 	// keyHoldersWanted is how many managers must have the CA key before another copy is deleted, if there are so many.
@@ -33,12 +33,12 @@ func (n *Node) manageKeys(ctx context.Context) error {
 	changed, stop := n.cluster.Watch()
 	defer stop()
 	var warnings logs.Throttle
-	pause := keyRetryMin
+	pause := firstKeyRetry
 	for {
 		next := changed
 		var retry <-chan time.Time
 		if err := n.alignKeys(ctx, n.State()); err == nil {
-			pause = keyRetryMin
+			pause = firstKeyRetry
 		} else {
 			if pause == keyRetryMax && ctx.Err() == nil && warnings.Allow("") {
 				n.Log.Warn("cannot update this node's keys; will keep trying", "err", err)

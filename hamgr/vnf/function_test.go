@@ -168,7 +168,7 @@ func TestNewRefusesWhatCannotBeKept(t *testing.T) {
 		},
 		"it has 0 tables":          func() { New(&struct{ t int }{}, Config{}) },
 		"a pointer to a struct":    func() { New(counter{}, Config{}) },
-		"unknown mode \"fast\"":         func() { New(&counter{}, Config{Mode: "fast"}) },
+		"unknown mode \"fast\"":    func() { New(&counter{}, Config{Mode: "fast"}) },
 		"requires a Packet method": func() { New(&struct{ t Table[int, int] }{}, Config{Mode: Replay}) },
 		"no table t has the types to which": func() {
 			New(&struct{ t Table[int, int] }{}, Config{Upgrades: []Upgrade{Convert("t", same[int], same[string])}})

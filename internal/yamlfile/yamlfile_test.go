@@ -51,7 +51,7 @@ var refused = map[string]string{
 	"cuont: 1\nlsit: []":                 "line 1: there is no key cuont",
 	"counts: 1":                          "do you mean count?",
 	"~: 1":                               "there is no key ~",
-	"guests: {a: {<<: {nmae: x}}}":       "there is no key nmae",
+	"guests: {a: {<<: {naem: x}}}":       "there is no key naem",
 	"guests: {a: {<<: 1}}":               "a must contain keys with values",
 	"? [a]\n: 1":                         "a key must be a single value",
 	"count: 2.5":                         `count must be a whole number, not "2.5"`,

@@ -116,7 +116,7 @@ func (f *freeze) around(
 	if notFrozen == nil || q.Freeze != client.FreezeOn {
 		s, err = take(notFrozen == nil)
 	}
-	broken, warning := f.end(context.WithoutCancel(ctx), notFrozen == nil)
+	warning, broken := f.end(context.WithoutCancel(ctx), notFrozen == nil)
 	if notFrozen == nil {
 		notFrozen = broken
 	}
@@ -163,16 +163,16 @@ func (f *freeze) begin(ctx context.Context, q client.SnapshotRequest) error {
 }
 
 // end thaws the guest. If it was frozen, broken says why the freeze may not have lasted.
-func (f *freeze) end(ctx context.Context, wasFrozen bool) (broken error, warning string) {
+func (f *freeze) end(ctx context.Context, wasFrozen bool) (warning string, broken error) {
 	if !f.attempted {
 		if wasFrozen { // by somebody else
 			if still, err := f.agent.Frozen(ctx, f.guest); err != nil || !still {
-				return errors.New("the program that had frozen it may have thawed it too early"), ""
+				return "", errors.New("the program that had frozen it may have thawed it too early")
 			}
 		}
-		return nil, ""
+		return "", nil
 	}
-	n, complaint, thawed := thaw(ctx, f.agent, f.guest)
+	n, thawed, complaint := thaw(ctx, f.agent, f.guest)
 	if thawed {
 		f.thawed()
 	} else {
@@ -187,17 +187,17 @@ func (f *freeze) end(ctx context.Context, wasFrozen bool) (broken error, warning
 	case complaint != nil && thawed:
 		warning = fmt.Sprintf("the guest is thawed, but its agent reported an error: %v", complaint)
 	}
-	return broken, warning
+	return warning, broken
 }
 
-// thaw returns the agent's answer, and whether the guest is known to be thawed. An agent also reports an error if
+// thaw returns whether the guest is known to be thawed, and the agent's answer. An agent also reports an error if
 // only its hook fails or if thawing is disabled, so after an error it is asked for the real state.
-func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, complaint error, thawed bool) {
+func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed bool, complaint error) {
 	if n, complaint = agent.Thaw(ctx, guest, client.ThawTimeout); complaint == nil {
-		return n, nil, true
+		return n, true, nil
 	}
 	frozen, err := agent.Frozen(ctx, guest)
-	return n, complaint, err == nil && !frozen
+	return n, err == nil && !frozen, complaint
 }
 
 // thawLeftovers ends the freeze that the cluster has recorded.
@@ -226,7 +226,7 @@ func (j *Job) thawLeftovers(ctx context.Context) {
 // finishThaw thaws the guest if necessary, and tells the cluster once the replica is thawed too.
 func (j *Job) finishThaw(ctx context.Context, o core.Protection) error {
 	if !j.freezer.thawed {
-		if _, complaint, thawed := thaw(ctx, j.node.Libvirt, j.domain); !thawed {
+		if _, thawed, complaint := thaw(ctx, j.node.Libvirt, j.domain); !thawed {
 			return complaint
 		}
 		j.noteThawed()

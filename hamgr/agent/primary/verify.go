@@ -155,7 +155,7 @@ func (v *verifier) run(ctx context.Context, run *verification) {
 			p.Incomplete = err.Error()
 		}
 	})
-	v.log.Info("verification ended", "result", result.Verification.String())
+	v.log.Info("verification ended", "result", result.String())
 	v.report(run, result.Verification)
 	v.update(run, func(p *client.Verification) { p.Done = true })
 }
