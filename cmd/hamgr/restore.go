@@ -43,7 +43,8 @@ everything succeeds, so an interrupted restore can be repeated. The current imag
 are, and hamgr saves a copy of the current definition and TPM state.
 
 The definition in a backup is not trusted. If it gives the guest access to files or devices of this host that the
-current definition does not, the command lists them and stops.`,
+current definition does not, the command lists them and asks for confirmation. Devices, and files that not every user can
+read, require --trust-definition.`,
 		Example: fmt.Sprintf(`  %[1]s web1 /srv/backups
   %[1]s web1 /srv/backups/web1-20261226T013045Z --disks /srv/images`, path),
 	}

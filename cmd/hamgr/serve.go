@@ -54,7 +54,7 @@ func (a *app) serve() *cobra.Command {
 	f.StringVar(&flags.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
 	f.StringVar(&flags.LibvirtURI, "libvirt", "", "libvirt connection (default qemu:///system)")
 	f.StringVar(&flags.MemoryDir, "memory-dir", "", "tmpfs directory for replicas' memory other than main RAM (default /dev/shm/hamgr)")
-	f.StringVar(&flags.DiskDir, "disk-dir", "", "directory for the disks of replicas, and of guests that were restored here (default /var/lib/hamgr/disks)")
+	f.StringVar(&flags.DiskDir, "disk-dir", "", "directory for the disks of replicas, and of guests that have failed over to this host (default /var/lib/hamgr/disks)")
 	f.StringVar(&flags.InspectorURL, "inspector", "", "URL of an OPNFV Doctor inspector that receives events")
 	f.StringVar(&flags.LogLevel, "log-level", "", member.LogLevelUsage)
 	f.StringVar(&flags.Trace, "trace", "", "file that records the timing of each checkpoint, for troubleshooting (default: none)")

@@ -17,7 +17,8 @@ type Receiver struct {
 	// The receiver's format: alertmanager, chat, cloudevents, discord, doctor, doctor-southbound, mail, masakari,
 	// syslog, teams, vitrage or webhook.
 	Type string `yaml:"type"`
-	// The receiver's URL, which can include a user name and password. Omit the standard API path of the type.
+	// The receiver's URL, without the standard API path of its type. It can include a user name. Put the password in
+	// token_file.
 	URL string `yaml:"url"`
 	// File that contains the receiver's token, or the password of the user in the URL. It is read for every alarm, so
 	// it can be replaced at any time.

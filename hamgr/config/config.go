@@ -45,7 +45,7 @@ type Config struct {
 	Socket string `yaml:"socket"`
 	// URI of this host's libvirt daemon.
 	LibvirtURI string `yaml:"libvirt_uri"`
-	// Directory for the memory regions of replicas other than their main RAM. It must be on a tmpfs.
+	// Directory for replicas' video memory and other regions outside main RAM. It must be on a tmpfs.
 	MemoryDir string `yaml:"memory_dir"`
 	// Directory for runtime state that must not survive a reboot. It must be on a tmpfs.
 	RunDir string `yaml:"run_dir"`
@@ -95,7 +95,7 @@ type Config struct {
 	// The rate at which a verification reads a guest's disks and its replica, in MiB per second.
 	VerifyMiB uint64 `yaml:"verify_mib_per_s"`
 
-	// The limit for each guest's cache of the pages that were sent last, in MiB. Pages in the cache are sent as deltas. A
+	// Maximum size of each guest's cache of recently sent pages, in MiB. Pages in the cache are sent as deltas. A
 	// cache never takes more than an eighth of its guest's memory. 0 turns delta encoding off.
 	DeltaCacheMiB uint64 `yaml:"delta_cache_mib"`
 

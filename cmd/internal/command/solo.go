@@ -44,8 +44,8 @@ however long it takes. The exit code is the command's, or 125 if hamgr did not r
 unprotected, the command simply runs. hamgr refuses to run the command where it could see outdated disks of the guest,
 such as on the host that had the guest before a failover. The variable HAMGR_HOST contains the guest's current host.
 
-Without a command, protection resumes after --for or when you run hamgr protect, as soon as no backup job is running in
-libvirt. Only the blocks that were written in the meantime are copied.`,
+Without a command, replication resumes when --for expires or you run hamgr protect. A running libvirt backup job
+delays this. Only the blocks that were written in the meantime are copied.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
   hamgr solo web1 -- ssh web1 fstrim -av
   hamgr solo web1 --for 2h`,
@@ -70,7 +70,7 @@ libvirt. Only the blocks that were written in the meantime are copied.`,
 	}
 	f := c.Flags()
 	f.DurationVar(&job.period, "for", time.Hour,
-		"how long, at most 24h; with a command, this applies only if hamgr is killed")
+		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
 	f.DurationVar(&job.timeout, "timeout", 10*time.Minute, "how long to wait for protection after the command")
 	f.BoolVar(&job.anyDisks, "ignore-outdated-disks", false, "run the command even if it could see outdated disks")
 	return c

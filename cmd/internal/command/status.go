@@ -32,7 +32,8 @@ next host failure, and "degraded" if it has another problem. In a pipe, or with 
 no marks. Use -o yaml to export the guests and their options for hamgr apply.
 
 With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
-has a leader, all of its hosts are up or drained, and all of its guests are protected without warnings.
+has a leader and N+1 capacity, all of its hosts are up or drained, all of its guests are protected without warnings, and
+its alarms can be delivered.
 
 With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
 host. If you name a guest, --check and --wait consider only that guest.`,
