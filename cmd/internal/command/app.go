@@ -57,6 +57,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	if err == nil {
 		return 0
 	}
+	a.onStale = nil // Requests that only explain the error must not add a warning to it.
 	return a.fail(plainUsageError(c, err), c.CommandPath())
 }
 
