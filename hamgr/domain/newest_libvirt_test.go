@@ -33,7 +33,7 @@ func TestLibvirtNewestDisks(t *testing.T) {
 		d.UUID = ""
 		d.Devices.Disks[0].Source.File.File = longAgo
 	})))
-	if g := look(false); !strings.Contains(g.Problem(), "another disk") || !strings.Contains(g.Problem(), newest["vda"]) {
+	if g := look(false); !strings.Contains(g.Problem(), "a different disk") || !strings.Contains(g.Problem(), newest["vda"]) {
 		t.Errorf("it was defined anew: %q", g.Problem())
 	}
 

@@ -149,7 +149,7 @@ func TestFenced(t *testing.T) {
 		}
 	}
 	backup.obey(t, Order{Generation: 4, Role: Master, Backup: master.addr, Lease: lease})
-	if r := master.wait(t, 3, Fenced); !strings.Contains(r.Err.Error(), "generation 4") {
+	if r := master.wait(t, 3, Fenced); !strings.Contains(r.Err.Error(), "generation is 4") {
 		t.Error(r.Err)
 	}
 	if err := master.Do(func(Turn) {}); !errors.Is(err, ErrNotServing) {

@@ -64,6 +64,11 @@ func RouteList(l netlink.Link, family int) ([]netlink.Route, error) {
 	return whole(func() ([]netlink.Route, error) { return netlink.RouteList(l, family) })
 }
 
+// NeighList returns the neighbours of all address families on a link.
+func NeighList(linkIndex int) ([]netlink.Neigh, error) {
+	return whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(linkIndex, netlink.FAMILY_ALL) })
+}
+
 // LinkGetProtinfo is how a bridge treats a port.
 func LinkGetProtinfo(l netlink.Link) (netlink.Protinfo, error) {
 	return whole(func() (netlink.Protinfo, error) { return netlink.LinkGetProtinfo(l) })

@@ -60,7 +60,7 @@ func (l *link) ship(t *testing.T, epoch uint64, fill func(*Checkpoint)) (*Checkp
 	fill(c)
 	c.SetDeviceState([]byte{1})
 	check.Must(t, l.sender.Ship(t.Context(), c))
-	return c, <-received
+	return c, check.Receive(t, received, "the receiver has read the checkpoint")
 }
 
 func (l *link) receive() error {

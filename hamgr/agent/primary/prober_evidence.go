@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/probe"
+	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
 // errInconclusive marks a failed probe that says nothing about the guest, because the fault may lie with its host,
@@ -123,7 +124,7 @@ func lookUpRoute(target netip.Addr) (route, error) {
 	if r.Gw == nil {
 		return found, nil
 	}
-	neighbours, err := netlink.NeighList(r.LinkIndex, netlink.FAMILY_ALL)
+	neighbours, err := rtnl.NeighList(r.LinkIndex)
 	if err != nil {
 		return route{}, fmt.Errorf("look up the gateway %s: %w", r.Gw, err)
 	}
