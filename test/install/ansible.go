@@ -116,6 +116,8 @@ func (a *ansible) play(ctx context.Context, book string, flags ...string) (chang
 	args := append([]string{"--net=/proc/" + strconv.Itoa(a.Host("client").Pid()) + "/ns/net", "ansible-playbook", "-i", a.dir + "/hosts.yml", "hamgr.hamgr." + book}, flags...)
 	cmd := exec.CommandContext(ctx, "nsenter", args...)
 	cmd.Env = append(os.Environ(), "ANSIBLE_COLLECTIONS_PATH="+a.dir, "ANSIBLE_NOCOLOR=1", "ANSIBLE_PIPELINING=1", "ANSIBLE_LOCAL_TEMP="+a.dir+"/tmp", "LC_ALL=C.UTF-8")
+	// All labs use the same addresses, so two runs at once must not share SSH connections.
+	cmd.Env = append(cmd.Env, "ANSIBLE_SSH_CONTROL_PATH=%(directory)s/"+strconv.Itoa(os.Getpid())+"-%%h-%%p")
 	text, err := cmd.CombinedOutput()
 	log, lerr := os.OpenFile(filepath.Join(a.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if lerr == nil {
