@@ -151,7 +151,8 @@ func (d *dialogue) close() error { return errors.Join(d.in.Close(), d.cmd.Wait()
 
 // login opens an SSH session that answers what it is asked.
 func (b *Bed) login(ctx context.Context) (*dialogue, error) {
-	return b.talk(ctx, append(ssh, "cat")...)
+	// On a busy machine, an emulated guest can take longer than the usual timeout to greet. The first option counts.
+	return b.talk(ctx, slices.Concat(ssh[:1], []string{"-o", "ConnectTimeout=120"}, ssh[1:], []string{"cat"})...)
 }
 
 // rows are what a client adds to the guest's database, one by one over one connection.
