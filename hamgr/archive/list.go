@@ -67,7 +67,7 @@ func List(dir, domain string) (Listing, error) {
 }
 
 // mayBeBackupOf decides by the directory's name. A directory with an unusual name may be a renamed backup if it
-// contains a manifest or a definition. A directory that no longer exists was pruned a moment ago.
+// contains a manifest or a definition, or cannot be searched. One that no longer exists was pruned a moment ago.
 func mayBeBackupOf(dir, domain string) bool {
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 		return false
@@ -75,7 +75,16 @@ func mayBeBackupOf(dir, domain string) bool {
 	if parts := backupName.FindStringSubmatch(filepath.Base(dir)); parts != nil {
 		return safeName(parts[1]) == safeName(domain)
 	}
-	return exists(filepath.Join(dir, manifestFile)) || exists(filepath.Join(dir, originalFile))
+	if filepath.Base(dir) == "lost+found" { // Only the file server's root may search it.
+		return false
+	}
+	return mayExist(filepath.Join(dir, manifestFile)) || mayExist(filepath.Join(dir, originalFile))
+}
+
+// mayExist reports false only if a file is known to be missing.
+func mayExist(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // ErrNone means that a directory contains no backup of a guest.
