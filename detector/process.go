@@ -2,101 +2,103 @@ package detector
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync/atomic"
-	"syscall"
+	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"golang.org/x/sys/unix"
 )
 
 const (
-	// dyingPoll is how often a process is looked at that has not ended.
-	dyingPoll = 20 * time.Millisecond
-	// reapLimit is for how long a process that has ended may wait for its parent.
+	// minExitPoll and maxExitPoll bound the interval at which /proc is read once a process may be exiting.
+	minExitPoll = time.Millisecond
+	maxExitPoll = 20 * time.Millisecond
+	// reapLimit is how long to wait for the parent to collect the exit status.
 	reapLimit = 50 * time.Millisecond
 	reapPoll  = 500 * time.Microsecond
 )
 
-// Process is one process, watched by a pidfd (pidfd_open(2), Linux 5.10 for the
-// non-blocking kind), so that a later one with the same number is not mistaken for it.
+// Process watches one process through a pidfd (Linux 5.10 or later), so a later process with the same PID is never
+// mistaken for it.
 //
-// A pidfd speaks when the process is gone, with all its memory: for a large guest that
-// takes seconds. That all its threads are in their exit, and run no code of its own any
-// more, is seen before, by looking.
+// A pidfd becomes readable only after the kernel has freed the process's memory, which takes seconds for a large
+// guest. The process's sockets close just as late. To notice a kill earlier, Process also waits for one of the
+// process's threads to exit, and then checks in /proc whether all threads are exiting.
 type Process struct {
-	PID    int
-	f      *os.File
-	raw    syscall.RawConn
-	closed atomic.Bool
-	ended  chan struct{}
-	known  chan struct{} // closed when status is what it will be
-	status unix.WaitStatus
-	said   bool // the kernel has said the status
+	PID int
+
+	stop      context.CancelFunc
+	ended     chan struct{}
+	done      chan struct{} // closed when the watch is over; status and hasStatus are final from then on
+	status    unix.WaitStatus
+	hasStatus bool
 }
 
-// WatchProcess watches process pid until it ends or Close. One that is already gone is an
-// error that wraps unix.ESRCH.
+// WatchProcess watches a process until it exits or Close is called. If the process does not exist, the error wraps
+// unix.ESRCH.
 func WatchProcess(pid int) (_ *Process, err error) {
 	fd, err := unix.PidfdOpen(pid, unix.PIDFD_NONBLOCK)
 	if err != nil {
 		return nil, fmt.Errorf("detector: watch process %d: %w", pid, err)
 	}
-	p := &Process{PID: pid, f: os.NewFile(uintptr(fd), fmt.Sprintf("pidfd:%d", pid)), ended: make(chan struct{}), known: make(chan struct{})}
-	if p.raw, err = p.f.SyscallConn(); err != nil {
-		p.f.Close()
-		return nil, fmt.Errorf("detector: watch process %d: %w", pid, err)
-	}
-	go p.watch(fd)
+	ctx, stop := context.WithCancel(context.Background())
+	p := &Process{PID: pid, stop: stop, ended: make(chan struct{}), done: make(chan struct{})}
+	go p.watch(ctx, fd)
 	return p, nil
 }
 
-// watch ends with the process or by Close.
-func (p *Process) watch(fd int) {
-	defer close(p.known)
-	defer p.f.Close()
-	for !p.closed.Load() {
-		if p.f.SetReadDeadline(nextPoll(time.Now())) != nil {
-			return
-		}
-		// A pidfd is readable once its process has ended. The runtime's poller waits.
-		if p.raw.Read(readable) == nil {
-			t, ok := p.thread("stat") // before its parent takes it away
-			early, ok := t.status, ok && t.state == 'Z' && present(fd)
-			close(p.ended)
-			if p.status, p.said = early, ok; !ok {
-				p.status, p.said = exitStatus(fd)
-			}
-			return
-		}
-		if status, ok := p.dying(fd); ok {
-			p.status, p.said = status, true
-			close(p.ended)
-			return
+// watch returns when the process has exited or ctx is cancelled. It closes the pidfd.
+func (p *Process) watch(ctx context.Context, fd int) {
+	defer close(p.done)
+	pidfd := os.NewFile(uintptr(fd), "pidfd")
+	defer pidfd.Close()
+
+	var killWatch sync.WaitGroup
+	killWatch.Go(func() {
+		defer p.stop()
+		p.status, p.hasStatus = p.awaitKill(ctx, fd)
+	})
+	exited := awaitReadable(ctx, pidfd)
+	p.stop()
+	killWatch.Wait()
+	switch {
+	case p.hasStatus:
+		close(p.ended)
+	case exited:
+		zombie, ok := p.thread("stat") // Read it before the parent reaps the process.
+		p.status, p.hasStatus = zombie.status, ok && zombie.state == 'Z' && unreaped(fd)
+		close(p.ended)
+		if !p.hasStatus {
+			p.status, p.hasStatus = exitStatus(fd)
 		}
 	}
 }
 
-var firstPoll = time.Now()
-
-// nextPoll is the same for all processes: a host with many guests wakes up no more often than one with a single guest.
-func nextPoll(now time.Time) time.Time { return now.Add(dyingPoll - now.Sub(firstPoll)%dyingPoll) }
-
-// Close stops watching: Ended stays open if the process has not ended yet.
-func (p *Process) Close() {
-	p.closed.Store(true)
-	_ = p.f.SetReadDeadline(time.Unix(1, 0))
+// awaitKill returns the exit status as soon as a signal has made all threads exit, or false when ctx is cancelled.
+func (p *Process) awaitKill(ctx context.Context, fd int) (unix.WaitStatus, bool) {
+	awaitThreadExit(ctx, p.PID)
+	for interval := minExitPoll; ctx.Err() == nil; interval = min(2*interval, maxExitPoll) {
+		if status, ok := p.dying(fd); ok {
+			return status, true
+		}
+		_ = wait.For(ctx, interval)
+	}
+	return 0, false
 }
 
-// Ended is closed when the process has ended, or was killed and will run no code of its
-// own any more: soon, and only then.
+// Close stops watching. If the process is still running, Ended is never closed.
+func (p *Process) Close() { p.stop() }
+
+// Ended is closed when the process has exited, or has been killed and can no longer run any of its own code.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// HasEnded says that Ended is closed.
+// HasEnded reports whether Ended is closed.
 func (p *Process) HasEnded() bool {
 	select {
 	case <-p.ended:
@@ -106,46 +108,57 @@ func (p *Process) HasEnded() bool {
 	}
 }
 
-// Killed says that the process has ended by a signal that none can turn into an orderly
-// end of its own. false: it lives, ended otherwise, or the kernel does not tell. It waits
-// for at most reapLimit.
+// Killed reports whether the process was terminated by a signal other than a request to quit. It returns false if the
+// process is running or its exit status is unknown. It blocks for at most reapLimit.
 func (p *Process) Killed() bool {
 	if !p.HasEnded() {
 		return false
 	}
-	<-p.known
-	if !p.said || !p.status.Signaled() {
+	<-p.done
+	if !p.hasStatus || !p.status.Signaled() {
 		return false
 	}
 	switch p.status.Signal() {
-	case unix.SIGTERM, unix.SIGINT, unix.SIGHUP: // somebody asked, before it could listen
+	case unix.SIGTERM, unix.SIGINT, unix.SIGHUP: // The request arrived before the process had a signal handler.
 		return false
 	}
 	return true
 }
 
-// Orderly says that the process has ended by itself and called that a success. false: it
-// lives, ended otherwise, or the kernel does not tell. It waits for at most reapLimit.
+// Orderly reports whether the process exited with status 0. It returns false if the process is running or its exit
+// status is unknown. It blocks for at most reapLimit.
 func (p *Process) Orderly() bool {
 	if !p.HasEnded() {
 		return false
 	}
-	<-p.known
-	return p.said && p.status.Exited() && p.status.ExitStatus() == 0
+	<-p.done
+	return p.hasStatus && p.status.Exited() && p.status.ExitStatus() == 0
+}
+
+// awaitReadable waits in the runtime's poller until a pidfd is readable. It returns false if ctx is cancelled first.
+func awaitReadable(ctx context.Context, pidfd *os.File) bool {
+	raw, err := pidfd.SyscallConn()
+	if err != nil {
+		return false
+	}
+	defer context.AfterFunc(ctx, func() { _ = pidfd.SetReadDeadline(time.Unix(1, 0)) })()
+	return raw.Read(readable) == nil
 }
 
 func readable(fd uintptr) bool {
-	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	n, err := unix.Poll(fds, 0)
-	return err == nil && n == 1
+	for {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		if !errors.Is(err, unix.EINTR) {
+			return err == nil && n == 1
+		}
+	}
 }
 
-// present says that nobody has waited for the process yet, so that what /proc says under its
-// number is said of it.
-func present(fd int) bool { return unix.PidfdSendSignal(fd, 0, nil, 0) == nil }
+// unreaped reports whether the process still owns its PID, in which case /proc describes this process.
+func unreaped(fd int) bool { return unix.PidfdSendSignal(fd, 0, nil, 0) == nil }
 
-// exitStatus asks for what a pidfd keeps of a process that was waited for: Linux 6.15 and
-// later (PIDFD_INFO_EXIT in include/uapi/linux/pidfd.h). It waits for the parent.
+// exitStatus waits for the parent to reap the process, and reads the exit status from the pidfd. This requires
+// Linux 6.15 or later (PIDFD_INFO_EXIT).
 func exitStatus(fd int) (unix.WaitStatus, bool) {
 	for end := time.Now().Add(reapLimit); time.Now().Before(end); time.Sleep(reapPoll) {
 		info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_EXIT}
@@ -159,7 +172,7 @@ func exitStatus(fd int) (unix.WaitStatus, bool) {
 	return 0, false
 }
 
-// thread is what proc_pid_stat(5) says of a thread's end.
+// thread holds the fields of proc_pid_stat(5) that describe a thread's exit.
 type thread struct {
 	state  byte
 	flags  uint64
@@ -169,7 +182,7 @@ type thread struct {
 const (
 	pfExiting = 0x4 // PF_EXITING (include/linux/sched.h)
 
-	statState  = 3 // fields, by their numbers in the manual
+	statState  = 3 // field numbers, as in proc_pid_stat(5)
 	statFlags  = 9
 	statStatus = 52
 )
@@ -188,7 +201,7 @@ func parseThread(stat []byte) (t thread, ok bool) {
 	return thread{fields[0][0], flags, unix.WaitStatus(status)}, err == nil
 }
 
-// thread reads a file below the process's directory. A thread that is gone is in its exit.
+// thread reads a stat file below the process's /proc directory. A thread that no longer exists counts as exiting.
 func (p *Process) thread(file string) (thread, bool) {
 	b, err := os.ReadFile(p.proc(file))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
@@ -199,7 +212,7 @@ func (p *Process) thread(file string) (thread, bool) {
 
 func (p *Process) proc(file string) string { return filepath.Join("/proc", strconv.Itoa(p.PID), file) }
 
-// dying says that a signal has put every thread of the process into its exit.
+// dying reports whether a signal has made every thread of the process exit, and returns the exit status.
 func (p *Process) dying(fd int) (unix.WaitStatus, bool) {
 	t, ok := p.thread("stat")
 	if !ok || t.flags&pfExiting == 0 || !t.status.Signaled() {
@@ -214,5 +227,5 @@ func (p *Process) dying(fd int) (unix.WaitStatus, bool) {
 			return 0, false
 		}
 	}
-	return t.status, present(fd)
+	return t.status, unreaped(fd)
 }
