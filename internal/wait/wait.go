@@ -1,4 +1,5 @@
-// Package wait is for loops that look again after a while.
+// Package wait is how hamgr sleeps, polls and backs off. The functions that take a context return its cause
+// (context.Cause) when it is done. A select statement is only needed to wait for a channel and a timer together.
 package wait
 
 import (
@@ -6,17 +7,64 @@ import (
 	"time"
 )
 
-// For returns after d, or when ctx ends: with its cause.
-func For(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
+// Sleep pauses for d, or until ctx is done. It returns nil only if ctx is still active afterwards, so a loop of the
+// form "for wait.Sleep(ctx, d) == nil" ends with ctx. If d is zero or negative, Sleep does not pause.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// For is the old name of Sleep. It goes away when its last caller is converted.
+func For(ctx context.Context, d time.Duration) error { return Sleep(ctx, d) }
+
+// Poll calls check until it reports done or fails, and sleeps for interval between the calls. The first call is
+// immediate, and is made even if ctx is already done. Poll returns the error of check, or the cause of ctx.
+func Poll(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {
+	for {
+		if done, err := check(); done || err != nil {
+			return err
+		}
+		if err := Sleep(ctx, interval); err != nil {
+			return err
+		}
 	}
 }
 
-// Notify wakes a goroutine that waits on c, and never waits itself. A channel with room for one value remembers the call.
+// Until is Poll for a condition that cannot fail. It returns nil once the condition holds, or the cause of ctx.
+func Until(ctx context.Context, interval time.Duration, condition func() bool) error {
+	return Poll(ctx, interval, func() (bool, error) { return condition(), nil })
+}
+
+// Within is Until with a time limit. It reports whether the condition held before the limit passed or ctx was done.
+func Within(ctx context.Context, limit, interval time.Duration, condition func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return Until(ctx, interval, condition) == nil
+}
+
+// Backoff produces delays that start at Min and double up to Max. It is not safe for concurrent use.
+type Backoff struct {
+	Min, Max time.Duration
+
+	last time.Duration // the previous delay, or zero before the first
+}
+
+// Next returns the next delay.
+func (b *Backoff) Next() time.Duration {
+	b.last = min(max(2*b.last, b.Min), b.Max)
+	return b.last
+}
+
+// Reset makes the next delay Min again.
+func (b *Backoff) Reset() { b.last = 0 }
+
+// Notify wakes the goroutine that receives from c, and never blocks. If c has a buffer of one, a notification is kept
+// until it is received, and further ones are merged with it.
 func Notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

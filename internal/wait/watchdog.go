@@ -5,13 +5,14 @@ import (
 	"time"
 )
 
-// Watchdog notices a call that hangs. It counts ticks and does not look at a clock, so a pause of this process is not taken for a hang.
+// Watchdog detects calls that hang. It counts ticks instead of reading a clock, so that it does not mistake a pause of
+// the whole process for a hang.
 type Watchdog struct {
 	pending atomic.Int32
 	begun   atomic.Uint64
 }
 
-// During runs a call that must not hang.
+// During runs f under the watchdog, and returns its error.
 func (w *Watchdog) During(f func() error) error {
 	w.begun.Add(1)
 	w.pending.Add(1)
@@ -22,7 +23,8 @@ func (w *Watchdog) During(f func() error) error {
 // Calls returns how many calls have begun, and how many of them have not returned.
 func (w *Watchdog) Calls() (begun uint64, pending int32) { return w.begun.Load(), w.pending.Load() }
 
-// Hangs returns true when a call has been pending for limit ticks in which no other has begun, or false when stop is closed.
+// Hangs blocks until a call has been pending for limit ticks during which no other call began, and returns true. It
+// returns false if stop is closed first.
 func (w *Watchdog) Hangs(stop <-chan struct{}, tick <-chan time.Time, limit int) bool {
 	for last, ticks := uint64(0), 0; ticks < limit; {
 		select {
