@@ -30,7 +30,7 @@ func forkOf(t *testing.T, r *Replica, meanwhile func()) (*Replica, string, error
 	t.Helper()
 	ram := filepath.Join(t.TempDir(), "ram")
 	check.Must(t, os.WriteFile(ram, nil, 0o600))
-	to, err := Create(t.TempDir(), r.id, r.layout, ram, r.layout.Blocks[r.main].Name)
+	to, err := NewReplica(t.TempDir(), r.id, r.layout, map[string]string{"pc.ram": ram})
 	check.Must(t, err)
 	t.Cleanup(func() { to.Discard() })
 	return to, ram, r.Fork(&between{t.Context(), meanwhile}, to, func() error { return nil })

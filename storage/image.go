@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -29,14 +30,53 @@ func newImage(path string, size uint64) (*image, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(size)); err == nil {
-		err = unix.Fallocate(int(f.Fd()), 0, 0, int64(size))
-	}
+	zeroed, err := allocateZeroed(f, size)
 	if err != nil {
 		f.Close()
 		return nil, err
 	}
-	return &image{vectored{f}, makeBits(size / wire.PageSize)}, nil
+	return &image{zeroed, makeBits(size / wire.PageSize)}, nil
+}
+
+// allocateZeroed allocates the first size bytes of f, and sets them to zero.
+//
+// QEMU has already allocated huge pages and locked memory, on the right NUMA nodes. These pages are overwritten in
+// place: if they were freed, another process could take them, and their replacements would not be locked.
+func allocateZeroed(f *os.File, size uint64) (file, error) {
+	fd := int(f.Fd())
+	var st unix.Stat_t
+	var fs unix.Statfs_t
+	if err := errors.Join(unix.Fstat(fd, &st), unix.Fstatfs(fd, &fs)); err != nil {
+		return nil, err
+	}
+	huge := uint32(fs.Type) == unix.HUGETLBFS_MAGIC
+	inPlace := huge || uint64(st.Blocks)*512 >= size
+	if !inPlace {
+		if err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(size)); err != nil {
+			return nil, err
+		}
+	}
+	if err := unix.Fallocate(fd, 0, 0, int64(size)); err != nil {
+		return nil, err
+	}
+	switch {
+	case huge:
+		return mapZeroed(f, size)
+	case inPlace:
+		return vectored{f}, writeZeroes(vectored{f}, size)
+	}
+	return vectored{f}, nil
+}
+
+// writeZeroes overwrites the first size bytes of a file.
+func writeZeroes(f file, size uint64) error {
+	zeroes := make([]byte, min(size, maxRun*wire.PageSize))
+	for at := uint64(0); at < size; at += uint64(len(zeroes)) {
+		if err := f.WriteAllAt([][]byte{zeroes[:min(uint64(len(zeroes)), size-at)]}, int64(at)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // bits notes what was written, by pages or blocks.

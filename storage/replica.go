@@ -2,11 +2,13 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -36,7 +38,7 @@ type Replica struct {
 	id     Identity
 	dir    string
 	layout wire.Layout
-	main   int // index of the main RAM's block
+	shared map[string]string // the files that belong to the standby's QEMU, by block name
 
 	mu        sync.Mutex // guards what follows
 	images    []*image   // by block
@@ -49,39 +51,39 @@ type Replica struct {
 	forks     []*fork
 }
 
-// Create makes an empty replica. The file at ramPath, which exists, becomes the image of
-// block mainRAM; the other blocks get files in dir. All the memory it will ever need is
-// reserved here, so that no commit fails for want of it.
+// Create is NewReplica for a guest whose QEMU shares only the block mainRAM, in the file at ramPath.
 func Create(dir string, id Identity, layout wire.Layout, ramPath, mainRAM string) (*Replica, error) {
-	r := &Replica{id: id, dir: dir, layout: layout, main: -1, frozen: id.Generation}
+	return NewReplica(dir, id, layout, map[string]string{mainRAM: ramPath})
+}
+
+// NewReplica creates an empty replica with one file for each RAM block. shared maps the names of the blocks that the
+// standby's QEMU has mapped to their existing files. The other blocks get new files in dir.
+//
+// All memory is allocated here, so that no commit can fail for lack of it.
+func NewReplica(dir string, id Identity, layout wire.Layout, shared map[string]string) (*Replica, error) {
+	var names []string
+	for _, b := range layout.Blocks {
+		names = append(names, b.Name)
+	}
+	for name := range shared {
+		if !slices.Contains(names, name) {
+			return nil, fmt.Errorf("storage: %s has no RAM block %q, only %s", id.Domain, name, strings.Join(names, ", "))
+		}
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("storage: replica of %s: %w", id.Domain, err)
 	}
+	r := &Replica{id: id, dir: dir, layout: layout, shared: shared, frozen: id.Generation}
 	for i, b := range layout.Blocks {
-		path := r.path(i)
-		if b.Name == mainRAM {
-			path, r.main = ramPath, i
-		}
-		f, err := newImage(path, b.Size)
+		f, err := newImage(cmp.Or(shared[b.Name], r.path(i)), b.Size)
 		if err != nil {
 			r.Discard()
-			return nil, fmt.Errorf("storage: replica of %s, %d MiB for block %s: %w; free memory on this host's tmpfs", id.Domain, b.Size>>20, b.Name, err)
+			return nil, fmt.Errorf("storage: replica of %s, %d MiB for block %s: %w; free memory on this host's tmpfs",
+				id.Domain, b.Size>>20, b.Name, err)
 		}
 		r.images = append(r.images, f)
 	}
-	if r.main < 0 {
-		r.Discard()
-		return nil, fmt.Errorf("storage: %s has no RAM block %q, only %s", id.Domain, mainRAM, names(layout))
-	}
 	return r, nil
-}
-
-func names(l wire.Layout) string {
-	var n []string
-	for _, b := range l.Blocks {
-		n = append(n, b.Name)
-	}
-	return strings.Join(n, ", ")
 }
 
 // WritePages writes page records straight into the images: the first copy, before the
@@ -173,11 +175,11 @@ func (r *Replica) DeviceState() []byte {
 	return r.device
 }
 
-// OtherPages yields every page of every block but the main RAM.
+// OtherPages yields every page of the blocks that are not shared with the standby's QEMU.
 func (r *Replica) OtherPages(yield func(block int, offset uint64, data []byte) error) error {
 	buf := make([]byte, wire.PageSize)
 	for i, b := range r.layout.Blocks {
-		if i == r.main {
+		if r.shared[b.Name] != "" {
 			continue
 		}
 		for off := uint64(0); off < b.Size; off += wire.PageSize {
@@ -192,7 +194,7 @@ func (r *Replica) OtherPages(yield func(block int, offset uint64, data []byte) e
 	return nil
 }
 
-// Discard closes the images and removes all files but the main RAM's, which is its QEMU's.
+// Discard closes the images and removes their files, except those that belong to the standby's QEMU.
 func (r *Replica) Discard() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,7 +212,7 @@ func (r *Replica) Discard() error {
 	return nil
 }
 
-// path is the file of a block that is not the main RAM.
+// path is the file of a block that is not shared.
 func (r *Replica) path(block int) string { return filepath.Join(r.dir, fmt.Sprintf("block-%d", block)) }
 
 // Disk is a writable disk of a guest as a part of its replica: fenced by generation as the
