@@ -57,6 +57,8 @@ type Config struct {
 	// MemoryFree is what this node can give to replicas, in bytes; nil: as much as is asked
 	// for. Each heartbeat has it, so it must not block.
 	MemoryFree func() uint64
+	// HugePagesFree is the same for huge pages; nil: the node does not report them.
+	HugePagesFree func() HugePages
 
 	// Released returns the UUIDs of the guests that run on this node outside the cluster's control; nil: none. Each
 	// heartbeat lists them, so it must not block.
@@ -89,6 +91,8 @@ type Voter struct {
 
 // Detector watches the peers of one node. Its methods may be called by any goroutine.
 type Detector struct {
+	hugePages sync.Map // each peer's last reported HugePages, by name
+
 	cfg         Config
 	cluster     uint64
 	incarnation uint64
@@ -284,6 +288,7 @@ func (d *Detector) take(b []byte, news func(packet, time.Time) bool) {
 		d.pulseLocked()
 	}
 	d.noteReleasedLocked(p)
+	d.noteHugePages(p)
 }
 
 // sendSlack is by how much a heartbeat may be early, to leave with that to another node.
@@ -335,6 +340,7 @@ func (d *Detector) sendLocked(due map[string]bool, now time.Time) {
 	}
 	for name := range due {
 		first := appendReleased(appendEcho(b, v.Complete(name, echoes[name])), released)
+		first = d.appendHugePages(first, released)
 		if d.links[name].send(seal(first, d.cfg.Key), localIP(d.listen)) {
 			d.table.Refused(name, now)
 		}

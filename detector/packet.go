@@ -35,6 +35,7 @@ import (
 //	25-32   with a grant, the index of the newest change of ownership or of the managers
 //
 // Then, from a node that has any, the list of its released guests (released.go).
+// Then, from a host, its free huge pages (hugepages.go).
 //
 // More octets are ignored: that is where a later version may add. The last 16 are the beginning of an HMAC-SHA-256 of all
 // before them (RFC 2104), with a key that all nodes have. An old heartbeat that somebody sends again changes nothing: its
@@ -80,6 +81,8 @@ type packet struct {
 	echo lease.Echo // of an unmarshalled one; appendEcho writes it
 
 	released releasedList // likewise, by appendReleased
+
+	hugePages *HugePages // likewise, by appendHugePages; nil if the heartbeat has none
 }
 
 // seal appends the proof that a heartbeat was made with the key. b may be sealed again after that.
@@ -152,5 +155,6 @@ func unmarshal(b []byte, cluster uint64) (packet, error) {
 		return p, fmt.Errorf("%w: no sender", errForeign)
 	}
 	p.echo, p.released = parseEcho(rest), parseReleased(rest)
+	p.hugePages = parseHugePages(rest)
 	return p, nil
 }

@@ -59,6 +59,10 @@ func (c *Cluster) View(sight Sight, now time.Time) core.View {
 	v := c.manager.View(sight, now)
 	if d, ok := sight.(*detector.Detector); ok {
 		v.Released = d.Released
+		v.HugePagesFree = func(node string) (core.HugePages, bool) {
+			free, known := d.HugePagesFree(node)
+			return core.HugePages(free), known
+		}
 	}
 	if c.cfg.Candidates != nil {
 		v.Unfit = c.cfg.Candidates.Unfit(c.machine.state.Load().Nodes, now)

@@ -22,6 +22,8 @@ import (
 var Since = map[string]int{
 	"Command.keep": 5,
 
+	"Protection.huge_pages": 5, "HugePages.2m": 5, "HugePages.1g": 5,
+
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2, "ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,
 	"ScaleGroup.name": 2, "ScaleGroup.members": 2, "ScaleGroup.serve": 2, "ScaleGroup.slots": 2, "ScaleGroup.before": 2, "ScaleGroup.heard": 2,
@@ -170,6 +172,7 @@ func (s State) Needs() int {
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
 		p.DisksSince, p.Origins, p.Home = 0, nil, ""
+		p.HugePages = HugePages{}
 		level = max(level, needed(reflect.ValueOf(p)))
 	}
 	for _, g := range s.ScaleGroups {

@@ -62,6 +62,7 @@ func resized(_ *State, p *Protection, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s of %q lacks the new size", ErrBadCommand, c.Kind, c.Domain)
 	}
 	p.Memory, p.Disks = c.Protection.Memory, c.Protection.Disks
+	p.HugePages = c.Protection.HugePages
 	return Event{}, false, nil
 }
 

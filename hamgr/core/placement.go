@@ -14,7 +14,7 @@ type placement struct {
 	groups   groups
 	nodes    []string // alive and registered, by name
 	replicas map[string]int
-	promised map[string]uint64 // bytes of replicas that MemoryFree may not show yet
+	promised map[string]reservation
 
 	questions []Command // of the kind Ask: what has to be known before a guest gets a place
 }
@@ -23,7 +23,7 @@ type placement struct {
 const askedAtOnce = 4
 
 func newPlacement(s State, v View, g groups) *placement {
-	pl := &placement{view: v, groups: g, replicas: map[string]int{}, promised: map[string]uint64{}}
+	pl := &placement{view: v, groups: g, replicas: map[string]int{}, promised: map[string]reservation{}}
 	for _, n := range v.Alive {
 		if node, ok := s.Nodes[n]; ok && node.Usable() {
 			pl.nodes = append(pl.nodes, n)
@@ -36,7 +36,7 @@ func newPlacement(s State, v View, g groups) *placement {
 		}
 		pl.replicas[p.Backup]++
 		if p.Phase == Syncing && p.Mode != ModeRestart {
-			pl.promised[p.Backup] += p.Memory
+			pl.promise(p.Backup, p)
 		}
 	}
 	return pl
@@ -63,7 +63,7 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 func (pl *placement) reserve(p Protection, node string) {
 	pl.replicas[node]++
 	if p.Mode != ModeRestart {
-		pl.promised[node] += p.Memory
+		pl.promise(node, p)
 	}
 	p.Backup = node
 	pl.groups.add(p, pl.view.Now)
@@ -151,11 +151,7 @@ func (pl *placement) whyNot(p Protection, node string) string {
 	case p.refusedBy(node, pl.view.Now):
 		return "refused: " + p.Refused[node]
 	}
-	// A guest that is booted takes no memory before: the node is asked for the rest.
-	if free, known := pl.view.MemoryFree[node]; known && p.Mode != ModeRestart && free < pl.promised[node]+p.Memory {
-		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed", (free-min(free, pl.promised[node]))>>20, p.Memory>>20)
-	}
-	return ""
+	return pl.lacksMemory(p, node)
 }
 
 // explain says why a node is not the backup of p yet, with what it has answered.

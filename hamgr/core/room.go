@@ -58,7 +58,7 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
 	for _, p := range s.Protections {
 		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // it boots on its backup host
-			pl.promised[p.Backup] += p.Memory
+			pl.promise(p.Backup, p)
 		}
 	}
 	for _, p := range guests {

@@ -93,6 +93,8 @@ type Order struct {
 	OwnNetworks string `json:"own_networks,omitempty"` // libvirt's networks that it uses and that each host has for itself
 	Autostart   bool   `json:"autostart,omitempty"`    // off in libvirt while the guest is protected, to be on again afterwards
 
+	HugePages HugePages `json:"huge_pages,omitzero"` // the part of Memory that is in huge pages
+
 	Origins map[string]Origin `json:"origins,omitempty"` // by target; its disks get these names and formats when they leave disk_dir
 }
 

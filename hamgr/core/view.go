@@ -31,6 +31,8 @@ type View struct {
 	Alive []string
 	// MemoryFree is what each node can give to replicas, in bytes. A node without an entry has enough.
 	MemoryFree map[string]uint64
+	// HugePagesFree is the same for huge pages. It is used only for nodes that have an entry in MemoryFree.
+	HugePagesFree func(node string) (free HugePages, known bool)
 	// Unfit is the node's answer to Ask: why it cannot take the guest, or "" if it can. Nil: every node can.
 	Unfit func(p Protection, node string) (why string, known bool)
 

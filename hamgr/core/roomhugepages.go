@@ -1,0 +1,75 @@
+package core
+
+import "fmt"
+
+// The sizes of huge pages on x86, in bytes.
+const (
+	HugePage2M = 2 << 20
+	HugePage1G = 1 << 30
+)
+
+// HugePages is a number of huge pages of each size. A host's huge pages are a pool of their own: they cannot hold
+// ordinary memory, or pages of the other size.
+type HugePages struct {
+	Size2M uint64 `json:"2m,omitempty"`
+	Size1G uint64 `json:"1g,omitempty"`
+}
+
+// Bytes returns the total size of the pages.
+func (h HugePages) Bytes() uint64 { return h.Size2M*HugePage2M + h.Size1G*HugePage1G }
+
+// AsHugePages returns the value to record for a guest with these pages: none while a node would not understand them.
+func (s State) AsHugePages(h HugePages) HugePages {
+	if s.Level() < Since["Protection.huge_pages"] {
+		return HugePages{}
+	}
+	return h
+}
+
+// OrdinaryMemory returns the part of the guest's memory that is not in huge pages, in bytes.
+func (p Protection) OrdinaryMemory() uint64 { return p.Memory - min(p.Memory, p.HugePages.Bytes()) }
+
+// reservation is memory on one host that is promised to guests, and that its heartbeats may still report as free.
+type reservation struct {
+	ordinary uint64 // bytes
+	huge     HugePages
+}
+
+// promise sets aside the memory of p on a node.
+func (pl *placement) promise(node string, p Protection) {
+	r := pl.promised[node]
+	r.ordinary += p.OrdinaryMemory()
+	r.huge.Size2M += p.HugePages.Size2M
+	r.huge.Size1G += p.HugePages.Size1G
+	pl.promised[node] = r
+}
+
+// lacksMemory says which memory a node lacks for the replica of p, or returns "". A guest in restart mode needs none
+// until it is booted, and the node checks that itself.
+func (pl *placement) lacksMemory(p Protection, node string) string {
+	free, known := pl.view.MemoryFree[node]
+	if !known || p.Mode == ModeRestart {
+		return ""
+	}
+	promised := pl.promised[node]
+	if left := free - min(free, promised.ordinary); left < p.OrdinaryMemory() {
+		return fmt.Sprintf("has %d MiB of memory free for replicas, but %d MiB are needed",
+			left>>20, p.OrdinaryMemory()>>20)
+	}
+	if pl.view.HugePagesFree == nil {
+		return ""
+	}
+	huge, known := pl.view.HugePagesFree(node)
+	for _, pool := range []struct {
+		size                   string
+		free, promised, needed uint64
+	}{
+		{"2 MiB", huge.Size2M, promised.huge.Size2M, p.HugePages.Size2M},
+		{"1 GiB", huge.Size1G, promised.huge.Size1G, p.HugePages.Size1G},
+	} {
+		if left := pool.free - min(pool.free, pool.promised); known && left < pool.needed {
+			return fmt.Sprintf("has %d free huge pages of %s, but %d are needed", left, pool.size, pool.needed)
+		}
+	}
+	return ""
+}
