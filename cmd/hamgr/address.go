@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/member"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/serve"
@@ -45,33 +45,33 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				return err
 			}
 			if at := cfg.Place("addr"); at != "" {
-				return api.Failure(api.CodeConflict, "remove addr from the configuration file and try again",
+				return apiv1.Failure(apiv1.CodeConflict, "remove addr from the configuration file and try again",
 					"%saddr overrides the address stored by the cluster", at)
 			}
 			old := cfg.Addr
 			others := serve.OtherAddresses(cfg)
 			switch cfg.Addr = cmp.Or(strings.Join(args, ""), others); {
 			case cfg.Addr == "" || cfg.Addr == old:
-				return api.Failure(api.CodeBadRequest, specifyAddress,
+				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress,
 					"found no address other than %s on this host's interface", old)
 			case len(args) == 0 && strings.Contains(others, ","):
-				return api.Failure(api.CodeBadRequest, specifyAddress, "this host has several addresses: %s", others)
+				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress, "this host has several addresses: %s", others)
 			}
 			addr, err := netip.ParseAddr(cfg.Addr)
 			if err == nil {
 				err = transport.Usable(addr)
 			}
 			if err != nil || addr.IsUnspecified() {
-				return api.Failure(api.CodeBadRequest, specifyAddress, "%s is not a usable address of this host: %v", cfg.Addr, err)
+				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress, "%s is not a usable address of this host: %v", cfg.Addr, err)
 			}
 			if token == "" {
 				if err := awaitKept(cmd.Context(), old); err != nil {
-					return api.Failure(api.CodeUnreachable, elsewhere(cfg.Node),
+					return apiv1.Failure(apiv1.CodeUnreachable, elsewhere(cfg.Node),
 						"the local daemon is not running or could not keep the old address %s: %v", old, err)
 				}
 				t, err := identity.Invite(cfg.Identity, net.JoinHostPort(old, fmt.Sprint(cfg.Port)), cfg.Node, time.Minute)
 				if err != nil {
-					return api.Failure(api.CodeRefused, elsewhere(cfg.Node), "%v", err)
+					return apiv1.Failure(apiv1.CodeRefused, elsewhere(cfg.Node), "%v", err)
 				}
 				token = t.String()
 			}
@@ -80,7 +80,7 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				err = fmt.Errorf("the token is for %s, but this host is %s", t.Node, cfg.Node)
 			}
 			if err != nil {
-				return api.Failure(api.CodeBadRequest, "", "%v", err)
+				return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
 			}
 			if t.ID, err = config.NodeID(cfg.DataDir); err != nil {
 				return err
@@ -93,10 +93,10 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				return config.Readdress(cfg.Identity, known, addr.String())
 			})
 			if err != nil {
-				return api.Failure(api.CodeUnreachable, elsewhere(cfg.Node), "%v", err)
+				return apiv1.Failure(apiv1.CodeUnreachable, elsewhere(cfg.Node), "%v", err)
 			}
 			if text, err := exec.CommandContext(cmd.Context(), "systemctl", "restart", "hamgr").CombinedOutput(); err != nil {
-				return api.Failure(api.CodeFailed, "restart hamgr to start using the new address",
+				return apiv1.Failure(apiv1.CodeFailed, "restart hamgr to start using the new address",
 					"the address of %s was changed, but hamgr could not be restarted: %s", cfg.Node, text)
 			}
 			return a.Print(map[string]string{"node": cfg.Node, "addr": addr.String()}, func(w io.Writer) {

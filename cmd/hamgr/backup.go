@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -85,9 +85,9 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 		"start a new chain after this many backups (default 100, or 7 with a --keep flag)")
 	f.BoolVar(&j.verifyChain, "verify-chain", false,
 		"read all data of the earlier backups before building on them, instead of a part")
-	f.StringVar(&j.freeze, "freeze", client.FreezeAuto,
+	f.StringVar(&j.freeze, "freeze", apiv1.FreezeAuto,
 		"freeze the file systems: auto (if possible), on (fail otherwise) or off")
-	f.DurationVar(&j.freezeTimeout, "freeze-timeout", client.DefaultFreezeTimeout,
+	f.DurationVar(&j.freezeTimeout, "freeze-timeout", apiv1.DefaultFreezeTimeout,
 		"how long the guest agent may take to freeze the file systems")
 	f.DurationVar(&j.overdueAfter, "overdue-after", 0,
 		"raise an alarm if no further backup succeeds within this time; remains in effect until set to 0")
@@ -107,7 +107,7 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	for _, other := range []string{"since", "freeze", "nbd"} {
 		c.MarkFlagsMutuallyExclusive("restore", other)
 	}
-	modes := []string{client.FreezeAuto, client.FreezeOn, client.FreezeOff}
+	modes := []string{apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff}
 	_ = c.RegisterFlagCompletionFunc("freeze", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
 }
 
@@ -141,9 +141,9 @@ func (j *backupJob) subcommand(c *cobra.Command, run func(*cobra.Command) error,
 			return run(c)
 		}
 		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
-		if e, ok := errors.AsType[*client.Error](err); ok && e.Code == client.CodeNotFound {
+		if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
 			advice := fmt.Sprintf("to %s backups, name the guest too: %s GUEST DIRECTORY", c.Name(), c.CommandPath())
-			return client.Failure(e.Code, advice, "%s", e.Message)
+			return apiv1.Failure(e.Code, advice, "%s", e.Message)
 		}
 		return err
 	}
@@ -193,7 +193,7 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 	}
 	if j.restore {
 		if j.prunes(cmd) {
-			return client.Failure(client.CodeBadRequest, "", "the --keep flags cannot be used with --restore")
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "the --keep flags cannot be used with --restore")
 		}
 		return j.runRestore(cmd)
 	}
@@ -237,14 +237,14 @@ func (j *backupJob) backups() (archive.Listing, error) {
 func (j *backupJob) singleBackup() (b archive.Backup, single bool, err error) {
 	b, err = archive.Open(j.dir)
 	if err == nil && b.Domain != j.guest {
-		err = client.Failure(client.CodeConflict, "name that guest, or another backup",
+		err = apiv1.Failure(apiv1.CodeConflict, "name that guest, or another backup",
 			"%s is a backup of %s", b.Dir, printable(b.Domain))
 	}
 	return b, !errors.Is(err, fs.ErrNotExist), err
 }
 
 func (j *backupJob) noBackups() error {
-	return client.Failure(client.CodeNotFound, "check the guest's name, and that the directory is mounted",
+	return apiv1.Failure(apiv1.CodeNotFound, "check the guest's name, and that the directory is mounted",
 		"there is no backup of %s in %s", j.guest, shell.Arg(j.dir))
 }
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -42,7 +42,7 @@ type backupResult struct {
 
 func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
 	invalid := func(format string, args ...any) error {
-		return client.Failure(client.CodeBadRequest, "", format, args...)
+		return apiv1.Failure(apiv1.CodeBadRequest, "", format, args...)
 	}
 	for _, name := range []string{"disks", "trust-definition", "skip-firmware"} {
 		if cmd.Flags().Changed(name) {
@@ -50,9 +50,9 @@ func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
 		}
 	}
 	switch {
-	case j.freeze != client.FreezeAuto && j.freeze != client.FreezeOn && j.freeze != client.FreezeOff && j.freeze != "":
+	case j.freeze != apiv1.FreezeAuto && j.freeze != apiv1.FreezeOn && j.freeze != apiv1.FreezeOff && j.freeze != "":
 		return invalid("--freeze must be auto, on or off, not %.40q", j.freeze)
-	case j.freezeTimeout < time.Second || j.freezeTimeout > client.MaxFreezeTimeout:
+	case j.freezeTimeout < time.Second || j.freezeTimeout > apiv1.MaxFreezeTimeout:
 		return invalid("--freeze-timeout must be between 1s and 1h")
 	case j.overdueAfter != 0 && (j.overdueAfter < time.Second || j.overdueAfter > core.MaxOverdueAfter):
 		return invalid("--overdue-after must be 0, or between one second and one year")
@@ -95,7 +95,7 @@ func (j *backupJob) report(cmd *cobra.Command, failure error) {
 	if failure != nil && cmd.Context().Err() != nil {
 		return
 	}
-	var r client.BackupReport
+	var r apiv1.BackupReport
 	if failure != nil {
 		r.Error = failure.Error()
 	}
@@ -167,7 +167,7 @@ func (j *backupJob) write(ctx context.Context, from archive.Source, parent *arch
 	if f := from.Firmware; f != nil {
 		has.Variables, has.TPM = f.Variables != nil, f.TPM != nil
 	}
-	xml, missing, err := guestxml.ForBackup(from.XML, from.PersistentXML, from.Consistency == client.WasOff, has)
+	xml, missing, err := guestxml.ForBackup(from.XML, from.PersistentXML, from.Consistency == apiv1.WasOff, has)
 	if err != nil {
 		return archive.Backup{}, err
 	}
@@ -194,12 +194,12 @@ func (r backupResult) describe(w io.Writer) {
 	}
 	fmt.Fprintf(w, "%s is backed up in %s: %s, in %.1f s\n", r.Domain, r.Dir, what, r.Seconds)
 	switch r.Consistency {
-	case client.Frozen:
+	case apiv1.Frozen:
 		fmt.Fprintf(w, "Its file systems were frozen for %.0f ms.\n", r.FrozenMS)
-	case client.CrashConsistent:
+	case apiv1.CrashConsistent:
 		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is crash-consistent.\n", printable(r.NotFrozen))
 	}
-	if r.Consistency == client.Frozen && r.windows {
+	if r.Consistency == apiv1.Frozen && r.windows {
 		fmt.Fprintln(w, "Windows treats the freeze as a full VSS backup, which breaks the differential backups of "+
 			"SQL Server. To prevent that, set VssOption to 5 for the QEMU guest agent; see docs/backups.md.")
 	}
@@ -269,7 +269,7 @@ func (j *backupJob) checkParent(ctx context.Context, chain *archive.Chain) error
 // withoutParent announces a full backup if --since is "last", and otherwise returns the reason as an error.
 func (j *backupJob) withoutParent(reason error) error {
 	if !j.sinceLast() {
-		return client.Failure(client.CodeRefused, "omit --since to make a full backup", "--since %s: %v", j.since, reason)
+		return apiv1.Failure(apiv1.CodeRefused, "omit --since to make a full backup", "--since %s: %v", j.since, reason)
 	}
 	fmt.Fprintf(j.ErrOut, "%s: this is a full backup: %s\n", j.guest, printable(reason.Error()))
 	return nil
@@ -278,22 +278,22 @@ func (j *backupJob) withoutParent(reason error) error {
 // snapshot starts a snapshot of the replica, and renews its lease until end is called.
 func (j *backupJob) snapshot(ctx context.Context) (from archive.Source, end func(), err error) {
 	api := j.Client()
-	q := client.SnapshotRequest{Freeze: j.freeze, FreezeTimeoutS: int(j.freezeTimeout.Seconds())}
+	q := apiv1.SnapshotRequest{Freeze: j.freeze, FreezeTimeoutS: int(j.freezeTimeout.Seconds())}
 	s, err := api.Snapshot(ctx, j.guest, q)
 	if err != nil {
 		return from, nil, err
 	}
 	reading, stop := context.WithCancel(ctx)
-	read := func(q client.SnapshotRead) ([]byte, error) { return api.ReadSnapshot(reading, s.Node, s.ID, q) }
+	read := func(q apiv1.SnapshotRead) ([]byte, error) { return api.ReadSnapshot(reading, s.Node, s.ID, q) }
 	go func() {
-		for wait.For(reading, client.SnapshotLease/4) == nil {
-			_, _ = read(client.SnapshotRead{}) // the next read reports the error
+		for wait.For(reading, apiv1.SnapshotLease/4) == nil {
+			_, _ = read(apiv1.SnapshotRead{}) // the next read reports the error
 		}
 	}()
 	return archive.Source{Snapshot: s, Read: read}, func() {
 		stop()
 		ending, cancel := briefly(ctx)
 		defer cancel()
-		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, client.SnapshotRead{End: true}) // or the lease expires
+		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, apiv1.SnapshotRead{End: true}) // or the lease expires
 	}, nil
 }

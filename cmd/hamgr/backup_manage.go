@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -137,7 +137,7 @@ func (j *backupJob) runVerify(cmd *cobra.Command) error {
 		return err
 	}
 	advice := fmt.Sprintf("make a new full backup with hamgr backup %s DIRECTORY", shell.Arg(j.guest))
-	return client.Failure(client.CodeFailed, advice,
+	return apiv1.Failure(apiv1.CodeFailed, advice,
 		"%d of %s failed the verification", len(failed), countBackups(len(all)))
 }
 
@@ -184,7 +184,7 @@ func (j *backupJob) prunes(cmd *cobra.Command) bool {
 func (j *backupJob) checkPolicy() error {
 	if err := j.policy.Validate(); err != nil {
 		advice := "pass a positive number to --keep-last, --keep-daily, --keep-weekly or --keep-monthly"
-		return client.Failure(client.CodeBadRequest, advice, "%v", err)
+		return apiv1.Failure(apiv1.CodeBadRequest, advice, "%v", err)
 	}
 	return nil
 }
@@ -195,7 +195,7 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	}
 	if b, single, err := j.singleBackup(); single {
 		advice := "pass the directory that contains it, " + shell.Arg(filepath.Dir(b.Dir))
-		return cmp.Or[error](err, client.Failure(client.CodeBadRequest, advice, "%s is a single backup", j.dir))
+		return cmp.Or[error](err, apiv1.Failure(apiv1.CodeBadRequest, advice, "%s is a single backup", j.dir))
 	}
 	if _, err := j.backups(); err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -26,7 +26,7 @@ type backupHost struct {
 	mu       sync.Mutex // guards the remaining fields
 	night    int
 	addedVDB bool // to the persistent definition
-	reports  []client.BackupReport
+	reports  []apiv1.BackupReport
 }
 
 func newBackupHost(t *testing.T) *backupHost {
@@ -35,7 +35,7 @@ func newBackupHost(t *testing.T) *backupHost {
 	mux.HandleFunc("POST /v1/guests/{guest}/snapshots", h.snapshot)
 	mux.HandleFunc("POST /v1/snapshots/{id}", h.read)
 	mux.HandleFunc("POST /v1/protections/{guest}/backup-report", func(_ http.ResponseWriter, r *http.Request) {
-		var report client.BackupReport
+		var report apiv1.BackupReport
 		_ = json.NewDecoder(r.Body).Decode(&report)
 		h.reports = append(h.reports, report)
 	})
@@ -60,9 +60,9 @@ func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
 		return text + "</devices></domain>"
 	}
 	h.night++
-	s := client.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: id, XML: definition("vda"), Consistency: client.WasOff,
+	s := apiv1.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: id, XML: definition("vda"), Consistency: apiv1.WasOff,
 		Time:  time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
-		Disks: []client.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
+		Disks: []apiv1.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
 	if h.addedVDB {
 		s.PersistentXML = definition("vda", "vdb")
 	}
@@ -70,7 +70,7 @@ func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *backupHost) read(w http.ResponseWriter, r *http.Request) {
-	var q client.SnapshotRead
+	var q apiv1.SnapshotRead
 	_ = json.NewDecoder(r.Body).Decode(&q)
 	block := bytes.Repeat([]byte{byte(h.night)}, wire.SumBlock)
 	if sum := wire.SumOf(block); q.Sums > 0 {
@@ -95,7 +95,7 @@ func (h *backupHost) want(code int, line string, texts ...string) {
 	}
 }
 
-func (h *backupHost) lastReport() client.BackupReport {
+func (h *backupHost) lastReport() apiv1.BackupReport {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.reports[len(h.reports)-1]

@@ -16,9 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/chaos"
-	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 func (a *app) chaos() *cobra.Command {
@@ -40,7 +39,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 		Example: "  hamgr chaos web1\n  hamgr chaos web1 --yes --for 10m\n  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432", ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if url := cmd.Flag("url").Value.String(); url != "" {
-				return api.Failure(api.CodeBadRequest, "run it on a host of the cluster, without --url and $HAMGR_URL",
+				return apiv1.Failure(apiv1.CodeBadRequest, "run it on a host of the cluster, without --url and $HAMGR_URL",
 					"chaos testing cannot be run through the remote host %s", url)
 			}
 			s, err := a.Client().Status(cmd.Context())
@@ -79,7 +78,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			var page *os.File
 			if file != "" { // a place where nothing can be written is told before anything fails
 				if page, err = os.Create(file); err != nil {
-					return api.Failure(api.CodeBadRequest, "", "cannot write the report: %v", err)
+					return apiv1.Failure(apiv1.CodeBadRequest, "", "cannot write the report: %v", err)
 				}
 				defer page.Close()
 			}
@@ -95,7 +94,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return err
 			}
 			if !report.OK() {
-				return api.Failure(api.CodeFailed, "run hamgr trace and hamgr events for details",
+				return apiv1.Failure(apiv1.CodeFailed, "run hamgr trace and hamgr events for details",
 					"the test failed: clients saw losses, or the cluster did not recover")
 			}
 			return nil
@@ -121,7 +120,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 }
 
 // probesOf says where each guest is asked.
-func probesOf(s client.Status, guests, given []string) (map[string]string, error) {
+func probesOf(s apiv1.Status, guests, given []string) (map[string]string, error) {
 	probes := map[string]string{}
 	for _, name := range guests {
 		p, err := s.Guest(name)
@@ -135,7 +134,7 @@ func probesOf(s client.Status, guests, given []string) (map[string]string, error
 		if _, known := probes[name]; !ok || !known {
 			name, url = guests[0], text
 			if len(guests) > 1 {
-				return nil, api.Failure(api.CodeBadRequest, "use the form --probe "+guests[0]+"=http://10.0.0.5/",
+				return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the form --probe "+guests[0]+"=http://10.0.0.5/",
 					"--probe %s does not name a guest", text)
 			}
 		}
@@ -148,7 +147,7 @@ func probesOf(s client.Status, guests, given []string) (map[string]string, error
 func findable(o chaos.Options) error {
 	for _, name := range o.Guests {
 		if o.Probes[name] == "" {
-			return api.Failure(api.CodeBadRequest, "add --probe http://10.0.0.5/ or --probe tcp://10.0.0.5:5432",
+			return apiv1.Failure(apiv1.CodeBadRequest, "add --probe http://10.0.0.5/ or --probe tcp://10.0.0.5:5432",
 				"no service address is known for %s", name)
 		}
 	}

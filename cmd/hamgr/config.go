@@ -10,7 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
@@ -26,7 +26,7 @@ URLs are shown without their credentials, path and query, because these often co
 		Annotations: map[string]string{"yaml": "yes"},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("url") {
-				return client.Failure(client.CodeBadRequest, "log in to that host and run the command there",
+				return apiv1.Failure(apiv1.CodeBadRequest, "log in to that host and run the command there",
 					"hamgr config show reads local files and cannot be used with --url")
 			}
 			cfg, err := config.Load(path, "")

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 )
@@ -37,7 +37,7 @@ a join command to run on the other hosts. With -o json, no token is created unle
 				return err
 			}
 			if err := config.CheckName(cfg.Node); err != nil {
-				return api.Failure(api.CodeBadRequest, "pass a name, such as --node h1", "%v", err)
+				return apiv1.Failure(apiv1.CodeBadRequest, "pass a name, such as --node h1", "%v", err)
 			}
 			if err := cmp.Or(checkHosts(hosts), member.IsNew(cfg)); err != nil {
 				return err
@@ -75,7 +75,7 @@ a join command to run on the other hosts. With -o json, no token is created unle
 
 func checkHosts(n int) error {
 	if n < 0 || n > 1000 {
-		return api.Failure(api.CodeBadRequest, "", "invalid --hosts %d: a token is for at most 1000 hosts", n)
+		return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --hosts %d: a token is for at most 1000 hosts", n)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts
 }
 
 func (a *app) recoverCluster() *cobra.Command {
-	var q api.RecoverRequest
+	var q apiv1.RecoverRequest
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has permanently lost its quorum", Args: cobra.NoArgs,
 		Long: `Force the cluster to continue without managers that are permanently lost.
@@ -113,7 +113,7 @@ stopping it discards their replicas.`,
 			if err := command.Confirm(cmd, "The named hosts must never start again with their old data."); err != nil {
 				return err
 			}
-			var m api.Managers
+			var m apiv1.Managers
 			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/recover", q, &m); err != nil {
 				return err
 			}
@@ -128,7 +128,7 @@ stopping it discards their replicas.`,
 // noAuthority says where hosts and users are invited: only managers have the authority's key, and only root reads it.
 func noAuthority(cfg config.Config, err error) error {
 	if errors.Is(err, identity.ErrNoAuthority) && !identity.Exists(cfg.Identity) {
-		return api.Failure(api.CodeRefused, "create one with hamgr cluster init, or join one with hamgr join", "this host is not part of a cluster yet")
+		return apiv1.Failure(apiv1.CodeRefused, "create one with hamgr cluster init, or join one with hamgr join", "this host is not part of a cluster yet")
 	}
-	return api.Failure(api.CodeRefused, "run this as root on a manager that is not a witness; see hamgr manager list", "%v", err)
+	return apiv1.Failure(apiv1.CodeRefused, "run this as root on a manager that is not a witness; see hamgr manager list", "%v", err)
 }

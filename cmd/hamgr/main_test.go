@@ -11,8 +11,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/api"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/commandtest"
@@ -36,7 +35,7 @@ func TestHostUsage(t *testing.T) {
 
 func TestRecoverCommand(t *testing.T) {
 	n := newNode(t)
-	n.Answers["POST /v1/recover"] = []any{api.Managers{Managers: []api.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}}, Majority: 1}}
+	n.Answers["POST /v1/recover"] = []any{apiv1.Managers{Managers: []apiv1.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}}, Majority: 1}}
 	n.Want(t, 0, "The cluster continues without h3 and h4\nMANAGER", "", "cluster", "recover", "--without", "h3,h4")
 }
 
@@ -112,14 +111,14 @@ func TestChaosCommand(t *testing.T) {
 	defer l.Close()
 	go http.Serve(l, n.Config.Handler)
 
-	st := client.Status{Node: "h3", Leader: "h1", Index: 7}
+	st := apiv1.Status{Node: "h3", Leader: "h1", Index: 7}
 	for i, name := range []string{"h1", "h2", "h3"} {
-		st.Nodes = append(st.Nodes, client.NodeStatus{Node: core.Node{Name: name}, Manager: true, State: "alive"})
-		host := []any{client.Chaos{Node: name, Guests: []string{"web1", "db1"}[:2-i/2]}}
+		st.Nodes = append(st.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name}, Manager: true, State: "alive"})
+		host := []any{apiv1.Chaos{Node: name, Guests: []string{"web1", "db1"}[:2-i/2]}}
 		n.Answers["GET /v1/nodes/"+name+"/chaos"], n.Answers["PUT /v1/nodes/"+name+"/chaos"] = host, host
 	}
 	for _, name := range []string{"web1", "db1"} {
-		p := client.ProtectionStatus{Stats: &client.Stats{Session: true}}
+		p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{Session: true}}
 		p.Domain, p.Primary, p.Backup, p.Phase = name, "h1", "h2", core.Protected
 		st.Protections = append(st.Protections, p)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
@@ -20,9 +20,9 @@ const (
 )
 
 // preflight checks this host's requirements without a running daemon.
-func preflight(ctx context.Context) ([]client.CheckResult, error) {
+func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	if os.Geteuid() != 0 {
-		return nil, client.Failure(client.CodeForbidden, "use sudo", "permission denied: checking this host requires root")
+		return nil, apiv1.Failure(apiv1.CodeForbidden, "use sudo", "permission denied: checking this host requires root")
 	}
 	cfg, err := config.Load(config.DefaultPath, "")
 	if err != nil {
@@ -33,7 +33,7 @@ func preflight(ctx context.Context) ([]client.CheckResult, error) {
 	libvirt, err := domain.Open(connect, cfg.LibvirtURI)
 	if err != nil {
 		advice := "install and start libvirtd, then run hamgr check again for the remaining checks"
-		return []client.CheckResult{{Name: "libvirt", Detail: err.Error(), Advice: advice}}, ctx.Err()
+		return []apiv1.CheckResult{{Name: "libvirt", Detail: err.Error(), Advice: advice}}, ctx.Err()
 	}
 	defer libvirt.Close()
 	ctx, cancel = context.WithTimeout(ctx, preflightTimeout)

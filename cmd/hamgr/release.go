@@ -15,8 +15,7 @@ import (
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 	"github.com/hamgr/hamgr/hamgr/agent"
-	"github.com/hamgr/hamgr/hamgr/api"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -50,10 +49,10 @@ only libvirt: no cluster, configuration or network address.`,
 		Example: "  hamgr release web1\n  hamgr release web1 --yes\n  hamgr release --all", ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
-				return api.Failure(api.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all", "specify the guests, or pass --all")
+				return apiv1.Failure(apiv1.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all", "specify the guests, or pass --all")
 			}
 			if !a.Local() {
-				return api.Failure(api.CodeBadRequest, "run it on the guest's host, without --url", "this command works only on the local host")
+				return apiv1.Failure(apiv1.CodeBadRequest, "run it on the guest's host, without --url", "this command works only on the local host")
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), releaseLimit)
 			defer cancel()
@@ -92,7 +91,7 @@ only libvirt: no cluster, configuration or network address.`,
 }
 
 // led is what the cluster says once a manager leads it; answers says that a hamgr runs on this host.
-func (a *app) led(ctx context.Context) (s client.Status, answers bool) {
+func (a *app) led(ctx context.Context) (s apiv1.Status, answers bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderLimit)
 	defer cancel()
 	for {
@@ -135,7 +134,7 @@ func (r *releaser) print(w io.Writer) {
 }
 
 // unprotect has the cluster end the protections of this host's guests.
-func (r *releaser) unprotect(ctx context.Context, s client.Status) error {
+func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 	names, errs := r.names, []error(nil)
 	if len(names) == 0 {
 		held, err := agent.Held(ctx, r.host)
@@ -158,9 +157,9 @@ func (r *releaser) unprotect(ctx context.Context, s client.Status) error {
 		switch {
 		case err != nil:
 		case p.Primary != s.Node:
-			err = api.Failure(api.CodeConflict, "run this command on that host, or run hamgr unprotect "+shell.Arg(name), "%s runs on %s", name, p.Primary)
+			err = apiv1.Failure(apiv1.CodeConflict, "run this command on that host, or run hamgr unprotect "+shell.Arg(name), "%s runs on %s", name, p.Primary)
 		case p.Phase == core.Lost:
-			err = api.Failure(api.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it", "%s is not running", name)
+			err = apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it", "%s is not running", name)
 		default:
 			err = r.app.Client().Do(ctx, http.MethodDelete, "/v1/protections/"+url.PathEscape(name), nil, nil)
 		}
@@ -179,9 +178,9 @@ func (r *releaser) unprotect(ctx context.Context, s client.Status) error {
 }
 
 // warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
-func (r *releaser) warnAboutCopies(s client.Status) {
+func (r *releaser) warnAboutCopies(s apiv1.Status) {
 	for _, p := range s.Protections {
-		alive := slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == p.Primary && n.State == "alive" })
+		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Primary && n.State == "alive" })
 		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
 			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+
 				"them until hamgr runs here again.\n", what, r.cfg.DiskDir)
@@ -199,22 +198,22 @@ func (r *releaser) awaitFree(ctx context.Context, name string) error {
 			return nil
 		}
 		if wait.For(ctx, 100*time.Millisecond) != nil {
-			return api.Failure(api.CodeFailed, "see its log: journalctl -u hamgr", "hamgr has not restored the network of %s yet", name)
+			return apiv1.Failure(apiv1.CodeFailed, "see its log: journalctl -u hamgr", "hamgr has not restored the network of %s yet", name)
 		}
 	}
 }
 
 // leave gives up this host's vote, so that the others can decide without it. A cluster that chooses its managers goes on to do so: for it, this
 // host is one that is about to stop, and not one that somebody has chosen to have no vote.
-func (r *releaser) leave(ctx context.Context, s client.Status) error {
-	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.NodeStatus) bool { return !n.Manager })
-	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n client.NodeStatus) bool { return n.Name == s.Node }) {
+func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
+	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
+	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	at := r.app.Client()
-	err := at.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(s.Node)+"/drain", client.DrainRequest{UntilRestart: true}, nil)
+	err := at.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(s.Node)+"/drain", apiv1.DrainRequest{UntilRestart: true}, nil)
 	if err == nil {
 		err = at.Do(ctx, http.MethodDelete, "/v1/managers/"+url.PathEscape(s.Node), nil, nil)
 	}

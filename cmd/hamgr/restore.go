@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -100,7 +101,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	if ctx.Err() != nil && err != nil {
 		return ctx.Err()
 	}
-	if _, coded := errors.AsType[*client.Error](err); coded {
+	if _, coded := errors.AsType[*apiv1.Error](err); coded {
 		return err
 	}
 	if err != nil {
@@ -109,7 +110,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	// Without this, hamgr protect would ask whether the guest is meant to run from older disks.
 	asking, cancel := briefly(ctx)
 	defer cancel()
-	_, _ = j.Client().DisksHere(asking, b.Domain, &client.DisksRequest{KeepOlder: true})
+	_, _ = j.Client().DisksHere(asking, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
@@ -165,7 +166,7 @@ func (j *backupJob) toRestore() (archive.Backup, error) {
 	case errors.Is(err, archive.ErrNone):
 		return b, j.noBackups()
 	case err != nil:
-		return b, client.Failure(client.CodeFailed, "choose another backup from hamgr backup list", "%v", err)
+		return b, apiv1.Failure(apiv1.CodeFailed, "choose another backup from hamgr backup list", "%v", err)
 	}
 	return b, nil
 }
@@ -177,7 +178,7 @@ func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBa
 	from.XML, from.Firmware, err = b.Guest(!j.skipFirmware)
 	if errors.Is(err, archive.ErrFirmware) {
 		advice := "restore another backup, or pass --skip-firmware to restore only the disks and the definition"
-		return from, client.Failure(client.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
+		return from, apiv1.Failure(apiv1.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
 	}
 	if err != nil {
 		return from, err
@@ -198,11 +199,11 @@ func (j *backupJob) checkCluster(ctx context.Context, from *domain.FromBackup, r
 	status, unknown := j.Client().Status(ctx)
 	for _, p := range status.Protections {
 		if p.Domain == from.Name {
-			return client.Failure(client.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
+			return apiv1.Failure(apiv1.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
 				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		}
 	}
-	guests, err := client.Get[[]client.HostGuest](ctx, j.Client(), "/v1/guests")
+	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
 	if unknown == nil {
 		unknown = errors.Join(status.Known(), err)
 	}
@@ -214,7 +215,7 @@ func (j *backupJob) checkCluster(ctx context.Context, from *domain.FromBackup, r
 		switch {
 		case g.UUID != from.UUID:
 		case g.Running:
-			return client.Failure(client.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
+			return apiv1.Failure(apiv1.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
 		case g.Node != status.Node && from.Autostart != nil && *from.Autostart:
 			from.Autostart = nil
 			r.Warnings = append(r.Warnings, fmt.Sprintf(
@@ -233,7 +234,7 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *domain.R
 		}
 	}
 	if len(plan.Privileges) > 0 && !j.trustDefinition {
-		return client.Failure(client.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
+		return apiv1.Failure(apiv1.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
 			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
 	}
 	var questions []string
@@ -276,7 +277,7 @@ func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *domain.
 	r.Previous, err = plan.Install(ctx, r.Images)
 	if errors.Is(err, domain.ErrOutcomeUnknown) {
 		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
-		return client.Failure(client.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
+		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
 	}
 	if err != nil {
 		return errors.Join(err, archive.RemoveImages(r.Images))

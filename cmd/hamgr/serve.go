@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/member"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/serve"
@@ -93,7 +93,7 @@ func configuration(path, managers string, flags config.Config) (config.Config, e
 	cfg.Trace = cmp.Or(flags.Trace, cfg.Trace)
 	if managers != "" {
 		if cfg.Managers, err = config.ParseManagers(managers); err != nil {
-			return cfg, api.Failure(api.CodeBadRequest, "use --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3", "%v", err)
+			return cfg, apiv1.Failure(apiv1.CodeBadRequest, "use --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3", "%v", err)
 		}
 	}
 	return cfg, cfg.Validate()

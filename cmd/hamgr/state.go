@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/saved"
 	"github.com/hamgr/hamgr/hamgr/serve"
@@ -74,7 +74,7 @@ func (a *app) agreed(ctx context.Context) (saved.State, error) {
 	}
 	s, err := saved.Decode(data)
 	if err != nil {
-		return s, api.Failure(api.CodeFailed, "check that the daemon has the same version", "the response is %v", err)
+		return s, apiv1.Failure(apiv1.CodeFailed, "check that the daemon has the same version", "the response is %v", err)
 	}
 	return s, nil
 }
@@ -90,7 +90,7 @@ func stoppedState(dir, path string) (saved.State, error) {
 }
 
 func (a *app) restoreState() *cobra.Command {
-	var q api.RestoreRequest
+	var q apiv1.RestoreRequest
 	c := &cobra.Command{
 		Use: "restore <file>", Short: "Restore protection policies from a saved state", Args: cobra.ExactArgs(1),
 		Long: `Restore the protection policies from a file written by hamgr state save, or from standard input if the file
@@ -107,7 +107,7 @@ it is running and cannot have been failed over to another host. All other guests
 			if q.File, err = readState(cmd.InOrStdin(), args[0]); err != nil {
 				return err
 			}
-			var r api.RestoreResult
+			var r apiv1.RestoreResult
 			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/state/restore", q, &r); err != nil {
 				return err
 			}
@@ -139,12 +139,12 @@ func readState(stdin io.Reader, path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if _, err := saved.Decode(data); err != nil {
-		return nil, api.Failure(api.CodeRefused, "use a file written by hamgr state save", "%s is %v", path, err)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "use a file written by hamgr state save", "%s is %v", path, err)
 	}
 	return data, nil
 }
 
-func restored(w io.Writer, r api.RestoreResult) {
+func restored(w io.Writer, r apiv1.RestoreResult) {
 	for _, p := range r.Restored {
 		fmt.Fprintf(w, "%s is on %s and will be protected again\n", p.Domain, p.Primary)
 	}
@@ -156,7 +156,7 @@ func restored(w io.Writer, r api.RestoreResult) {
 	}
 }
 
-func notRestored(r api.RestoreResult) error {
+func notRestored(r apiv1.RestoreResult) error {
 	if len(r.Left) == 0 {
 		return nil
 	}
@@ -164,7 +164,7 @@ func notRestored(r api.RestoreResult) error {
 	for _, l := range r.Left {
 		names = append(names, l.Domain)
 	}
-	return api.Failure(api.CodeFailed, "make sure that each guest runs on only one host, then run hamgr protect",
+	return apiv1.Failure(apiv1.CodeFailed, "make sure that each guest runs on only one host, then run hamgr protect",
 		"%d of %d guests were not restored: %s",
 		len(names), len(names)+len(r.Restored), strings.Join(names, ", "))
 }

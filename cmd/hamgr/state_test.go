@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -52,7 +52,7 @@ func TestStateSave(t *testing.T) {
 	if data, _ := os.ReadFile(path); !bytes.Equal(data, stateFile(t)) {
 		t.Errorf("a failure has changed the file: %s", data)
 	}
-	n.Answers["GET /v1/state"] = []any{api.Failure(api.CodeUnreachable, "wait", "nobody leads")}
+	n.Answers["GET /v1/state"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "wait", "nobody leads")}
 	n.Want(t, 5, "", "nobody leads\n  wait\n", "state", "save", path)
 	n.Want(t, 2, "", "missing argument", "state", "save")
 }
@@ -63,16 +63,16 @@ func TestStateRestore(t *testing.T) {
 	if err := os.WriteFile(path, stateFile(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all := api.RestoreResult{Restored: []core.Protection{{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1"}}}}
+	all := apiv1.RestoreResult{Restored: []core.Protection{{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1"}}}}
 	some := all
-	some.Left = []api.LeftGuest{{Domain: "web2", Why: "it is not running on any host"}}
+	some.Left = []apiv1.LeftGuest{{Domain: "web2", Why: "it is not running on any host"}}
 	n.Answers["POST /v1/state/restore"] = []any{all, some}
 	n.Want(t, 0, "web1 is on h1 and will be protected again\n", "", "state", "restore", path, "--without", "h3,h4")
 	if asked := n.Asked[0]; !strings.Contains(asked, `"hamgr_state":1`) || !strings.HasSuffix(asked, `"without":["h3","h4"]}`) {
 		t.Errorf("asked %s", asked)
 	}
 	n.Want(t, 1, "web2 was not restored: it is not running on any host\n", "1 of 2 guests were not restored: web2\n  make sure that each", "state", "restore", path)
-	n.Answers["POST /v1/state/restore"] = []any{api.Failure(api.CodeConflict, "", "this cluster already protects web1")}
+	n.Answers["POST /v1/state/restore"] = []any{apiv1.Failure(apiv1.CodeConflict, "", "this cluster already protects web1")}
 	n.Want(t, 4, "", "already protects web1", "state", "restore", path)
 
 	before := len(n.Asked)

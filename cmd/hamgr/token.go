@@ -12,7 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 )
@@ -57,7 +57,7 @@ func (a *app) createToken() *cobra.Command {
 				return err
 			}
 			if ttl <= 0 || ttl > maxTokenTTL {
-				return api.Failure(api.CodeBadRequest, "use a short time, such as --ttl 1h",
+				return apiv1.Failure(apiv1.CodeBadRequest, "use a short time, such as --ttl 1h",
 					"invalid --ttl %v: must be positive and at most %v (one year)", ttl, maxTokenTTL)
 			}
 			var t identity.Token
@@ -67,7 +67,7 @@ func (a *app) createToken() *cobra.Command {
 			} else {
 				who = args[0]
 				if err := config.CheckName(who); err != nil {
-					return api.Failure(api.CodeBadRequest, "", "%v", err)
+					return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
 				}
 				invite := identity.Invite
 				if witness {
@@ -156,7 +156,7 @@ itself. Nodes that have already joined are not affected.`,
 				err = identity.RevokeTokens(cfg.Identity, ids...)
 			}
 			if errors.Is(err, identity.ErrUnknownToken) {
-				return api.Failure(api.CodeNotFound, "run hamgr token list on the manager that created it", "%v", err)
+				return apiv1.Failure(apiv1.CodeNotFound, "run hamgr token list on the manager that created it", "%v", err)
 			}
 			if err != nil {
 				return err

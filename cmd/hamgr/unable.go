@@ -15,7 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/serve"
@@ -50,7 +50,7 @@ func unable(ctx context.Context, cfg config.Config, why error) error {
 	if len(waiting) == 0 {
 		return why
 	}
-	return api.Failure(api.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", why)
+	return apiv1.Failure(apiv1.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", why)
 }
 
 // waitingFor are the guests of this host that may wait for its hamgr.
@@ -114,7 +114,7 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 		why = "%s may be running on another host, or have newer disks there. Two copies would corrupt its data."
 	}
 	if len(r.names) == 0 {
-		return api.Failure(api.CodeRefused, advice, why, name)
+		return apiv1.Failure(apiv1.CodeRefused, advice, why, name)
 	}
 	return command.ConfirmOrYes(r.cmd, advice, why, name)
 }
@@ -165,22 +165,22 @@ func (r *releaser) withoutService(ctx context.Context, answers bool, f func() er
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
 	if is := strings.TrimSpace(string(state)); is != "active" && is != "activating" {
 		if answers {
-			return api.Failure(api.CodeConflict, "stop it, and try again", "hamgr is running here outside systemd")
+			return apiv1.Failure(apiv1.CodeConflict, "stop it, and try again", "hamgr is running here outside systemd")
 		}
 		return f()
 	}
 	if replicas, err := r.host.Standbys(ctx); err != nil {
 		return err
 	} else if len(replicas) > 0 {
-		return api.Failure(api.CodeConflict, "if their hosts are down, run hamgr cluster recover to resume them here, and try again; if they are running, stop hamgr here and try again",
+		return apiv1.Failure(apiv1.CodeConflict, "if their hosts are down, run hamgr cluster recover to resume them here, and try again; if they are running, stop hamgr here and try again",
 			"this host has the replicas of %s, which would be lost", strings.Join(replicas, ", "))
 	}
 	if text, err := exec.CommandContext(ctx, "systemctl", "stop", "hamgr").CombinedOutput(); err != nil {
-		return api.Failure(api.CodeFailed, "stop it, and try again", "could not stop hamgr on this host: %s", text)
+		return apiv1.Failure(apiv1.CodeFailed, "stop it, and try again", "could not stop hamgr on this host: %s", text)
 	}
 	err := f()
 	if text, startErr := exec.CommandContext(ctx, "systemctl", "start", "--no-block", "hamgr").CombinedOutput(); startErr != nil {
-		err = errors.Join(err, api.Failure(api.CodeFailed, "systemctl start hamgr", "hamgr was stopped, and failed to start again: %s", text))
+		err = errors.Join(err, apiv1.Failure(apiv1.CodeFailed, "systemctl start hamgr", "hamgr was stopped, and failed to start again: %s", text))
 	}
 	return err
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -33,7 +33,7 @@ func (a *app) listUsers() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the users", Args: cobra.NoArgs, Example: "  hamgr user list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			users, err := client.Get[[]api.User](cmd.Context(), a.Client(), "/v1/users")
+			users, err := client.Get[[]apiv1.User](cmd.Context(), a.Client(), "/v1/users")
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ keeps the role unless you pass --role.
 			if err != nil {
 				return err
 			}
-			u := api.User{Name: args[0], Role: api.Role(role)}
+			u := apiv1.User{Name: args[0], Role: apiv1.Role(role)}
 			if err := checkUser(u, ttl); err != nil {
 				return err
 			}
@@ -113,7 +113,7 @@ keeps the role unless you pass --role.
 			}
 			return a.Print(map[string]string{"user": u.Name, "role": string(u.Role), "file": file}, func(w io.Writer) {
 				try := "status"
-				if u.Role == api.Monitor {
+				if u.Role == apiv1.Monitor {
 					try = "node report --help"
 				}
 				fmt.Fprintf(w, "Wrote the client certificate of %s (%s) to %s. Keep it secret. To use it:\n", u.Name, u.Role, file)
@@ -122,31 +122,31 @@ keeps the role unless you pass --role.
 		},
 	}
 	l.Add(c)
-	c.Flags().StringVar(&role, "role", string(api.Viewer), "viewer, operator or monitor")
+	c.Flags().StringVar(&role, "role", string(apiv1.Viewer), "viewer, operator or monitor")
 	c.Flags().StringVar(&file, "file", "", "file to write (default <user>.pem)")
 	c.Flags().DurationVar(&ttl, "ttl", 365*24*time.Hour, "how long the certificate is valid")
 	command.Older(c, "lasts", "ttl")
-	roles := []string{string(api.Viewer), string(api.Operator), string(api.Monitor)}
+	roles := []string{string(apiv1.Viewer), string(apiv1.Operator), string(apiv1.Monitor)}
 	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-func checkUser(u api.User, ttl time.Duration) error {
+func checkUser(u apiv1.User, ttl time.Duration) error {
 	switch {
 	case config.CheckName(u.Name) != nil:
-		return api.Failure(api.CodeBadRequest, "use letters, digits, - and _", "%q is not a valid name", u.Name)
-	case !slices.Contains(api.Roles, u.Role):
-		return api.Failure(api.CodeBadRequest, "use viewer, operator or monitor", "unknown role %q", u.Role)
+		return apiv1.Failure(apiv1.CodeBadRequest, "use letters, digits, - and _", "%q is not a valid name", u.Name)
+	case !slices.Contains(apiv1.Roles, u.Role):
+		return apiv1.Failure(apiv1.CodeBadRequest, "use viewer, operator or monitor", "unknown role %q", u.Role)
 	case ttl <= 0:
-		return api.Failure(api.CodeBadRequest, "to revoke a certificate, run hamgr user remove", "invalid --ttl %v: must be positive", ttl)
+		return apiv1.Failure(apiv1.CodeBadRequest, "to revoke a certificate, run hamgr user remove", "invalid --ttl %v: must be positive", ttl)
 	}
 	return nil
 }
 
 // currentRole returns the role that the user has in the cluster, or u.Role for a new user.
-func (a *app) currentRole(ctx context.Context, u api.User) (api.Role, error) {
-	users, err := client.Get[[]api.User](ctx, a.Client(), "/v1/users")
-	if i := slices.IndexFunc(users, func(other api.User) bool { return other.Name == u.Name }); i >= 0 {
+func (a *app) currentRole(ctx context.Context, u apiv1.User) (apiv1.Role, error) {
+	users, err := client.Get[[]apiv1.User](ctx, a.Client(), "/v1/users")
+	if i := slices.IndexFunc(users, func(other apiv1.User) bool { return other.Name == u.Name }); i >= 0 {
 		return users[i].Role, nil
 	}
 	return u.Role, err
@@ -154,7 +154,7 @@ func (a *app) currentRole(ctx context.Context, u api.User) (api.Role, error) {
 
 // issueCertificate writes the file before the cluster revokes the user's old certificate. It keeps the file if the
 // outcome is unknown, because it may then be the only valid one.
-func (a *app) issueCertificate(ctx context.Context, ca *identity.Authority, u api.User, ttl time.Duration, file string) error {
+func (a *app) issueCertificate(ctx context.Context, ca *identity.Authority, u apiv1.User, ttl time.Duration, file string) error {
 	u.Expires = time.Now().Add(ttl).Truncate(time.Second)
 	text, fingerprint, err := ca.User(u.ID(), ttl)
 	if err != nil {
@@ -162,14 +162,14 @@ func (a *app) issueCertificate(ctx context.Context, ca *identity.Authority, u ap
 	}
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return api.Failure(api.CodeConflict, "choose another path with --file", "%v", err)
+		return apiv1.Failure(apiv1.CodeConflict, "choose another path with --file", "%v", err)
 	}
 	_, err = f.Write(text)
 	if err = cmp.Or(err, f.Sync(), f.Close()); err == nil {
 		u.Certificate = fingerprint
 		err = a.Client().Do(ctx, http.MethodPost, "/v1/users", u, nil)
 	}
-	if err != nil && client.AsError(err).Code != api.CodeUnknown {
+	if err != nil && apiv1.AsError(err).Code != apiv1.CodeUnknown {
 		os.Remove(file)
 	}
 	return err

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -198,23 +198,23 @@ func TestFormerGuest(t *testing.T) {
 		what    string
 		ended   core.Ended
 		prepare func(b *bench)
-		guest   client.GuestNeeds
+		guest   apiv1.GuestNeeds
 		refused string // a part of the refusal; empty: the other guest can come
 	}{
-		{"it has gone on", elsewhere, func(*bench) {}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, ""},
-		{"it has got another name", elsewhere, func(*bench) {}, client.GuestNeeds{Domain: "web2", UUID: oldUUID}, ""},
-		{"its host is away", elsewhere, func(b *bench) { b.away = true }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "h2: no route to host"},
-		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, func(*bench) {}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine --nvram " + oldUUID + " on h1"},
-		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, func(*bench) {}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"nobody knows of it", core.Ended{}, func(*bench) {}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"and it has got another name", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, client.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
-		{"its user has started it here", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.StartDefined(b.Context(), "web1", "")) }, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
+		{"it has gone on", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, ""},
+		{"it has got another name", elsewhere, func(*bench) {}, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, ""},
+		{"its host is away", elsewhere, func(b *bench) { b.away = true }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "h2: no route to host"},
+		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine --nvram " + oldUUID + " on h1"},
+		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"nobody knows of it", core.Ended{}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"and it has got another name", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
+		{"its user has started it here", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.StartDefined(b.Context(), "web1", "")) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
 		{"its user starts it with the host", elsewhere, func(b *bench) {
 			if err := b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true); err != nil {
 				b.Log(err)
 			}
-		}, client.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			b := newBench(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/plug"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -45,24 +45,24 @@ func (a *Agent) up(ctx context.Context) error {
 // Domain describes a domain and tries what its QEMU can do, on a QEMU of its own. It waits
 // until this host has seen to what the cluster had decided by index, where that is not 0:
 // before, what runs may be a copy of a former time.
-func (a *Agent) Domain(ctx context.Context, name string, index uint64) (client.DomainInfo, error) {
+func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.DomainInfo, error) {
 	if err := a.up(ctx); err != nil {
-		return client.DomainInfo{}, err
+		return apiv1.DomainInfo{}, err
 	}
 	if index > 0 && domain.PauseReason(name) != domain.Asleep { // else its QEMU may stay in a session that is over until it is woken up
 		if err := a.awaitSettled(ctx, name, index); err != nil {
-			return client.DomainInfo{}, err
+			return apiv1.DomainInfo{}, err
 		}
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if user := domain.UserWith(name); user != "" && errors.Is(err, domain.ErrNoDomain) {
-		return client.DomainInfo{}, client.Failure(client.CodeNotFound, "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. As "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" prints its definition",
+		return apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeNotFound, "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. As "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" prints its definition",
 			"%s is in the private libvirt session of the user %s", name, user)
 	}
 	if err != nil {
-		return client.DomainInfo{}, err
+		return apiv1.DomainInfo{}, err
 	}
-	d := client.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
+	d := apiv1.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		Problems: a.node.Libvirt.Protectable(ctx, i), ForBoot: a.node.Libvirt.Bootable(ctx, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
 	if d.Origins = a.node.Libvirt.Origins(i); i.IsOff() {
 		describeOff(i, &d)
@@ -107,20 +107,20 @@ func (a *Agent) atCheckpoint(i domain.Info) bool {
 
 // Needs says what a guest that runs here needs of another host: all of its disks, or with overlays what is not on
 // shared storage. Errors: domain.ErrNoDomain.
-func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (client.GuestNeeds, error) {
+func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
 	if err := a.up(ctx); err != nil {
-		return client.GuestNeeds{}, err
+		return apiv1.GuestNeeds{}, err
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
 	if err != nil {
-		return client.GuestNeeds{}, err
+		return apiv1.GuestNeeds{}, err
 	}
 	if !i.Running() && !i.Sleeps() { // nor is its QEMU's version known
-		return client.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
+		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
 	n, err := a.node.Libvirt.Needs(ctx, i, copyShared)
 	n.Host = a.node.Name
-	return client.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
+	return apiv1.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
 }
 
 // Definition is libvirt's XML of a domain of this host, fit to start it elsewhere, with its
@@ -137,7 +137,7 @@ func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
 }
 
 // Guests are all of this host, also those that nobody protects. The managers know which these are.
-func (a *Agent) Guests(ctx context.Context) ([]client.HostGuest, error) {
+func (a *Agent) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	libvirt, err := a.connection(ctx)
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (a *Agent) Guests(ctx context.Context) ([]client.HostGuest, error) {
 	for i := range here {
 		here[i].Node = a.node.Name
 	}
-	return append([]client.HostGuest{}, here...), err // an empty list is one, too
+	return append([]apiv1.HostGuest{}, here...), err // an empty list is one, too
 }
 
 // Probe asks a service once, from this host.
@@ -160,11 +160,11 @@ func (a *Agent) Probe(ctx context.Context, q core.Probe) error {
 }
 
 // CanTake says why this host cannot take a guest; nil: it can.
-func (a *Agent) CanTake(ctx context.Context, g client.GuestNeeds) error {
+func (a *Agent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	return hosts.Refused(a.misfit(ctx, g))
 }
 
-func (a *Agent) misfit(ctx context.Context, g client.GuestNeeds) error {
+func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	if err := a.up(ctx); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (a *Agent) misfit(ctx context.Context, g client.GuestNeeds) error {
 }
 
 // startMisfits are the reasons why a guest could not be booted here now. All guests would be whose disks come from the same host.
-func (a *Agent) startMisfits(ctx context.Context, g client.GuestNeeds) ([]string, error) {
+func (a *Agent) startMisfits(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	free, err := node.FreeMemory()
 	if err != nil {
 		return nil, err
@@ -218,7 +218,7 @@ func (a *Agent) startMisfits(ctx context.Context, g client.GuestNeeds) ([]string
 }
 
 // Differences are CanTake, and what a guest would lack on this host, or have otherwise, although it can take the guest.
-func (a *Agent) Differences(ctx context.Context, g client.GuestNeeds) ([]string, error) {
+func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	if err := a.CanTake(ctx, g); err != nil {
 		return nil, err
 	}
@@ -227,13 +227,13 @@ func (a *Agent) Differences(ctx context.Context, g client.GuestNeeds) ([]string,
 }
 
 // Failovers are those that have brought a guest to this host.
-func (a *Agent) Failovers(name string) ([]client.Failover, error) { return a.backups.Failovers(name) }
+func (a *Agent) Failovers(name string) ([]apiv1.Failover, error) { return a.backups.Failovers(name) }
 
 // Stats are those of the protections whose primary is here, and what the replicas here take.
-func (a *Agent) Stats() map[string]client.Stats {
-	out := map[string]client.Stats{}
+func (a *Agent) Stats() map[string]apiv1.Stats {
+	out := map[string]apiv1.Stats{}
 	for name, bytes := range a.backups.DiskUse() {
-		out[name] = client.Stats{ReplicaDisk: bytes}
+		out[name] = apiv1.Stats{ReplicaDisk: bytes}
 	}
 	for _, job := range a.jobs() {
 		out[job.Domain()] = job.Stats()
@@ -244,10 +244,10 @@ func (a *Agent) Stats() map[string]client.Stats {
 const kvmPath = "/dev/kvm"
 
 // Check is the preflight of this node.
-func (a *Agent) Check(ctx context.Context) []client.CheckResult {
-	var out []client.CheckResult
+func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
+	var out []apiv1.CheckResult
 	add := func(name string, err error, ok, advice string) {
-		r := client.CheckResult{Name: name, OK: err == nil, Detail: ok}
+		r := apiv1.CheckResult{Name: name, OK: err == nil, Detail: ok}
 		if err != nil {
 			r.Detail, r.Advice = err.Error(), advice
 		}
@@ -268,13 +268,13 @@ func (a *Agent) Check(ctx context.Context) []client.CheckResult {
 		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
 	}
 	for _, s := range settings {
-		out = append(out, client.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
+		out = append(out, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
 	}
 	kvm, how := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil, "under emulation"
 	if kvm {
 		how = "with KVM"
 		if s := domain.SlowKernel(); s != nil {
-			out = append(out, client.CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
+			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
 		}
 	}
 	r := colo.Report{Advice: "install QEMU, and restart libvirtd"}
@@ -347,7 +347,7 @@ func (c *probeCache) probe(ctx context.Context, emulator string, kvm bool) (colo
 }
 
 // Bridges are those of a guest that runs here. For some seconds they call the other hosts. Errors: domain.ErrNoDomain.
-func (a *Agent) Bridges(ctx context.Context, name string) ([]client.Bridge, error) {
+func (a *Agent) Bridges(ctx context.Context, name string) ([]apiv1.Bridge, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err
 	}
@@ -359,24 +359,24 @@ func (a *Agent) Bridges(ctx context.Context, name string) ([]client.Bridge, erro
 }
 
 // CompareBridges says what a guest would have otherwise on this host's bridges.
-func (a *Agent) CompareBridges(ctx context.Context, q client.BridgeCheck) ([]string, error) {
+func (a *Agent) CompareBridges(ctx context.Context, q apiv1.BridgeCheck) ([]string, error) {
 	return hostnet.CompareBridges(ctx, q)
 }
 
 // checkBridges names the bridges on which this host drops packets. Somebody may want it so, and know which guests may not be there.
-func checkBridges(ctx context.Context) (list []client.CheckResult) {
+func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 	for _, b := range hostnet.GuestBridges() {
 		if why, err := hostnet.Filters(ctx, b); err == nil && why != "" {
 			what, advice, _ := strings.Cut(why, "; ")
-			list = append(list, client.CheckResult{Name: "bridge " + b, OK: true, Detail: what, Advice: advice})
+			list = append(list, apiv1.CheckResult{Name: "bridge " + b, OK: true, Detail: what, Advice: advice})
 		}
 	}
 	return list
 }
 
 // Room is what this host has, and has left for replicas. What cannot be found out is 0.
-func (a *Agent) Room() *client.Room {
-	r := &client.Room{}
+func (a *Agent) Room() *apiv1.Room {
+	r := &apiv1.Room{}
 	r.MemoryTotal, _ = domain.MemoryInfo("MemTotal")
 	r.MemoryFree, _ = node.FreeMemory()
 	var fs unix.Statfs_t
@@ -394,9 +394,9 @@ const enoughEpochs = 50
 
 // Tune looks at the definition of a guest of this host, or changes it so that the guest's pauses are shorter. Without q it changes nothing.
 // Errors: domain.ErrNoDomain.
-func (a *Agent) Tune(ctx context.Context, name string, q *client.TuneRequest) (client.Tuning, error) {
+func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	if err := a.up(ctx); err != nil {
-		return client.Tuning{}, err
+		return apiv1.Tuning{}, err
 	}
 	how := domain.TuneNot
 	if q != nil {
@@ -435,7 +435,7 @@ func (a *Agent) measure() map[string]history.Sample {
 }
 
 // History is what this host has measured in the last hour, of one guest or of all together. A guest that has moved on is in it.
-func (a *Agent) History(domain string) client.History { return a.hour.Of(domain, time.Now()) }
+func (a *Agent) History(domain string) apiv1.History { return a.hour.Of(domain, time.Now()) }
 
 // Sightings are what this host knows of guests, those that run here and those that it has
 // had a part in. One that cannot be looked at is an error: nobody may take it for gone.
@@ -480,7 +480,7 @@ func (a *Agent) sight(ctx context.Context, name string) (core.GuestReport, error
 }
 
 // NoteConnections keeps the TCP connections of a guest that this host may have to boot.
-func (a *Agent) NoteConnections(_ context.Context, name string, list []client.Connection) error {
+func (a *Agent) NoteConnections(_ context.Context, name string, list []apiv1.Connection) error {
 	if p, protected := a.node.Cluster.State().Protections[name]; protected && p.Primary != a.node.Name {
 		a.node.PutConnections(p.UUID, list)
 	}

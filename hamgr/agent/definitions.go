@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
@@ -145,7 +145,7 @@ func (a *Agent) askOwner(ctx context.Context, owner core.Node, name string) erro
 
 // freeName sees to it that libvirt can have a guest here: no other one has its name, and it has no other name. What hamgr has left of former
 // guests goes.
-func (a *Agent) freeName(ctx context.Context, g client.GuestNeeds) error {
+func (a *Agent) freeName(ctx context.Context, g apiv1.GuestNeeds) error {
 	here, err := a.node.Libvirt.List(ctx)
 	if err != nil {
 		return err

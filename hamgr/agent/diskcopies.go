@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
 // DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition.
-func (a *Agent) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy, error) {
+func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err
 	}
@@ -30,12 +30,12 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy,
 	if p, protected := s.Protections[name]; len(images.Paths) == 0 || protected && p.UUID != images.UUID {
 		return copies, nil
 	}
-	i := slices.IndexFunc(copies, func(c client.DiskCopy) bool {
+	i := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
 		return slices.ContainsFunc(images.Paths, func(path string) bool { return filepath.Dir(path) == c.Dir })
 	})
 	if i < 0 {
 		own := core.DiskCopy{Host: a.node.Name, Role: core.RolePrimary, State: core.CopyOutdated}
-		i, copies = len(copies), append(copies, client.DiskCopy{DiskCopy: own})
+		i, copies = len(copies), append(copies, apiv1.DiskCopy{DiskCopy: own})
 	}
 	describeDefined(&copies[i], images)
 	placeDefined(&copies[i], name, images.UUID, s)
@@ -43,7 +43,7 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy,
 }
 
 // storedCopies lists the copies in disk_dir, including those of earlier guests with the same name.
-func (a *Agent) storedCopies(name string, s core.State) (copies []client.DiskCopy, err error) {
+func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy, err error) {
 	store := a.node.Disks()
 	guests, err := store.Guests(s)
 	if err != nil {
@@ -58,14 +58,14 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []client.DiskCop
 			return nil, err
 		}
 		for _, c := range stored {
-			copies = append(copies, client.DiskCopy{DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir})
+			copies = append(copies, apiv1.DiskCopy{DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir})
 		}
 	}
 	return copies, nil
 }
 
 // describeDefined adds what the files of the guest's definition show.
-func describeDefined(c *client.DiskCopy, images domain.GuestImages) {
+func describeDefined(c *apiv1.DiskCopy, images domain.GuestImages) {
 	c.Defined, c.Running, c.Files = true, images.Running, images.Paths
 	for _, path := range images.Paths {
 		if !filepath.IsAbs(path) { // QEMU reaches it over the network
@@ -83,7 +83,7 @@ func describeDefined(c *client.DiskCopy, images domain.GuestImages) {
 }
 
 // placeDefined adds what only the cluster knows about the copy that this host's definition refers to.
-func placeDefined(c *client.DiskCopy, name, uuid string, s core.State) {
+func placeDefined(c *apiv1.DiskCopy, name, uuid string, s core.State) {
 	p, protected := s.Protections[name]
 	ended := s.Ended[name]
 	current, generation := false, uint64(0)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
@@ -80,7 +80,7 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 	return a.node.Libvirt.ReplacedDisksTold(ctx, name)
 }
 
-func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlder bool) (client.GuestDisks, error) {
+func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlder bool) (apiv1.GuestDisks, error) {
 	last := domain.LastRun{Host: s.Protections[name].Primary, UUID: s.Protections[name].UUID, Generation: s.Protections[name].Generation}
 	if last.Host == "" {
 		e := s.Ended[name]
@@ -91,9 +91,9 @@ func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlde
 
 // Disks says from which files a guest of this host ran last. With q, its definition names these from now on, or those that it names are its newest. Errors:
 // domain.ErrNoDomain.
-func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) (client.GuestDisks, error) {
+func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
 	if err := a.up(ctx); err != nil {
-		return client.GuestDisks{}, err
+		return apiv1.GuestDisks{}, err
 	}
 	s := a.node.Cluster.State()
 	g, err := a.disksOf(ctx, s, name, q != nil && q.KeepOlder)
@@ -103,7 +103,7 @@ func (a *Agent) Disks(ctx context.Context, name string, q *client.DisksRequest) 
 	}
 	for _, d := range g.Disks {
 		if d.Gone && d.Defined != "" {
-			return g, client.Failure(client.CodeConflict, "restore that file, or use --keep-older",
+			return g, apiv1.Failure(apiv1.CodeConflict, "restore that file, or use --keep-older",
 				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, name, d.Newest)
 		}
 	}

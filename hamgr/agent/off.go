@@ -7,7 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -57,13 +57,13 @@ func (a *Agent) noteOff(before, now core.State) {
 }
 
 // describeOff adds what the definition of a guest that is off says. What only its QEMU knows is checked when it runs.
-func describeOff(i domain.Info, d *client.DomainInfo) {
+func describeOff(i domain.Info, d *apiv1.DomainInfo) {
 	for _, disk := range guestxml.WritableDisks(i.Domain) {
 		if d.Disks = true; disk.Source != nil && disk.Source.Network != nil {
 			d.SharedDisks, d.OnlyCopied = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol)), true
 		}
 	}
-	d.WhenOff = &client.OffProblems{
+	d.WhenOff = &apiv1.OffProblems{
 		Problems: append(guestxml.Problems(i.Domain), guestxml.VSockProblems(i.Domain)...), ForBoot: append([]string{}, guestxml.BootProblems(i.Domain)...),
 	}
 }

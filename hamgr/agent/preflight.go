@@ -6,12 +6,12 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
 // Preflight runs the checks of Agent.Check on a host that has no daemon and no cluster. It does not touch any guest.
-func Preflight(ctx context.Context, c node.Config, libvirt *domain.Host) []client.CheckResult {
+func Preflight(ctx context.Context, c node.Config, libvirt *domain.Host) []apiv1.CheckResult {
 	a := &Agent{node: &node.Node{Config: c, Libvirt: libvirt}, ready: make(chan struct{})}
 	close(a.ready)
 	return a.Check(ctx)
@@ -33,6 +33,6 @@ func (a *Agent) encryptionWarnings() []string {
 	if esp.works = esp.works || input.ProbeESP() == nil; esp.works {
 		return nil
 	}
-	return []string{client.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +
+	return []string{apiv1.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +
 		"run modprobe -a esp4 esp6, use --input=off, or on a trusted network set encrypt_input: false"}
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
@@ -21,20 +21,20 @@ const (
 
 // rehearsal goes on when nobody asks how far it is. The last one of a host is kept.
 type rehearsal struct {
-	begun  client.Rehearsal
+	begun  apiv1.Rehearsal
 	done   chan struct{}
-	result client.Rehearsal // valid once done is closed, as is err
+	result apiv1.Rehearsal // valid once done is closed, as is err
 	err    error
 }
 
 // Rehearse begins a rehearsal of this host's replica of a guest, or says how far it is.
-func (a *Agent) Rehearse(ctx context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error) {
+func (a *Agent) Rehearse(ctx context.Context, name string, q apiv1.RehearsalRequest) (apiv1.Rehearsal, error) {
 	if err := a.up(ctx); err != nil {
-		return client.Rehearsal{}, err
+		return apiv1.Rehearsal{}, err
 	}
 	r, err := a.rehearsalOf(name, q)
 	if err != nil {
-		return client.Rehearsal{}, err
+		return apiv1.Rehearsal{}, err
 	}
 	select {
 	case <-r.done:
@@ -46,7 +46,7 @@ func (a *Agent) Rehearse(ctx context.Context, name string, q client.RehearsalReq
 	}
 }
 
-func (a *Agent) rehearsalOf(name string, q client.RehearsalRequest) (*rehearsal, error) {
+func (a *Agent) rehearsalOf(name string, q apiv1.RehearsalRequest) (*rehearsal, error) {
 	p := a.node.Cluster.State().Protections[name]
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,13 +54,13 @@ func (a *Agent) rehearsalOf(name string, q client.RehearsalRequest) (*rehearsal,
 	case q.ID != "" && last != nil && last.begun.ID == q.ID:
 		return last, nil
 	case q.ID != "":
-		return nil, client.Failure(client.CodeConflict, "if it finished, hamgr events shows the result", "%s no longer has a record of this rehearsal of %s", a.node.Name, name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "if it finished, hamgr events shows the result", "%s no longer has a record of this rehearsal of %s", a.node.Name, name)
 	case last != nil && !last.over():
-		return nil, client.Failure(client.CodeConflict, "try again when that rehearsal has finished", "%s is rehearsing %s", a.node.Name, last.begun.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when that rehearsal has finished", "%s is rehearsing %s", a.node.Name, last.begun.Domain)
 	case p.Phase != core.Protected || p.Backup != a.node.Name:
-		return nil, client.Failure(client.CodeConflict, "try again in a moment", "%s has no complete replica of %s now", a.node.Name, name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again in a moment", "%s has no complete replica of %s now", a.node.Name, name)
 	}
-	r := &rehearsal{done: make(chan struct{}), begun: client.Rehearsal{ID: rand.Text(), Domain: name, Node: a.node.Name, Boots: p.Mode == core.ModeRestart, Probe: p.Probe.URL}}
+	r := &rehearsal{done: make(chan struct{}), begun: apiv1.Rehearsal{ID: rand.Text(), Domain: name, Node: a.node.Name, Boots: p.Mode == core.ModeRestart, Probe: p.Probe.URL}}
 	a.rehearsal = r
 	a.work.Go(func() { a.rehearse(r, p, time.Duration(q.TimeoutS)*time.Second) })
 	return r, nil

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -23,7 +23,7 @@ type relocation struct {
 	id moveID
 
 	mu    sync.Mutex // guards what follows
-	state client.DiskMove
+	state apiv1.DiskMove
 	err   error
 }
 
@@ -35,7 +35,7 @@ func (r *relocation) change(f func()) {
 
 // MoveDisks starts moving the disks of an unprotected guest out of disk_dir, or returns the progress of that move. The
 // result of a move is returned once, and only to a request for the same directory.
-func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (m client.DiskMove, err error) {
+func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequest) (m apiv1.DiskMove, err error) {
 	if err := a.up(ctx); err != nil {
 		return m, err
 	}
@@ -49,7 +49,7 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveReq
 	if !q.Plan {
 		if protected {
 			advice := fmt.Sprintf("run hamgr unprotect %s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
-			return m, client.Failure(client.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
+			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
 		}
 		if m, found, err := a.followMove(name, id); found {
 			return m, err
@@ -58,7 +58,7 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveReq
 			return m, err
 		}
 	}
-	m = client.DiskMove{Domain: name, Node: a.node.Name}
+	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
 	m.Disks, err = a.node.Libvirt.PlanRelocation(ctx, name, q.Dir, origins)
 	if m.Done = len(m.Disks) == 0; err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
@@ -68,14 +68,14 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q client.DiskMoveReq
 	if other, lost := a.relocations.LoadOrStore(name, r); !lost {
 		a.work.Go(func() { a.relocate(r, name, m.Disks) })
 	} else if other := other.(*relocation); other.id != id {
-		return client.DiskMove{}, moveInProgress(name, other.id.dir)
+		return apiv1.DiskMove{}, moveInProgress(name, other.id.dir)
 	}
 	return m, nil
 }
 
 // followMove returns the state of the move with that id. It discards the result of any other move, and returns an error
 // while another move is in progress.
-func (a *Agent) followMove(name string, id moveID) (m client.DiskMove, found bool, err error) {
+func (a *Agent) followMove(name string, id moveID) (m apiv1.DiskMove, found bool, err error) {
 	value, exists := a.relocations.Load(name)
 	if !exists {
 		return m, false, nil
@@ -90,23 +90,23 @@ func (a *Agent) followMove(name string, id moveID) (m client.DiskMove, found boo
 	case r.id == id:
 		return m, true, hosts.Refused(err)
 	case over:
-		return client.DiskMove{}, false, nil
+		return apiv1.DiskMove{}, false, nil
 	}
-	return client.DiskMove{}, true, moveInProgress(name, r.id.dir)
+	return apiv1.DiskMove{}, true, moveInProgress(name, r.id.dir)
 }
 
 func moveInProgress(name, dir string) error {
 	advice := fmt.Sprintf("run hamgr disks %s --move %s to wait for that move", shell.Arg(name), shell.Arg(dir))
-	return client.Failure(client.CodeConflict, advice, "the disks of %s are already being moved to %s", name, dir)
+	return apiv1.Failure(apiv1.CodeConflict, advice, "the disks of %s are already being moved to %s", name, dir)
 }
 
-func (a *Agent) relocate(r *relocation, name string, plan []client.MovedDisk) {
+func (a *Agent) relocate(r *relocation, name string, plan []apiv1.MovedDisk) {
 	for i, d := range plan {
 		err := a.node.Libvirt.Relocate(a.ctx, name, d, func(done, total uint64) {
 			r.change(func() { r.state.Disks[i].Copied, r.state.Disks[i].Total = done, total })
 		})
 		if err == nil {
-			_, err = a.Disks(a.ctx, name, &client.DisksRequest{}) // some versions of libvirt leave its definition as it was
+			_, err = a.Disks(a.ctx, name, &apiv1.DisksRequest{}) // some versions of libvirt leave its definition as it was
 		}
 		if err != nil {
 			r.change(func() { r.err = fmt.Errorf("move disk %s of %s to %s: %w", d.Target, name, d.To, err) })

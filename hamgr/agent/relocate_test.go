@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -40,10 +40,10 @@ func TestMoveReportsOnlyItsOwnResult(t *testing.T) {
 		a := New(node.New(config, noCluster{}))
 		a.node.Libvirt, a.ctx = host, t.Context()
 		close(a.ready)
-		state := client.DiskMove{Domain: "test", Done: c.done, Disks: []client.MovedDisk{{To: c.id.dir + "/vda.qcow2"}}}
+		state := apiv1.DiskMove{Domain: "test", Done: c.done, Disks: []apiv1.MovedDisk{{To: c.id.dir + "/vda.qcow2"}}}
 		a.relocations.Store("test", &relocation{id: c.id, state: state, err: c.err})
 
-		m, err := a.MoveDisks(t.Context(), "test", client.DiskMoveRequest{Dir: dir + "/"})
+		m, err := a.MoveDisks(t.Context(), "test", apiv1.DiskMoveRequest{Dir: dir + "/"})
 		if got := fmt.Sprintf("%d disks, %v", len(m.Disks), err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -23,7 +23,7 @@ func TestRequestsBeforeRun(t *testing.T) {
 	cancel()
 	results := a.Check(over)
 	for _, name := range []string{"libvirt", "qemu"} {
-		if !slices.ContainsFunc(results, func(r client.CheckResult) bool { return r.Name == name && !r.OK }) {
+		if !slices.ContainsFunc(results, func(r apiv1.CheckResult) bool { return r.Name == name && !r.OK }) {
 			t.Errorf("got %+v, want a failed check of %s", results, name)
 		}
 	}

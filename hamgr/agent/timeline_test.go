@@ -7,7 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -21,7 +21,7 @@ func TestUnreportedReleaseRefusesReplica(t *testing.T) {
 	check.Must(t, config.Releases.Load())
 	a := New(node.New(config, noCluster{}))
 	close(a.ready)
-	err := a.CanTake(t.Context(), client.GuestNeeds{Domain: "g1", UUID: "u"})
+	err := a.CanTake(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
 	if err == nil || !strings.Contains(err.Error(), "outside the cluster's control") {
 		t.Errorf("got %v, want a refusal that names the release", err)
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
@@ -50,24 +50,24 @@ func (s sources) audience() string {
 }
 
 // Receivers lists the receivers in this node's configuration, and whether the last delivery to each one failed.
-func (a *Alarms) Receivers() []client.AlarmReceiver {
-	list := []client.AlarmReceiver{}
+func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
+	list := []apiv1.AlarmReceiver{}
 	for _, s := range a.senders() {
-		list = append(list, client.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key())})
+		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key())})
 	}
 	return list
 }
 
 // Test sends a harmless alarm from this node to all of its receivers in parallel, and reports which ones accepted it.
-func (a *Alarms) Test(ctx context.Context, cause string) []client.AlarmTest {
+func (a *Alarms) Test(ctx context.Context, cause string) []apiv1.AlarmTest {
 	n := Notice{Type: Test, Stage: Message, Time: time.Now().UTC(), Host: a.config.Node, Cause: cause}.identified()
 	senders := a.senders()
-	out := make([]client.AlarmTest, len(senders))
+	out := make([]apiv1.AlarmTest, len(senders))
 	var wg sync.WaitGroup
 	for i, s := range senders {
 		s.tryTimeout = testTimeout
 		wg.Go(func() {
-			out[i] = client.AlarmTest{Node: a.config.Node, Receiver: s.label()}
+			out[i] = apiv1.AlarmTest{Node: a.config.Node, Receiver: s.label()}
 			err := s.try(ctx, n)
 			if err != nil {
 				out[i].Problem = describe(err)

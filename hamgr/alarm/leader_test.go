@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/inspector/strict"
@@ -283,12 +283,12 @@ func TestShow(t *testing.T) {
 	c.about("web1", core.Command{Kind: core.FailOver, HostDown: true, Cause: "h1 is silent"})
 	a.leader.Store(newLeader(c.State(), nil, func(string) bool { return false }, nil, a.log))
 	list, ok := a.Active()
-	slices.SortFunc(list, func(a, b client.Alarm) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(list, func(a, b apiv1.Alarm) int { return strings.Compare(a.ID, b.ID) })
 	if !ok || len(list) != 2 || list[0].Host != "h1" || list[0].Guest != "" || list[1].Guest != "web1" || list[1].Cause != "h1 is silent" || list[1].Since.IsZero() {
 		t.Errorf("%+v", list)
 	}
 	got := a.Test(t.Context(), "asked by alice")
-	if len(got) != 2 || got[0] != (client.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
+	if len(got) != 2 || got[0] != (apiv1.AlarmTest{Node: "h3", Receiver: "webhook " + there.URL}) || got[1].Receiver != "webhook "+away.URL || !strings.Contains(got[1].Problem, "refused") {
 		t.Errorf("%+v", got)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -78,8 +78,8 @@ func (a *Alarms) quorumAlarms() []Notice {
 
 // LastKnown returns the alarms for a node without a leader: those that the last leader noted in s, marked as stale,
 // and this node's quorum alarm.
-func (a *Alarms) LastKnown(s core.State) []client.Alarm {
-	list := []client.Alarm{}
+func (a *Alarms) LastKnown(s core.State) []apiv1.Alarm {
+	list := []apiv1.Alarm{}
 	m, _ := readMemo(s)
 	for _, n := range m.Lasting {
 		noted := n.listed()

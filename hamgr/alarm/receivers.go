@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -156,7 +156,7 @@ func (a *Alarms) note(ctx context.Context, l *leader) {
 }
 
 // Active returns the alarms that have not ended, oldest first. ok is false unless this node is the leader.
-func (a *Alarms) Active() (list []client.Alarm, ok bool) {
+func (a *Alarms) Active() (list []apiv1.Alarm, ok bool) {
 	l := a.leader.Load()
 	if l == nil {
 		return nil, false
@@ -168,11 +168,11 @@ func (a *Alarms) Active() (list []client.Alarm, ok bool) {
 }
 
 // listed converts a notice for the API.
-func (n Notice) listed() client.Alarm {
+func (n Notice) listed() apiv1.Alarm {
 	if n.Type == HostDown { // the notice comes from the failover of one of the host's guests
 		n.Guest = ""
 	}
-	return client.Alarm{
+	return apiv1.Alarm{
 		ID: n.ID, Type: n.Type, Severity: n.Severity, Since: n.Time, Host: n.Host, Guest: n.Guest, Cause: n.Cause,
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/internal/safetext"
@@ -81,7 +82,7 @@ func (s *Server) authorizePeer(w http.ResponseWriter, r *http.Request, rt route)
 	}
 	forwardsLostLog := standing == identity.Witness && rt.pattern == lostLogRoute
 	if standing != identity.Member && !forwardsLostLog && !registersItself(c, who) {
-		return Failure(CodeForbidden, "", "%s may only register itself", who.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "", "%s may only register itself", who.Name)
 	}
 	if c.Kind != core.RegisterNode || c.Node == nil {
 		return nil
@@ -96,26 +97,26 @@ func (s *Server) checkRoute(who identity.Credential, standing identity.Standing,
 		return nil
 	case identity.Witness:
 		if leader, _ := s.Cluster.Leader(); rt.pattern == definitionRoute && leader != who.Name {
-			return Failure(CodeForbidden, "", "%s is a witness and not the leader, so it has no use for definitions", who.Name)
+			return apiv1.Failure(apiv1.CodeForbidden, "", "%s is a witness and not the leader, so it has no use for definitions", who.Name)
 		}
 		unknown := rt.pattern == "" // answered with "not found", which tells the caller that this node is older
-		if unknown || rt.allows(Operator) || slices.Contains(witnessRoutes, rt.pattern) {
+		if unknown || rt.allows(apiv1.Operator) || slices.Contains(witnessRoutes, rt.pattern) {
 			return nil
 		}
-		return Failure(CodeForbidden, "run the command on a host", "%s is a witness, and a witness may not do this", who.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness, and a witness may not do this", who.Name)
 	case identity.Unregistered:
-		if rt.allows(Viewer) || slices.Contains([]string{logStatusRoute, proposeRoute, lostLogRoute}, rt.pattern) {
+		if rt.allows(apiv1.Viewer) || slices.Contains([]string{logStatusRoute, proposeRoute, lostLogRoute}, rt.pattern) {
 			return nil
 		}
-		return Failure(CodeForbidden, "try again when it has", "%s has not registered with the cluster yet", who.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "try again when it has", "%s has not registered with the cluster yet", who.Name)
 	case identity.Unconfirmed:
 		if rt.pattern == logStatusRoute {
 			return nil
 		}
-		return Failure(CodeForbidden, "try again when the cluster has a leader",
+		return apiv1.Failure(apiv1.CodeForbidden, "try again when the cluster has a leader",
 			"%s cannot confirm the certificate of %s until it has caught up with a leader", s.Node, who.Name)
 	}
-	return Failure(CodeForbidden, "", "the certificate of %s has been revoked", who.Name)
+	return apiv1.Failure(apiv1.CodeForbidden, "", "the certificate of %s has been revoked", who.Name)
 }
 
 // peekCommand returns the command in a request to propose, or the equivalent registration for a lost log. It leaves
@@ -148,7 +149,7 @@ func (s *Server) checkRegistration(n core.Node, witnessCertificate bool) error {
 		return fmt.Errorf("%w: %w", core.ErrBadCommand, WitnessAsHost(n.Name))
 	}
 	if s.Cluster.IsLeader() && standing < identity.Unregistered {
-		return Failure(CodeForbidden, "join again with a new token", "the certificate of %s is not valid", n.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "join again with a new token", "the certificate of %s is not valid", n.Name)
 	}
 	return nil
 }
@@ -173,8 +174,8 @@ func (s *Server) logDenied(r *http.Request, pattern string, err error) {
 
 // Routes returns each route's method and path, with the role that a user needs for it. The role is empty if the route
 // is only for nodes.
-func (s *Server) Routes() map[string]Role {
-	roles := map[string]Role{}
+func (s *Server) Routes() map[string]apiv1.Role {
+	roles := map[string]apiv1.Role{}
 	for _, r := range s.routes() {
 		roles[r.pattern] = r.least
 	}

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
@@ -21,14 +21,11 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
-// ErrNoDomain is what Agent.Domain returns for a name that libvirt there does not know.
-var ErrNoDomain = client.ErrNoDomain
-
 // Agent is what the server needs of its own node's agent.
 type Agent interface {
 	hosts.Host
 	// Check is the preflight of this host.
-	Check(ctx context.Context) []CheckResult
+	Check(ctx context.Context) []apiv1.CheckResult
 	// ServeFunction follows the program of a network function here, until its connection ends.
 	ServeFunction(name string, conn io.ReadWriteCloser) error
 }
@@ -67,12 +64,12 @@ func (s *Server) agentNeeds(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.Agent.Needs(r.Context(), r.PathValue("name"), r.URL.Query().Has("copy-shared"))
 }
 
-func (s *Server) backupCheck(r *http.Request, q GuestNeeds) (any, error) {
+func (s *Server) backupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
 	q.Try = r.URL.Query().Has("try")
 	return s.Agent.Differences(r.Context(), q)
 }
 
-func (s *Server) compareBridges(r *http.Request, q client.BridgeCheck) (any, error) {
+func (s *Server) compareBridges(r *http.Request, q apiv1.BridgeCheck) (any, error) {
 	return s.Agent.CompareBridges(r.Context(), q)
 }
 
@@ -80,11 +77,11 @@ func (s *Server) agentPaths(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.Agent.Paths(r.Context(), r.URL.Query()["to"])
 }
 
-func (s *Server) followGuest(r *http.Request, c client.GuestChange) (any, error) {
+func (s *Server) followGuest(r *http.Request, c apiv1.GuestChange) (any, error) {
 	return s.Agent.Follow(r.Context(), r.PathValue("name"), c)
 }
 
-func (s *Server) noteConnections(r *http.Request, list []client.Connection) (any, error) {
+func (s *Server) noteConnections(r *http.Request, list []apiv1.Connection) (any, error) {
 	return nil, s.Agent.NoteConnections(r.Context(), r.PathValue("name"), list)
 }
 
@@ -107,13 +104,13 @@ func (s *Server) agentHistory(r *http.Request, _ json.RawMessage) (any, error) {
 
 func (s *Server) agentFailovers(r *http.Request, _ json.RawMessage) (any, error) {
 	list, err := s.Agent.Failovers(r.PathValue("name"))
-	return append([]client.Failover{}, list...), err
+	return append([]apiv1.Failover{}, list...), err
 }
 
 // joinFunction takes in the program of a network function of this host. From then on both sides speak JSON (package talk), until one of them ends.
 func (s *Server) joinFunction(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Upgrade") != talk.Upgrade {
-		reply(w, nil, Failure(CodeBadRequest, "use the version of package vnf that came with this hamgr, or a newer hamgr", "a function speaks %q, and hamgr on %s speaks %s", r.Header.Get("Upgrade"), s.Node, talk.Upgrade))
+		reply(w, nil, apiv1.Failure(apiv1.CodeBadRequest, "use the version of package vnf that came with this hamgr, or a newer hamgr", "a function speaks %q, and hamgr on %s speaks %s", r.Header.Get("Upgrade"), s.Node, talk.Upgrade))
 		return
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
@@ -182,13 +179,13 @@ func (s *Server) addOn() addon.Server {
 // remember them for longer. A host that does not answer is left out.
 func (s *Server) failovers(r *http.Request, _ json.RawMessage) (any, error) {
 	name, st := r.PathValue("domain"), s.lastKnown()
-	kept := []client.Failover{}
-	for _, list := range fromHosts(s, st, st.Hosts(), func(host string) ([]client.Failover, error) { return s.host(host).Failovers(name) }) {
+	kept := []apiv1.Failover{}
+	for _, list := range fromHosts(s, st, st.Hosts(), func(host string) ([]apiv1.Failover, error) { return s.host(host).Failovers(name) }) {
 		kept = append(kept, list...)
 	}
-	kept = append(kept, client.Failovers(st.History(), name)...)
-	slices.SortStableFunc(kept, func(a, b client.Failover) int { return cmp.Compare(a.Generation, b.Generation) })
-	return slices.CompactFunc(kept, func(a, b client.Failover) bool { return a.Generation == b.Generation }), nil
+	kept = append(kept, apiv1.Failovers(st.History(), name)...)
+	slices.SortStableFunc(kept, func(a, b apiv1.Failover) int { return cmp.Compare(a.Generation, b.Generation) })
+	return slices.CompactFunc(kept, func(a, b apiv1.Failover) bool { return a.Generation == b.Generation }), nil
 }
 
 // historyAfter the end of a step, all hosts have measured it.
@@ -197,7 +194,7 @@ const historyAfter = time.Second
 // history puts together what the hosts have measured: a guest that has moved has a part of its past on each.
 func (s *Server) history(r *http.Request, _ json.RawMessage) (any, error) {
 	domain, st := r.URL.Query().Get("domain"), s.lastKnown()
-	hosts := fromHosts(s, st, st.Hosts(), func(host string) (client.History, error) { return s.host(host).History(domain), nil })
+	hosts := fromHosts(s, st, st.Hosts(), func(host string) (apiv1.History, error) { return s.host(host).History(domain), nil })
 	return history.Merge(time.Now().Add(-historyAfter), slices.Collect(maps.Values(hosts))), nil
 }
 
@@ -206,17 +203,17 @@ func (s *Server) guests(r *http.Request, _ json.RawMessage) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), othersTime)
 	defer cancel()
 	st := s.lastKnown()
-	hosts := fromHosts(s, st, st.Hosts(), func(host string) ([]client.HostGuest, error) { return s.host(host).Guests(ctx) })
+	hosts := fromHosts(s, st, st.Hosts(), func(host string) ([]apiv1.HostGuest, error) { return s.host(host).Guests(ctx) })
 	return eachOnce(st, slices.Concat(slices.Collect(maps.Values(hosts))...)), nil
 }
 
 // eachOnce leaves out what hosts have beside the guests themselves: other copies of protected ones, and definitions of those that run elsewhere.
-func eachOnce(st core.State, all []client.HostGuest) []client.HostGuest {
+func eachOnce(st core.State, all []apiv1.HostGuest) []apiv1.HostGuest {
 	runs := map[string]bool{}
 	for _, g := range all {
 		runs[g.UUID] = runs[g.UUID] || g.Running
 	}
-	list := []client.HostGuest{}
+	list := []apiv1.HostGuest{}
 	for _, g := range all {
 		p, named := st.Protections[g.Domain]
 		g.Protected = named && p.UUID == g.UUID
@@ -225,7 +222,7 @@ func eachOnce(st core.State, all []client.HostGuest) []client.HostGuest {
 		}
 		list = append(list, g)
 	}
-	slices.SortFunc(list, func(a, b client.HostGuest) int {
+	slices.SortFunc(list, func(a, b apiv1.HostGuest) int {
 		return cmp.Or(cmp.Compare(a.Domain, b.Domain), cmp.Compare(a.Node, b.Node))
 	})
 	return list
@@ -235,9 +232,9 @@ func eachOnce(st core.State, all []client.HostGuest) []client.HostGuest {
 const roomLasts = 5 * time.Second
 
 // addRoom has the hosts in a list of nodes say how full they are.
-func (s *Server) addRoom(st core.State, list []NodeStatus) {
-	rooms := s.rooms.get(0, func() map[string]*client.Room {
-		return fromHosts(s, st, st.Hosts(), func(host string) (*client.Room, error) { return s.host(host).Room(), nil })
+func (s *Server) addRoom(st core.State, list []apiv1.NodeStatus) {
+	rooms := s.rooms.get(0, func() map[string]*apiv1.Room {
+		return fromHosts(s, st, st.Hosts(), func(host string) (*apiv1.Room, error) { return s.host(host).Room(), nil })
 	})
 	for i := range list {
 		list[i].Room = rooms[list[i].Name]
@@ -249,7 +246,7 @@ func (s *Server) addRoom(st core.State, list []NodeStatus) {
 func (s *Server) bridgesDiffer(ctx context.Context, st core.State, p core.Protection, hosts ...string) (list []core.Unfit) {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	q := client.BridgeCheck{Host: p.Primary}
+	q := apiv1.BridgeCheck{Host: p.Primary}
 	if !p.Function {
 		q.Bridges, _ = s.host(p.Primary).Bridges(ctx, p.Domain)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -22,7 +23,7 @@ import (
 func TestFailovers(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	protected(t, w)
-	get := func() (list []client.Failover) {
+	get := func() (list []apiv1.Failover) {
 		t.Helper()
 		if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/protections/web1/failovers", nil, &list); err != nil {
 			t.Fatal(err)
@@ -36,8 +37,8 @@ func TestFailovers(t *testing.T) {
 	if list := get(); len(list) != 1 || list[0].Generation != 2 || list[0].From != "h1" || list[0].To != "h2" || len(list[0].Moments) != 2 {
 		t.Errorf("from the events: %+v", list)
 	}
-	w.nodes["h2"].agent.stories = []client.Failover{{Domain: "web1", Generation: 2, Result: "restored"}}
-	w.nodes["h3"].agent.stories = []client.Failover{{Domain: "web1", Generation: 1, Result: "long ago"}}
+	w.nodes["h2"].agent.stories = []apiv1.Failover{{Domain: "web1", Generation: 2, Result: "restored"}}
+	w.nodes["h3"].agent.stories = []apiv1.Failover{{Domain: "web1", Generation: 1, Result: "long ago"}}
 	w.nodes["h1"].http.Close()
 	if list := get(); len(list) != 2 || list[0].Result != "long ago" || list[1].Result != "restored" {
 		t.Errorf("from the hosts: %+v", list)
@@ -55,7 +56,7 @@ func TestHistory(t *testing.T) {
 	for path, want := range map[string]string{"/v1/history?domain=web1": "[100 200]", "/v1/history": "[100 1200]", "/v1/history?domain=none": "[]"} {
 		got := ""
 		for limit := time.Now().Add(20 * time.Second); got != want && time.Now().Before(limit); { // a busy host may be late
-			h, err := client.Get[client.History](t.Context(), w.client("h1"), path)
+			h, err := client.Get[apiv1.History](t.Context(), w.client("h1"), path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +94,7 @@ func (n *node) older(t *testing.T, routes ...string) {
 func TestRoom(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3", "h4")
 	for name, free := range map[string]uint64{"h1": 1, "h2": 0, "h3": 3, "h4": 4} {
-		w.nodes[name].agent.room = &client.Room{MemoryTotal: 100, MemoryFree: free, DiskTotal: 1000, DiskFree: 10 * free}
+		w.nodes[name].agent.room = &apiv1.Room{MemoryTotal: 100, MemoryFree: free, DiskTotal: 1000, DiskFree: 10 * free}
 	}
 	w.nodes["h3"].older(t, "/v1/agent/room")
 	w.set(func() { w.live["h4"] = "silent" })
@@ -108,8 +109,8 @@ func TestRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, list := range [][]NodeStatus{s.Nodes, nodes} {
-		if r := list[0].Room; r == nil || !reflect.DeepEqual(*r, client.Room{MemoryTotal: 100, MemoryFree: 1, DiskTotal: 1000, DiskFree: 10}) {
+	for _, list := range [][]apiv1.NodeStatus{s.Nodes, nodes} {
+		if r := list[0].Room; r == nil || !reflect.DeepEqual(*r, apiv1.Room{MemoryTotal: 100, MemoryFree: 1, DiskTotal: 1000, DiskFree: 10}) {
 			t.Errorf("h1, which was asked: %+v", r)
 		}
 		if r := list[1].Room; r == nil || r.MemoryTotal != 100 || r.MemoryFree != 0 {
@@ -126,28 +127,28 @@ func TestGuests(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	protected(t, w)
 	p := w.agreed.Protections["web1"]
-	guest := func(name, node, uuid string, running, protected bool) client.HostGuest {
-		return client.HostGuest{Domain: name, Node: node, UUID: uuid, MemoryBytes: 1 << 30, Running: running, Protected: protected}
+	guest := func(name, node, uuid string, running, protected bool) apiv1.HostGuest {
+		return apiv1.HostGuest{Domain: name, Node: node, UUID: uuid, MemoryBytes: 1 << 30, Running: running, Protected: protected}
 	}
-	w.nodes["h1"].agent.guests = []client.HostGuest{
+	w.nodes["h1"].agent.guests = []apiv1.HostGuest{
 		guest("web1", "h1", p.UUID, true, false),
 		guest("db1", "h1", "u-db1", true, false),
 		guest("off", "h1", "u-off", false, false),
 	}
-	w.nodes["h2"].agent.guests = []client.HostGuest{
+	w.nodes["h2"].agent.guests = []apiv1.HostGuest{
 		guest("web1", "h2", p.UUID, true, false),    // a copy that is about to be ended
 		guest("db1", "h2", "u-db1", false, false),   // its definition is left from before it was migrated
 		guest("off", "h2", "u-other", false, false), // another one of that name
 	}
-	w.nodes["h3"].agent.guests = []client.HostGuest{guest("hidden", "h3", "u-3", true, false)}
+	w.nodes["h3"].agent.guests = []apiv1.HostGuest{guest("hidden", "h3", "u-3", true, false)}
 	w.nodes["h3"].older(t, "/v1/agent/guests")
-	want := []client.HostGuest{
+	want := []apiv1.HostGuest{
 		guest("db1", "h1", "u-db1", true, false),
 		guest("off", "h1", "u-off", false, false),
 		guest("off", "h2", "u-other", false, false),
 		guest("web1", "h1", p.UUID, true, true),
 	}
-	var got []client.HostGuest
+	var got []apiv1.HostGuest
 	for limit := time.Now().Add(20 * time.Second); !slices.Equal(got, want) && time.Now().Before(limit); { // a busy host may be late
 		got = nil
 		if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/guests", nil, &got); err != nil {
@@ -161,13 +162,13 @@ func TestGuests(t *testing.T) {
 
 // questions are all that a host can be asked about a guest.
 func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, error) {
-	ctx, needs := t.Context(), GuestNeeds{Domain: name, Try: true}
+	ctx, needs := t.Context(), apiv1.GuestNeeds{Domain: name, Try: true}
 	return map[string]func(hosts.Host) (any, error){
 		"Domain":      func(h hosts.Host) (any, error) { return h.Domain(ctx, name, 7) },
 		"Definition":  func(h hosts.Host) (any, error) { return h.Definition(ctx, name) },
-		"Tune":        func(h hosts.Host) (any, error) { return h.Tune(ctx, name, &client.TuneRequest{}) },
-		"Disks":       func(h hosts.Host) (any, error) { return h.Disks(ctx, name, &client.DisksRequest{KeepOlder: true}) },
-		"Follow":      func(h hosts.Host) (any, error) { return h.Follow(ctx, name, client.GuestChange{Generation: 7}) },
+		"Tune":        func(h hosts.Host) (any, error) { return h.Tune(ctx, name, &apiv1.TuneRequest{}) },
+		"Disks":       func(h hosts.Host) (any, error) { return h.Disks(ctx, name, &apiv1.DisksRequest{KeepOlder: true}) },
+		"Follow":      func(h hosts.Host) (any, error) { return h.Follow(ctx, name, apiv1.GuestChange{Generation: 7}) },
 		"Guests":      func(h hosts.Host) (any, error) { return h.Guests(ctx) },
 		"Sightings":   func(h hosts.Host) (any, error) { return h.Sightings(ctx) },
 		"Probe":       func(h hosts.Host) (any, error) { return nil, h.Probe(ctx, core.Probe{}) },
@@ -176,25 +177,25 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"Differences": func(h hosts.Host) (any, error) { return h.Differences(ctx, needs) },
 		"Bridges":     func(h hosts.Host) (any, error) { return h.Bridges(ctx, name) },
 		"CompareBridges": func(h hosts.Host) (any, error) {
-			return h.CompareBridges(ctx, client.BridgeCheck{Host: "h2", Bridges: []client.Bridge{{Name: "br0"}}})
+			return h.CompareBridges(ctx, apiv1.BridgeCheck{Host: "h2", Bridges: []apiv1.Bridge{{Name: "br0"}}})
 		},
-		"MoveDisks": func(h hosts.Host) (any, error) { return h.MoveDisks(ctx, name, client.DiskMoveRequest{Dir: "/srv"}) },
+		"MoveDisks": func(h hosts.Host) (any, error) { return h.MoveDisks(ctx, name, apiv1.DiskMoveRequest{Dir: "/srv"}) },
 		"Snapshot": func(h hosts.Host) (any, error) {
-			return h.Snapshot(ctx, name, client.SnapshotRequest{Freeze: client.FreezeOn})
+			return h.Snapshot(ctx, name, apiv1.SnapshotRequest{Freeze: apiv1.FreezeOn})
 		},
 		"SnapshotReplica": func(h hosts.Host) (any, error) { return h.SnapshotReplica(ctx, name, 7) },
 		"ReadSnapshot": func(h hosts.Host) (any, error) {
-			return h.ReadSnapshot(ctx, name, client.SnapshotRead{Blocks: []uint64{7}})
+			return h.ReadSnapshot(ctx, name, apiv1.SnapshotRead{Blocks: []uint64{7}})
 		},
 		"DiskCopies": func(h hosts.Host) (any, error) { return h.DiskCopies(ctx, name) },
 		"Verify": func(h hosts.Host) (any, error) {
-			return h.Verify(ctx, name, client.VerifyRequest{ID: "7", Node: "h1"})
+			return h.Verify(ctx, name, apiv1.VerifyRequest{ID: "7", Node: "h1"})
 		},
 		"ReplicaChecksums": func(h hosts.Host) (any, error) {
-			return h.ReplicaChecksums(ctx, name, client.ChecksumRequest{Generation: 7, Count: 3})
+			return h.ReplicaChecksums(ctx, name, apiv1.ChecksumRequest{Generation: 7, Count: 3})
 		},
 		"Rehearse": func(h hosts.Host) (any, error) {
-			return h.Rehearse(ctx, name, client.RehearsalRequest{ID: "7", Node: "h1"})
+			return h.Rehearse(ctx, name, apiv1.RehearsalRequest{ID: "7", Node: "h1"})
 		},
 		"NoteConnections": func(h hosts.Host) (any, error) { return nil, h.NoteConnections(ctx, name, nil) },
 		"Paths":           func(h hosts.Host) (any, error) { return h.Paths(ctx, []string{name, "h3"}) },
@@ -218,10 +219,10 @@ func TestHostsAnswerAlike(t *testing.T) {
 	const name = "web 1?ä"
 	w := newWorld(t, "h1", "h1")
 	a := w.nodes["h1"].agent
-	a.domains = map[string]DomainInfo{name: running(name)}
-	a.stories, a.guests, a.seen = []client.Failover{{Domain: name}}, []client.HostGuest{{Domain: name}}, []core.GuestReport{{Domain: name}}
-	a.scale, a.room, a.differs, a.bridge = map[string]client.ScaleStats{name: {Flows: 7}}, &client.Room{DiskFree: 7}, []string{"lacks a hook"}, " is not that of "
-	a.stats = func() map[string]Stats { return map[string]Stats{name: {Epochs: 7}} }
+	a.domains = map[string]apiv1.DomainInfo{name: running(name)}
+	a.stories, a.guests, a.seen = []apiv1.Failover{{Domain: name}}, []apiv1.HostGuest{{Domain: name}}, []core.GuestReport{{Domain: name}}
+	a.scale, a.room, a.differs, a.bridge = map[string]apiv1.ScaleStats{name: {Flows: 7}}, &apiv1.Room{DiskFree: 7}, []string{"lacks a hook"}, " is not that of "
+	a.stats = func() map[string]apiv1.Stats { return map[string]apiv1.Stats{name: {Epochs: 7}} }
 	a.hour.Note(time.Now().Add(-5*history.Step), map[string]history.Sample{name: {Rate: 7}})
 	limit := time.Now().Add(20 * time.Second)
 	alike := func(what, name string) {
@@ -235,7 +236,7 @@ func TestHostsAnswerAlike(t *testing.T) {
 			say := func(h hosts.Host) string {
 				answer, err := ask(h)
 				if err != nil {
-					answer = []any{client.AsError(err), errors.Is(err, ErrNoDomain)}
+					answer = []any{apiv1.AsError(err), errors.Is(err, apiv1.ErrNoDomain)}
 				}
 				text, err := json.Marshal(answer)
 				if err != nil {

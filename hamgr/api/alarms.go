@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -30,33 +31,33 @@ const (
 // Alarms is what this node knows of alarms.
 type Alarms interface {
 	// Active returns the alarms that have not ended. ok is false unless this node is the leader.
-	Active() (list []client.Alarm, ok bool)
+	Active() (list []apiv1.Alarm, ok bool)
 	// Test sends a harmless alarm to this node's receivers.
-	Test(ctx context.Context, cause string) []client.AlarmTest
+	Test(ctx context.Context, cause string) []apiv1.AlarmTest
 }
 
 // localAlarms is an Alarms that also answers on a node that is not the leader.
 type localAlarms interface {
-	Receivers() []client.AlarmReceiver
-	LastKnown(core.State) []client.Alarm
+	Receivers() []apiv1.AlarmReceiver
+	LastKnown(core.State) []apiv1.Alarm
 }
 
 func (s *Server) activeAlarms(*http.Request, json.RawMessage) (any, error) {
 	list, ok := s.Alarms.Active()
 	if !ok {
-		return nil, Failure(CodeNotLeader, "try again", "%s has not taken over the alarms yet", s.Node)
+		return nil, apiv1.Failure(apiv1.CodeNotLeader, "try again", "%s has not taken over the alarms yet", s.Node)
 	}
-	return append([]client.Alarm{}, list...), nil
+	return append([]apiv1.Alarm{}, list...), nil
 }
 
-func (s *Server) staleAlarms(_ *http.Request, st core.State, stale *client.Stale) (any, error) {
+func (s *Server) staleAlarms(_ *http.Request, st core.State, stale *apiv1.Stale) (any, error) {
 	if local, ok := s.Alarms.(localAlarms); ok {
 		return local.LastKnown(st), nil
 	}
 	return nil, s.noLeader(stale.Reason)
 }
 
-func (s *Server) ownReceivers() []client.AlarmReceiver {
+func (s *Server) ownReceivers() []apiv1.AlarmReceiver {
 	if local, ok := s.Alarms.(localAlarms); ok {
 		return local.Receivers()
 	}
@@ -65,15 +66,15 @@ func (s *Server) ownReceivers() []client.AlarmReceiver {
 
 // receiversOf asks the managers that are alive for their receivers. A manager that does not answer, or that runs an
 // older release, is left out.
-func (s *Server) receiversOf(st core.State) map[string][]client.AlarmReceiver {
+func (s *Server) receiversOf(st core.State) map[string][]apiv1.AlarmReceiver {
 	ctx, cancel := context.WithTimeout(context.Background(), receiversTimeout)
 	defer cancel()
 	up := slices.DeleteFunc(st.Voters(), func(name string) bool { return s.stateOf(name) != alive })
-	return hosts.Ask(up, func(name string) ([]client.AlarmReceiver, error) {
+	return hosts.Ask(up, func(name string) ([]apiv1.AlarmReceiver, error) {
 		if name == s.Node {
 			return s.ownReceivers(), nil
 		}
-		return client.Get[[]client.AlarmReceiver](ctx, s.peer(st.Managers[name]), "/v1/agent/receivers")
+		return client.Get[[]apiv1.AlarmReceiver](ctx, s.peer(st.Managers[name]), "/v1/agent/receivers")
 	})
 }
 
@@ -83,7 +84,7 @@ func (s *Server) alarmProblems(st core.State) (problems []string) {
 	if _, ok := s.Alarms.(localAlarms); !ok {
 		return nil
 	}
-	all := s.receivers.get(st.ManagersIndex, func() map[string][]client.AlarmReceiver { return s.receiversOf(st) })
+	all := s.receivers.get(st.ManagersIndex, func() map[string][]apiv1.AlarmReceiver { return s.receiversOf(st) })
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if missing := missingReceivers(name, all); len(missing) > 0 {
 			problems = append(problems, fmt.Sprintf("%s lacks alarm receivers that other managers have (%s); %s",
@@ -102,8 +103,8 @@ func (s *Server) alarmProblems(st core.State) (problems []string) {
 const copyReceivers = "copy the alarms setting to its hamgr.yaml and restart hamgr there"
 
 // missingReceivers returns the audiences for which another manager has more receivers than the named one.
-func missingReceivers(name string, all map[string][]client.AlarmReceiver) []string {
-	count := func(list []client.AlarmReceiver) map[string]int {
+func missingReceivers(name string, all map[string][]apiv1.AlarmReceiver) []string {
+	count := func(list []apiv1.AlarmReceiver) map[string]int {
 		n := map[string]int{}
 		for _, r := range list {
 			n[r.Audience]++
@@ -123,7 +124,7 @@ func missingReceivers(name string, all map[string][]client.AlarmReceiver) []stri
 
 // testOwnAlarms sends a test from this node on behalf of another one.
 func (s *Server) testOwnAlarms(r *http.Request, _ json.RawMessage) (any, error) {
-	return append([]client.AlarmTest{}, s.Alarms.Test(r.Context(), "a test, "+s.byUser(r))...), nil
+	return append([]apiv1.AlarmTest{}, s.Alarms.Test(r.Context(), "a test, "+s.byUser(r))...), nil
 }
 
 // testAlarms has every manager send a test, because each has its own configuration and its own network path to the
@@ -138,11 +139,11 @@ func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 	if len(managers) == 0 {
 		managers = []string{s.Node}
 	}
-	results := hosts.Ask(managers, func(name string) ([]client.AlarmTest, error) {
+	results := hosts.Ask(managers, func(name string) ([]apiv1.AlarmTest, error) {
 		return s.testFrom(r, name, st.Managers[name]), nil
 	})
 	receivers := s.receiversOf(st)
-	list := []client.AlarmTest{}
+	list := []apiv1.AlarmTest{}
 	for _, name := range managers {
 		for _, result := range results[name] {
 			result.Node = name
@@ -152,30 +153,30 @@ func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 			continue
 		}
 		for _, audience := range missingReceivers(name, receivers) {
-			list = append(list, client.AlarmTest{Node: name, Receiver: audience, Problem: "not configured; " + copyReceivers})
+			list = append(list, apiv1.AlarmTest{Node: name, Receiver: audience, Problem: "not configured; " + copyReceivers})
 		}
 	}
 	return list, nil
 }
 
 // testFrom has one manager send a test. If the manager cannot be asked, the result says why.
-func (s *Server) testFrom(r *http.Request, name, addr string) []client.AlarmTest {
+func (s *Server) testFrom(r *http.Request, name, addr string) []apiv1.AlarmTest {
 	ctx, cancel := context.WithTimeout(r.Context(), alarmTestTimeout)
 	defer cancel()
 	if name == s.Node {
 		return s.Alarms.Test(ctx, "a test, "+s.byUser(r))
 	}
-	var list []client.AlarmTest
+	var list []apiv1.AlarmTest
 	peer := s.peer(addr)
 	peer.User = s.user(r)
 	_, err := peer.SendOn(ctx, http.MethodPost, "/v1/agent/alarm-test", nil, &list)
 	switch {
 	case err == nil:
 		return list
-	case isCode(err, CodeNotFound):
-		return []client.AlarmTest{{Skipped: "it runs an older hamgr"}}
+	case isCode(err, apiv1.CodeNotFound):
+		return []apiv1.AlarmTest{{Skipped: "it runs an older hamgr"}}
 	case s.isDown(name):
-		return []client.AlarmTest{{Skipped: "it is down"}}
+		return []apiv1.AlarmTest{{Skipped: "it is down"}}
 	}
-	return []client.AlarmTest{{Problem: cmp.Or(client.AsError(err).Message, "it did not answer")}}
+	return []apiv1.AlarmTest{{Problem: cmp.Or(apiv1.AsError(err).Message, "it did not answer")}}
 }

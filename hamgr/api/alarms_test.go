@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/alarm"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -19,22 +20,22 @@ var _ localAlarms = (*alarm.Alarms)(nil)
 // configured is the alarms of a node with some receivers.
 type configured struct {
 	alarmsOf
-	receivers []client.AlarmReceiver
+	receivers []apiv1.AlarmReceiver
 }
 
-func (c configured) Receivers() []client.AlarmReceiver { return c.receivers }
+func (c configured) Receivers() []apiv1.AlarmReceiver { return c.receivers }
 
-func (c configured) LastKnown(core.State) []client.Alarm { return []client.Alarm{{Stale: true}} }
+func (c configured) LastKnown(core.State) []apiv1.Alarm { return []apiv1.Alarm{{Stale: true}} }
 
-func (c configured) Test(context.Context, string) (list []client.AlarmTest) {
+func (c configured) Test(context.Context, string) (list []apiv1.AlarmTest) {
 	for _, r := range c.receivers {
-		list = append(list, client.AlarmTest{Receiver: r.Name, Problem: r.Problem})
+		list = append(list, apiv1.AlarmTest{Receiver: r.Name, Problem: r.Problem})
 	}
 	return list
 }
 
 // withReceivers returns a cluster with the managers h1 to h3, and two hosts without receivers.
-func withReceivers(t *testing.T, receivers map[string][]client.AlarmReceiver) *world {
+func withReceivers(t *testing.T, receivers map[string][]apiv1.AlarmReceiver) *world {
 	w := managed(t)
 	for name, n := range w.nodes {
 		n.server.Alarms = configured{alarmsOf{n}, receivers[name]}
@@ -43,14 +44,14 @@ func withReceivers(t *testing.T, receivers map[string][]client.AlarmReceiver) *w
 }
 
 var (
-	mailReceiver = client.AlarmReceiver{Name: "mail smtp://a", Audience: "mail to ops@example.org"}
-	chatReceiver = client.AlarmReceiver{Name: "chat https://c", Audience: "chat"}
+	mailReceiver = apiv1.AlarmReceiver{Name: "mail smtp://a", Audience: "mail to ops@example.org"}
+	chatReceiver = apiv1.AlarmReceiver{Name: "chat https://c", Audience: "chat"}
 )
 
 func TestAlarmProblems(t *testing.T) {
 	failing, otherRelay := mailReceiver, mailReceiver
 	failing.Problem, otherRelay.Name = "550 no such user", "mail smtp://b"
-	type list = []client.AlarmReceiver
+	type list = []apiv1.AlarmReceiver
 	for name, c := range map[string]struct {
 		h1, h2, h3 list
 		want       string
@@ -66,7 +67,7 @@ func TestAlarmProblems(t *testing.T) {
 		},
 	} {
 		w := withReceivers(t, map[string]list{"h1": c.h1, "h2": c.h2, "h3": c.h3})
-		health, err := client.Get[client.Health](t.Context(), w.client("h1"), "/v1/health")
+		health, err := client.Get[apiv1.Health](t.Context(), w.client("h1"), "/v1/health")
 		check.Must(t, err)
 		if health.OK != (c.want == "") || !strings.Contains(health.Text, c.want) || len(health.Missing) > 0 {
 			t.Errorf("%s: got %+v, want the problem %q, and nothing to wait for", name, health, c.want)
@@ -75,10 +76,10 @@ func TestAlarmProblems(t *testing.T) {
 }
 
 func TestAlarmTestOnEveryManager(t *testing.T) {
-	w := withReceivers(t, map[string][]client.AlarmReceiver{"h1": {mailReceiver}, "h2": {mailReceiver}})
+	w := withReceivers(t, map[string][]apiv1.AlarmReceiver{"h1": {mailReceiver}, "h2": {mailReceiver}})
 	expect := func(want ...string) {
 		t.Helper()
-		var results []client.AlarmTest
+		var results []apiv1.AlarmTest
 		check.Must(t, w.client("h5").Do(t.Context(), http.MethodPost, "/v1/alarms/test", nil, &results))
 		var got []string
 		for _, r := range results {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -28,7 +30,7 @@ func (s *Server) chooseBackup(ctx context.Context, st core.State, p core.Protect
 	}
 	backup, why := s.bestBackup(ctx, st, p)
 	if backup == "" {
-		return "", nil, Failure(CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(p.Domain)+" again", "no backup host for %s: %s", p.Domain, why)
+		return "", nil, apiv1.Failure(apiv1.CodeRefused, "fix one of these problems, then run hamgr protect "+shell.Arg(p.Domain)+" again", "no backup host for %s: %s", p.Domain, why)
 	}
 	if needs, err := hosts.Wanted(ctx, s.host(p.Primary), st, p); err == nil {
 		differs, _ := s.host(backup).Differences(ctx, needs) // it has just said that it can take the guest
@@ -67,13 +69,13 @@ func checkPinned(st core.State, p core.Protection) error {
 	}
 	if _, ok := st.Nodes[p.Pinned]; !ok {
 		names := slices.Sorted(maps.Keys(st.Nodes))
-		return Failure(CodeNotFound, "known nodes: "+strings.Join(names, ", "), "cannot use %q as the backup host of %s: no such host", p.Pinned, p.Domain)
+		return apiv1.Failure(apiv1.CodeNotFound, "known nodes: "+strings.Join(names, ", "), "cannot use %q as the backup host of %s: no such host", p.Pinned, p.Domain)
 	}
 	if st.Nodes[p.Pinned].Witness {
-		return Failure(CodeConflict, "choose a host, or omit --backup", "%s is a witness, and cannot host guests", p.Pinned)
+		return apiv1.Failure(apiv1.CodeConflict, "choose a host, or omit --backup", "%s is a witness, and cannot host guests", p.Pinned)
 	}
 	if p.Pinned == p.Primary {
-		return Failure(CodeConflict, "choose another host, or omit --backup", "%s runs on %s, so its backup host must be a different one", p.Domain, p.Pinned)
+		return apiv1.Failure(apiv1.CodeConflict, "choose another host, or omit --backup", "%s runs on %s, so its backup host must be a different one", p.Domain, p.Pinned)
 	}
 	return nil
 }
@@ -81,7 +83,7 @@ func checkPinned(st core.State, p core.Protection) error {
 func stateName(l NodeLiveness) string { return cmp.Or(l.State, "not reachable yet") }
 
 // Hosts is hosts.At for who has the API's client of the node at a management address.
-type Hosts func(addr string) *Client
+type Hosts func(addr string) *client.Client
 
 func (h Hosts) at(n core.Node) hosts.Host { return hosts.Over(h(n.Addr)) }
 

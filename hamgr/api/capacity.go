@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -22,6 +22,6 @@ func (s *Server) checkCapacity(ctx context.Context, st core.State, p core.Protec
 	if len(shortages) == 0 {
 		return nil
 	}
-	return Failure(client.CodeNoRoom, "add memory or a host, or protect a guest in mode restart, whose replica takes no memory",
+	return apiv1.Failure(apiv1.CodeNoRoom, "add memory or a host, or protect a guest in mode restart, whose replica takes no memory",
 		"%s", strings.Join(shortages, "; "))
 }

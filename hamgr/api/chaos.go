@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
@@ -39,11 +39,11 @@ type claim struct {
 }
 
 // take refuses everybody but the first, until that is over.
-func (c *claim) take(q client.ChaosClaim, who string) error {
+func (c *claim) take(q apiv1.ChaosClaim, who string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Now().Before(c.until) && c.campaign != q.Campaign {
-		return Failure(CodeConflict, "wait until it finishes, or for 30 seconds if it was killed", "another hamgr chaos campaign is running, started by %s", c.who)
+		return apiv1.Failure(apiv1.CodeConflict, "wait until it finishes, or for 30 seconds if it was killed", "another hamgr chaos campaign is running, started by %s", c.who)
 	}
 	if c.campaign, c.who, c.until = q.Campaign, who, time.Now().Add(claimLasts); q.Over {
 		c.until = time.Time{}
@@ -51,9 +51,9 @@ func (c *claim) take(q client.ChaosClaim, who string) error {
 	return nil
 }
 
-func (s *Server) claimChaos(r *http.Request, q client.ChaosClaim) (any, error) {
+func (s *Server) claimChaos(r *http.Request, q apiv1.ChaosClaim) (any, error) {
 	if q.Campaign == "" {
-		return nil, Failure(CodeBadRequest, "", "a campaign needs a name")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a campaign needs a name")
 	}
 	if err := s.claim.take(q, s.user(r)); err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (s *Server) atNode(h handler) http.HandlerFunc {
 			return h(r.WithContext(ctx), in)
 		}
 		n, ok := s.Cluster.State().Nodes[name]
-		if !ok || r.Header.Get(forwarded) != "" {
+		if !ok || r.Header.Get(apiv1.Forwarded) != "" {
 			return nil, unknownNode(name)
 		}
 		there := s.peer(n.Addr)
@@ -95,7 +95,7 @@ func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := client.Chaos{Node: s.Node, Guests: guests, Fault: now.Fault, Failed: now.Failed, Stuck: now.Stuck, Lacks: map[string]string{}}
+	out := apiv1.Chaos{Node: s.Node, Guests: guests, Fault: now.Fault, Failed: now.Failed, Stuck: now.Stuck, Lacks: map[string]string{}}
 	for _, f := range list {
 		if err := f.Lacks(s.site("")); err != nil {
 			out.Lacks[f.Name] = err.Error()
@@ -125,7 +125,7 @@ func (s *Server) guestsHere(ctx context.Context) ([]string, error) {
 }
 
 // beginChaos has this host do a failure to itself, if nobody suffers who was not named.
-func (s *Server) beginChaos(r *http.Request, q client.ChaosOrder) (any, error) {
+func (s *Server) beginChaos(r *http.Request, q apiv1.ChaosOrder) (any, error) {
 	list, err := catalogue.ForUsers()
 	if err != nil {
 		return nil, err
@@ -134,11 +134,11 @@ func (s *Server) beginChaos(r *http.Request, q client.ChaosOrder) (any, error) {
 	lasts := time.Duration(q.LastsMS) * time.Millisecond
 	switch {
 	case q.Campaign == "":
-		return nil, Failure(CodeBadRequest, "", "a campaign needs a name")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a campaign needs a name")
 	case i < 0:
-		return nil, Failure(CodeBadRequest, "see hamgr chaos --help for the list of faults", "unknown host fault %q", q.Fault)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "see hamgr chaos --help for the list of faults", "unknown host fault %q", q.Fault)
 	case lasts < list[i].Lasts[0] || lasts > list[i].Lasts[1]:
-		return nil, Failure(CodeBadRequest, "", "the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
 	}
 	suffer := []string{q.Guest}
 	if !list[i].Guest {
@@ -147,13 +147,13 @@ func (s *Server) beginChaos(r *http.Request, q client.ChaosOrder) (any, error) {
 		}
 	}
 	if others := slices.DeleteFunc(suffer, func(name string) bool { return slices.Contains(q.Named, name) }); len(others) > 0 {
-		return nil, Failure(CodeRefused, "include these guests in the campaign, or move them to another host", "%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
+		return nil, apiv1.Failure(apiv1.CodeRefused, "include these guests in the campaign, or move them to another host", "%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
 	}
-	if err := s.claim.take(client.ChaosClaim{Campaign: q.Campaign}, s.user(r)); err != nil {
+	if err := s.claim.take(apiv1.ChaosClaim{Campaign: q.Campaign}, s.user(r)); err != nil {
 		return nil, err
 	}
 	if err := s.doer.begin(r.Context(), list[i], s.site(q.Guest), lasts); err != nil {
-		return nil, Failure(CodeRefused, "", "%s on %s: %v", q.Fault, s.Node, err)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "", "%s on %s: %v", q.Fault, s.Node, err)
 	}
 	return nil, nil
 }

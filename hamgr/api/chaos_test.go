@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
@@ -27,23 +27,23 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 				return nil
 			}}
 	}
-	var c client.Chaos
+	var c apiv1.Chaos
 	if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/nodes/h2/chaos", nil, &c); err != nil || c.Node != "h2" || !slices.Equal(c.Guests, []string{"db7", "web1"}) || c.Fault != "reboot" {
 		t.Errorf("%+v, %v", c, err)
 	}
 	for _, x := range []struct {
-		order client.ChaosOrder
+		order apiv1.ChaosOrder
 		want  string // of the error
 	}{
-		{client.ChaosOrder{Fault: "hamgr-killed", Named: []string{"web1"}}, "would also affect db7"},
-		{client.ChaosOrder{Fault: "qemu-killed", Guest: "db7", Named: []string{"web1"}}, "would also affect db7"},
-		{client.ChaosOrder{Fault: "qemu-killed", Named: []string{"web1"}}, "would also affect"},
-		{client.ChaosOrder{Fault: "qemu-killed", Guest: "web1", Named: []string{"web1"}}, ""},
-		{client.ChaosOrder{Fault: "rm -rf /", Named: []string{"web1", "db7"}}, "unknown host fault"},
-		{client.ChaosOrder{Fault: "disk-full", LastsMS: 1000, Named: []string{"web1", "db7"}}, "unknown host fault"},
-		{client.ChaosOrder{Fault: "planned-failover", Guest: "web1", Named: []string{"web1", "db7"}}, "unknown host fault"},
-		{client.ChaosOrder{Fault: "management-network-cut", LastsMS: 3600_000, Named: []string{"web1", "db7"}}, "must be between"},
-		{client.ChaosOrder{Fault: "management-network-cut", LastsMS: 2000, Named: []string{"web1", "db7"}}, ""},
+		{apiv1.ChaosOrder{Fault: "hamgr-killed", Named: []string{"web1"}}, "would also affect db7"},
+		{apiv1.ChaosOrder{Fault: "qemu-killed", Guest: "db7", Named: []string{"web1"}}, "would also affect db7"},
+		{apiv1.ChaosOrder{Fault: "qemu-killed", Named: []string{"web1"}}, "would also affect"},
+		{apiv1.ChaosOrder{Fault: "qemu-killed", Guest: "web1", Named: []string{"web1"}}, ""},
+		{apiv1.ChaosOrder{Fault: "rm -rf /", Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{apiv1.ChaosOrder{Fault: "disk-full", LastsMS: 1000, Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{apiv1.ChaosOrder{Fault: "planned-failover", Guest: "web1", Named: []string{"web1", "db7"}}, "unknown host fault"},
+		{apiv1.ChaosOrder{Fault: "management-network-cut", LastsMS: 3600_000, Named: []string{"web1", "db7"}}, "must be between"},
+		{apiv1.ChaosOrder{Fault: "management-network-cut", LastsMS: 2000, Named: []string{"web1", "db7"}}, ""},
 	} {
 		x.order.Campaign = "a"
 		err := w.client("h1").Do(t.Context(), http.MethodPost, "/v1/nodes/h2/chaos", x.order, nil)
@@ -54,7 +54,7 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 	if want := []string{"h2 qemu-killed web1 0s 10.0.0.2", "h2 management-network-cut  2s 10.0.0.2"}; !slices.Equal(began, want) {
 		t.Errorf("%q", began)
 	}
-	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/nodes/h9/chaos", nil, nil); !isCode(err, CodeNotFound) {
+	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/nodes/h9/chaos", nil, nil); !isCode(err, apiv1.CodeNotFound) {
 		t.Errorf("%v", err)
 	}
 }
@@ -66,20 +66,20 @@ func TestOneCampaign(t *testing.T) {
 	w.nodes["h2"].server.doer = doer{now: func(context.Context) (catalogue.State, error) { return catalogue.State{}, nil },
 		begin: func(context.Context, catalogue.Fault, catalogue.Site, time.Duration) error { began++; return nil }}
 	claims := func(campaign string, over bool) error {
-		return w.client("h1").Do(t.Context(), http.MethodPut, "/v1/nodes/h2/chaos", client.ChaosClaim{Campaign: campaign, Over: over}, nil)
+		return w.client("h1").Do(t.Context(), http.MethodPut, "/v1/nodes/h2/chaos", apiv1.ChaosClaim{Campaign: campaign, Over: over}, nil)
 	}
-	order := client.ChaosOrder{Fault: "hamgr-killed", Campaign: "b"}
+	order := apiv1.ChaosOrder{Fault: "hamgr-killed", Campaign: "b"}
 	begin := func() error { return w.client("h1").Do(t.Context(), http.MethodPost, "/v1/nodes/h2/chaos", order, nil) }
 	if err := errors.Join(claims("a", false), claims("a", false)); err != nil {
 		t.Fatal(err)
 	}
-	if err := claims("b", false); !isCode(err, CodeConflict) || !strings.Contains(err.Error(), "operator on h1") {
+	if err := claims("b", false); !isCode(err, apiv1.CodeConflict) || !strings.Contains(err.Error(), "operator on h1") {
 		t.Errorf("%v", err)
 	}
-	if err := claims("b", true); !isCode(err, CodeConflict) {
+	if err := claims("b", true); !isCode(err, apiv1.CodeConflict) {
 		t.Errorf("b ends what a does: %v", err)
 	}
-	if err := begin(); !isCode(err, CodeConflict) || began > 0 {
+	if err := begin(); !isCode(err, apiv1.CodeConflict) || began > 0 {
 		t.Errorf("%v, %d", err, began)
 	}
 	if err := errors.Join(claims("a", true), begin()); err != nil || began != 1 {

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // disksWithCopies describes the disks on the guest's host, and lists the copies on all hosts. The list is most useful
 // when the guest's host is down or has no definition of it, so neither is an error as long as there may be a copy.
-func (s *Server) disksWithCopies(r *http.Request) (client.GuestDisks, error) {
+func (s *Server) disksWithCopies(r *http.Request) (apiv1.GuestDisks, error) {
 	if r.URL.Query().Has("here") {
 		return onItsHost(s, r, hosts.Host.Disks, nil)
 	}
@@ -22,10 +22,10 @@ func (s *Server) disksWithCopies(r *http.Request) (client.GuestDisks, error) {
 	reachable, _ := s.reachableNodes(st)
 	copies := s.diskCopies(r.Context(), st, name, reachable)
 	p, protected := st.Protections[name]
-	g := client.GuestDisks{Domain: name, Node: p.Primary, Disks: []client.DiskFile{}}
+	g := apiv1.GuestDisks{Domain: name, Node: p.Primary, Disks: []apiv1.DiskFile{}}
 	if !protected || slices.Contains(reachable, p.Primary) {
 		onHost, err := onItsHost(s, r, hosts.Host.Disks, nil)
-		found := slices.ContainsFunc(copies, func(c client.DiskCopy) bool { return c.Role != "" })
+		found := slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool { return c.Role != "" })
 		switch {
 		case err == nil:
 			g = onHost
@@ -38,11 +38,11 @@ func (s *Server) disksWithCopies(r *http.Request) (client.GuestDisks, error) {
 }
 
 // diskCopies asks all hosts concurrently, and returns their copies ordered by host.
-func (s *Server) diskCopies(ctx context.Context, st core.State, name string, reachable []string) []client.DiskCopy {
+func (s *Server) diskCopies(ctx context.Context, st core.State, name string, reachable []string) []apiv1.DiskCopy {
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
 	defer cancel()
 	names := st.Hosts()
-	answers := make([][]client.DiskCopy, len(names))
+	answers := make([][]apiv1.DiskCopy, len(names))
 	var asking sync.WaitGroup
 	for i, host := range names {
 		if !slices.Contains(reachable, host) {
@@ -51,7 +51,7 @@ func (s *Server) diskCopies(ctx context.Context, st core.State, name string, rea
 		}
 		asking.Go(func() {
 			var err error
-			if answers[i], err = s.host(host).DiskCopies(ctx, name); isCode(err, CodeNotFound) {
+			if answers[i], err = s.host(host).DiskCopies(ctx, name); isCode(err, apiv1.CodeNotFound) {
 				answers[i] = unknownCopy(st, name, host, host+" runs an older hamgr, which cannot list its copies")
 			} else if err != nil {
 				answers[i] = unknownCopy(st, name, host, err.Error())
@@ -63,7 +63,7 @@ func (s *Server) diskCopies(ctx context.Context, st core.State, name string, rea
 }
 
 // unknownCopy stands for whatever a host that could not be asked may have. It includes what the cluster last knew.
-func unknownCopy(st core.State, name, host, problem string) []client.DiskCopy {
+func unknownCopy(st core.State, name, host, problem string) []apiv1.DiskCopy {
 	c := core.DiskCopy{Host: host}
 	for _, known := range st.DiskCopies(name, cmp.Or(st.Protections[name].UUID, st.Ended[name].UUID)) {
 		if known.Host == host {
@@ -74,5 +74,5 @@ func unknownCopy(st core.State, name, host, problem string) []client.DiskCopy {
 		c.Role, c.Diverged = core.RolePrimary, true
 	}
 	c.State = core.CopyUnknown
-	return []client.DiskCopy{{DiskCopy: c, Problem: problem}}
+	return []apiv1.DiskCopy{{DiskCopy: c, Problem: problem}}
 }

@@ -10,11 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // drain has a node emptied, undrain used again; the leader does it, guest by guest.
-func (s *Server) drain(r *http.Request, q DrainRequest) (any, error) {
+func (s *Server) drain(r *http.Request, q apiv1.DrainRequest) (any, error) {
 	return s.setDrained(r, core.Drain, q.UntilRestart)
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -60,7 +61,7 @@ func newWorld(t *testing.T, leader string, names ...string) *world {
 	w.candidates = cluster.NewCandidates(Hosts(w.peer))
 	for i, n := range names {
 		w.live[n] = alive
-		x := &node{world: w, name: n, agent: &fakeAgent{node: n, domains: map[string]DomainInfo{}, hour: &history.Hour{}}}
+		x := &node{world: w, name: n, agent: &fakeAgent{node: n, domains: map[string]apiv1.DomainInfo{}, hour: &history.Hour{}}}
 		x.server = &Server{Node: n, Name: "hamgr", Cluster: x, Agent: x.agent, Liveness: w.liveness, View: w.view, Candidates: w.candidates, Network: x, AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}, peer: w.peer}
 		x.http = httptest.NewServer(x.server.Handler())
 		t.Cleanup(x.http.Close)
@@ -152,18 +153,20 @@ func (w *world) view() core.View {
 }
 
 // peer finds a node by its management address.
-func (w *world) peer(addr string) *Client {
+func (w *world) peer(addr string) *client.Client {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, n := range w.agreed.Nodes {
 		if n.Addr == addr {
-			return NewClient(w.nodes[name].http.URL, nil)
+			return client.NewClient(w.nodes[name].http.URL, nil)
 		}
 	}
-	return NewClient("http://127.0.0.1:1", nil)
+	return client.NewClient("http://127.0.0.1:1", nil)
 }
 
-func (w *world) client(name string) *Client { return NewClient(w.nodes[name].http.URL, nil) }
+func (w *world) client(name string) *client.Client {
+	return client.NewClient(w.nodes[name].http.URL, nil)
+}
 
 func (n *node) State() core.State {
 	n.mu.Lock()
@@ -265,8 +268,8 @@ func (n *node) ReportLostLog(_ context.Context, b core.Node) error {
 	return n.changeManagers(func(m map[string]bool) { delete(m, b.Name) })
 }
 
-func (n *node) LogStatus() client.LogStatus {
-	return client.LogStatus{Last: n.State().Index, Applied: n.State().Index}
+func (n *node) LogStatus() apiv1.LogStatus {
+	return apiv1.LogStatus{Last: n.State().Index, Applied: n.State().Index}
 }
 
 func (n *node) LatestState(context.Context) (core.State, error) {
@@ -278,8 +281,8 @@ func (n *node) LatestState(context.Context) (core.State, error) {
 	return n.agreed, nil
 }
 
-func (n *node) Check(context.Context) []CheckResult {
-	return []CheckResult{{Name: "network", OK: true}}
+func (n *node) Check(context.Context) []apiv1.CheckResult {
+	return []apiv1.CheckResult{{Name: "network", OK: true}}
 }
 
 func (n *node) Faults() []core.Unfit {
@@ -291,20 +294,20 @@ func (n *node) Faults() []core.Unfit {
 // fakeAgent knows domains by name; broken is what it says to everything else.
 type fakeAgent struct {
 	older   string // the file from which guests run instead of their newest
-	scale   map[string]client.ScaleStats
-	stories []client.Failover
+	scale   map[string]apiv1.ScaleStats
+	stories []apiv1.Failover
 	node    string
 	behind  bool // it has not seen to what was decided last
-	domains map[string]DomainInfo
+	domains map[string]apiv1.DomainInfo
 	broken  error
 	backup  error
 	trial   error // of a standby
 	differs []string
 	bridge  string // what its bridges have otherwise
 	probe   error
-	stats   func() map[string]Stats
-	room    *client.Room
-	guests  []client.HostGuest
+	stats   func() map[string]apiv1.Stats
+	room    *apiv1.Room
+	guests  []apiv1.HostGuest
 	hour    *history.Hour
 	seen    []core.GuestReport
 	before  []core.GuestReport // seen at first, once
@@ -324,92 +327,92 @@ func (a *fakeAgent) Definition(_ context.Context, name string) (string, error) {
 	return "<domain><name>" + name + "</name></domain>", nil
 }
 
-func (a *fakeAgent) Disks(_ context.Context, name string, q *client.DisksRequest) (client.GuestDisks, error) {
+func (a *fakeAgent) Disks(_ context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
 	if _, has := a.domains[name]; !has {
-		return client.GuestDisks{}, fmt.Errorf("%w: %q", ErrNoDomain, name)
+		return apiv1.GuestDisks{}, fmt.Errorf("%w: %q", apiv1.ErrNoDomain, name)
 	}
-	g := client.GuestDisks{Domain: name, Node: a.node, Running: true, Disks: []client.DiskFile{{Target: "vda", Newest: "/disks/7/vda.raw", Runs: a.older}}}
+	g := apiv1.GuestDisks{Domain: name, Node: a.node, Running: true, Disks: []apiv1.DiskFile{{Target: "vda", Newest: "/disks/7/vda.raw", Runs: a.older}}}
 	if q != nil {
 		a.older, g.Disks[0].Runs = "", ""
 	}
 	return g, nil
 }
 
-func (a *fakeAgent) Follow(_ context.Context, _ string, c client.GuestChange) ([]string, error) {
+func (a *fakeAgent) Follow(_ context.Context, _ string, c apiv1.GuestChange) ([]string, error) {
 	return []string{fmt.Sprint("memtune of ", c.Generation)}, a.broken
 }
 
-func (a *fakeAgent) MoveDisks(_ context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error) {
-	return client.DiskMove{Domain: name, Node: a.node, Disks: []client.MovedDisk{{To: q.Dir}}}, a.broken
+func (a *fakeAgent) MoveDisks(_ context.Context, name string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
+	return apiv1.DiskMove{Domain: name, Node: a.node, Disks: []apiv1.MovedDisk{{To: q.Dir}}}, a.broken
 }
 
-func (a *fakeAgent) Snapshot(_ context.Context, name string, q client.SnapshotRequest) (client.Snapshot, error) {
-	return client.Snapshot{Domain: name, Node: a.node, NotFrozen: q.Freeze}, a.broken
+func (a *fakeAgent) Snapshot(_ context.Context, name string, q apiv1.SnapshotRequest) (apiv1.Snapshot, error) {
+	return apiv1.Snapshot{Domain: name, Node: a.node, NotFrozen: q.Freeze}, a.broken
 }
 
-func (a *fakeAgent) SnapshotReplica(_ context.Context, name string, generation uint64) (client.Snapshot, error) {
-	return client.Snapshot{Domain: name, Node: a.node, ID: fmt.Sprint(generation)}, a.broken
+func (a *fakeAgent) SnapshotReplica(_ context.Context, name string, generation uint64) (apiv1.Snapshot, error) {
+	return apiv1.Snapshot{Domain: name, Node: a.node, ID: fmt.Sprint(generation)}, a.broken
 }
 
-func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q client.SnapshotRead) (client.Octets, error) {
+func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
 	return fmt.Appendf(nil, "\x00\xff%s %v", id, q.Blocks), a.broken
 }
 
-func (a *fakeAgent) Verify(_ context.Context, name string, q client.VerifyRequest) (client.Verification, error) {
-	return client.Verification{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
+func (a *fakeAgent) Verify(_ context.Context, name string, q apiv1.VerifyRequest) (apiv1.Verification, error) {
+	return apiv1.Verification{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
 }
 
-func (a *fakeAgent) ReplicaChecksums(_ context.Context, name string, q client.ChecksumRequest) (client.Octets, error) {
-	return client.Octets(fmt.Sprint(name, q)), a.broken
+func (a *fakeAgent) ReplicaChecksums(_ context.Context, name string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
+	return apiv1.Octets(fmt.Sprint(name, q)), a.broken
 }
 
-func (a *fakeAgent) Rehearse(_ context.Context, name string, q client.RehearsalRequest) (client.Rehearsal, error) {
-	return client.Rehearsal{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
+func (a *fakeAgent) Rehearse(_ context.Context, name string, q apiv1.RehearsalRequest) (apiv1.Rehearsal, error) {
+	return apiv1.Rehearsal{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
 }
 
-func (a *fakeAgent) NoteConnections(context.Context, string, []client.Connection) error {
+func (a *fakeAgent) NoteConnections(context.Context, string, []apiv1.Connection) error {
 	return a.broken
 }
 
-func (a *fakeAgent) Tune(_ context.Context, name string, q *client.TuneRequest) (t client.Tuning, err error) {
+func (a *fakeAgent) Tune(_ context.Context, name string, q *apiv1.TuneRequest) (t apiv1.Tuning, err error) {
 	d, has := a.domains[name]
 	if !has {
-		return t, fmt.Errorf("%w: %q", ErrNoDomain, name)
+		return t, fmt.Errorf("%w: %q", apiv1.ErrNoDomain, name)
 	}
-	t = client.Tuning{Domain: name, Node: a.node, Running: d.Running, Changes: []client.Change{}, Done: q != nil}
+	t = apiv1.Tuning{Domain: name, Node: a.node, Running: d.Running, Changes: []apiv1.Change{}, Done: q != nil}
 	if len(d.SlowDevices) > 0 {
-		t.Changes = append(t.Changes, client.Change{What: "video: VGA instead of virtio"})
+		t.Changes = append(t.Changes, apiv1.Change{What: "video: VGA instead of virtio"})
 		t.Expect(10, 25)
 	}
 	return t, nil
 }
 
-func (a *fakeAgent) Domain(_ context.Context, name string, index uint64) (DomainInfo, error) {
+func (a *fakeAgent) Domain(_ context.Context, name string, index uint64) (apiv1.DomainInfo, error) {
 	if a.behind && index > 0 {
-		return DomainInfo{}, errNotSettled
+		return apiv1.DomainInfo{}, errNotSettled
 	}
 	if a.broken != nil {
-		return DomainInfo{}, a.broken
+		return apiv1.DomainInfo{}, a.broken
 	}
 	if d, ok := a.domains[name]; ok {
 		return d, nil
 	}
-	return DomainInfo{}, fmt.Errorf("%w: %q", ErrNoDomain, name)
+	return apiv1.DomainInfo{}, fmt.Errorf("%w: %q", apiv1.ErrNoDomain, name)
 }
 
-func (a *fakeAgent) Needs(_ context.Context, name string, copyShared bool) (GuestNeeds, error) {
-	return GuestNeeds{Domain: name, Needs: client.Needs{Disks: []client.Disk{{Target: fmt.Sprint(copyShared)}}}}, a.broken
+func (a *fakeAgent) Needs(_ context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
+	return apiv1.GuestNeeds{Domain: name, Needs: apiv1.Needs{Disks: []apiv1.Disk{{Target: fmt.Sprint(copyShared)}}}}, a.broken
 }
 
-func (a *fakeAgent) Differences(ctx context.Context, g GuestNeeds) ([]string, error) {
+func (a *fakeAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	return a.differs, a.CanTake(ctx, g)
 }
 
-func (a *fakeAgent) Bridges(context.Context, string) ([]client.Bridge, error) {
-	return []client.Bridge{{Name: "br0"}}, a.broken
+func (a *fakeAgent) Bridges(context.Context, string) ([]apiv1.Bridge, error) {
+	return []apiv1.Bridge{{Name: "br0"}}, a.broken
 }
 
-func (a *fakeAgent) CompareBridges(_ context.Context, q client.BridgeCheck) (list []string, err error) {
+func (a *fakeAgent) CompareBridges(_ context.Context, q apiv1.BridgeCheck) (list []string, err error) {
 	for _, b := range q.Bridges {
 		if a.bridge != "" {
 			list = append(list, b.Name+a.bridge+q.Host)
@@ -418,14 +421,14 @@ func (a *fakeAgent) CompareBridges(_ context.Context, q client.BridgeCheck) (lis
 	return list, nil
 }
 
-func (a *fakeAgent) Paths(_ context.Context, to []string) (p client.Paths, err error) {
+func (a *fakeAgent) Paths(_ context.Context, to []string) (p apiv1.Paths, err error) {
 	for _, name := range to {
-		p.To = append(p.To, client.Path{To: name, MTU: 1500})
+		p.To = append(p.To, apiv1.Path{To: name, MTU: 1500})
 	}
 	return p, a.broken
 }
 
-func (a *fakeAgent) CanTake(_ context.Context, g GuestNeeds) error {
+func (a *fakeAgent) CanTake(_ context.Context, g apiv1.GuestNeeds) error {
 	if g.Try {
 		return hosts.Refused(cmp.Or(a.backup, a.trial))
 	}
@@ -434,9 +437,9 @@ func (a *fakeAgent) CanTake(_ context.Context, g GuestNeeds) error {
 
 func (a *fakeAgent) Probe(context.Context, core.Probe) error { return hosts.Refused(a.probe) }
 
-func (a *fakeAgent) Failovers(string) ([]client.Failover, error) { return a.stories, a.broken }
+func (a *fakeAgent) Failovers(string) ([]apiv1.Failover, error) { return a.stories, a.broken }
 
-func (a *fakeAgent) ScaleStats() map[string]client.ScaleStats { return a.scale }
+func (a *fakeAgent) ScaleStats() map[string]apiv1.ScaleStats { return a.scale }
 
 func (a *fakeAgent) Flows(ctx context.Context, name string) ([]steer.Known, error) {
 	_, err := a.Domain(ctx, name, 0)
@@ -453,33 +456,33 @@ func (a *fakeAgent) Inform(_ context.Context, name string, version uint64) error
 	return fmt.Errorf("%s has not heard of version %d", name, version)
 }
 
-func (a *fakeAgent) Stats() map[string]Stats {
+func (a *fakeAgent) Stats() map[string]apiv1.Stats {
 	if a.stats == nil {
 		return nil
 	}
 	return a.stats()
 }
 
-func (a *fakeAgent) Room() *client.Room { return a.room }
+func (a *fakeAgent) Room() *apiv1.Room { return a.room }
 
-func (a *fakeAgent) History(domain string) client.History {
+func (a *fakeAgent) History(domain string) apiv1.History {
 	return a.hour.Of(domain, time.Now())
 }
 
-func (a *fakeAgent) Guests(context.Context) ([]client.HostGuest, error) { return a.guests, a.broken }
+func (a *fakeAgent) Guests(context.Context) ([]apiv1.HostGuest, error) { return a.guests, a.broken }
 
-func (a *fakeAgent) Check(context.Context) []CheckResult {
-	return []CheckResult{{Name: "qemu", OK: true, Detail: "fine"}}
+func (a *fakeAgent) Check(context.Context) []apiv1.CheckResult {
+	return []apiv1.CheckResult{{Name: "qemu", OK: true, Detail: "fine"}}
 }
 
-func running(name string) DomainInfo {
-	return DomainInfo{Name: name, UUID: "uuid-" + name, Running: true, State: "running", MemoryBytes: 1 << 30}
+func running(name string) apiv1.DomainInfo {
+	return apiv1.DomainInfo{Name: name, UUID: "uuid-" + name, Running: true, State: "running", MemoryBytes: 1 << 30}
 }
 
 // wantError is about the code, the words and the exit code of a failure.
 func wantError(t *testing.T, err error, code string, exit int, words ...string) {
 	t.Helper()
-	var e *Error
+	var e *apiv1.Error
 	if !errors.As(err, &e) {
 		t.Fatalf("want %s, got %v", code, err)
 	}
@@ -493,7 +496,7 @@ func wantError(t *testing.T, err error, code string, exit int, words ...string) 
 	}
 }
 
-func post(t *testing.T, c *Client, path string, in, out any) error {
+func post(t *testing.T, c *client.Client, path string, in, out any) error {
 	t.Helper()
 	return c.Do(t.Context(), http.MethodPost, path, in, out)
 }

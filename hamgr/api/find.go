@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
@@ -26,9 +26,9 @@ type found = addon.Found
 
 // find says where a guest runs, and what its host knows of it. Of a protected one the managers know where. For another, all living nodes are
 // asked at once.
-func (s *Server) find(ctx context.Context, st core.State, name string) (string, DomainInfo, error) {
+func (s *Server) find(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
 	if st.Index == 0 {
-		return "", DomainInfo{}, Failure(CodeUnreachable, "try again in a moment",
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeUnreachable, "try again in a moment",
 			"%s has not loaded the cluster state yet", s.Node)
 	}
 	if p, ok := st.Protections[name]; ok {
@@ -45,11 +45,11 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 			running = append(running, f)
 		case f.Err == nil:
 			off = append(off, fmt.Sprintf("%s (%s)", f.Node, f.Info.State))
-			advice = "run " + client.Wake(name, f.Info.State) + " on that host"
-		case isCode(f.Err, CodeNotFound):
+			advice = "run " + apiv1.Wake(name, f.Info.State) + " on that host"
+		case isCode(f.Err, apiv1.CodeNotFound):
 			without = append(without, f.Node)
-			if e := client.AsError(f.Err); e.Advice != "" { // its host knows where else it is
-				elsewhere = Failure(CodeNotFound, e.Advice, "%s: %s", f.Node, e.Message)
+			if e := apiv1.AsError(f.Err); e.Advice != "" { // its host knows where else it is
+				elsewhere = apiv1.Failure(apiv1.CodeNotFound, e.Advice, "%s: %s", f.Node, e.Message)
 			}
 		default:
 			failed = append(failed, f.Node+": "+f.Err.Error())
@@ -65,37 +65,37 @@ func (s *Server) find(ctx context.Context, st core.State, name string) (string, 
 	case len(running) == 1:
 		return running[0].Node, running[0].Info, nil
 	case len(running) > 1:
-		return "", DomainInfo{}, Failure(CodeConflict, "guest names must be unique in the cluster; stop or rename one",
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeConflict, "guest names must be unique in the cluster; stop or rename one",
 			"%s is running on both %s and %s", name, running[0].Node, running[1].Node)
 	case len(off) > 0 && unknown != "":
-		return "", DomainInfo{}, Failure(CodeConflict, "make sure that it is not running on another host before you start it",
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeConflict, "make sure that it is not running on another host before you start it",
 			"%s is not running on %s, and some hosts could not be checked: %s", name, strings.Join(off, ", "), unknown)
 	case len(off) > 0:
-		return "", DomainInfo{}, Failure(CodeConflict, advice,
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeConflict, advice,
 			"%s is not running; it is defined on %s", name, strings.Join(off, ", "))
 	case elsewhere != nil:
-		return "", DomainInfo{}, elsewhere
+		return "", apiv1.DomainInfo{}, elsewhere
 	case len(failed) > 0:
-		return "", DomainInfo{}, Failure(CodeFailed, "run hamgr check and journalctl -u hamgr on those hosts",
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeFailed, "run hamgr check and journalctl -u hamgr on those hosts",
 			"%s was not found, but some hosts could not be checked: %s", name, unknown)
 	case len(skipped) > 0:
-		return "", DomainInfo{}, Failure(CodeNotFound, "run hamgr node list to see which hosts are down",
+		return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeNotFound, "run hamgr node list to see which hosts are down",
 			"no guest named %q on %s; not checked: %s", name, strings.Join(without, ", "), unknown)
 	}
-	return "", DomainInfo{}, Failure(CodeNotFound, "run hamgr status --all to list all guests",
+	return "", apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeNotFound, "run hamgr status --all to list all guests",
 		"no guest named %q on %s", name, strings.Join(without, ", "))
 }
 
 // findProtected asks the host that has a protected guest. Others may have copies of it.
-func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable bool) (info DomainInfo, err error) {
+func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable bool) (info apiv1.DomainInfo, err error) {
 	advice := "run hamgr explain " + shell.Arg(p.Domain) + " for details"
 	if !reachable {
-		return info, Failure(CodeUnreachable, advice,
+		return info, apiv1.Failure(apiv1.CodeUnreachable, advice,
 			"%s is %s, and its host %s is unreachable", p.Domain, p.Phase, p.Primary)
 	}
 	info, err = s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err == nil && !info.Running {
-		err = Failure(CodeConflict, advice, "%s is %s, and libvirt on %s reports it as %s",
+		err = apiv1.Failure(apiv1.CodeConflict, advice, "%s is %s, and libvirt on %s reports it as %s",
 			p.Domain, p.Phase, p.Primary, info.State)
 	}
 	return info, err
@@ -107,7 +107,7 @@ func (s *Server) hostOf(ctx context.Context, st core.State, name string) (string
 		return p.Primary, nil
 	}
 	node, _, err := s.find(ctx, st, name)
-	if !isCode(err, CodeConflict) {
+	if !isCode(err, apiv1.CodeConflict) {
 		return node, err
 	}
 	all, _ := s.ask(ctx, st, name)
@@ -141,13 +141,13 @@ func (s *Server) ask(ctx context.Context, st core.State, name string) (all []fou
 	return slices.SortedFunc(maps.Values(answers), func(a, b found) int { return strings.Compare(a.Node, b.Node) }), skipped
 }
 
-func isCode(err error, code string) bool { return err != nil && client.AsError(err).Code == code }
+func isCode(err error, code string) bool { return err != nil && apiv1.AsError(err).Code == code }
 
 func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	if domain == "" {
-		return nil, Failure(CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
 	}
 	st, err := s.caughtUp(ctx)
 	if err != nil {
@@ -157,9 +157,9 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var rows []CheckResult
+	var rows []apiv1.CheckResult
 	add := func(name string, ok bool, detail, advice string) {
-		rows = append(rows, CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
+		rows = append(rows, apiv1.CheckResult{Name: name, OK: ok, Detail: detail, Advice: advice})
 	}
 	runs, again := "running on "+node, ""
 	var refused error // what protect would say, beside the problems that have a row each
@@ -176,9 +176,9 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 			info.Warnings = slices.Concat(info.Warnings, slices.DeleteFunc(differs, func(d string) bool { return !lacksESP(d) }))
 		}
 	}
-	add(client.GuestRow(domain), true, runs, "")
+	add(apiv1.GuestRow(domain), true, runs, "")
 	if refused != nil {
-		e := client.AsError(refused)
+		e := apiv1.AsError(refused)
 		add("protection", false, e.Message, e.Advice)
 	}
 	for _, text := range info.Problems {
@@ -217,10 +217,10 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 }
 
 // wouldProtect asks all that protect asks, and changes nothing.
-func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node string, info DomainInfo) (
+func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node string, info apiv1.DomainInfo) (
 	p core.Protection, differs []string, err error,
 ) {
-	q := ProtectRequest{Domain: domain}
+	q := apiv1.ProtectRequest{Domain: domain}
 	p, err = s.order(q, st)
 	if err == nil {
 		differs, err = s.place(ctx, st, q, node, info, &p)
@@ -228,7 +228,7 @@ func (s *Server) wouldProtect(ctx context.Context, st core.State, domain, node s
 	return p, differs, err
 }
 
-func lacksESP(warning string) bool { return strings.HasPrefix(warning, client.NoESPWarning) }
+func lacksESP(warning string) bool { return strings.HasPrefix(warning, apiv1.NoESPWarning) }
 
 // inputWarnings keeps one warning about missing ESP support if the guest's incoming packets are copied, and none if
 // they are not. All other warnings are kept.
@@ -260,12 +260,12 @@ func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.disksWithCopies(r)
 }
 
-func (s *Server) changeDisks(r *http.Request, q client.DisksRequest) (any, error) {
+func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
 	return onItsHost(s, r, hosts.Host.Disks, &q)
 }
 
-func (s *Server) moveDisks(r *http.Request, q client.DiskMoveRequest) (any, error) {
-	return onItsHost(s, r, func(h hosts.Host, ctx context.Context, name string, q *client.DiskMoveRequest) (client.DiskMove, error) {
+func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
+	return onItsHost(s, r, func(h hosts.Host, ctx context.Context, name string, q *apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
 		return h.MoveDisks(ctx, name, *q)
 	}, &q)
 }
@@ -275,7 +275,7 @@ func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
 	return onItsHost(s, r, hosts.Host.Tune, nil)
 }
 
-func (s *Server) tune(r *http.Request, q client.TuneRequest) (any, error) {
+func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
 	return onItsHost(s, r, hosts.Host.Tune, &q)
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -23,7 +23,7 @@ func TestCheckGuest(t *testing.T) {
 	slow.Warnings = []string{"lock_manager = sanlock: nothing refuses a second start; take it out", "output to its console goes to the network at once: attach that to a pty"}
 	bad.SlowDevices, bad.Problems = fast.SlowDevices, []string{"it has a vsock; take <vsock> out"}
 	bad.OnlyCopied, bad.SharedDisks = true, []string{"vda (rbd)"}
-	w.nodes["h2"].agent.domains = map[string]DomainInfo{"fast": fast, "slow": slow, "bad": bad, "old": old}
+	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"fast": fast, "slow": slow, "bad": bad, "old": old}
 	for name, want := range map[string][]string{
 		"fast": {"guest fast, true: running on h2, can be replicated to h1 | "},
 		"slow": {
@@ -62,7 +62,7 @@ func TestCheckGuest(t *testing.T) {
 	w.nodes["h2"].agent.domains["cluster"] = cluster
 	for name, want := range map[string]string{"fast": "no backup host for fast: h1 is unsuitable: it has no bridge br0; h3 is unsuitable: its QEMU is older", "cluster": "has network disks: vda (rbd)"} {
 		rows, err := w.client("h3").CheckGuest(t.Context(), name)
-		refused := post(t, w.client("h3"), "/v1/protections", ProtectRequest{Domain: name}, nil)
+		refused := post(t, w.client("h3"), "/v1/protections", apiv1.ProtectRequest{Domain: name}, nil)
 		if err != nil || len(rows) < 2 || rows[1].OK || !strings.Contains(rows[1].Detail, want) || refused == nil || refused.Error() != rows[1].Detail {
 			t.Errorf("%s: %+v, %v; and protect says: %v", name, rows, err, refused)
 		}
@@ -71,13 +71,13 @@ func TestCheckGuest(t *testing.T) {
 		t.Error("something was decided")
 	}
 	_, err := w.client("h3").CheckGuest(t.Context(), "nobody")
-	wantError(t, err, CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
-	w.nodes["h2"].agent.broken = Failure(CodeNotFound, "define it there", "annsvm is in the private libvirt session of the user ann")
+	wantError(t, err, apiv1.CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
+	w.nodes["h2"].agent.broken = apiv1.Failure(apiv1.CodeNotFound, "define it there", "annsvm is in the private libvirt session of the user ann")
 	_, err = w.client("h3").CheckGuest(t.Context(), "annsvm")
-	wantError(t, err, CodeNotFound, 3, "h2: annsvm is in the private libvirt session of the user ann", "define it there")
+	wantError(t, err, apiv1.CodeNotFound, 3, "h2: annsvm is in the private libvirt session of the user ann", "define it there")
 	w.nodes["h2"].agent.broken = nil
 	_, err = w.client("h3").CheckGuest(t.Context(), "")
-	wantError(t, err, CodeBadRequest, 2, "name is empty")
+	wantError(t, err, apiv1.CodeBadRequest, 2, "name is empty")
 
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	got, err := w.client("h1").CheckGuest(t.Context(), "slow")
@@ -92,10 +92,10 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 	at := w.nodes["h2"].agent
 	at.domains["web1"] = running("web1")
 	for range 2 {
-		if err := post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "web1", Backup: "h3"}, nil); err != nil {
+		if err := post(t, w.client("h1"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Backup: "h3"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		at.behind, w.nodes["h3"].agent.domains["web1"] = true, DomainInfo{State: "waiting"}
+		at.behind, w.nodes["h3"].agent.domains["web1"] = true, apiv1.DomainInfo{State: "waiting"}
 		if got, err := w.client("h1").CheckGuest(t.Context(), "web1"); err != nil || got[0].Detail != "running on h2, syncing" {
 			t.Errorf("%+v, %v", got, err)
 		}
@@ -105,9 +105,9 @@ func TestCheckGuestProtectedAgain(t *testing.T) {
 		}
 	}
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "off", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h3"}}})
-	at.domains["off"] = DomainInfo{State: "shut off"}
+	at.domains["off"] = apiv1.DomainInfo{State: "shut off"}
 	_, err := w.client("h1").CheckGuest(t.Context(), "off")
-	wantError(t, err, CodeConflict, 4, "off is syncing, and libvirt on h2 reports it as shut off", "hamgr explain off")
+	wantError(t, err, apiv1.CodeConflict, 4, "off is syncing, and libvirt on h2 reports it as shut off", "hamgr explain off")
 }
 
 // TestCheckGuestFromNoManager: a host that is no manager hears the managers only, and finds the guests of all hosts.
@@ -126,11 +126,11 @@ func TestTune(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	slow := running("slow")
 	slow.SlowDevices = []core.SlowDevice{{Name: "graphics card"}}
-	w.nodes["h2"].agent.domains = map[string]DomainInfo{"slow": slow, "off": {State: "shut off"}}
-	w.nodes["h1"].agent.domains = map[string]DomainInfo{"twice": {State: "shut off"}}
-	w.nodes["h3"].agent.domains = map[string]DomainInfo{"twice": {State: "shut off"}}
+	w.nodes["h2"].agent.domains = map[string]apiv1.DomainInfo{"slow": slow, "off": {State: "shut off"}}
+	w.nodes["h1"].agent.domains = map[string]apiv1.DomainInfo{"twice": {State: "shut off"}}
+	w.nodes["h3"].agent.domains = map[string]apiv1.DomainInfo{"twice": {State: "shut off"}}
 	for _, at := range []string{"h2", "h3"} {
-		for _, q := range []*client.TuneRequest{nil, {}} {
+		for _, q := range []*apiv1.TuneRequest{nil, {}} {
 			got, err := w.client(at).Tune(t.Context(), "slow", q)
 			if err != nil || got.Node != "h2" || len(got.Changes) != 1 || got.Done != (q != nil) {
 				t.Errorf("%s: %+v, %v", at, got, err)
@@ -140,12 +140,12 @@ func TestTune(t *testing.T) {
 	if got, err := w.client("h3").Tune(t.Context(), "off", nil); err != nil || got.Node != "h2" || got.Running {
 		t.Errorf("%+v, %v", got, err)
 	}
-	_, err := w.client("h2").Tune(t.Context(), "twice", &client.TuneRequest{})
-	wantError(t, err, CodeConflict, 4, "twice is not running; it is defined on h1")
+	_, err := w.client("h2").Tune(t.Context(), "twice", &apiv1.TuneRequest{})
+	wantError(t, err, apiv1.CodeConflict, 4, "twice is not running; it is defined on h1")
 	_, err = w.client("h3").Tune(t.Context(), "nobody", nil)
-	wantError(t, err, CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
+	wantError(t, err, apiv1.CodeNotFound, 3, `no guest named "nobody" on h1, h2, h3`)
 	_, err = w.client("h3").Tune(t.Context(), "", nil)
-	wantError(t, err, CodeBadRequest, 2, "name is empty")
+	wantError(t, err, apiv1.CodeBadRequest, 2, "name is empty")
 
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "slow", UUID: "u"}, Owner: core.Owner{Primary: "h2", Backup: "h1"}}})
 	if got, err := w.client("h1").Tune(t.Context(), "slow", nil); err != nil || got.Node != "h2" {
@@ -155,23 +155,23 @@ func TestTune(t *testing.T) {
 
 func TestMissingESPIsReportedBeforeProtection(t *testing.T) {
 	for name, c := range map[string]struct {
-		request ProtectRequest
+		request apiv1.ProtectRequest
 		warned  bool
 	}{
-		"default":   {ProtectRequest{Domain: "web1"}, true},
-		"input off": {ProtectRequest{Domain: "web1", Input: new(false)}, false},
+		"default":   {apiv1.ProtectRequest{Domain: "web1"}, true},
+		"input off": {apiv1.ProtectRequest{Domain: "web1", Input: new(false)}, false},
 	} {
 		w := newWorld(t, "h1", "h1", "h2", "h3")
 		info := running("web1")
-		info.Warnings = []string{client.NoESPWarning + " on h2; run modprobe"}
+		info.Warnings = []string{apiv1.NoESPWarning + " on h2; run modprobe"}
 		w.nodes["h2"].agent.domains["web1"] = info
 		rows, err := w.client("h1").CheckGuest(t.Context(), "web1")
 		if err != nil || len(rows) < 2 || rows[1].Advice != "run modprobe" {
 			t.Errorf("%s: check: got %+v, %v, want a warning about ESP", name, rows, err)
 		}
-		var got Protected
+		var got apiv1.Protected
 		err = post(t, w.client("h1"), "/v1/protections", c.request, &got)
-		if err != nil || strings.Contains(got.Warning, client.NoESPWarning) != c.warned {
+		if err != nil || strings.Contains(got.Warning, apiv1.NoESPWarning) != c.warned {
 			t.Errorf("%s: protect: got warning %q, %v, want one about ESP: %v", name, got.Warning, err, c.warned)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -45,14 +46,16 @@ func (s *Server) decided(limit int64, h handler) http.HandlerFunc {
 			return
 		}
 		out, err := h(r, in)
-		w.Header().Set(indexSeen, strconv.FormatUint(s.Cluster.State().Index, 10))
+		w.Header().Set(apiv1.IndexSeen, strconv.FormatUint(s.Cluster.State().Index, 10))
 		reply(w, out, err)
 	}
 }
 
 // lead has h done by the leader, and tries until somebody leads.
 func (s *Server) lead(twice bool, h handler) handler {
-	replaced := func(err error) bool { return isCode(err, CodeNotLeader) || twice && isCode(err, CodeUnknown) }
+	replaced := func(err error) bool {
+		return isCode(err, apiv1.CodeNotLeader) || twice && isCode(err, apiv1.CodeUnknown)
+	}
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(s.leaderWait, leaderWait))
 		defer cancel()
@@ -65,15 +68,15 @@ func (s *Server) lead(twice bool, h handler) handler {
 				}
 				why = err.Error()
 			}
-			if r.Header.Get(forwarded) != "" {
-				return nil, Failure(CodeNotLeader, "try again", "%s is not the leader", s.Node)
+			if r.Header.Get(apiv1.Forwarded) != "" {
+				return nil, apiv1.Failure(apiv1.CodeNotLeader, "try again", "%s is not the leader", s.Node)
 			}
 			if name, addr := s.Cluster.Leader(); addr != "" && name != s.Node {
 				if err := s.knownTo(r.Context(), name, in); err != nil {
 					return nil, err
 				}
 				out, err := s.forward(r, in, name, addr)
-				if !replaced(err) && !isCode(err, CodeUnreachable) {
+				if !replaced(err) && !isCode(err, apiv1.CodeUnreachable) {
 					return out, err
 				}
 				why = name + " was the last leader: " + err.Error()
@@ -112,12 +115,12 @@ func (s *Server) knownTo(ctx context.Context, leader string, in json.RawMessage)
 // caughtUp waits for the state. A hamgr that has just been started answers, and may lead, before it has read its log.
 func (s *Server) caughtUp(ctx context.Context) (core.State, error) {
 	if stale := s.leaderless(); stale != nil && stale.Needed > 0 && s.Cluster.State().Index == 0 {
-		return core.State{}, Failure(CodeUnreachable, "hamgr status shows the last known state", "%s", stale.Reason)
+		return core.State{}, apiv1.Failure(apiv1.CodeUnreachable, "hamgr status shows the last known state", "%s", stale.Reason)
 	}
 	s.catchUp(ctx, 1, cmp.Or(s.startWait, startWait))
 	st := s.Cluster.State()
 	if st.Index == 0 {
-		return st, Failure(CodeUnreachable, "try again in a moment", "%s has not caught up with the cluster yet", s.Node)
+		return st, apiv1.Failure(apiv1.CodeUnreachable, "try again in a moment", "%s has not caught up with the cluster yet", s.Node)
 	}
 	return st, nil
 }
@@ -140,7 +143,7 @@ const lookTimeout = 2 * time.Second
 func (s *Server) asManagersSee(r *http.Request, own func() (any, error)) (any, error) {
 	_, manager := s.Cluster.State().Managers[s.Node]
 	name, addr := s.Cluster.Leader()
-	if !manager && addr != "" && r.Header.Get(forwarded) == "" {
+	if !manager && addr != "" && r.Header.Get(apiv1.Forwarded) == "" {
 		ctx, cancel := context.WithTimeout(r.Context(), lookTimeout)
 		defer cancel()
 		if out, err := s.forward(r.WithContext(ctx), nil, name, addr); err == nil {
@@ -161,7 +164,7 @@ func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string)
 	leader := s.peer(addr)
 	leader.User = s.user(r)
 	index, err := leader.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
-	if e, ok := errors.AsType[*Error](context.Cause(ctx)); ok && errors.Is(err, context.Canceled) {
+	if e, ok := errors.AsType[*apiv1.Error](context.Cause(ctx)); ok && errors.Is(err, context.Canceled) {
 		return nil, e
 	}
 	if err == nil {
@@ -177,9 +180,9 @@ func (s *Server) user(r *http.Request) string {
 			return -1
 		}
 		return c
-	}, r.Header.Get(orderedBy))
+	}, r.Header.Get(apiv1.OrderedBy))
 	who = who[:min(len(who), userMost)]
-	if r.Header.Get(forwarded) != "" {
+	if r.Header.Get(apiv1.Forwarded) != "" {
 		return who
 	}
 	return cmp.Or(who, "operator") + " on " + s.Node
@@ -196,7 +199,7 @@ func (s *Server) byUser(r *http.Request) string { return "asked by " + s.user(r)
 func (s *Server) watchLeader(ctx context.Context, name string, deposed context.CancelCauseFunc) {
 	for wait.For(ctx, leaderPoll) == nil {
 		if now, _ := s.Cluster.Leader(); now != "" && now != name {
-			deposed(Failure(CodeUnknown, "run hamgr status to see whether it took effect", "%s accepted the request, but %s became the leader before it answered", name, now))
+			deposed(apiv1.Failure(apiv1.CodeUnknown, "run hamgr status to see whether it took effect", "%s accepted the request, but %s became the leader before it answered", name, now))
 			return
 		}
 	}

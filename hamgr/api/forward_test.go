@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -17,10 +17,10 @@ func TestOrderAfterStart(t *testing.T) {
 	w.set(func() { w.lagging["h3"], w.seen["h3"] = true, core.State{} })
 	w.nodes["h3"].server.startWait = time.Millisecond
 	move := func() error {
-		return post(t, w.client("h3"), "/v1/protections/web1/failover", FailoverRequest{To: "h2"}, nil)
+		return post(t, w.client("h3"), "/v1/protections/web1/failover", apiv1.FailoverRequest{To: "h2"}, nil)
 	}
-	wantError(t, move(), CodeUnreachable, 5, "h3 has not caught up")
-	wantError(t, post(t, w.client("h3"), "/v1/protections/web1/rehearsal", client.RehearsalRequest{}, nil), CodeUnreachable, 5, "h3 has not caught up")
+	wantError(t, move(), apiv1.CodeUnreachable, 5, "h3 has not caught up")
+	wantError(t, post(t, w.client("h3"), "/v1/protections/web1/rehearsal", apiv1.RehearsalRequest{}, nil), apiv1.CodeUnreachable, 5, "h3 has not caught up")
 
 	w.nodes["h3"].server.startWait = time.Minute
 	done := make(chan error, 1)

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -34,13 +34,13 @@ func (s *Server) takeHostEvents(r *http.Request, in json.RawMessage) (any, error
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), candidatesTimeout) // for what hosts are asked
 	defer cancel()
-	out := []client.HostEventResult{}
+	out := []apiv1.HostEventResult{}
 	for _, e := range events {
 		done, why, err := s.heed(ctx, r, e)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, client.HostEventResult{Type: e.Type, Hostname: e.hostname, Done: done, Why: why})
+		out = append(out, apiv1.HostEventResult{Type: e.Type, Hostname: e.hostname, Done: done, Why: why})
 	}
 	return out, nil
 }
@@ -50,13 +50,13 @@ func (s *Server) heed(ctx context.Context, r *http.Request, e hostEvent) (done, 
 	st, now := s.Cluster.State(), time.Now()
 	e.Host, e.Taken = nodeCalled(e.hostname, st), now.UTC()
 	if why := s.idle(st, e, now); why != "" {
-		return client.EventIgnored, why, nil
+		return apiv1.EventIgnored, why, nil
 	}
 	text := e.inWords(s.user(r))
 	if e.Host == "" {
 		return s.noteStranger(r, st, e, text)
 	}
-	done = client.EventNoted
+	done = apiv1.EventNoted
 	if policy := s.HostEvents.For(e.Type); policy != config.Warn && !e.Over {
 		reason := s.mustStay(ctx, st, e, now)
 		switch {
@@ -64,22 +64,22 @@ func (s *Server) heed(ctx context.Context, r *http.Request, e hostEvent) (done, 
 			why = "its guests are not moved: " + reason
 			text += "; " + why
 		case policy == config.Move:
-			done, text = client.EventDrained, text+"; its guests are moving to other hosts"
+			done, text = apiv1.EventDrained, text+"; its guests are moving to other hosts"
 		default:
-			done, text = client.EventDead, text+"; its guests fail over"
+			done, text = apiv1.EventDead, text+"; its guests fail over"
 		}
 	}
-	e.Drains = done != client.EventNoted
+	e.Drains = done != apiv1.EventNoted
 	err = s.noteReport(r, e, text)
 	if errors.Is(err, core.ErrNodeBusy) { // another host is drained since a moment ago
 		return s.heed(ctx, r, e)
 	}
 	switch {
 	case err != nil:
-	case done == client.EventDead:
+	case done == apiv1.EventDead:
 		s.failOverFrom(r.Context(), e.Host, e.inWords(s.user(r)))
 	case st.Nodes[e.Host].Reported && !s.Cluster.State().Nodes[e.Host].Reported:
-		done = client.EventUndrained
+		done = apiv1.EventUndrained
 	}
 	return done, why, err
 }
@@ -98,7 +98,7 @@ func (s *Server) noteStranger(r *http.Request, st core.State, e hostEvent, text 
 	if last, known := st.LastReport(e.Report); !e.Over && (!known || time.Since(last.Taken).Abs() >= strangerFor) {
 		err = s.noteReport(r, e, text+"; "+why)
 	}
-	return client.EventStranger, why, err
+	return apiv1.EventStranger, why, err
 }
 
 // idle says why an event has no effect, if it has none.
@@ -158,11 +158,11 @@ type hostEvent struct {
 // hostEvents reads Doctor's list, or {"event": {}} or {"events": []} as its southbound specification has them. One mistake refuses them
 // all: a monitor that is set up wrongly is noticed then.
 func hostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
-	var list []client.HostEvent
+	var list []apiv1.HostEvent
 	if in[0] != '[' {
 		var wrapped struct {
-			Event  *client.HostEvent
-			Events []client.HostEvent
+			Event  *apiv1.HostEvent
+			Events []apiv1.HostEvent
 		}
 		if err := decode(in, &wrapped); err != nil {
 			return nil, err
@@ -171,26 +171,26 @@ func hostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
 			list = append(list, *wrapped.Event)
 		}
 		if list == nil {
-			return nil, Failure(CodeBadRequest, `send [{"type": "compute.host.down", "details": {"hostname": "h1", "status": "down"}}]`, "the request contains no event")
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, `send [{"type": "compute.host.down", "details": {"hostname": "h1", "status": "down"}}]`, "the request contains no event")
 		}
 	} else if err := decode(in, &list); err != nil {
 		return nil, err
 	}
 	if len(list) > eventsAtOnce {
-		return nil, Failure(CodeBadRequest, "send them in several requests", "%d events are too many: the limit is %d per request", len(list), eventsAtOnce)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "send them in several requests", "%d events are too many: the limit is %d per request", len(list), eventsAtOnce)
 	}
 	var out []hostEvent
 	for i, e := range list {
 		report, err := reportOf(e, now)
 		if err != nil {
-			return nil, Failure(CodeBadRequest, "", "event %d of %d: %v", i+1, len(list), err)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "event %d of %d: %v", i+1, len(list), err)
 		}
 		out = append(out, hostEvent{report, e.Details.Hostname, e.Details.Cause})
 	}
 	return out, nil
 }
 
-func reportOf(e client.HostEvent, now time.Time) (r core.Report, err error) {
+func reportOf(e apiv1.HostEvent, now time.Time) (r core.Report, err error) {
 	d := e.Details
 	for _, f := range []struct{ key, text string }{{"type", e.Type}, {"details.hostname", d.Hostname}, {"details.monitor", d.Monitor}, {"details.monitor_event_id", d.ID}} {
 		if len(f.text) > longestName || printable(f.text) != f.text {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -26,16 +26,16 @@ func newMonitored(t *testing.T, policies config.HostEvents) *world {
 }
 
 // doctors is an event as Doctor's sample monitor sends it.
-func doctors(host, status, id string, age time.Duration) client.HostEvent {
-	return client.HostEvent{Time: time.Now().Add(-age).UTC().Format("2006-01-02T15:04:05.000000"), Type: "compute.host.down",
-		Details: client.HostEventDetails{Hostname: host, Status: status, Monitor: "monitor_sample", ID: id}}
+func doctors(host, status, id string, age time.Duration) apiv1.HostEvent {
+	return apiv1.HostEvent{Time: time.Now().Add(-age).UTC().Format("2006-01-02T15:04:05.000000"), Type: "compute.host.down",
+		Details: apiv1.HostEventDetails{Hostname: host, Status: status, Monitor: "monitor_sample", ID: id}}
 }
 
 // tell sends one event to h1, which does not lead.
-func (w *world) tell(t *testing.T, e client.HostEvent) client.HostEventResult {
+func (w *world) tell(t *testing.T, e apiv1.HostEvent) apiv1.HostEventResult {
 	t.Helper()
-	var out []client.HostEventResult
-	if err := w.client("h1").Do(t.Context(), http.MethodPut, "/events", []client.HostEvent{e}, &out); err != nil || len(out) != 1 {
+	var out []apiv1.HostEventResult
+	if err := w.client("h1").Do(t.Context(), http.MethodPut, "/events", []apiv1.HostEvent{e}, &out); err != nil || len(out) != 1 {
 		t.Fatalf("%+v: %+v, %v", e, out, err)
 	}
 	return out[0]
@@ -57,29 +57,29 @@ func TestHostEvents(t *testing.T) {
 	w.set(func() { w.live["h2"] = alive })
 	for i, c := range []struct {
 		what      string
-		e         client.HostEvent
+		e         apiv1.HostEvent
 		done, why string
 	}{
-		{"an event", doctors("h2.example.com", "down", "1", 0), client.EventNoted, ""},
-		{"it comes again", doctors("h2", "down", "1", 0), client.EventIgnored, "already reported at"},
-		{"one that was late", doctors("h2", "down", "0", time.Minute), client.EventIgnored, "a newer event"},
-		{"another one", doctors("10.0.0.2", "down", "2", 0), client.EventNoted, ""},
-		{"somebody else says that it is over", client.HostEvent{Type: "compute.host.down", Details: client.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"}}, client.EventIgnored, "--monitor monitor_sample"},
-		{"its end", doctors("H2", "up", "2", 0), client.EventNoted, ""},
-		{"the end again", doctors("h2", "up", "3", 0), client.EventIgnored, "no active report"},
-		{"it begins again, with the same name", doctors("h2", "down", "2", 0), client.EventNoted, ""},
-		{"of somebody else's host", doctors("compute7", "down", "3", 0), client.EventStranger, "there is no host compute7"},
-		{"of another one", doctors("compute8", "down", "4", 0), client.EventStranger, "there is no host compute8"},
-		{"hamgr's own alarm", client.HostEvent{Type: "hamgr.host.reported", Details: client.HostEventDetails{Hostname: "h2"}}, client.EventIgnored, "hamgr's own"},
-		{"another of its own", client.HostEvent{Type: "compute.host.down", Details: client.HostEventDetails{Hostname: "h2", Monitor: "vitrage", ID: "hamgr-17"}}, client.EventIgnored, "hamgr's own"},
-		{"what nobody wants to know", client.HostEvent{Type: "link.down", Details: client.HostEventDetails{Hostname: "h2"}}, client.EventIgnored, "host_events"},
+		{"an event", doctors("h2.example.com", "down", "1", 0), apiv1.EventNoted, ""},
+		{"it comes again", doctors("h2", "down", "1", 0), apiv1.EventIgnored, "already reported at"},
+		{"one that was late", doctors("h2", "down", "0", time.Minute), apiv1.EventIgnored, "a newer event"},
+		{"another one", doctors("10.0.0.2", "down", "2", 0), apiv1.EventNoted, ""},
+		{"somebody else says that it is over", apiv1.HostEvent{Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Status: "up", Monitor: "me"}}, apiv1.EventIgnored, "--monitor monitor_sample"},
+		{"its end", doctors("H2", "up", "2", 0), apiv1.EventNoted, ""},
+		{"the end again", doctors("h2", "up", "3", 0), apiv1.EventIgnored, "no active report"},
+		{"it begins again, with the same name", doctors("h2", "down", "2", 0), apiv1.EventNoted, ""},
+		{"of somebody else's host", doctors("compute7", "down", "3", 0), apiv1.EventStranger, "there is no host compute7"},
+		{"of another one", doctors("compute8", "down", "4", 0), apiv1.EventStranger, "there is no host compute8"},
+		{"hamgr's own alarm", apiv1.HostEvent{Type: "hamgr.host.reported", Details: apiv1.HostEventDetails{Hostname: "h2"}}, apiv1.EventIgnored, "hamgr's own"},
+		{"another of its own", apiv1.HostEvent{Type: "compute.host.down", Details: apiv1.HostEventDetails{Hostname: "h2", Monitor: "vitrage", ID: "hamgr-17"}}, apiv1.EventIgnored, "hamgr's own"},
+		{"what nobody wants to know", apiv1.HostEvent{Type: "link.down", Details: apiv1.HostEventDetails{Hostname: "h2"}}, apiv1.EventIgnored, "host_events"},
 	} {
 		before := len(w.reports())
 		got := w.tell(t, c.e)
 		if got.Done != c.done || !strings.Contains(got.Why, c.why) || (got.Why == "") != (c.why == "") {
 			t.Errorf("%d, %s: %+v", i, c.what, got)
 		}
-		if more := len(w.reports()) - before; (more == 1) != (c.done == client.EventNoted || strings.Contains(got.Why, "compute7")) || more > 1 {
+		if more := len(w.reports()) - before; (more == 1) != (c.done == apiv1.EventNoted || strings.Contains(got.Why, "compute7")) || more > 1 {
 			t.Errorf("%d, %s: %d events more", i, c.what, more)
 		}
 	}
@@ -87,7 +87,7 @@ func TestHostEvents(t *testing.T) {
 		t.Errorf("%+v", e)
 	}
 	w.set(func() { w.live["h1"] = silent })
-	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != client.EventIgnored || !strings.Contains(got.Why, "h1 is unreachable") {
+	if got := w.tell(t, doctors("h1", "down", "9", 0)); got.Done != apiv1.EventIgnored || !strings.Contains(got.Why, "h1 is unreachable") {
 		t.Errorf("hamgr knows that already: %+v", got)
 	}
 }
@@ -102,7 +102,7 @@ func TestEventsDrain(t *testing.T) {
 		id++
 		got := w.tell(t, doctors(host, "down", fmt.Sprint(id), 0))
 		n := w.nodes["h3"].State().Nodes[host]
-		if want := why == ""; n.Drained != want || (got.Done == client.EventDrained) != want || !strings.Contains(got.Why, why) || want && got.Why != "" {
+		if want := why == ""; n.Drained != want || (got.Done == apiv1.EventDrained) != want || !strings.Contains(got.Why, why) || want && got.Why != "" {
 			t.Errorf("%s is to be kept as %q: %+v, %+v", host, why, got, n)
 		}
 	}
@@ -114,7 +114,7 @@ func TestEventsDrain(t *testing.T) {
 	w.nodes["h3"].agent.backup = nil
 	down("h1", "")
 	down("h2", "h1 is drained")
-	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained || got.Done != client.EventUndrained {
+	if got, n := w.tell(t, doctors("h1", "up", "", 0)), w.nodes["h3"].State().Nodes["h1"]; n.Drained || got.Done != apiv1.EventUndrained {
 		t.Errorf("it is well again: %+v, %+v", got, n)
 	}
 	n := w.agreed.Nodes["h1"]
@@ -122,12 +122,12 @@ func TestEventsDrain(t *testing.T) {
 	w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
 	before := doctors("h1", "down", "1", 2*time.Second)
 	before.Details.Monitor = "vitrage"
-	if got := w.tell(t, before); got.Done != client.EventNoted || got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
+	if got := w.tell(t, before); got.Done != apiv1.EventNoted || got.Why != "its guests are not moved: hamgr on h1 has restarted since the event" {
 		t.Errorf("an event from before its restart: %+v", got)
 	}
 	late := doctors("h1", "down", "1", 2*freshFor)
 	late.Details.Monitor = "another"
-	if got := w.tell(t, late); got.Done != client.EventNoted || got.Why != "its guests are not moved: the event is 10m0s old" {
+	if got := w.tell(t, late); got.Done != apiv1.EventNoted || got.Why != "its guests are not moved: the event is 10m0s old" {
 		t.Errorf("an old event: %+v", got)
 	}
 }
@@ -150,7 +150,7 @@ func TestDeadHost(t *testing.T) {
 		}
 	}
 	w.must(t, core.Command{Kind: core.Degraded, Domain: "deaf", Generation: w.agreed.Protections["deaf"].Generation, Cause: "its input is not copied"})
-	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != client.EventDead || got.Why != "" {
+	if got := w.tell(t, doctors("h1", "down", "1", 0)); got.Done != apiv1.EventDead || got.Why != "" {
 		t.Fatalf("%+v", got)
 	}
 	st := w.nodes["h3"].State()
@@ -174,7 +174,7 @@ func TestTooManyHostEvents(t *testing.T) {
 	if n := len(w.reports()); n != eventsAMinute {
 		t.Errorf("%d events were noted", n)
 	}
-	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != client.EventUndrained {
+	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != apiv1.EventUndrained {
 		t.Errorf("h1 is well again, and stays drained: %+v", got)
 	}
 }
@@ -200,7 +200,7 @@ func TestBadHostEvents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var answer struct{ Error *Error }
+		var answer struct{ Error *apiv1.Error }
 		if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Error == nil || resp.StatusCode != http.StatusBadRequest || !strings.Contains(answer.Error.Message, want) {
 			t.Errorf("%.60s: %s, %+v, %v", in, resp.Status, answer.Error, err)
 		}
@@ -216,10 +216,10 @@ func TestSouthbound(t *testing.T) {
 	w := newMonitored(t, nil)
 	for i, in := range []any{
 		map[string]any{"event": doctors("h2", "down", "1", 0)},
-		map[string]any{"events": []client.HostEvent{doctors("h2", "down", "2", 0), doctors("h1", "down", "3", 0)}},
-		map[string]any{"events": []client.HostEvent{}},
+		map[string]any{"events": []apiv1.HostEvent{doctors("h2", "down", "2", 0), doctors("h1", "down", "3", 0)}},
+		map[string]any{"events": []apiv1.HostEvent{}},
 	} {
-		var out []client.HostEventResult
+		var out []apiv1.HostEventResult
 		if err := w.client("h2").Do(t.Context(), http.MethodPost, "/events", in, &out); err != nil || len(out) != []int{1, 2, 0}[i] {
 			t.Errorf("%+v, %v", out, err)
 		}
@@ -250,7 +250,7 @@ func FuzzHostEvents(f *testing.F) {
 		}
 		list, err := hostEvents(json.RawMessage(strings.TrimSpace(in)), time.Unix(1e9, 0))
 		if err != nil {
-			if isCode(err, CodeBadRequest) {
+			if isCode(err, apiv1.CodeBadRequest) {
 				return
 			}
 			t.Fatal(err)

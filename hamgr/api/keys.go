@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -22,7 +23,7 @@ type CAKeyStatus struct {
 }
 
 // AskCAKeyStatus asks a node whether it has the CA key.
-func AskCAKeyStatus(ctx context.Context, node *Client) (CAKeyStatus, error) {
+func AskCAKeyStatus(ctx context.Context, node *client.Client) (CAKeyStatus, error) {
 	return client.Get[CAKeyStatus](ctx, node, "/v1/agent/ca-key-status")
 }
 
@@ -37,9 +38,9 @@ func (s *Server) caKeyStatus(*http.Request, json.RawMessage) (any, error) {
 func (s *Server) hostKey(*http.Request, json.RawMessage) (any, error) {
 	key, err := s.identity().HostKey()
 	if err != nil {
-		return nil, Failure(CodeNotFound, "", "%v", err)
+		return nil, apiv1.Failure(apiv1.CodeNotFound, "", "%v", err)
 	}
-	return client.Octets(key), nil
+	return apiv1.Octets(key), nil
 }
 
 // voters returns the managers' addresses by name, after a majority has confirmed that the state is current.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -18,7 +19,7 @@ import (
 func TestUnknownNodeIsNotCached(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	for i := range 5 {
-		if err := get(t, w.client("h1"), fmt.Sprintf("/v1/nodes/x%d/drain?until-restart", i), nil); !isCode(err, CodeNotFound) {
+		if err := get(t, w.client("h1"), fmt.Sprintf("/v1/nodes/x%d/drain?until-restart", i), nil); !isCode(err, apiv1.CodeNotFound) {
 			t.Errorf("got %v, want not found", err)
 		}
 	}
@@ -33,7 +34,7 @@ func TestOversizedRequestsOfAViewer(t *testing.T) {
 	srv := httptest.NewUnstartedServer(nil)
 	srv.Config = NewHTTPServer(w.nodes["h1"].http.Config.Handler, slog.New(slog.DiscardHandler))
 	srv.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
-		return context.WithValue(ctx, callerKey{}, caller{role: Viewer})
+		return context.WithValue(ctx, callerKey{}, caller{role: apiv1.Viewer})
 	}
 	srv.Start()
 	defer srv.Close()

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -32,9 +32,9 @@ func (s *Server) managers(*http.Request, json.RawMessage) (any, error) {
 	return out, nil
 }
 
-func (s *Server) managersOf(st core.State) Managers {
-	out := Managers{Managers: []NodeStatus{}, Automatic: st.AutoManagers, Majority: core.Majority(len(st.Managers))}
-	nodes := map[string]NodeStatus{}
+func (s *Server) managersOf(st core.State) apiv1.Managers {
+	out := apiv1.Managers{Managers: []apiv1.NodeStatus{}, Automatic: st.AutoManagers, Majority: core.Majority(len(st.Managers))}
+	nodes := map[string]apiv1.NodeStatus{}
 	for _, n := range s.nodeList(st) {
 		nodes[n.Name] = n
 	}
@@ -43,7 +43,7 @@ func (s *Server) managersOf(st core.State) Managers {
 	for _, name := range st.Voters() {
 		n, registered := nodes[name]
 		if !registered {
-			n = NodeStatus{Node: core.Node{Name: name, Addr: st.Managers[name]}, Manager: true, State: stateName(live[name])}
+			n = apiv1.NodeStatus{Node: core.Node{Name: name, Addr: st.Managers[name]}, Manager: true, State: stateName(live[name])}
 		}
 		if n.State == alive {
 			up++
@@ -95,14 +95,14 @@ func (s *Server) addManager(r *http.Request, _ json.RawMessage) (any, error) {
 	if _, manager := st.Managers[name]; manager && st.AutoManagers {
 		return s.managersOf(st), nil // it was faster
 	} else if manager {
-		return nil, Failure(CodeConflict, "see hamgr manager list", "%s is a manager already", name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s is a manager already", name)
 	}
 	if state := s.stateOf(name); state != alive {
-		return nil, Failure(CodeConflict, "a manager must be running; see hamgr node list", "%s is %s", name, state)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "a manager must be running; see hamgr node list", "%s is %s", name, state)
 	}
 	after := append(st.Voters(), name)
 	if len(after) > managersMost {
-		return nil, Failure(CodeConflict, "remove one first; 3 or 5 are usual", "there are %d managers, and more would slow down every decision", len(st.Managers))
+		return nil, apiv1.Failure(apiv1.CodeConflict, "remove one first; 3 or 5 are usual", "there are %d managers, and more would slow down every decision", len(st.Managers))
 	}
 	if err := s.canDecide(after, "with "+name); err != nil {
 		return nil, err
@@ -135,17 +135,17 @@ func (s *Server) removeVote(r *http.Request, _ json.RawMessage) (any, error) {
 		if !known {
 			return nil, unknownNode(name)
 		}
-		return nil, Failure(CodeConflict, "see hamgr manager list", "%s is not a manager", name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s is not a manager", name)
 	}
 	after := slices.DeleteFunc(st.Voters(), func(n string) bool { return n == name })
 	if len(after) == 0 {
-		return nil, Failure(CodeConflict, "add another one first with hamgr manager add", "%s is the only manager", name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "add another one first with hamgr manager add", "%s is the only manager", name)
 	}
 	if err := s.canDecide(after, "without "+name); err != nil {
 		return nil, err
 	}
 	if name == s.Node {
-		return nil, Failure(client.CodeLeads, "run hamgr manager remove again", "%s leads", name)
+		return nil, apiv1.Failure(apiv1.CodeLeads, "run hamgr manager remove again", "%s leads", name)
 	}
 	if !staysAutomatic {
 		if err := s.chosenByHand(r); err != nil {
@@ -166,7 +166,7 @@ func (s *Server) releaseVote(r *http.Request, name string) error {
 		return nil
 	}
 	if st.Busy()[name] {
-		return Failure(CodeConflict, "wait until they run on other hosts, or unprotect them; see hamgr status",
+		return apiv1.Failure(apiv1.CodeConflict, "wait until they run on other hosts, or unprotect them; see hamgr status",
 			"%s still has guests or replicas", name)
 	}
 	_, err := s.removeVote(r, nil)
@@ -185,7 +185,7 @@ func (s *Server) isDown(name string) bool {
 func (s *Server) removeManager(r *http.Request, in json.RawMessage) (any, error) {
 	remove := s.lead(false, s.removeVote)
 	out, err := remove(r, in)
-	if isCode(err, client.CodeLeads) && r.Header.Get(forwarded) == "" {
+	if isCode(err, apiv1.CodeLeads) && r.Header.Get(apiv1.Forwarded) == "" {
 		if err = s.askHandOver(r.Context(), r.PathValue("node")); err == nil {
 			out, err = remove(r, in)
 		}
@@ -197,24 +197,24 @@ func (s *Server) removeManager(r *http.Request, in json.RawMessage) (any, error)
 const recoverTimeout = 15 * time.Second
 
 // recover has this manager decide again when most of them are gone for good, by the word of whoever asks.
-func (s *Server) recover(r *http.Request, q RecoverRequest) (any, error) {
+func (s *Server) recover(r *http.Request, q apiv1.RecoverRequest) (any, error) {
 	if len(q.Without) == 0 {
-		return nil, Failure(CodeBadRequest, "list every unreachable host, for example --without h1,h3", "no host is gone")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "list every unreachable host, for example --without h1,h3", "no host is gone")
 	}
 	for _, name := range q.Without {
 		if l, known := s.Liveness()[name]; name == s.Node || known && l.State != silent {
-			return nil, Failure(CodeConflict, "only list hosts that are switched off and will not return", "%s is %s", name, s.stateOf(name))
+			return nil, apiv1.Failure(apiv1.CodeConflict, "only list hosts that are switched off and will not return", "%s is %s", name, s.stateOf(name))
 		}
 	}
 	if leader, _ := s.Cluster.Leader(); leader != "" && leader != s.Node {
-		return nil, Failure(CodeConflict, "run this on "+leader, "%s leads", leader)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run this on "+leader, "%s leads", leader)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), recoverTimeout)
 	defer cancel()
 	if err := s.Cluster.Recover(ctx, q.Without, s.byUser(r)); core.Refused(err) {
 		return nil, err
 	} else if err != nil {
-		return nil, Failure(CodeConflict, "run this on another running manager; switch off every unreachable host and list it in --without",
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run this on another running manager; switch off every unreachable host and list it in --without",
 			"%s cannot decide without %s: %v", s.Node, strings.Join(q.Without, " and "), err)
 	}
 	st, err := s.latestState(r.Context())
@@ -234,20 +234,20 @@ func (s *Server) canDecide(managers []string, how string) error {
 	if up >= core.Majority(len(managers)) {
 		return nil
 	}
-	return Failure(CodeConflict, "see hamgr manager list", "%s there are %d managers, of whom %d must be alive, and %d are: %s",
+	return apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s there are %d managers, of whom %d must be alive, and %d are: %s",
 		how, len(managers), core.Majority(len(managers)), up, strings.Join(down, ", "))
 }
 
 // changeFailed is what a failed change of the managers comes to.
 func (s *Server) changeFailed(ctx context.Context, err error) error {
 	if errors.Is(err, cluster.ErrChanging) {
-		return Failure(CodeConflict, "only one manager can be changed at a time; try again", "%v", err)
+		return apiv1.Failure(apiv1.CodeConflict, "only one manager can be changed at a time; try again", "%v", err)
 	}
 	return s.outcome(ctx, err)
 }
 
 func unknownNode(name string) error {
-	return Failure(CodeNotFound, "see hamgr node list", "no node %q", name)
+	return apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "no node %q", name)
 }
 
 func (s *Server) stateOf(name string) string {
@@ -267,7 +267,7 @@ const (
 // reportLostLog is for a node that starts without its log.
 func (s *Server) reportLostLog(r *http.Request, n core.Node) (any, error) {
 	if n.Name == "" || n.ID == "" || n.Addr == "" || n.Name != r.PathValue("node") {
-		return nil, Failure(CodeBadRequest, "", "the request needs a node's name, id and address, and the name must match the path")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request needs a node's name, id and address, and the name must match the path")
 	}
 	return nil, s.changeFailed(r.Context(), s.Cluster.ReportLostLog(r.Context(), n))
 }
@@ -290,7 +290,7 @@ func (s *Server) waitUntilFollowed(ctx context.Context, n core.Node, index uint6
 			if err != nil {
 				return err
 			}
-			return Failure(CodeConflict, "try again; see its log if that does not help", "%s has not caught up: it has applied %d of %d log entries", n.Name, at.Applied, index)
+			return apiv1.Failure(apiv1.CodeConflict, "try again; see its log if that does not help", "%s has not caught up: it has applied %d of %d log entries", n.Name, at.Applied, index)
 		}
 	}
 }
@@ -316,5 +316,5 @@ func (s *Server) handOver(r *http.Request, _ json.RawMessage) (any, error) {
 			return nil, nil
 		}
 	}
-	return nil, Failure(CodeConflict, "see hamgr manager list", "%s could not transfer its leadership to another manager (%v)", s.Node, last)
+	return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "%s could not transfer its leadership to another manager (%v)", s.Node, last)
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -19,7 +21,7 @@ func managed(t *testing.T) *world {
 	return w
 }
 
-func namesOf(m Managers) string {
+func namesOf(m apiv1.Managers) string {
 	var names []string
 	for _, n := range m.Managers {
 		names = append(names, n.Name)
@@ -82,7 +84,7 @@ func TestManagersChooseThemselves(t *testing.T) {
 		w.manage("h1", "h2", "h3", "h4")
 		w.must(t, core.Command{Kind: core.Undrain, Node: &core.Node{Name: "h3"}})
 	}
-	for _, change := range []func(*Client, context.Context, string) (Managers, error){(*Client).RemoveManager, (*Client).AddManager} {
+	for _, change := range []func(*client.Client, context.Context, string) (apiv1.Managers, error){(*client.Client).RemoveManager, (*client.Client).AddManager} {
 		if _, err = h1.ChooseManagers(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -115,24 +117,24 @@ func TestManagersThatCannotBe(t *testing.T) {
 		exit   int
 		words  []string
 	}{
-		"add an unknown one":            {node: "h9", code: CodeNotFound, exit: 3, words: []string{`no node "h9"`}},
-		"add a dead one":                {before: func(w *world) { w.live["h4"] = silent }, node: "h4", code: CodeConflict, exit: 4, words: []string{"h4 is silent"}},
-		"add one that is one":           {node: "h2", code: CodeConflict, exit: 4, words: []string{"h2 is a manager already"}},
-		"add one while two are dead":    {before: func(w *world) { w.live["h2"], w.live["h3"] = silent, silent }, node: "h4", code: CodeConflict, exit: 4, words: []string{"there are 4 managers, of whom 3 must be alive, and 2 are: h2 is silent, h3 is silent"}},
-		"remove an unknown one":         {remove: true, node: "h9", code: CodeNotFound, exit: 3, words: []string{`no node "h9"`}},
-		"remove one that is none":       {remove: true, node: "h4", code: CodeConflict, exit: 4, words: []string{"h4 is not a manager"}},
-		"remove one, another is dead":   {before: func(w *world) { w.live["h3"] = silent }, remove: true, node: "h2", code: CodeConflict, exit: 4, words: []string{"without h2 there are 2 managers, of whom 2 must be alive, and 1 are: h3 is silent"}},
-		"remove the leader, like that":  {before: func(w *world) { w.live["h3"] = silent }, remove: true, node: "h1", code: CodeConflict, exit: 4, words: []string{"without h1"}},
-		"a change that was not decided": {before: func(w *world) { w.quorum = errors.New("cut off") }, node: "h4", code: CodeUnknown, exit: 5, words: []string{"cut off"}},
-		"two at once":                   {before: func(w *world) { w.quorum = cluster.ErrChanging }, node: "h4", code: CodeConflict, exit: 4, words: []string{"another change", "one manager can be changed at a time"}},
+		"add an unknown one":            {node: "h9", code: apiv1.CodeNotFound, exit: 3, words: []string{`no node "h9"`}},
+		"add a dead one":                {before: func(w *world) { w.live["h4"] = silent }, node: "h4", code: apiv1.CodeConflict, exit: 4, words: []string{"h4 is silent"}},
+		"add one that is one":           {node: "h2", code: apiv1.CodeConflict, exit: 4, words: []string{"h2 is a manager already"}},
+		"add one while two are dead":    {before: func(w *world) { w.live["h2"], w.live["h3"] = silent, silent }, node: "h4", code: apiv1.CodeConflict, exit: 4, words: []string{"there are 4 managers, of whom 3 must be alive, and 2 are: h2 is silent, h3 is silent"}},
+		"remove an unknown one":         {remove: true, node: "h9", code: apiv1.CodeNotFound, exit: 3, words: []string{`no node "h9"`}},
+		"remove one that is none":       {remove: true, node: "h4", code: apiv1.CodeConflict, exit: 4, words: []string{"h4 is not a manager"}},
+		"remove one, another is dead":   {before: func(w *world) { w.live["h3"] = silent }, remove: true, node: "h2", code: apiv1.CodeConflict, exit: 4, words: []string{"without h2 there are 2 managers, of whom 2 must be alive, and 1 are: h3 is silent"}},
+		"remove the leader, like that":  {before: func(w *world) { w.live["h3"] = silent }, remove: true, node: "h1", code: apiv1.CodeConflict, exit: 4, words: []string{"without h1"}},
+		"a change that was not decided": {before: func(w *world) { w.quorum = errors.New("cut off") }, node: "h4", code: apiv1.CodeUnknown, exit: 5, words: []string{"cut off"}},
+		"two at once":                   {before: func(w *world) { w.quorum = cluster.ErrChanging }, node: "h4", code: apiv1.CodeConflict, exit: 4, words: []string{"another change", "one manager can be changed at a time"}},
 	} {
 		w := managed(t)
 		if c.before != nil {
 			w.set(func() { c.before(w) })
 		}
-		do := (*Client).AddManager
+		do := (*client.Client).AddManager
 		if c.remove {
-			do = (*Client).RemoveManager
+			do = (*client.Client).RemoveManager
 		}
 		_, err := do(w.client("h5"), t.Context(), c.node)
 		t.Log(name)
@@ -144,7 +146,7 @@ func TestManagersThatCannotBe(t *testing.T) {
 	w := managed(t)
 	w.manage("h1")
 	_, err := w.client("h2").RemoveManager(t.Context(), "h1")
-	wantError(t, err, CodeConflict, 4, "h1 is the only manager")
+	wantError(t, err, apiv1.CodeConflict, 4, "h1 is the only manager")
 	w.manage("h1", "h2")
 	w.set(func() { w.live["h2"] = silent })
 	if _, err := w.client("h1").RemoveManager(t.Context(), "h2"); err != nil {
@@ -156,19 +158,19 @@ func TestManagersThatCannotBe(t *testing.T) {
 func TestRecover(t *testing.T) {
 	w := managed(t)
 	w.set(func() { w.live["h2"], w.live["h3"] = silent, silent })
-	recover := func(asked string, without ...string) (m Managers, err error) {
-		err = post(t, w.client(asked), "/v1/recover", RecoverRequest{Without: without}, &m)
+	recover := func(asked string, without ...string) (m apiv1.Managers, err error) {
+		err = post(t, w.client(asked), "/v1/recover", apiv1.RecoverRequest{Without: without}, &m)
 		return m, err
 	}
 	_, err := recover("h4", "h2", "h3")
-	wantError(t, err, CodeConflict, 4, "h1 leads", "run this on h1")
+	wantError(t, err, apiv1.CodeConflict, 4, "h1 leads", "run this on h1")
 	w.set(func() { w.leader, w.quorum = "", errors.New("nobody leads") })
 	_, err = recover("h1", "h2", "h4")
-	wantError(t, err, CodeConflict, 4, "h4 is alive")
+	wantError(t, err, apiv1.CodeConflict, 4, "h4 is alive")
 	_, err = recover("h1", "h1")
-	wantError(t, err, CodeConflict, 4, "h1 is alive")
+	wantError(t, err, apiv1.CodeConflict, 4, "h1 is alive")
 	_, err = recover("h1")
-	wantError(t, err, CodeBadRequest, 2, "no host is gone")
+	wantError(t, err, apiv1.CodeBadRequest, 2, "no host is gone")
 	if m, err := recover("h1", "h2", "h3"); err != nil || namesOf(m) != "h1" || !strings.Contains(m.Warning, "there is one manager") {
 		t.Fatalf("%+v, %v", m, err)
 	}
@@ -197,7 +199,7 @@ func TestBlank(t *testing.T) {
 	if err := w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2", ID: "h2", Addr: "10.0.0.2"}); err != nil || len(w.agreed.Managers) != 2 {
 		t.Fatalf("%v, managers %v", err, w.agreed.Managers)
 	}
-	wantError(t, w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2"}), CodeBadRequest, 2, "name, id and address")
+	wantError(t, w.client("h4").ReportLostLog(t.Context(), core.Node{Name: "h2"}), apiv1.CodeBadRequest, 2, "name, id and address")
 	if st, err := w.client("h3").LogStatus(t.Context()); err != nil || st.Applied != w.agreed.Index {
 		t.Fatalf("%+v, %v", st, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -67,12 +67,12 @@ func TestAlerts(t *testing.T) {
 // alarmsOf are those of a node that leads or not.
 type alarmsOf struct{ *node }
 
-func (a alarmsOf) Active() ([]client.Alarm, bool) {
-	return []client.Alarm{{ID: a.name}}, a.IsLeader()
+func (a alarmsOf) Active() ([]apiv1.Alarm, bool) {
+	return []apiv1.Alarm{{ID: a.name}}, a.IsLeader()
 }
 
-func (a alarmsOf) Test(_ context.Context, cause string) []client.AlarmTest {
-	return []client.AlarmTest{{Receiver: a.name, Problem: cause}}
+func (a alarmsOf) Test(_ context.Context, cause string) []apiv1.AlarmTest {
+	return []apiv1.AlarmTest{{Receiver: a.name, Problem: cause}}
 }
 
 // TestAlarms: whoever is asked, the leader answers, as it is the one that tells people.
@@ -81,7 +81,7 @@ func TestAlarms(t *testing.T) {
 	for _, n := range w.nodes {
 		n.server.Alarms = alarmsOf{n}
 	}
-	var list []client.Alarm
+	var list []apiv1.Alarm
 	if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].ID != "h3" {
 		t.Errorf("%+v, %v", list, err)
 	}

@@ -7,20 +7,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // findToProtect is find, and also takes a guest that is off. All hosts must have answered then, or it might run on one of them.
-func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, DomainInfo, error) {
+func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
 	node, info, err := s.find(ctx, st, name)
-	if !isCode(err, CodeConflict) || !st.Knows(core.ShutDown) {
+	if !isCode(err, apiv1.CodeConflict) || !st.Knows(core.ShutDown) {
 		return node, info, err
 	}
 	all, skipped := s.ask(ctx, st, name)
-	all = slices.DeleteFunc(all, func(f found) bool { return isCode(f.Err, CodeNotFound) })
+	all = slices.DeleteFunc(all, func(f found) bool { return isCode(f.Err, apiv1.CodeNotFound) })
 	if len(skipped) > 0 || slices.ContainsFunc(all, func(f found) bool { return f.Err != nil || f.Info.WhenOff == nil }) {
 		return node, info, err
 	}
@@ -41,7 +41,7 @@ const assignedWithin = 8 * time.Second
 
 // protectAgain answers a request for a guest that has been off as earlier releases did, in which a shutdown ended the protection:
 // scripts protect a guest after each start. Options other than the defaults are changed.
-func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protection) (any, error) {
+func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Protection) (any, error) {
 	otherInput := q.Input != nil && *q.Input != p.Input
 	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary) // after a failover the two have changed places
 	otherCopy := q.CopyShared && !p.CopyShared
@@ -52,7 +52,7 @@ func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protecti
 	if err := s.askAboutOlderDisks(r, p, q.LoseNewer); err != nil {
 		return nil, err
 	}
-	change := ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	change := apiv1.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
 	if len(q.After) > 0 {
 		change.After = &q.After
 	}
@@ -71,7 +71,7 @@ func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protecti
 	if !p.Alone.IsZero() {
 		change.SoloSeconds = new(0)
 	}
-	if change != (ChangeRequest{}) {
+	if change != (apiv1.ChangeRequest{}) {
 		r.SetPathValue("domain", p.Domain)
 		if _, err := s.change(r, change); err != nil {
 			return nil, err
@@ -79,9 +79,9 @@ func (s *Server) protectAgain(r *http.Request, q ProtectRequest, p core.Protecti
 	}
 	if p = s.awaitBackup(r.Context(), p); p.Backup == "" && p.Phase != core.Off {
 		e, _ := core.Explain(s.Cluster.State(), s.View(), p.Domain)
-		return nil, Failure(CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain), "%s is %s: %s", p.Domain, p.Phase, e.Next)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain), "%s is %s: %s", p.Domain, p.Phase, e.Next)
 	}
-	return Protected{Protection: p}, nil
+	return apiv1.Protected{Protection: p}, nil
 }
 
 // askAboutOlderDisks refuses a guest that was started from older disks than its newest, unless somebody accepts that.
@@ -89,7 +89,7 @@ func (s *Server) askAboutOlderDisks(r *http.Request, p core.Protection, loseNewe
 	if p.Phase == core.Protected || s.stateOf(p.Primary) != alive {
 		return nil
 	}
-	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, DomainInfo{Name: p.Domain, Disks: p.Disks}, loseNewer)
+	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}, loseNewer)
 	if err != nil || !disks.RunsOlder() {
 		return err
 	}
@@ -97,7 +97,7 @@ func (s *Server) askAboutOlderDisks(r *http.Request, p core.Protection, loseNewe
 	if err := s.agree(r.Context(), c); err != nil { // first, so that nobody deletes the newer ones
 		return err
 	}
-	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &client.DisksRequest{KeepOlder: true})
+	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	return err
 }
 
@@ -124,7 +124,7 @@ func (s *Server) isOff(ctx context.Context, p core.Protection) bool {
 }
 
 // start has a guest that is off started on its host. If that is down, the guest is booted from its replica.
-func (s *Server) start(r *http.Request, p core.Protection, q FailoverRequest) (any, error) {
+func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	view := s.View()
 	dead, why := view.Dead(p.Primary)
 	switch {
@@ -134,11 +134,11 @@ func (s *Server) start(r *http.Request, p core.Protection, q FailoverRequest) (a
 		}
 		return s.ordered(r, core.Command{Kind: core.Start, Domain: p.Domain, Generation: p.Generation})
 	case view.HostSilence(p.Primary) == 0: // anybody may have started the guest there
-		return nil, Failure(CodeConflict, "start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there", "%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there", "%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
 	case p.Spare.Node == "" || !p.Spare.Complete && !q.LoseNewer:
-		return nil, Failure(CodeConflict, p.OffAdvice(), "%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
+		return nil, apiv1.Failure(apiv1.CodeConflict, p.OffAdvice(), "%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
 	case s.stateOf(p.Spare.Node) != alive:
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
 	}
 	// The disks on its host stay: nobody here knows what was written to them since that host was last heard.
 	return s.ordered(r, core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true})

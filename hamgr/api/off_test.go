@@ -3,7 +3,7 @@ package api
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -20,12 +20,12 @@ func TestProtectAfterStart(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Assign, Domain: "web1", Generation: 2, Backup: "h3"})
 
 	var p core.Protection
-	q := ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop}
+	q := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop}
 	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || p.Backup != "h3" || p.Mode != core.Checkpoint || p.WantedMode != "" {
 		t.Errorf("%+v, %v", p, err)
 	}
 	at.older = "/images/web1.qcow2"
-	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), client.CodeOlderDisks, 4, "would use outdated disks", "--lose-newer-writes")
+	wantError(t, post(t, w.client("h1"), "/v1/protections", q, &p), apiv1.CodeOlderDisks, 4, "would use outdated disks", "--lose-newer-writes")
 	q.LoseNewer = true
 	if err := post(t, w.client("h1"), "/v1/protections", q, &p); err != nil || at.older != "" || p.DisksSince != p.Generation {
 		t.Errorf("on somebody's order: %+v, %v", p, err)

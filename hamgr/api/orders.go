@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -31,7 +32,7 @@ func (s *Server) unprotect(r *http.Request, _ json.RawMessage) (any, error) {
 
 // failover moves a domain to its backup: handed over by its primary at a checkpoint, so
 // that nothing is lost, or at once, from the last one.
-func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
+func (s *Server) failover(r *http.Request, q apiv1.FailoverRequest) (any, error) {
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	if p.Phase == core.Off {
 		return s.start(r, p, q)
 	}
-	if q == (FailoverRequest{}) && s.waitsForDependency(p) {
+	if q == (apiv1.FailoverRequest{}) && s.waitsForDependency(p) {
 		return s.startWaiting(r, p)
 	}
 	if q.LoseNewer {
@@ -53,13 +54,13 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 		return s.bootSpare(r, p, q)
 	}
 	if p.Phase != core.Protected {
-		return nil, Failure(CodeConflict, "wait until hamgr status shows it as protected", "%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "wait until hamgr status shows it as protected", "%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
 	}
 	if q.To != "" && q.To != p.Backup {
 		return s.moveTo(r, p, q)
 	}
 	if state := s.stateOf(p.Backup); state != alive {
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s cannot move to its backup host: %s is %s", p.Domain, p.Backup, state)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s cannot move to its backup host: %s is %s", p.Domain, p.Backup, state)
 	}
 	c := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Home: s.newHome(r, p.Backup)}
 	if q.Now {
@@ -67,30 +68,30 @@ func (s *Server) failover(r *http.Request, q FailoverRequest) (any, error) {
 	}
 	p, err = s.ordered(r, c)
 	if errors.Is(err, core.ErrUnfenced) {
-		return nil, Failure("unfenced", "omit --now, so that the primary host hands the guest over", "cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
+		return nil, apiv1.Failure("unfenced", "omit --now, so that the primary host hands the guest over", "cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
 	}
 	return p, err
 }
 
 // moveTo has a guest move to a host without its replica. That host is asked before the present replica is given up.
-func (s *Server) moveTo(r *http.Request, p core.Protection, q FailoverRequest) (any, error) {
+func (s *Server) moveTo(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	st, there := s.Cluster.State(), p
 	there.Pinned = q.To
 	switch {
 	case q.To == p.Primary:
-		return nil, Failure(CodeConflict, "choose another host", "%s is already running on %s", p.Domain, q.To)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "choose another host", "%s is already running on %s", p.Domain, q.To)
 	case q.Now:
-		return nil, Failure(CodeBadRequest, "omit the destination host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "omit the destination host", "only %s has a checkpoint of %s", p.Backup, p.Domain)
 	case p.Pinned != "":
-		return nil, Failure(CodeConflict, "run hamgr unprotect "+shell.Arg(p.Domain)+", then protect it without --backup", "%s cannot move to %s: its backup host is pinned to %s", p.Domain, q.To, p.Pinned)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr unprotect "+shell.Arg(p.Domain)+", then protect it without --backup", "%s cannot move to %s: its backup host is pinned to %s", p.Domain, q.To, p.Pinned)
 	case p.Moving || p.Suspended:
-		return nil, Failure(CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is moving or suspended, and cannot get another replica now", p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain), "%s is moving or suspended, and cannot get another replica now", p.Domain)
 	}
 	if err := checkPinned(st, there); err != nil {
 		return nil, err
 	}
 	if backup, why := s.bestBackup(r.Context(), st, there); backup == "" {
-		return nil, Failure(CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
 	}
 	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To, Home: s.newHome(r, q.To)})
 }
@@ -128,15 +129,15 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 
 // bootSpare has a lost guest booted from a stale copy of its disks, if its user has said that what is newer may be lost. Else it waits for
 // the host that has the newest.
-func (s *Server) bootSpare(r *http.Request, p core.Protection, q FailoverRequest) (any, error) {
+func (s *Server) bootSpare(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	switch advice, explain := p.SpareAdvice(), "see hamgr explain "+shell.Arg(p.Domain); {
 	case !q.LoseNewer && (advice == "" || p.Spare.NotBooted == ""):
-		return nil, Failure(CodeConflict, cmp.Or(advice, explain), "%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, stateName(s.Liveness()[p.Primary]))
+		return nil, apiv1.Failure(apiv1.CodeConflict, cmp.Or(advice, explain), "%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, stateName(s.Liveness()[p.Primary]))
 	case advice == "":
-		return nil, Failure(CodeConflict, explain, "%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
+		return nil, apiv1.Failure(apiv1.CodeConflict, explain, "%s is %s, and has no stale replica to boot from", p.Domain, p.Phase)
 	}
 	if state := s.stateOf(p.Spare.Node); state != alive {
-		return nil, Failure(CodeConflict, "see hamgr node list", "%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s has the stale replica of %s, but is %s", p.Spare.Node, p.Domain, state)
 	}
 	c := core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node}
 	if p.Former == p.Spare.Node {
@@ -150,20 +151,20 @@ func (s *Server) protection(r *http.Request) (core.Protection, error) {
 	name := r.PathValue("domain")
 	p, ok := s.Cluster.State().Protections[name]
 	if !ok {
-		return p, Failure(CodeNotFound, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests", "%s is not protected", name)
+		return p, apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests", "%s is not protected", name)
 	}
 	return p, nil
 }
 
 // change gives a protection other options while it is in force. All are checked before the first is changed. Another mode is only asked
 // for: the primary puts it in force.
-func (s *Server) change(r *http.Request, q ChangeRequest) (any, error) {
+func (s *Server) change(r *http.Request, q apiv1.ChangeRequest) (any, error) {
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
 	}
-	if q == (ChangeRequest{}) {
-		return nil, Failure(CodeBadRequest, "see hamgr protect --help", "no option to change was given for %s", p.Domain)
+	if q == (apiv1.ChangeRequest{}) {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "see hamgr protect --help", "no option to change was given for %s", p.Domain)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
@@ -204,7 +205,7 @@ func (s *Server) mayChangeMode(ctx context.Context, p core.Protection, mode core
 }
 
 // options are those of a request, checked together with those that stay.
-func (s *Server) options(p core.Protection, q ChangeRequest) (o core.Options, err error) {
+func (s *Server) options(p core.Protection, q apiv1.ChangeRequest) (o core.Options, err error) {
 	o = core.Options{OnLoss: q.OnLoss, AntiAffinity: q.AntiAffinity, After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer}
 	if q.EpochMS != 0 || q.MaxPause != 0 {
 		o.Epoch, o.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
@@ -242,7 +243,7 @@ func aloneFor(seconds int) (until *time.Time, err error) {
 		return new(time.Time), nil
 	}
 	if seconds < 0 || seconds > int(core.AloneAtMost/time.Second) {
-		return nil, Failure(CodeBadRequest, "repeat the command when the time is up, or run hamgr unprotect", "replication can be paused for at most %s", core.AloneAtMost)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "repeat the command when the time is up, or run hamgr unprotect", "replication can be paused for at most %s", core.AloneAtMost)
 	}
 	return new(time.Now().Add(time.Duration(seconds) * time.Second)), nil
 }

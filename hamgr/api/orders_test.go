@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -20,19 +20,19 @@ func TestFailoverToOlderDisks(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.ModeRestart, Disks: true}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}})
 	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
 	w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1, Time: time.Unix(0, 0)})
-	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "web1 is solo, and has no stale replica")
+	wantError(t, post(t, w.client("h1"), path, apiv1.FailoverRequest{LoseNewer: true}, nil), apiv1.CodeConflict, 4, "web1 is solo, and has no stale replica")
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 2})
 	w.set(func() { w.dead = map[string]bool{"h3": true} })
-	err := post(t, w.client("h1"), path, FailoverRequest{}, nil)
-	wantError(t, err, CodeConflict, 4, "its newest copy is on h3")
-	if e := client.AsError(err); !strings.Contains(e.Advice, "hamgr start --lose-newer-writes web1") {
+	err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, nil)
+	wantError(t, err, apiv1.CodeConflict, 4, "its newest copy is on h3")
+	if e := apiv1.AsError(err); !strings.Contains(e.Advice, "hamgr start --lose-newer-writes web1") {
 		t.Errorf("the advice is %q", e.Advice)
 	}
 	w.set(func() { w.live["h2"] = "silent" })
-	wantError(t, post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, nil), CodeConflict, 4, "h2 has the stale replica of web1, but is silent")
+	wantError(t, post(t, w.client("h1"), path, apiv1.FailoverRequest{LoseNewer: true}, nil), apiv1.CodeConflict, 4, "h2 has the stale replica of web1, but is silent")
 	w.set(func() { w.live["h2"] = alive })
 	var p core.Protection
-	if err := post(t, w.client("h1"), path, FailoverRequest{LoseNewer: true}, &p); err != nil || !p.BootsSpare("h2") {
+	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{LoseNewer: true}, &p); err != nil || !p.BootsSpare("h2") {
 		t.Errorf("%+v %v", p, err)
 	}
 }
@@ -45,18 +45,18 @@ func TestStartsLostGuest(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Disks: true}, Owner: core.Owner{Primary: "h3"}}})
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 1})
 	var p core.Protection
-	if err := post(t, w.client("h1"), path, FailoverRequest{}, &p); err != nil || p.Primary != "h3" || !p.ColdStart {
+	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, &p); err != nil || p.Primary != "h3" || !p.ColdStart {
 		t.Errorf("%+v %v", p, err)
 	}
 	w.must(t, core.Command{Kind: core.MarkLost, Domain: "web1", Generation: 3})
 	w.must(t, core.Command{Kind: core.SpareFound, Domain: "web1", Generation: 4, Spare: &core.Spare{Node: "h2", NotBooted: "there is no USB stick"}})
 	p = core.Protection{}
-	if err := post(t, w.client("h1"), path, FailoverRequest{}, &p); err != nil || !p.BootsSpare("h2") {
+	if err := post(t, w.client("h1"), path, apiv1.FailoverRequest{}, &p); err != nil || !p.BootsSpare("h2") {
 		t.Errorf("%+v %v", p, err)
 	}
 }
 
-func (w *world) change(t *testing.T, q ChangeRequest) (p core.Protection, err error) {
+func (w *world) change(t *testing.T, q apiv1.ChangeRequest) (p core.Protection, err error) {
 	t.Helper()
 	err = w.client("h2").Do(t.Context(), http.MethodPatch, "/v1/protections/web1", q, &p)
 	return p, err
@@ -65,22 +65,22 @@ func (w *world) change(t *testing.T, q ChangeRequest) (p core.Protection, err er
 // TestChange: the options change, and the generation stays: no session ends for it.
 func TestChange(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
-	_, err := w.change(t, ChangeRequest{MaxPause: 20})
-	wantError(t, err, CodeNotFound, 3, "web1 is not protected")
+	_, err := w.change(t, apiv1.ChangeRequest{MaxPause: 20})
+	wantError(t, err, apiv1.CodeNotFound, 3, "web1 is not protected")
 	protected(t, w)
 	web, none := "web", ""
 	probe := core.Probe{URL: "tcp://web1:80", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}
 	want := w.agreed.Protections["web1"]
 	for _, c := range []struct {
-		q      ChangeRequest
+		q      apiv1.ChangeRequest
 		change func(*core.Protection)
 	}{
-		{ChangeRequest{MaxPause: 20}, func(p *core.Protection) { p.MaxPause = 20 }},
-		{ChangeRequest{EpochMS: 10}, func(p *core.Protection) { p.Epoch, p.MaxPause = 10*time.Millisecond, 0 }},
-		{ChangeRequest{AntiAffinity: &web}, func(p *core.Protection) { p.AntiAffinity = web }},
-		{ChangeRequest{Probe: &ProbeRequest{URL: probe.URL}, Mode: core.Checkpoint}, func(p *core.Protection) { p.Probe, p.WantedMode = probe, core.Checkpoint }},
-		{ChangeRequest{OnLoss: core.OnLossRestart}, func(p *core.Protection) { p.OnLoss = core.OnLossRestart }},
-		{ChangeRequest{AntiAffinity: &none, Probe: &ProbeRequest{}}, func(p *core.Protection) { p.AntiAffinity, p.Probe = "", core.Probe{} }},
+		{apiv1.ChangeRequest{MaxPause: 20}, func(p *core.Protection) { p.MaxPause = 20 }},
+		{apiv1.ChangeRequest{EpochMS: 10}, func(p *core.Protection) { p.Epoch, p.MaxPause = 10*time.Millisecond, 0 }},
+		{apiv1.ChangeRequest{AntiAffinity: &web}, func(p *core.Protection) { p.AntiAffinity = web }},
+		{apiv1.ChangeRequest{Probe: &apiv1.ProbeRequest{URL: probe.URL}, Mode: core.Checkpoint}, func(p *core.Protection) { p.Probe, p.WantedMode = probe, core.Checkpoint }},
+		{apiv1.ChangeRequest{OnLoss: core.OnLossRestart}, func(p *core.Protection) { p.OnLoss = core.OnLossRestart }},
+		{apiv1.ChangeRequest{AntiAffinity: &none, Probe: &apiv1.ProbeRequest{}}, func(p *core.Protection) { p.AntiAffinity, p.Probe = "", core.Probe{} }},
 	} {
 		c.change(&want)
 		got, err := w.change(t, c.q)
@@ -94,7 +94,7 @@ func TestChange(t *testing.T) {
 	if d := w.agreed.Definitions["web1"]; !strings.Contains(d, "<name>web1</name>") {
 		t.Errorf("to be restarted from %q", d)
 	}
-	if _, err := w.change(t, ChangeRequest{OnLoss: core.OnLossStop}); err != nil || len(w.agreed.Definitions) > 0 {
+	if _, err := w.change(t, apiv1.ChangeRequest{OnLoss: core.OnLossStop}); err != nil || len(w.agreed.Definitions) > 0 {
 		t.Errorf("%v; its definition, with secrets, is still there: %v", err, w.agreed.Definitions)
 	}
 }
@@ -104,7 +104,7 @@ func TestChangeEndsTheAlarm(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	protected(t, w)
 	w.must(t, core.Command{Kind: core.ProbeFailed, Domain: "web1", Generation: 1, Cause: "connection refused"})
-	if p, err := w.change(t, ChangeRequest{Probe: &ProbeRequest{}}); err != nil || p.ProbeFailed != "" {
+	if p, err := w.change(t, apiv1.ChangeRequest{Probe: &apiv1.ProbeRequest{}}); err != nil || p.ProbeFailed != "" {
 		t.Errorf("%+v, %v", p, err)
 	}
 	if e := w.agreed.Events[len(w.agreed.Events)-1]; e.Kind != core.ProbePassed || e.Cause != "its probe was changed, asked by operator on h2" {
@@ -116,29 +116,29 @@ func TestChangeEndsTheAlarm(t *testing.T) {
 func TestChangeRefused(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	protected(t, w)
-	if _, err := w.change(t, ChangeRequest{Probe: &ProbeRequest{URL: "tcp://web1:80"}}); err != nil {
+	if _, err := w.change(t, apiv1.ChangeRequest{Probe: &apiv1.ProbeRequest{URL: "tcp://web1:80"}}); err != nil {
 		t.Fatal(err)
 	}
 	w.nodes["h1"].agent.probe = errors.New("connection refused")
 	web, long, back, day := "web", strings.Repeat("x", 65), -1, 24*60*60+1
 	before := w.agreed.Index
 	for _, c := range []struct {
-		q    ChangeRequest
+		q    apiv1.ChangeRequest
 		code string
 		exit int
 		word string
 	}{
-		{ChangeRequest{}, CodeBadRequest, 2, "no option to change was given for web1"},
-		{ChangeRequest{AntiAffinity: &web, Mode: "fast"}, CodeBadRequest, 2, `unknown mode "fast"`},
-		{ChangeRequest{AntiAffinity: &web, OnLoss: "reboot"}, CodeBadRequest, 2, `unknown on-loss policy "reboot"`},
-		{ChangeRequest{Mode: core.Checkpoint, EpochMS: 1}, CodeBadRequest, 2, "invalid epoch of 1 ms"},
-		{ChangeRequest{Mode: core.Checkpoint, MaxPause: 90}, CodeBadRequest, 2, "max-pause of 90%"},
-		{ChangeRequest{AntiAffinity: &long}, CodeBadRequest, 2, "invalid anti-affinity group"},
-		{ChangeRequest{Probe: &ProbeRequest{URL: "ping"}}, CodeBadRequest, 2, `probe "ping"`},
-		{ChangeRequest{SoloSeconds: &back, AntiAffinity: &web}, CodeBadRequest, 2, "paused for at most 24h0m0s"},
-		{ChangeRequest{SoloSeconds: &day}, CodeBadRequest, 2, "paused for at most 24h0m0s"},
-		{ChangeRequest{EpochMS: 500}, CodeBadRequest, 2, "invalid probe timeout 1s"},
-		{ChangeRequest{Mode: core.Checkpoint, Probe: &ProbeRequest{URL: "tcp://web1:81"}}, CodeRefused, 1, "the probe of web1 from h1 failed"},
+		{apiv1.ChangeRequest{}, apiv1.CodeBadRequest, 2, "no option to change was given for web1"},
+		{apiv1.ChangeRequest{AntiAffinity: &web, Mode: "fast"}, apiv1.CodeBadRequest, 2, `unknown mode "fast"`},
+		{apiv1.ChangeRequest{AntiAffinity: &web, OnLoss: "reboot"}, apiv1.CodeBadRequest, 2, `unknown on-loss policy "reboot"`},
+		{apiv1.ChangeRequest{Mode: core.Checkpoint, EpochMS: 1}, apiv1.CodeBadRequest, 2, "invalid epoch of 1 ms"},
+		{apiv1.ChangeRequest{Mode: core.Checkpoint, MaxPause: 90}, apiv1.CodeBadRequest, 2, "max-pause of 90%"},
+		{apiv1.ChangeRequest{AntiAffinity: &long}, apiv1.CodeBadRequest, 2, "invalid anti-affinity group"},
+		{apiv1.ChangeRequest{Probe: &apiv1.ProbeRequest{URL: "ping"}}, apiv1.CodeBadRequest, 2, `probe "ping"`},
+		{apiv1.ChangeRequest{SoloSeconds: &back, AntiAffinity: &web}, apiv1.CodeBadRequest, 2, "paused for at most 24h0m0s"},
+		{apiv1.ChangeRequest{SoloSeconds: &day}, apiv1.CodeBadRequest, 2, "paused for at most 24h0m0s"},
+		{apiv1.ChangeRequest{EpochMS: 500}, apiv1.CodeBadRequest, 2, "invalid probe timeout 1s"},
+		{apiv1.ChangeRequest{Mode: core.Checkpoint, Probe: &apiv1.ProbeRequest{URL: "tcp://web1:81"}}, apiv1.CodeRefused, 1, "the probe of web1 from h1 failed"},
 	} {
 		_, err := w.change(t, c.q)
 		wantError(t, err, c.code, c.exit, c.word)
@@ -153,11 +153,11 @@ func TestSolo(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
 	protected(t, w)
 	hour := 60 * 60
-	p, err := w.change(t, ChangeRequest{SoloSeconds: &hour})
+	p, err := w.change(t, apiv1.ChangeRequest{SoloSeconds: &hour})
 	if left := time.Until(p.Alone); err != nil || left > time.Hour || left < time.Hour/2 {
 		t.Errorf("%v, %v", p.Alone, err)
 	}
-	if p, err = w.change(t, ChangeRequest{SoloSeconds: new(int)}); err != nil || !p.Alone.IsZero() {
+	if p, err = w.change(t, apiv1.ChangeRequest{SoloSeconds: new(int)}); err != nil || !p.Alone.IsZero() {
 		t.Errorf("%v, %v", p.Alone, err)
 	}
 }

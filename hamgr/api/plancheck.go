@@ -4,14 +4,14 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // checkPlanStep runs the checks of a request to protect, change or unprotect a guest, and changes nothing. It is a
 // route of its own because an older leader would ignore a dry-run option, and carry the request out.
-func (s *Server) checkPlanStep(r *http.Request, step client.PlanStep) (any, error) {
+func (s *Server) checkPlanStep(r *http.Request, step apiv1.PlanStep) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
 	st, err := s.caughtUp(ctx)
@@ -24,16 +24,16 @@ func (s *Server) checkPlanStep(r *http.Request, step client.PlanStep) (any, erro
 	p, protected := st.Protections[step.Guest]
 	switch {
 	case !protected:
-		err = Failure(CodeNotFound, "", "%.80q is not protected", step.Guest)
+		err = apiv1.Failure(apiv1.CodeNotFound, "", "%.80q is not protected", step.Guest)
 	case step.Change != nil:
 		err = s.checkChangeStep(ctx, st, p, *step.Change)
 	default:
 		err = s.checkUnprotectStep(p)
 	}
-	return client.PlanStepResult{}, err
+	return apiv1.PlanStepResult{}, err
 }
 
-func (s *Server) checkProtectStep(ctx context.Context, st core.State, q ProtectRequest, reserved map[string]uint64) (any, error) {
+func (s *Server) checkProtectStep(ctx context.Context, st core.State, q apiv1.ProtectRequest, reserved map[string]uint64) (any, error) {
 	after := q.After
 	q.After = nil // earlier steps may protect these guests; the caller has checked the names
 	p, err := s.order(q, st)
@@ -52,12 +52,12 @@ func (s *Server) checkProtectStep(ctx context.Context, st core.State, q ProtectR
 		return nil, olderHost(err)
 	}
 	if p.Backup == "" || p.Mode == core.ModeRestart { // no memory is set aside for this guest
-		return client.PlanStepResult{Backup: p.Backup}, nil
+		return apiv1.PlanStepResult{Backup: p.Backup}, nil
 	}
 	if len(reserved) > 0 {
 		p.Backup, err = s.backupAfter(ctx, st, p, reserved)
 	}
-	return client.PlanStepResult{Backup: p.Backup, MemoryBytes: p.Memory}, err
+	return apiv1.PlanStepResult{Backup: p.Backup, MemoryBytes: p.Memory}, err
 }
 
 // backupAfter chooses a backup host as if the reserved memory were already in use.
@@ -73,13 +73,13 @@ func (s *Server) backupAfter(ctx context.Context, st core.State, p core.Protecti
 	v.Dead = func(string) (bool, string) { return false, "" }
 	backup, why := core.ChooseBackup(st, v, p)
 	if backup == "" {
-		return "", Failure(CodeRefused, "add memory or a host, or use mode restart, which needs no memory for the replica",
+		return "", apiv1.Failure(apiv1.CodeRefused, "add memory or a host, or use mode restart, which needs no memory for the replica",
 			"no backup host for %s after the other guests of the plan are protected: %s", p.Domain, why)
 	}
 	return backup, nil
 }
 
-func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Protection, q ChangeRequest) error {
+func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Protection, q apiv1.ChangeRequest) error {
 	after := q.After
 	q.After = nil
 	o, err := s.options(p, q)
@@ -98,7 +98,7 @@ func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Prot
 
 func (s *Server) checkUnprotectStep(p core.Protection) error {
 	if dead, _ := s.View().Dead(p.Primary); p.Phase == core.Recovering || dead && p.Phase == core.Protected {
-		return Failure(CodeConflict, "see hamgr explain "+shell.Arg(p.Domain),
+		return apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain),
 			"%s cannot be unprotected while its host is down or it is failing over", p.Domain)
 	}
 	return nil

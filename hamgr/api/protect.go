@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -26,7 +26,7 @@ const (
 )
 
 // protect checks everything that can be checked before the guest is touched.
-func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
+func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
 	defer cancel()
 	st, err := s.caughtUp(ctx)
@@ -64,7 +64,7 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 		if disks, err := s.newestDisks(ctx, st, node, info, true); err != nil {
 			return nil, err
 		} else if disks.RunsOlder() {
-			if _, err := s.host(node).Disks(ctx, q.Domain, &client.DisksRequest{KeepOlder: true}); err != nil {
+			if _, err := s.host(node).Disks(ctx, q.Domain, &apiv1.DisksRequest{KeepOlder: true}); err != nil {
 				return nil, err
 			}
 		}
@@ -74,7 +74,7 @@ func (s *Server) protect(r *http.Request, q ProtectRequest) (any, error) {
 	}
 	agreed := s.Cluster.State()
 	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, inputWarnings(p, slices.Concat(info.Warnings, differs)))
-	return Protected{Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; ")}, nil
+	return apiv1.Protected{Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; ")}, nil
 }
 
 func inWordsEach(shortages []core.Shortage) (list []string) {
@@ -102,7 +102,7 @@ func (s *Server) limitsOnce(st core.State, domain string) (list []string) {
 
 // place completes an order with the guest's host and its backup, or says why the guest cannot be protected. Nothing is changed by that, so hamgr
 // check asks the same. differs is what the guest would have otherwise on its backup.
-func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, node string, info DomainInfo, p *core.Protection) (differs []string, err error) {
+func (s *Server) place(ctx context.Context, st core.State, q apiv1.ProtectRequest, node string, info apiv1.DomainInfo, p *core.Protection) (differs []string, err error) {
 	if err := mayBeProtected(*p, node, info); err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 		p.Phase = core.Off
 	}
 	if info.OnlyCopied && !q.CopyShared {
-		return nil, Failure(CodeRefused, "pass --copy-shared to replicate them anyway",
+		return nil, apiv1.Failure(apiv1.CodeRefused, "pass --copy-shared to replicate them anyway",
 			"%s on %s has network disks: %s; hamgr would copy them to the backup host's local storage, and after a failover the guest would write only to that copy", q.Domain, node, strings.Join(info.SharedDisks, ", "))
 	}
 	for _, x := range s.AddOns {
@@ -140,7 +140,7 @@ func (s *Server) place(ctx context.Context, st core.State, q ProtectRequest, nod
 }
 
 // newestDisks says from which disks a guest runs. Only somebody who wants that has one protected that runs from older ones than its newest.
-func (s *Server) newestDisks(ctx context.Context, st core.State, node string, info DomainInfo, loseNewer bool) (g client.GuestDisks, err error) {
+func (s *Server) newestDisks(ctx context.Context, st core.State, node string, info apiv1.DomainInfo, loseNewer bool) (g apiv1.GuestDisks, err error) {
 	if !info.Disks || info.Function || st.Nodes[node].Level() < core.Since["Protection.disks_since"] { // that host does not know
 		return g, nil
 	}
@@ -148,14 +148,14 @@ func (s *Server) newestDisks(ctx context.Context, st core.State, node string, in
 		return g, err
 	}
 	if !loseNewer {
-		return g, Failure(client.CodeOlderDisks, g.Advice()+". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept",
+		return g, apiv1.Failure(apiv1.CodeOlderDisks, g.Advice()+". To continue from the older disks, pass --lose-newer-writes; the newest disks are kept",
 			"%s on %s would use outdated disks: %s", g.Domain, g.Node, g.Problem())
 	}
 	return g, st.Understood(core.Command{LeavesNewer: true}) // an older hamgr would delete the newest ones
 }
 
 // mayBeProtected says why a guest cannot be protected in the mode that is asked for, and whether mode restart would do.
-func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
+func mayBeProtected(p core.Protection, node string, info apiv1.DomainInfo) error {
 	if off := info.WhenOff; off != nil {
 		info.Problems, info.ForBoot = off.Problems, off.ForBoot
 	}
@@ -170,11 +170,11 @@ func mayBeProtected(p core.Protection, node string, info DomainInfo) error {
 	if p.Mode != core.ModeRestart && info.ForBoot != nil && len(info.ForBoot) == 0 {
 		advice = "run hamgr protect " + name + " --mode restart to protect it unchanged: after a failure it reboots on another host with all acknowledged writes. If you want to keep its memory too, " + advice
 	}
-	return Failure(CodeRefused, advice, "%s on %s cannot be protected: %s", p.Domain, node, strings.Join(problems, "; "))
+	return apiv1.Failure(apiv1.CodeRefused, advice, "%s on %s cannot be protected: %s", p.Domain, node, strings.Join(problems, "; "))
 }
 
 // order is the request as a protection that still lacks its hosts.
-func (s *Server) order(q ProtectRequest, st core.State) (core.Protection, error) {
+func (s *Server) order(q apiv1.ProtectRequest, st core.State) (core.Protection, error) {
 	p := core.Protection{Order: core.Order{
 		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss, CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity,
 		After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer,
@@ -182,10 +182,10 @@ func (s *Server) order(q ProtectRequest, st core.State) (core.Protection, error)
 	p.Input = q.Input == nil || *q.Input
 	p.Epoch, p.MaxPause = s.epochs(q.EpochMS, q.MaxPause)
 	if q.Domain == "" {
-		return p, Failure(CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
+		return p, apiv1.Failure(apiv1.CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
 	}
 	if old, protected := st.Protections[q.Domain]; protected {
-		return p, Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
+		return p, apiv1.Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
 			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
 	}
 	err := cmp.Or(checkOptions(p), checkAfter(st, p), checkPrefer(st, p.Prefer))
@@ -200,23 +200,23 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 	if ms != 0 {
 		return milliseconds(ms), pause
 	}
-	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, client.MaxPause)
+	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, apiv1.MaxPause)
 }
 
 // checkOptions is for protect and for a change.
 func checkOptions(p core.Protection) error {
 	switch {
 	case p.Epoch < minEpoch || p.Epoch > maxEpoch:
-		return Failure(CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
-		return Failure(CodeBadRequest, "the default is 10", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 10", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
-		return Failure(CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
+		return apiv1.Failure(apiv1.CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
 			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)
 	case p.OnLoss != "" && p.OnLoss != core.OnLossStop && p.OnLoss != core.OnLossRestart:
-		return Failure(CodeBadRequest, "stop leaves a lost guest off until you start it; restart boots it automatically", "unknown on-loss policy %q: use %s or %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
+		return apiv1.Failure(apiv1.CodeBadRequest, "stop leaves a lost guest off until you start it; restart boots it automatically", "unknown on-loss policy %q: use %s or %s", p.OnLoss, core.OnLossStop, core.OnLossRestart)
 	case len(p.AntiAffinity) > maxGroup || strings.ContainsFunc(p.AntiAffinity, notPrinted):
-		return Failure(CodeBadRequest, "use a short name such as web", "invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity, maxGroup)
+		return apiv1.Failure(apiv1.CodeBadRequest, "use a short name such as web", "invalid anti-affinity group %.80q: use at most %d letters, digits and punctuation marks", p.AntiAffinity, maxGroup)
 	}
 	return checkAfterLimit(p.AfterLimit)
 }
@@ -233,45 +233,45 @@ const (
 )
 
 // probeOf is what was asked for, with defaults that allow for the epoch.
-func probeOf(q *ProbeRequest, epoch time.Duration) (core.Probe, error) {
+func probeOf(q *apiv1.ProbeRequest, epoch time.Duration) (core.Probe, error) {
 	if q == nil {
 		return core.Probe{}, nil
 	}
 	agent := q.URL == core.AgentProbe
 	if _, err := probe.Parse(q.URL); err != nil && !agent {
-		return core.Probe{}, Failure(CodeBadRequest, "use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400", "probe %.80q: %v", q.URL, err)
+		return core.Probe{}, apiv1.Failure(apiv1.CodeBadRequest, "use tcp://10.0.0.5:80, agent, or a URL such as http://10.0.0.5/ready that returns a status below 400", "probe %.80q: %v", q.URL, err)
 	}
 	p := core.Probe{
-		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), client.ProbeInterval),
-		Timeout: cmp.Or(milliseconds(q.TimeoutMS), client.ProbeTimeout(epoch)), Failures: cmp.Or(q.Failures, client.ProbeFailures), Agent: agent,
+		URL: q.URL, Interval: cmp.Or(milliseconds(q.IntervalMS), apiv1.ProbeInterval),
+		Timeout: cmp.Or(milliseconds(q.TimeoutMS), apiv1.ProbeTimeout(epoch)), Failures: cmp.Or(q.Failures, apiv1.ProbeFailures), Agent: agent,
 	}
 	switch q.OnFailure {
 	case "restart":
-		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), client.RestartAfter), cmp.Or(q.Restarts, client.RestartsPerHour)
+		p.RestartAfter, p.Restarts = cmp.Or(milliseconds(q.RestartAfterMS), apiv1.RestartAfter), cmp.Or(q.Restarts, apiv1.RestartsPerHour)
 	case "", "alarm":
 	default:
-		return p, Failure(CodeBadRequest, "alarm only reports a failing probe; restart also resets the guest", "unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
+		return p, apiv1.Failure(apiv1.CodeBadRequest, "alarm only reports a failing probe; restart also resets the guest", "unknown policy %.80q for a failed probe: use alarm or restart", q.OnFailure)
 	}
 	return p, checkProbe(p, epoch)
 }
 
 // checkProbe is for a new probe, and for one that stays while the epochs change.
 func checkProbe(p core.Probe, epoch time.Duration) error {
-	least := client.ProbeEpochs * epoch
+	least := apiv1.ProbeEpochs * epoch
 	switch {
 	case p.URL == "":
 	case p.Interval < minProbeInterval || p.Interval > maxProbeInterval:
-		return Failure(CodeBadRequest, "the default is 2s", "invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 2s", "invalid probe interval %v: it must be between %v and %v", p.Interval, minProbeInterval, maxProbeInterval)
 	case least > maxProbeTimeout:
-		return Failure(CodeBadRequest, "the default epoch is 25ms", "an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v", epoch, maxProbeTimeout)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "an epoch of %v is too long for a probe: the guest's response would be buffered beyond the maximum probe timeout of %v", epoch, maxProbeTimeout)
 	case p.Timeout < least || p.Timeout > maxProbeTimeout:
-		return Failure(CodeBadRequest, "the default is 1s", "invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v", p.Timeout, least, epoch, maxProbeTimeout)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 1s", "invalid probe timeout %v: it must be at least %v, because responses are buffered for epochs of %v, and at most %v", p.Timeout, least, epoch, maxProbeTimeout)
 	case p.Failures < 1 || p.Failures > maxProbeFailures:
-		return Failure(CodeBadRequest, "the default is 3", "invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3", "invalid probe failure count %d: it must be between 1 and %d", p.Failures, maxProbeFailures)
 	case p.Restarts < 0 || p.Restarts > maxRestarts:
-		return Failure(CodeBadRequest, "the default is 3", "invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 3", "invalid limit of %d restarts per hour: it must be between 1 and %d", p.Restarts, maxRestarts)
 	case p.Restarts > 0 && p.RestartAfter < time.Second:
-		return Failure(CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m", "invalid restart delay %v: it must be at least 1s", p.RestartAfter)
+		return apiv1.Failure(apiv1.CodeBadRequest, "allow enough time for the guest to reboot; the default is 2m", "invalid restart delay %v: it must be at least 1s", p.RestartAfter)
 	}
 	return nil
 }
@@ -294,11 +294,11 @@ func (s *Server) tryProbe(ctx context.Context, p core.Protection) error {
 		q.URL += ":" + p.Domain
 	}
 	err := s.host(p.Primary).Probe(ctx, q)
-	if isCode(err, CodeRefused) && q.Agent {
-		return Failure(CodeRefused, "install qemu-guest-agent in the guest", "the probe of %s failed: %v", p.Domain, err)
+	if isCode(err, apiv1.CodeRefused) && q.Agent {
+		return apiv1.Failure(apiv1.CodeRefused, "install qemu-guest-agent in the guest", "the probe of %s failed: %v", p.Domain, err)
 	}
-	if isCode(err, CodeRefused) {
-		return Failure(CodeRefused, "check that the service is running, and that "+p.Primary+" can reach the guest's network", "the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
+	if isCode(err, apiv1.CodeRefused) {
+		return apiv1.Failure(apiv1.CodeRefused, "check that the service is running, and that "+p.Primary+" can reach the guest's network", "the probe of %s from %s failed: %v", p.Domain, p.Primary, err)
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -15,10 +15,10 @@ import (
 const longestRehearsal = time.Hour
 
 // rehearse asks the host with the replica.
-func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, error) {
+func (s *Server) rehearse(r *http.Request, q apiv1.RehearsalRequest) (any, error) {
 	st := s.Cluster.State()
 	if q.TimeoutS < 0 || q.TimeoutS > int(longestRehearsal/time.Second) {
-		return nil, Failure(CodeBadRequest, "", "invalid rehearsal timeout of %d s: it must be at most %v", q.TimeoutS, longestRehearsal)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "invalid rehearsal timeout of %d s: it must be at most %v", q.TimeoutS, longestRehearsal)
 	}
 	if q.Node == s.Node {
 		return s.Agent.Rehearse(r.Context(), r.PathValue("domain"), q)
@@ -33,11 +33,11 @@ func (s *Server) rehearse(r *http.Request, q client.RehearsalRequest) (any, erro
 		case err != nil:
 			return nil, err
 		case p.Function:
-			return nil, Failure(CodeRefused, "", "cannot rehearse %s: it is a network function, not a guest", p.Domain)
+			return nil, apiv1.Failure(apiv1.CodeRefused, "", "cannot rehearse %s: it is a network function, not a guest", p.Domain)
 		case p.Phase != core.Protected:
-			return nil, Failure(CodeConflict, "run hamgr status --wait "+name+" to wait for the replica", "%s is %s, and has no complete replica", p.Domain, p.Phase)
+			return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr status --wait "+name+" to wait for the replica", "%s is %s, and has no complete replica", p.Domain, p.Phase)
 		case p.Suspended || p.Frozen:
-			return nil, Failure(CodeConflict, "try again when it is running", "%s is suspended, or frozen for a backup", p.Domain)
+			return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it is running", "%s is suspended, or frozen for a backup", p.Domain)
 		}
 		q.Node = p.Backup
 	}

@@ -4,12 +4,14 @@ import (
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // route is a request that the API takes.
 type route struct {
 	pattern string       // its method and path, as http.ServeMux has them
-	least   Role         // the users who may make it; for onlyNodes: none
+	least   apiv1.Role   // the users who may make it; for onlyNodes: none
 	handler http.Handler // what it does
 	// does describes the route in docs/reference/openapi.yaml: "Request -> Response: Summary. Details. ?name=VALUE: Meaning."
 	// Request (optional) and Response are Go types. Response can also be nothing, text, octets or object.
@@ -17,48 +19,48 @@ type route struct {
 }
 
 // onlyNodes is for requests of root on a node, and of the nodes themselves. These may make all others, too.
-const onlyNodes Role = ""
+const onlyNodes apiv1.Role = ""
 
 // routes are all there are. What a viewer may ask for has no secrets, and changes nothing; explain has hosts try whether a standby starts.
 func (s *Server) routes() []route {
 	all := []route{
-		{"GET /v1/status", Viewer, answer(s.status), "Status: Get the status of the cluster, its hosts and its guests."},
-		{"GET /v1/nodes", Viewer, answer(s.nodes), "[]NodeStatus: List the hosts and witnesses."},
-		{"GET /v1/health", Viewer, answer(s.judged(s.health)), "Health: Check the health of the cluster. ?domain=NAME: Check only this guest."},
-		{"GET /v1/managers", Viewer, answer(s.managers), "Managers: List the managers."},
-		{"GET /v1/events", Viewer, answer(s.events), "[]core.Event: List events. ?since=INDEX: Return only later events. ?wait=DURATION: Wait up to this long for an event."},
-		{"GET /v1/alarms", Viewer, s.orStale(s.activeAlarms, s.staleAlarms), "[]Alarm: List the active alarms."},
-		{"GET /v1/if-dead", Viewer, s.orStale(s.ifDead, s.noForecast), "[]core.HostDeath: Predict how the failure of each host would affect its guests."},
-		{"GET /v1/history", Viewer, answer(s.history), "History: Get the last hour of measurements, for all guests combined. ?domain=NAME: Return only this guest."},
-		{"GET /v1/guests", Viewer, answer(s.guests), "[]HostGuest: List all guests, including unprotected ones."},
-		{"GET /v1/guests/{domain}/tuning", Viewer, answer(s.tuning), "Tuning: List changes that would shorten a guest's checkpoint pauses. ?here: Look only on this host."},
-		{"GET /v1/guests/{domain}/disks", Viewer, answer(s.disks), "GuestDisks: Get the disk files that a guest last ran from. ?here: Look only on this host."},
-		{"GET /v1/protections/{domain}", Viewer, answer(s.judged(s.guest)), "Guest: Get the status of a protected guest."},
-		{"GET /v1/protections/{domain}/copy", Viewer, answer(s.judged(s.firstCopy)), "FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST /v1/protections. ?backup=NODE: The backup host returned by that request."},
-		{"GET /v1/protections/{domain}/explain", Viewer, s.orStale(s.explainWithWait, s.explainStale), "core.Explanation: Explain a guest's state and what hamgr will do next."},
-		{"GET /v1/protections/{domain}/failovers", Viewer, answer(s.failovers), "[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not be protected any more."},
-		{"GET /v1/nodes/{node}/drain", Viewer, answer(s.judged(s.drained)), "Drained: Get the progress of a drain. ?until-restart: Also check that the host can be shut down."},
-		{"GET /metrics", Viewer, promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{}), "text: Get metrics in the Prometheus format."},
-		{"GET /healthz", Viewer, probed(works), "text: Check that the daemon is running."},
-		{"GET /readyz", Viewer, probed(s.notReady), "text: Check that the node is ready. Returns 503 and the reason if the node has not joined or the cluster has no leader."},
+		{"GET /v1/status", apiv1.Viewer, answer(s.status), "Status: Get the status of the cluster, its hosts and its guests."},
+		{"GET /v1/nodes", apiv1.Viewer, answer(s.nodes), "[]NodeStatus: List the hosts and witnesses."},
+		{"GET /v1/health", apiv1.Viewer, answer(s.judged(s.health)), "Health: Check the health of the cluster. ?domain=NAME: Check only this guest."},
+		{"GET /v1/managers", apiv1.Viewer, answer(s.managers), "Managers: List the managers."},
+		{"GET /v1/events", apiv1.Viewer, answer(s.events), "[]core.Event: List events. ?since=INDEX: Return only later events. ?wait=DURATION: Wait up to this long for an event."},
+		{"GET /v1/alarms", apiv1.Viewer, s.orStale(s.activeAlarms, s.staleAlarms), "[]Alarm: List the active alarms."},
+		{"GET /v1/if-dead", apiv1.Viewer, s.orStale(s.ifDead, s.noForecast), "[]core.HostDeath: Predict how the failure of each host would affect its guests."},
+		{"GET /v1/history", apiv1.Viewer, answer(s.history), "History: Get the last hour of measurements, for all guests combined. ?domain=NAME: Return only this guest."},
+		{"GET /v1/guests", apiv1.Viewer, answer(s.guests), "[]HostGuest: List all guests, including unprotected ones."},
+		{"GET /v1/guests/{domain}/tuning", apiv1.Viewer, answer(s.tuning), "Tuning: List changes that would shorten a guest's checkpoint pauses. ?here: Look only on this host."},
+		{"GET /v1/guests/{domain}/disks", apiv1.Viewer, answer(s.disks), "GuestDisks: Get the disk files that a guest last ran from. ?here: Look only on this host."},
+		{"GET /v1/protections/{domain}", apiv1.Viewer, answer(s.judged(s.guest)), "Guest: Get the status of a protected guest."},
+		{"GET /v1/protections/{domain}/copy", apiv1.Viewer, answer(s.judged(s.firstCopy)), "FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST /v1/protections. ?backup=NODE: The backup host returned by that request."},
+		{"GET /v1/protections/{domain}/explain", apiv1.Viewer, s.orStale(s.explainWithWait, s.explainStale), "core.Explanation: Explain a guest's state and what hamgr will do next."},
+		{"GET /v1/protections/{domain}/failovers", apiv1.Viewer, answer(s.failovers), "[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not be protected any more."},
+		{"GET /v1/nodes/{node}/drain", apiv1.Viewer, answer(s.judged(s.drained)), "Drained: Get the progress of a drain. ?until-restart: Also check that the host can be shut down."},
+		{"GET /metrics", apiv1.Viewer, promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{}), "text: Get metrics in the Prometheus format."},
+		{"GET /healthz", apiv1.Viewer, probed(works), "text: Check that the daemon is running."},
+		{"GET /readyz", apiv1.Viewer, probed(s.notReady), "text: Check that the node is ready. Returns 503 and the reason if the node has not joined or the cluster has no leader."},
 
-		{"POST /v1/events", Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events from an external monitor. The format is that of OPNFV Doctor. The body can also be an object with the key event or events."},
-		{"POST /events", Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events (alias of POST /v1/events)."},
-		{"PUT /events", Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events (alias used by OPNFV Doctor monitors)."},
-		{"GET /v1/check", Operator, answer(s.check), "[]CheckResult: Check this node's setup. ?domain=NAME: Check whether this guest can be protected instead. It can be on any host."},
-		{"POST /v1/alarms/test", Operator, answer(s.testAlarms), "[]AlarmTest: Send a test alarm from every manager to each of its receivers."},
-		{"POST /v1/guests/{domain}/tuning", Operator, answer(taking(s.tune)), "TuneRequest -> Tuning: Apply tuning changes to a guest's definition."},
-		{"POST /v1/guests/{domain}/disks", Operator, answer(taking(s.changeDisks)), "DisksRequest -> GuestDisks: Choose the disks for a guest's next start."},
-		{"POST /v1/protections", Operator, s.onLeader(taking(s.protect)), "ProtectRequest -> Protected: Protect a guest. Returns when the initial sync has started. ?keep-room: Refuse if the cluster would lose its N+1 capacity."},
-		{"POST /v1/plan-check", Operator, s.onAnyLeader(taking(s.checkPlanStep)), "PlanStep -> PlanStepResult: Check whether a guest could be protected, changed or unprotected. Nothing is changed."},
-		{"PATCH /v1/protections/{domain}", Operator, s.onAnyLeader(taking(s.change)), "ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the background."},
-		{"DELETE /v1/protections/{domain}", Operator, s.onLeader(s.unprotect), "core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
-		{"POST /v1/protections/{domain}/failover", Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the destination the guest's preferred host."},
-		{"POST /v1/protections/{domain}/keep", Operator, s.onLeader(taking(s.keepCopy)), "KeepRequest -> core.Protection: Choose between a guest's diverged copies. The switch continues in the background."},
-		{"POST /v1/protections/{domain}/rehearsal", Operator, s.afterCatchUp(taking(s.rehearse)), "RehearsalRequest -> Rehearsal: Test a guest's replica. Repeat the request until the rehearsal is done."},
-		{"POST /v1/protections/{domain}/verification", Operator, s.afterCatchUp(taking(s.verify)), "VerifyRequest -> Verification: Compare the replica's disks with the guest's, and repair differences. Repeat the request with the ID and node of the response until it is done."},
-		{"POST /v1/nodes/{node}/drain", Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node: Start moving all protected guests off a host."},
-		{"POST /v1/nodes/{node}/undrain", Operator, s.onAnyLeader(s.undrain), "core.Node: Return a drained host to service."},
+		{"POST /v1/events", apiv1.Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events from an external monitor. The format is that of OPNFV Doctor. The body can also be an object with the key event or events."},
+		{"POST /events", apiv1.Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events (alias of POST /v1/events)."},
+		{"PUT /events", apiv1.Monitor, s.onAnyLeader(s.takeHostEvents), "[]HostEvent -> []HostEventResult: Report host events (alias used by OPNFV Doctor monitors)."},
+		{"GET /v1/check", apiv1.Operator, answer(s.check), "[]CheckResult: Check this node's setup. ?domain=NAME: Check whether this guest can be protected instead. It can be on any host."},
+		{"POST /v1/alarms/test", apiv1.Operator, answer(s.testAlarms), "[]AlarmTest: Send a test alarm from every manager to each of its receivers."},
+		{"POST /v1/guests/{domain}/tuning", apiv1.Operator, answer(taking(s.tune)), "TuneRequest -> Tuning: Apply tuning changes to a guest's definition."},
+		{"POST /v1/guests/{domain}/disks", apiv1.Operator, answer(taking(s.changeDisks)), "DisksRequest -> GuestDisks: Choose the disks for a guest's next start."},
+		{"POST /v1/protections", apiv1.Operator, s.onLeader(taking(s.protect)), "ProtectRequest -> Protected: Protect a guest. Returns when the initial sync has started. ?keep-room: Refuse if the cluster would lose its N+1 capacity."},
+		{"POST /v1/plan-check", apiv1.Operator, s.onAnyLeader(taking(s.checkPlanStep)), "PlanStep -> PlanStepResult: Check whether a guest could be protected, changed or unprotected. Nothing is changed."},
+		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(taking(s.change)), "ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the background."},
+		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(s.unprotect), "core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
+		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(taking(s.failover)), "FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the destination the guest's preferred host."},
+		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(taking(s.keepCopy)), "KeepRequest -> core.Protection: Choose between a guest's diverged copies. The switch continues in the background."},
+		{"POST /v1/protections/{domain}/rehearsal", apiv1.Operator, s.afterCatchUp(taking(s.rehearse)), "RehearsalRequest -> Rehearsal: Test a guest's replica. Repeat the request until the rehearsal is done."},
+		{"POST /v1/protections/{domain}/verification", apiv1.Operator, s.afterCatchUp(taking(s.verify)), "VerifyRequest -> Verification: Compare the replica's disks with the guest's, and repair differences. Repeat the request with the ID and node of the response until it is done."},
+		{"POST /v1/nodes/{node}/drain", apiv1.Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node: Start moving all protected guests off a host."},
+		{"POST /v1/nodes/{node}/undrain", apiv1.Operator, s.onAnyLeader(s.undrain), "core.Node: Return a drained host to service."},
 
 		{"DELETE /v1/nodes/{node}", onlyNodes, s.onLeader(s.afterKeyDeletion(s.removeNode)), "nothing: Remove a node from the cluster."},
 		{"POST /v1/managers", onlyNodes, s.onAnyLeader(s.chooseManagers), "Managers: Let the cluster choose its managers automatically."},
@@ -117,7 +119,7 @@ func (s *Server) routes() []route {
 		{"GET /v1/agent/guest-reports", onlyNodes, ofHost(s.Agent.Sightings), "[]core.GuestReport: Get what this host knows about its guests."},
 	}
 	for _, x := range s.AddOns {
-		x.Routes(s.addOn(), func(pattern string, least Role, h http.Handler, does string) {
+		x.Routes(s.addOn(), func(pattern string, least apiv1.Role, h http.Handler, does string) {
 			all = append(all, route{pattern, least, h, does})
 		})
 	}
@@ -125,11 +127,11 @@ func (s *Server) routes() []route {
 }
 
 // allows says whether a user with a role may make the request. What a monitor may do, an operator may do as well, and a viewer not.
-func (r route) allows(role Role) bool {
+func (r route) allows(role apiv1.Role) bool {
 	switch role {
-	case Operator:
+	case apiv1.Operator:
 		return r.least != onlyNodes
-	case Viewer, Monitor:
+	case apiv1.Viewer, apiv1.Monitor:
 		return r.least == role
 	}
 	return false

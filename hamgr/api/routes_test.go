@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/test/check"
@@ -33,7 +33,7 @@ func TestRoles(t *testing.T) {
 		viewers[request], operators[request], monitors[request] = 403, 400, 400 // it lacks its events
 	}
 	operators["POST /v1/nodes/h1/drain"], operators["DELETE /v1/protections/web1"], operators["POST /v1/protections"] = 200, 404, 400
-	for c, wants := range map[caller]map[string]int{{Viewer, ""}: viewers, {Viewer, "alice"}: viewers, {Operator, "bob"}: operators, {Monitor, "zabbix"}: monitors, {"root", "eve"}: {"GET /v1/status": 403, "POST /v1/protections": 403}} {
+	for c, wants := range map[caller]map[string]int{{apiv1.Viewer, ""}: viewers, {apiv1.Viewer, "alice"}: viewers, {apiv1.Operator, "bob"}: operators, {apiv1.Monitor, "zabbix"}: monitors, {"root", "eve"}: {"GET /v1/status": 403, "POST /v1/protections": 403}} {
 		srv := httptest.NewUnstartedServer(w.nodes["h1"].http.Config.Handler)
 		srv.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context { return context.WithValue(ctx, callerKey{}, c) }
 		srv.Start()
@@ -44,8 +44,8 @@ func TestRoles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			q.Header.Set(orderedBy, "somebody else on h9")
-			q.Header.Set(forwarded, "1")
+			q.Header.Set(apiv1.OrderedBy, "somebody else on h9")
+			q.Header.Set(apiv1.Forwarded, "1")
 			resp, err := check.Web.Do(q)
 			if err != nil {
 				t.Fatal(err)
@@ -66,14 +66,14 @@ func TestUsers(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
 	c := w.client("h1")
 	do := func(method, path string, in, out any) error { return c.Do(t.Context(), method, path, in, out) }
-	if err := do("POST", "/v1/users", User{Name: "alice", Role: "root", Certificate: "f"}, nil); err == nil {
+	if err := do("POST", "/v1/users", apiv1.User{Name: "alice", Role: "root", Certificate: "f"}, nil); err == nil {
 		t.Error("a role that there is not")
 	}
-	if err := do("POST", "/v1/users", User{Name: "alice", Role: Viewer, Certificate: "f"}, nil); err != nil {
+	if err := do("POST", "/v1/users", apiv1.User{Name: "alice", Role: apiv1.Viewer, Certificate: "f"}, nil); err != nil {
 		t.Fatal(err)
 	}
-	var all []User
-	if err := do("GET", "/v1/users", nil, &all); err != nil || len(all) != 1 || all[0] != (User{Name: "alice", Role: Viewer}) {
+	var all []apiv1.User
+	if err := do("GET", "/v1/users", nil, &all); err != nil || len(all) != 1 || all[0] != (apiv1.User{Name: "alice", Role: apiv1.Viewer}) {
 		t.Errorf("%v, %v", all, err)
 	}
 	if err := do("DELETE", "/v1/users/alice", nil, nil); err != nil {
@@ -82,7 +82,7 @@ func TestUsers(t *testing.T) {
 	if s := w.nodes["h1"].server.Cluster.State(); s.Admits("viewer/alice", "f") {
 		t.Error("a removed user is admitted")
 	}
-	if err := do("DELETE", "/v1/users/alice", nil, nil); err == nil || client.AsError(err).Code != CodeNotFound {
+	if err := do("DELETE", "/v1/users/alice", nil, nil); err == nil || apiv1.AsError(err).Code != apiv1.CodeNotFound {
 		t.Errorf("removed again: %v", err)
 	}
 }
@@ -117,7 +117,7 @@ func TestConnContext(t *testing.T) {
 // TestOptionsOfRequestsHaveALevel: an older leader ignores an option that it does not know, and reports success.
 func TestOptionsOfRequestsHaveALevel(t *testing.T) {
 	released := strings.Fields(`domain backup mode epoch_ms max_pause_percent input on_loss probe copy_shared anti_affinity solo_s now until_restart file without`)
-	for _, request := range []any{ProtectRequest{}, ChangeRequest{}, FailoverRequest{}, DrainRequest{}, RestoreRequest{}} {
+	for _, request := range []any{apiv1.ProtectRequest{}, apiv1.ChangeRequest{}, apiv1.FailoverRequest{}, apiv1.DrainRequest{}, apiv1.RestoreRequest{}} {
 		for _, f := range reflect.VisibleFields(reflect.TypeOf(request)) {
 			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			if !slices.Contains(released, name) && core.Since["Request."+name] < 2 {
@@ -140,7 +140,7 @@ func TestOlderHost(t *testing.T) {
 		w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
 	}
 	before, web := w.agreed.Index, "web"
-	for _, q := range []ChangeRequest{{AntiAffinity: &web}, {OnLoss: core.OnLossRestart, Mode: core.Checkpoint}} {
+	for _, q := range []apiv1.ChangeRequest{{AntiAffinity: &web}, {OnLoss: core.OnLossRestart, Mode: core.Checkpoint}} {
 		_, err := w.change(t, q)
 		wantError(t, err, "older-host", 4, "h1 runs an older hamgr: upgrade it first", "hamgr node list")
 	}
@@ -150,9 +150,9 @@ func TestOlderHost(t *testing.T) {
 	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("{}")) })) // it takes whatever it gets
 	defer first.Close()
 	w.set(func() { w.leader, w.nodes["h1"].http = "h1", first })
-	_, err := w.change(t, ChangeRequest{AntiAffinity: &web})
+	_, err := w.change(t, apiv1.ChangeRequest{AntiAffinity: &web})
 	wantError(t, err, "older-host", 4, "h1 runs an older hamgr: upgrade it first")
-	if _, err := w.change(t, ChangeRequest{MaxPause: 20}); err != nil {
+	if _, err := w.change(t, apiv1.ChangeRequest{MaxPause: 20}); err != nil {
 		t.Errorf("what it knows: %v", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/saved"
@@ -49,7 +49,7 @@ func (s *Server) sealForCaller(r *http.Request, guest, definition string) (strin
 	}
 	who, _ := credential(r.Context())
 	if leader, _ := s.Cluster.Leader(); leader != who.Name || s.Cluster.State().Index == 0 {
-		return "", Failure(CodeForbidden, "run the command on a host", "%s is a witness and may not read definitions", who.Name)
+		return "", apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness and may not read definitions", who.Name)
 	}
 	return text, nil
 }
@@ -67,19 +67,19 @@ func (s *Server) sealedNeeds(r *http.Request, in json.RawMessage) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	needs := out.(GuestNeeds)
+	needs := out.(apiv1.GuestNeeds)
 	needs.XML, err = s.sealForCaller(r, needs.Domain, needs.XML)
 	return needs, err
 }
 
 // sealedBackupCheck only accepts a definition from a witness if a host has vouched for it, because the check starts
 // QEMU with that definition.
-func (s *Server) sealedBackupCheck(r *http.Request, q GuestNeeds) (any, error) {
+func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
 	st := s.Cluster.State()
 	vouched := q.XML == "" || identity.IsSealed(q.XML) || q.XML == st.Definitions[q.Domain]
 	if !vouched && s.fromWitness(r) {
 		if text, err := s.sealForCaller(r, q.Domain, q.XML); err != nil || identity.IsSealed(text) {
-			return nil, Failure(CodeRefused, "", "a witness may only pass on a definition that a host has encrypted")
+			return nil, apiv1.Failure(apiv1.CodeRefused, "", "a witness may only pass on a definition that a host has encrypted")
 		}
 	}
 	return s.backupCheck(r, q)
@@ -104,7 +104,7 @@ func (s *Server) unsealingState(save handler) handler {
 // sealingState seals the definitions of a saved state before it is forwarded to the leader.
 func (s *Server) sealingState(restore handler) handler {
 	return func(r *http.Request, in json.RawMessage) (any, error) {
-		var q RestoreRequest
+		var q apiv1.RestoreRequest
 		if err := decode(in, &q); err != nil {
 			return nil, err
 		}
@@ -118,7 +118,7 @@ func (s *Server) sealingState(restore handler) handler {
 				return text, nil
 			}
 			if err != nil {
-				return "", Failure(CodeRefused, "use a file that was saved on a host", "the saved state is encrypted for another cluster: %v", err)
+				return "", apiv1.Failure(apiv1.CodeRefused, "use a file that was saved on a host", "the saved state is encrypted for another cluster: %v", err)
 			}
 			return s.seal(guest, plain)
 		})
@@ -171,7 +171,7 @@ type unsealingAgent struct {
 }
 
 // CanTake implements hosts.Host.
-func (a unsealingAgent) CanTake(ctx context.Context, g client.GuestNeeds) (err error) {
+func (a unsealingAgent) CanTake(ctx context.Context, g apiv1.GuestNeeds) (err error) {
 	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (a unsealingAgent) CanTake(ctx context.Context, g client.GuestNeeds) (err e
 }
 
 // Differences implements hosts.Host.
-func (a unsealingAgent) Differences(ctx context.Context, g client.GuestNeeds) (_ []string, err error) {
+func (a unsealingAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) (_ []string, err error) {
 	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
 		return nil, err
 	}

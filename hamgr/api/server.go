@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -54,20 +55,20 @@ type Server struct {
 
 	Registry *prometheus.Registry // where /metrics comes from; one of its own if nil
 
-	peer       func(addr string) *Client // of the node at a management address; tests replace it
-	leaderWait time.Duration             // leaderWait if 0
-	startWait  time.Duration             // startWait if 0
-	doer       doer                      // thisHost if it has nothing
+	peer       func(addr string) *client.Client // of the node at a management address; tests replace it
+	leaderWait time.Duration                    // leaderWait if 0
+	startWait  time.Duration                    // startWait if 0
+	doer       doer                             // thisHost if it has nothing
 	claim      claim
 	denials    logs.Throttle
 
 	waiting atomic.Int64 // requests that wait (enter)
-	looks   shared[Status]
-	stats   sharedBy[map[string]Stats]
+	looks   shared[apiv1.Status]
+	stats   sharedBy[map[string]apiv1.Stats]
 	copies  sharedBy[[]string] // copiesOn
-	rooms   shared[map[string]*client.Room]
+	rooms   shared[map[string]*apiv1.Room]
 
-	receivers shared[map[string][]client.AlarmReceiver]
+	receivers shared[map[string][]apiv1.AlarmReceiver]
 }
 
 const (
@@ -79,7 +80,7 @@ const (
 // Handler has all routes. It may be called once.
 func (s *Server) Handler() http.Handler {
 	if s.peer == nil {
-		s.peer = func(addr string) *Client { return NewPeerClient(s.Endpoint, addr) }
+		s.peer = func(addr string) *client.Client { return client.NewPeerClient(s.Endpoint, addr) }
 	}
 	if s.doer.begin == nil {
 		s.doer = thisHost
@@ -121,20 +122,20 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) (json.RawMessage,
 	in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	_ = control.SetReadDeadline(time.Time{})
 	if err != nil {
-		return nil, Failure(CodeBadRequest, "", "the request could not be read: %v", err)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request could not be read: %v", err)
 	}
 	if in = bytes.TrimSpace(in); len(in) == 0 {
 		return json.RawMessage("null"), nil
 	}
 	if !json.Valid(in) {
-		return nil, Failure(CodeBadRequest, "", "the request is not JSON: %.80q", in)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in)
 	}
 	return in, nil
 }
 
 func decode(in json.RawMessage, out any) error {
 	if err := json.Unmarshal(in, out); err != nil {
-		return Failure(CodeBadRequest, "", "invalid request: %v", err)
+		return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid request: %v", err)
 	}
 	return nil
 }
@@ -146,13 +147,13 @@ func number(r *http.Request, name, advice string) (uint64, error) {
 	text := r.URL.Query().Get(name)
 	n, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 64)
 	if err != nil {
-		return 0, Failure(CodeBadRequest, advice, "%s=%.80s is not a number", name, text)
+		return 0, apiv1.Failure(apiv1.CodeBadRequest, advice, "%s=%.80s is not a number", name, text)
 	}
 	return n, nil
 }
 
 func reply(w http.ResponseWriter, out any, err error) {
-	if octets, ok := out.(client.Octets); ok && err == nil {
+	if octets, ok := out.(apiv1.Octets); ok && err == nil {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Length", strconv.Itoa(len(octets)))
 		_, _ = w.Write(octets)
@@ -160,9 +161,9 @@ func reply(w http.ResponseWriter, out any, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
-		e := client.AsError(err)
+		e := apiv1.AsError(err)
 		w.WriteHeader(e.Status())
-		out = map[string]*Error{"error": e}
+		out = map[string]*apiv1.Error{"error": e}
 	} else if out == nil {
 		out = struct{}{}
 	}
@@ -171,11 +172,11 @@ func reply(w http.ResponseWriter, out any, err error) {
 
 // olderHost is for a core.ErrOlderHost.
 func olderHost(err error) error {
-	return Failure("older-host", "hamgr node list shows the versions; if a host is permanently lost, run hamgr node remove", "%v", err)
+	return apiv1.Failure("older-host", "hamgr node list shows the versions; if a host is permanently lost, run hamgr node remove", "%v", err)
 }
 
 func noRoute(r *http.Request, _ json.RawMessage) (any, error) {
-	return nil, Failure(CodeNotFound, "check that the client and the daemon run the same version", "there is no %s %s in this API", r.Method, r.URL.Path)
+	return nil, apiv1.Failure(apiv1.CodeNotFound, "check that the client and the daemon run the same version", "there is no %s %s in this API", r.Method, r.URL.Path)
 }
 
 func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
@@ -183,7 +184,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 		return s.checkGuest(r.Context(), q.Get("domain"))
 	}
 	leader, _ := s.Cluster.Leader()
-	managers := CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}
+	managers := apiv1.CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}
 	if !managers.OK {
 		managers.Detail = "the cluster has no leader"
 		managers.Advice = "more than half of the managers must be running and able to reach each other"
@@ -196,18 +197,18 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 		l.Do = ""
 		managers.Detail += "; " + l.String()
 	}
-	var network []CheckResult
+	var network []apiv1.CheckResult
 	var others sync.WaitGroup
 	others.Go(func() { network = s.Network.Check(r.Context()) })
 	own := s.Agent.Check(r.Context())
 	others.Wait()
-	return slices.Concat([]CheckResult{managers}, network, own), nil
+	return slices.Concat([]apiv1.CheckResult{managers}, network, own), nil
 }
 
 // Network is what this node knows of the network between the nodes (package netcheck).
 type Network interface {
 	// Check looks at it between this node and the others.
-	Check(ctx context.Context) []CheckResult
+	Check(ctx context.Context) []apiv1.CheckResult
 	// Faults are those that the leader has found, by node. This node need not lead.
 	Faults() []core.Unfit
 }
@@ -236,8 +237,8 @@ func (s *Server) outcome(ctx context.Context, err error) error {
 		return ctx.Err()
 	}
 	if errors.Is(err, cluster.ErrNotLeader) {
-		return Failure(CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
+		return apiv1.Failure(apiv1.CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
 	}
-	return Failure(CodeUnknown, "more than half of the managers must be running and able to reach each other; check the outcome with hamgr status",
+	return apiv1.Failure(apiv1.CodeUnknown, "more than half of the managers must be running and able to reach each other; check the outcome with hamgr status",
 		"the managers did not confirm the request: %v", err)
 }

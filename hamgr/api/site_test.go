@@ -4,12 +4,13 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func withGuests(t *testing.T, names ...string) (*world, *Client) {
+func withGuests(t *testing.T, names ...string) (*world, *client.Client) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	for _, name := range names {
 		info := running(name)
@@ -21,19 +22,19 @@ func withGuests(t *testing.T, names ...string) (*world, *Client) {
 
 func TestStartOrderAndHome(t *testing.T) {
 	w, c := withGuests(t, "db1", "web1")
-	protect := func(q ProtectRequest) error { return post(t, c, "/v1/protections", q, nil) }
-	check.Must(t, protect(ProtectRequest{Domain: "db1"}))
-	wantError(t, protect(ProtectRequest{Domain: "web1", After: []string{"db1"}}), "older-host", 4)
+	protect := func(q apiv1.ProtectRequest) error { return post(t, c, "/v1/protections", q, nil) }
+	check.Must(t, protect(apiv1.ProtectRequest{Domain: "db1"}))
+	wantError(t, protect(apiv1.ProtectRequest{Domain: "web1", After: []string{"db1"}}), "older-host", 4)
 	w.upgrade(t)
-	wantError(t, protect(ProtectRequest{Domain: "web1", After: []string{"db2"}}), CodeNotFound, 3, `"db2", which is not a protected guest`)
-	wantError(t, protect(ProtectRequest{Domain: "web1", Prefer: "h9"}), CodeNotFound, 3, "h9")
-	wantError(t, protect(ProtectRequest{Domain: "web1", AfterTimeoutMS: 5}), CodeBadRequest, 2, "between 1s")
-	check.Must(t, protect(ProtectRequest{Domain: "web1", After: []string{"db1"}}))
+	wantError(t, protect(apiv1.ProtectRequest{Domain: "web1", After: []string{"db2"}}), apiv1.CodeNotFound, 3, `"db2", which is not a protected guest`)
+	wantError(t, protect(apiv1.ProtectRequest{Domain: "web1", Prefer: "h9"}), apiv1.CodeNotFound, 3, "h9")
+	wantError(t, protect(apiv1.ProtectRequest{Domain: "web1", AfterTimeoutMS: 5}), apiv1.CodeBadRequest, 2, "between 1s")
+	check.Must(t, protect(apiv1.ProtectRequest{Domain: "web1", After: []string{"db1"}}))
 	if s := w.agreed; s.Protections["web1"].Home != "h1" || s.Protections["db1"].Home != "" {
 		t.Errorf("homes: %+v", s.Protections)
 	}
-	err := c.Do(t.Context(), http.MethodPatch, "/v1/protections/db1", ChangeRequest{After: &[]string{"web1"}}, nil)
-	wantError(t, err, CodeBadRequest, 2, "a circle: db1 after web1 after db1")
+	err := c.Do(t.Context(), http.MethodPatch, "/v1/protections/db1", apiv1.ChangeRequest{After: &[]string{"web1"}}, nil)
+	wantError(t, err, apiv1.CodeBadRequest, 2, "a circle: db1 after web1 after db1")
 }
 
 // TestRoomIsKept: who asks for that is refused before a guest takes the room for the next failure. Others are warned.
@@ -47,9 +48,9 @@ func TestRoomIsKept(t *testing.T) {
 		}
 	}
 	const warning = "after a failure of h1, no host would have memory for a new replica of web1 (1024 MiB)"
-	wantError(t, post(t, c, "/v1/protections?keep-room", ProtectRequest{Domain: "web1"}, nil), client.CodeNoRoom, 4, warning)
-	var got Protected
-	check.Must(t, post(t, c, "/v1/protections", ProtectRequest{Domain: "web1"}, &got))
+	wantError(t, post(t, c, "/v1/protections?keep-room", apiv1.ProtectRequest{Domain: "web1"}, nil), apiv1.CodeNoRoom, 4, warning)
+	var got apiv1.Protected
+	check.Must(t, post(t, c, "/v1/protections", apiv1.ProtectRequest{Domain: "web1"}, &got))
 	s, err := c.Status(t.Context())
 	if h, _ := s.Health(""); err != nil || !contains(got.Warning, warning) || !contains(h.Text, warning) {
 		t.Errorf("%q, and then %q; %v", got.Warning, h.Text, err)

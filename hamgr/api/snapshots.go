@@ -10,19 +10,19 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // snapshot starts a snapshot of a guest's replica. The primary coordinates this, because it freezes the guest.
-func (s *Server) snapshot(r *http.Request, q client.SnapshotRequest) (any, error) {
-	if !slices.Contains([]string{"", client.FreezeAuto, client.FreezeOn, client.FreezeOff}, q.Freeze) {
-		return nil, Failure(CodeBadRequest, "use auto, on or off", "invalid freeze mode %.80q", q.Freeze)
+func (s *Server) snapshot(r *http.Request, q apiv1.SnapshotRequest) (any, error) {
+	if !slices.Contains([]string{"", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff}, q.Freeze) {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use auto, on or off", "invalid freeze mode %.80q", q.Freeze)
 	}
-	if most := int(client.MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
-		return nil, Failure(CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
+	if most := int(apiv1.MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), q.Timeout())
 	defer cancel()
@@ -36,18 +36,18 @@ func (s *Server) snapshot(r *http.Request, q client.SnapshotRequest) (any, error
 	if err := s.Cluster.State().Understood(core.Command{Kind: core.Freezing}); err != nil {
 		return nil, s.outcome(ctx, err)
 	}
-	var snapshot client.Snapshot
+	var snapshot apiv1.Snapshot
 	switch name := shell.Arg(p.Domain); {
 	case !p.Disks:
-		return nil, Failure(CodeRefused, "save its definition with virsh dumpxml "+name,
+		return nil, apiv1.Failure(apiv1.CodeRefused, "save its definition with virsh dumpxml "+name,
 			"%s has no writable disk to back up", p.Domain)
 	case p.Phase == core.Off && p.Spare.Complete && s.isOff(ctx, p):
 		snapshot, err = s.snapshotWhileOff(ctx, p)
 	case p.Phase == core.Off:
-		return nil, Failure(CodeConflict, "start the guest, or copy its images on "+p.Primary,
+		return nil, apiv1.Failure(apiv1.CodeConflict, "start the guest, or copy its images on "+p.Primary,
 			"%s is off, and its replica is incomplete or older than its disks or its definition", p.Domain)
 	case p.Phase != core.Protected:
-		return nil, Failure(CodeConflict, "wait for the replica with hamgr status --wait "+name,
+		return nil, apiv1.Failure(apiv1.CodeConflict, "wait for the replica with hamgr status --wait "+name,
 			"%s is %s and has no complete replica", p.Domain, p.Phase)
 	default:
 		snapshot, err = s.host(p.Primary).Snapshot(ctx, p.Domain, q)
@@ -57,7 +57,7 @@ func (s *Server) snapshot(r *http.Request, q client.SnapshotRequest) (any, error
 }
 
 // snapshotWhileOff adds the guest's current definition to the snapshot, as it may have changed since the shutdown.
-func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (client.Snapshot, error) {
+func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (apiv1.Snapshot, error) {
 	definition, unknown := "", errors.New("the host is down")
 	if s.stateOf(p.Primary) == alive {
 		definition, unknown = s.host(p.Primary).Definition(ctx, p.Domain)
@@ -72,7 +72,7 @@ func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (clien
 }
 
 // reportBackup records the result of a backup in the cluster state.
-func (s *Server) reportBackup(r *http.Request, q client.BackupReport) (any, error) {
+func (s *Server) reportBackup(r *http.Request, q apiv1.BackupReport) (any, error) {
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (s *Server) reportBackup(r *http.Request, q client.BackupReport) (any, erro
 	overdueAfter := p.Backups.OverdueAfter
 	if seconds := q.OverdueAfterS; seconds != nil {
 		if *seconds < 0 || *seconds > int64(core.MaxOverdueAfter.Seconds()) {
-			return nil, Failure(CodeBadRequest, "", "overdue_after_s must be between 0 and one year")
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "overdue_after_s must be between 0 and one year")
 		}
 		overdueAfter = time.Duration(*seconds) * time.Second
 	}
@@ -99,7 +99,7 @@ func (s *Server) snapshotReplica(r *http.Request, _ json.RawMessage) (any, error
 	return s.Agent.SnapshotReplica(r.Context(), r.PathValue("name"), generation)
 }
 
-func (s *Server) readSnapshot(r *http.Request, q client.SnapshotRead) (any, error) {
+func (s *Server) readSnapshot(r *http.Request, q apiv1.SnapshotRead) (any, error) {
 	node := cmp.Or(r.URL.Query().Get("node"), s.Node)
 	if _, known := s.Cluster.State().Nodes[node]; !known {
 		return nil, unknownNode(node)

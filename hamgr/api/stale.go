@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -13,13 +13,13 @@ import (
 // remembering is a Cluster that can report its last known state while it has no leader.
 type remembering interface {
 	LastKnown() core.State
-	Stale() *client.Stale
+	Stale() *apiv1.Stale
 }
 
 var _ remembering = (*cluster.Cluster)(nil)
 
 // stale says why this node has no current state. It returns nil if the state is current.
-func (s *Server) stale() *client.Stale {
+func (s *Server) stale() *apiv1.Stale {
 	if c, ok := s.Cluster.(remembering); ok {
 		return c.Stale()
 	}
@@ -27,7 +27,7 @@ func (s *Server) stale() *client.Stale {
 }
 
 // leaderless is stale while this node knows no leader, and nil otherwise.
-func (s *Server) leaderless() *client.Stale {
+func (s *Server) leaderless() *apiv1.Stale {
 	if leader, _ := s.Cluster.Leader(); leader != "" {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (s *Server) seesAll() bool {
 	return manager
 }
 
-// markingStale adds client.StaleHeader to the answers of all read routes while there is no leader.
+// markingStale adds apiv1.StaleHeader to the answers of all read routes while there is no leader.
 func (s *Server) markingStale(routes []route) []route {
 	for i, r := range routes {
 		if !strings.HasPrefix(r.pattern, "GET /v1/") || strings.HasPrefix(r.pattern, "GET /v1/agent/") {
@@ -56,7 +56,7 @@ func (s *Server) markingStale(routes []route) []route {
 		}
 		routes[i].handler = http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 			if stale := s.leaderless(); stale != nil {
-				w.Header().Set(client.StaleHeader, stale.String())
+				w.Header().Set(apiv1.StaleHeader, stale.String())
 			}
 			r.handler.ServeHTTP(w, q)
 		})
@@ -65,7 +65,7 @@ func (s *Server) markingStale(routes []route) []route {
 }
 
 // staleHandler answers a read request from the last known state.
-type staleHandler func(r *http.Request, st core.State, stale *client.Stale) (any, error)
+type staleHandler func(r *http.Request, st core.State, stale *apiv1.Stale) (any, error)
 
 // orStale has the leader answer a read request. Without a leader, this node answers with fallback. It waits for an
 // election first, unless too few managers are running for one.
@@ -73,9 +73,9 @@ func (s *Server) orStale(h handler, fallback staleHandler) http.HandlerFunc {
 	onLeader := s.lead(true, h)
 	return s.decided(maxRequest, func(r *http.Request, in json.RawMessage) (any, error) {
 		stale := s.leaderless()
-		if stale == nil || stale.Needed == 0 || r.Header.Get(forwarded) != "" {
+		if stale == nil || stale.Needed == 0 || r.Header.Get(apiv1.Forwarded) != "" {
 			out, err := onLeader(r, in)
-			if stale = s.leaderless(); stale == nil || !isCode(err, CodeUnreachable) {
+			if stale = s.leaderless(); stale == nil || !isCode(err, apiv1.CodeUnreachable) {
 				return out, err
 			}
 		}
@@ -84,11 +84,11 @@ func (s *Server) orStale(h handler, fallback staleHandler) http.HandlerFunc {
 }
 
 // explainStale explains a guest without a leader. It makes no forecast, because no failover can be decided.
-func (s *Server) explainStale(r *http.Request, st core.State, stale *client.Stale) (any, error) {
+func (s *Server) explainStale(r *http.Request, st core.State, stale *apiv1.Stale) (any, error) {
 	name := r.PathValue("domain")
 	p, known := st.Protections[name]
 	if !known {
-		return nil, Failure(CodeUnreachable, "see hamgr status", "%s is not protected in the last state that %s knows; %s",
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "see hamgr status", "%s is not protected in the last state that %s knows; %s",
 			name, s.Node, stale.Reason)
 	}
 	e := core.Explanation{
@@ -104,7 +104,7 @@ func (s *Server) explainStale(r *http.Request, st core.State, stale *client.Stal
 }
 
 // noForecast refuses to predict failovers while none can be decided.
-func (s *Server) noForecast(*http.Request, core.State, *client.Stale) (any, error) {
+func (s *Server) noForecast(*http.Request, core.State, *apiv1.Stale) (any, error) {
 	return nil, s.noLeader("the cluster has no leader, so no guest can fail over")
 }
 
@@ -114,11 +114,11 @@ func (s *Server) noLeader(why string) error {
 	if stale := s.leaderless(); stale != nil && stale.Needed > 0 {
 		advice = "more than half of the managers must run and reach each other: " + stale.StartAdvice()
 	}
-	return Failure(CodeUnreachable, advice, "%s", why)
+	return apiv1.Failure(apiv1.CodeUnreachable, advice, "%s", why)
 }
 
 // lastKnownNodes lists the nodes of the last known state, and marks them if it is stale.
-func (s *Server) lastKnownNodes(st core.State, stale *client.Stale) []NodeStatus {
+func (s *Server) lastKnownNodes(st core.State, stale *apiv1.Stale) []apiv1.NodeStatus {
 	list := s.nodeList(st)
 	for i := range list {
 		list[i].Stale = stale != nil

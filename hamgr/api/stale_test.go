@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -22,8 +23,8 @@ func (r restarted) Leader() (string, string) { return "", "" }
 func (r restarted) IsLeader() bool           { return false }
 func (r restarted) LastKnown() core.State    { return r.log }
 
-func (r restarted) Stale() *client.Stale {
-	return &client.Stale{Reason: "no leader; start h2 or h3", Down: []string{"h2", "h3"}, Needed: 1}
+func (r restarted) Stale() *apiv1.Stale {
+	return &apiv1.Stale{Reason: "no leader; start h2 or h3", Down: []string{"h2", "h3"}, Needed: 1}
 }
 
 func protectOn(t *testing.T, w *world, o core.Order, primary, backup string) {
@@ -51,7 +52,7 @@ func TestReadsWithoutLeader(t *testing.T) {
 	} {
 		c, warning := w.client("h1"), ""
 		c.OnStale = func(text string) { warning = text }
-		body, err := client.Get[client.Octets](t.Context(), c, path)
+		body, err := client.Get[apiv1.Octets](t.Context(), c, path)
 		for _, text := range want {
 			if err != nil || !strings.Contains(string(body), text) {
 				t.Errorf("%s: got %s, %v, want %s", path, body, err, text)
@@ -64,7 +65,7 @@ func TestReadsWithoutLeader(t *testing.T) {
 	// These need the cluster. They must not claim that the guest is unknown.
 	for _, path := range []string{"/v1/check?domain=web", "/v1/guests/web/disks", "/v1/protections/db/explain"} {
 		err := w.client("h1").Do(t.Context(), http.MethodGet, path, nil, nil)
-		if !isCode(err, CodeUnreachable) || !strings.Contains(err.Error(), "start h2 or h3") {
+		if !isCode(err, apiv1.CodeUnreachable) || !strings.Contains(err.Error(), "start h2 or h3") {
 			t.Errorf("%s: got %v, want the managers to start", path, err)
 		}
 	}
@@ -128,11 +129,11 @@ func TestWaitingGuest(t *testing.T) {
 	if e, err := client.Get[core.Explanation](t.Context(), c, "/v1/protections/web/explain"); e.Phase != web.Phase {
 		t.Errorf("explain: got phase %q, %v, want %s", e.Phase, err, web.Phase)
 	}
-	if metrics, err := client.Get[client.Octets](t.Context(), c, "/metrics"); !strings.Contains(string(metrics), `domain="web",phase="recovering"`) {
+	if metrics, err := client.Get[apiv1.Octets](t.Context(), c, "/metrics"); !strings.Contains(string(metrics), `domain="web",phase="recovering"`) {
 		t.Errorf("metrics: got %s, %v, want web as recovering", metrics, err)
 	}
 	var started core.Protection
-	check.Must(t, c.Do(t.Context(), http.MethodPost, "/v1/protections/web/failover", FailoverRequest{}, &started))
+	check.Must(t, c.Do(t.Context(), http.MethodPost, "/v1/protections/web/failover", apiv1.FailoverRequest{}, &started))
 	if started.Phase != core.Recovering || started.Primary != "h2" {
 		t.Errorf("got %s on %s after a start, want recovering on h2", started.Phase, started.Primary)
 	}

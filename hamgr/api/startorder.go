@@ -3,6 +3,7 @@ package api
 import (
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -15,14 +16,14 @@ const (
 // checkAfter is for a start order that somebody gives now. A dependency that loses its protection later is not waited for.
 func checkAfter(st core.State, p core.Protection) error {
 	if len(p.After) > maxAfter {
-		return Failure(CodeBadRequest, "chain the dependencies, so that some of these guests start after each other", "%s cannot start after %d guests: the limit is %d", p.Domain, len(p.After), maxAfter)
+		return apiv1.Failure(apiv1.CodeBadRequest, "chain the dependencies, so that some of these guests start after each other", "%s cannot start after %d guests: the limit is %d", p.Domain, len(p.After), maxAfter)
 	}
 	if err := st.CheckStartOrder(p); err != nil {
-		return Failure(CodeBadRequest, "clear one of the dependencies with hamgr protect GUEST --after ''", "%v", err)
+		return apiv1.Failure(apiv1.CodeBadRequest, "clear one of the dependencies with hamgr protect GUEST --after ''", "%v", err)
 	}
 	for _, name := range p.After {
 		if other, protected := st.Protections[name]; !protected || other.Function {
-			return Failure(CodeNotFound, "run hamgr protect "+shell.Arg(name)+" first", "%s cannot start after %.80q, which is not a protected guest", p.Domain, name)
+			return apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" first", "%s cannot start after %.80q, which is not a protected guest", p.Domain, name)
 		}
 	}
 	return nil
@@ -30,7 +31,7 @@ func checkAfter(st core.State, p core.Protection) error {
 
 func checkAfterLimit(limit time.Duration) error {
 	if limit != 0 && (limit < time.Second || limit > maxAfterLimit) {
-		return Failure(CodeBadRequest, "the default is 5m", "invalid after-timeout %v: it must be between 1s and %v", limit, maxAfterLimit)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 5m", "invalid after-timeout %v: it must be between 1s and %v", limit, maxAfterLimit)
 	}
 	return nil
 }
@@ -40,7 +41,7 @@ func checkPrefer(st core.State, host string) error {
 	if n, known := st.Nodes[host]; host != "" && !known {
 		return unknownNode(host)
 	} else if n.Witness {
-		return Failure(CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
+		return apiv1.Failure(apiv1.CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
 	}
 	return nil
 }

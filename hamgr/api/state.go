@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -42,18 +43,18 @@ func (s *Server) latestState(ctx context.Context) (core.State, error) {
 	st, err := s.Cluster.LatestState(ctx)
 	switch {
 	case errors.Is(err, cluster.ErrNotLeader):
-		return st, Failure(CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
+		return st, apiv1.Failure(apiv1.CodeNotLeader, "try again", "%s is no longer the leader", s.Node)
 	case err != nil:
-		return st, Failure(CodeUnreachable, "more than half of the managers must be running and able to reach each other", "%v", err)
+		return st, apiv1.Failure(apiv1.CodeUnreachable, "more than half of the managers must be running and able to reach each other", "%v", err)
 	case st.Index == 0 || len(st.Nodes) == 0:
-		return st, Failure(CodeUnreachable, "try again in a moment", "no node has registered yet")
+		return st, apiv1.Failure(apiv1.CodeUnreachable, "try again in a moment", "no node has registered yet")
 	}
 	return st, nil
 }
 
 // restoreState puts the orders of a saved state in force again for those guests of which
 // the hosts say where they are (core.PlanRestore). It decides by one state and proposes one command.
-func (s *Server) restoreState(r *http.Request, q RestoreRequest) (any, error) {
+func (s *Server) restoreState(r *http.Request, q apiv1.RestoreRequest) (any, error) {
 	file, err := s.savedState(q.File)
 	if err != nil {
 		return nil, err
@@ -63,7 +64,7 @@ func (s *Server) restoreState(r *http.Request, q RestoreRequest) (any, error) {
 		return nil, err
 	}
 	if names := slices.Sorted(maps.Keys(now.Protections)); len(names) > 0 {
-		return nil, Failure(CodeConflict, "the running cluster is newer than the saved state; run hamgr protect for any guests that are missing",
+		return nil, apiv1.Failure(apiv1.CodeConflict, "the running cluster is newer than the saved state; run hamgr protect for any guests that are missing",
 			"this cluster already protects %s; a saved state can only be restored into a cluster that protects nothing", strings.Join(names, ", "))
 	}
 	c, left, err := s.planRestore(r.Context(), file.State, now, q.Without)
@@ -104,23 +105,23 @@ func (s *Server) savedState(data []byte) (saved.State, error) {
 	file, err := saved.Decode(data)
 	switch {
 	case errors.Is(err, saved.ErrVersion):
-		return file, Failure(CodeRefused, "use the version of hamgr that saved it, or a newer one", "cannot read the saved state: %v", err)
+		return file, apiv1.Failure(apiv1.CodeRefused, "use the version of hamgr that saved it, or a newer one", "cannot read the saved state: %v", err)
 	case err != nil:
-		return file, Failure(CodeRefused, "use another file written by hamgr state save", "cannot read the saved state: %v", err)
+		return file, apiv1.Failure(apiv1.CodeRefused, "use another file written by hamgr state save", "cannot read the saved state: %v", err)
 	case file.Cluster != s.Name:
-		return file, Failure(CodeRefused, "restore a file that was saved from this cluster; the cluster key in hamgr.yaml sets its name", "the saved state belongs to cluster %q, but this is cluster %q", file.Cluster, s.Name)
+		return file, apiv1.Failure(apiv1.CodeRefused, "restore a file that was saved from this cluster; the cluster key in hamgr.yaml sets its name", "the saved state belongs to cluster %q, but this is cluster %q", file.Cluster, s.Name)
 	}
 	return file, nil
 }
 
-func (s *Server) restored(c core.Command, left map[string]string) RestoreResult {
-	out := RestoreResult{Restored: []core.Protection{}, Left: []LeftGuest{}}
+func (s *Server) restored(c core.Command, left map[string]string) apiv1.RestoreResult {
+	out := apiv1.RestoreResult{Restored: []core.Protection{}, Left: []apiv1.LeftGuest{}}
 	st := s.Cluster.State()
 	for _, p := range c.RestorePlan.Protections {
 		out.Restored = append(out.Restored, st.Protections[p.Domain])
 	}
 	for _, name := range slices.Sorted(maps.Keys(left)) {
-		out.Left = append(out.Left, LeftGuest{Domain: name, Why: left[name]})
+		out.Left = append(out.Left, apiv1.LeftGuest{Domain: name, Why: left[name]})
 	}
 	return out
 }
@@ -150,7 +151,7 @@ func (s *Server) survey(ctx context.Context, before, now core.State, without []s
 		}
 	}
 	if len(failed) > 0 {
-		return nil, Failure(CodeFailed, "check hamgr's log on these hosts; skip a host that is permanently down with --without NODE", "some hosts did not report their guests: %s", strings.Join(failed, "; "))
+		return nil, apiv1.Failure(apiv1.CodeFailed, "check hamgr's log on these hosts; skip a host that is permanently down with --without NODE", "some hosts did not report their guests: %s", strings.Join(failed, "; "))
 	}
 	return all, nil
 }
@@ -161,7 +162,7 @@ func surveyed(before, now core.State, without []string) (hosts []string, err err
 	maps.Copy(known, now.Nodes)
 	for _, name := range without {
 		if _, ok := known[name]; !ok {
-			return nil, Failure(CodeNotFound, "see hamgr node list", "--without %s: no such node in the cluster or in the saved state", name)
+			return nil, apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "--without %s: no such node in the cluster or in the saved state", name)
 		}
 		delete(known, name)
 	}
@@ -174,7 +175,7 @@ func surveyed(before, now core.State, without []string) (hosts []string, err err
 		hosts = append(hosts, name)
 	}
 	if len(missing) > 0 {
-		return nil, Failure(CodeConflict, "start hamgr there with an empty data directory; skip a host that is permanently down with --without NODE",
+		return nil, apiv1.Failure(apiv1.CodeConflict, "start hamgr there with an empty data directory; skip a host that is permanently down with --without NODE",
 			"these nodes of the saved state have not registered: %s", strings.Join(missing, ", "))
 	}
 	return hosts, nil

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/saved"
 )
@@ -27,7 +28,7 @@ func savedOf(t *testing.T, node string) json.RawMessage {
 }
 
 // restores asks a follower of a new cluster of so many nodes.
-func restores(t *testing.T, w *world, q RestoreRequest) (r RestoreResult, err error) {
+func restores(t *testing.T, w *world, q apiv1.RestoreRequest) (r apiv1.RestoreResult, err error) {
 	t.Helper()
 	return r, post(t, w.client("h1"), "/v1/state/restore", q, &r)
 }
@@ -53,15 +54,15 @@ func TestSavedStateIsRestored(t *testing.T) {
 	}
 	w := newWorld(t, "h2", "h1", "h2", "h3")
 	held(w)
-	r, err := restores(t, w, RestoreRequest{File: file})
+	r, err := restores(t, w, apiv1.RestoreRequest{File: file})
 	if err != nil || len(r.Left) > 0 || len(r.Restored) != 1 || len(r.Drained) != 1 || r.Drained[0] != "h3" {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	if p := r.Restored[0]; p.Phase != core.Solo || p.Generation != core.GenerationGap || p.Primary != "h1" || !strings.Contains(p.Reason, "was restored") {
 		t.Errorf("%+v", p)
 	}
-	_, err = restores(t, w, RestoreRequest{File: file})
-	wantError(t, err, CodeConflict, 4, "this cluster already protects web1", "hamgr protect for any guests that are missing")
+	_, err = restores(t, w, apiv1.RestoreRequest{File: file})
+	wantError(t, err, apiv1.CodeConflict, 4, "this cluster already protects web1", "hamgr protect for any guests that are missing")
 }
 
 // TestRestoreLeavesWhatIsNotCertain, and says why.
@@ -69,7 +70,7 @@ func TestRestoreLeavesWhatIsNotCertain(t *testing.T) {
 	w := newWorld(t, "h2", "h1", "h2", "h3")
 	held(w)
 	w.nodes["h2"].agent.seen = nil
-	r, err := restores(t, w, RestoreRequest{File: savedOf(t, "h2")})
+	r, err := restores(t, w, apiv1.RestoreRequest{File: savedOf(t, "h2")})
 	if err != nil || len(r.Restored) > 0 || len(r.Left) != 1 || !strings.Contains(r.Left[0].Why, "its backup host h2 cannot confirm") {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -84,7 +85,7 @@ func TestRestoreWaitsForTheDying(t *testing.T) {
 	held(w)
 	standby := w.nodes["h2"].agent
 	standby.before = []core.GuestReport{{Node: "h2", Domain: "web1", Running: true, Note: standby.seen[0].Note}}
-	r, err := restores(t, w, RestoreRequest{File: savedOf(t, "h2")})
+	r, err := restores(t, w, apiv1.RestoreRequest{File: savedOf(t, "h2")})
 	if err != nil || len(r.Left) > 0 || len(r.Restored) != 1 || r.Restored[0].Primary != "h1" {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -104,22 +105,22 @@ func TestRestoreIsRefused(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		nodes   []string
-		q       RestoreRequest
+		q       apiv1.RestoreRequest
 		prepare func(*world)
 		code    string
 		exit    int
 		words   []string
 	}{
-		"a file of nothing":      {[]string{"h1", "h2", "h3"}, RestoreRequest{}, nil, CodeRefused, 1, []string{"not a saved state", "another file"}},
-		"a file that is changed": {[]string{"h1", "h2", "h3"}, RestoreRequest{File: bytes.Replace(file, []byte(`"primary":"h1"`), []byte(`"primary":"h2"`), 1)}, nil, CodeRefused, 1, []string{"the file is corrupt"}},
-		"a newer file":           {[]string{"h1", "h2", "h3"}, RestoreRequest{File: bytes.Replace(file, []byte(`"hamgr_state":1`), fmt.Appendf(nil, `"hamgr_state":%d`, core.Level()+1), 1)}, nil, CodeRefused, 1, []string{"newer version", "or a newer one"}},
-		"another cluster's":      {[]string{"h1", "h2", "h3"}, RestoreRequest{File: foreign}, nil, CodeRefused, 1, []string{`"elsewhere"`, `"hamgr"`}},
-		"a node is missing":      {[]string{"h1", "h2"}, RestoreRequest{File: file}, nil, CodeConflict, 4, []string{"not registered", "h3", "--without"}},
-		"a node without a name":  {[]string{"h1", "h2", "h3"}, RestoreRequest{File: file, Without: []string{"h9"}}, nil, CodeNotFound, 3, []string{"--without h9"}},
-		"a node that cannot say": {[]string{"h1", "h2", "h3"}, RestoreRequest{File: file}, func(w *world) { w.nodes["h3"].agent.broken = errors.New("libvirt hangs") },
-			CodeFailed, 1, []string{"h3: libvirt hangs"}},
-		"no majority": {[]string{"h1", "h2", "h3"}, RestoreRequest{File: file}, func(w *world) { w.set(func() { w.quorum = errors.New("nobody answers") }) },
-			CodeUnreachable, 5, []string{"nobody answers"}},
+		"a file of nothing":      {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{}, nil, apiv1.CodeRefused, 1, []string{"not a saved state", "another file"}},
+		"a file that is changed": {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: bytes.Replace(file, []byte(`"primary":"h1"`), []byte(`"primary":"h2"`), 1)}, nil, apiv1.CodeRefused, 1, []string{"the file is corrupt"}},
+		"a newer file":           {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: bytes.Replace(file, []byte(`"hamgr_state":1`), fmt.Appendf(nil, `"hamgr_state":%d`, core.Level()+1), 1)}, nil, apiv1.CodeRefused, 1, []string{"newer version", "or a newer one"}},
+		"another cluster's":      {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: foreign}, nil, apiv1.CodeRefused, 1, []string{`"elsewhere"`, `"hamgr"`}},
+		"a node is missing":      {[]string{"h1", "h2"}, apiv1.RestoreRequest{File: file}, nil, apiv1.CodeConflict, 4, []string{"not registered", "h3", "--without"}},
+		"a node without a name":  {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: file, Without: []string{"h9"}}, nil, apiv1.CodeNotFound, 3, []string{"--without h9"}},
+		"a node that cannot say": {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: file}, func(w *world) { w.nodes["h3"].agent.broken = errors.New("libvirt hangs") },
+			apiv1.CodeFailed, 1, []string{"h3: libvirt hangs"}},
+		"no majority": {[]string{"h1", "h2", "h3"}, apiv1.RestoreRequest{File: file}, func(w *world) { w.set(func() { w.quorum = errors.New("nobody answers") }) },
+			apiv1.CodeUnreachable, 5, []string{"nobody answers"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, "h2", c.nodes...)
@@ -142,12 +143,12 @@ func TestRestoreWithout(t *testing.T) {
 	file := savedOf(t, "h2")
 	w := newWorld(t, "h2", "h1", "h2")
 	held(w)
-	if r, err := restores(t, w, RestoreRequest{File: file, Without: []string{"h3"}}); err != nil || len(r.Restored) != 1 {
+	if r, err := restores(t, w, apiv1.RestoreRequest{File: file, Without: []string{"h3"}}); err != nil || len(r.Restored) != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}
 	w = newWorld(t, "h1", "h1", "h3")
 	w.nodes["h1"].agent.seen = []core.GuestReport{{Node: "h1", Domain: "web1", Running: true, Marked: true, Note: core.Note{UUID: "u", Generation: 1, Primary: "h1", Backup: "h2"}}}
-	if r, err := restores(t, w, RestoreRequest{File: file, Without: []string{"h2"}}); err != nil || len(r.Restored) != 1 {
+	if r, err := restores(t, w, apiv1.RestoreRequest{File: file, Without: []string{"h2"}}); err != nil || len(r.Restored) != 1 {
 		t.Errorf("its backup is gone for good: %+v, %v", r, err)
 	}
 }
@@ -165,7 +166,7 @@ func TestLargeState(t *testing.T) {
 	}
 	w := newWorld(t, "h2", "h1", "h2", "h3")
 	held(w)
-	if r, err := restores(t, w, RestoreRequest{File: file}); err != nil || len(r.Restored) != 1 {
+	if r, err := restores(t, w, apiv1.RestoreRequest{File: file}); err != nil || len(r.Restored) != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}
 }

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 	out, err := s.asManagersSee(r, func() (any, error) { return s.ownStatus(), nil })
-	st, own := out.(Status)
+	st, own := out.(apiv1.Status)
 	if text, _ := out.(json.RawMessage); !own {
 		err = json.Unmarshal(text, &st)
 	}
@@ -23,13 +23,13 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 	return st, err
 }
 
-func (s *Server) ownStatus() Status {
+func (s *Server) ownStatus() apiv1.Status {
 	leader, _ := s.Cluster.Leader()
 	index, stale := s.Cluster.State().Index, s.stale()
 	st := s.lastKnown()
-	out := Status{
+	out := apiv1.Status{
 		Stale: stale, EventsSince: st.EventsSince(),
-		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
+		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st), Shortages: s.shortages(st),
 	}
 	var others sync.WaitGroup
@@ -38,7 +38,7 @@ func (s *Server) ownStatus() Status {
 	stats := s.gatherStats(st)
 	others.Wait()
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
-		p := ProtectionStatus{Protection: st.Protections[name]}
+		p := apiv1.ProtectionStatus{Protection: st.Protections[name]}
 		if p.Phase == core.Solo {
 			p.Reason = st.Because(p.Protection)
 		}
@@ -69,20 +69,20 @@ func (s *Server) shortages(st core.State) []core.Shortage {
 }
 
 // unprotected are the guests that run without the protection which they had when they were shut down.
-func unprotected(st core.State) (list []Unprotected) {
+func unprotected(st core.State) (list []apiv1.Unprotected) {
 	for _, name := range slices.Sorted(maps.Keys(st.Ended)) {
 		if _, protected := st.Protections[name]; !protected && st.Ended[name].Again {
-			list = append(list, Unprotected{Domain: name, Node: st.Ended[name].Primary, ShutDown: st.Ended[name].ShutDown})
+			list = append(list, apiv1.Unprotected{Domain: name, Node: st.Ended[name].Primary, ShutDown: st.Ended[name].ShutDown})
 		}
 	}
 	return list
 }
 
 // olderDisksOf are the guests without protection that go back in time, or will. Of others, their protection says so.
-func olderDisksOf(st core.State) (list []client.OlderDisks) {
+func olderDisksOf(st core.State) (list []apiv1.OlderDisks) {
 	for _, name := range slices.Sorted(maps.Keys(st.Ended)) {
 		if e := st.Ended[name]; e.OlderDisks != "" && st.Protections[name].UUID == "" {
-			list = append(list, client.OlderDisks{Domain: name, Node: e.OlderOn, Problem: e.OlderDisks})
+			list = append(list, apiv1.OlderDisks{Domain: name, Node: e.OlderOn, Problem: e.OlderDisks})
 		}
 	}
 	return list
@@ -97,15 +97,15 @@ func (s *Server) nodes(r *http.Request, _ json.RawMessage) (any, error) {
 	})
 }
 
-func (s *Server) nodeList(st core.State) []NodeStatus {
+func (s *Server) nodeList(st core.State) []apiv1.NodeStatus {
 	leader, _ := s.Cluster.Leader()
 	live := s.Liveness()
 	live[s.Node] = NodeLiveness{State: alive, LastHeard: time.Now()}
-	out := []NodeStatus{}
+	out := []apiv1.NodeStatus{}
 	for _, name := range slices.Sorted(maps.Keys(st.Nodes)) {
 		l := live[name]
 		_, manager := st.Managers[name]
-		n := NodeStatus{Node: st.Nodes[name], Manager: manager, State: cmp.Or(l.State, unknown), Leader: name == leader, Suspicions: l.Suspicions}
+		n := apiv1.NodeStatus{Node: st.Nodes[name], Manager: manager, State: cmp.Or(l.State, unknown), Leader: name == leader, Suspicions: l.Suspicions}
 		if s.seesAll() && (n.Drained || n.Leaving) {
 			n.Stays = core.Stays(st, s.View(), name)
 		}
@@ -119,12 +119,12 @@ func (s *Server) nodeList(st core.State) []NodeStatus {
 
 // gatherStats asks the primaries and the backups; one that is not alive or does not answer in time is
 // left out.
-func (s *Server) gatherStats(st core.State) map[string]map[string]Stats {
+func (s *Server) gatherStats(st core.State) map[string]map[string]apiv1.Stats {
 	var on []string
 	for _, p := range st.Protections {
 		on = append(on, p.Primary, p.Backup)
 	}
-	return fromHosts(s, st, on, func(host string) (map[string]Stats, error) {
+	return fromHosts(s, st, on, func(host string) (map[string]apiv1.Stats, error) {
 		return s.stats.get(host, 0, s.host(host).Stats), nil
 	})
 }

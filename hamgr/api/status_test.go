@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -23,7 +24,7 @@ import (
 func TestStatus(t *testing.T) {
 	w := newWorld(t, "h2", "h1", "h2", "h3")
 	protected(t, w)
-	w.nodes["h1"].agent.stats = func() map[string]Stats { return map[string]Stats{"web1": {Epochs: 42, PauseP50: 1.5}} }
+	w.nodes["h1"].agent.stats = func() map[string]apiv1.Stats { return map[string]apiv1.Stats{"web1": {Epochs: 42, PauseP50: 1.5}} }
 	w.set(func() { w.live["h3"] = "silent" })
 	w.nodes["h2"].server.Liveness = func() map[string]NodeLiveness {
 		return map[string]NodeLiveness{"h1": {State: alive, LastHeard: time.Now().Add(-30 * time.Millisecond)}, "h3": {State: "silent", LastHeard: time.Now().Add(-time.Minute)}}
@@ -112,7 +113,7 @@ func TestEvents(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
-	var got []CheckResult
+	var got []apiv1.CheckResult
 	check := func() { // GET carries no body
 		if err := w.client("h1").Do(t.Context(), http.MethodGet, "/v1/check", nil, &got); err != nil || len(got) != 3 {
 			t.Fatalf("%+v, %v", got, err)
@@ -145,7 +146,7 @@ func TestUnprotected(t *testing.T) {
 		t.Error("it does not run")
 	}
 	w.must(t, core.Command{Kind: core.RunsAgain, Domain: "web1", Generation: 1})
-	if s, err := w.client("h2").Status(t.Context()); err != nil || len(s.Unprotected) != 1 || s.Unprotected[0] != (Unprotected{Domain: "web1", Node: "h1", ShutDown: off}) {
+	if s, err := w.client("h2").Status(t.Context()); err != nil || len(s.Unprotected) != 1 || s.Unprotected[0] != (apiv1.Unprotected{Domain: "web1", Node: "h1", ShutDown: off}) {
 		t.Errorf("%+v, %v", s.Unprotected, err)
 	}
 	w.must(t, core.Command{Kind: core.EndedAgain, Domain: "web1", Generation: 1})
@@ -162,8 +163,8 @@ func TestUnprotected(t *testing.T) {
 func TestMetrics(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	protected(t, w)
-	w.nodes["h1"].agent.stats = func() map[string]Stats {
-		return map[string]Stats{"web1": {Epochs: 42, PauseP99: 2, BytesSent: 1000, Dropped: 3, Stood: 25, OutputP99: 20}, "web2": {ReplicaDisk: 4096}}
+	w.nodes["h1"].agent.stats = func() map[string]apiv1.Stats {
+		return map[string]apiv1.Stats{"web1": {Epochs: 42, PauseP99: 2, BytesSent: 1000, Dropped: 3, Stood: 25, OutputP99: 20}, "web2": {ReplicaDisk: 4096}}
 	}
 	w.nodes["h1"].server.DiskDir = t.TempDir()
 	w.must(t, core.Command{Kind: core.Suspended, Domain: "web1", Generation: 1})
@@ -197,12 +198,12 @@ func TestMetrics(t *testing.T) {
 }
 
 func TestClientErrors(t *testing.T) {
-	_, err := NewClient("http://127.0.0.1:1", nil).Status(t.Context())
-	wantError(t, err, CodeUnreachable, 5, "cannot connect")
-	_, err = NewSocketClient(filepath.Join(t.TempDir(), "none.sock")).Status(t.Context())
-	wantError(t, err, CodeUnreachable, 5, "none.sock")
-	_, err = NewClient("http://[::1", nil).Status(t.Context())
-	wantError(t, err, CodeBadRequest, 2, "https://ADDRESS:PORT")
+	_, err := client.NewClient("http://127.0.0.1:1", nil).Status(t.Context())
+	wantError(t, err, apiv1.CodeUnreachable, 5, "cannot connect")
+	_, err = client.NewSocketClient(filepath.Join(t.TempDir(), "none.sock")).Status(t.Context())
+	wantError(t, err, apiv1.CodeUnreachable, 5, "none.sock")
+	_, err = client.NewClient("http://[::1", nil).Status(t.Context())
+	wantError(t, err, apiv1.CodeBadRequest, 2, "https://ADDRESS:PORT")
 
 	for _, c := range []struct {
 		answer http.HandlerFunc
@@ -210,12 +211,12 @@ func TestClientErrors(t *testing.T) {
 		exit   int
 		words  string
 	}{
-		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, CodeUnknown, 5, "no response"},
-		{func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "who are you", http.StatusTeapot) }, CodeFailed, 1, "who are you"},
-		{func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("<html>")) }, CodeFailed, 1, "invalid response"},
+		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, apiv1.CodeUnknown, 5, "no response"},
+		{func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "who are you", http.StatusTeapot) }, apiv1.CodeFailed, 1, "who are you"},
+		{func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("<html>")) }, apiv1.CodeFailed, 1, "invalid response"},
 	} {
 		srv := httptest.NewServer(c.answer)
-		_, err := NewClient(srv.URL, nil).Status(t.Context())
+		_, err := client.NewClient(srv.URL, nil).Status(t.Context())
 		wantError(t, err, c.code, c.exit, c.words)
 		srv.Close()
 	}
@@ -233,7 +234,7 @@ func TestSocket(t *testing.T) {
 	srv := &http.Server{Handler: w.nodes["h2"].http.Config.Handler}
 	go srv.Serve(ln)
 	defer srv.Close()
-	c, before := NewSocketClient(ln.Addr().String()), openFiles(t)
+	c, before := client.NewSocketClient(ln.Addr().String()), openFiles(t)
 	for range 20 {
 		if _, err := c.Status(t.Context()); err != nil {
 			t.Fatal(err)
@@ -275,7 +276,7 @@ func TestExplain(t *testing.T) {
 	get := func(e *core.Explanation) error {
 		return w.client("h1").Do(t.Context(), http.MethodGet, "/v1/protections/web1/explain", nil, e)
 	}
-	wantError(t, get(nil), CodeNotFound, 3, "web1 is not protected")
+	wantError(t, get(nil), apiv1.CodeNotFound, 3, "web1 is not protected")
 	protected(t, w)
 	var e core.Explanation
 	if err := get(&e); err != nil || len(e.IfDead) != 3 || len(e.Events) != 2 || e.IfDead[0].Outcome != "continues on h2 with no data loss; then protected again on h3" {
@@ -327,7 +328,7 @@ func TestLimitsAreTold(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Synced, Domain: "web1", Generation: 1})
 	wants := func(asked, domain, want string) {
 		t.Helper()
-		var h client.Health
+		var h apiv1.Health
 		if err := get(t, w.client(asked), "/v1/health"+domain, &h); err != nil || h.OK != (want == "") || want != "" && h.Text != want || len(h.Missing) > 0 {
 			t.Errorf("%s%s: %+v, %v", asked, domain, h, err)
 		}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -18,7 +18,7 @@ import (
 const askDisksTimeout = 5 * time.Second
 
 // keepCopy chooses the copy that a guest with diverged disks continues from. It deletes nothing.
-func (s *Server) keepCopy(r *http.Request, q client.KeepRequest) (any, error) {
+func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
 	p, err := s.protection(r)
 	if err != nil {
 		return nil, err
@@ -29,11 +29,11 @@ func (s *Server) keepCopy(r *http.Request, q client.KeepRequest) (any, error) {
 	case len(p.Diverged) == 0 && q.Host == p.Primary:
 		return p, nil
 	case len(p.Diverged) == 0:
-		return nil, Failure(CodeConflict, list, "the disks of %s have not diverged, so there is nothing to choose", p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, list, "the disks of %s have not diverged, so there is nothing to choose", p.Domain)
 	case q.Host == p.Primary:
 		return s.ordered(r, choice)
 	case !slices.Contains(p.Diverged, q.Host):
-		return nil, Failure(CodeBadRequest, "choose "+p.Primary+" or "+strings.Join(p.Diverged, " or "),
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "choose "+p.Primary+" or "+strings.Join(p.Diverged, " or "),
 			"%s has no diverged copy on %q", p.Domain, q.Host)
 	}
 	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // before the other copy is stopped
@@ -48,7 +48,7 @@ func (s *Server) keepCopy(r *http.Request, q client.KeepRequest) (any, error) {
 // canRunOwnCopy checks that a host still has the definition of the guest, and the disks that the guest ran from there.
 func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host string) error {
 	if state := s.stateOf(host); state != alive {
-		return Failure(CodeConflict, "try again when "+host+" is back", "cannot use the copy of %s on %s: the host is %s",
+		return apiv1.Failure(apiv1.CodeConflict, "try again when "+host+" is back", "cannot use the copy of %s on %s: the host is %s",
 			p.Domain, host, state)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
@@ -57,8 +57,8 @@ func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host stri
 	if err != nil {
 		return fmt.Errorf("list the copies of %s on %s: %w", p.Domain, host, err)
 	}
-	if !slices.ContainsFunc(copies, func(c client.DiskCopy) bool { return c.Defined }) {
-		return Failure(CodeConflict, "define it there again with its UUID and those disks, or choose "+p.Primary,
+	if !slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool { return c.Defined }) {
+		return apiv1.Failure(apiv1.CodeConflict, "define it there again with its UUID and those disks, or choose "+p.Primary,
 			"cannot use the copy of %s on %s: its definition or one of its disks is missing", p.Domain, host)
 	}
 	return nil
@@ -72,18 +72,18 @@ func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
 	dead, why := s.View().Dead(p.Primary)
 	switch {
 	case dead && p.Phase == core.Protected:
-		return Failure(CodeConflict, "wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
+		return apiv1.Failure(apiv1.CodeConflict, "wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
 			"the copy of %s on %s may be all that is left of it: %s", p.Domain, p.Backup, why)
 	case len(p.Diverged) > 0:
-		return Failure(CodeConflict, "choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
+		return apiv1.Failure(apiv1.CodeConflict, "choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
 			"cannot unprotect %s: %s", p.Domain, p.Divergence())
 	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering: // unprotect gives it to Former
 		return nil
 	case p.Spare.NotBooted != "":
-		return Failure(CodeConflict, "run hamgr start "+name+" first. "+force,
+		return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" first. "+force,
 			"the replica on %s is the only copy of %s with all acknowledged writes", p.Spare.Node, p.Domain)
 	case dead || p.Phase == core.Lost && !s.hasOwnDisks(ctx, p):
-		return Failure(CodeConflict, "run hamgr explain "+name+" to see how to start it. "+force,
+		return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+name+" to see how to start it. "+force,
 			"the disks of %s on %s are not available, so the copy on %s may be the only usable one",
 			p.Domain, p.Primary, p.Spare.Node)
 	}
@@ -95,7 +95,7 @@ func (s *Server) hasOwnDisks(ctx context.Context, p core.Protection) bool {
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
 	defer cancel()
 	g, err := s.host(p.Primary).Disks(ctx, p.Domain, nil)
-	return err == nil && len(g.Disks) > 0 && !slices.ContainsFunc(g.Disks, func(d client.DiskFile) bool { return d.Gone })
+	return err == nil && len(g.Disks) > 0 && !slices.ContainsFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Gone })
 }
 
 // mayRemoveNode refuses to remove a reachable host that holds a copy which a guest may still need. An unreachable host
@@ -106,7 +106,7 @@ func (s *Server) mayRemoveNode(st core.State, host string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
 		if why := st.Protections[name].NeedsCopyOn(host, s.stateOf(st.Protections[name].Primary) == alive); why != "" {
-			return Failure(CodeConflict, "run hamgr explain "+shell.Arg(name)+" and resolve that first",
+			return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+shell.Arg(name)+" and resolve that first",
 				"cannot remove %s: it holds %s", host, why)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func (a *fakeAgent) DiskCopies(_ context.Context, name string) ([]client.DiskCopy, error) {
+func (a *fakeAgent) DiskCopies(_ context.Context, name string) ([]apiv1.DiskCopy, error) {
 	_, defined := a.domains[name]
-	return []client.DiskCopy{{DiskCopy: core.DiskCopy{Host: a.node, State: core.CopyOutdated}, Defined: defined}}, a.broken
+	return []apiv1.DiskCopy{{DiskCopy: core.DiskCopy{Host: a.node, State: core.CopyOutdated}, Defined: defined}}, a.broken
 }
 
 // worldAfter protects web1 on h2 with its replica on h3, and then applies the commands.
@@ -39,13 +39,13 @@ func TestKeepCopy(t *testing.T) {
 	w := worldAfter(t, divergedOnH4)
 	keep := func(host string) (core.Protection, error) { return w.client("h1").KeepCopy(t.Context(), "web1", host) }
 	_, err := keep("h3")
-	wantError(t, err, CodeBadRequest, 2, "no diverged copy", "h2 or h4")
+	wantError(t, err, apiv1.CodeBadRequest, 2, "no diverged copy", "h2 or h4")
 	_, err = keep("h4")
-	wantError(t, err, CodeConflict, 4, "is missing")
+	wantError(t, err, apiv1.CodeConflict, 4, "is missing")
 	w.nodes["h4"].agent.domains["web1"] = running("web1")
 	w.set(func() { w.live["h4"] = "silent" })
 	_, err = keep("h4")
-	wantError(t, err, CodeConflict, 4, "when h4 is back")
+	wantError(t, err, apiv1.CodeConflict, 4, "when h4 is back")
 	w.set(func() { w.live["h4"] = alive })
 	if p, err := keep("h4"); err != nil || p.Chosen != "h4" {
 		t.Errorf("got chosen %q and %v, want h4", p.Chosen, err)
@@ -99,8 +99,8 @@ func TestNoCopyIsStrandedSilently(t *testing.T) {
 				check.Must(t, remove("/v1/protections/web1"))
 				return
 			}
-			wantError(t, remove("/v1/nodes/"+c.needs), CodeConflict, 4, "copy of web1")
-			wantError(t, remove("/v1/protections/web1"), CodeConflict, 4, c.needs, "--force")
+			wantError(t, remove("/v1/nodes/"+c.needs), apiv1.CodeConflict, 4, "copy of web1")
+			wantError(t, remove("/v1/protections/web1"), apiv1.CodeConflict, 4, c.needs, "--force")
 			check.Must(t, remove("/v1/protections/web1?force"))
 		})
 	}

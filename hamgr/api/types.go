@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -61,5 +61,5 @@ type Cluster interface {
 	// ReportLostLog is for a node that starts without its log, on the leader: it has no vote after.
 	ReportLostLog(ctx context.Context, n core.Node) error
 	// LogStatus is how far this node has got.
-	LogStatus() client.LogStatus
+	LogStatus() apiv1.LogStatus
 }

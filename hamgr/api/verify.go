@@ -3,7 +3,7 @@ package api
 import (
 	"net/http"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -12,10 +12,10 @@ import (
 const maxVerifyRate = 1 << 20
 
 // verify passes a request on to the guest's host, which runs the verification.
-func (s *Server) verify(r *http.Request, q client.VerifyRequest) (any, error) {
+func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 	state := s.Cluster.State()
 	if q.MiBPerSecond > maxVerifyRate {
-		return nil, Failure(CodeBadRequest, "", "the rate of %d MiB/s is above the limit of %d", q.MiBPerSecond, maxVerifyRate)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the rate of %d MiB/s is above the limit of %d", q.MiBPerSecond, maxVerifyRate)
 	}
 	if q.Node == "" {
 		p, err := s.protection(r)
@@ -27,11 +27,11 @@ func (s *Server) verify(r *http.Request, q client.VerifyRequest) (any, error) {
 		}
 		switch {
 		case !p.Disks:
-			return nil, Failure(CodeRefused, "", "%s has no writable disks to verify", p.Domain)
+			return nil, apiv1.Failure(apiv1.CodeRefused, "", "%s has no writable disks to verify", p.Domain)
 		case p.Phase == core.Off:
-			return nil, Failure(CodeConflict, "start it first", "%s is off, and only a running guest can be verified", p.Domain)
+			return nil, apiv1.Failure(apiv1.CodeConflict, "start it first", "%s is off, and only a running guest can be verified", p.Domain)
 		case p.Phase != core.Protected:
-			return nil, Failure(CodeConflict, "run hamgr status --wait "+shell.Arg(p.Domain)+" to wait for the replica",
+			return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr status --wait "+shell.Arg(p.Domain)+" to wait for the replica",
 				"%s is %s and has no complete replica", p.Domain, p.Phase)
 		}
 		q.Node = p.Primary
@@ -45,6 +45,6 @@ func (s *Server) verify(r *http.Request, q client.VerifyRequest) (any, error) {
 	return s.host(q.Node).Verify(r.Context(), r.PathValue("domain"), q)
 }
 
-func (s *Server) replicaChecksums(r *http.Request, q client.ChecksumRequest) (any, error) {
+func (s *Server) replicaChecksums(r *http.Request, q apiv1.ChecksumRequest) (any, error) {
 	return s.Agent.ReplicaChecksums(r.Context(), r.PathValue("name"), q)
 }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
@@ -22,13 +22,13 @@ const (
 )
 
 // look is what GET /v1/status answers, as of a moment ago at most. One look serves all who wait here.
-func (s *Server) look() Status {
-	return s.looks.get(s.Cluster.State().Index, func() Status {
+func (s *Server) look() apiv1.Status {
+	return s.looks.get(s.Cluster.State().Index, func() apiv1.Status {
 		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.Soon)
 		defer cancel()
 		r := http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/v1/status"}, Header: http.Header{}}
 		out, _ := s.status(r.WithContext(ctx), nil)
-		return out.(Status)
+		return out.(apiv1.Status)
 	})
 }
 
@@ -37,7 +37,7 @@ func waitQuery(r *http.Request) (wait time.Duration, err error) {
 	q := r.URL.Query()
 	if text := q.Get("wait"); text != "" {
 		if wait, err = time.ParseDuration(text); err != nil {
-			return 0, Failure(CodeBadRequest, "", "wait=%.80s is not a duration such as 10s", text)
+			return 0, apiv1.Failure(apiv1.CodeBadRequest, "", "wait=%.80s is not a duration such as 10s", text)
 		}
 	} else if q.Has("wait") {
 		wait = waitLimit
@@ -49,7 +49,7 @@ func waitQuery(r *http.Request) (wait time.Duration, err error) {
 func (s *Server) enter() (leave func(), err error) {
 	if s.waiting.Add(1) > waitsMost {
 		s.waiting.Add(-1)
-		return nil, Failure(CodeUnreachable, "try again later, or without wait", "%d requests are already waiting on %s", waitsMost, s.Node)
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "try again later, or without wait", "%d requests are already waiting on %s", waitsMost, s.Node)
 	}
 	return func() { s.waiting.Add(-1) }, nil
 }
@@ -87,7 +87,7 @@ func (s *Server) until(r *http.Request, look func() (enough bool, err error)) er
 
 // judge answers by what the managers see; last: nothing more is to come. It is made for each request: what it says may depend on what it has
 // seen before.
-type judge func(Status) (answer client.Stamped, last bool, err error)
+type judge func(apiv1.Status) (answer apiv1.Stamped, last bool, err error)
 
 // judged is for answers that are worth waiting for: for the last one, or for another than the one that ?since names.
 func (s *Server) judged(question func(*http.Request) (judge, error)) handler {
@@ -97,7 +97,7 @@ func (s *Server) judged(question func(*http.Request) (judge, error)) handler {
 			return nil, err
 		}
 		since := r.URL.Query().Get("since")
-		var answer client.Stamped
+		var answer apiv1.Stamped
 		err = s.until(r, func() (last bool, err error) {
 			answer, last, err = again(s.look())
 			return last || err == nil && since != "" && answer.Stamp() != since, err
@@ -110,10 +110,10 @@ func (s *Server) health(r *http.Request) (judge, error) {
 	q := r.URL.Query()
 	domain := q.Get("domain")
 	if q.Has("domain") && domain == "" {
-		return nil, Failure(CodeBadRequest, "omit domain to check the whole cluster", "the guest's name is empty")
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "omit domain to check the whole cluster", "the guest's name is empty")
 	}
-	watch := client.WatchHealth(domain, client.SettledAfter)
-	return func(st Status) (client.Stamped, bool, error) {
+	watch := apiv1.WatchHealth(domain, apiv1.SettledAfter)
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
 		h, err := watch(st)
 		return h, h.Settled, err
 	}, nil
@@ -121,9 +121,9 @@ func (s *Server) health(r *http.Request) (judge, error) {
 
 // guest is what GET /v1/status says of one guest.
 func (s *Server) guest(r *http.Request) (judge, error) {
-	return func(st Status) (client.Stamped, bool, error) {
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
 		p, err := st.Guest(r.PathValue("domain"))
-		return client.GuestOf(p), false, err
+		return apiv1.GuestOf(p), false, err
 	}, nil
 }
 
@@ -134,8 +134,8 @@ func (s *Server) firstCopy(r *http.Request) (judge, error) {
 	if err != nil {
 		return nil, err
 	}
-	var watch func(ProtectionStatus) client.FirstCopy
-	return func(st Status) (client.Stamped, bool, error) {
+	var watch func(apiv1.ProtectionStatus) apiv1.FirstCopy
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
 		p, err := st.Guest(r.PathValue("domain"))
 		if err != nil {
 			return nil, false, err
@@ -145,24 +145,24 @@ func (s *Server) firstCopy(r *http.Request) (judge, error) {
 			if generation > 0 {
 				began.Generation, began.Backup = generation, q.Get("backup")
 			}
-			watch = client.WatchFirstCopy(began)
+			watch = apiv1.WatchFirstCopy(began)
 		}
 		c := watch(p)
-		return c, c.State != client.Copying, nil
+		return c, c.State != apiv1.Copying, nil
 	}, nil
 }
 
 func (s *Server) drained(r *http.Request) (judge, error) {
 	node := r.PathValue("node")
-	watch := client.WatchDrained(node, r.URL.Query().Has("until-restart"), func(st Status) []string {
-		if !slices.ContainsFunc(st.Nodes, func(n NodeStatus) bool { return n.Name == node }) {
+	watch := apiv1.WatchDrained(node, r.URL.Query().Has("until-restart"), func(st apiv1.Status) []string {
+		if !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
 			return nil // caching by an unchecked name would let a caller fill the memory
 		}
 		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
 	})
-	return func(st Status) (client.Stamped, bool, error) {
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
 		d, err := watch(st)
-		if err == nil && !slices.ContainsFunc(st.Nodes, func(n NodeStatus) bool { return n.Name == node }) {
+		if err == nil && !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
 			err = unknownNode(node)
 		}
 		return d, d.Empty || d.Stuck, err
@@ -174,8 +174,8 @@ const copiesTimeout = 5 * time.Second
 
 // copiesOn are those of guests that have left the node, until its hamgr has ended them. libvirt would take one for the guest: it would
 // shut it down with the host, and perhaps start it when the host is back. A host that is down has none.
-func (s *Server) copiesOn(node string, st Status) (left []string) {
-	if slices.ContainsFunc(st.Nodes, func(n NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }) {
+func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
+	if slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
@@ -184,7 +184,7 @@ func (s *Server) copiesOn(node string, st Status) (left []string) {
 		if p.Function { // its program stays there, and waits
 			continue
 		}
-		if client.IsCopy(s.host(node).Domain(ctx, p.Domain, st.Index)) {
+		if apiv1.IsCopy(s.host(node).Domain(ctx, p.Domain, st.Index)) {
 			left = append(left, "a copy of "+p.Domain)
 		}
 	}

@@ -13,13 +13,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func get(t *testing.T, c *Client, path string, out any) error {
+func get(t *testing.T, c *client.Client, path string, out any) error {
 	t.Helper()
 	return c.Do(t.Context(), http.MethodGet, path, nil, out)
 }
@@ -30,19 +31,19 @@ func TestJudgements(t *testing.T) {
 	w.manage("h1", "h2", "h4")
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
 	c := w.client("h3")
-	var h client.Health
+	var h apiv1.Health
 	if err := get(t, c, "/v1/health?domain=web1", &h); err != nil || h.OK || h.Settled || h.Text != "web1 is syncing" {
 		t.Fatalf("%+v, %v", h, err)
 	}
-	var copied client.FirstCopy
-	if err := get(t, c, "/v1/protections/web1/copy?generation=1&backup=h2", &copied); err != nil || copied.State != client.Copying {
+	var copied apiv1.FirstCopy
+	if err := get(t, c, "/v1/protections/web1/copy?generation=1&backup=h2", &copied); err != nil || copied.State != apiv1.Copying {
 		t.Fatalf("%+v, %v", copied, err)
 	}
-	var d client.Drained
+	var d apiv1.Drained
 	if err := get(t, c, "/v1/nodes/h2/drain", &d); err != nil || d.Empty || fmt.Sprint(d.Left) != "[replica of web1]" {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	var g client.Guest
+	var g apiv1.Guest
 	if err := get(t, c, "/v1/protections/web1", &g); err != nil || g.Phase != core.Syncing || g.AsOf == "" {
 		t.Fatalf("%+v, %v", g, err)
 	}
@@ -59,7 +60,7 @@ func TestJudgements(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if !h.OK || !h.Settled || copied.State != client.CopyDone || g.Phase != core.Protected {
+	if !h.OK || !h.Settled || copied.State != apiv1.CopyDone || g.Phase != core.Protected {
 		t.Errorf("%+v\n%+v\n%+v", h, copied, g)
 	}
 	if left := w.nodes["h3"].server.waiting.Load(); left != 0 {
@@ -91,8 +92,8 @@ func TestCopiesOfAStoppingNode(t *testing.T) {
 		live   string
 		copies string
 	}{
-		{fakeAgent{domains: map[string]DomainInfo{"web1": {State: "paused"}}}, alive, "[a copy of web1]"},
-		{fakeAgent{domains: map[string]DomainInfo{"web1": {State: "shut off"}}}, alive, "[]"},
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "paused"}}}, alive, "[a copy of web1]"},
+		{fakeAgent{domains: map[string]apiv1.DomainInfo{"web1": {State: "shut off"}}}, alive, "[]"},
 		{fakeAgent{}, alive, "[]"},
 		{fakeAgent{behind: true}, alive, "[a copy of web1]"},
 		{fakeAgent{behind: true}, silent, "[]"},
@@ -125,7 +126,7 @@ func TestWaitsAreBounded(t *testing.T) {
 	go func() { gone <- w.client("h1").Do(ctx, http.MethodGet, "/v1/events?since=99&wait", nil, nil) }()
 	check.Until(t, "the last request that may wait does so", func() bool { return s.waiting.Load() == waitsMost })
 	for _, path := range []string{"/v1/health?wait=1h", "/v1/events?since=99&wait=1h"} {
-		wantError(t, get(t, w.client("h1"), path, nil), CodeUnreachable, 5, "256 requests are already waiting on h1", "or without wait")
+		wantError(t, get(t, w.client("h1"), path, nil), apiv1.CodeUnreachable, 5, "256 requests are already waiting on h1", "or without wait")
 	}
 	if err := get(t, w.client("h1"), "/v1/health", nil); err != nil {
 		t.Error(err)
@@ -157,7 +158,7 @@ func TestShared(t *testing.T) {
 func TestNoLeader(t *testing.T) {
 	w := newWorld(t, "", "h1", "h2")
 	w.nodes["h1"].server.leaderWait = 50 * time.Millisecond
-	wantError(t, post(t, w.client("h1"), "/v1/protections", ProtectRequest{Domain: "x"}, nil), CodeUnreachable, 5, "the cluster has no leader", "more than half")
+	wantError(t, post(t, w.client("h1"), "/v1/protections", apiv1.ProtectRequest{Domain: "x"}, nil), apiv1.CodeUnreachable, 5, "the cluster has no leader", "more than half")
 }
 
 // TestLeaderElectedMeanwhile: the request waits for the election, and passes over a
@@ -187,13 +188,13 @@ func TestLeaderElectedMeanwhile(t *testing.T) {
 func TestForwardedOnce(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	_, err := w.client("h2").SendOn(t.Context(), http.MethodDelete, "/v1/protections/x", nil, nil)
-	wantError(t, err, CodeNotLeader, 5, "h2 is not the leader")
+	wantError(t, err, apiv1.CodeNotLeader, 5, "h2 is not the leader")
 }
 
 // TestLeaderDiesInTheMiddle: a leader that took the request and fell silent is waited for only until another
 // leads. What has the same effect when it is done twice is done by that one.
 func TestLeaderDiesInTheMiddle(t *testing.T) {
-	for path, want := range map[string]string{"/v1/protections": CodeUnknown, "/v1/nodes/h2/drain": ""} {
+	for path, want := range map[string]string{"/v1/protections": apiv1.CodeUnknown, "/v1/nodes/h2/drain": ""} {
 		w := newWorld(t, "h1", "h1", "h2", "h3")
 		took, hang := make(chan struct{}), make(chan struct{})
 		silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -203,7 +204,7 @@ func TestLeaderDiesInTheMiddle(t *testing.T) {
 		}))
 		w.nodes["h1"].http.URL = silent.URL
 		done := make(chan error, 1)
-		go func() { done <- post(t, w.client("h2"), path, ProtectRequest{Domain: "x"}, nil) }()
+		go func() { done <- post(t, w.client("h2"), path, apiv1.ProtectRequest{Domain: "x"}, nil) }()
 		check.Receive(t, took, "the leader gets the request")
 		w.set(func() { w.leader = "h3" })
 		if err := check.Receive(t, done, "an answer from the new leader"); want == "" && err != nil {
@@ -279,25 +280,25 @@ func TestProposeCarriesRefusals(t *testing.T) {
 func TestBadRequests(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
 	for _, c := range []struct{ method, path, body, code string }{
-		{"POST", "/v1/protections", "{", CodeBadRequest},
-		{"POST", "/v1/protections", `{"domain": 7}`, CodeBadRequest},
-		{"POST", "/v1/protections", strings.Repeat(" ", maxRequest+1), CodeBadRequest},
-		{"POST", "/v1/propose", `[]`, CodeBadRequest},
+		{"POST", "/v1/protections", "{", apiv1.CodeBadRequest},
+		{"POST", "/v1/protections", `{"domain": 7}`, apiv1.CodeBadRequest},
+		{"POST", "/v1/protections", strings.Repeat(" ", maxRequest+1), apiv1.CodeBadRequest},
+		{"POST", "/v1/propose", `[]`, apiv1.CodeBadRequest},
 		{"POST", "/v1/propose", ``, "bad-command"},
-		{"POST", "/v1/agent/backup-check", `[]`, CodeBadRequest},
-		{"POST", "/v1/agent/domains/fw2/flows?version=x", ``, CodeBadRequest},
-		{"DELETE", "/v1/protections/x", "", CodeNotFound},
-		{"DELETE", "/v1/protections/", "", CodeNotFound},
-		{"PATCH", "/v1/status", "", CodeNotFound},
-		{"GET", "/v1/events?since=-1", "", CodeBadRequest},
-		{"GET", "/v1/events?wait=long", "", CodeBadRequest},
+		{"POST", "/v1/agent/backup-check", `[]`, apiv1.CodeBadRequest},
+		{"POST", "/v1/agent/domains/fw2/flows?version=x", ``, apiv1.CodeBadRequest},
+		{"DELETE", "/v1/protections/x", "", apiv1.CodeNotFound},
+		{"DELETE", "/v1/protections/", "", apiv1.CodeNotFound},
+		{"PATCH", "/v1/status", "", apiv1.CodeNotFound},
+		{"GET", "/v1/events?since=-1", "", apiv1.CodeBadRequest},
+		{"GET", "/v1/events?wait=long", "", apiv1.CodeBadRequest},
 	} {
 		req, _ := http.NewRequestWithContext(t.Context(), c.method, w.nodes["h1"].http.URL+c.path, strings.NewReader(c.body))
 		resp, err := check.Web.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var got struct{ Error Error }
+		var got struct{ Error apiv1.Error }
 		err = json.NewDecoder(resp.Body).Decode(&got)
 		resp.Body.Close()
 		if err != nil || got.Error.Code != c.code || resp.StatusCode != got.Error.Status() {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -25,7 +26,7 @@ func shownPhase(phase core.Phase, w core.Wait) core.Phase {
 }
 
 // markWaiting marks the guests that are down and waiting.
-func (s *Server) markWaiting(st core.State, list []ProtectionStatus) {
+func (s *Server) markWaiting(st core.State, list []apiv1.ProtectionStatus) {
 	waits := s.waits(st)
 	for i := range list {
 		p, w := &list[i], waits[list[i].Domain]

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -27,7 +27,7 @@ const testUUID = "6f1d3c0a-52f4-4c7e-9d59-0c1b7a3e8f21"
 type guest struct {
 	name     string
 	disks    [][]byte
-	firmware *client.Firmware
+	firmware *apiv1.Firmware
 	at       time.Time
 	oldHost  bool // ignores SnapshotRead.Allocation
 	reads    atomic.Int64
@@ -46,15 +46,15 @@ func target(disk int) string { return "vd" + string(rune('a'+disk)) }
 // source takes a snapshot one day after the previous one.
 func (g *guest) source() Source {
 	g.at = g.at.AddDate(0, 0, 1)
-	s := client.Snapshot{Domain: g.name, UUID: testUUID, Time: g.at, Firmware: g.firmware,
+	s := apiv1.Snapshot{Domain: g.name, UUID: testUUID, Time: g.at, Firmware: g.firmware,
 		XML: fmt.Sprintf("<domain><name>%s</name><uuid>%s</uuid></domain>", g.name, testUUID)}
 	for i, d := range g.disks {
-		s.Disks = append(s.Disks, client.SnapshotDisk{Target: target(i), Size: uint64(len(d))})
+		s.Disks = append(s.Disks, apiv1.SnapshotDisk{Target: target(i), Size: uint64(len(d))})
 	}
 	return Source{Snapshot: s, Read: g.read}
 }
 
-func (g *guest) read(q client.SnapshotRead) ([]byte, error) {
+func (g *guest) read(q apiv1.SnapshotRead) ([]byte, error) {
 	disk := g.disks[q.Disk]
 	block := func(n uint64) []byte { return disk[n*blockSize : min((n+1)*blockSize, uint64(len(disk)))] }
 	data := make([]byte, 0, len(q.Blocks)*blockSize)
@@ -227,7 +227,7 @@ func TestChain(t *testing.T) {
 }
 
 func TestFullBackupReadsEachBlockOnce(t *testing.T) {
-	const blocks = 2*client.MaxBlocks + 3
+	const blocks = 2*apiv1.MaxBlocks + 3
 	g := newGuest()
 	g.disks[0] = make([]byte, blocks*blockSize)
 	for block := range blocks {

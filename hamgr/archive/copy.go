@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -21,7 +21,7 @@ import (
 // batchesAhead limits the batches that wait to be written, and with them the memory in use.
 const batchesAhead = 3
 
-// batch is a range of consecutive blocks, of which at most client.MaxBlocks have to be fetched.
+// batch is a range of consecutive blocks, of which at most apiv1.MaxBlocks have to be fetched.
 type batch struct {
 	first  uint64
 	before []sum    // in the parent
@@ -132,8 +132,8 @@ func (c *copier) run(ctx context.Context, take func(*batch) error) error {
 	var planned error
 	c.workers.Go(func() {
 		defer close(c.batches)
-		for first := uint64(0); first < c.disk.blocks() && planned == nil; first += client.MaxSums {
-			planned = c.plan(ctx, first, int(min(client.MaxSums, c.disk.blocks()-first)))
+		for first := uint64(0); first < c.disk.blocks() && planned == nil; first += apiv1.MaxSums {
+			planned = c.plan(ctx, first, int(min(apiv1.MaxSums, c.disk.blocks()-first)))
 		}
 	})
 	for b := range c.batches {
@@ -164,7 +164,7 @@ func (c *copier) plan(ctx context.Context, first uint64, n int) error {
 		if allocated[i] != 0 || now[i] != before[i] && now[i] != (sum{}) {
 			fetch = append(fetch, first+uint64(i))
 		}
-		if len(fetch) < client.MaxBlocks && i < n-1 {
+		if len(fetch) < apiv1.MaxBlocks && i < n-1 {
 			continue
 		}
 		b := &batch{first: first + uint64(start), before: before[start : i+1], now: now[start : i+1], fetch: fetch}
@@ -180,7 +180,7 @@ func (c *copier) plan(ctx context.Context, first uint64, n int) error {
 // is all zeroes.
 func (c *copier) survey(first uint64, n int) (now []sum, allocated []byte, err error) {
 	if !c.useSums {
-		q := client.SnapshotRead{Disk: c.index, First: first, Sums: uint64(n), Allocation: true}
+		q := apiv1.SnapshotRead{Disk: c.index, First: first, Sums: uint64(n), Allocation: true}
 		if allocated, err = c.from.Read(q); err == nil && len(allocated) == n {
 			return make([]sum, n), allocated, nil
 		}
@@ -191,7 +191,7 @@ func (c *copier) survey(first uint64, n int) (now []sum, allocated []byte, err e
 }
 
 func readSums(from Source, disk int, first uint64, n int) ([]sum, error) {
-	data, err := from.Read(client.SnapshotRead{Disk: disk, First: first, Sums: uint64(n)})
+	data, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, Sums: uint64(n)})
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +223,7 @@ func (c *copier) load(b *batch) error {
 	if len(b.fetch) == 0 {
 		return nil
 	}
-	data, err := c.from.Read(client.SnapshotRead{Disk: c.index, Blocks: b.fetch})
+	data, err := c.from.Read(apiv1.SnapshotRead{Disk: c.index, Blocks: b.fetch})
 	if err != nil {
 		return err
 	}

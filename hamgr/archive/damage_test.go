@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -69,7 +69,7 @@ func TestDamage(t *testing.T) {
 		}, "not a regular file"},
 	} {
 		dir, g := t.TempDir(), newGuest()
-		g.firmware = &client.Firmware{Variables: []byte("variables"), TPM: []byte("keys")}
+		g.firmware = &apiv1.Firmware{Variables: []byte("variables"), TPM: []byte("keys")}
 		base, top := g.night(t, dir, 1), g.night(t, dir, 2)
 		c.damage(base, top)
 		err := new(Verifier).Verify(t.Context(), top)

@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
@@ -53,8 +53,8 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 func (p *partial) copySums(i int) error {
 	d := p.Disks[i]
 	return p.writeSums(d, func(store func([]sum)) error {
-		for first := uint64(0); first < d.blocks(); first += client.MaxSums {
-			list, err := readSums(p.from, i, first, int(min(client.MaxSums, d.blocks()-first)))
+		for first := uint64(0); first < d.blocks(); first += apiv1.MaxSums {
+			list, err := readSums(p.from, i, first, int(min(apiv1.MaxSums, d.blocks()-first)))
 			if err != nil {
 				return err
 			}
@@ -103,9 +103,9 @@ func (r *remote) ReadAt(b []byte, at int64) (n int, err error) {
 		blocks = append(blocks, block)
 	}
 	skip := int(at % blockSize)
-	for chunk := range slices.Chunk(blocks, client.MaxBlocks) {
+	for chunk := range slices.Chunk(blocks, apiv1.MaxBlocks) {
 		var data []byte
-		if data, err = r.from.Read(client.SnapshotRead{Disk: r.index, Blocks: chunk}); err != nil {
+		if data, err = r.from.Read(apiv1.SnapshotRead{Disk: r.index, Blocks: chunk}); err != nil {
 			break
 		}
 		n, skip = n+copy(b[n:], data[min(skip, len(data)):]), 0

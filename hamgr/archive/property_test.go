@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -56,7 +56,7 @@ func (h *history) write() {
 	part := disk[h.rand.IntN(len(disk)):]
 	part = part[:min(len(part), h.rand.IntN(3*blockSize))]
 	copy(part, bytes.Repeat([]byte{byte(h.rand.IntN(4))}, len(part)))
-	h.firmware = &client.Firmware{TPM: fmt.Append(nil, h.rand.Uint64())}
+	h.firmware = &apiv1.Firmware{TPM: fmt.Append(nil, h.rand.Uint64())}
 	h.oldHost = h.rand.IntN(4) == 0
 }
 
@@ -87,7 +87,7 @@ func (h *history) interruptBackup() {
 	failover, from := errors.New("the replica has ended"), h.source()
 	var left atomic.Int64
 	left.Store(h.rand.Int64N(4))
-	from.Read = func(q client.SnapshotRead) ([]byte, error) {
+	from.Read = func(q apiv1.SnapshotRead) ([]byte, error) {
 		if left.Add(-1) < 0 {
 			return nil, failover
 		}

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // Source is a snapshot of a guest and the means to read it.
 type Source struct {
-	client.Snapshot
-	Read func(client.SnapshotRead) ([]byte, error) // must be safe for concurrent use
+	apiv1.Snapshot
+	Read func(apiv1.SnapshotRead) ([]byte, error) // must be safe for concurrent use
 }
 
 // Options control how a backup is written.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -39,7 +39,7 @@ var pace = struct{ look, settle, call time.Duration }{
 
 func (c *Campaign) prepare() (err error) {
 	if c.For <= 0 || c.Patience <= 0 {
-		return client.Failure(client.CodeBadRequest, "the default for both is 10m", "--for %v and --timeout %v: both must be positive", c.For, c.Patience)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default for both is 10m", "--for %v and --timeout %v: both must be positive", c.For, c.Patience)
 	}
 	c.random = rand.New(rand.NewPCG(c.Seed, 0))
 	c.faults, err = c.known()
@@ -70,7 +70,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 		return nil, err
 	}
 	if why := v.unwell(c.Guests); why != "" {
-		return nil, client.Failure(client.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy", "it is not safe to inject faults now: %s", why)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy", "it is not safe to inject faults now: %s", why)
 	}
 	r := &Report{Began: time.Now(), Seed: c.Seed, Failures: []Done{}, Left: []Skipped{}}
 	c.asking = map[string]*asker{}
@@ -82,7 +82,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 	for _, g := range c.Guests {
 		a, err := ask(ctx, c.Probes[g])
 		if err != nil {
-			return nil, client.Failure(client.CodeRefused, "check that the service is running, and that this host can reach its network", "%s does not respond at %s: %v", g, c.Probes[g], err)
+			return nil, apiv1.Failure(apiv1.CodeRefused, "check that the service is running, and that this host can reach its network", "%s does not respond at %s: %v", g, c.Probes[g], err)
 		}
 		c.asking[g] = a
 	}
@@ -103,7 +103,7 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 const claimEvery = 8 * time.Second
 
 // claim keeps the hosts for this campaign until it ends.
-func (c *Campaign) claim(ctx context.Context, s client.Status) (release func()) {
+func (c *Campaign) claim(ctx context.Context, s apiv1.Status) (release func()) {
 	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	each := func(ctx context.Context, do func(ctx context.Context, node string)) {
 		ctx, cancel := context.WithTimeout(ctx, pace.call)
@@ -226,7 +226,7 @@ func (c *Campaign) do(ctx context.Context, v view, s Step) Done {
 		seen, outage := c.asking[g].mark(false)
 		f := Felt{Guest: g, Outage: outage, Counts: seen}
 		if list, err := c.Cluster.Failovers(lasting, g); err == nil {
-			f.Failovers = slices.DeleteFunc(list, func(x client.Failover) bool { return x.Generation <= before[g] })
+			f.Failovers = slices.DeleteFunc(list, func(x apiv1.Failover) bool { return x.Generation <= before[g] })
 		}
 		d.Felt = append(d.Felt, f)
 	}
@@ -240,13 +240,13 @@ func (c *Campaign) begin(ctx context.Context, s Step) (err error) {
 	case s.byCommand(c.Options):
 		return c.switchPower(ctx, s.Host)
 	default:
-		order := client.ChaosOrder{Fault: s.Fault, LastsMS: s.Lasts.Milliseconds(), Named: c.Guests}
+		order := apiv1.ChaosOrder{Fault: s.Fault, LastsMS: s.Lasts.Milliseconds(), Named: c.Guests}
 		if s.fault.Guest {
 			order.Guest = s.Guest
 		}
 		err = c.Cluster.Begin(ctx, s.Host, order)
 	}
-	if e := (*client.Error)(nil); errors.As(err, &e) && e.Code == client.CodeUnknown {
+	if e := (*apiv1.Error)(nil); errors.As(err, &e) && e.Code == apiv1.CodeUnknown {
 		return nil // it was taken, and the host was gone before its answer
 	}
 	return err
@@ -332,7 +332,7 @@ func (c *Campaign) over(ctx context.Context, before view, d *Done) (bool, string
 }
 
 // runID is made at each start of a host's hamgr.
-func runID(s client.Status, node string) string {
+func runID(s apiv1.Status, node string) string {
 	for _, n := range s.Nodes {
 		if n.Name == node {
 			return n.RunID

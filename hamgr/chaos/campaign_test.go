@@ -11,16 +11,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // fake is a cluster of three hosts in which what was asked for has happened at once.
 type fake struct {
 	mu       sync.Mutex // guards what follows
-	status   client.Status
+	status   apiv1.Status
 	deaths   []core.HostDeath
-	hosts    map[string]client.Chaos
+	hosts    map[string]apiv1.Chaos
 	ordered  []string // failure and host
 	released []string
 	never    bool // guests do not get well again
@@ -28,11 +28,11 @@ type fake struct {
 }
 
 func newFake() *fake {
-	f := &fake{hosts: map[string]client.Chaos{}}
-	f.status = client.Status{Node: "h3", Leader: "h1", Index: 7}
+	f := &fake{hosts: map[string]apiv1.Chaos{}}
+	f.status = apiv1.Status{Node: "h3", Leader: "h1", Index: 7}
 	for _, n := range []string{"h1", "h2", "h3"} {
-		f.status.Nodes = append(f.status.Nodes, client.NodeStatus{Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: alive})
-		f.hosts[n] = client.Chaos{Node: n}
+		f.status.Nodes = append(f.status.Nodes, apiv1.NodeStatus{Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: alive})
+		f.hosts[n] = apiv1.Chaos{Node: n}
 		f.deaths = append(f.deaths, core.HostDeath{Node: n})
 	}
 	f.protect("web1", "h1", "h2")
@@ -40,7 +40,7 @@ func newFake() *fake {
 }
 
 func (f *fake) protect(name, primary, backup string) {
-	p := client.ProtectionStatus{Stats: &client.Stats{Session: true}}
+	p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{Session: true}}
 	p.Domain, p.Primary, p.Backup, p.Phase, p.Generation = name, primary, backup, core.Protected, 1
 	f.status.Protections = append(f.status.Protections, p)
 	for _, n := range []string{primary, backup} {
@@ -55,7 +55,7 @@ func (f *fake) protect(name, primary, backup string) {
 	}
 }
 
-func (f *fake) Status(context.Context) (client.Status, error) {
+func (f *fake) Status(context.Context) (apiv1.Status, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.status
@@ -65,7 +65,7 @@ func (f *fake) Status(context.Context) (client.Status, error) {
 
 func (f *fake) IfDead(context.Context) ([]core.HostDeath, error) { return f.deaths, nil }
 
-func (f *fake) Host(_ context.Context, node string) (client.Chaos, error) {
+func (f *fake) Host(_ context.Context, node string) (apiv1.Chaos, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.hosts[node], nil
@@ -78,7 +78,7 @@ func (f *fake) Release(_ context.Context, node string) error {
 	return nil
 }
 
-func (f *fake) Begin(_ context.Context, node string, q client.ChaosOrder) error {
+func (f *fake) Begin(_ context.Context, node string, q apiv1.ChaosOrder) error {
 	return f.happens(q.Fault+" "+node, node)
 }
 
@@ -107,8 +107,8 @@ func (f *fake) happens(what, node string) error {
 	return nil
 }
 
-func (f *fake) Failovers(context.Context, string) ([]client.Failover, error) {
-	return []client.Failover{{Generation: 1}, {Generation: 2}}, nil
+func (f *fake) Failovers(context.Context, string) ([]apiv1.Failover, error) {
+	return []apiv1.Failover{{Generation: 1}, {Generation: 2}}, nil
 }
 
 func quick(t *testing.T) {
@@ -266,7 +266,7 @@ func TestUnwell(t *testing.T) {
 		"web1 is moving":            func(f *fake) { f.status.Protections[0].Moving = true },
 		"is not taking checkpoints": func(f *fake) { f.status.Protections[0].Stats = nil },
 		"web1 is not protected":     func(f *fake) { f.status.Protections = nil },
-		"reboot is still active":    func(f *fake) { f.hosts["h2"] = client.Chaos{Fault: "reboot"} },
+		"reboot is still active":    func(f *fake) { f.hosts["h2"] = apiv1.Chaos{Fault: "reboot"} },
 	} {
 		f := newFake()
 		change(f)
@@ -282,7 +282,7 @@ func TestOptions(t *testing.T) {
 	for _, only := range []string{"nonsense", powerCut} {
 		c := campaign(t, newFake())
 		c.Only = []string{only}
-		var e *client.Error
+		var e *apiv1.Error
 		if _, err := c.DryRun(t.Context()); !errors.As(err, &e) || e.Advice == "" {
 			t.Errorf("%s: %v", only, err)
 		}

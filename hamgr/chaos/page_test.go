@@ -5,19 +5,19 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestPage: it has all that was seen, and no guest's name is markup.
 func TestPage(t *testing.T) {
 	const evil = `<img src=x onerror=alert(1)>`
 	r := Report{Began: time.Now(), Ended: time.Now().Add(time.Minute), Problem: evil, Failures: []Done{
-		{Step: Step{Fault: "qemu-killed", What: "QEMU is killed", Host: "h1", Guest: evil}, Felt: []Felt{{Guest: evil, Outage: 340 * time.Millisecond, Failovers: []client.Failover{{Domain: evil, From: "h1", To: "h2"}}}}},
+		{Step: Step{Fault: "qemu-killed", What: "QEMU is killed", Host: "h1", Guest: evil}, Felt: []Felt{{Guest: evil, Outage: 340 * time.Millisecond, Failovers: []apiv1.Failover{{Domain: evil, From: "h1", To: "h2"}}}}},
 		{Step: Step{Fault: "reboot", Host: "h2"}, Missed: "no way"},
 	}, Left: []Skipped{{Step{Fault: "power-cut", Host: "h3"}, refusal{Why: evil}}}}
 	r.Guests = []Guest{r.summary(Guest{Domain: evil, Probe: "http://10.0.0.5/", Counts: Counts{Answers: 7, Lost: 1}})}
 	var b strings.Builder
-	if err := r.Page(&b, func(client.Failover) string { return "<svg>drawn</svg>" }); err != nil {
+	if err := r.Page(&b, func(apiv1.Failover) string { return "<svg>drawn</svg>" }); err != nil {
 		t.Fatal(err)
 	}
 	page := b.String()

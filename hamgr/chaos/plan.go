@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
@@ -81,9 +81,9 @@ func (o Options) known() (list []catalogue.Fault, err error) {
 	for _, name := range o.Only {
 		switch {
 		case !slices.Contains(names, name):
-			return nil, client.Failure(client.CodeBadRequest, "available faults: "+strings.Join(names, ", "), "unknown fault %q", name)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "available faults: "+strings.Join(names, ", "), "unknown fault %q", name)
 		case name == powerCut && o.Power == "":
-			return nil, client.Failure(client.CodeBadRequest, "pass --power too", "power faults are disabled")
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "pass --power too", "power faults are disabled")
 		}
 	}
 	return list, nil

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // Report is what came of a campaign.
@@ -36,9 +36,9 @@ type Done struct {
 
 // Felt is what the clients of a guest have seen of a failure.
 type Felt struct {
-	Guest     string            `json:"guest"`
-	Outage    time.Duration     `json:"outage_ns"` // the longest time without an answer to anybody
-	Failovers []client.Failover `json:"failovers,omitempty"`
+	Guest     string           `json:"guest"`
+	Outage    time.Duration    `json:"outage_ns"` // the longest time without an answer to anybody
+	Failovers []apiv1.Failover `json:"failovers,omitempty"`
 	Counts
 }
 

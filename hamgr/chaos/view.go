@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -19,9 +19,9 @@ const alive = "alive"
 
 // view is what is known of the cluster at a moment.
 type view struct {
-	client.Status
+	apiv1.Status
 	deaths map[string][]core.GuestDeath // by host
-	hosts  map[string]client.Chaos
+	hosts  map[string]apiv1.Chaos
 	silent map[string]error // hosts that say nothing of themselves, and why
 }
 
@@ -31,7 +31,7 @@ const lookLimit = 10 * time.Second
 func look(ctx context.Context, c Cluster) (v view, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	v = view{deaths: map[string][]core.GuestDeath{}, hosts: map[string]client.Chaos{}, silent: map[string]error{}}
+	v = view{deaths: map[string][]core.GuestDeath{}, hosts: map[string]apiv1.Chaos{}, silent: map[string]error{}}
 	if v.Status, err = c.Status(ctx); err != nil {
 		return v, err
 	}
@@ -56,7 +56,7 @@ func look(ctx context.Context, c Cluster) (v view, err error) {
 	}
 	all.Wait()
 	for _, err := range v.silent {
-		if e := (*client.Error)(nil); errors.As(err, &e) && (e.Code == client.CodeForbidden || e.Code == client.CodeConflict) {
+		if e := (*apiv1.Error)(nil); errors.As(err, &e) && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeConflict) {
 			return v, err // it says why better than we could
 		}
 	}
@@ -64,7 +64,7 @@ func look(ctx context.Context, c Cluster) (v view, err error) {
 }
 
 // unwell says why nothing may fail now; empty: all is well.
-func unwell(s client.Status, guests []string) string {
+func unwell(s apiv1.Status, guests []string) string {
 	if err := s.Known(); err != nil {
 		return err.Error()
 	}
@@ -123,7 +123,7 @@ type refusal struct {
 
 // refuse says why a step must not be done now; nil: it may.
 func (v view) refuse(s Step, o Options) *refusal {
-	i := slices.IndexFunc(v.Nodes, func(n client.NodeStatus) bool { return n.Name == s.Host })
+	i := slices.IndexFunc(v.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == s.Host })
 	h := v.hosts[s.Host]
 	switch {
 	case i < 0:
@@ -147,7 +147,7 @@ func (v view) refuse(s Step, o Options) *refusal {
 }
 
 // refuseHost is for what a whole host feels.
-func (v view) refuseHost(n client.NodeStatus, s Step, o Options) *refusal {
+func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 	if n.Name == o.Here && s.leaves() {
 		if s.On == catalogue.Primary { // what failover is for would never be tried
 			return &refusal{"this command is running there, and so is " + s.Guest, "run it on a host that does not have " + s.Guest}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -22,16 +23,7 @@ import (
 
 const (
 	dialTimeout = time.Second
-	// callTimeout bounds every call; the longest honest one is one that waits (waitLimit).
-	callTimeout = 45 * time.Second
 	maxAnswer   = 16 << 20
-)
-
-// The headers of requests and answers.
-const (
-	Forwarded = "Hamgr-Forwarded"  // marks a request that a node sent on, so that it is sent on only once
-	OrderedBy = "Hamgr-Ordered-By" // who asks: a user, and in a forwarded request the node as well
-	IndexSeen = "Hamgr-Index"      // in the answer of a leader: the state's index after the request
 )
 
 // Client talks to one node. It keeps no connection between two calls: one that was left
@@ -91,7 +83,7 @@ func newClient(base string, dial func(ctx context.Context, hostPort string) (net
 		}
 		return conn, nil
 	}}
-	return &Client{base: base, http: &http.Client{Transport: t, Timeout: callTimeout}}
+	return &Client{base: base, http: &http.Client{Transport: t, Timeout: apiv1.CallTimeout}}
 }
 
 // notSent marks the failure of a request that never left: there was no connection for it.
@@ -127,17 +119,17 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
-		return 0, Failure(CodeBadRequest, "use the form https://ADDRESS:PORT", "invalid URL: %v", err)
+		return 0, apiv1.Failure(apiv1.CodeBadRequest, "use the form https://ADDRESS:PORT", "invalid URL: %v", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set(OrderedBy, c.User)
+	req.Header.Set(apiv1.OrderedBy, c.User)
 	if hop {
-		req.Header.Set(Forwarded, "1")
+		req.Header.Set(apiv1.Forwarded, "1")
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
 		err = unanswered(ctx, method, err)
-		if e, ok := errors.AsType[*Error](err); ok && c.plain && e.Code == CodeUnknown {
+		if e, ok := errors.AsType[*apiv1.Error](err); ok && c.plain && e.Code == apiv1.CodeUnknown {
 			e.Advice += "; if this is hamgr's own port, use https://"
 		}
 		return 0, err
@@ -151,19 +143,19 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	if resp.StatusCode != http.StatusOK {
 		return 0, decodeError(resp.Status, data)
 	}
-	if warning := resp.Header.Get(StaleHeader); warning != "" && c.OnStale != nil {
+	if warning := resp.Header.Get(apiv1.StaleHeader); warning != "" && c.OnStale != nil {
 		c.OnStale(warning)
 	}
-	index, _ = strconv.ParseUint(resp.Header.Get(IndexSeen), 10, 64)
+	index, _ = strconv.ParseUint(resp.Header.Get(apiv1.IndexSeen), 10, 64)
 	if out == nil {
 		return index, nil
 	}
-	if octets, ok := out.(*Octets); ok {
+	if octets, ok := out.(*apiv1.Octets); ok {
 		*octets = data
 		return index, nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return index, Failure(CodeFailed, "check that the address belongs to a hamgr host with a compatible version",
+		return index, apiv1.Failure(apiv1.CodeFailed, "check that the address belongs to a hamgr host with a compatible version",
 			"%s %s: invalid response: %v", method, c.base+path, err)
 	}
 	return index, nil
@@ -177,14 +169,14 @@ func unanswered(ctx context.Context, method string, err error) error {
 	if request, ok := errors.AsType[*url.Error](err); ok { // it has the method and the URL, which say nothing that the caller does not know
 		err = request.Err
 	}
-	if e, ok := errors.AsType[*Error](err); ok {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok {
 		return e // whoever gives the identity knows better what is wrong with it
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return Failure(CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
+		return apiv1.Failure(apiv1.CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
-		return hostFailure(CodeUnreachable,
+		return hostFailure(apiv1.CodeUnreachable,
 			"check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
@@ -192,13 +184,13 @@ func unanswered(ctx context.Context, method string, err error) error {
 	if method == http.MethodGet {
 		advice = "check that the host is up, and try again"
 	}
-	return hostFailure(CodeUnknown, advice, "no response from hamgr: %v", err)
+	return hostFailure(apiv1.CodeUnknown, advice, "no response from hamgr: %v", err)
 }
 
-func decodeError(status string, data []byte) *Error {
-	var body struct{ Error *Error }
+func decodeError(status string, data []byte) *apiv1.Error {
+	var body struct{ Error *apiv1.Error }
 	if json.Unmarshal(data, &body) != nil || body.Error == nil || body.Error.Message == "" {
-		return Failure(CodeFailed, "", "%s: %.200s", status, bytes.TrimSpace(data))
+		return apiv1.Failure(apiv1.CodeFailed, "", "%s: %.200s", status, bytes.TrimSpace(data))
 	}
 	return body.Error
 }
@@ -210,13 +202,13 @@ func (c *Client) Propose(ctx context.Context, cmd core.Command) error {
 }
 
 // Status asks for the cluster as that node sees it.
-func (c *Client) Status(ctx context.Context) (Status, error) {
-	return Get[Status](ctx, c, "/v1/status")
+func (c *Client) Status(ctx context.Context) (apiv1.Status, error) {
+	return Get[apiv1.Status](ctx, c, "/v1/status")
 }
 
 // Nodes asks for the nodes.
-func (c *Client) Nodes(ctx context.Context) ([]NodeStatus, error) {
-	return Get[[]NodeStatus](ctx, c, "/v1/nodes")
+func (c *Client) Nodes(ctx context.Context) ([]apiv1.NodeStatus, error) {
+	return Get[[]apiv1.NodeStatus](ctx, c, "/v1/nodes")
 }
 
 // Events asks for the decisions after the index since; with wait it returns as soon as
@@ -229,13 +221,10 @@ func (c *Client) Events(ctx context.Context, since uint64, wait time.Duration) (
 	return Get[[]core.Event](ctx, c, path)
 }
 
-// GuestRow names the first row of a guest's check. A hamgr that knows only the check of a node answers with that, and without this row.
-func GuestRow(domain string) string { return "guest " + domain }
-
 // CheckGuest says what keeps a running domain of any node from being protected, and what makes its checkpoints slow.
-func (c *Client) CheckGuest(ctx context.Context, domain string) ([]CheckResult, error) {
-	rows, err := Get[[]CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain))
-	if err == nil && (len(rows) == 0 || rows[0].Name != GuestRow(domain)) {
+func (c *Client) CheckGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
+	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain))
+	if err == nil && (len(rows) == 0 || rows[0].Name != apiv1.GuestRow(domain)) {
 		return nil, c.tooOld(ctx, "check")
 	}
 	return rows, err
@@ -247,14 +236,14 @@ type guestPart[Q, A any] struct{ command, path, to string }
 // ask only looks if q is nil.
 func (p guestPart[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
 	if domain == "" {
-		return answer, Failure(CodeBadRequest, "use the name shown by virsh list", "%s: the guest's name is empty", p.command)
+		return answer, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "%s: the guest's name is empty", p.command)
 	}
 	method := http.MethodGet
 	if q != nil {
 		method = http.MethodPost
 	}
 	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
-	if e, ok := errors.AsType[*Error](err); ok && e.Code == CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
 		err = c.tooOld(ctx, p.to)
 	}
 	return answer, err
@@ -266,35 +255,35 @@ func (c *Client) tooOld(ctx context.Context, to string) error {
 	if err != nil {
 		return err
 	}
-	return Failure(CodeFailed, "upgrade hamgr on "+s.Node+" first", "hamgr on %s is too old to %s a guest", s.Node, to)
+	return apiv1.Failure(apiv1.CodeFailed, "upgrade hamgr on "+s.Node+" first", "hamgr on %s is too old to %s a guest", s.Node, to)
 }
 
 // Managers asks for them.
-func (c *Client) Managers(ctx context.Context) (Managers, error) {
-	return Get[Managers](ctx, c, "/v1/managers")
+func (c *Client) Managers(ctx context.Context) (apiv1.Managers, error) {
+	return Get[apiv1.Managers](ctx, c, "/v1/managers")
 }
 
 // AddManager gives a node a vote, RemoveManager takes it away; both return the new ones.
-func (c *Client) AddManager(ctx context.Context, node string) (m Managers, err error) {
+func (c *Client) AddManager(ctx context.Context, node string) (m apiv1.Managers, err error) {
 	err = c.Do(ctx, http.MethodPost, managerPath(node), nil, &m)
 	return m, err
 }
 
 // RemoveManager is AddManager's opposite.
-func (c *Client) RemoveManager(ctx context.Context, node string) (m Managers, err error) {
+func (c *Client) RemoveManager(ctx context.Context, node string) (m apiv1.Managers, err error) {
 	err = c.Do(ctx, http.MethodDelete, managerPath(node), nil, &m)
 	return m, err
 }
 
 // ChooseManagers has the cluster choose its managers by itself, until somebody adds or removes one.
-func (c *Client) ChooseManagers(ctx context.Context) (m Managers, err error) {
+func (c *Client) ChooseManagers(ctx context.Context) (m apiv1.Managers, err error) {
 	err = c.Do(ctx, http.MethodPost, "/v1/managers", nil, &m)
 	return m, err
 }
 
 // LogStatus asks how far a node's part in a cluster has got.
-func (c *Client) LogStatus(ctx context.Context) (LogStatus, error) {
-	return Get[LogStatus](ctx, c, "/v1/log-status")
+func (c *Client) LogStatus(ctx context.Context) (apiv1.LogStatus, error) {
+	return Get[apiv1.LogStatus](ctx, c, "/v1/log-status")
 }
 
 // ReportLostLog tells the leader that n starts without its log.

@@ -7,7 +7,7 @@ import (
 )
 
 // heavy is what a machine that only asks does without: libvirt's binding needs cgo, and the rest is for hosts.
-var heavy = regexp.MustCompile(`(?m)^(runtime/cgo|.*(libvirt|raft|ebpf|netlink|prometheus).*|github.com/hamgr/hamgr/hamgr/(api|agent|cluster|domain).*)$`)
+var heavy = regexp.MustCompile(`(?m)^(runtime/cgo|.*(libvirt|raft|ebpf|netlink|prometheus).*|github.com/hamgr/hamgr/hamgr/(api|agent|cluster|domain)(/.*)?)$`)
 
 // TestDependencies: whoever imports this package gets the contract, and no hypervisor.
 func TestDependencies(t *testing.T) {
@@ -19,7 +19,7 @@ func TestDependencies(t *testing.T) {
 			t.Fatal(err)
 		}
 		if found := heavy.FindAllString(string(list), -1); len(found) > 0 {
-			t.Errorf("%s imports %q; types that others need, too, belong to hamgr/client or hamgr/core", pkg, found)
+			t.Errorf("%s imports %q; types that others need, too, belong to hamgr/apiv1 or hamgr/core", pkg, found)
 		}
 	}
 }

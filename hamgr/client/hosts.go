@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/identity"
 )
 
@@ -118,16 +119,16 @@ func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out 
 		} else {
 			err = one.Do(ctx, method, path, in, out)
 		}
-		e, ok := errors.AsType[*Error](err)
+		e, ok := errors.AsType[*apiv1.Error](err)
 		switch {
 		case errors.Is(err, context.Canceled):
 			return err
-		case !ok || !e.hostFailed:
+		case !ok || !e.NoResponse:
 			h.responded(host)
 			return err
 		}
 		h.failed(host)
-		if ctx.Err() != nil || e.Code == CodeUnknown && method != http.MethodGet {
+		if ctx.Err() != nil || e.Code == apiv1.CodeUnknown && method != http.MethodGet {
 			return err
 		}
 		if first == nil {
@@ -137,7 +138,7 @@ func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out 
 	if len(hosts) == 1 {
 		return first
 	}
-	return Failure(CodeUnreachable, "check your network connection, and that hamgr is running on the hosts",
+	return apiv1.Failure(apiv1.CodeUnreachable, "check your network connection, and that hamgr is running on the hosts",
 		"cluster unreachable: none of its %d known hosts responded (%s: %v)", len(hosts), hosts[0], first)
 }
 
@@ -153,7 +154,7 @@ func (h *Hosts) getWhileAlive(ctx context.Context, c *Client, path string, out a
 	abandon()
 	prober.Wait()
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		return hostFailure(CodeUnknown, "check that the host is up", "the host stopped responding")
+		return hostFailure(apiv1.CodeUnknown, "check that the host is up", "the host stopped responding")
 	}
 	return err
 }
@@ -169,9 +170,9 @@ func (h *Hosts) probeUntilDead(ctx context.Context, c *Client) {
 		case <-tick.C:
 		}
 		probe, cancel := context.WithTimeout(ctx, h.probeInterval)
-		e, ok := errors.AsType[*Error](c.Do(probe, http.MethodGet, "/healthz", nil, nil))
+		e, ok := errors.AsType[*apiv1.Error](c.Do(probe, http.MethodGet, "/healthz", nil, nil))
 		cancel()
-		if failures++; !ok || !e.hostFailed {
+		if failures++; !ok || !e.NoResponse {
 			failures = 0
 		}
 	}
@@ -196,14 +197,14 @@ func hostSpecific(path string) bool {
 }
 
 // hostFailure returns an error that says that the host did not respond, as opposed to an error that the host reported.
-func hostFailure(code, advice, format string, args ...any) *Error {
-	e := Failure(code, advice, format, args...)
-	e.hostFailed = true
+func hostFailure(code, advice, format string, args ...any) *apiv1.Error {
+	e := apiv1.Failure(code, advice, format, args...)
+	e.NoResponse = true
 	return e
 }
 
 // NotRunning reports whether err means that no connection to the daemon could be made.
 func NotRunning(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.hostFailed && e.Code == CodeUnreachable
+	e, ok := errors.AsType[*apiv1.Error](err)
+	return ok && e.NoResponse && e.Code == apiv1.CodeUnreachable
 }

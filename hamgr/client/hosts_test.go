@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // fakeHost serves h, and counts the requests that are not probes.
@@ -27,18 +29,18 @@ func fakeHost(t *testing.T, h http.HandlerFunc) (*httptest.Server, *atomic.Int32
 }
 
 func healthyHost(w http.ResponseWriter, _ *http.Request) {
-	_ = json.NewEncoder(w).Encode(Status{Node: "h2"})
+	_ = json.NewEncoder(w).Encode(apiv1.Status{Node: "h2"})
 }
 
 func crashingHost(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 func refusingHost(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusServiceUnavailable)
-	_ = json.NewEncoder(w).Encode(map[string]any{"error": Failure(CodeUnreachable, "", "no leader")})
+	_ = json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure(apiv1.CodeUnreachable, "", "no leader")})
 }
 
 func codeOf(err error) string {
-	if e, ok := errors.AsType[*Error](err); ok {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok {
 		return e.Code
 	}
 	return ""
@@ -54,12 +56,12 @@ func TestHostsRetryOnlyWhenSafe(t *testing.T) {
 		"read, host down":          {nil, "GET", "/v1/status", "", 1},
 		"write, host down":         {nil, "POST", "/v1/protections", "", 1},
 		"read, no response":        {crashingHost, "GET", "/v1/status", "", 1},
-		"write, no response":       {crashingHost, "POST", "/v1/protections/a/failover", CodeUnknown, 0},
-		"delete, no response":      {crashingHost, "DELETE", "/v1/protections/a", CodeUnknown, 0},
-		"error from the host":      {refusingHost, "POST", "/v1/protections", CodeUnreachable, 0},
-		"check of the host itself": {nil, "GET", "/v1/check", CodeUnreachable, 0},
+		"write, no response":       {crashingHost, "POST", "/v1/protections/a/failover", apiv1.CodeUnknown, 0},
+		"delete, no response":      {crashingHost, "DELETE", "/v1/protections/a", apiv1.CodeUnknown, 0},
+		"error from the host":      {refusingHost, "POST", "/v1/protections", apiv1.CodeUnreachable, 0},
+		"check of the host itself": {nil, "GET", "/v1/check", apiv1.CodeUnreachable, 0},
 		"check of a guest":         {nil, "GET", "/v1/check?domain=a", "", 1},
-		"recovery on that host":    {nil, "POST", "/v1/recover", CodeUnreachable, 0},
+		"recovery on that host":    {nil, "POST", "/v1/recover", apiv1.CodeUnreachable, 0},
 	} {
 		first, _ := fakeHost(t, c.first)
 		second, retries := fakeHost(t, healthyHost)
@@ -87,12 +89,12 @@ func TestHostsStayWithTheHostThatResponds(t *testing.T) {
 	if attempts.Load() != 1 || !slices.Equal(switches, []string{first.URL, second.URL}) {
 		t.Errorf("got %d attempts on the failed host and switches %q, want one of each", attempts.Load(), switches)
 	}
-	if _, err := hosts.Client().Pinned().Status(t.Context()); codeOf(err) != CodeUnknown {
+	if _, err := hosts.Client().Pinned().Status(t.Context()); codeOf(err) != apiv1.CodeUnknown {
 		t.Errorf("pinned client: got %v, want the failure of the first host", err)
 	}
 	second.Close()
-	if _, err := hosts.Client().Status(t.Context()); codeOf(err) != CodeUnreachable {
-		t.Errorf("all hosts down: got %v, want code %s", err, CodeUnreachable)
+	if _, err := hosts.Client().Status(t.Context()); codeOf(err) != apiv1.CodeUnreachable {
+		t.Errorf("all hosts down: got %v, want code %s", err, apiv1.CodeUnreachable)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -26,7 +26,7 @@ const (
 
 // Peer is how a node that starts without a log asks another one. A *client.Client does it.
 type Peer interface {
-	LogStatus(ctx context.Context) (client.LogStatus, error)
+	LogStatus(ctx context.Context) (apiv1.LogStatus, error)
 	// ReportLostLog takes n to the leader's ReportLostLog, by way of the peer.
 	ReportLostLog(ctx context.Context, n core.Node) error
 }
@@ -78,7 +78,7 @@ func (c *Cluster) join() {
 
 // reply is one node's LogStatus.
 type reply struct {
-	client.LogStatus
+	apiv1.LogStatus
 	err     error
 	refused bool // the node completed the TLS handshake, and then closed the connection or denied the request
 }
@@ -139,8 +139,8 @@ func (c *Cluster) askAll(addrs map[string]string) map[string]reply {
 		wg.Go(func() {
 			s, err := c.cfg.Peer(addr).LogStatus(ctx)
 			r := reply{LogStatus: s, err: err}
-			if e, ok := errors.AsType[*client.Error](err); ok && ctx.Err() == nil {
-				r.refused = e.Code == client.CodeUnknown || e.Code == client.CodeForbidden
+			if e, ok := errors.AsType[*apiv1.Error](err); ok && ctx.Err() == nil {
+				r.refused = e.Code == apiv1.CodeUnknown || e.Code == apiv1.CodeForbidden
 			}
 			mu.Lock()
 			defer mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -147,10 +147,10 @@ type peer struct {
 	addr string
 }
 
-func (p peer) LogStatus(context.Context) (client.LogStatus, error) {
+func (p peer) LogStatus(context.Context) (apiv1.LogStatus, error) {
 	c, err := p.at(p.addr)
 	if err != nil {
-		return client.LogStatus{}, err
+		return apiv1.LogStatus{}, err
 	}
 	return c.LogStatus(), nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster/lead"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -177,7 +177,7 @@ func (l *leader) changeVote(decided core.State, cmd core.Command) {
 	defer cancel()
 	name, err := cmd.Node.Name, error(nil)
 	if cmd.Kind == core.ManagerAdded {
-		var at client.LogStatus
+		var at apiv1.LogStatus
 		if at, err = l.cfg.Peer(decided.Nodes[name].Addr).LogStatus(ctx); err == nil && at.Applied < decided.ManagersIndex {
 			err = fmt.Errorf("%s has not caught up: it has applied %d log entries", name, at.Applied)
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -23,7 +23,7 @@ const surveyEvery = time.Second
 
 // outage is what a node can tell its operator while it has no leader. Nothing in it is used for decisions.
 type outage struct {
-	survey atomic.Pointer[client.Stale] // nil while there is a leader, and until the first survey has finished
+	survey atomic.Pointer[apiv1.Stale] // nil while there is a leader, and until the first survey has finished
 
 	mu       sync.Mutex // guards the fields below
 	replayed core.State
@@ -31,10 +31,10 @@ type outage struct {
 }
 
 // LogStatus reports how far this node has followed the log, and the membership that its log ends with.
-func (c *Cluster) LogStatus() client.LogStatus {
+func (c *Cluster) LogStatus() apiv1.LogStatus {
 	leader, _ := c.Leader()
 	term, _ := strconv.ParseUint(c.raft.Stats()["last_log_term"], 10, 64) // 0 sorts before every real term
-	return client.LogStatus{
+	return apiv1.LogStatus{
 		Last: c.raft.LastIndex(), LastTerm: term, Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers,
 		Voters: voters(c.raft.GetConfiguration().Configuration()), Leader: leader,
 	}
@@ -67,15 +67,15 @@ func (c *Cluster) LastKnown() core.State {
 }
 
 // Stale says why this node has no current state. It returns nil if the node follows a leader and has caught up.
-func (c *Cluster) Stale() *client.Stale {
+func (c *Cluster) Stale() *apiv1.Stale {
 	leader, _ := c.Leader()
 	if leader != "" && c.State().Index > 0 {
 		return nil
 	}
 	if leader != "" {
-		return &client.Stale{Reason: c.cfg.Node + " is starting and has not caught up with the cluster yet"}
+		return &apiv1.Stale{Reason: c.cfg.Node + " is starting and has not caught up with the cluster yet"}
 	}
-	stale := client.Stale{Reason: "no leader: more than half of the managers must be running and reach each other"}
+	stale := apiv1.Stale{Reason: "no leader: more than half of the managers must be running and reach each other"}
 	if surveyed := c.outage.survey.Load(); surveyed != nil {
 		stale = *surveyed
 	}
@@ -129,8 +129,8 @@ func newestVoters(self string, replies map[string]reply) map[string]string {
 }
 
 // diagnose explains from the replies of a survey why self has no leader.
-func diagnose(self string, managers map[string]string, replies map[string]reply) *client.Stale {
-	s := &client.Stale{Managers: slices.Sorted(maps.Keys(managers))}
+func diagnose(self string, managers map[string]string, replies map[string]reply) *apiv1.Stale {
+	s := &apiv1.Stale{Managers: slices.Sorted(maps.Keys(managers))}
 	var refusing []string
 	for _, name := range s.Managers {
 		switch r, asked := replies[name]; {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -77,7 +77,7 @@ func TestDiagnose(t *testing.T) {
 		return m
 	}
 	log := func(term, last uint64, voters ...string) reply {
-		return reply{LogStatus: client.LogStatus{LastTerm: term, Last: last, Voters: managers(voters...)}}
+		return reply{LogStatus: apiv1.LogStatus{LastTerm: term, Last: last, Voters: managers(voters...)}}
 	}
 	first := log(2, 10, "h1", "h2", "h3")
 	down := reply{err: errors.New("no route to host")}
@@ -95,13 +95,13 @@ func TestDiagnose(t *testing.T) {
 			"start 2 of h3, h4, h5",
 		},
 		"an older release": {
-			map[string]reply{"h1": first, "h2": {LogStatus: client.LogStatus{Last: 50}}}, "has not elected one yet",
+			map[string]reply{"h1": first, "h2": {LogStatus: apiv1.LogStatus{Last: 50}}}, "has not elected one yet",
 		},
 		"no log yet": {
-			map[string]reply{"h1": {LogStatus: client.LogStatus{Managers: managers("h2")}}}, "start h2",
+			map[string]reply{"h1": {LogStatus: apiv1.LogStatus{Managers: managers("h2")}}}, "start h2",
 		},
 		"cut off from the leader": {
-			map[string]reply{"h1": first, "h2": {LogStatus: client.LogStatus{Leader: "h3"}}}, "no contact with the leader, h3",
+			map[string]reply{"h1": first, "h2": {LogStatus: apiv1.LogStatus{Leader: "h3"}}}, "no contact with the leader, h3",
 		},
 	} {
 		if got := diagnose("h1", newestVoters("h1", c.replies), c.replies).Reason; !strings.Contains(got, c.want) {

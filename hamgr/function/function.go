@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
@@ -16,7 +16,7 @@ import (
 type AddOn struct{}
 
 // Routes are none: people order functions about as they do guests.
-func (AddOn) Routes(addon.Server, func(string, client.Role, http.Handler, string)) {}
+func (AddOn) Routes(addon.Server, func(string, apiv1.Role, http.Handler, string)) {}
 
 // Where is the host where the function serves, of those on which its program runs. If it served on a host that does not answer, its state may be there.
 func (AddOn) Where(st core.State, name string, running []addon.Found) (*addon.Found, error) {
@@ -33,16 +33,16 @@ func (AddOn) Where(st core.State, name string, running []addon.Found) (*addon.Fo
 	if i := slices.IndexFunc(running, func(f addon.Found) bool { return f.Node == last.Primary }); i >= 0 {
 		return &running[i], nil
 	}
-	return best, client.Failure(client.CodeConflict, "start its program there, or run hamgr node remove "+last.Primary+" if that host is permanently down", "%s last ran on %s, where its program is not responding", name, last.Primary)
+	return best, apiv1.Failure(apiv1.CodeConflict, "start its program there, or run hamgr node remove "+last.Primary+" if that host is permanently down", "%s last ran on %s, where its program is not responding", name, last.Primary)
 }
 
 // Order is for a function. It is started anew where its state is lost: without hamgr its service would be, too.
-func (AddOn) Order(q client.ProtectRequest, d client.DomainInfo, p *core.Protection) error {
+func (AddOn) Order(q apiv1.ProtectRequest, d apiv1.DomainInfo, p *core.Protection) error {
 	switch {
 	case !d.Function:
 		return nil
 	case q.Mode != "" && q.Mode != core.Buffer || q.CopyShared:
-		return client.Failure(client.CodeBadRequest, "omit --mode and --copy-shared", "%s is a network function, which replicates its own state", p.Domain)
+		return apiv1.Failure(apiv1.CodeBadRequest, "omit --mode and --copy-shared", "%s is a network function, which replicates its own state", p.Domain)
 	}
 	if p.Function = true; p.OnLoss == "" {
 		p.OnLoss = core.OnLossRestart

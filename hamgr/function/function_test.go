@@ -3,18 +3,18 @@ package function
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 )
 
 // TestWhere: a function goes on where its state is, or not at all.
 func TestWhere(t *testing.T) {
-	on := func(node string, info client.DomainInfo) addon.Found {
+	on := func(node string, info apiv1.DomainInfo) addon.Found {
 		info.UUID = "1"
 		return addon.Found{Node: node, Info: info}
 	}
-	waits, serves := client.DomainInfo{Function: true}, client.DomainInfo{Function: true, Serves: true}
+	waits, serves := apiv1.DomainInfo{Function: true}, apiv1.DomainInfo{Function: true, Serves: true}
 	for _, c := range []struct {
 		what    string
 		ended   core.Ended
@@ -23,8 +23,8 @@ func TestWhere(t *testing.T) {
 		lost    bool
 	}{
 		{"it runs nowhere", core.Ended{}, nil, "", false},
-		{"these are guests", core.Ended{}, []addon.Found{on("h1", client.DomainInfo{}), on("h2", client.DomainInfo{})}, "", false},
-		{"one is a guest", core.Ended{}, []addon.Found{on("h1", waits), on("h2", client.DomainInfo{})}, "", false},
+		{"these are guests", core.Ended{}, []addon.Found{on("h1", apiv1.DomainInfo{}), on("h2", apiv1.DomainInfo{})}, "", false},
+		{"one is a guest", core.Ended{}, []addon.Found{on("h1", waits), on("h2", apiv1.DomainInfo{})}, "", false},
 		{"it is new", core.Ended{}, []addon.Found{on("h1", waits), on("h2", waits)}, "h1", false},
 		{"it serves", core.Ended{UUID: "1", Primary: "h1"}, []addon.Found{on("h1", waits), on("h2", serves)}, "h2", false},
 		{"it has served", core.Ended{UUID: "1", Primary: "h2"}, []addon.Found{on("h1", waits), on("h2", waits)}, "h2", false},
@@ -46,18 +46,18 @@ func TestWhere(t *testing.T) {
 
 // TestOrder: what is for guests alone is refused, and a function is started anew where its state is lost.
 func TestOrder(t *testing.T) {
-	order := func(q client.ProtectRequest, d client.DomainInfo) (p core.Protection, err error) {
+	order := func(q apiv1.ProtectRequest, d apiv1.DomainInfo) (p core.Protection, err error) {
 		err = AddOn{}.Order(q, d, &p)
 		return p, err
 	}
-	if p, err := order(client.ProtectRequest{Mode: core.ModeRestart}, client.DomainInfo{}); err != nil || p.Function {
+	if p, err := order(apiv1.ProtectRequest{Mode: core.ModeRestart}, apiv1.DomainInfo{}); err != nil || p.Function {
 		t.Errorf("a guest: %+v, %v", p, err)
 	}
-	if p, err := order(client.ProtectRequest{}, client.DomainInfo{Function: true}); err != nil || !p.Function || p.OnLoss != core.OnLossRestart {
+	if p, err := order(apiv1.ProtectRequest{}, apiv1.DomainInfo{Function: true}); err != nil || !p.Function || p.OnLoss != core.OnLossRestart {
 		t.Errorf("%+v, %v", p, err)
 	}
-	for _, q := range []client.ProtectRequest{{Mode: core.ModeRestart}, {CopyShared: true}} {
-		if _, err := order(q, client.DomainInfo{Function: true}); client.AsError(err).Code != client.CodeBadRequest {
+	for _, q := range []apiv1.ProtectRequest{{Mode: core.ModeRestart}, {CopyShared: true}} {
+		if _, err := order(q, apiv1.DomainInfo{Function: true}); apiv1.AsError(err).Code != apiv1.CodeBadRequest {
 			t.Errorf("%+v: %v", q, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
@@ -40,46 +41,46 @@ func (r remote) Definition(ctx context.Context, name string) (string, error) {
 	return client.Get[string](ctx, r.Client, of(name, "/definition"))
 }
 
-func (r remote) Tune(ctx context.Context, name string, q *client.TuneRequest) (client.Tuning, error) {
+func (r remote) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	return r.TuneHere(ctx, name, q)
 }
 
-func (r remote) Disks(ctx context.Context, name string, q *client.DisksRequest) (client.GuestDisks, error) {
+func (r remote) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
 	return r.DisksHere(ctx, name, q)
 }
 
-func (r remote) DiskCopies(ctx context.Context, name string) ([]client.DiskCopy, error) {
-	return client.Get[[]client.DiskCopy](ctx, r.Client, of(name, "/copies"))
+func (r remote) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, error) {
+	return client.Get[[]apiv1.DiskCopy](ctx, r.Client, of(name, "/copies"))
 }
 
-func (r remote) MoveDisks(ctx context.Context, name string, q client.DiskMoveRequest) (client.DiskMove, error) {
+func (r remote) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
 	return r.MoveDisksHere(ctx, name, q)
 }
 
-func (r remote) Snapshot(ctx context.Context, name string, q client.SnapshotRequest) (client.Snapshot, error) {
+func (r remote) Snapshot(ctx context.Context, name string, q apiv1.SnapshotRequest) (apiv1.Snapshot, error) {
 	return r.SnapshotHere(ctx, name, q)
 }
 
-func (r remote) SnapshotReplica(ctx context.Context, name string, generation uint64) (s client.Snapshot, err error) {
+func (r remote) SnapshotReplica(ctx context.Context, name string, generation uint64) (s apiv1.Snapshot, err error) {
 	err = r.Do(ctx, http.MethodPost, of(name, fmt.Sprintf("/replica/snapshots?generation=%d", generation)), nil, &s)
 	return s, err
 }
 
-func (r remote) ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (client.Octets, error) {
+func (r remote) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
 	return r.Client.ReadSnapshot(ctx, "", id, q)
 }
 
-func (r remote) ReplicaChecksums(ctx context.Context, name string, q client.ChecksumRequest) (sums client.Octets, err error) {
+func (r remote) ReplicaChecksums(ctx context.Context, name string, q apiv1.ChecksumRequest) (sums apiv1.Octets, err error) {
 	err = r.Do(ctx, http.MethodPost, of(name, "/replica/checksums"), q, &sums)
 	return sums, err
 }
 
-func (r remote) NoteConnections(ctx context.Context, name string, list []client.Connection) error {
+func (r remote) NoteConnections(ctx context.Context, name string, list []apiv1.Connection) error {
 	return r.Do(ctx, http.MethodPut, of(name, "/connections"), list, nil)
 }
 
-func (r remote) Guests(ctx context.Context) ([]client.HostGuest, error) {
-	return client.Get[[]client.HostGuest](ctx, r.Client, "/v1/agent/guests")
+func (r remote) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
+	return client.Get[[]apiv1.HostGuest](ctx, r.Client, "/v1/agent/guests")
 }
 
 func (r remote) Sightings(ctx context.Context) ([]core.GuestReport, error) {
@@ -90,7 +91,7 @@ func (r remote) Probe(ctx context.Context, p core.Probe) error {
 	return r.Do(ctx, http.MethodPost, "/v1/agent/probe", p, nil)
 }
 
-func (r remote) Needs(ctx context.Context, name string, copyShared bool) (g client.GuestNeeds, err error) {
+func (r remote) Needs(ctx context.Context, name string, copyShared bool) (g apiv1.GuestNeeds, err error) {
 	path := of(name, "/needs")
 	if copyShared {
 		path += "?copy-shared"
@@ -101,12 +102,12 @@ func (r remote) Needs(ctx context.Context, name string, copyShared bool) (g clie
 	return g, err
 }
 
-func (r remote) CanTake(ctx context.Context, g client.GuestNeeds) error {
+func (r remote) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	_, err := r.Differences(ctx, g)
 	return err
 }
 
-func (r remote) Differences(ctx context.Context, g client.GuestNeeds) (list []string, err error) {
+func (r remote) Differences(ctx context.Context, g apiv1.GuestNeeds) (list []string, err error) {
 	path, needs := "/v1/agent/backup-check", any(g)
 	if g.Try {
 		path += "?try"
@@ -120,22 +121,22 @@ func (r remote) Differences(ctx context.Context, g client.GuestNeeds) (list []st
 	return list, err
 }
 
-func (r remote) Follow(ctx context.Context, name string, c client.GuestChange) (lacks []string, err error) {
+func (r remote) Follow(ctx context.Context, name string, c apiv1.GuestChange) (lacks []string, err error) {
 	err = r.Do(ctx, http.MethodPost, of(name, "/replica"), c, &lacks)
 	return lacks, err
 }
 
-func (r remote) Bridges(ctx context.Context, name string) ([]client.Bridge, error) {
-	return client.Get[[]client.Bridge](ctx, r.Client, of(name, "/bridges"))
+func (r remote) Bridges(ctx context.Context, name string) ([]apiv1.Bridge, error) {
+	return client.Get[[]apiv1.Bridge](ctx, r.Client, of(name, "/bridges"))
 }
 
-func (r remote) CompareBridges(ctx context.Context, q client.BridgeCheck) (list []string, err error) {
+func (r remote) CompareBridges(ctx context.Context, q apiv1.BridgeCheck) (list []string, err error) {
 	err = r.Do(ctx, http.MethodPost, "/v1/agent/bridges", q, &list)
 	return list, err
 }
 
-func (r remote) Paths(ctx context.Context, to []string) (client.Paths, error) {
-	return client.Get[client.Paths](ctx, r.Client, "/v1/agent/paths?"+url.Values{"to": to}.Encode())
+func (r remote) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
+	return client.Get[apiv1.Paths](ctx, r.Client, "/v1/agent/paths?"+url.Values{"to": to}.Encode())
 }
 
 func (r remote) Flows(ctx context.Context, name string) ([]steer.Known, error) {
@@ -163,26 +164,26 @@ func (r remote) MeetFunction(ctx context.Context, name string, generation uint64
 	return q.Port, q.Certificate, err
 }
 
-func (r remote) Stats() map[string]client.Stats {
-	s, _ := within[map[string]client.Stats](Soon, r, "/v1/agent/stats")
+func (r remote) Stats() map[string]apiv1.Stats {
+	s, _ := within[map[string]apiv1.Stats](Soon, r, "/v1/agent/stats")
 	return s
 }
 
-func (r remote) ScaleStats() map[string]client.ScaleStats {
-	s, _ := within[map[string]client.ScaleStats](Soon, r, "/v1/agent/scale")
+func (r remote) ScaleStats() map[string]apiv1.ScaleStats {
+	s, _ := within[map[string]apiv1.ScaleStats](Soon, r, "/v1/agent/scale")
 	return s
 }
 
-func (r remote) Room() *client.Room {
-	room, _ := within[*client.Room](Soon, r, "/v1/agent/room")
+func (r remote) Room() *apiv1.Room {
+	room, _ := within[*apiv1.Room](Soon, r, "/v1/agent/room")
 	return room
 }
 
-func (r remote) History(domain string) client.History {
-	h, _ := within[client.History](pastTime, r, "/v1/agent/history?domain="+url.QueryEscape(domain))
+func (r remote) History(domain string) apiv1.History {
+	h, _ := within[apiv1.History](pastTime, r, "/v1/agent/history?domain="+url.QueryEscape(domain))
 	return h
 }
 
-func (r remote) Failovers(name string) ([]client.Failover, error) {
-	return within[[]client.Failover](pastTime, r, of(name, "/failovers"))
+func (r remote) Failovers(name string) ([]apiv1.Failover, error) {
+	return within[[]apiv1.Failover](pastTime, r, of(name, "/failovers"))
 }

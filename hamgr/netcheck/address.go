@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -110,11 +110,11 @@ func CheckAddress(addr netip.Addr) error {
 }
 
 // checkLease is a warning if an address of this host comes from a DHCP server: nobody notices until that server gives it to another host.
-func checkLease(addr string) (rows []client.CheckResult) {
+func checkLease(addr string) (rows []apiv1.CheckResult) {
 	list, _ := addresses()
 	for _, a := range list {
 		if a.Addr().String() == addr && a.leased() {
-			rows = append(rows, client.CheckResult{Name: "network", OK: true, Detail: addr + " is assigned by DHCP, and the other hosts depend on it",
+			rows = append(rows, apiv1.CheckResult{Name: "network", OK: true, Detail: addr + " is assigned by DHCP, and the other hosts depend on it",
 				Advice: "reserve the address for this host on the DHCP server, or configure it statically"})
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/detector/judge"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -19,7 +19,7 @@ type survey struct {
 	port    int
 	nodes   map[string]core.Node
 	heard   map[string]detector.PeerStatus // by self
-	reports map[string]client.Paths        // of the nodes that have answered
+	reports map[string]apiv1.Paths         // of the nodes that have answered
 	older   map[string]bool                // nodes whose hamgr does not know the question, nor answers datagrams
 }
 
@@ -37,7 +37,7 @@ func (s survey) faults() map[fault][]string {
 		if why := s.reports[from].Address; why != "" {
 			found[fault{from, "the address of " + from + " may change: " + why, "rejoin " + from + " with a permanent address (hamgr join --addr)"}] = nil
 		}
-		first := client.Path{} // to the same node, without Second
+		first := apiv1.Path{} // to the same node, without Second
 		for _, p := range s.reports[from].To {
 			if !p.Second {
 				first = p
@@ -63,7 +63,7 @@ func (s survey) faults() map[fault][]string {
 }
 
 // judge says what is wrong on a path.
-func (s survey) judge(from string, p client.Path) (f fault, wrong bool) {
+func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 	answers := p.Most > 0 || s.older[p.To]
 	switch {
 	case p.Identity != "":
@@ -100,7 +100,7 @@ func (s survey) open(protocols ...string) string {
 }
 
 // tooLarge is for packets that a node may send, and that get lost on the way.
-func (s survey) tooLarge(from string, p client.Path) fault {
+func (s survey) tooLarge(from string, p apiv1.Path) fault {
 	smaller := "a switch between them seems to allow only"
 	for _, back := range s.reports[p.To].To {
 		if back.To == from && back.Second == p.Second && back.MTU < p.MTU {
@@ -120,9 +120,9 @@ func (s survey) alive(node string) bool {
 }
 
 // rows are for hamgr check on the node that has asked.
-func (s survey) rows() (rows []client.CheckResult) {
+func (s survey) rows() (rows []apiv1.CheckResult) {
 	add := func(ok bool, what, do string) {
-		rows = append(rows, client.CheckResult{Name: "network", OK: ok, Detail: what, Advice: do})
+		rows = append(rows, apiv1.CheckResult{Name: "network", OK: ok, Detail: what, Advice: do})
 	}
 	for _, f := range s.sorted() {
 		add(false, f.what, f.do)
@@ -169,6 +169,6 @@ func list(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-func cmpPath(a, b client.Path) int {
+func cmpPath(a, b apiv1.Path) int {
 	return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(map[bool]int{true: 1}[a.Second], map[bool]int{true: 1}[b.Second]))
 }

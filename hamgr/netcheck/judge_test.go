@@ -6,20 +6,20 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/detector/judge"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // fine is what three hosts say when all gets through. change may change a path.
-func fine(change func(from string, p *client.Path)) survey {
-	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]client.Paths{}, older: map[string]bool{}}
+func fine(change func(from string, p *apiv1.Path)) survey {
+	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]apiv1.Paths{}, older: map[string]bool{}}
 	names := []string{"h1", "h2", "h3"}
 	for _, from := range names {
 		s.nodes[from] = core.Node{Name: from}
-		r := client.Paths{From: from}
+		r := apiv1.Paths{From: from}
 		for _, to := range names {
 			for _, second := range []bool{false, true} {
-				if p := (client.Path{To: to, Second: second, Device: "eth0", MTU: 9000, Most: 9000}); to != from {
+				if p := (apiv1.Path{To: to, Second: second, Device: "eth0", MTU: 9000, Most: 9000}); to != from {
 					change(from, &p)
 					r.To = append(r.To, p)
 				}
@@ -43,19 +43,19 @@ func TestFaults(t *testing.T) {
 		s    survey
 		want []string // "what | do", a part of each
 	}{
-		"all is well": {fine(func(string, *client.Path) {}), nil},
-		"UDP is closed on h1": {fine(func(_ string, p *client.Path) {
+		"all is well": {fine(func(string, *apiv1.Path) {}), nil},
+		"UDP is closed on h1": {fine(func(_ string, p *apiv1.Path) {
 			if p.To == "h1" && !p.Second {
 				p.Most = 0
 			}
 		}), []string{"UDP packets do not reach port 7400 of h1 from h2 and h3 | a firewall may be blocking them; on h1, open port 7400 for UDP: ufw allow 7400/udp, or firewall-cmd --add-port=7400/udp"}},
-		"TCP is closed on h2, which cannot be asked": {without(fine(func(_ string, p *client.Path) {
+		"TCP is closed on h2, which cannot be asked": {without(fine(func(_ string, p *apiv1.Path) {
 			if p.To == "h2" && !p.Second {
 				p.TCP = refused
 			}
 		}), "h2"), []string{"TCP packets do not reach port 7400 of h2 from h1 and h3 | "}},
 		"both are closed on h2, and its heartbeats arrive": {func() survey {
-			s := without(fine(func(_ string, p *client.Path) {
+			s := without(fine(func(_ string, p *apiv1.Path) {
 				if p.To == "h2" {
 					p.TCP, p.Most = refused, 0
 				}
@@ -63,34 +63,34 @@ func TestFaults(t *testing.T) {
 			s.heard["h2"] = detector.PeerStatus{State: judge.Deaf}
 			return s
 		}(), []string{"TCP and UDP packets do not reach port 7400 of h2 from h1 and h3 | "}},
-		"h2 is dead": {without(fine(func(_ string, p *client.Path) {
+		"h2 is dead": {without(fine(func(_ string, p *apiv1.Path) {
 			if p.To == "h2" {
 				p.TCP, p.Most = refused, 0
 			}
 		}), "h2"), nil},
-		"the second path of h3": {fine(func(_ string, p *client.Path) {
+		"the second path of h3": {fine(func(_ string, p *apiv1.Path) {
 			if p.To == "h3" && p.Second {
 				p.Most = 0
 			}
 		}), []string{"no packets reach the second_addr of h3 from h1 and h2 | check that network"}},
-		"h1 has larger packets than the others": {fine(func(from string, p *client.Path) {
+		"h1 has larger packets than the others": {fine(func(from string, p *apiv1.Path) {
 			if from == "h1" {
 				p.Most = 1500
 			} else {
 				p.MTU, p.Most = 1500, 1500
 			}
 		}), []string{"eth0 on h1 has an MTU of 9000, but eth0 on h2 has 1500: larger packets do not reach h2 | ", "but eth0 on h3 has 1500: larger packets do not reach h3 | "}},
-		"the switch takes smaller ones only": {fine(func(_ string, p *client.Path) { p.Most = 1500 }), []string{
+		"the switch takes smaller ones only": {fine(func(_ string, p *apiv1.Path) { p.Most = 1500 }), []string{
 			"eth0 on h1 has an MTU of 9000, but a switch between them seems to allow only 1500: larger packets do not reach h2 and h3 | set the same MTU on all hosts and switches of this network; as a workaround, run on h1: ip link set eth0 mtu 1500",
 			"eth0 on h2 has", "eth0 on h3 has"}},
-		"h2 has the certificate of another address": {fine(func(_ string, p *client.Path) {
+		"h2 has the certificate of another address": {fine(func(_ string, p *apiv1.Path) {
 			if p.To == "h2" && !p.Second {
 				p.Identity = "valid for 10.0.0.9, not 10.0.0.2"
 			}
 		}), []string{"the certificate of h2 is rejected (valid for 10.0.0.9, not 10.0.0.2) by h1 and h3 | "}},
 		"h1 has a temporary address": {func() survey {
-			s := fine(func(string, *client.Path) {})
-			s.reports["h1"] = client.Paths{From: "h1", Address: "fd77::7 is temporary", To: s.reports["h1"].To}
+			s := fine(func(string, *apiv1.Path) {})
+			s.reports["h1"] = apiv1.Paths{From: "h1", Address: "fd77::7 is temporary", To: s.reports["h1"].To}
 			return s
 		}(), []string{"the address of h1 may change: fd77::7 is temporary | "}},
 	} {
@@ -109,7 +109,7 @@ func TestFaults(t *testing.T) {
 
 // TestOlderHosts answer no such question, and no datagrams. Heartbeats say something of them.
 func TestOlderHosts(t *testing.T) {
-	s := fine(func(_ string, p *client.Path) {
+	s := fine(func(_ string, p *apiv1.Path) {
 		if p.To != "h1" {
 			p.Most = 0
 		}
@@ -126,7 +126,7 @@ func TestOlderHosts(t *testing.T) {
 
 // TestRows: a host that is off is not well, unless somebody wants it so. A single host has nobody to reach.
 func TestRows(t *testing.T) {
-	s := fine(func(_ string, p *client.Path) {
+	s := fine(func(_ string, p *apiv1.Path) {
 		if p.To == "h3" {
 			p.TCP, p.Most = "connection timed out", 0
 		}
@@ -139,10 +139,10 @@ func TestRows(t *testing.T) {
 	if rows := s.rows(); len(rows) != 1 || !rows[0].OK {
 		t.Errorf("drained: %+v", rows)
 	}
-	if rows := fine(func(string, *client.Path) {}).rows(); len(rows) != 1 || !rows[0].OK || rows[0].Detail != "h2, h3 and this host can reach each other, MTU 9000" {
+	if rows := fine(func(string, *apiv1.Path) {}).rows(); len(rows) != 1 || !rows[0].OK || rows[0].Detail != "h2, h3 and this host can reach each other, MTU 9000" {
 		t.Errorf("%+v", rows)
 	}
-	if rows := (survey{self: "h1", reports: map[string]client.Paths{"h1": {}}}).rows(); len(rows) != 0 {
+	if rows := (survey{self: "h1", reports: map[string]apiv1.Paths{"h1": {}}}).rows(); len(rows) != 0 {
 		t.Errorf("a single host: %+v", rows)
 	}
 }

@@ -23,7 +23,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/detector/reach"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -64,11 +64,11 @@ func (n *Network) Answers(from netip.Addr) bool {
 }
 
 // Paths is hosts.Host's.
-func (n *Network) Paths(ctx context.Context, to []string) (client.Paths, error) {
+func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	nodes := n.State().Nodes
-	p := client.Paths{From: n.Node, To: []client.Path{}}
+	p := apiv1.Paths{From: n.Node, To: []apiv1.Path{}}
 	if addr, err := netip.ParseAddr(n.Endpoint.Addr); err == nil {
 		if err := CheckAddress(addr); err != nil {
 			p.Address = err.Error()
@@ -76,7 +76,7 @@ func (n *Network) Paths(ctx context.Context, to []string) (client.Paths, error) 
 	}
 	var mu sync.Mutex // guards p.To
 	var all sync.WaitGroup
-	look := func(path client.Path, from, at string) {
+	look := func(path apiv1.Path, from, at string) {
 		all.Go(func() {
 			n.look(ctx, &path, from, at)
 			mu.Lock()
@@ -88,9 +88,9 @@ func (n *Network) Paths(ctx context.Context, to []string) (client.Paths, error) 
 		if name == n.Node || len(to) > 0 && !slices.Contains(to, name) {
 			continue
 		}
-		look(client.Path{To: name}, n.Endpoint.Addr, other.Addr)
+		look(apiv1.Path{To: name}, n.Endpoint.Addr, other.Addr)
 		if second := nodes[n.Node].Second; second != "" && other.Second != "" {
-			look(client.Path{To: name, Second: true}, second, other.Second)
+			look(apiv1.Path{To: name, Second: true}, second, other.Second)
 		}
 	}
 	all.Wait()
@@ -99,7 +99,7 @@ func (n *Network) Paths(ctx context.Context, to []string) (client.Paths, error) 
 }
 
 // look completes a path.
-func (n *Network) look(ctx context.Context, p *client.Path, from, to string) {
+func (n *Network) look(ctx context.Context, p *apiv1.Path, from, to string) {
 	var tcp sync.WaitGroup
 	if !p.Second {
 		tcp.Go(func() { p.TCP, p.Identity = n.connect(ctx, to) })
@@ -131,7 +131,7 @@ func (n *Network) connect(ctx context.Context, addr string) (tcp, identity strin
 }
 
 // Check is the part of hamgr check about the network between this node and the others.
-func (n *Network) Check(ctx context.Context) []client.CheckResult {
+func (n *Network) Check(ctx context.Context) []apiv1.CheckResult {
 	return append(n.survey(ctx, []string{n.Node}).rows(), checkLease(n.Endpoint.Addr)...)
 }
 
@@ -140,9 +140,9 @@ func (n *Network) survey(ctx context.Context, about []string) survey {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	st := n.State()
-	s := survey{self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(), reports: map[string]client.Paths{}, older: map[string]bool{}}
+	s := survey{self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(), reports: map[string]apiv1.Paths{}, older: map[string]bool{}}
 	type answer struct {
-		paths client.Paths
+		paths apiv1.Paths
 		err   error
 	}
 	for name, a := range hosts.Ask(slices.Collect(maps.Keys(st.Nodes)), func(name string) (a answer, _ error) {
@@ -155,7 +155,7 @@ func (n *Network) survey(ctx context.Context, about []string) survey {
 	}) {
 		if a.err == nil {
 			s.reports[name] = a.paths
-		} else if client.AsError(a.err).Code == client.CodeNotFound {
+		} else if apiv1.AsError(a.err).Code == apiv1.CodeNotFound {
 			s.older[name] = true
 		}
 	}

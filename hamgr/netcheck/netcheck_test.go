@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -92,13 +92,13 @@ type asked struct {
 	*Network
 }
 
-func (a asked) Paths(ctx context.Context, to []string) (client.Paths, error) {
+func (a asked) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	switch a.Node {
 	case "h3":
 		<-ctx.Done()
-		return client.Paths{}, ctx.Err()
+		return apiv1.Paths{}, ctx.Err()
 	case "h4":
-		return client.Paths{}, client.Failure(client.CodeNotFound, "", "there is no such request")
+		return apiv1.Paths{}, apiv1.Failure(apiv1.CodeNotFound, "", "there is no such request")
 	default:
 		return a.Network.Paths(ctx, to)
 	}

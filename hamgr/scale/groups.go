@@ -17,7 +17,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
@@ -34,16 +34,16 @@ type AddOn struct{}
 func (AddOn) Where(core.State, string, []addon.Found) (*addon.Found, error) { return nil, nil }
 
 // Order is addon.AddOn's.
-func (AddOn) Order(client.ProtectRequest, client.DomainInfo, *core.Protection) error { return nil }
+func (AddOn) Order(apiv1.ProtectRequest, apiv1.DomainInfo, *core.Protection) error { return nil }
 
 // Routes are what people order and see.
-func (AddOn) Routes(a addon.Server, add func(string, client.Role, http.Handler, string)) {
+func (AddOn) Routes(a addon.Server, add func(string, apiv1.Role, http.Handler, string)) {
 	s := server{a}
-	add("GET /v1/scale-groups", client.Viewer, s.Answer(s.all), "[]ScaleGroup: List the scale groups with their statistics.")
-	add("GET /v1/scale-groups/{group}", client.Viewer, s.Answer(s.get), "ScaleGroup: Get a scale group.")
-	add("POST /v1/scale-groups", client.Operator, s.OnLeader(addon.Taking(s.create)), "ScaleCreateRequest -> ScaleGroup: Create a scale group. Its members start in the background.")
-	add("PATCH /v1/scale-groups/{group}", client.Operator, s.OnLeader(addon.Taking(s.order)), "ScaleRequest -> ScaleGroup: Start a change to a scale group.")
-	add("DELETE /v1/scale-groups/{group}", client.Operator, s.OnLeader(s.remove), "core.ScaleGroup: Delete a scale group. Its last member keeps running.")
+	add("GET /v1/scale-groups", apiv1.Viewer, s.Answer(s.all), "[]ScaleGroup: List the scale groups with their statistics.")
+	add("GET /v1/scale-groups/{group}", apiv1.Viewer, s.Answer(s.get), "ScaleGroup: Get a scale group.")
+	add("POST /v1/scale-groups", apiv1.Operator, s.OnLeader(addon.Taking(s.create)), "ScaleCreateRequest -> ScaleGroup: Create a scale group. Its members start in the background.")
+	add("PATCH /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(addon.Taking(s.order)), "ScaleRequest -> ScaleGroup: Start a change to a scale group.")
+	add("DELETE /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(s.remove), "core.ScaleGroup: Delete a scale group. Its last member keeps running.")
 }
 
 type server struct{ addon.Server }
@@ -52,7 +52,7 @@ type server struct{ addon.Server }
 var groupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // create makes a scale group. All that can be checked is checked before a guest is started.
-func (s server) create(r *http.Request, q client.ScaleCreateRequest) (any, error) {
+func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), checksTimeout)
 	defer cancel()
 	st := s.State()
@@ -63,15 +63,15 @@ func (s server) create(r *http.Request, q client.ScaleCreateRequest) (any, error
 	}
 	switch {
 	case !groupName.MatchString(q.Group):
-		return nil, client.Failure(client.CodeBadRequest, "use letters and digits, with . _ or - between them", "%q is not a valid name for a scale group", q.Group)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use letters and digits, with . _ or - between them", "%q is not a valid name for a scale group", q.Group)
 	case len(q.Members) < 2 || len(q.Members) > core.ScaleMembersMost:
-		return nil, client.Failure(client.CodeBadRequest, "list the active guest first, then its clones", "a scale group needs 2 to %d members, got %d", core.ScaleMembersMost, len(q.Members))
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "list the active guest first, then its clones", "a scale group needs 2 to %d members, got %d", core.ScaleMembersMost, len(q.Members))
 	case st.ScaleGroups[q.Group].Name != "":
-		return nil, client.Failure(client.CodeConflict, "run hamgr scale status "+shell.Arg(q.Group)+" to see it", "scale group %s already exists", q.Group)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr scale status "+shell.Arg(q.Group)+" to see it", "scale group %s already exists", q.Group)
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Own)) {
 		if !slices.Contains(q.Members, name) {
-			return nil, client.Failure(client.CodeBadRequest, "use the name of a member", "own addresses were given for %s, which is not a member of %s", name, q.Group)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name of a member", "own addresses were given for %s, which is not a member of %s", name, q.Group)
 		}
 	}
 	var cards [][]core.NetworkCard
@@ -93,10 +93,10 @@ func (s server) create(r *http.Request, q client.ScaleCreateRequest) (any, error
 
 func watchTime(seconds *int) (time.Duration, error) {
 	if seconds == nil {
-		return client.DefaultScaleWatch * time.Second, nil
+		return apiv1.DefaultScaleWatch * time.Second, nil
 	}
 	if *seconds < 1 || *seconds > 86400 {
-		return 0, client.Failure(client.CodeBadRequest, "the default is 5m, because Linux tracks an idle UDP flow for 2 minutes", "invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
+		return 0, apiv1.Failure(apiv1.CodeBadRequest, "the default is 5m, because Linux tracks an idle UDP flow for 2 minutes", "invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
 	}
 	return time.Duration(*seconds) * time.Second, nil
 }
@@ -105,7 +105,7 @@ func ownAddresses(name string, list []string) (out []string, err error) {
 	for _, text := range list {
 		a, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil {
-			return nil, client.Failure(client.CodeBadRequest, "use an address such as 192.0.2.7 or 2001:db8::7", "%q is not a valid address for %s", text, name)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 192.0.2.7 or 2001:db8::7", "%q is not a valid address for %s", text, name)
 		}
 		out = append(out, a.String())
 	}
@@ -123,7 +123,7 @@ func (s server) member(ctx context.Context, st core.State, name string, runs boo
 	for _, f := range all {
 		if f.Err == nil {
 			here = append(here, f)
-		} else if client.AsError(f.Err).Code != client.CodeNotFound {
+		} else if apiv1.AsError(f.Err).Code != apiv1.CodeNotFound {
 			unknown = append(unknown, f.Node+": "+f.Err.Error())
 		}
 	}
@@ -132,11 +132,11 @@ func (s server) member(ctx context.Context, st core.State, name string, runs boo
 	}
 	switch {
 	case len(here) > 1:
-		return m, nil, client.Failure(client.CodeConflict, "rename or undefine one of them", "%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
+		return m, nil, apiv1.Failure(apiv1.CodeConflict, "rename or undefine one of them", "%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
 	case len(here) == 0 && len(unknown) > 0:
-		return m, nil, client.Failure(client.CodeNotFound, "see hamgr node list", "guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
+		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
 	case len(here) == 0:
-		return m, nil, client.Failure(client.CodeNotFound, "clone the active guest on any host, with the same IP addresses and different MAC addresses (virt-clone does that)", "guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
+		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "clone the active guest on any host, with the same IP addresses and different MAC addresses (virt-clone does that)", "guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
 	}
 	return core.ScaleMember{Domain: name, UUID: here[0].Info.UUID, Node: here[0].Node}, here[0].Info.Cards, nil
 }
@@ -147,27 +147,27 @@ func fitTogether(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 	for i := range g.Members {
 		m := &g.Members[i]
 		if len(cards[i]) == 0 {
-			return client.Failure(client.CodeRefused, "it needs one on each network of "+first.Domain, "%s has no network card, or its host runs an older hamgr", m.Domain)
+			return apiv1.Failure(apiv1.CodeRefused, "it needs one on each network of "+first.Domain, "%s has no network card, or its host runs an older hamgr", m.Domain)
 		}
 		if slices.ContainsFunc(g.Members[:i], func(other core.ScaleMember) bool { return other.UUID == m.UUID }) {
-			return client.Failure(client.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
+			return apiv1.Failure(apiv1.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
 		}
 		for k, card := range cards[i] {
 			mac := strings.ToLower(card.MAC)
 			switch other := macs[mac]; {
 			case card.Network == "":
-				return client.Failure(client.CodeRefused, "attach it to a bridge or a libvirt network", "%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do", m.Domain, card.MAC)
+				return apiv1.Failure(apiv1.CodeRefused, "attach it to a bridge or a libvirt network", "%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do", m.Domain, card.MAC)
 			case other != "":
-				return client.Failure(client.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)", "%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
+				return apiv1.Failure(apiv1.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)", "%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
 			case len(cards[i]) != len(cards[0]) || card.Network != cards[0][k].Network:
-				return client.Failure(client.CodeRefused, "both need the same networks in the same order", "%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
+				return apiv1.Failure(apiv1.CodeRefused, "both need the same networks in the same order", "%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
 			}
 			macs[mac] = m.Domain
 			m.MACs = append(m.MACs, mac)
 		}
 	}
 	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], func(c core.NetworkCard) bool { return c.Network == g.ClientSide }) {
-		return client.Failure(client.CodeBadRequest, "choose one of its networks: "+networks(cards[0]), "%s is not on %s", first.Domain, g.ClientSide)
+		return apiv1.Failure(apiv1.CodeBadRequest, "choose one of its networks: "+networks(cards[0]), "%s is not on %s", first.Domain, g.ClientSide)
 	}
 	return ownFit(g)
 }
@@ -178,12 +178,12 @@ func ownFit(g core.ScaleGroup) error {
 	for _, m := range g.Members {
 		for _, a := range m.Own {
 			if other := owner[a]; other != "" {
-				return client.Failure(client.CodeBadRequest, "give each member a different address", "%s is given as an own address of both %s and %s", a, other, m.Domain)
+				return apiv1.Failure(apiv1.CodeBadRequest, "give each member a different address", "%s is given as an own address of both %s and %s", a, other, m.Domain)
 			}
 			owner[a] = m.Domain
 		}
 		if g.ClientSide != "" && len(m.Own) == 0 {
-			return client.Failure(client.CodeBadRequest, fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
+			return apiv1.Failure(apiv1.CodeBadRequest, fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
 				"%s uses NAT, and hamgr does not know the outside address to which servers reply", m.Domain)
 		}
 	}
@@ -199,7 +199,7 @@ func networks(cards []core.NetworkCard) string {
 }
 
 // order says who is to serve.
-func (s server) order(r *http.Request, q client.ScaleRequest) (any, error) {
+func (s server) order(r *http.Request, q apiv1.ScaleRequest) (any, error) {
 	g, err := s.named(r)
 	if err != nil {
 		return nil, err
@@ -207,11 +207,11 @@ func (s server) order(r *http.Request, q client.ScaleRequest) (any, error) {
 	c := core.Command{Kind: core.ScaleOrder, Domain: g.Name, Generation: g.Version, Cause: s.ByUser(r), Scale: &core.ScaleStep{Replacing: q.Replace}}
 	switch {
 	case q.DeadlineSeconds < 0:
-		return nil, client.Failure(client.CodeBadRequest, "use a duration such as 4h", "the deadline is %d s in the past", -q.DeadlineSeconds)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 4h", "the deadline is %d s in the past", -q.DeadlineSeconds)
 	case q.More != 0: // which member is decided as for --auto
 		c.Kind = map[int]core.Kind{1: core.ScaleGrow, -1: core.ScaleShrink}[q.More]
 		if c.Kind == "" || len(q.Serve) > 0 || q.Replace {
-			return nil, client.Failure(client.CodeBadRequest, "use 1 or -1, without a list of members", "cannot change the number of members by %d in this request", q.More)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use 1 or -1, without a list of members", "cannot change the number of members by %d in this request", q.More)
 		}
 		return s.done(g.Name, s.Agree(r.Context(), c))
 	case q.DeadlineSeconds > 0:
@@ -220,7 +220,7 @@ func (s server) order(r *http.Request, q client.ScaleRequest) (any, error) {
 	for _, name := range q.Serve {
 		i := slices.IndexFunc(g.Members, func(m core.ScaleMember) bool { return m.Domain == name })
 		if i < 0 {
-			return nil, client.Failure(client.CodeNotFound, "run hamgr scale status "+shell.Arg(g.Name)+" to list the members", "%s is not a member of %s", name, g.Name)
+			return nil, apiv1.Failure(apiv1.CodeNotFound, "run hamgr scale status "+shell.Arg(g.Name)+" to list the members", "%s is not a member of %s", name, g.Name)
 		}
 		c.Scale.Serve = append(c.Scale.Serve, i)
 	}
@@ -243,7 +243,7 @@ func (s server) named(r *http.Request) (core.ScaleGroup, error) {
 	name := r.PathValue("group")
 	g, ok := s.State().ScaleGroups[name]
 	if !ok {
-		return g, client.Failure(client.CodeNotFound, "see hamgr scale status", "scale group %s does not exist", name)
+		return g, apiv1.Failure(apiv1.CodeNotFound, "see hamgr scale status", "scale group %s does not exist", name)
 	}
 	return g, nil
 }
@@ -259,23 +259,23 @@ func (s server) get(r *http.Request, _ json.RawMessage) (any, error) {
 }
 
 // done is a group after a change, if that was no error.
-func (s server) done(name string, err error) (client.ScaleGroup, error) {
+func (s server) done(name string, err error) (apiv1.ScaleGroup, error) {
 	if err != nil {
-		return client.ScaleGroup{}, err
+		return apiv1.ScaleGroup{}, err
 	}
 	return s.status(s.State(), name)[0], nil
 }
 
 // status has the hosts of the members say what they measure. One that does not answer in time is left out.
-func (s server) status(st core.State, names ...string) []client.ScaleGroup {
+func (s server) status(st core.State, names ...string) []apiv1.ScaleGroup {
 	var on []string
 	for _, name := range names {
 		for _, m := range st.ScaleGroups[name].Members {
 			on = append(on, st.MemberNode(m))
 		}
 	}
-	stats := hosts.Ask(s.Reached(st, on), func(host string) (map[string]client.ScaleStats, error) { return s.Host(host).ScaleStats(), nil })
-	out := []client.ScaleGroup{}
+	stats := hosts.Ask(s.Reached(st, on), func(host string) (map[string]apiv1.ScaleStats, error) { return s.Host(host).ScaleStats(), nil })
+	out := []apiv1.ScaleGroup{}
 	for _, name := range names {
 		out = append(out, describe(st, st.ScaleGroups[name], stats))
 	}
@@ -284,8 +284,8 @@ func (s server) status(st core.State, names ...string) []client.ScaleGroup {
 
 // describe is a group as people see it. New flows come to the host of the member that is heard, so they go where that host's tables send them. For a moment
 // after a change, these are the tables from before.
-func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]client.ScaleStats) client.ScaleGroup {
-	out := client.ScaleGroup{ScaleGroup: g, Waits: g.Waits(time.Now())}
+func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv1.ScaleStats) apiv1.ScaleGroup {
+	out := apiv1.ScaleGroup{ScaleGroup: g, Waits: g.Waits(time.Now())}
 	slots, heard := g.Slots, g.Members[g.Heard]
 	if x := stats[st.MemberNode(heard)][heard.Domain]; len(x.Slots) == len(g.Slots) {
 		slots = x.Slots
@@ -295,7 +295,7 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]clie
 	}
 	for i, m := range g.Members {
 		m.Node = st.MemberNode(m)
-		one := client.ScaleMember{ScaleMember: m}
+		one := apiv1.ScaleMember{ScaleMember: m}
 		for slot, owner := range slots {
 			if owner == i {
 				one.Share += 100

@@ -3,7 +3,7 @@ package scale
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -28,7 +28,7 @@ func TestDrainingWhenApplied(t *testing.T) {
 		{"the tables have changed", after, true, 100, ""},
 		{"the host is older, and does not say", nil, true, 100, ""},
 	} {
-		out := describe(core.State{}, g, map[string]map[string]client.ScaleStats{"h1": {"fw1": {Slots: c.applied}}, "h2": {"fw2": {Slots: after}}})
+		out := describe(core.State{}, g, map[string]map[string]apiv1.ScaleStats{"h1": {"fw1": {Slots: c.applied}}, "h2": {"fw2": {Slots: after}}})
 		if out.Members[0].Draining != c.draining || out.Members[1].Share != c.share || out.Waits != c.waits {
 			t.Errorf("%s: %+v", c.what, out)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/internal/safetext"
@@ -115,13 +115,13 @@ func TestUntrustedCauseIsBounded(t *testing.T) {
 func TestExpiringUserIsReported(t *testing.T) {
 	s, h1 := newSite(t)
 	problem := func() string { return h1.State().Nodes["h1"].Problem }
-	s.user(h1, client.User{Name: "bob", Role: client.Viewer}, identity.WarnBefore+time.Hour)
-	s.user(h1, client.User{Name: "ann", Role: client.Viewer}, identity.WarnBefore-time.Hour)
+	s.user(h1, apiv1.User{Name: "bob", Role: apiv1.Viewer}, identity.WarnBefore+time.Hour)
+	s.user(h1, apiv1.User{Name: "ann", Role: apiv1.Viewer}, identity.WarnBefore-time.Hour)
 	check.Until(t, "ann is reported", func() bool { return strings.Contains(problem(), "certificate of ann expires on") })
 	if strings.Contains(problem(), "bob") {
 		t.Errorf("got %q, want no warning about bob", problem())
 	}
-	s.user(h1, client.User{Name: "ann", Role: client.Viewer}, 2*identity.WarnBefore)
+	s.user(h1, apiv1.User{Name: "ann", Role: apiv1.Viewer}, 2*identity.WarnBefore)
 	check.Until(t, "the renewal clears the warning", func() bool { return problem() == "" })
 
 	now := time.Now()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -109,7 +110,7 @@ func (n *Node) fetchHostKey(ctx context.Context, s core.State) error {
 		return nil
 	}
 	for _, addr := range n.otherHosts(s) {
-		if key, err := client.Get[client.Octets](ctx, api.NewPeerClient(n.Endpoint, addr), "/v1/agent/host-key"); err == nil {
+		if key, err := client.Get[apiv1.Octets](ctx, client.NewPeerClient(n.Endpoint, addr), "/v1/agent/host-key"); err == nil {
 			return n.Endpoint.Identity.SaveHostKey(key)
 		}
 	}
@@ -147,7 +148,7 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 	if leader == "" {
 		return errors.New("delete the CA key: there is no leader to confirm that this host is not a manager")
 	}
-	managers, err := client.Get[map[string]string](ctx, api.NewPeerClient(n.Endpoint, leader), "/v1/voters")
+	managers, err := client.Get[map[string]string](ctx, client.NewPeerClient(n.Endpoint, leader), "/v1/voters")
 	if err != nil {
 		return fmt.Errorf("delete the CA key: ask the leader for the managers: %w", err)
 	}
@@ -160,7 +161,7 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 			continue
 		}
 		hosts++
-		if status, err := api.AskCAKeyStatus(ctx, api.NewPeerClient(n.Endpoint, addr)); err == nil && status.Keeps {
+		if status, err := api.AskCAKeyStatus(ctx, client.NewPeerClient(n.Endpoint, addr)); err == nil && status.Keeps {
 			holders++
 		}
 	}

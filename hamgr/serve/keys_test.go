@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -96,7 +97,7 @@ func TestWitnessCannotBecomeAHost(t *testing.T) {
 		t.Errorf("registration as a host: got %v, want a final refusal", err)
 	}
 	admit := core.Command{Kind: core.Admit, Node: &core.Node{Name: "h9"}, Certificate: "f"}
-	if err := w1.calls(h1).Propose(t.Context(), admit); err == nil || client.AsError(err).Code != client.CodeForbidden {
+	if err := w1.calls(h1).Propose(t.Context(), admit); err == nil || apiv1.AsError(err).Code != apiv1.CodeForbidden {
 		t.Errorf("another command: got %v, want forbidden", err)
 	}
 	w1.stop()
@@ -114,7 +115,7 @@ func TestWitnessCannotBecomeAHost(t *testing.T) {
 
 func TestWitnessRelaysDefinitionsWithoutReadingThem(t *testing.T) {
 	_, h1, h2, w1 := withWitness(t)
-	needs, err := client.Get[client.GuestNeeds](t.Context(), w1.calls(h1), "/v1/agent/domains/web1/needs")
+	needs, err := client.Get[apiv1.GuestNeeds](t.Context(), w1.calls(h1), "/v1/agent/domains/web1/needs")
 	if err != nil || !identity.IsSealed(needs.XML) {
 		t.Fatalf("got %q, %v, want a sealed definition", needs.XML, err)
 	}
@@ -123,8 +124,8 @@ func TestWitnessRelaysDefinitionsWithoutReadingThem(t *testing.T) {
 	if got, want := strings.Join(result, ""), "readable: true"; got != want {
 		t.Errorf("on the backup host: got %q, want %q", got, want)
 	}
-	for name, forged := range map[string]client.GuestNeeds{
-		"its own definition":        {Domain: "web1", Needs: client.Needs{XML: "<domain/>"}},
+	for name, forged := range map[string]apiv1.GuestNeeds{
+		"its own definition":        {Domain: "web1", Needs: apiv1.Needs{XML: "<domain/>"}},
 		"that of a different guest": {Domain: "db1", Needs: needs.Needs},
 	} {
 		if err := w1.calls(h2).Do(t.Context(), http.MethodPost, "/v1/agent/backup-check", forged, nil); err == nil {

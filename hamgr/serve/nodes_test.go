@@ -16,6 +16,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -43,12 +44,12 @@ type fakeAgent struct{ noGuests }
 
 func (fakeAgent) Definition(context.Context, string) (string, error) { return secretXML, nil }
 
-func (fakeAgent) Needs(_ context.Context, name string, _ bool) (client.GuestNeeds, error) {
-	return client.GuestNeeds{Domain: name, Needs: client.Needs{XML: secretXML}}, nil
+func (fakeAgent) Needs(_ context.Context, name string, _ bool) (apiv1.GuestNeeds, error) {
+	return apiv1.GuestNeeds{Domain: name, Needs: apiv1.Needs{XML: secretXML}}, nil
 }
 
 // Differences reports whether libvirt would have received the right definition.
-func (fakeAgent) Differences(_ context.Context, g client.GuestNeeds) ([]string, error) {
+func (fakeAgent) Differences(_ context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	return []string{fmt.Sprint("readable: ", g.XML == secretXML)}, nil
 }
 
@@ -199,7 +200,7 @@ func (m *testNode) do(method, path string, in any) {
 	var err error
 	check.Until(m.t, method+" "+path, func() bool {
 		err = m.root().Do(m.t.Context(), method, path, in, nil)
-		return err == nil || client.AsError(err).ExitCode() < 4
+		return err == nil || apiv1.AsError(err).ExitCode() < 4
 	})
 	check.Must(m.t, err)
 }
@@ -211,7 +212,7 @@ func (m *testNode) awaitManagers(names string) {
 }
 
 // user creates a remote user and returns their identity.
-func (s *site) user(at *testNode, u client.User, lasts time.Duration) *identity.Identity {
+func (s *site) user(at *testNode, u apiv1.User, lasts time.Duration) *identity.Identity {
 	s.Helper()
 	text, fingerprint, err := s.authority.User(u.ID(), lasts)
 	check.Must(s, err)

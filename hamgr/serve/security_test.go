@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hamgr/hamgr/hamgr/api"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/function"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
@@ -63,7 +63,7 @@ func readAccessRules(t *testing.T) (rules []accessRule, columns []string) {
 }
 
 // matches reports whether the rule names a route, either by its role or by a pattern with * as a wildcard.
-func (r accessRule) matches(route string, role client.Role) bool {
+func (r accessRule) matches(route string, role apiv1.Role) bool {
 	return slices.ContainsFunc(r.selectors, func(selector string) bool {
 		glob := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(selector), `\*`, ".*") + "$")
 		return selector == string(role) || glob.MatchString(route)
@@ -96,7 +96,7 @@ func permitted(t *testing.T, who *identity.Identity, at *testNode, route string)
 // accessMatrix compares what a node permits with the documented rules.
 type accessMatrix struct {
 	rules   []accessRule
-	routes  map[string]client.Role
+	routes  map[string]apiv1.Role
 	callers map[string]map[string]*identity.Identity // by column and description
 }
 
@@ -134,13 +134,13 @@ func TestAccessRules(t *testing.T) {
 		check.Must(t, err)
 		return who
 	}
-	user := func(name string, role client.Role) *identity.Identity {
-		return s.user(h1, client.User{Name: name, Role: role}, time.Hour)
+	user := func(name string, role apiv1.Role) *identity.Identity {
+		return s.user(h1, apiv1.User{Name: name, Role: role}, time.Hour)
 	}
 	m := accessMatrix{callers: map[string]map[string]*identity.Identity{
-		"Revoked": {"a removed host": removed.identity(), "a replaced host": replaced.identity(), "a replaced user": user("ann", client.Operator)},
-		"Viewer":  {"a viewer": user("ann", client.Viewer)}, "Monitor": {"a monitor": user("zabbix", client.Monitor)},
-		"Operator": {"an operator": user("bob", client.Operator)}, "Witness": {"a witness": w1.identity()},
+		"Revoked": {"a removed host": removed.identity(), "a replaced host": replaced.identity(), "a replaced user": user("ann", apiv1.Operator)},
+		"Viewer":  {"a viewer": user("ann", apiv1.Viewer)}, "Monitor": {"a monitor": user("zabbix", apiv1.Monitor)},
+		"Operator": {"an operator": user("bob", apiv1.Operator)}, "Witness": {"a witness": w1.identity()},
 		"Host":    {"a host": successor.identity()},
 		"Unknown": {"a second certificate for h4": unknown("h4")},
 	}}

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/alarm"
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -70,7 +71,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.candidates = cluster.NewCandidates(hosts.At(n.Host))
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
-		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return api.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
+		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {
@@ -176,7 +177,7 @@ func (n *Node) Host(of core.Node) hosts.Host {
 	if own := n.agent.Load(); own != nil && of.Name == n.Config.Node {
 		return *own
 	}
-	return hosts.Over(api.NewPeerClient(n.Endpoint, of.Addr))
+	return hosts.Over(client.NewPeerClient(n.Endpoint, of.Addr))
 }
 
 // Check has the watchdog call f, which returns if the node does not hang.
@@ -324,7 +325,7 @@ func (n *Node) forward(ctx context.Context, c core.Command) error {
 	}
 	err := error(cluster.ErrNotLeader)
 	for _, addr := range nodes {
-		if err = api.NewPeerClient(n.Endpoint, addr).Propose(ctx, c); err == nil || core.Refused(err) {
+		if err = client.NewPeerClient(n.Endpoint, addr).Propose(ctx, c); err == nil || core.Refused(err) {
 			return err
 		}
 	}

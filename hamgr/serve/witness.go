@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -100,7 +101,7 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()
-	at := api.NewPeerClient(n.Endpoint, leader)
+	at := client.NewPeerClient(n.Endpoint, leader)
 	at.User = "witness " + n.Config.Node
 	if err := at.Do(ctx, http.MethodPost, "/v1/managers/"+url.PathEscape(name)+"?unasked", nil, nil); err != nil {
 		return fmt.Errorf("make %s a manager: %w", name, err)
@@ -118,16 +119,16 @@ type noGuests struct {
 // newNoGuests has all questions about guests fail before anybody is asked.
 func newNoGuests(cfg config.Config, network hosts.Network) noGuests {
 	refuse := func() (*identity.Identity, error) {
-		return nil, client.Failure(client.CodeNotFound, "specify a host; see hamgr node list", "%s is a witness, and has no guests", cfg.Node)
+		return nil, apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list", "%s is a witness, and has no guests", cfg.Node)
 	}
 	return noGuests{hosts.Over(client.NewClient("https://witness", refuse)), network, cfg}
 }
 
-func (noGuests) Guests(context.Context) ([]client.HostGuest, error)    { return nil, nil }
+func (noGuests) Guests(context.Context) ([]apiv1.HostGuest, error)     { return nil, nil }
 func (noGuests) Sightings(context.Context) ([]core.GuestReport, error) { return nil, nil }
-func (noGuests) Failovers(string) ([]client.Failover, error)           { return nil, nil }
+func (noGuests) Failovers(string) ([]apiv1.Failover, error)            { return nil, nil }
 
-func (w noGuests) Paths(ctx context.Context, to []string) (client.Paths, error) {
+func (w noGuests) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	return w.network.Paths(ctx, to)
 }
 
@@ -143,15 +144,15 @@ const (
 )
 
 // Check measures what a witness needs: a disk that keeps the log.
-func (w noGuests) Check(context.Context) []api.CheckResult {
-	r := api.CheckResult{Name: "disk", OK: true}
+func (w noGuests) Check(context.Context) []apiv1.CheckResult {
+	r := apiv1.CheckResult{Name: "disk", OK: true}
 	file := filepath.Join(w.cfg.DataDir, "check")
 	defer os.Remove(file)
 	var slowest time.Duration
 	for range diskTries {
 		began := time.Now()
 		if err := durable.Replace(file, []byte("hamgr check")); err != nil {
-			return []api.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some space there, or set data_dir to another disk" + config.InFile}}
+			return []apiv1.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some space there, or set data_dir to another disk" + config.InFile}}
 		}
 		slowest = max(slowest, time.Since(began))
 	}
@@ -159,5 +160,5 @@ func (w noGuests) Check(context.Context) []api.CheckResult {
 	if r.OK = slowest <= uselessDisk; slowest > slowDisk {
 		r.Advice = "leader elections may be slow: set data_dir to a faster disk, or election_timeout to 2s on all nodes"
 	}
-	return []api.CheckResult{r}
+	return []apiv1.CheckResult{r}
 }

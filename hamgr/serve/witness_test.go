@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -117,11 +118,11 @@ func TestAlarmsOfANode(t *testing.T) {
 	for _, r := range []*strict.Receiver{inspector, hook} {
 		news.Await(t, "it is told", func() bool { return strings.Contains(fmt.Sprint(r.Taken()), "web1") })
 	}
-	var list []client.Alarm
+	var list []apiv1.Alarm
 	if err := api.Do(ctx, http.MethodGet, "/v1/alarms", nil, &list); err != nil || len(list) != 1 || list[0].Guest != "web1" || list[0].Since.IsZero() {
 		t.Errorf("%+v %v", list, err)
 	}
-	var tests []client.AlarmTest
+	var tests []apiv1.AlarmTest
 	if err := api.Do(ctx, http.MethodPost, "/v1/alarms/test", nil, &tests); err != nil || len(tests) != 2 || tests[0].Problem+tests[1].Problem != "" {
 		t.Errorf("%+v, %v", tests, err)
 	}

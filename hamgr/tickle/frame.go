@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // Places and sizes in Ethernet, IP and TCP.
@@ -30,7 +30,7 @@ var be = binary.BigEndian
 
 // Segment is one that a guest has sent.
 type Segment struct {
-	client.Connection
+	apiv1.Connection
 	Opens, Closes bool
 }
 
@@ -80,7 +80,7 @@ func parse(frame []byte) (s Segment, ok bool) {
 }
 
 // Frame is the tickle ACK of a connection. Its sequence and acknowledgement numbers are zero.
-func Frame(c client.Connection) ([]byte, error) {
+func Frame(c apiv1.Connection) ([]byte, error) {
 	via, viaErr := net.ParseMAC(c.Via)
 	own, ownErr := net.ParseMAC(c.MAC)
 	if errors.Join(viaErr, ownErr) != nil || len(via)+len(own) != etherType || !sameFamily(c) {
@@ -103,7 +103,7 @@ func Frame(c client.Connection) ([]byte, error) {
 	return append(append(be.AppendUint16(append(via, own...), kind), ip...), segment...), nil
 }
 
-func sameFamily(c client.Connection) bool {
+func sameFamily(c apiv1.Connection) bool {
 	return c.Guest.IsValid() && c.Guest.Addr().BitLen() == c.Peer.Addr().BitLen()
 }
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -94,7 +94,7 @@ func (p *Port) Read(take func(Segment)) error {
 }
 
 // Tickle sends the tickle ACK of a connection.
-func (p *Port) Tickle(c client.Connection) error {
+func (p *Port) Tickle(c apiv1.Connection) error {
 	frame, err := Frame(c)
 	if err != nil || p.bridge == 0 {
 		return err

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 const (
@@ -25,7 +25,7 @@ const (
 type flow struct{ guest, peer netip.AddrPort }
 
 type entry struct {
-	client.Connection
+	apiv1.Connection
 	seen    time.Time
 	stale   int       // so many more tickles are due
 	tickled time.Time // the last time
@@ -40,7 +40,7 @@ type Table struct {
 }
 
 // NewTable begins with the connections that were known before, the newest first.
-func NewTable(known []client.Connection, now time.Time) *Table {
+func NewTable(known []apiv1.Connection, now time.Time) *Table {
 	t := &Table{open: map[flow]*entry{}, closed: map[flow]time.Time{}, answers: map[netip.Addr]bool{}}
 	for i, c := range known[:min(len(known), Most)] {
 		t.open[flow{c.Guest, c.Peer}] = &entry{Connection: c, seen: now.Add(-time.Duration(i))}
@@ -66,9 +66,9 @@ func (t *Table) Saw(s Segment, now time.Time) {
 }
 
 // List returns the open connections, the newest first, and forgets what is too old or too much.
-func (t *Table) List(now time.Time) []client.Connection {
+func (t *Table) List(now time.Time) []apiv1.Connection {
 	maps.DeleteFunc(t.closed, func(_ flow, at time.Time) bool { return now.Sub(at) > closedFor })
-	list := []client.Connection{}
+	list := []apiv1.Connection{}
 	for i, e := range t.newestFirst() {
 		if i < Most {
 			list = append(list, e.Connection)
@@ -95,7 +95,7 @@ func (t *Table) Booted(now time.Time) {
 }
 
 // Due returns the connections to tickle in this round.
-func (t *Table) Due(now time.Time) (due []client.Connection) {
+func (t *Table) Due(now time.Time) (due []apiv1.Connection) {
 	if now.Sub(t.booted) > bootsWithin {
 		return nil
 	}

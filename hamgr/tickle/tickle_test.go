@@ -9,15 +9,15 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"golang.org/x/net/bpf"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func connection(guest, peer string, port uint16) client.Connection {
-	return client.Connection{Guest: netip.MustParseAddrPort(guest), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), port), MAC: "52:54:00:00:00:01", Via: "52:54:00:00:00:02"}
+func connection(guest, peer string, port uint16) apiv1.Connection {
+	return apiv1.Connection{Guest: netip.MustParseAddrPort(guest), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), port), MAC: "52:54:00:00:00:01", Via: "52:54:00:00:00:02"}
 }
 
-var families = []client.Connection{connection("10.0.0.5:80", "192.0.2.1", 40000), connection("[2001:db8::5]:80", "2001:db8::1", 40000)}
+var families = []apiv1.Connection{connection("10.0.0.5:80", "192.0.2.1", 40000), connection("[2001:db8::5]:80", "2001:db8::1", 40000)}
 
 // TestFrame: another implementation reads it as meant, with right checksums. The filters take it by its flags.
 func TestFrame(t *testing.T) {
@@ -63,7 +63,7 @@ func FuzzParse(f *testing.F) {
 func TestTable(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	table := NewTable(nil, now)
-	nth := func(n int) client.Connection { return connection("10.0.0.5:80", "192.0.2.1", uint16(n)) }
+	nth := func(n int) apiv1.Connection { return connection("10.0.0.5:80", "192.0.2.1", uint16(n)) }
 	for n := range 2 * scouts {
 		table.Saw(Segment{Connection: nth(n), Opens: true}, now)
 	}
@@ -75,7 +75,7 @@ func TestTable(t *testing.T) {
 
 	table = NewTable(table.List(now), now) // on another host
 	table.Booted(now)
-	tickled := map[client.Connection]int{}
+	tickled := map[apiv1.Connection]int{}
 	round := func() int {
 		now = now.Add(time.Second)
 		due := table.Due(now)

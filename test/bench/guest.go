@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -45,12 +45,12 @@ func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
 }
 
 // protectedAgain waits until g1 is protected in a generation after the given one.
-func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64) (api.ProtectionStatus, error) {
-	s, err := p.WaitStatus(ctx, ask, time.Minute, "g1 is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
+	s, err := p.WaitStatus(ctx, ask, time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Generation > after
 	})
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	return s.Protections[0], nil
 }
@@ -129,7 +129,7 @@ func (p *guestLab) startAgain(ctx context.Context, host string) error {
 	if err := p.Host(host).Start(); err != nil {
 		return err
 	}
-	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", func(s api.Status, _ *api.ProtectionStatus) bool {
+	_, err := p.WaitStatus(ctx, host, time.Minute, "all nodes alive", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		alive := 0
 		for _, n := range s.Nodes {
 			if n.State == "alive" {

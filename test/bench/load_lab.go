@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -194,7 +194,7 @@ func (l *loadLab) move(ctx context.Context) error {
 	if text, err := l.Hamgr(ctx, "h1", "move", "debian"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	_, err = l.WaitStatus(ctx, "h1", 10*time.Minute, "the guest is protected on h2", func(_ api.Status, g *api.ProtectionStatus) bool {
+	_, err = l.WaitStatus(ctx, "h1", 10*time.Minute, "the guest is protected on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == "h2" && g.Phase == core.Protected
 	})
 	if err != nil {

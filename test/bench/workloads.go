@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -265,12 +265,12 @@ func (w *workloadLab) protectedTurn(ctx context.Context, mode way) (t turn, err 
 	return t, err
 }
 
-func (w *workloadLab) debian(ctx context.Context) (api.ProtectionStatus, error) {
-	s, err := w.WaitStatus(ctx, "h1", 5*time.Minute, "the guest is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+func (w *workloadLab) debian(ctx context.Context) (apiv1.ProtectionStatus, error) {
+	s, err := w.WaitStatus(ctx, "h1", 5*time.Minute, "the guest is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Stats != nil
 	})
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	return s.Protections[0], nil
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // Run runs one command line and returns its exit code.
@@ -45,12 +45,12 @@ func (n *Node) serve(w http.ResponseWriter, r *http.Request) {
 	n.Asked = append(n.Asked, strings.TrimSpace(key+" "+strings.TrimPrefix(body.String(), "null")))
 	list := n.Answers[key]
 	if len(list) == 0 {
-		list = []any{client.Failure(client.CodeNotFound, "", "no answer for %s", key)}
+		list = []any{apiv1.Failure(apiv1.CodeNotFound, "", "no answer for %s", key)}
 	}
 	if len(list) > 1 {
 		n.Answers[key] = list[1:]
 	}
-	if e, failed := list[0].(*client.Error); failed {
+	if e, failed := list[0].(*apiv1.Error); failed {
 		w.WriteHeader(http.StatusTeapot)
 		json.NewEncoder(w).Encode(map[string]any{"error": e})
 		return

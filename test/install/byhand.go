@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -87,7 +87,7 @@ func (r reader) seeFailover() error {
 	if _, err := r.Host("h1").PowerOff(); err != nil {
 		return err
 	}
-	_, err := r.WaitStatus(r.ctx, "h3", 2*time.Minute, "g1 is protected without h1", func(_ api.Status, g *api.ProtectionStatus) bool {
+	_, err := r.WaitStatus(r.ctx, "h3", 2*time.Minute, "g1 is protected without h1", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary != "h1" && g.Phase == core.Protected
 	})
 	if err == nil {
@@ -110,7 +110,7 @@ func (r reader) remove() error {
 	if _, err := r.run(at, "virsh -q autostart g1"); err != nil {
 		return err
 	}
-	if _, err := r.WaitStatus(r.ctx, at, time.Minute, "its autostart is known", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Autostart }); err != nil {
+	if _, err := r.WaitStatus(r.ctx, at, time.Minute, "its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart }); err != nil {
 		return err
 	}
 	for _, h := range r.Nodes() {

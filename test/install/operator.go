@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -150,7 +150,7 @@ func (o *operator) lost() (int, error) {
 
 // powerOff takes the guest's host away, and gives it back.
 func (o *operator) powerOff(ctx context.Context) error {
-	s, err := o.protectedAt(ctx, "h2", func(api.ProtectionStatus) bool { return true })
+	s, err := o.protectedAt(ctx, "h2", func(apiv1.ProtectionStatus) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (o *operator) powerOff(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := o.protectedAt(ctx, other, func(p api.ProtectionStatus) bool { return p.Primary != lost && p.Backup != lost }); err != nil {
+	if _, err := o.protectedAt(ctx, other, func(p apiv1.ProtectionStatus) bool { return p.Primary != lost && p.Backup != lost }); err != nil {
 		return err
 	}
 	time.Sleep(time.Second)
@@ -185,8 +185,8 @@ func (o *operator) powerOff(ctx context.Context) error {
 	return o.SameState(ctx, o.knows, o.ansible.hosts...)
 }
 
-func (o *operator) protectedAt(ctx context.Context, host string, ok func(api.ProtectionStatus) bool) (api.Status, error) {
-	return o.WaitStatus(ctx, host, 2*time.Minute, "g1 is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+func (o *operator) protectedAt(ctx context.Context, host string, ok func(apiv1.ProtectionStatus) bool) (apiv1.Status, error) {
+	return o.WaitStatus(ctx, host, 2*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && ok(*g)
 	})
 }
@@ -275,7 +275,7 @@ func (o *operator) replace(ctx context.Context) error {
 	if err := o.ansible.inventory([]string{"h2", "h3", "h4"}, pack); err != nil {
 		return err
 	}
-	_, err = o.protectedAt(ctx, "h2", func(p api.ProtectionStatus) bool { return p.Primary != "h1" && p.Backup != "h1" })
+	_, err = o.protectedAt(ctx, "h2", func(p apiv1.ProtectionStatus) bool { return p.Primary != "h1" && p.Backup != "h1" })
 	return err
 }
 

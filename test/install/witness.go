@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -34,7 +34,7 @@ func withWitness(ctx context.Context, out, pack, witness string) error {
 	if err := o.install(ctx, pack); err != nil {
 		return err
 	}
-	if _, err := o.WaitStatus(ctx, "h3", time.Minute, "h3 a witness that decides with two hosts", func(s api.Status, _ *api.ProtectionStatus) bool {
+	if _, err := o.WaitStatus(ctx, "h3", time.Minute, "h3 a witness that decides with two hosts", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		managers := 0
 		for _, n := range s.Nodes {
 			if n.Manager && n.Witness == (n.Name == "h3") {
@@ -57,7 +57,7 @@ func withWitness(ctx context.Context, out, pack, witness string) error {
 	if _, err := b.Host("h1").PowerOff(); err != nil {
 		return err
 	}
-	if _, err := b.WaitStatus(ctx, "h3", time.Minute, "g1 on h2", func(_ api.Status, g *api.ProtectionStatus) bool {
+	if _, err := b.WaitStatus(ctx, "h3", time.Minute, "g1 on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == "h2" && g.Phase == core.Solo
 	}); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
@@ -196,8 +196,8 @@ type other struct {
 	at core.Node
 }
 
-func (o other) Domain(context.Context, string, uint64) (d client.DomainInfo, err error) {
-	return d, client.ErrNoDomain
+func (o other) Domain(context.Context, string, uint64) (d apiv1.DomainInfo, err error) {
+	return d, apiv1.ErrNoDomain
 }
 
 func (o other) Flows(ctx context.Context, name string) ([]steer.Known, error) {

@@ -7,7 +7,9 @@ import (
 )
 
 // public are the packages for others, with those below them.
-var public = []string{"hamgr/api", "hamgr/client", "qmp", "bufferqdisc", "detector", "storage", "hamgr/vnf"}
+var public = []string{
+	"hamgr/api", "hamgr/apiv1", "hamgr/client", "qmp", "bufferqdisc", "detector", "storage", "hamgr/vnf",
+}
 
 // names lists what the public packages export. A type that lives elsewhere by now, and has an alias where it was, counts
 // as before; so does a field that has moved into an embedded struct.

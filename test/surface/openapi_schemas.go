@@ -17,7 +17,7 @@ type schemas struct {
 func newSchemas(t *tree) *schemas { return &schemas{t, object{}} }
 
 // lookup resolves a type as it is written in a route's description. A name without a package is looked up in the
-// packages client and api.
+// packages apiv1 and api.
 func (s *schemas) lookup(name string) types.Type {
 	for prefix, wrap := range map[string]func(types.Type) types.Type{
 		"[]":          func(t types.Type) types.Type { return types.NewSlice(t) },
@@ -30,7 +30,7 @@ func (s *schemas) lookup(name string) types.Type {
 			return nil
 		}
 	}
-	scopes := []*types.Scope{types.Universe, s.pkg("hamgr/client").Scope(), s.pkg("hamgr/api").Scope()}
+	scopes := []*types.Scope{types.Universe, s.pkg("hamgr/apiv1").Scope(), s.pkg("hamgr/api").Scope()}
 	if pkg, bare, qualified := strings.Cut(name, "."); qualified {
 		name, scopes = bare, nil
 		for _, p := range s.packages {
@@ -113,7 +113,7 @@ func (s *schemas) ofNamed(t *types.Named) object {
 		return schema
 	}
 	name := t.Obj().Name()
-	if pkg := t.Obj().Pkg().Name(); pkg != "client" {
+	if pkg := t.Obj().Pkg().Name(); pkg != "apiv1" {
 		name = pkg + "." + name
 	}
 	if _, started := s.components[name]; !started {

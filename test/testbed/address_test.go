@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -13,10 +13,10 @@ import (
 // one, and say what to do, until it is back. A restart of hamgr does not interrupt that.
 func TestLostAddress(t *testing.T) {
 	b := use(t)
-	h3 := func(what string, ok func(api.NodeStatus) bool) (found api.NodeStatus) {
+	h3 := func(what string, ok func(apiv1.NodeStatus) bool) (found apiv1.NodeStatus) {
 		t.Helper()
-		await(t, b, "h3 "+what, func(s api.Status, _ *api.ProtectionStatus) bool {
-			return s.Leader != "" && slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool {
+		await(t, b, "h3 "+what, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			return s.Leader != "" && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
 				found = n
 				return n.Name == "h3" && n.State == "alive" && ok(n)
 			})
@@ -25,15 +25,15 @@ func TestLostAddress(t *testing.T) {
 	}
 	awaitOn(t, b, "h3", "test -s "+DataDir+"/address.yaml")
 	onHost(t, b, "h3", "ip addr del 10.77.0.3/24 dev eth0 && ip addr add 192.168.7.3/24 dev eth0")
-	lost := h3("has lost its address", func(n api.NodeStatus) bool {
+	lost := h3("has lost its address", func(n apiv1.NodeStatus) bool {
 		return strings.Contains(n.Problem, "10.77.0.3 is gone from eth0, which has 192.168.7.3") && strings.Contains(n.Problem, "hamgr node set-address")
 	})
 	onHost(t, b, "h3", "systemctl restart hamgr")
-	if n := h3("is restarted", func(n api.NodeStatus) bool { return n.RunID != lost.RunID }); n.Problem != lost.Problem {
+	if n := h3("is restarted", func(n apiv1.NodeStatus) bool { return n.RunID != lost.RunID }); n.Problem != lost.Problem {
 		t.Errorf("after a restart the problem is %q", n.Problem)
 	}
 	onHost(t, b, "h3", "ip addr del 192.168.7.3/24 dev eth0; ip addr add 10.77.0.3/24 dev eth0")
-	h3("has its address again", func(n api.NodeStatus) bool { return n.Problem == "" })
+	h3("has its address again", func(n apiv1.NodeStatus) bool { return n.Problem == "" })
 	onHost(t, b, "h3", "test $(ip -4 -o addr show dev eth0 | wc -l) = 1")
 }
 
@@ -54,8 +54,8 @@ func TestSetAddress(t *testing.T) {
 			args = append(args, "--token", token)
 		}
 		order(t, b, at, args...)
-		await(t, b, at+" at "+addr, func(s api.Status, g *api.ProtectionStatus) bool {
-			return g != nil && g.Phase == core.Protected && slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool {
+		await(t, b, at+" at "+addr, func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
+			return g != nil && g.Phase == core.Protected && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
 				return n.Name == at && n.Addr == addr && n.State == "alive" && n.Manager
 			})
 		})

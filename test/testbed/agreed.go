@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -20,9 +20,9 @@ type agreed struct {
 	Nodes       []core.Node
 	Managers    []string
 	Protections []core.Protection
-	Unprotected []api.Unprotected
+	Unprotected []apiv1.Unprotected
 	Events      []core.Event
-	Users       []api.User
+	Users       []apiv1.User
 }
 
 func (b *Bed) agreed(ctx context.Context, host string) (a agreed, err error) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // refusals checks that each mistake gets one clear error, with its exit code.
@@ -76,7 +76,7 @@ func (r refusals) domains() {
 	r.refused(1, "QEMU cannot checkpoint it", "protect", "mtp")
 	r.script("h1", "virsh -q destroy mtp")
 	r.script("h1", "virsh -q undefine off")
-	await(r.T, r.Bed, "undefine has ended the protection", func(s api.Status, _ *api.ProtectionStatus) bool { return len(s.Protections) == 0 })
+	await(r.T, r.Bed, "undefine has ended the protection", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool { return len(s.Protections) == 0 })
 }
 
 func (r refusals) backups() {
@@ -95,7 +95,7 @@ func (r refusals) managersOutOfReach() {
 	for _, h := range []string{"h2", "h3"} {
 		must(r.T, r.Host(h).Cut("mgmt"))
 	}
-	_, err := r.WaitStatus(r.Context(), "h1", time.Minute, "nobody leads", func(s api.Status, _ *api.ProtectionStatus) bool { return s.Leader == "" })
+	_, err := r.WaitStatus(r.Context(), "h1", time.Minute, "nobody leads", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool { return s.Leader == "" })
 	must(r.T, err)
 	r.host = "h1"
 	r.refused(5, "the cluster has no leader", "protect", "g1")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/lab"
@@ -139,8 +139,8 @@ func (b *Bed) repair(t *testing.T) {
 func (b *Bed) restore(t *testing.T) {
 	t.Helper()
 	b.repair(t)
-	s := await(t, b, "no guest that is being restored", func(s api.Status, _ *api.ProtectionStatus) bool {
-		return !slices.ContainsFunc(s.Protections, func(p api.ProtectionStatus) bool { return p.Phase == core.Recovering })
+	s := await(t, b, "no guest that is being restored", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Recovering })
 	})
 	for _, p := range s.Protections {
 		tell(t, b, "h1", "unprotect", p.Domain)
@@ -285,22 +285,22 @@ func verdict(t *testing.T, c *Client) {
 }
 
 // protectedAfter waits until g1 is protected in a generation above the given one.
-func protectedAfter(t *testing.T, b *Bed, generation uint64) api.ProtectionStatus {
+func protectedAfter(t *testing.T, b *Bed, generation uint64) apiv1.ProtectionStatus {
 	t.Helper()
-	return await(t, b, fmt.Sprint("g1 protected in a generation above ", generation), func(_ api.Status, g *api.ProtectionStatus) bool {
+	return await(t, b, fmt.Sprint("g1 protected in a generation above ", generation), func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Generation > generation && g.Stats != nil // a busy host may be late with them
 	}).Protections[0]
 }
 
 // protectedNow is how g1 is protected before a test's failure: a busy machine may have had
 // its backup suspected and replaced already.
-func protectedNow(t *testing.T, b *Bed) api.ProtectionStatus {
+func protectedNow(t *testing.T, b *Bed) apiv1.ProtectionStatus {
 	t.Helper()
 	return protectedAfter(t, b, 0)
 }
 
 // await waits until a host says so.
-func await(t *testing.T, b *Bed, what string, ok func(api.Status, *api.ProtectionStatus) bool) api.Status {
+func await(t *testing.T, b *Bed, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool) apiv1.Status {
 	t.Helper()
 	s, err := b.WaitStatus(t.Context(), b.awake(t), 2*time.Minute, what, ok)
 	must(t, err)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // The definitions of a host's guests, and which of them libvirt starts at boot, are on its disk. The
@@ -66,13 +66,13 @@ func TestOneCopy(t *testing.T) {
 		t.Fatalf("the copy on %s has its network: %s %v", third, took, err)
 	}
 	t.Logf("cut off %s ms after it was started", strings.TrimSpace(took))
-	s := await(t, b, "the copy is reported", func(_ api.Status, g *api.ProtectionStatus) bool { return len(g.Copies) > 0 })
+	s := await(t, b, "the copy is reported", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return len(g.Copies) > 0 })
 	if got := s.Protections[0].Copies; !slices.Equal(got, []string{third}) {
 		t.Errorf("copies are reported on %v, and %s has one", got, third)
 	}
 	awaitAlarm(t, b, "hamgr.guest.copy")
 	onHost(t, b, third, "virsh -q destroy g1")
-	await(t, b, "no copy", func(_ api.Status, g *api.ProtectionStatus) bool { return len(g.Copies) == 0 })
+	await(t, b, "no copy", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return len(g.Copies) == 0 })
 
 	waitAnswers(t, c, 20)
 	owner := protectedNow(t, b).Primary

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 )
@@ -72,12 +72,12 @@ func (c *Crowd) Protect(ctx context.Context, host string, flags ...string) error
 	if err != nil {
 		return err
 	}
-	return c.Await(ctx, host, "all protected", func(p api.ProtectionStatus) bool { return p.Phase == core.Protected })
+	return c.Await(ctx, host, "all protected", func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Protected })
 }
 
 // Await waits until a host says of each guest that it is so.
-func (c *Crowd) Await(ctx context.Context, host, what string, so func(api.ProtectionStatus) bool) error {
-	_, err := c.WaitStatus(ctx, host, crowdLimit, what, func(s api.Status, _ *api.ProtectionStatus) bool {
+func (c *Crowd) Await(ctx context.Context, host, what string, so func(apiv1.ProtectionStatus) bool) error {
+	_, err := c.WaitStatus(ctx, host, crowdLimit, what, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		n := 0
 		for _, p := range s.Protections {
 			if so(p) {
@@ -107,7 +107,7 @@ func (c *Crowd) LoseHost(ctx context.Context, host, backup string) (o HostLoss, 
 	if err != nil {
 		return o, err
 	}
-	failed := c.Await(ctx, backup, "all run on "+backup, func(p api.ProtectionStatus) bool {
+	failed := c.Await(ctx, backup, "all run on "+backup, func(p apiv1.ProtectionStatus) bool {
 		return p.Primary == backup && p.Phase != core.Recovering && p.Phase != core.Lost
 	})
 	time.Sleep(observe)

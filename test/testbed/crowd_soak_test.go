@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -38,7 +38,7 @@ func TestManyGuestsOfOneHost(t *testing.T) {
 	if most := slices.Max(o.Lists); most > 10_000 {
 		t.Errorf("virsh list took %.0f ms", most)
 	}
-	err = c.Await(ctx, "h2", "all protected again", func(p api.ProtectionStatus) bool { return p.Phase == core.Protected })
+	err = c.Await(ctx, "h2", "all protected again", func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Protected })
 	if err != nil {
 		t.Error(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestDashboard: a browser on a machine that is no host sees what the hosts know of their guests.
@@ -58,15 +58,15 @@ func TestDashboard(t *testing.T) {
 			return nil
 		})
 	}
-	var s client.Status
+	var s apiv1.Status
 	see("all hosts say how full they are", "v1/status", &s, func() bool {
-		return len(s.Nodes) == len(b.hosts) && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Room == nil || n.MemoryFree == 0 || n.DiskTotal == 0 })
+		return len(s.Nodes) == len(b.hosts) && !slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Room == nil || n.MemoryFree == 0 || n.DiskTotal == 0 })
 	})
-	var guests []client.HostGuest
+	var guests []apiv1.HostGuest
 	see("g1 is listed once, and its standby is not", "v1/guests", &guests, func() bool {
 		return len(guests) == 1 && guests[0].Domain == "g1" && guests[0].Protected && guests[0].Running && guests[0].MemoryBytes >= 128<<20
 	})
-	var h client.History
+	var h apiv1.History
 	see("what its checkpoints have cost", "v1/history?domain=g1", &h, func() bool {
 		return slices.ContainsFunc(h.Output, func(x *float64) bool { return x != nil && *x > 0 })
 	})

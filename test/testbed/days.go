@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
@@ -69,7 +69,7 @@ func (d *Days) run(ctx context.Context, host, command string) (string, error) {
 
 // backUp makes an incremental backup, or the first one in a directory. It runs on the host that has the replica.
 func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err error) {
-	s, err := d.WaitStatus(ctx, "h3", 10*time.Minute, "the Debian guest has a replica", func(_ api.Status, g *api.ProtectionStatus) bool {
+	s, err := d.WaitStatus(ctx, "h3", 10*time.Minute, "the Debian guest has a replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && (g.Phase == core.Protected || g.Spare.Complete)
 	})
 	if err != nil {
@@ -85,7 +85,7 @@ func (d *Days) backUp(ctx context.Context, dir string) (b archive.Backup, err er
 		err = json.Unmarshal([]byte(manifest), &b)
 	}
 	if b.Dir = path; err == nil {
-		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && !g.Frozen })
+		_, err = d.WaitStatus(ctx, host, time.Minute, "the cluster knows of the thaw", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Frozen })
 	}
 	return b, err
 }
@@ -111,16 +111,16 @@ func (d *Days) backUpUnderLoad(ctx context.Context) error {
 	return errors.Join(err, ended)
 }
 
-func (d *Days) shutDown(ctx context.Context) (api.ProtectionStatus, error) {
+func (d *Days) shutDown(ctx context.Context) (apiv1.ProtectionStatus, error) {
 	d.Say("the guest shuts itself down")
 	if _, err := d.InDebian(ctx, "(sleep 1; systemctl poweroff) >/dev/null 2>&1 &"); err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
-	s, err := d.WaitStatus(ctx, "h3", 5*time.Minute, "the Debian guest is off, and its replica has every write", func(_ api.Status, g *api.ProtectionStatus) bool {
+	s, err := d.WaitStatus(ctx, "h3", 5*time.Minute, "the Debian guest is off, and its replica has every write", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Off && g.Spare.Complete
 	})
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	_, err = d.run(ctx, "h3", "hamgr status | tail -n 1")
 	return s.Protections[0], err
@@ -150,7 +150,7 @@ func (d *Days) compareBackups(ctx context.Context) error {
 	return err
 }
 
-func (d *Days) start(ctx context.Context, off api.ProtectionStatus) error {
+func (d *Days) start(ctx context.Context, off apiv1.ProtectionStatus) error {
 	began := time.Now()
 	if _, err := d.run(ctx, off.Primary, "virsh start debian"); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -328,13 +328,13 @@ func (b *Bed) OutliveHost(ctx context.Context, say func(what string)) error {
 
 // debianProtected waits until the Debian guest is protected, and runs on another host than one that is off: its 2 GiB
 // of memory and its disk are copied first.
-func (b *Bed) debianProtected(ctx context.Context, off string) (api.ProtectionStatus, error) {
+func (b *Bed) debianProtected(ctx context.Context, off string) (apiv1.ProtectionStatus, error) {
 	ask := b.hosts[slices.IndexFunc(b.hosts, func(h string) bool { return h != off })]
-	s, err := b.WaitStatus(ctx, ask, 10*time.Minute, "the Debian guest is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+	s, err := b.WaitStatus(ctx, ask, 10*time.Minute, "the Debian guest is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Primary != off
 	})
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	return s.Protections[0], nil
 }

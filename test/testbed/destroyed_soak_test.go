@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -77,7 +77,7 @@ func withoutReplica(t *testing.T) (b *Bed, at, free string) {
 	others := slices.DeleteFunc(slices.Clone(b.hosts), func(n string) bool { return n == at })
 	tell(t, b, at, "protect", "g1", "--backup", others[0])
 	powerOff(t, b, others[0])
-	s := await(t, b, "g1 has no replica", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Phase == core.Solo })
+	s := await(t, b, "g1 has no replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Phase == core.Solo })
 	if now := s.Protections[0].Primary; now != at {
 		t.Fatalf("the machine is so busy that g1 has moved from %s to %s", at, now)
 	}
@@ -87,7 +87,7 @@ func withoutReplica(t *testing.T) (b *Bed, at, free string) {
 // endedWith waits for the end of g1's protection, which has to give a reason.
 func endedWith(t *testing.T, b *Bed, reason string) {
 	t.Helper()
-	await(t, b, "no protection", func(s api.Status, g *api.ProtectionStatus) bool { return g == nil && s.Leader != "" })
+	await(t, b, "no protection", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool { return g == nil && s.Leader != "" })
 	events := b.since(t)
 	if last := events[len(events)-1]; last.Kind != core.Unprotect || !strings.Contains(last.Cause, reason) {
 		t.Errorf("the protection ended with %+v", last)

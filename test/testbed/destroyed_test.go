@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -20,10 +20,10 @@ func TestGuestIsEnded(t *testing.T) {
 	})
 	onHost(t, b, at, "virsh -q undefine g1")
 	awaitAlarm(t, b, "hamgr.protection.ended")
-	await(t, b, "no protection", func(s api.Status, g *api.ProtectionStatus) bool { return g == nil && s.Leader != "" })
+	await(t, b, "no protection", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool { return g == nil && s.Leader != "" })
 }
 
-func isOff(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Phase == core.Off }
+func isOff(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Phase == core.Off }
 
 func ended(t *testing.T, end func(b *Bed, host string)) {
 	b := running(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/insomniacslk/dhcp/dhcpv4/nclient4"
 	"github.com/vishvananda/netlink"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/netspace"
 )
@@ -34,9 +34,9 @@ func TestLeasesSurvive(t *testing.T) {
 	b.endGuest(t)
 	installDHCP(t, b)
 	order(t, b, "h1", "protect", "dhcp")
-	protected := func(after uint64) (p api.ProtectionStatus) {
+	protected := func(after uint64) (p apiv1.ProtectionStatus) {
 		t.Helper()
-		await(t, b, "dhcp protected again", func(s api.Status, _ *api.ProtectionStatus) bool {
+		await(t, b, "dhcp protected again", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 			p, _ = s.Guest("dhcp")
 			return p.Phase == core.Protected && p.Generation > after
 		})

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 )
@@ -22,7 +22,7 @@ func TestFullDisk(t *testing.T) {
 	must(t, b.Start(t.Context(), "h1", g))
 	b, c, r := b.recorded(t)
 	onHost(t, b, "h1", "! cat /dev/zero >/srv/small/full") // until there is no room
-	await(t, b, "g1 runs on another host", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 runs on another host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary != "h1" && g.Phase != core.Recovering
 	})
 	r.more(t, 10)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 )
@@ -25,7 +25,7 @@ func TestDisk(t *testing.T) {
 		p := protectedNow(t, b)
 		onHost(t, b, p.Primary, "for d in "+replicaDisks+"/g1.*/*/vda.raw; do if [ -e $d ]; then echo mine >$d.before-upgrade; fi; done")
 		powerOff(t, b, p.Primary)
-		now := await(t, b, "g1 runs on "+p.Backup, func(_ api.Status, g *api.ProtectionStatus) bool {
+		now := await(t, b, "g1 runs on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 			return g != nil && g.Primary == p.Backup && g.Phase != core.Recovering
 		}).Protections[0]
 		r.more(t, 10)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -50,10 +50,10 @@ func TestServerSurvives(t *testing.T) {
 		}
 		last = n
 	}
-	protected := func(after uint64) api.ProtectionStatus {
+	protected := func(after uint64) apiv1.ProtectionStatus {
 		t.Helper()
-		var p api.ProtectionStatus
-		await(t, b, "visits protected again", func(s api.Status, _ *api.ProtectionStatus) bool {
+		var p apiv1.ProtectionStatus
+		await(t, b, "visits protected again", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 			p, _ = s.Guest("visits")
 			return p.Phase == core.Protected && p.Generation > after
 		})

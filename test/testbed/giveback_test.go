@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -23,7 +23,7 @@ func TestRestoreFails(t *testing.T) {
 	p = protectedNow(t, b)
 	cannotRestore(t, b, p)
 	must(t, b.Host(p.Primary).Cut("mgmt"))
-	await(t, b, "given back", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "given back", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Generation > p.Generation && g.Primary == p.Primary
 	})
 	must(t, b.Host(p.Primary).Heal("mgmt"))
@@ -32,13 +32,13 @@ func TestRestoreFails(t *testing.T) {
 }
 
 // cannotRestore takes the standby's link to the network away.
-func cannotRestore(t *testing.T, b *Bed, p api.ProtectionStatus) {
+func cannotRestore(t *testing.T, b *Bed, p apiv1.ProtectionStatus) {
 	t.Helper()
 	onHost(t, b, p.Backup, "ip link del $(virsh -q domiflist g1 | awk '{print $1; exit}')")
 }
 
 // goesOn waits for answers of the guest's on the host that it was to leave.
-func goesOn(t *testing.T, b *Bed, c *Client, was api.ProtectionStatus) {
+func goesOn(t *testing.T, b *Bed, c *Client, was apiv1.ProtectionStatus) {
 	t.Helper()
 	now := protectedAfter(t, b, was.Generation)
 	waitAnswers(t, c, 20)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestMostManagersGone: the guest's host and another lose their power for good. The last manager has the replica, and
@@ -19,8 +19,8 @@ func TestMostManagersGone(t *testing.T) {
 	for _, h := range gone {
 		powerOff(t, b, h)
 	}
-	await(t, b, "two silent hosts and no leader", func(s api.Status, _ *api.ProtectionStatus) bool {
-		silent := slices.DeleteFunc(s.Nodes, func(n api.NodeStatus) bool { return n.State != "silent" })
+	await(t, b, "two silent hosts and no leader", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		silent := slices.DeleteFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.State != "silent" })
 		return len(silent) == 2 && s.Leader == ""
 	})
 	order(t, b, p.Backup, "cluster", "recover", "--without", strings.Join(gone, ","))

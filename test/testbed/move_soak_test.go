@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -45,7 +45,7 @@ func TestMoveInModeRestart(t *testing.T) {
 	p := protectedNow(t, b)
 	onHost(t, b, p.Primary, "virsh -q suspend g1")
 	order(t, b, b.awake(t), "failover", "g1")
-	await(t, b, "g1 suspended on "+p.Backup, func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 suspended on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == p.Backup && g.Phase == core.Solo && g.Suspended
 	})
 	if is := saidOn(t, b, p.Backup, "virsh -q domstate g1"); !strings.HasPrefix(is, "paused") {
@@ -73,23 +73,23 @@ virsh qemu-monitor-command g1 '{"execute":"device_add","arguments":{"driver":"iv
 var whileMoving = []struct {
 	name   string
 	goesOn bool
-	do     func(t *testing.T, b *Bed, p api.ProtectionStatus)
+	do     func(t *testing.T, b *Bed, p apiv1.ProtectionStatus)
 }{
-	{"the QEMU that waits dies", true, func(t *testing.T, b *Bed, p api.ProtectionStatus) { kill(t, b, p.Backup, qemuG1) }},
-	{"the guest cannot run there", true, func(t *testing.T, b *Bed, p api.ProtectionStatus) {
+	{"the QEMU that waits dies", true, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) { kill(t, b, p.Backup, qemuG1) }},
+	{"the guest cannot run there", true, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) {
 		onHost(t, b, p.Backup, `until virsh qemu-monitor-command g1 '{"execute":"query-migrate"}' | grep -q '"active"'; do sleep 0.02; done 2>/dev/null
 ip link del "$(virsh -q domiflist g1 | awk '{print $1; exit}')"`)
 	}},
-	{"hamgr dies on its host", false, func(t *testing.T, b *Bed, p api.ProtectionStatus) { kill(t, b, p.Primary, agent) }},
-	{"hamgr dies on the backup", false, func(t *testing.T, b *Bed, p api.ProtectionStatus) { kill(t, b, p.Backup, agent) }},
-	{"the backup loses its power", false, func(t *testing.T, b *Bed, p api.ProtectionStatus) {
+	{"hamgr dies on its host", false, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) { kill(t, b, p.Primary, agent) }},
+	{"hamgr dies on the backup", false, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) { kill(t, b, p.Backup, agent) }},
+	{"the backup loses its power", false, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) {
 		powerOff(t, b, p.Backup)
-		await(t, b, "the death of "+p.Backup, func(s api.Status, _ *api.ProtectionStatus) bool {
-			return slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == p.Backup && n.State != "alive" })
+		await(t, b, "the death of "+p.Backup, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			return slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Backup && n.State != "alive" })
 		})
 		b.repair(t) // the guest may have been there already, without a replica
 	}},
-	{"its host loses its power", false, func(t *testing.T, b *Bed, p api.ProtectionStatus) { powerOff(t, b, p.Primary) }},
+	{"its host loses its power", false, func(t *testing.T, b *Bed, p apiv1.ProtectionStatus) { powerOff(t, b, p.Primary) }},
 }
 
 // TestMoveFailures: whatever fails at any moment of a move, the guest answers again, and has all records that a client was told of.

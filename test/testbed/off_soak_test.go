@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -85,10 +85,10 @@ func (r *told) quiet(t *testing.T) {
 }
 
 // endedWhole ends g1, and waits until its replica has all of its writes.
-func endedWhole(t *testing.T, b *Bed) api.ProtectionStatus {
+func endedWhole(t *testing.T, b *Bed) apiv1.ProtectionStatus {
 	t.Helper()
 	onHost(t, b, protectedNow(t, b).Primary, "virsh -q destroy g1")
-	return await(t, b, "g1 is off, and its replica complete", func(_ api.Status, g *api.ProtectionStatus) bool {
+	return await(t, b, "g1 is off, and its replica complete", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Off && g.Spare.Complete
 	}).Protections[0]
 }

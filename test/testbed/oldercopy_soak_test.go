@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -25,7 +25,7 @@ func TestOlderCopy(t *testing.T) {
 	}
 	p := protectedNow(t, b)
 	must(t, b.Host("h2").CutAll())
-	await(t, b, "g1 without a backup", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Phase == core.Solo })
+	await(t, b, "g1 without a backup", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Phase == core.Solo })
 	there := r.records
 	r.writeMuch(t)
 	for _, network := range []string{"mgmt", "guest"} {
@@ -61,7 +61,7 @@ func TestOlderCopy(t *testing.T) {
 	r.check(t)
 	r.writeMuch(t)
 	must(t, b.Host("h2").Start())
-	await(t, b, "g1 on its way to h2", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 on its way to h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Syncing && g.Backup == "h2"
 	})
 	powerOff(t, b, "h1")
@@ -88,7 +88,7 @@ func (r *told) writeMuch(t *testing.T) {
 // bootOlder has g1, whose last host is dead, booted on another, which has at least so many of its records.
 func (r *told) bootOlder(t *testing.T, last, on string, there int) {
 	t.Helper()
-	await(t, r.Bed, "g1 lost", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, r.Bed, "g1 lost", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Lost && g.Primary == last
 	})
 	for _, args := range [][]string{{"explain", "g1"}, {"status"}, {"start", "g1"}} {

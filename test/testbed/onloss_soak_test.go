@@ -5,7 +5,7 @@ package testbed
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -20,7 +20,7 @@ func TestLostGuestIsStartedAnew(t *testing.T) {
 	powerOff(t, b, "h3")
 	alone := func(above uint64, where string) uint64 {
 		t.Helper()
-		s := await(t, b, "g1 alone on "+where, func(_ api.Status, g *api.ProtectionStatus) bool {
+		s := await(t, b, "g1 alone on "+where, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 			return g != nil && g.Phase == core.Solo && g.Generation > above && (where == "" || g.Primary == where)
 		})
 		return s.Protections[0].Generation
@@ -30,7 +30,7 @@ func TestLostGuestIsStartedAnew(t *testing.T) {
 	generation = alone(generation, "h4")
 	must(t, b.WaitPing(ctx, guestAddr))
 	powerOff(t, b, "h4")
-	s := await(t, b, "g1 on another host, protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+	s := await(t, b, "g1 on another host, protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary != "h4" && g.Generation > generation && g.Phase == core.Solo
 	})
 	must(t, b.WaitPing(ctx, guestAddr))
@@ -60,19 +60,21 @@ func TestACutOffGuestGoesOn(t *testing.T) {
 	for _, name := range []string{"h1", "h2"} {
 		onHost(t, b, name, `for f in /opt/hamgr/guest/*; do mount --bind /dev/null $f; done`) // no kernel to start it with
 	}
-	alone := func(what string, ok func(*api.ProtectionStatus) bool) {
+	alone := func(what string, ok func(*apiv1.ProtectionStatus) bool) {
 		t.Helper()
-		await(t, b, what, func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && ok(g) })
+		await(t, b, what, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && ok(g) })
 	}
-	alone("g1 alone on h4", func(g *api.ProtectionStatus) bool { return g.Phase == core.Solo })
+	alone("g1 alone on h4", func(g *apiv1.ProtectionStatus) bool { return g.Phase == core.Solo })
 	for _, network := range lab.Networks { // one would do for a sign of life
 		must(t, b.Host("h4").Cut(network))
 	}
-	alone("a start elsewhere that has failed", func(g *api.ProtectionStatus) bool { return g.Refused["h1"]+g.Refused["h2"] != "" && g.Primary == "h4" })
+	alone("a start elsewhere that has failed", func(g *apiv1.ProtectionStatus) bool {
+		return g.Refused["h1"]+g.Refused["h2"] != "" && g.Primary == "h4"
+	})
 	for _, network := range lab.Networks {
 		must(t, b.Host("h4").Heal(network))
 	}
-	alone("g1 alone on h4 again", func(g *api.ProtectionStatus) bool { return g.Phase == core.Solo && g.Primary == "h4" })
+	alone("g1 alone on h4 again", func(g *apiv1.ProtectionStatus) bool { return g.Phase == core.Solo && g.Primary == "h4" })
 	stays(t, b, "h4", pid)
 	must(t, b.WaitPing(ctx, guestAddr))
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -29,7 +29,7 @@ func TestGuestPanics(t *testing.T) {
 			if _, err := b.Memory(soon, "/panic"); err == nil {
 				t.Fatal("the guest answers")
 			}
-			s := await(t, b, "g1 "+string(phase), func(_ api.Status, g *api.ProtectionStatus) bool {
+			s := await(t, b, "g1 "+string(phase), func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 				return g != nil && g.Generation > before.Generation && g.Phase == phase
 			})
 			if p := s.Protections[0]; p.Primary != "h1" {

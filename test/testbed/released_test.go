@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestReleasedWithoutCluster: the guest's backup and the other manager are gone, so that nobody decides. The guest's clients wait until somebody
@@ -54,7 +54,7 @@ func TestReleasedByCluster(t *testing.T) {
 	b, c := protectedGuest(t)
 	p := protectedNow(t, b)
 	onHost(t, b, p.Primary, "virsh -q autostart g1")
-	await(t, b, "that its autostart is known", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Autostart })
+	await(t, b, "that its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart })
 	if text, err := b.Hamgr(t.Context(), p.Backup, "release", "g1"); err == nil || !strings.Contains(text, "g1 runs on "+p.Primary) {
 		t.Errorf("%s has its replica: %s, %v", p.Backup, text, err)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
@@ -61,7 +61,7 @@ func startToTell(t *testing.T, b *Bed, g image.Guest) *told {
 
 func runsOn(t *testing.T, b *Bed, host string) {
 	t.Helper()
-	await(t, b, "g1 runs on "+host, func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 runs on "+host, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == host && (g.Phase == core.Solo || g.Phase == core.Syncing || g.Phase == core.Protected)
 	})
 }
@@ -102,7 +102,7 @@ func (r *told) tell(t *testing.T) {
 }
 
 // losesHost: the guest's host loses its power, and the guest is booted on its backup with all records.
-func (r *told) losesHost(t *testing.T, p api.ProtectionStatus) {
+func (r *told) losesHost(t *testing.T, p apiv1.ProtectionStatus) {
 	t.Helper()
 	powerOff(t, r.Bed, p.Primary)
 	off := time.Now()

@@ -11,12 +11,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/test/lab"
-	"github.com/hamgr/hamgr/test/traffic"
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/traffic"
 )
 
 // Replacement is how a firewall was replaced by its copy while clients talked through it.
@@ -212,9 +213,9 @@ func (b *Bed) watchFirewalls(ctx context.Context) *firewallWatch {
 	ctx, w.stop = context.WithCancel(ctx)
 	go func() {
 		defer close(w.ended)
-		var last client.ScaleGroup
+		var last apiv1.ScaleGroup
 		for drains := false; ctx.Err() == nil; time.Sleep(time.Second) {
-			var g client.ScaleGroup
+			var g apiv1.ScaleGroup
 			if b.json(ctx, &g, control, "scale", "status", FirewallGroup, "-o", "json") == nil {
 				w.moments = append(w.moments, momentOf(g))
 				last = g
@@ -237,7 +238,7 @@ func (b *Bed) watchFirewalls(ctx context.Context) *firewallWatch {
 	return w
 }
 
-func momentOf(g client.ScaleGroup) FirewallMoment {
+func momentOf(g apiv1.ScaleGroup) FirewallMoment {
 	m := FirewallMoment{At: time.Now(), Flows: map[string]int{}}
 	for _, x := range g.Members {
 		if x.Stats != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -46,7 +46,7 @@ func TestReplaced(t *testing.T) {
 		}
 		// g1 says where it is when somebody asks. So hamgr knows at which address g2 has to answer before it gets flows.
 		onHost(t, b, "client", "ip neigh flush dev eth1")
-		var g client.ScaleGroup
+		var g apiv1.ScaleGroup
 		if err := b.json(ctx, &g, to, "scale", "status", "g1", "-o", "json"); err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/client"
 )
@@ -107,7 +107,7 @@ func (s *Scenario) protect(ctx context.Context) error {
 	return err
 }
 
-func (s *Scenario) measured(st api.Status) {
+func (s *Scenario) measured(st apiv1.Status) {
 	if len(st.Protections) != 1 || st.Protections[0].Stats == nil {
 		return
 	}
@@ -134,7 +134,7 @@ sed -n 's/.*(\(.*\)).*/\1/p' /proc/$pid/attr/current 2>/dev/null || true`
 }
 
 func (s *Scenario) powerOff(ctx context.Context) error {
-	before, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+	before, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected
 	})
 	if err != nil {
@@ -147,7 +147,7 @@ func (s *Scenario) powerOff(ctx context.Context) error {
 		return err
 	}
 	s.marks = append(s.marks, Mark{"power-off", at})
-	_, err = s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 runs on another host", func(_ api.Status, g *api.ProtectionStatus) bool {
+	_, err = s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 runs on another host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary != "h1" && g.Phase != core.Recovering
 	})
 	if err != nil {
@@ -169,7 +169,7 @@ func (s *Scenario) decided(ctx context.Context, at time.Time) error {
 }
 
 func (s *Scenario) protectedAgain(ctx context.Context) error {
-	st, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected again", func(_ api.Status, g *api.ProtectionStatus) bool {
+	st, err := s.WaitStatus(ctx, "h2", 2*time.Minute, "g1 is protected again", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Primary == s.backup && g.Backup != "" && g.Backup != "h1"
 	})
 	if err != nil {
@@ -204,7 +204,7 @@ func (s *Scenario) comesBack(ctx context.Context) error {
 	if text, err := s.Tell(ctx, "h1", "drain", other); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	if _, err := s.WaitStatus(ctx, "h1", 2*time.Minute, "h1 has the replica of g1", func(_ api.Status, g *api.ProtectionStatus) bool {
+	if _, err := s.WaitStatus(ctx, "h1", 2*time.Minute, "h1 has the replica of g1", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && (g.Backup == "h1" || g.Primary == "h1")
 	}); err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestMistakeInSettings: hamgr is restarted on a host whose settings have a typing error, or an address that the host does not have. It goes on
@@ -20,8 +20,8 @@ func TestMistakeInSettings(t *testing.T) {
 	}
 	says := func(problem string) {
 		t.Helper()
-		await(t, b, "what is wrong: "+problem, func(s api.Status, _ *api.ProtectionStatus) bool {
-			return slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool {
+		await(t, b, "what is wrong: "+problem, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			return slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
 				return n.Name == "h3" && n.State == "alive" && (n.Problem == "") == (problem == "") && strings.Contains(n.Problem, problem)
 			})
 		})

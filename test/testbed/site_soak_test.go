@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -117,8 +117,8 @@ func TestStartOrder(t *testing.T) {
 // startsInOrder cuts the power, and returns the time from the start of the hosts until that of the first guest.
 func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time.Duration {
 	t.Helper()
-	before := await(t, b, "all protected, with autostart", func(s api.Status, _ *api.ProtectionStatus) bool {
-		return !slices.ContainsFunc(s.Protections, func(p api.ProtectionStatus) bool { return p.Phase != core.Protected || !p.Autostart })
+	before := await(t, b, "all protected, with autostart", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		return !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected || !p.Autostart })
 	})
 	for _, host := range b.hosts { // no manager may see the others die
 		signal(t, b, host, "-STOP", agent)
@@ -132,7 +132,7 @@ func (b *Bed) startsInOrder(t *testing.T, hosts []string, guests ...string) time
 		must(t, b.Host(host).Ready(t.Context()))
 	}
 	answers := map[string]time.Time{}
-	_, err := b.WaitStatus(t.Context(), "h3", 6*time.Minute, "the guests run", func(s api.Status, _ *api.ProtectionStatus) bool {
+	_, err := b.WaitStatus(t.Context(), "h3", 6*time.Minute, "the guests run", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		for _, p := range s.Protections {
 			if _, seen := answers[p.Domain]; !seen && slices.Contains(guests, p.Domain) && b.accepts(t, "10.78.0.20"+p.Domain[1:]+":7000") == nil {
 				answers[p.Domain] = time.Now()

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -334,7 +334,7 @@ func (b *Bed) Tell(ctx context.Context, host string, args ...string) (text strin
 		case try > 0 && strings.Contains(text, " is not protected"): // unprotect was done the first time
 			return text, nil
 		case try > 0 && strings.Contains(text, " is already protected"): // and so was protect
-			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected", func(s api.Status, _ *api.ProtectionStatus) bool {
+			_, err = b.WaitStatus(ctx, host, 40*time.Second, args[1]+" protected", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 				p, _ := s.Guest(args[1])
 				return p.Phase == core.Protected
 			})
@@ -361,7 +361,7 @@ func exitStatus(err error) int {
 }
 
 // Status asks one host.
-func (b *Bed) Status(ctx context.Context, host string) (s api.Status, err error) {
+func (b *Bed) Status(ctx context.Context, host string) (s apiv1.Status, err error) {
 	err = b.json(ctx, &s, host, "status", "-o", "json")
 	if s.Index == 0 { // what a host knew before its restart must not end a wait
 		s.Nodes, s.Protections = nil, nil
@@ -386,14 +386,14 @@ func (b *Bed) json(ctx context.Context, out any, host string, args ...string) er
 }
 
 // WaitStatus polls a host until ok likes what it sees; ok gets g1, or nil.
-func (b *Bed) WaitStatus(ctx context.Context, host string, limit time.Duration, what string, ok func(api.Status, *api.ProtectionStatus) bool) (api.Status, error) {
+func (b *Bed) WaitStatus(ctx context.Context, host string, limit time.Duration, what string, ok func(apiv1.Status, *apiv1.ProtectionStatus) bool) (apiv1.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.patience*limit)
 	defer cancel()
-	var s api.Status
+	var s apiv1.Status
 	for {
 		var err error
 		if s, err = b.Status(ctx, host); err == nil {
-			var g *api.ProtectionStatus
+			var g *apiv1.ProtectionStatus
 			if len(s.Protections) > 0 {
 				g = &s.Protections[0]
 			}
@@ -417,7 +417,7 @@ func (b *Bed) WaitCluster(ctx context.Context) error { return b.WaitNodes(ctx, l
 
 // WaitNodes waits until so many nodes are alive and a leader is known.
 func (b *Bed) WaitNodes(ctx context.Context, want int) error {
-	_, err := b.WaitStatus(ctx, "h1", 5*time.Minute, fmt.Sprint(want, " nodes alive"), func(s api.Status, _ *api.ProtectionStatus) bool {
+	_, err := b.WaitStatus(ctx, "h1", 5*time.Minute, fmt.Sprint(want, " nodes alive"), func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		n := 0
 		for _, x := range s.Nodes {
 			if x.State == "alive" {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -20,7 +20,7 @@ func TestGuestOutrunsLink(t *testing.T) {
 	must(t, b.LimitLink(t.Context(), p.Primary, "100mbit"))
 	_, err := b.Memory(t.Context(), "/dirty?pages_per_s=12200&mb=128")
 	must(t, err)
-	await(t, b, "g1 is reported as throttled", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 is reported as throttled", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && strings.Contains(g.Degraded, "throttled")
 	})
 	onHost(t, b, "h3", "sleep 60")
@@ -31,7 +31,7 @@ func TestGuestOutrunsLink(t *testing.T) {
 	t.Logf("median commit %.0f ms, paused for %.0f%% of the time", now.Stats.CommitP50, now.Stats.Stood)
 
 	powerOff(t, b, p.Primary)
-	await(t, b, "g1 runs on "+p.Backup, func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "g1 runs on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == p.Backup && g.Phase != core.Recovering
 	})
 	if m, err := b.Memory(t.Context(), "/checksum"); err != nil || m.Rewritten == 0 {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -95,7 +95,7 @@ func (o *outage) diverge(t *testing.T, isolate func()) {
 // awaitDivergence waits for the alarm, and returns the host that the cluster runs the guest on.
 func (o *outage) awaitDivergence(t *testing.T) string {
 	t.Helper()
-	s := await(t, o.Bed, "a diverged copy", func(_ api.Status, g *api.ProtectionStatus) bool {
+	s := await(t, o.Bed, "a diverged copy", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && slices.Equal(g.Diverged, []string{o.host})
 	})
 	command := "hamgr disks g1 --keep " + o.host
@@ -112,7 +112,7 @@ func (o *outage) awaitDivergence(t *testing.T) string {
 func (o *outage) keep(t *testing.T, host string) {
 	t.Helper()
 	t.Log(order(t, o.Bed, o.others[0], "disks", "g1", "--keep", host))
-	await(t, o.Bed, "g1 protected on "+host, func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, o.Bed, "g1 protected on "+host, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Primary == host && len(g.Diverged) == 0
 	})
 	awaitOn(t, o.Bed, host, "hamgr alarm list >/tmp/alarms && ! grep hamgr.guest.diverged /tmp/alarms")

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -36,10 +36,10 @@ func TestUpgradeKeepsAll(t *testing.T) {
 		t.Helper()
 		tell(t, b, "h1", args...)
 	}
-	settled := func(what string, upgraded func(api.Status) bool) api.Status {
+	settled := func(what string, upgraded func(apiv1.Status) bool) apiv1.Status {
 		t.Helper()
-		s, err := b.WaitStatus(ctx, "h3", 5*time.Minute, what+", and all guests protected", func(s api.Status, _ *api.ProtectionStatus) bool {
-			return upgraded(s) && !slices.ContainsFunc(s.Protections, func(p api.ProtectionStatus) bool { return p.Phase != core.Protected })
+		s, err := b.WaitStatus(ctx, "h3", 5*time.Minute, what+", and all guests protected", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			return upgraded(s) && !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Phase != core.Protected })
 		})
 		must(t, err)
 		return s
@@ -54,7 +54,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	r := b.startRecorder(t)
 	others := EveryOption()
 	must(t, b.ProtectEach(ctx, "h1", others))
-	settled("all", func(api.Status) bool { return true })
+	settled("all", func(apiv1.Status) bool { return true })
 	const alice, file = SharedStorage + "/alice.pem", "/tmp/state.json"
 	tell("user", "create", "alice", "--file", alice, "--identity", identityDir+"h1")
 	tell("state", "save", file)
@@ -78,7 +78,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 		t.Helper()
 		tell("drain", "--until-restart", h)
 		onHost(t, b, h, "systemctl restart hamgr")
-		settled(h+" upgraded", func(s api.Status) bool { return upgraded(s, h) })
+		settled(h+" upgraded", func(s apiv1.Status) bool { return upgraded(s, h) })
 	}
 	same(knows, b.hosts...)
 	installNext(t, b)
@@ -86,14 +86,14 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	same(knows, b.hosts...)
 	kept()
 
-	s := settled("both versions", func(api.Status) bool { return true })
+	s := settled("both versions", func(apiv1.Status) bool { return true })
 	lost := s.Protections[0].Primary
 	t.Logf("%s loses its power; g1 is on %s, and its backup is %s", lost, s.Protections[0].Primary, s.Protections[0].Backup)
 	powerOff(t, b, lost)
 	waitAnswers(t, c, 20)
 	same(knows, slices.DeleteFunc(slices.Clone(b.hosts), func(h string) bool { return h == lost })...)
 	must(t, b.Host(lost).Start())
-	settled(lost+" is back", func(s api.Status) bool { return upgraded(s, lost) })
+	settled(lost+" is back", func(s apiv1.Status) bool { return upgraded(s, lost) })
 	same(knows, b.hosts...)
 	kept()
 	for _, h := range b.hosts[1:] {
@@ -103,8 +103,8 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	}
 	same(Everything, b.hosts...)
 	kept()
-	s = settled("all upgraded", func(s api.Status) bool { return upgraded(s, b.hosts...) })
-	if i := slices.IndexFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == "h4" }); !s.Nodes[i].Drained {
+	s = settled("all upgraded", func(s apiv1.Status) bool { return upgraded(s, b.hosts...) })
+	if i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == "h4" }); !s.Nodes[i].Drained {
 		t.Error("h4 was drained, and is used again")
 	}
 	if text, err := b.Hamgr(ctx, "client", "--as", alice, "--url", "https://10.77.0.2:7400", "status"); err != nil {
@@ -151,7 +151,7 @@ func installNext(t *testing.T, b *Bed) {
 }
 
 // upgraded says that all nodes are alive, and that these run the new hamgr.
-func upgraded(s api.Status, hosts ...string) bool {
+func upgraded(s apiv1.Status, hosts ...string) bool {
 	for _, n := range s.Nodes {
 		if n.State != "alive" && n.State != "unknown" || slices.Contains(hosts, n.Name) && n.Version != "next" {
 			return false

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -44,7 +44,7 @@ func TestUpgradeInEachState(t *testing.T) {
 	}
 	asWanted := func(hosts ...string) {
 		t.Helper()
-		await(t, b, fmt.Sprint(want, " and the new version on ", hosts), func(s api.Status, _ *api.ProtectionStatus) bool {
+		await(t, b, fmt.Sprint(want, " and the new version on ", hosts), func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 			is := map[string]core.Phase{}
 			for _, p := range s.Protections {
 				is[p.Domain] = p.Phase

@@ -8,18 +8,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/api"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/guest/image"
 )
 
 // verifyGuest runs hamgr verify, and checks that its exit status agrees with its result.
-func verifyGuest(t *testing.T, b *Bed, flags ...string) client.Verification {
+func verifyGuest(t *testing.T, b *Bed, flags ...string) apiv1.Verification {
 	t.Helper()
 	script := "hamgr verify g1 -o json " + strings.Join(flags, " ") + " 2>/dev/null; echo $?"
 	text := saidOn(t, b, "h3", script)
 	cut := strings.LastIndex(text, "}") + 1
-	var v client.Verification
+	var v apiv1.Verification
 	if err := json.Unmarshal([]byte(text[:cut]), &v); err != nil || !v.Done {
 		t.Fatalf("hamgr verify printed %q (%v), want a final result", text, err)
 	}
@@ -65,7 +64,7 @@ func TestVerify(t *testing.T) {
 
 			onHost(t, b, "h1", "timeout -s INT 3 hamgr verify g1 --rate 1; true")
 			tell(t, b, "h1", "move", "g1")
-			await(t, b, "an incomplete verification", func(_ api.Status, g *api.ProtectionStatus) bool {
+			await(t, b, "an incomplete verification", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 				return g != nil && g.Verified.Incomplete != ""
 			})
 			protectedAfter(t, b, p.Generation)
@@ -86,7 +85,7 @@ func TestVerifyAutomatically(t *testing.T) {
 	g.Disks = []image.Disk{{}}
 	must(t, b.Start(t.Context(), "h1", g))
 	c := protect(t, b)
-	await(t, b, "a clean verification", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "a clean verification", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Verified.Clean()
 	})
 	verdict(t, c)

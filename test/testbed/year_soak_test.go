@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -37,7 +37,7 @@ func TestLastWrites(t *testing.T) {
 	r.quiet(t)
 	p = endedWhole(t, b)
 	onHost(t, b, p.Primary, "dd if=/dev/urandom of=$(virsh domblklist g1 | awk '/vdb/ {print $2}') bs=1M seek=200 count=1 conv=notrunc")
-	await(t, b, "a stale replica", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && !g.Spare.Complete })
+	await(t, b, "a stale replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && !g.Spare.Complete })
 	tell(t, b, "h1", "start", "g1")
 	if p = protectedNow(t, b); p.Stats.DiskCopied < 1<<20 {
 		t.Errorf("the change of the image was not copied: %d bytes", p.Stats.DiskCopied)
@@ -52,7 +52,7 @@ func TestOffGuestStartsWithItsHost(t *testing.T) {
 	onHost(t, b, "h1", "virsh -q autostart g1")
 	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
 	r.tell(t)
-	await(t, b, "autostart noted", func(_ api.Status, g *api.ProtectionStatus) bool { return g != nil && g.Autostart })
+	await(t, b, "autostart noted", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart })
 	p := endedWhole(t, b)
 	powerOff(t, b, p.Primary)
 	b.repair(t)
@@ -97,14 +97,14 @@ func TestClientsNoticeABoot(t *testing.T) {
 // TestHungGuestIsReset: a guest that does not answer is reset, as often as was ordered, and stays protected.
 func TestHungGuestIsReset(t *testing.T) {
 	b := running(t)
-	p := func() api.ProtectionStatus { return protectedNow(t, b) }
+	p := func() apiv1.ProtectionStatus { return protectedNow(t, b) }
 	onHost(t, b, b.copies(t)[0], "ip addr replace 10.78.0.99/24 dev br0")
 	defer onHost(t, b, b.copies(t)[0], "ip addr del 10.78.0.99/24 dev br0")
 	tell(t, b, "h1", "protect", "g1", "--probe", "tcp://"+guestAddr+":7000", "--probe-interval", "500ms", "--on-failure", "restart", "--restart-after", "20s", "--max-restarts", "1")
 	onHost(t, b, p().Primary, `virsh -q qemu-monitor-command g1 --hmp "o /w 0xcf8 $((0x80000004 | `+cardAt("bus")+` << 16 | `+cardAt("slot")+` << 11))" &&
 virsh -q qemu-monitor-command g1 --hmp "o /h 0xcfc 0"`) // its network card is switched off on the PCI bus, until the next reset
 	awaitAlarm(t, b, "hamgr.guest.reset")
-	await(t, b, "that it answers again", func(_ api.Status, g *api.ProtectionStatus) bool {
+	await(t, b, "that it answers again", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && len(g.Resets) == 1 && g.ProbeFailed == "" && g.Phase == core.Protected
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -86,7 +86,7 @@ func (s *scenario) keepJournals(ctx context.Context) {
 
 // awaitManagers waits until the cluster survives the loss of any host.
 func (s *scenario) awaitManagers(ctx context.Context) error {
-	_, err := s.WaitStatus(ctx, "h1", 3*time.Minute, "three managers are alive", func(st api.Status, _ *api.ProtectionStatus) bool {
+	_, err := s.WaitStatus(ctx, "h1", 3*time.Minute, "three managers are alive", func(st apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		alive := 0
 		for _, n := range st.Nodes {
 			if n.Manager && n.State == "alive" {
@@ -244,12 +244,12 @@ func (s *scenario) written(ctx context.Context) error {
 }
 
 // awaitProtected waits until the guest is protected with a later generation than the given one. It asks the host that is named.
-func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64) (api.ProtectionStatus, error) {
-	st, err := s.WaitStatus(ctx, ask, 5*time.Minute, "g1 is protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+func (s *scenario) awaitProtected(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {
+	st, err := s.WaitStatus(ctx, ask, 5*time.Minute, "g1 is protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Generation > after
 	})
 	if err != nil {
-		return api.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	s.at = st.Protections[0].Primary
 	return st.Protections[0], nil

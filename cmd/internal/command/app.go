@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -25,7 +26,7 @@ type App struct {
 	Unled       func() // says what helps while no manager leads; nil: nothing
 
 	// Preflight checks this host when its daemon is not running. It is nil in programs that cannot host guests.
-	Preflight func(context.Context) ([]client.CheckResult, error)
+	Preflight func(context.Context) ([]apiv1.CheckResult, error)
 
 	hosts   *client.Hosts        // of the cluster at url
 	onStale func(warning string) // nil: the command reports stale answers itself
@@ -83,7 +84,7 @@ func (a *App) fail(err error, command string) int {
 		return ended.status
 	}
 	err = a.explainNotRunning(a.explainNotFound(err))
-	e, coded := errors.AsType[*client.Error](err)
+	e, coded := errors.AsType[*apiv1.Error](err)
 	switch {
 	case errors.Is(err, errNotWell):
 		return 1
@@ -130,11 +131,11 @@ func (a *App) Root() *cobra.Command {
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
 			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {
-				return client.Failure(client.CodeBadRequest, "use -o table, -o wide or -o json",
+				return apiv1.Failure(apiv1.CodeBadRequest, "use -o table, -o wide or -o json",
 					"unknown output format %q", a.format)
 			}
 			if a.as != "" && a.url == "" && !a.Elsewhere {
-				return client.Failure(client.CodeBadRequest, "add the address of a host, such as --url https://10.0.0.1:7400",
+				return apiv1.Failure(apiv1.CodeBadRequest, "add the address of a host, such as --url https://10.0.0.1:7400",
 					"the client certificate %s can only be used with --url", a.as)
 			}
 			return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/guestfile"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -85,21 +85,21 @@ func (a *App) plan(cmd *cobra.Command, path string, prune bool) (steps []guestfi
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return nil, nil, client.Failure(client.CodeNotFound, "hamgr status -o yaml writes such a file", "%v", err)
+			return nil, nil, apiv1.Failure(apiv1.CodeNotFound, "hamgr status -o yaml writes such a file", "%v", err)
 		}
 		defer f.Close()
 		from = f
 	}
 	file, err := guestfile.Read(from)
 	if err != nil {
-		return nil, nil, client.Failure(client.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
+		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
 	}
 	s, err := a.Client().Status(cmd.Context())
 	if err = cmp.Or(err, s.Known()); err != nil {
 		return nil, nil, err
 	}
 	if steps, others, err = file.Plan(s, prune); err != nil {
-		return nil, nil, client.Failure(client.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
+		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
 	}
 	return steps, others, nil
 }
@@ -177,7 +177,7 @@ func (a *App) showFile(cmd *cobra.Command, guests []string) error {
 	if err = cmp.Or(err, s.Known()); err != nil {
 		return err
 	}
-	var selected []client.ProtectionStatus
+	var selected []apiv1.ProtectionStatus
 	for _, name := range guests {
 		p, err := s.Guest(name)
 		if err != nil {

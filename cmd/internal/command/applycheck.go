@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/cmd/internal/guestfile"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -18,7 +19,7 @@ const maxPlanProblems = 5
 // code and the advice of the first.
 func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 	c, reserved := a.Client(), map[string]uint64{}
-	var problems []*client.Error
+	var problems []*apiv1.Error
 	for _, step := range steps {
 		request := step.CheckRequest()
 		request.Reserved = reserved
@@ -29,9 +30,9 @@ func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
-			e := client.AsError(err)
-			problems = append(problems, client.Failure(e.Code, e.Advice, "cannot %s %s: %s", step.Action, step.Guest, e.Message))
-			if len(problems) == maxPlanProblems || e.Code == client.CodeUnreachable {
+			e := apiv1.AsError(err)
+			problems = append(problems, apiv1.Failure(e.Code, e.Advice, "cannot %s %s: %s", step.Action, step.Guest, e.Message))
+			if len(problems) == maxPlanProblems || e.Code == apiv1.CodeUnreachable {
 				return planError(problems)
 			}
 		case result.MemoryBytes > 0:
@@ -44,22 +45,22 @@ func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 // checkGuestsExist is the check that is left with an older leader, or with read-only access.
 func (a *App) checkGuestsExist(ctx context.Context, steps []guestfile.Step) error {
 	fmt.Fprintln(a.ErrOut, "warning: only the guests' names were checked; a full check needs an upgraded leader and an operator's access")
-	guests, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	guests, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
 	if err != nil {
 		return err
 	}
-	var problems []*client.Error
+	var problems []*apiv1.Error
 	for _, step := range steps {
-		exists := slices.ContainsFunc(guests, func(g client.HostGuest) bool { return g.Domain == step.Guest })
+		exists := slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool { return g.Domain == step.Guest })
 		if step.Action == guestfile.Protect && !exists && len(problems) < maxPlanProblems {
-			problems = append(problems, client.Failure(client.CodeNotFound, "check the name with virsh list --all",
+			problems = append(problems, apiv1.Failure(apiv1.CodeNotFound, "check the name with virsh list --all",
 				"cannot protect %s: no reachable host has a guest of that name", step.Guest))
 		}
 	}
 	return planError(problems)
 }
 
-func planError(problems []*client.Error) error {
+func planError(problems []*apiv1.Error) error {
 	if len(problems) == 0 {
 		return nil
 	}
@@ -67,5 +68,5 @@ func planError(problems []*client.Error) error {
 	for _, e := range problems {
 		messages = append(messages, e.Message)
 	}
-	return client.Failure(problems[0].Code, problems[0].Advice, "nothing was changed: %s", strings.Join(messages, "; "))
+	return apiv1.Failure(problems[0].Code, problems[0].Advice, "nothing was changed: %s", strings.Join(messages, "; "))
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -73,7 +73,7 @@ func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time
 			a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
 			continue
 		}
-		out.Failed = append(out.Failed, failedMove{h.Domain, client.AsError(err).Message})
+		out.Failed = append(out.Failed, failedMove{h.Domain, apiv1.AsError(err).Message})
 		status = a.fail(err, cmd.CommandPath())
 		if !protected {
 			fmt.Fprintf(a.ErrOut, "stopped, because %s is not known to be protected\n", h.Domain)
@@ -102,7 +102,7 @@ func (a *App) tryMove(ctx context.Context, h core.Homecoming, limit time.Duratio
 func (a *App) recheckMove(ctx context.Context, h core.Homecoming) error {
 	moves, err := a.planBalance(ctx, []string{h.Domain})
 	if err == nil && len(moves) > 0 && moves[0].Stays != "" {
-		return client.Failure(client.CodeRefused, "", "%s stays on %s: %s", h.Domain, h.From, moves[0].Stays)
+		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", h.Domain, h.From, moves[0].Stays)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 // bringHome returns when the guest runs there and has a replica again.
 func (a *App) bringHome(ctx context.Context, h core.Homecoming) error {
 	var p core.Protection
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", client.FailoverRequest{To: h.To}, &p); err != nil {
+	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", apiv1.FailoverRequest{To: h.To}, &p); err != nil {
 		return err
 	}
 	if _, err := a.waitUntilThere(ctx, p); err != nil {
@@ -134,7 +134,7 @@ func (a *App) bringHome(ctx context.Context, h core.Homecoming) error {
 	}
 	err := a.awaitProtected(ctx, h.Domain)
 	if ctx.Err() != nil {
-		return client.Failure(client.CodeFailed, "see hamgr status", "%s runs on %s, and has no new replica yet", h.Domain, h.To)
+		return apiv1.Failure(apiv1.CodeFailed, "see hamgr status", "%s runs on %s, and has no new replica yet", h.Domain, h.To)
 	}
 	return err
 }
@@ -149,7 +149,7 @@ func (a *App) awaitProtected(ctx context.Context, guest string) error {
 		case err != nil:
 			return err
 		case now.Phase == core.Lost:
-			return client.Failure(client.CodeFailed, "see hamgr events", "%s was lost: %s", guest, now.Reason)
+			return apiv1.Failure(apiv1.CodeFailed, "see hamgr events", "%s was lost: %s", guest, now.Reason)
 		case now.Phase == core.Off, now.Phase == core.Protected && !now.Moving:
 			return nil
 		}

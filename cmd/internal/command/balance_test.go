@@ -4,29 +4,29 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 // awayFromHome is a node with three guests of 1 GiB on h1 that prefer h3. Their replicas are on h2.
-func awayFromHome(t *testing.T, freeOnH3 uint64) (*commandtest.Node, *client.Status) {
+func awayFromHome(t *testing.T, freeOnH3 uint64) (*commandtest.Node, *apiv1.Status) {
 	n := newNode(t)
-	s := &client.Status{Index: 9, Leader: "h1"}
+	s := &apiv1.Status{Index: 9, Leader: "h1"}
 	for _, name := range []string{"h1", "h2", "h3"} {
-		room := &client.Room{MemoryTotal: 8 << 30, MemoryFree: freeOnH3}
-		s.Nodes = append(s.Nodes, client.NodeStatus{Node: core.Node{Name: name}, State: "alive", Room: room})
+		room := &apiv1.Room{MemoryTotal: 8 << 30, MemoryFree: freeOnH3}
+		s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name}, State: "alive", Room: room})
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		p := core.Protection{
 			Order: core.Order{Domain: name, Mode: core.Buffer, Memory: 1 << 30, Prefer: "h3"},
 			Owner: core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected},
 		}
-		s.Protections = append(s.Protections, client.ProtectionStatus{Protection: p})
+		s.Protections = append(s.Protections, apiv1.ProtectionStatus{Protection: p})
 		n.Answers["GET "+protectionPath(name)+"/explain"] = []any{core.Explanation{}}
 		p.Primary, p.Former = "h3", "h1"
 		n.Answers["POST "+protectionPath(name)+"/failover"] = []any{p}
-		n.Answers["GET "+protectionPath(name)] = []any{client.GuestOf(client.ProtectionStatus{Protection: p})}
+		n.Answers["GET "+protectionPath(name)] = []any{apiv1.GuestOf(apiv1.ProtectionStatus{Protection: p})}
 	}
 	n.Answers["GET /v1/status"] = []any{s}
 	return n, s
@@ -57,7 +57,7 @@ func TestBalanceAsksHostsFirst(t *testing.T) {
 
 func TestBalanceContinues(t *testing.T) {
 	n, _ := awayFromHome(t, 4<<30)
-	n.Answers["POST /v1/protections/a/failover"] = []any{client.Failure(client.CodeFailed, "", "a cannot move")}
+	n.Answers["POST /v1/protections/a/failover"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "a cannot move")}
 	n.Want(t, 1, `"error": "a cannot move"`, "a cannot move", "balance", "--yes", "-o", "json")
 	wantMoveRequests(t, n, "a b c")
 }
@@ -66,13 +66,13 @@ func TestBalanceStopsAfterLoss(t *testing.T) {
 	n, s := awayFromHome(t, 4<<30)
 	lost := s.Protections[0]
 	lost.Phase = core.Lost
-	n.Answers["GET /v1/protections/a"] = []any{client.GuestOf(lost)}
+	n.Answers["GET /v1/protections/a"] = []any{apiv1.GuestOf(lost)}
 	n.Want(t, 1, "GUEST", "stopped, because a is not known to be protected", "balance", "--yes")
 	wantMoveRequests(t, n, "a")
 }
 
 func TestBalanceWithoutLeader(t *testing.T) {
 	n, s := awayFromHome(t, 4<<30)
-	s.Leader, s.Stale = "", &client.Stale{Reason: "no leader; start h2"}
+	s.Leader, s.Stale = "", &apiv1.Stale{Reason: "no leader; start h2"}
 	n.Want(t, 5, "", "no leader; start h2", "balance", "--dry-run")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -18,7 +19,7 @@ func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecomin
 		return nil, err
 	}
 	if s.Stale != nil {
-		return nil, client.Failure(client.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
 	}
 	for _, name := range names {
 		if _, err := s.Guest(name); err != nil {
@@ -58,7 +59,7 @@ func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecomin
 
 // balancePlan is the working state of planBalance.
 type balancePlan struct {
-	status  client.Status
+	status  apiv1.Status
 	guests  map[string]core.Protection
 	refused map[string]string // why a guest's preferred host cannot take it, by guest
 }
@@ -69,7 +70,7 @@ func (p balancePlan) moves() []core.Homecoming {
 		guests = append(guests, p.guests[g.Domain])
 	}
 	usable := func(host string) bool {
-		return slices.ContainsFunc(p.status.Nodes, func(n client.NodeStatus) bool {
+		return slices.ContainsFunc(p.status.Nodes, func(n apiv1.NodeStatus) bool {
 			return n.Name == host && n.State == "alive" && n.Usable()
 		})
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -19,11 +19,11 @@ const changeLimit = 10 * time.Second
 
 // change is protect for a guest that is protected already: what is given changes, and the rest stays. protected is the error that says so.
 // It may also say that the guest is protected under another name.
-func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration, protected error) error {
+func (a *App) change(cmd *cobra.Command, q apiv1.ProtectRequest, wait bool, limit time.Duration, protected error) error {
 	given := cmd.Flags().Changed
 	for _, flag := range []string{"backup", "input", "copy-shared"} {
 		if given(flag) {
-			return client.Failure(client.CodeConflict,
+			return apiv1.Failure(apiv1.CodeConflict,
 				"omit the flag to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
 				"%v, so --%s cannot be changed", protected, flag)
 		}
@@ -31,9 +31,9 @@ func (a *App) change(cmd *cobra.Command, q client.ProtectRequest, wait bool, lim
 	return a.changeOptions(cmd, q, wait, limit, protected)
 }
 
-func (a *App) changeOptions(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration, protected error) error {
+func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, wait bool, limit time.Duration, protected error) error {
 	given := cmd.Flags().Changed
-	c := client.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	c := apiv1.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
 	if given("after") {
 		c.After = new(append([]string{}, q.After...))
 	}
@@ -47,12 +47,12 @@ func (a *App) changeOptions(cmd *cobra.Command, q client.ProtectRequest, wait bo
 		c.OnLoss = q.OnLoss
 	}
 	if given("probe") && q.Probe == nil {
-		c.Probe = &client.ProbeRequest{}
+		c.Probe = &apiv1.ProbeRequest{}
 	}
 	if given("anti-affinity") {
 		c.AntiAffinity = &q.AntiAffinity
 	}
-	if c == (client.ChangeRequest{}) {
+	if c == (apiv1.ChangeRequest{}) {
 		if now, err := a.find(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
 			return protected
 		}
@@ -106,7 +106,7 @@ func (a *App) mode() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			want := core.Mode(args[1])
 			var p core.Protection
-			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), client.ChangeRequest{Mode: want}, &p); err != nil {
+			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), apiv1.ChangeRequest{Mode: want}, &p); err != nil {
 				return err
 			}
 			p, err := a.waitForMode(cmd.Context(), p, want, limit)
@@ -128,14 +128,14 @@ func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
+			return p, apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
 				"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
 		case err != nil:
 			return p, err
 		}
 		p = now.Protection
 		if p.WantedMode == "" && p.Mode != want {
-			return p, client.Failure(client.CodeRefused, seeEvents,
+			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
 				"%s remains in %s mode: %s could not apply the change", p.Domain, p.Mode, p.Primary)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
@@ -28,7 +29,7 @@ With a guest name, check whether that guest can be protected, and list the devic
 guest must be running, on any host of the cluster.`,
 		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var results []client.CheckResult
+			var results []apiv1.CheckResult
 			if len(args) > 0 {
 				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
 			} else {
@@ -40,9 +41,9 @@ guest must be running, on any host of the cluster.`,
 			if err := a.Print(results, func(w io.Writer) { checks(w, results) }); err != nil {
 				return err
 			}
-			bad := slices.DeleteFunc(slices.Clone(results), func(r client.CheckResult) bool { return r.OK })
+			bad := slices.DeleteFunc(slices.Clone(results), func(r apiv1.CheckResult) bool { return r.OK })
 			if len(bad) > 0 {
-				return client.Failure(client.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
+				return apiv1.Failure(apiv1.CodeFailed, bad[0].Advice, "%d of %d checks failed, starting with %s: %s",
 					len(bad), len(results), bad[0].Name, bad[0].Detail)
 			}
 			return nil
@@ -51,13 +52,13 @@ guest must be running, on any host of the cluster.`,
 }
 
 // checkHost asks the daemon to check its host. A host that is in no cluster has no daemon, so it is checked directly.
-func (a *App) checkHost(ctx context.Context) ([]client.CheckResult, error) {
-	results, err := client.Get[[]client.CheckResult](ctx, a.Client(), "/v1/check")
+func (a *App) checkHost(ctx context.Context) ([]apiv1.CheckResult, error) {
+	results, err := client.Get[[]apiv1.CheckResult](ctx, a.Client(), "/v1/check")
 	if a.Preflight == nil || !a.beforeCluster(err) {
 		return results, err
 	}
 	results, err = a.Preflight(ctx)
-	return append(results, client.CheckResult{
+	return append(results, apiv1.CheckResult{
 		Name: "cluster", OK: true, Detail: "this host is not in a cluster yet", Advice: createClusterAdvice,
 	}), err
 }
@@ -87,12 +88,12 @@ func isEmptyDir(dir string) bool {
 // explainNotRunning replaces the connection error of a host that is not in a cluster yet.
 func (a *App) explainNotRunning(err error) error {
 	if a.beforeCluster(err) {
-		return client.Failure(client.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
+		return apiv1.Failure(apiv1.CodeUnreachable, createClusterAdvice, "this host is not in a cluster yet")
 	}
 	return err
 }
 
-func checks(w io.Writer, results []client.CheckResult) {
+func checks(w io.Writer, results []apiv1.CheckResult) {
 	var rows [][]string
 	for _, r := range results {
 		result := "ok"

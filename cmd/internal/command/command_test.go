@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -27,12 +27,12 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	return a.Run(ctx, a.Root(), args)
 }
 
-func protection(phase core.Phase, generation uint64, change func(*client.ProtectionStatus)) client.Status {
-	p := client.ProtectionStatus{Protection: core.Protection{Order: core.Order{Domain: "web1", Mode: core.Buffer, UUID: "u-1", Epoch: 25 * time.Millisecond, Memory: 1 << 30}, Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: generation, Phase: phase, Since: time.Now()}}}
+func protection(phase core.Phase, generation uint64, change func(*apiv1.ProtectionStatus)) apiv1.Status {
+	p := apiv1.ProtectionStatus{Protection: core.Protection{Order: core.Order{Domain: "web1", Mode: core.Buffer, UUID: "u-1", Epoch: 25 * time.Millisecond, Memory: 1 << 30}, Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: generation, Phase: phase, Since: time.Now()}}}
 	if change != nil {
 		change(&p)
 	}
-	return client.Status{Node: "h3", Leader: "h1", Index: 9, Protections: []client.ProtectionStatus{p}}
+	return apiv1.Status{Node: "h3", Leader: "h1", Index: 9, Protections: []apiv1.ProtectionStatus{p}}
 }
 
 func TestUsage(t *testing.T) {
@@ -57,10 +57,10 @@ func TestUsage(t *testing.T) {
 
 // TestErrors: one line, a second with what to do, and the exit code.
 func TestErrors(t *testing.T) {
-	for code, exit := range map[string]int{client.CodeFailed: 1, client.CodeRefused: 1, client.CodeBadRequest: 2, client.CodeNotFound: 3, client.CodeConflict: 4,
-		client.CodeUnreachable: 5, client.CodeUnknown: 5, "wrong-phase": 4, "from the future": 1} {
+	for code, exit := range map[string]int{apiv1.CodeFailed: 1, apiv1.CodeRefused: 1, apiv1.CodeBadRequest: 2, apiv1.CodeNotFound: 3, apiv1.CodeConflict: 4,
+		apiv1.CodeUnreachable: 5, apiv1.CodeUnknown: 5, "wrong-phase": 4, "from the future": 1} {
 		n := newNode(t)
-		n.Answers["POST /v1/protections/web1/failover"] = []any{client.Failure(code, "do that", "it is so\nand so")}
+		n.Answers["POST /v1/protections/web1/failover"] = []any{apiv1.Failure(code, "do that", "it is so\nand so")}
 		_, out, errOut := n.Hamgr(t, "failover", "web1")
 		n.Want(t, exit, "", "", "failover", "web1")
 		if out != "" || errOut != "hamgr: it is so; and so\n  do that\n" {
@@ -75,10 +75,10 @@ func TestErrors(t *testing.T) {
 
 func TestProtect(t *testing.T) {
 	n := newNode(t)
-	syncing := protection(core.Syncing, 1, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{SyncPercent: 60} })
+	syncing := protection(core.Syncing, 1, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{SyncPercent: 60} })
 	n.Answers["POST /v1/protections"] = []any{protection(core.Syncing, 1, nil).Protections[0].Protection}
 	n.Answers["GET /v1/status"] = []any{protection(core.Syncing, 1, nil), syncing, syncing,
-		client.Failure(client.CodeUnreachable, "", "a moment"), protection(core.Protected, 1, nil)}
+		apiv1.Failure(apiv1.CodeUnreachable, "", "a moment"), protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60%\n",
 		"protect", "web1", "--backup", "h2", "--epoch", "10ms")
 	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop"}`; n.Asked[0] != want {
@@ -90,7 +90,7 @@ func TestProtect(t *testing.T) {
 		t.Errorf("asked %s", got)
 	}
 	plain := n.Answers["POST /v1/protections"]
-	n.Answers["POST /v1/protections"] = []any{client.Protected{Protection: protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "its locks are lost"}}
+	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "its locks are lost"}}
 	n.Want(t, 0, "web1 is syncing", "warning: its locks are lost\n", "protect", "web1", "--wait=false")
 	n.Answers["POST /v1/protections"] = plain
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--probe", "tcp://web1:80", "--probe-timeout", "3s")
@@ -106,7 +106,7 @@ func TestProtect(t *testing.T) {
 
 // TestProtectFails: what the first copy ended with is told, and nothing stays behind.
 func TestProtectFails(t *testing.T) {
-	refused := func(p *client.ProtectionStatus) {
+	refused := func(p *apiv1.ProtectionStatus) {
 		p.Backup, p.Refused = "", map[string]string{"h2": "its tmpfs is full"}
 	}
 	for name, c := range map[string]struct {
@@ -115,11 +115,11 @@ func TestProtectFails(t *testing.T) {
 		undone  int
 	}{
 		"solo": {protection(core.Solo, 2, refused), "cannot replicate web1 to h2: its tmpfs is full\n  the guest is still running, unprotected", 1},
-		"the next backup is tried already": {protection(core.Syncing, 3, func(p *client.ProtectionStatus) { refused(p); p.Backup = "h3" }),
+		"the next backup is tried already": {protection(core.Syncing, 3, func(p *apiv1.ProtectionStatus) { refused(p); p.Backup = "h3" }),
 			"cannot replicate web1 to h2: its tmpfs is full", 1},
-		"the host died": {protection(core.Lost, 2, func(p *client.ProtectionStatus) { p.Reason = "no heartbeat from h1" }),
+		"the host died": {protection(core.Lost, 2, func(p *apiv1.ProtectionStatus) { p.Reason = "no heartbeat from h1" }),
 			"web1 was lost before it was protected: no heartbeat from h1", 0},
-		"the guest was shut down": {client.Status{Index: 9}, "protection of web1 was removed before the first checkpoint: the guest was shut down\n", 0},
+		"the guest was shut down": {apiv1.Status{Index: 9}, "protection of web1 was removed before the first checkpoint: the guest was shut down\n", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
@@ -167,8 +167,8 @@ func TestUnprotectAndFailover(t *testing.T) {
 
 func TestPlannedFailover(t *testing.T) {
 	n := newNode(t)
-	moving := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Moving = true })
-	there := protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "" })
+	moving := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Moving = true })
+	there := protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = "h2", "" })
 	n.Answers["POST /v1/protections/web1/failover"] = []any{moving.Protections[0].Protection}
 	n.Answers["GET /v1/status"] = []any{moving, there}
 	n.Want(t, 0, "web1 runs on h2 (generation 2)\n", "", "failover", "web1")
@@ -183,7 +183,7 @@ func TestMoveAndStart(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/protections/web1/failover"] = []any{core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Generation: 2}}}
 	there := protection(core.Protected, 1, nil)
-	there.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h3"}}}
+	there.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h3"}}}
 	n.Answers["GET /v1/status"] = []any{there}
 	n.Want(t, 3, "", "no host named \"h9\"\n", "move", "web1", "h9")
 	n.Want(t, 3, "", "Web1 is not protected\n  did you mean web1? Names are case-sensitive.\n", "status", "Web1")
@@ -216,21 +216,21 @@ func bodies(asked []string) (list []string) {
 
 func TestModeCommand(t *testing.T) {
 	n := newNode(t)
-	wanted := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode, p.WantedMode = core.Buffer, core.Checkpoint })
+	wanted := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Mode, p.WantedMode = core.Buffer, core.Checkpoint })
 	n.Answers["PATCH /v1/protections/web1"] = []any{wanted.Protections[0].Protection}
-	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode = core.Checkpoint })}
+	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Mode = core.Checkpoint })}
 	n.Want(t, 0, "web1 is now in checkpoint mode\n", "", "mode", "web1", "checkpoint")
-	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode = core.Buffer })}
+	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Mode = core.Buffer })}
 	n.Want(t, 1, "", "web1 remains in buffer mode", "mode", "web1", "checkpoint")
 }
 
 // TestProtectChanges: of a guest that is protected already, what is given changes, and nothing else.
 func TestProtectChanges(t *testing.T) {
 	n := newNode(t)
-	n.Answers["POST /v1/protections"] = []any{client.Failure("already-protected", "do that", "web1 is already protected")}
-	wanted := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.WantedMode = core.Checkpoint })
+	n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "do that", "web1 is already protected")}
+	wanted := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.WantedMode = core.Checkpoint })
 	n.Answers["PATCH /v1/protections/web1"] = []any{wanted.Protections[0].Protection}
-	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Mode = core.Checkpoint })}
+	n.Answers["GET /v1/status"] = []any{wanted, protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Mode = core.Checkpoint })}
 	for _, c := range []struct{ args, body string }{
 		{"--anti-affinity=web --probe=tcp://web1:80", `{"probe":{"url":"tcp://web1:80","interval_ms":2000,"failures":3},"anti_affinity":"web"}`},
 		{"--anti-affinity= --probe=", `{"probe":{"url":""},"anti_affinity":""}`},
@@ -249,7 +249,7 @@ func TestProtectChanges(t *testing.T) {
 	if n.Count("PATCH") > 0 {
 		t.Error("changed:", n.Asked)
 	}
-	n.Answers["PATCH /v1/protections/web2"] = []any{client.Failure(client.CodeNotFound, "", "web2 is not protected")} // but the guest is, as web1
+	n.Answers["PATCH /v1/protections/web2"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "web2 is not protected")} // but the guest is, as web1
 	n.Want(t, 4, "", "web1 is already protected\n", "protect", "web2", "--epoch", "10ms")
 }
 
@@ -270,11 +270,11 @@ func TestDrainCommand(t *testing.T) {
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
 	n.Answers["GET /v1/status"] = []any{
 		protection(core.Protected, 1, nil),
-		protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Moving = true }),
-		protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "" }),
+		protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Moving = true }),
+		protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = "h2", "" }),
 	}
 	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: web1 is moving\n", "drain", "h1")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Primary, p.Backup = "h2", "h1" })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = "h2", "h1" })}
 	n.Want(t, 1, "", "h1 is not empty yet: replica of web1", "drain", "h1", "--timeout", "3s")
 }
 
@@ -283,24 +283,24 @@ func TestDrainCommand(t *testing.T) {
 func TestDrainUntilRestart(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
-	status := func(leader, other string) client.Status {
-		return client.Status{Node: "h1", Index: 9, Leader: leader, Nodes: []client.NodeStatus{
+	status := func(leader, other string) apiv1.Status {
+		return apiv1.Status{Node: "h1", Index: 9, Leader: leader, Nodes: []apiv1.NodeStatus{
 			{Node: core.Node{Name: "h1"}, Manager: true, State: "alive"}, {Node: core.Node{Name: "h2"}, Manager: true, State: other}}}
 	}
 	n.Answers["GET /v1/status"] = []any{status("h1", "alive"), status("h1", "alive"), status("h2", "alive")}
 	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: transferring cluster leadership\n", "drain", "--until-restart")
 
 	moved := status("h2", "alive")
-	moved.Protections = []client.ProtectionStatus{{Protection: core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Phase: core.Solo}}}}
+	moved.Protections = []apiv1.ProtectionStatus{{Protection: core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h2", Phase: core.Solo}}}}
 	n.Answers["GET /v1/status"] = []any{moved}
-	n.Answers["GET /v1/agent/domains/web1"] = []any{client.DomainInfo{State: "paused"}, client.DomainInfo{State: "shut off"}}
+	n.Answers["GET /v1/agent/domains/web1"] = []any{apiv1.DomainInfo{State: "paused"}, apiv1.DomainInfo{State: "shut off"}}
 	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: a copy of web1\n", "drain", "--until-restart")
 }
 
 func TestNodeList(t *testing.T) {
 	n := newNode(t)
 	ms := int64(12)
-	n.Answers["GET /v1/nodes"] = []any{[]client.NodeStatus{
+	n.Answers["GET /v1/nodes"] = []any{[]apiv1.NodeStatus{
 		{Node: core.Node{Name: "h1", Addr: "10.0.0.1"}, Manager: true, State: "alive", LastHeardMS: &ms, Leader: true},
 		{Node: core.Node{Name: "h4", Addr: "10.0.0.4"}, State: "silent"}}}
 	n.Want(t, 0, "h1    10.0.0.1  alive   12 ms ago  leader  -\nh4    10.0.0.4  silent  -          agent   -\n", "", "node", "list")
@@ -308,15 +308,15 @@ func TestNodeList(t *testing.T) {
 
 func TestManagerCommands(t *testing.T) {
 	n := newNode(t)
-	h := func(name string) client.NodeStatus {
-		return client.NodeStatus{Node: core.Node{Name: name, Addr: "10.0.0." + name[1:]}, Manager: true, State: "alive", Leader: name == "h1"}
+	h := func(name string) apiv1.NodeStatus {
+		return apiv1.NodeStatus{Node: core.Node{Name: name, Addr: "10.0.0." + name[1:]}, Manager: true, State: "alive", Leader: name == "h1"}
 	}
-	three := client.Managers{Managers: []client.NodeStatus{h("h1"), h("h2"), h("h3")}, Majority: 2}
-	four := client.Managers{Managers: append(three.Managers, h("h4")), Majority: 3, Warning: "4 managers survive no more failures than 3"}
+	three := apiv1.Managers{Managers: []apiv1.NodeStatus{h("h1"), h("h2"), h("h3")}, Majority: 2}
+	four := apiv1.Managers{Managers: append(three.Managers, h("h4")), Majority: 3, Warning: "4 managers survive no more failures than 3"}
 	n.Answers["GET /v1/managers"] = []any{three}
 	n.Answers["POST /v1/managers/h4"] = []any{four}
 	n.Answers["DELETE /v1/managers/h1"] = []any{three}
-	n.Answers["DELETE /v1/managers/h9"] = []any{client.Failure(client.CodeConflict, "see hamgr manager list", "h9 is not a manager")}
+	n.Answers["DELETE /v1/managers/h9"] = []any{apiv1.Failure(apiv1.CodeConflict, "see hamgr manager list", "h9 is not a manager")}
 	n.Want(t, 0, "MANAGER  ADDRESS   STATE  HEARD  ROLE\nh1       10.0.0.1  alive  -      leader\nh2       10.0.0.2  alive  -      manager\n", "", "manager", "list")
 	n.Want(t, 0, `"majority": 2`, "", "manager", "list", "-o", "json")
 	n.Want(t, 0, "h4 is now a manager\nMANAGER", "warning: 4 managers survive no more failures than 3\n", "manager", "add", "h4")
@@ -330,16 +330,16 @@ func TestManagerCommands(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "qemu", OK: true, Detail: "11.1.3"}, {Name: "memory", Detail: "no tmpfs", Advice: "mount one"}}}
+	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{{Name: "qemu", OK: true, Detail: "11.1.3"}, {Name: "memory", Detail: "no tmpfs", Advice: "mount one"}}}
 	n.Want(t, 1, "memory  FAILED  no tmpfs  mount one", "1 of 2 checks failed, starting with memory: no tmpfs\n  mount one", "check")
-	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "qemu", OK: true}}}
+	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{{Name: "qemu", OK: true}}}
 	n.Want(t, 0, "qemu   ok", "", "check")
-	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "settings", OK: true, Detail: "lock_manager", Advice: "take it out"}}}
+	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{{Name: "settings", OK: true, Detail: "lock_manager", Advice: "take it out"}}}
 	n.Want(t, 0, "settings  warning  lock_manager  take it out", "", "check")
 
-	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h2"}}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h2"}}
 	n.Want(t, 1, "", "hamgr on h2 is too old to check a guest\n  upgrade hamgr on h2 first", "check", "web1")
-	n.Answers["GET /v1/check"] = []any{[]client.CheckResult{{Name: "guest web1", OK: true, Detail: "runs on h1"}, {Name: "protection", Detail: "it has a vsock", Advice: "take it out"}}}
+	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{{Name: "guest web1", OK: true, Detail: "runs on h1"}, {Name: "protection", Detail: "it has a vsock", Advice: "take it out"}}}
 	n.Want(t, 1, "guest web1  ok      runs on h1      -\nprotection  FAILED  it has a vsock  take it out", "1 of 2 checks failed, starting with protection: it has a vsock\n  take it out", "check", "web1")
 	n.Want(t, 1, `"name": "guest web1"`, "", "check", "web1", "-o", "json")
 	n.Want(t, 2, "", "too many arguments", "check", "web1", "web2")
@@ -360,12 +360,12 @@ func TestEvents(t *testing.T) {
 	if text := describe(core.Event{Kind: core.GoSolo, Node: "h2", Target: "h1", Cause: "h2 is silent"}); text != "h1 without h2: h2 is silent" {
 		t.Errorf("a guest that stays seems to move: %s", text)
 	}
-	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{}, []core.Event{later}, client.Failure(client.CodeUnreachable, "", "gone")}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
 	code, out, _ := n.Hamgr(t, "events", "--follow", "-o", "json")
 	if lines := strings.Split(strings.TrimSpace(out), "\n"); code != 5 || len(lines) != 2 || !strings.Contains(lines[1], `"restored"`) {
 		t.Errorf("%d, %q", code, out)
 	}
-	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{later}, client.Failure(client.CodeUnreachable, "", "gone")}
+	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
 	if _, out, _ := n.Hamgr(t, "events", "web2", "--follow", "-o", "json"); out != "" {
 		t.Errorf("of another domain: %q", out)
 	}
@@ -373,10 +373,10 @@ func TestEvents(t *testing.T) {
 
 func TestCompletion(t *testing.T) {
 	n := newNode(t)
-	s := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.AntiAffinity = "web" })
-	s.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}, {Node: core.Node{Name: "h2"}}}
+	s := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.AntiAffinity = "web" })
+	s.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h1"}, Manager: true}, {Node: core.Node{Name: "h2"}}}
 	n.Answers["GET /v1/status"] = []any{s}
-	n.Answers["GET /v1/guests"] = []any{[]client.HostGuest{{Domain: "web1", Running: true, Protected: true}, {Domain: "web2", Running: true}, {Domain: "web3"}}}
+	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "web1", Running: true, Protected: true}, {Domain: "web2", Running: true}, {Domain: "web3"}}}
 	for want, args := range map[string][]string{"web2\nweb3\n:": {"protect", ""}, "web1\n:": {"move", ""}, "h1\nh2\n": {"protect", "x", "--backup", ""}, "web\n": {"protect", "x", "--anti-affinity", ""},
 		"h2\n:4": {"move", "web1", ""}, "web1\nweb2\nweb3\n:": {"tune", ""},
 		"h1\n:": {"manager", "remove", ""}, "h2\n:": {"manager", "add", ""}, "tcp://\nhttp://\n": {"protect", "x", "--probe", ""}} {
@@ -403,7 +403,7 @@ func TestSocket(t *testing.T) {
 
 // TestOlderNodes: the list says which host holds the others back, and not only that two versions differ.
 func TestOlderNodes(t *testing.T) {
-	nodes := []client.NodeStatus{{Node: core.Node{Version: "1.0", RunID: "a"}}, {Node: core.Node{Version: "1.2", RunID: "b/2"}}, {Node: core.Node{Version: "1.3", RunID: "c/2"}}}
+	nodes := []apiv1.NodeStatus{{Node: core.Node{Version: "1.0", RunID: "a"}}, {Node: core.Node{Version: "1.2", RunID: "b/2"}}, {Node: core.Node{Version: "1.3", RunID: "c/2"}}}
 	for i, want := range []string{"1.0 (older)", "1.2", "1.3"} {
 		if got := release(nodes[i], nodes); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
@@ -39,7 +40,7 @@ func (a *App) Client() *client.Client {
 	case a.url != "":
 		c = a.remoteClient()
 	case a.Elsewhere:
-		c = failingClient(client.Failure(client.CodeBadRequest,
+		c = failingClient(apiv1.Failure(apiv1.CodeBadRequest,
 			"set HAMGR_URL to any host, such as https://10.0.0.1:7400, and HAMGR_AS to a certificate from hamgr user create",
 			"the address of the cluster is not set"))
 	default:
@@ -91,7 +92,7 @@ func parseURLs(list string) (urls []string, err error) {
 		}
 		u, err := url.Parse(text)
 		if err != nil || u.Hostname() == "" || u.Scheme != "https" && u.Scheme != "http" {
-			return nil, client.Failure(client.CodeBadRequest, "use an address such as 10.0.0.1 or https://10.0.0.1:7400",
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 10.0.0.1 or https://10.0.0.1:7400",
 				"invalid --url %q", given)
 		}
 		if u.Scheme == "https" && u.Port() == "" {
@@ -151,7 +152,7 @@ func (a *App) learnHosts(ctx context.Context) {
 }
 
 // rememberHosts adds the hosts among nodes to the remote client and to the cache.
-func (a *App) rememberHosts(nodes []client.NodeStatus) {
+func (a *App) rememberHosts(nodes []apiv1.NodeStatus) {
 	given, err := parseURLs(a.url)
 	if err != nil {
 		return
@@ -212,7 +213,7 @@ func (a *App) identity() (i *identity.Identity, err error) {
 		i, err = identity.Load(config.Default().Identity)
 	}
 	if err != nil {
-		return nil, client.Failure(client.CodeUnreachable,
+		return nil, apiv1.Failure(apiv1.CodeUnreachable,
 			"create one with hamgr user create on a manager, and pass it with --as or HAMGR_AS",
 			"cannot load the client certificate: %v", err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 func (a *App) dashboard() *cobra.Command {
@@ -41,7 +41,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
-			others := client.Failure(client.CodeBadRequest,
+			others := apiv1.Failure(apiv1.CodeBadRequest,
 				"forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
 				"refusing to listen on %s: other machines can reach it, and the dashboard is not encrypted", listen)
 			if onNetwork {
@@ -81,10 +81,10 @@ The printed URL contains an access key. Anyone who has the key can act with your
 }
 
 // listenHere refuses an address that others reach, unless there is no error for that.
-func listenHere(listen, usual string, others *client.Error) (net.Listener, error) {
+func listenHere(listen, usual string, others *apiv1.Error) (net.Listener, error) {
 	at, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
-		return nil, client.Failure(client.CodeBadRequest, "specify an address and a port, such as --listen "+usual,
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+usual,
 			"invalid --listen %s: %v", listen, err)
 	}
 	if !at.IP.IsLoopback() && others != nil {
@@ -92,7 +92,7 @@ func listenHere(listen, usual string, others *client.Error) (net.Listener, error
 	}
 	ln, err := net.ListenTCP("tcp", at)
 	if err != nil {
-		return nil, client.Failure(client.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
+		return nil, apiv1.Failure(apiv1.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
 			"cannot listen on %s: %v", listen, err)
 	}
 	return ln, nil

@@ -10,14 +10,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestDashboard(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/nodes"] = []any{[]client.NodeStatus{}}
-	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1"}}
+	n.Answers["GET /v1/nodes"] = []any{[]apiv1.NodeStatus{}}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1"}}
 	n.Want(t, 2, "", "refusing to listen on 192.0.2.1:7401: other machines can reach it", "dashboard", "--no-browser", "--listen", "192.0.2.1:7401")
 	n.Want(t, 2, "", "--listen 7401:", "dashboard", "--no-browser", "--listen", "7401")
 

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-func epochs(p client.ProtectionStatus) string {
+func epochs(p apiv1.ProtectionStatus) string {
 	if p.Mode == core.ModeRestart {
 		return "disks only, reboots after a host failure"
 	}
@@ -25,7 +25,7 @@ func epochs(p client.ProtectionStatus) string {
 	return "a checkpoint every " + p.Epoch.String()
 }
 
-func details(w io.Writer, p client.ProtectionStatus, s client.Status) {
+func details(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	rows := [][]string{
 		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
 		{"phase", markedPhase(p, s) + ", for " + since(p.Since)},
@@ -68,7 +68,7 @@ func details(w io.Writer, p client.ProtectionStatus, s client.Status) {
 	Table(w, "domain\t"+p.Domain, rows)
 }
 
-func functionRows(x client.Stats) [][]string {
+func functionRows(x apiv1.Stats) [][]string {
 	f := *x.Function
 	rows := [][]string{
 		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
@@ -85,21 +85,21 @@ func functionRows(x client.Stats) [][]string {
 	return rows
 }
 
-func home(p client.ProtectionStatus) string {
+func home(p apiv1.ProtectionStatus) string {
 	if home := p.HomeHost(); home != "" && home != p.Primary {
 		return home + " (run hamgr balance to move it back)"
 	}
 	return p.Prefer
 }
 
-func rehearsed(p client.ProtectionStatus) string {
+func rehearsed(p apiv1.ProtectionStatus) string {
 	if p.Rehearsed.IsZero() {
 		return ""
 	}
 	return "passed at " + p.Rehearsed.Format(time.RFC3339)
 }
 
-func lastBackup(p client.ProtectionStatus) string {
+func lastBackup(p apiv1.ProtectionStatus) string {
 	if p.Backups.Succeeded.IsZero() {
 		return ""
 	}
@@ -107,7 +107,7 @@ func lastBackup(p client.ProtectionStatus) string {
 }
 
 // verified returns the result of the last hamgr verify. It is empty for a guest without disks.
-func verified(p client.ProtectionStatus) string {
+func verified(p apiv1.ProtectionStatus) string {
 	switch {
 	case !p.Verified.Time.IsZero():
 		return p.Verified.Time.Format(time.RFC3339) + ": " + p.Verified.String()
@@ -118,7 +118,7 @@ func verified(p client.ProtectionStatus) string {
 }
 
 // group is empty if the guest is in none.
-func group(p client.ProtectionStatus) string {
+func group(p apiv1.ProtectionStatus) string {
 	switch {
 	case p.AntiAffinity == "":
 		return ""
@@ -129,7 +129,7 @@ func group(p client.ProtectionStatus) string {
 }
 
 // probed is empty if the service is not asked.
-func probed(p client.ProtectionStatus) string {
+func probed(p apiv1.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
@@ -142,14 +142,14 @@ func probed(p client.ProtectionStatus) string {
 	return text
 }
 
-func mode(p client.ProtectionStatus) string {
+func mode(p apiv1.ProtectionStatus) string {
 	if p.WantedMode != "" {
 		return fmt.Sprintf("%s (changing to %s)", p.Mode, p.WantedMode)
 	}
 	return string(p.Mode)
 }
 
-func measured(x client.Stats) [][]string {
+func measured(x apiv1.Stats) [][]string {
 	zero := 0.0
 	if x.Pages > 0 {
 		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
@@ -167,7 +167,7 @@ func measured(x client.Stats) [][]string {
 }
 
 // clock is what becomes of the guest's own, which stands still with it.
-func clock(x client.Stats) string {
+func clock(x apiv1.Stats) string {
 	switch {
 	case x.ClockKept:
 		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
@@ -178,12 +178,12 @@ func clock(x client.Stats) string {
 }
 
 // slow is how many seconds a minute the guest's clock loses if nothing corrects it.
-func slow(x client.Stats) float64 { return 60 * x.Stood / 100 }
+func slow(x apiv1.Stats) float64 { return 60 * x.Stood / 100 }
 
 // slowMatters is from where on people are told so without asking.
 const slowMatters = 0.5
 
-func output(x client.Stats) string {
+func output(x apiv1.Stats) string {
 	switch {
 	case x.Backend != "":
 		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
@@ -197,7 +197,7 @@ func output(x client.Stats) string {
 	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
 }
 
-func input(x client.Stats) string {
+func input(x apiv1.Stats) string {
 	switch {
 	case x.InputProblem != "":
 		return x.InputProblem

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -20,7 +20,7 @@ import (
 const switchTimeout = 2 * time.Minute
 
 // showCopies prints a table of the copies, followed by the problems that explain their states.
-func showCopies(w io.Writer, copies []client.DiskCopy) {
+func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 	var rows [][]string
 	for _, c := range copies {
 		state, position, written := string(c.State), "-", "-"
@@ -110,7 +110,7 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	for watch := a.guest(p.Domain); p.Chosen == host; {
 		now, err := watch.next(ctx)
 		if ctx.Err() != nil {
-			return p, client.Failure(client.CodeFailed, explain,
+			return p, apiv1.Failure(apiv1.CodeFailed, explain,
 				"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
 		}
 		if err != nil {
@@ -118,11 +118,11 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 		}
 		p = now.Protection
 		if p.Primary == host && (p.Phase == core.Off || p.Phase == core.Lost) {
-			return p, client.Failure(client.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, p.Reason)
+			return p, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, p.Reason)
 		}
 	}
 	if p.Primary != host {
-		return p, client.Failure(client.CodeConflict, explain, "another copy of %s was chosen meanwhile", p.Domain)
+		return p, apiv1.Failure(apiv1.CodeConflict, explain, "another copy of %s was chosen meanwhile", p.Domain)
 	}
 	return p, nil
 }

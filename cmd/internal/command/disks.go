@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -44,9 +44,9 @@ original files, the next start would use outdated data. --use-newest points the 
 				}
 				return a.Print(m, func(w io.Writer) { showMoved(w, m) })
 			}
-			var q *client.DisksRequest
+			var q *apiv1.DisksRequest
 			if newest || older {
-				q = &client.DisksRequest{KeepOlder: older}
+				q = &apiv1.DisksRequest{KeepOlder: older}
 			}
 			g, err := a.Client().Disks(cmd.Context(), args[0], q)
 			if err != nil {
@@ -67,15 +67,15 @@ original files, the next start would use outdated data. --use-newest points the 
 // goesBack says that a guest is to go on from older disks than its newest: a request was refused because of that, and somebody at a terminal wants it. Else err says why
 // nothing was done.
 func goesBack(cmd *cobra.Command, err *error) bool {
-	e, ok := errors.AsType[*client.Error](*err)
-	if !ok || e.Code != client.CodeOlderDisks || !interactive(cmd) {
+	e, ok := errors.AsType[*apiv1.Error](*err)
+	if !ok || e.Code != apiv1.CodeOlderDisks || !interactive(cmd) {
 		return false
 	}
 	*err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
 	return *err == nil
 }
 
-func showDisks(w io.Writer, g client.GuestDisks) {
+func showDisks(w io.Writer, g apiv1.GuestDisks) {
 	var rows [][]string
 	for _, d := range g.Disks {
 		rows = append(rows, []string{d.Target, d.Newest})
@@ -104,8 +104,8 @@ func showDisks(w io.Writer, g client.GuestDisks) {
 }
 
 // moveDisks waits until the disks of a guest have left disk_dir, for as long as the copy advances.
-func (a *App) moveDisks(ctx context.Context, guest, dir string) (client.DiskMove, error) {
-	q := client.DiskMoveRequest{Dir: dir}
+func (a *App) moveDisks(ctx context.Context, guest, dir string) (apiv1.DiskMove, error) {
+	q := apiv1.DiskMoveRequest{Dir: dir}
 	m, err := a.Client().MoveDisks(ctx, guest, q)
 	if err != nil || m.Done {
 		return m, err
@@ -121,7 +121,7 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (client.DiskMove
 			last, moved = done, time.Now()
 		}
 		if wait.For(ctx, lookPause) != nil || time.Since(moved) > copyLimit {
-			return m, client.Failure(client.CodeFailed, "run hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" to wait for it",
+			return m, apiv1.Failure(apiv1.CodeFailed, "run hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" to wait for it",
 				"the move of the disks continues in the background")
 		}
 		m, err = a.Client().MoveDisks(ctx, guest, q)
@@ -129,7 +129,7 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (client.DiskMove
 	return m, err
 }
 
-func showMoved(w io.Writer, m client.DiskMove) {
+func showMoved(w io.Writer, m apiv1.DiskMove) {
 	if len(m.Disks) == 0 {
 		fmt.Fprintf(w, "%s has no disk in hamgr's disk_dir\n", m.Domain)
 	}
@@ -143,7 +143,7 @@ func (a *App) showOwnDisks(ctx context.Context, w io.Writer, guest string) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	g, _ := a.Client().Disks(ctx, guest, nil)
-	own := slices.DeleteFunc(g.Disks, func(d client.DiskFile) bool { return !d.Own || d.Format != "raw" }) // an overlay is merged
+	own := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" }) // an overlay is merged
 	for _, d := range own {
 		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
 	}

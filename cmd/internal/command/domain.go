@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -26,10 +27,10 @@ func seeExplain(guest string) string { return "run hamgr explain " + shell.Arg(g
 // protectionPath is a protection's place in the API; a domain's name may hold anything.
 func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }
 
-func (a *App) find(ctx context.Context, name string) (client.ProtectionStatus, error) {
+func (a *App) find(ctx context.Context, name string) (apiv1.ProtectionStatus, error) {
 	s, err := a.Client().Status(ctx)
 	if err != nil {
-		return client.ProtectionStatus{}, err
+		return apiv1.ProtectionStatus{}, err
 	}
 	return s.Guest(name)
 }
@@ -51,7 +52,7 @@ func (a *App) completeDomains(cmd *cobra.Command, args []string, text string) ([
 
 // CompleteDomains offers the names of protected guests to a shell, for as many as a command takes.
 func (a *App) CompleteDomains(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s client.Status) (names []string) {
+	return a.complete(cmd, func(s apiv1.Status) (names []string) {
 		for _, p := range s.Protections {
 			names = append(names, p.Domain)
 		}
@@ -63,7 +64,7 @@ func (a *App) CompleteDomains(cmd *cobra.Command, _ []string, _ string) ([]strin
 func (a *App) completeUnprotected(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
-	var all []client.HostGuest
+	var all []apiv1.HostGuest
 	if a.Client().Do(ctx, http.MethodGet, "/v1/guests", nil, &all) != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
@@ -82,7 +83,7 @@ func (a *App) completeGuests(cmd *cobra.Command, args []string, _ string) ([]str
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
-	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	all, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
@@ -90,7 +91,7 @@ func (a *App) completeGuests(cmd *cobra.Command, args []string, _ string) ([]str
 }
 
 // guestNames returns the sorted names of guests, each name once.
-func guestNames(guests []client.HostGuest) (names []string) {
+func guestNames(guests []apiv1.HostGuest) (names []string) {
 	for _, g := range guests {
 		names = append(names, g.Domain)
 	}
@@ -103,7 +104,7 @@ func (a *App) completeMove(cmd *cobra.Command, args []string, text string) ([]st
 	if len(args) != 1 {
 		return a.completeDomains(cmd, args, text)
 	}
-	return a.complete(cmd, func(s client.Status) (names []string) {
+	return a.complete(cmd, func(s apiv1.Status) (names []string) {
 		p, _ := s.Guest(args[0]) // For an unknown guest, all hosts are offered.
 		for _, n := range s.Nodes {
 			if n.Usable() && n.Name != p.Primary {
@@ -116,7 +117,7 @@ func (a *App) completeMove(cmd *cobra.Command, args []string, text string) ([]st
 
 // CompleteNodes offers the names of the nodes to a shell.
 func (a *App) CompleteNodes(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s client.Status) (names []string) {
+	return a.complete(cmd, func(s apiv1.Status) (names []string) {
 		for _, n := range s.Nodes {
 			names = append(names, n.Name)
 		}
@@ -125,7 +126,7 @@ func (a *App) CompleteNodes(cmd *cobra.Command, _ []string, _ string) ([]string,
 }
 
 func (a *App) completeGroups(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return a.complete(cmd, func(s client.Status) (names []string) {
+	return a.complete(cmd, func(s apiv1.Status) (names []string) {
 		for _, p := range s.Protections {
 			if p.AntiAffinity != "" && !slices.Contains(names, p.AntiAffinity) {
 				names = append(names, p.AntiAffinity)
@@ -135,7 +136,7 @@ func (a *App) completeGroups(cmd *cobra.Command, _ []string, _ string) ([]string
 	})
 }
 
-func (a *App) complete(cmd *cobra.Command, names func(client.Status) []string) ([]string, cobra.ShellCompDirective) {
+func (a *App) complete(cmd *cobra.Command, names func(apiv1.Status) []string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	s, err := a.Client().Status(ctx)

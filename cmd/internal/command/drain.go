@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -34,11 +35,11 @@ type drainResult struct {
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
-const backupGrace = client.StuckAfter
+const backupGrace = apiv1.StuckAfter
 
 func (a *App) drain() *cobra.Command {
 	var limit time.Duration
-	var q client.DrainRequest
+	var q apiv1.DrainRequest
 	var dryRun, await bool
 	c := &cobra.Command{
 		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
@@ -121,7 +122,7 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 	c := a.Client()
 	if len(args) == 0 {
 		if a.Elsewhere {
-			return r, client.Failure(client.CodeBadRequest, "run hamgr node list to see the hosts",
+			return r, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
 				"specify the host to drain: this machine is not part of the cluster")
 		}
 		c = c.Pinned()
@@ -134,7 +135,7 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 	if len(args) > 0 {
 		r.Node = args[0]
 	}
-	i := slices.IndexFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == r.Node })
+	i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == r.Node })
 	switch {
 	case i >= 0 && s.Nodes[i].Drained:
 		r.State = "drained"
@@ -163,7 +164,7 @@ func showDrainPlan(w io.Writer, r drainResult) {
 func (a *App) findRemaining(ctx context.Context, r *drainResult) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	all, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
 	if err != nil {
 		a.warnf("cannot check for unprotected guests on %s: %v", r.Node, err)
 	}
@@ -191,7 +192,7 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 		if slices.ContainsFunc(pending, gettingReplica) {
 			progressAt = time.Now()
 		}
-		possible := slices.ContainsFunc(pending, func(p client.ProtectionStatus) bool {
+		possible := slices.ContainsFunc(pending, func(p apiv1.ProtectionStatus) bool {
 			return gettingReplica(p) || mayGetReplica(s, p)
 		})
 		hopeless := !possible || time.Since(progressAt) > backupGrace
@@ -206,32 +207,32 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 			return fmt.Errorf("%s is empty, but cannot check whether its guests are protected again: %w", r.Node, err)
 		}
 		if wait.For(ctx, 2*lookPause) != nil {
-			return client.Failure(client.CodeFailed, "run hamgr status --wait before you take another host down",
+			return apiv1.Failure(apiv1.CodeFailed, "run hamgr status --wait before you take another host down",
 				"%s is empty, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
 		}
 	}
 }
 
 // pending returns the affected guests that are running without a complete replica, or are lost.
-func (r drainResult) pending(s client.Status) []client.ProtectionStatus {
-	return slices.DeleteFunc(slices.Clone(s.Protections), func(p client.ProtectionStatus) bool {
+func (r drainResult) pending(s apiv1.Status) []apiv1.ProtectionStatus {
+	return slices.DeleteFunc(slices.Clone(s.Protections), func(p apiv1.ProtectionStatus) bool {
 		affected := slices.Contains(r.Guests, p.Domain) || slices.Contains(r.Replicas, p.Domain)
 		return !affected || p.Phase == core.Protected || p.Phase == core.Off
 	})
 }
 
-func gettingReplica(p client.ProtectionStatus) bool {
+func gettingReplica(p apiv1.ProtectionStatus) bool {
 	return p.Phase == core.Syncing || p.Phase == core.Recovering
 }
 
 // mayGetReplica reports whether there is a host that the cluster could still choose as the backup host of a solo guest.
-func mayGetReplica(s client.Status, p client.ProtectionStatus) bool {
-	return p.Phase == core.Solo && slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool {
+func mayGetReplica(s apiv1.Status, p apiv1.ProtectionStatus) bool {
+	return p.Phase == core.Solo && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
 		return n.Usable() && n.Name != p.Primary && n.State != "silent"
 	})
 }
 
-func namesOf(guests []client.ProtectionStatus) string {
+func namesOf(guests []apiv1.ProtectionStatus) string {
 	var names []string
 	for _, p := range guests {
 		names = append(names, p.Domain)
@@ -239,7 +240,7 @@ func namesOf(guests []client.ProtectionStatus) string {
 	return strings.Join(names, ", ")
 }
 
-func (a *App) warnUnprotected(r *drainResult, pending []client.ProtectionStatus) {
+func (a *App) warnUnprotected(r *drainResult, pending []apiv1.ProtectionStatus) {
 	for _, p := range pending {
 		r.NotProtected = append(r.NotProtected, p.Domain)
 		a.warnf("%s is not protected now (%s) and would not survive a failure of %s; %s",
@@ -254,17 +255,17 @@ func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
 // waitUntilEmpty waits for the host to become empty, and prints what is left. A host that is shutting down must also
 // hand over leadership. It gives up if no other host takes its guests, because all hosts may be shutting down.
 func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
-	q := question[client.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
+	q := question[apiv1.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
 	if stops {
 		q.query = url.Values{"until-restart": {""}}
 	}
-	q.judge = client.WatchDrained(node, stops, func(s client.Status) []string { return a.copies(ctx, s, node) })
+	q.judge = apiv1.WatchDrained(node, stops, func(s apiv1.Status) []string { return a.copies(ctx, s, node) })
 	said, stays := "", map[string]bool{}
 	for {
 		d, err := q.next(ctx)
 		switch text := strings.Join(d.Left, ", "); {
 		case ctx.Err() != nil:
-			return client.Failure(client.CodeFailed,
+			return apiv1.Failure(apiv1.CodeFailed,
 				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
 				"%s is not empty yet: %s", node, said)
 		case err != nil:
@@ -272,7 +273,7 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 		case d.Empty:
 			return nil
 		case d.Stuck:
-			return client.Failure(client.CodeFailed, "run hamgr explain for each guest",
+			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest",
 				"cannot drain %s, because no other host is available: %s", node, text)
 		case text != said:
 			said = text
@@ -288,12 +289,12 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 }
 
 // copies asks an older node, which answers for itself alone, for those of guests that have left it.
-func (a *App) copies(ctx context.Context, s client.Status, node string) (left []string) {
+func (a *App) copies(ctx context.Context, s apiv1.Status, node string) (left []string) {
 	if s.Node != node {
 		return nil
 	}
 	for _, p := range s.Protections {
-		if client.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
+		if apiv1.IsCopy(a.Client().Domain(ctx, p.Domain, s.Index)) {
 			left = append(left, "a copy of "+p.Domain)
 		}
 	}

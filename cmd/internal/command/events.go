@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -96,7 +96,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, client.Failure(client.CodeBadRequest,
+	return time.Time{}, apiv1.Failure(apiv1.CodeBadRequest,
 		`use a duration such as 30m, 2h or 7d, or a time such as "2026-03-01 08:00"`, "invalid --since %q", text)
 }
 

@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) failover() *cobra.Command {
-	var q client.FailoverRequest
+	var q apiv1.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
 		Use: "failover <guest>", GroupID: "When something is wrong", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
@@ -36,7 +36,7 @@ that host is not responding. Without --now, this is the same as hamgr move, or a
 }
 
 func (a *App) move() *cobra.Command {
-	var q client.FailoverRequest
+	var q apiv1.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
@@ -54,17 +54,17 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 			switch name := shell.Arg(args[0]); {
 			case err != nil:
 				return err
-			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == args[1] }):
+			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == args[1] }):
 				return s.NoSuchHost(args[1])
 			case p.Phase == core.Lost:
-				return client.Failure(client.CodeConflict, "run hamgr start "+name+" to start it",
+				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
 					"cannot move %s: it is lost and not running", p.Domain)
 			case p.Phase == core.Off:
-				return client.Failure(client.CodeConflict, "run hamgr start "+name+" to start it",
+				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
 					"cannot move %s: it is off", p.Domain)
 			case len(args) > 1 && args[1] != p.Backup:
-				if slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }) { // it would move the guest to its backup
-					return client.Failure(client.CodeConflict, "upgrade hamgr on all hosts first",
+				if slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }) { // it would move the guest to its backup
+					return apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
 						"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
 						p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
 				}
@@ -83,7 +83,7 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 }
 
 func (a *App) start() *cobra.Command {
-	var q client.FailoverRequest
+	var q apiv1.FailoverRequest
 	c := a.relocation(&q, &cobra.Command{
 		Use: "start <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
 		Short: "Start a protected guest that is off or lost",
@@ -109,7 +109,7 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 				return a.confirmElsewhere(cmd, p.Protection)
 			}
 			if err == nil && p.Phase != core.Lost && !q.LoseNewer { // after a power cut it takes some seconds until it counts as lost
-				err = client.Failure(client.CodeConflict, seeExplain(p.Domain),
+				err = apiv1.Failure(apiv1.CodeConflict, seeExplain(p.Domain),
 					"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 			}
 			if err != nil {
@@ -126,7 +126,7 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 // confirmElsewhere asks before a guest that is off is booted on its backup: hamgr cannot tell a dead host from one that is cut off.
 func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
 	nodes, err := a.Client().Nodes(cmd.Context())
-	silent := slices.ContainsFunc(nodes, func(n client.NodeStatus) bool { return n.Name == p.Primary && n.State == "silent" })
+	silent := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Primary && n.State == "silent" })
 	if err != nil || !silent || !p.Spare.Complete {
 		return err
 	}
@@ -135,7 +135,7 @@ func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
 }
 
 // confirmLoss is for requests after which the guest lacks something.
-func (a *App) confirmLoss(cmd *cobra.Command, guest string, q client.FailoverRequest) error {
+func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
 		if p, err := a.find(cmd.Context(), guest); err == nil && p.Spare.Unclean {
@@ -150,7 +150,7 @@ func (a *App) confirmLoss(cmd *cobra.Command, guest string, q client.FailoverReq
 }
 
 // relocation is what failover, move and start have in common: they wait until the guest runs on another host, or again.
-func (a *App) relocation(q *client.FailoverRequest, c *cobra.Command) *cobra.Command {
+func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Command {
 	var limit time.Duration
 	c.ValidArgsFunction = a.completeDomains
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -204,7 +204,7 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed,
+			return p, apiv1.Failure(apiv1.CodeFailed,
 				"the guest will move when the copy completes; run hamgr status to follow it",
 				"%s is still being copied to %s", p.Domain, to)
 		case err != nil:
@@ -213,7 +213,7 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 		p = now.Protection
 	}
 	if p.Primary != to && p.Backup != to {
-		return p, client.Failure(client.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
+		return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
 			p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], to+" rejected it"))
 	}
 	return p, nil
@@ -239,18 +239,18 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 	for q := a.guest(p.Domain); ; {
 		switch {
 		case p.Phase == core.Lost:
-			return p, client.Failure(client.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
+			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
 		case p.Phase == core.Off:
-			return p, client.Failure(client.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
+			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is off: %s", p.Domain, p.Reason)
 		case p.Primary != from && p.Phase != core.Recovering:
 			return p, nil
 		case p.Primary == from && !p.Moving:
-			return p, client.Failure(client.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from, whyStays(p))
+			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from, whyStays(p))
 		}
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return p, client.Failure(client.CodeFailed, seeEvents,
+			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
 				"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		case err != nil:
 			return p, err

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
@@ -55,8 +55,8 @@ func elsewhere(ctx context.Context, args []string, out, errOut io.Writer) int {
 // TestElsewhere: on a laptop there is neither a socket nor a command hamgr, and nothing says so.
 func TestElsewhere(t *testing.T) {
 	n := commandtest.New(t, elsewhere)
-	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1", Leader: "h1", Index: 1}}
-	n.Answers["POST /v1/protections/web1/failover"] = []any{client.Failure(client.CodeConflict, "see hamgr events, or the log of hamgr on h1", "wait until hamgr status says protected")}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Leader: "h1", Index: 1}}
+	n.Answers["POST /v1/protections/web1/failover"] = []any{apiv1.Failure(apiv1.CodeConflict, "see hamgr events, or the log of hamgr on h1", "wait until hamgr status says protected")}
 	n.Want(t, 0, "To protect one, run hamgr-client protect GUEST.\n", "", "status")
 	n.Want(t, 4, "", "hamgr-client: wait until hamgr-client status says protected\n  see hamgr-client events, or the log of hamgr on h1\n", "failover", "web1")
 	n.Want(t, 2, "", "this machine is not part of the cluster\n  run hamgr-client node list", "drain")

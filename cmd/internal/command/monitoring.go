@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
@@ -20,7 +20,7 @@ func (a *App) alarm() *cobra.Command {
 	return Group(&cobra.Command{Use: "alarm", GroupID: "When something is wrong", Short: "List active alarms and test their receivers"}, &cobra.Command{
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs, Example: "  hamgr alarm list\n  hamgr alarm list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list []client.Alarm
+			var list []apiv1.Alarm
 			if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil {
 				return err
 			}
@@ -38,7 +38,7 @@ responds, so check its log.`,
 	})
 }
 
-func alarmTable(w io.Writer, list []client.Alarm) {
+func alarmTable(w io.Writer, list []apiv1.Alarm) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no active alarms")
 		return
@@ -51,7 +51,7 @@ func alarmTable(w io.Writer, list []client.Alarm) {
 }
 
 func (a *App) testAlarms(cmd *cobra.Command) error {
-	var list []client.AlarmTest
+	var list []apiv1.AlarmTest
 	if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/alarms/test", nil, &list); err != nil {
 		return err
 	}
@@ -72,13 +72,13 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
 	if tested == 0 {
-		return client.Failure(client.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
+		return apiv1.Failure(apiv1.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
 	}
 	if err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) }); err != nil {
 		return err
 	}
 	if failed > 0 {
-		return client.Failure(client.CodeFailed, "", "%d of %d tests failed", failed, tested)
+		return apiv1.Failure(apiv1.CodeFailed, "", "%d of %d tests failed", failed, tested)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (a *App) sendEvent() *cobra.Command {
 }
 
 func (a *App) reportNode() *cobra.Command {
-	e := client.HostEvent{}
+	e := apiv1.HostEvent{}
 	var failing, over bool
 	c := &cobra.Command{
 		Use: "report <host>", Short: "Report that a host is failing or has recovered", Args: cobra.ExactArgs(1),
@@ -120,7 +120,7 @@ This is the only command that a user with the monitor role may run.`,
 		ValidArgsFunction: a.CompleteNodes,
 		PreRunE: func(*cobra.Command, []string) error {
 			if failing == over {
-				return client.Failure(client.CodeBadRequest, "give --failing or --recovered", "the state of the host is missing")
+				return apiv1.Failure(apiv1.CodeBadRequest, "give --failing or --recovered", "the state of the host is missing")
 			}
 			return nil
 		},
@@ -130,13 +130,13 @@ This is the only command that a user with the monitor role may run.`,
 			if over {
 				e.Details.Status = "up"
 			}
-			var results []client.HostEventResult
-			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/events", []client.HostEvent{e}, &results); err != nil {
+			var results []apiv1.HostEventResult
+			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/events", []apiv1.HostEvent{e}, &results); err != nil {
 				return err
 			}
 			for _, r := range results {
-				if r.Done == client.EventStranger {
-					return client.Failure(client.CodeNotFound, "", "%s", r.Why)
+				if r.Done == apiv1.EventStranger {
+					return apiv1.Failure(apiv1.CodeNotFound, "", "%s", r.Why)
 				}
 			}
 			return a.Print(results, func(w io.Writer) {
@@ -157,14 +157,14 @@ This is the only command that a user with the monitor role may run.`,
 }
 
 // inWords says what was done for an event.
-func inWords(r client.HostEventResult) string {
+func inWords(r apiv1.HostEventResult) string {
 	text := r.Hostname + map[string]string{
-		client.EventIgnored:   ": nothing was done",
-		client.EventStranger:  ": nothing was done",
-		client.EventNoted:     ": alarm receivers are notified",
-		client.EventDrained:   " is drained",
-		client.EventDead:      " is drained, and its guests fail over",
-		client.EventUndrained: " is back in service",
+		apiv1.EventIgnored:   ": nothing was done",
+		apiv1.EventStranger:  ": nothing was done",
+		apiv1.EventNoted:     ": alarm receivers are notified",
+		apiv1.EventDrained:   " is drained",
+		apiv1.EventDead:      " is drained, and its guests fail over",
+		apiv1.EventUndrained: " is back in service",
 	}[r.Done]
 	if r.Why != "" {
 		text += "; " + r.Why
@@ -181,7 +181,7 @@ cluster. Configure the printed URL as their inspector. The monitors must run as 
 command. Press Ctrl-C to stop.`,
 		Example: "  hamgr-client monitor relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenHere(listen, "127.0.0.1:12345", client.Failure(client.CodeBadRequest, "run hamgr-client monitor relay where the monitor runs",
+			ln, err := listenHere(listen, "127.0.0.1:12345", apiv1.Failure(apiv1.CodeBadRequest, "run hamgr-client monitor relay where the monitor runs",
 				"anybody on the network of %s could report hosts", listen))
 			if err != nil {
 				return err
@@ -207,14 +207,14 @@ func (a *App) relay() http.HandlerFunc {
 		w.Header().Set("Content-Type", "application/json")
 		in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 		if err == nil && !json.Valid(in) {
-			err = client.Failure(client.CodeBadRequest, "", "the events are not JSON: %.80q", in)
+			err = apiv1.Failure(apiv1.CodeBadRequest, "", "the events are not JSON: %.80q", in)
 		}
-		var results []client.HostEventResult
+		var results []apiv1.HostEventResult
 		if err == nil {
 			err = a.Client().Do(r.Context(), http.MethodPost, "/v1/events", json.RawMessage(in), &results)
 		}
 		if err != nil {
-			e := client.AsError(err)
+			e := apiv1.AsError(err)
 			said.Println(e)
 			w.WriteHeader(e.Status())
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})

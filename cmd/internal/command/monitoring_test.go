@@ -10,20 +10,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestAlarmCommands(t *testing.T) {
 	n := newNode(t)
 	since := time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)
-	n.Answers["GET /v1/alarms"] = []any{[]client.Alarm{}, []client.Alarm{{Type: "hamgr.protection.solo", Severity: "MAJOR", Since: since, Guest: "web1", Host: "h1", Cause: "h2 is silent"}}}
+	n.Answers["GET /v1/alarms"] = []any{[]apiv1.Alarm{}, []apiv1.Alarm{{Type: "hamgr.protection.solo", Severity: "MAJOR", Since: since, Guest: "web1", Host: "h1", Cause: "h2 is silent"}}}
 	n.Want(t, 0, "no active alarms\n", "", "alarm", "list")
 	n.Want(t, 0, since.Format(moment)+"  MAJOR     hamgr.protection.solo  web1   h1    h2 is silent\n", "", "alarm", "list")
 	n.Want(t, 0, `"guest": "web1"`, "", "alarm", "list", "-o", "json")
 	n.Answers["POST /v1/alarms/test"] = []any{
-		[]client.AlarmTest{}, []client.AlarmTest{{Receiver: "webhook http://a"}},
-		[]client.AlarmTest{{Receiver: "webhook http://a"}, {Receiver: "vitrage http://b", Problem: "it answers 401 Unauthorized"}},
+		[]apiv1.AlarmTest{}, []apiv1.AlarmTest{{Receiver: "webhook http://a"}},
+		[]apiv1.AlarmTest{{Receiver: "webhook http://a"}, {Receiver: "vitrage http://b", Problem: "it answers 401 Unauthorized"}},
 	}
 	n.Want(t, 1, "", "no receiver of alarms is configured\n  set alarms in", "alarm", "test")
 	n.Want(t, 0, "webhook http://a  accepted  -\n", "", "alarm", "test")
@@ -32,11 +32,11 @@ func TestAlarmCommands(t *testing.T) {
 
 func TestEventSend(t *testing.T) {
 	n := newNode(t)
-	result := func(done, why string) []client.HostEventResult {
-		return []client.HostEventResult{{Type: "compute.host.down", Hostname: "h2", Done: done, Why: why}}
+	result := func(done, why string) []apiv1.HostEventResult {
+		return []apiv1.HostEventResult{{Type: "compute.host.down", Hostname: "h2", Done: done, Why: why}}
 	}
 	n.Answers["POST /v1/events"] = []any{
-		result(client.EventDrained, ""), result(client.EventNoted, "its guests stay: h3 is silent"), result(client.EventStranger, "there is no host h2 in this cluster"), result(client.EventUndrained, ""),
+		result(apiv1.EventDrained, ""), result(apiv1.EventNoted, "its guests stay: h3 is silent"), result(apiv1.EventStranger, "there is no host h2 in this cluster"), result(apiv1.EventUndrained, ""),
 	}
 	n.Want(t, 0, "h2 is drained\n", "", "event", "send", "h2", "--cause", "fan 3 stands still")
 	n.Want(t, 0, "h2: alarm receivers are notified; its guests stay: h3 is silent\n", "", "event", "send", "h2")
@@ -51,7 +51,7 @@ func TestEventSend(t *testing.T) {
 func TestEventRelay(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/events"] = []any{
-		[]client.HostEventResult{{Hostname: "h2", Done: client.EventDrained}}, client.Failure(client.CodeBadRequest, "", "event 1 of 1: type is missing"),
+		[]apiv1.HostEventResult{{Hostname: "h2", Done: apiv1.EventDrained}}, apiv1.Failure(apiv1.CodeBadRequest, "", "event 1 of 1: type is missing"),
 	}
 	n.Want(t, 2, "", "anybody on the network of 192.0.2.1:1 could report hosts", "event", "relay", "--listen", "192.0.2.1:1")
 	ctx, stop := context.WithCancel(t.Context())

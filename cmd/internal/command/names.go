@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -32,7 +33,7 @@ func (a *App) inventory(ctx context.Context) (inv inventory, err error) {
 	if s.Stale != nil {
 		return inv, errors.New(s.Stale.Reason)
 	}
-	all, err := client.Get[[]client.HostGuest](ctx, a.Client(), "/v1/guests")
+	all, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
 	inv.guests = append(guestNames(all), s.ScaleGroups...)
 	for _, p := range s.Protections {
 		inv.guests = append(inv.guests, p.Domain)
@@ -47,19 +48,19 @@ func (a *App) inventory(ctx context.Context) (inv inventory, err error) {
 }
 
 // noSuchGuest returns the error for a name that is not in the inventory.
-func (inv inventory) noSuchGuest(name string) *client.Error {
-	advice := cmp.Or(client.DidYouMean(name, inv.guests), "run hamgr status --all to list all guests")
+func (inv inventory) noSuchGuest(name string) *apiv1.Error {
+	advice := cmp.Or(apiv1.DidYouMean(name, inv.guests), "run hamgr status --all to list all guests")
 	if len(inv.unreachable) > 0 {
-		return client.Failure(client.CodeNotFound, advice, "%s is not protected, and no reachable host has a guest "+
+		return apiv1.Failure(apiv1.CodeNotFound, advice, "%s is not protected, and no reachable host has a guest "+
 			"with that name (unreachable: %s)", name, strings.Join(inv.unreachable, ", "))
 	}
-	return client.Failure(client.CodeNotFound, advice, "no guest named %q", name)
+	return apiv1.Failure(apiv1.CodeNotFound, advice, "no guest named %q", name)
 }
 
 // explainNotFound improves a "not found" error if one of the command's arguments is a mistyped name. Without it,
 // a guest that does not exist would be reported as "not protected".
 func (a *App) explainNotFound(err error) error {
-	e, ok := errors.AsType[*client.Error](err)
+	e, ok := errors.AsType[*apiv1.Error](err)
 	if !ok || e.ExitCode() != 3 || a.running == nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func (a *App) explainNotFound(err error) error {
 	if isGuest && misleading {
 		return inv.noSuchGuest(name)
 	}
-	return client.Failure(e.Code, cmp.Or(client.DidYouMean(name, known), e.Advice), "%v", err)
+	return apiv1.Failure(e.Code, cmp.Or(apiv1.DidYouMean(name, known), e.Advice), "%v", err)
 }
 
 // nameIn returns the argument of the running command that a message mentions, and whether it stands for a guest or a

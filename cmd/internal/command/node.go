@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -48,14 +49,14 @@ hamgr manager remove.`,
 	}, a.reportNode())
 }
 
-func heard(n client.NodeStatus) string {
+func heard(n apiv1.NodeStatus) string {
 	if n.LastHeardMS == nil {
 		return ""
 	}
 	return fmt.Sprintf("%d ms ago", *n.LastHeardMS)
 }
 
-func role(n client.NodeStatus) string {
+func role(n apiv1.NodeStatus) string {
 	text := "agent"
 	switch {
 	case n.Witness && n.Leader:
@@ -82,8 +83,8 @@ func role(n client.NodeStatus) string {
 }
 
 // release is the version of a node's hamgr, and whether new options wait for its upgrade (core.Since).
-func release(n client.NodeStatus, all []client.NodeStatus) string {
-	if slices.ContainsFunc(all, func(other client.NodeStatus) bool { return other.Level() > n.Level() }) {
+func release(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
+	if slices.ContainsFunc(all, func(other apiv1.NodeStatus) bool { return other.Level() > n.Level() }) {
 		return n.Version + " (older)"
 	}
 	return n.Version
@@ -131,7 +132,7 @@ Current managers keep their role as long as they are reachable and not drained.`
 	}
 }
 
-type managerCall = func(c *client.Client, ctx context.Context, node string) (client.Managers, error)
+type managerCall = func(c *client.Client, ctx context.Context, node string) (apiv1.Managers, error)
 
 func (a *App) managerChange(verb, short, long, example string, do managerCall, done string) *cobra.Command {
 	return &cobra.Command{
@@ -149,7 +150,7 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 // completeManagers is with the nodes that are managers, or those that are not.
 func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return a.complete(cmd, func(s client.Status) (names []string) {
+		return a.complete(cmd, func(s apiv1.Status) (names []string) {
 			for _, n := range s.Nodes {
 				if n.Manager == managers {
 					names = append(names, n.Name)
@@ -161,7 +162,7 @@ func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 }
 
 // PrintManagers lists them, after what was done, and warns.
-func (a *App) PrintManagers(m client.Managers, done string) error {
+func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 	err := a.Print(m, func(w io.Writer) {
 		if done != "" {
 			fmt.Fprintln(w, done)

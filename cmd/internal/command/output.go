@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
@@ -104,7 +104,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 		if strings.EqualFold(text, "y") || strings.EqualFold(text, "yes") {
 			return nil
 		}
-		return client.Failure(client.CodeFailed, "", "cancelled; nothing was changed")
+		return apiv1.Failure(apiv1.CodeFailed, "", "cancelled; nothing was changed")
 	}
 }
 
@@ -113,7 +113,7 @@ func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error 
 	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
 		return Confirm(cmd, format, args...)
 	}
-	return client.Failure(client.CodeRefused, advice, format, args...)
+	return apiv1.Failure(apiv1.CodeRefused, advice, format, args...)
 }
 
 func isTerminal(stream any) bool {

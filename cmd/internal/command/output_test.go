@@ -10,7 +10,7 @@ import (
 
 	"github.com/creack/pty"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/commandtest"
@@ -31,9 +31,9 @@ func TestZone(t *testing.T) {
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Phase: core.Solo, Since: at, Next: "nothing until 2026-12-31T18:30:00-05:00: x", Events: []core.Event{e}}}
 	n.Want(t, 0, "Next step: nothing until 2027-01-01 00:30:00 CET: x\n", "", "explain", "web1")
 	n.Want(t, 0, "\n  2027-01-01 00:30:00.000 CET  solo", "", "explain", "web1")
-	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason = e.Cause })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = e.Cause })}
 	n.Want(t, 0, "until 2027-01-01 00:30:00 CET\n", "", "status")
-	n.Answers["GET /v1/status"] = []any{client.Failure(client.CodeFailed, "try it after 2026-12-31T23:30:00.5Z", "closed since 2026-12-31T23:30:00Z")}
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeFailed, "try it after 2026-12-31T23:30:00.5Z", "closed since 2026-12-31T23:30:00Z")}
 	n.Want(t, 1, "", "hamgr: closed since 2027-01-01 00:30:00 CET\n  try it after 2027-01-01 00:30:00 CET\n", "status")
 }
 
@@ -69,7 +69,7 @@ func TestConfirm(t *testing.T) {
 		})
 		n.Answers["GET /v1/status"] = []any{lost}
 		n.Answers["POST /v1/nodes/h3/drain"] = []any{map[string]any{}}
-		n.Answers["GET /v1/nodes/h3/drain"] = []any{client.Drained{Empty: true}}
+		n.Answers["GET /v1/nodes/h3/drain"] = []any{apiv1.Drained{Empty: true}}
 		said := make(chan string)
 		go func() {
 			text, _ := io.ReadAll(person) // fails when tty is closed

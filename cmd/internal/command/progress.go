@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 const barWidth = 20
@@ -36,7 +36,7 @@ func (p *Progress) Set(done, total uint64) {
 		p.open = true
 		bar := strings.Repeat("#", filled) + strings.Repeat(" ", barWidth-filled)
 		overwriteLine(p.out, fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent))
-	case percent >= p.shown+client.SyncStep && percent < 100:
+	case percent >= p.shown+apiv1.SyncStep && percent < 100:
 		p.shown = percent
 		fmt.Fprintf(p.out, "%s, %d%%\n", p.text, percent)
 	}

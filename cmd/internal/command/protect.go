@@ -14,13 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) protect() *cobra.Command {
-	var q client.ProtectRequest
+	var q apiv1.ProtectRequest
 	var ask probeFlags
 	var epoch, limit, afterLimit time.Duration
 	var mode, input, loss string
@@ -49,7 +49,7 @@ kept.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			q.Mode, q.OnLoss = core.Mode(mode), core.LossPolicy(loss)
 			if cmd.Flags().Changed("epoch") && (epoch < time.Millisecond || epoch%time.Millisecond != 0) { // 0 is the default, and the API would round
-				return client.Failure(client.CodeBadRequest, "a typical value is 25ms",
+				return apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 25ms",
 					"invalid --epoch %s: must be a whole number of milliseconds, at least 1ms", epoch)
 			}
 			q.EpochMS = int(epoch.Milliseconds())
@@ -60,17 +60,17 @@ kept.`,
 				return err
 			}
 			if input != "on" && input != "off" {
-				return client.Failure(client.CodeBadRequest, "", "invalid --input %s: must be on or off", input)
+				return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --input %s: must be on or off", input)
 			}
 			if cmd.Flags().Changed("input") {
 				q.Input = new(input == "on")
 			}
 			if cmd.Flags().Changed("max-pause") && q.MaxPause == 0 {
-				return client.Failure(client.CodeBadRequest, "a typical value is 10",
+				return apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 10",
 					"invalid --max-pause 0: must be a percentage greater than 0")
 			}
 			if len(args) > 1 && q.Probe != nil && q.Probe.URL != core.AgentProbe {
-				return client.Failure(client.CodeBadRequest, "protect the guests one at a time, or use --probe agent",
+				return apiv1.Failure(apiv1.CodeBadRequest, "protect the guests one at a time, or use --probe agent",
 					"--probe %s cannot be used for several guests", q.Probe.URL)
 			}
 			return a.each(cmd, args, func(a *App, guest string) error {
@@ -117,7 +117,7 @@ kept.`,
 	return Confirmed(c)
 }
 
-func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool, limit time.Duration) error {
+func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, wait bool, limit time.Duration) error {
 	ctx := cmd.Context()
 	got, err := a.order(cmd, &q)
 	if errors.Is(err, core.ErrAlreadyProtected) {
@@ -160,15 +160,15 @@ func (a *App) protectOne(cmd *cobra.Command, q client.ProtectRequest, wait bool,
 }
 
 // order asks before a guest goes back in time, and before it takes the room for the next failure. A script is warned of the latter.
-func (a *App) order(cmd *cobra.Command, q *client.ProtectRequest) (got client.Protected, err error) {
+func (a *App) order(cmd *cobra.Command, q *apiv1.ProtectRequest) (got apiv1.Protected, err error) {
 	const path = "/v1/protections?keep-room"
 	err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
 	if goesBack(cmd, &err) {
 		q.LoseNewer = true
 		err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
 	}
-	short, ok := errors.AsType[*client.Error](err)
-	if !ok || short.Code != client.CodeNoRoom {
+	short, ok := errors.AsType[*apiv1.Error](err)
+	if !ok || short.Code != apiv1.CodeNoRoom {
 		return got, err
 	}
 	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, short.Message, short.Advice)
@@ -180,7 +180,7 @@ func (a *App) order(cmd *cobra.Command, q *client.ProtectRequest) (got client.Pr
 }
 
 // backToDefault reports whether a flag takes an option of a standing order back. A request to protect cannot say that.
-func backToDefault(cmd *cobra.Command, q client.ProtectRequest, p core.Protection) bool {
+func backToDefault(cmd *cobra.Command, q apiv1.ProtectRequest, p core.Protection) bool {
 	for flag, differs := range map[string]bool{
 		"mode":          q.Mode == core.Buffer && p.Mode != core.Buffer,
 		"on-loss":       q.OnLoss == core.OnLossStop && p.OnLoss == core.OnLossRestart,
@@ -218,14 +218,14 @@ never overwritten.`,
 				}
 			}
 			if dir != "" { // what is wrong with it is known while the guest is still protected
-				if _, err := a.Client().MoveDisks(cmd.Context(), args[0], client.DiskMoveRequest{Dir: dir, Plan: true}); err != nil {
+				if _, err := a.Client().MoveDisks(cmd.Context(), args[0], apiv1.DiskMoveRequest{Dir: dir, Plan: true}); err != nil {
 					return err
 				}
 			}
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, &p); err != nil {
 				return err
 			}
-			var moved client.DiskMove
+			var moved apiv1.DiskMove
 			if dir != "" {
 				var err error
 				if moved, err = a.moveDisks(cmd.Context(), p.Domain, dir); err != nil {
@@ -272,48 +272,48 @@ func (p *probeFlags) add(c *cobra.Command) {
 		"health probe, run from the guest's host: tcp://10.0.0.5:80, http://10.0.0.5/ready or agent (default: none)")
 	f.StringVar(&p.onFailure, "on-failure", "alarm",
 		"what to do when the probe fails: alarm, or restart (raise the alarm and reset the guest)")
-	f.DurationVar(&p.restartAfter, "restart-after", client.RestartAfter,
+	f.DurationVar(&p.restartAfter, "restart-after", apiv1.RestartAfter,
 		"how long the probe must fail before the guest is reset; must be longer than a reboot")
-	f.IntVar(&p.restarts, "max-restarts", client.RestartsPerHour, "maximum number of resets per hour")
+	f.IntVar(&p.restarts, "max-restarts", apiv1.RestartsPerHour, "maximum number of resets per hour")
 	_ = c.RegisterFlagCompletionFunc("on-failure", cobra.FixedCompletions([]string{"alarm", "restart"}, cobra.ShellCompDirectiveNoFileComp))
-	f.DurationVar(&p.interval, "probe-interval", client.ProbeInterval, "time between probes")
+	f.DurationVar(&p.interval, "probe-interval", apiv1.ProbeInterval, "time between probes")
 	f.DurationVar(&p.timeout, "probe-timeout", 0,
 		"timeout of each probe (default: 1s or eight epochs, whichever is longer)")
-	f.IntVar(&p.failures, "probe-failures", client.ProbeFailures, "number of consecutive failures that raises the alarm")
+	f.IntVar(&p.failures, "probe-failures", apiv1.ProbeFailures, "number of consecutive failures that raises the alarm")
 	_ = c.RegisterFlagCompletionFunc("probe", cobra.FixedCompletions([]string{"tcp://", "http://", core.AgentProbe}, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace))
 }
 
 // request is nil where no probe was asked for.
-func (p *probeFlags) request(c *cobra.Command) (*client.ProbeRequest, error) {
+func (p *probeFlags) request(c *cobra.Command) (*apiv1.ProbeRequest, error) {
 	if p.url == "" {
 		for _, flag := range []string{"probe-interval", "probe-timeout", "probe-failures", "on-failure", "restart-after", "max-restarts"} {
 			if c.Flags().Changed(flag) {
-				return nil, client.Failure(client.CodeBadRequest, "", "--%s requires --probe", flag)
+				return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "--%s requires --probe", flag)
 			}
 		}
 		return nil, nil
 	}
 	switch {
 	case p.interval <= 0 || p.interval%time.Millisecond != 0:
-		return nil, client.Failure(client.CodeBadRequest, "a typical value is 2s",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 2s",
 			"invalid --probe-interval %v: must be a whole number of milliseconds, at least 1ms", p.interval)
 	case p.timeout%time.Millisecond != 0:
-		return nil, client.Failure(client.CodeBadRequest, "a typical value is 1s",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 1s",
 			"invalid --probe-timeout %v: must be a whole number of milliseconds", p.timeout)
 	case p.failures <= 0:
-		return nil, client.Failure(client.CodeBadRequest, "a typical value is 3",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 3",
 			"invalid --probe-failures %d: must be at least 1", p.failures)
 	}
-	q := &client.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}
+	q := &apiv1.ProbeRequest{URL: p.url, IntervalMS: int(p.interval.Milliseconds()), TimeoutMS: int(p.timeout.Milliseconds()), Failures: p.failures}
 	switch given := c.Flags().Changed; {
 	case p.onFailure == "alarm" && (given("restart-after") || given("max-restarts")):
-		return nil, client.Failure(client.CodeBadRequest, "",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
 			"--restart-after and --max-restarts require --on-failure restart")
 	case p.restartAfter < time.Second:
-		return nil, client.Failure(client.CodeBadRequest, "a typical value is 2m",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 2m",
 			"invalid --restart-after %v: must be at least 1s", p.restartAfter)
 	case p.restarts <= 0:
-		return nil, client.Failure(client.CodeBadRequest, "a typical value is 3",
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "a typical value is 3",
 			"invalid --max-restarts %d: must be at least 1", p.restarts)
 	case p.onFailure != "alarm":
 		q.OnFailure, q.RestartAfterMS, q.Restarts = p.onFailure, int(p.restartAfter.Milliseconds()), p.restarts
@@ -332,7 +332,7 @@ type follower struct {
 }
 
 func (f *follower) run(ctx context.Context) (core.Protection, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, client.Failure(client.CodeFailed,
+	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, apiv1.Failure(apiv1.CodeFailed,
 		"the copy continues in the background; run hamgr status to follow it",
 		"%s was not protected within %s", f.want.Domain, f.limit))
 	defer cancel()
@@ -344,28 +344,28 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 			f.endLine()
 			cause := context.Cause(ctx)
 			if errors.Is(cause, context.Canceled) {
-				cause = client.Failure(client.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.want.Domain),
+				cause = apiv1.Failure(apiv1.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.want.Domain),
 					"interrupted; the copy of %s continues in the background", f.want.Domain)
 			}
 			return f.want, cause
 		case err != nil:
 			f.endLine()
 			return f.want, f.whyEnded(ctx, err)
-		case c.State == client.Copying:
+		case c.State == apiv1.Copying:
 			f.say(c.Percent)
 			continue
 		}
 		f.endLine()
 		switch c.State {
-		case client.CopyNext:
+		case apiv1.CopyNext:
 			fmt.Fprintf(f.ErrOut, "%s: the copy to %s failed: %s\n", f.want.Domain, f.want.Backup, ours(c.Cause))
 			f.want, f.shown = c.Guest.Protection, 0
 			f.say(0)
 			q = f.question()
-		case client.CopyLost:
-			return f.want, client.Failure(client.CodeFailed, seeEvents,
+		case apiv1.CopyLost:
+			return f.want, apiv1.Failure(apiv1.CodeFailed, seeEvents,
 				"%s was lost before it was protected: %s", f.want.Domain, c.Cause)
-		case client.CopyFailed:
+		case apiv1.CopyFailed:
 			return f.want, f.undo(ctx, c.Cause)
 		default:
 			return c.Guest.Protection, nil
@@ -374,12 +374,12 @@ func (f *follower) run(ctx context.Context) (core.Protection, error) {
 }
 
 // question is about the copy that f.want has begun.
-func (f *follower) question() *question[client.FirstCopy] {
-	watch := client.WatchFirstCopy(f.want)
-	return &question[client.FirstCopy]{
+func (f *follower) question() *question[apiv1.FirstCopy] {
+	watch := apiv1.WatchFirstCopy(f.want)
+	return &question[apiv1.FirstCopy]{
 		app: f.App, path: protectionPath(f.want.Domain) + "/copy",
 		query: url.Values{"generation": {strconv.FormatUint(f.want.Generation, 10)}, "backup": {f.want.Backup}},
-		judge: func(s client.Status) (client.FirstCopy, error) {
+		judge: func(s apiv1.Status) (apiv1.FirstCopy, error) {
 			p, err := s.Guest(f.want.Domain)
 			return watch(p), err
 		},
@@ -393,7 +393,7 @@ func (f *follower) undo(ctx context.Context, cause string) error {
 	} else if err := f.Client().Do(ctx, http.MethodDelete, protectionPath(f.want.Domain), nil, nil); err != nil && exitCode(err) != 3 {
 		advice = fmt.Sprintf("cleanup failed too (%v); run hamgr unprotect %s to finish it", err, shell.Arg(f.want.Domain))
 	}
-	return client.Failure(client.CodeRefused, advice, "cannot replicate %s to %s: %s", f.want.Domain, f.want.Backup, cause)
+	return apiv1.Failure(apiv1.CodeRefused, advice, "cannot replicate %s to %s: %s", f.want.Domain, f.want.Backup, cause)
 }
 
 // whyEnded looks for the reason why the protection has ended under us.
@@ -404,7 +404,7 @@ func (f *follower) whyEnded(ctx context.Context, err error) error {
 	events, _ := f.Client().Events(ctx, 0, 0)
 	for i := len(events) - 1; i >= 0; i-- {
 		if e := events[i]; e.Kind == core.Unprotect && e.Domain == f.want.Domain {
-			return client.Failure(client.CodeFailed, seeEvents,
+			return apiv1.Failure(apiv1.CodeFailed, seeEvents,
 				"protection of %s was removed before the first checkpoint: %s", e.Domain, e.Cause)
 		}
 	}
@@ -420,7 +420,7 @@ func (f *follower) say(percent int) {
 	case percent == 0 && f.shown == 0:
 		fmt.Fprintln(f.ErrOut, text)
 		f.shown = 1
-	case percent >= f.shown+client.SyncStep-1:
+	case percent >= f.shown+apiv1.SyncStep-1:
 		f.shown = percent
 		fmt.Fprintf(f.ErrOut, "%s, %d%%\n", text, percent)
 	}
@@ -433,7 +433,7 @@ func (f *follower) endLine() {
 }
 
 func exitCode(err error) int {
-	if e, ok := errors.AsType[*client.Error](err); ok {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok {
 		return e.ExitCode()
 	}
 	return 1

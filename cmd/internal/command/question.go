@@ -11,14 +11,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
 	// waitEach is for how long one request stays open until there is something new. The rules look at a thing for up to
-	// client.StuckAfter before they judge.
-	waitEach = client.StuckAfter + 5*time.Second
+	// apiv1.StuckAfter before they judge.
+	waitEach = apiv1.StuckAfter + 5*time.Second
 	// patience is for how long hamgr may not answer while somebody waits.
 	patience = 5 * time.Second
 )
@@ -28,11 +28,11 @@ var lookPause = 200 * time.Millisecond
 
 // question is asked again until its answer is the last one. The node answers by the rules of package client. One of an older version
 // refuses the request, and gives its status, which is judged here by the same rules.
-type question[T client.Stamped] struct {
+type question[T apiv1.Stamped] struct {
 	app   *App
 	path  string
 	query url.Values
-	judge func(client.Status) (T, error)
+	judge func(apiv1.Status) (T, error)
 
 	known string        // the stamp of the last answer
 	older bool          // the node knows no such question
@@ -52,8 +52,8 @@ func (q *question[T]) ask(ctx context.Context, wait time.Duration) (answer T, er
 			defer cancel()
 		}
 		err = q.app.Client().Do(ctx, http.MethodGet, q.path+"?"+query.Encode(), nil, &answer)
-		e, _ := errors.AsType[*client.Error](err)
-		if e == nil || e.ExitCode() != 3 && e.Code != client.CodeForbidden {
+		e, _ := errors.AsType[*apiv1.Error](err)
+		if e == nil || e.ExitCode() != 3 && e.Code != apiv1.CodeForbidden {
 			return answer, err
 		}
 		q.older = true // or what it asks for is not there: the status says so, too
@@ -92,10 +92,10 @@ func (q *question[T]) next(ctx context.Context) (answer T, err error) {
 }
 
 // guest asks what becomes of something that somebody has ordered for a guest.
-func (a *App) guest(domain string) *question[client.Guest] {
-	return &question[client.Guest]{app: a, path: protectionPath(domain), judge: func(s client.Status) (client.Guest, error) {
+func (a *App) guest(domain string) *question[apiv1.Guest] {
+	return &question[apiv1.Guest]{app: a, path: protectionPath(domain), judge: func(s apiv1.Status) (apiv1.Guest, error) {
 		p, err := s.Guest(domain)
-		return client.GuestOf(p), err
+		return apiv1.GuestOf(p), err
 	}}
 }
 
@@ -103,11 +103,11 @@ func (a *App) guest(domain string) *question[client.Guest] {
 var errNotWell = errors.New("the cluster is not healthy")
 
 // settledAfter is for how long all has to look well. A test does not wait for as long.
-var settledAfter = client.SettledAfter
+var settledAfter = apiv1.SettledAfter
 
 // health asks whether all is well, with one guest or with everything.
-func (a *App) health(domain string) *question[client.Health] {
-	q := &question[client.Health]{app: a, path: "/v1/health", judge: client.WatchHealth(domain, settledAfter)}
+func (a *App) health(domain string) *question[apiv1.Health] {
+	q := &question[apiv1.Health]{app: a, path: "/v1/health", judge: apiv1.WatchHealth(domain, settledAfter)}
 	if domain != "" {
 		q.query = url.Values{"domain": {domain}}
 	}
@@ -120,7 +120,7 @@ func (a *App) checkStatus(ctx context.Context, domain string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	} else if err != nil {
-		h = client.Health{Text: singleLine(a.explainNotFound(err).Error())}
+		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
 	}
 	answer := map[string]any{"ok": h.OK, "text": ours(h.Text)}
 	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil {
@@ -144,7 +144,7 @@ func (a *App) waitProtected(ctx context.Context, domain string, limit time.Durat
 		case errors.Is(ctx.Err(), context.Canceled):
 			return ctx.Err()
 		case ctx.Err() != nil:
-			return client.Failure(client.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
+			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
 				"timed out after %s: %s", limit, said)
 		case err != nil:
 			return err

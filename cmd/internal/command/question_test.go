@@ -4,22 +4,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // TestAskedOnce: who waits is told by the node, and asks neither again and again nor for the status of everything.
 func TestAskedOnce(t *testing.T) {
 	quickLooks(t)
-	guest := func(phase core.Phase, generation uint64, primary string) client.ProtectionStatus {
-		return protection(phase, generation, func(p *client.ProtectionStatus) {
-			p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &client.Stats{}
+	guest := func(phase core.Phase, generation uint64, primary string) apiv1.ProtectionStatus {
+		return protection(phase, generation, func(p *apiv1.ProtectionStatus) {
+			p.Primary, p.Mode, p.Stats = primary, core.Checkpoint, &apiv1.Stats{}
 		}).Protections[0]
 	}
 	first := guest(core.Syncing, 1, "h1").Protection
 	moving, patched := first, first
 	moving.Moving, patched.Mode, patched.WantedMode = true, core.Buffer, core.Checkpoint
-	busy := client.Failure(client.CodeUnreachable, "", "256 requests wait at h1 already")
+	busy := apiv1.Failure(apiv1.CodeUnreachable, "", "256 requests wait at h1 already")
 	for _, c := range []struct {
 		route   string
 		answers []any
@@ -28,16 +28,16 @@ func TestAskedOnce(t *testing.T) {
 		args    []string
 	}{
 		{"GET /v1/protections/web1/copy", []any{
-			client.FirstCopy{State: client.Copying, Percent: 30, AsOf: "1"}, busy, client.FirstCopy{State: client.Copying, Percent: 60, AsOf: "2"},
-			client.FirstCopy{State: client.CopyNext, Cause: "its tmpfs is full", Guest: guest(core.Syncing, 3, "h1"), AsOf: "3"},
-			client.FirstCopy{State: client.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
+			apiv1.FirstCopy{State: apiv1.Copying, Percent: 30, AsOf: "1"}, busy, apiv1.FirstCopy{State: apiv1.Copying, Percent: 60, AsOf: "2"},
+			apiv1.FirstCopy{State: apiv1.CopyNext, Cause: "its tmpfs is full", Guest: guest(core.Syncing, 3, "h1"), AsOf: "3"},
+			apiv1.FirstCopy{State: apiv1.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
 		}, "web1 is protected: h1 -> h2\n", "web1: the copy to h2 failed: its tmpfs is full\n", []string{"protect", "web1"}},
-		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
+		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, apiv1.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
 			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1"}},
-		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is now in checkpoint mode\n", "", []string{"mode", "web1", "checkpoint"}},
-		{"GET /v1/protections/web1", []any{client.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, client.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
+		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is now in checkpoint mode\n", "", []string{"mode", "web1", "checkpoint"}},
+		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, apiv1.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
 			"web1 runs without a replica until", "", []string{"solo", "web1"}},
-		{"GET /v1/health", []any{client.Health{OK: true, Text: "all is well"}}, "all is well\n", "", []string{"status", "--check"}},
+		{"GET /v1/health", []any{apiv1.Health{OK: true, Text: "all is well"}}, "all is well\n", "", []string{"status", "--check"}},
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/protections"] = []any{first}
@@ -54,7 +54,7 @@ func TestAskedOnce(t *testing.T) {
 // TestAsksAnOlderNode: it refuses users what it does not know, and gives them its status.
 func TestAsksAnOlderNode(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/health"] = []any{client.Failure(client.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
+	n.Answers["GET /v1/health"] = []any{apiv1.Failure(apiv1.CodeForbidden, "", "ann is a user with the role viewer, which may not do this")}
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "healthy; protected guests: 1\n", "", "status", "--check")
 }
@@ -63,32 +63,32 @@ func TestAsksAnOlderNode(t *testing.T) {
 func TestStatusCheck(t *testing.T) {
 	n := newNode(t)
 	away := protection(core.Protected, 1, nil)
-	away.Nodes = []client.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent"}}
+	away.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent"}}
 	for _, c := range []struct {
-		s       client.Status
+		s       apiv1.Status
 		all     int
 		allSays string
 		one     int
 	}{
 		{protection(core.Protected, 1, nil), 0, "healthy; protected guests: 1\n", 0},
 		{away, 1, "h2 is unreachable\n", 0},
-		{client.Status{Node: "h3", Leader: "h1"}, 1, "has not loaded", 1},
-		{protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
+		{apiv1.Status{Node: "h3", Leader: "h1"}, 1, "has not loaded", 1},
+		{protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
 	} {
 		n.Answers["GET /v1/status"] = []any{c.s}
 		n.Want(t, c.all, c.allSays, "", "status", "--check")
 		n.Want(t, c.one, "", "", "status", "--check", "web1")
 	}
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Degraded = "nobody can reach it" })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Degraded = "nobody can reach it" })}
 	n.Want(t, 0, "nobody can reach it\n", "", "status", "web1")
-	again := client.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []client.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
+	again := apiv1.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []apiv1.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
 	n.Answers["GET /v1/status"] = []any{again}
 	text := "web1 is running unprotected on h1: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(moment) + "; run hamgr protect web1\n"
 	n.Want(t, 0, "run hamgr protect GUEST.\n"+text, "", "status")
 	n.Want(t, 3, "", text, "status", "web1")
 	n.Want(t, 1, text, "", "status", "--check")
 	n.Want(t, 1, text, "", "status", "--check", "web1")
-	n.Answers["GET /v1/status"] = []any{client.Failure(client.CodeUnreachable, "", "nobody answers")}
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "nobody answers")}
 	n.Want(t, 1, "nobody answers\n", "", "status", "--check")
 	n.Want(t, 1, `"ok": false`, "", "status", "--check", "-o", "json")
 }
@@ -97,10 +97,10 @@ func TestStatusCheck(t *testing.T) {
 func TestStatusWait(t *testing.T) {
 	quickLooks(t)
 	n := newNode(t)
-	begun := client.Status{Node: "h3", Leader: "h1"}
-	syncing := protection(core.Syncing, 1, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{SyncPercent: 60} })
+	begun := apiv1.Status{Node: "h3", Leader: "h1"}
+	syncing := protection(core.Syncing, 1, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{SyncPercent: 60} })
 	done := protection(core.Protected, 1, nil)
-	n.Answers["GET /v1/status"] = []any{begun, syncing, client.Failure(client.CodeUnreachable, "", "a moment"), done}
+	n.Answers["GET /v1/status"] = []any{begun, syncing, apiv1.Failure(apiv1.CodeUnreachable, "", "a moment"), done}
 	n.Want(t, 0, "web1    h1       h2      protected", "has not loaded the cluster state yet\nweb1 is syncing: more than 50% copied\n", "status", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{syncing, done}
 	n.Want(t, 0, "domain      web1", "", "status", "web1", "--wait", "1h")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -33,14 +33,14 @@ rehearsal clears.`,
 		},
 		RunE: func(cmd *cobra.Command, guests []string) (err error) {
 			if limit < 0 || limit%time.Second != 0 {
-				return client.Failure(client.CodeBadRequest, "", "invalid --timeout %v: must be a whole number of seconds", limit)
+				return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --timeout %v: must be a whole number of seconds", limit)
 			}
 			if all {
 				if guests, err = a.runningGuests(cmd.Context()); err != nil {
 					return err
 				}
 			}
-			results, status := []client.Rehearsal{}, 0
+			results, status := []apiv1.Rehearsal{}, 0
 			for _, guest := range guests {
 				r, err := a.rehearseOne(cmd.Context(), guest, limit)
 				if err != nil {
@@ -75,8 +75,8 @@ func (a *App) runningGuests(ctx context.Context) (names []string, err error) {
 }
 
 // rehearseOne asks until the host has a result, which has limits of its own.
-func (a *App) rehearseOne(ctx context.Context, guest string, limit time.Duration) (client.Rehearsal, error) {
-	for q := (client.RehearsalRequest{TimeoutS: int(limit / time.Second)}); ; {
+func (a *App) rehearseOne(ctx context.Context, guest string, limit time.Duration) (apiv1.Rehearsal, error) {
+	for q := (apiv1.RehearsalRequest{TimeoutS: int(limit / time.Second)}); ; {
 		r, err := a.Client().Rehearse(ctx, guest, q)
 		if err != nil || r.Done {
 			return r, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -38,14 +39,14 @@ hamgr starts the copy isolated from the network, so the addresses do not conflic
 
 // scaleOptions are those of a new group.
 type scaleOptions struct {
-	q     client.ScaleCreateRequest
+	q     apiv1.ScaleCreateRequest
 	watch time.Duration
 	own   []string
 	auto  string
 }
 
 func (o *scaleOptions) flags(c *cobra.Command) {
-	c.Flags().DurationVar(&o.watch, "observe", client.DefaultScaleWatch*time.Second,
+	c.Flags().DurationVar(&o.watch, "observe", apiv1.DefaultScaleWatch*time.Second,
 		"how long to observe existing flows before redirecting new ones; also the idle timeout of non-TCP flows")
 	Older(c, "watch", "observe")
 	c.Flags().StringArrayVar(&o.own, "own", nil,
@@ -54,21 +55,21 @@ func (o *scaleOptions) flags(c *cobra.Command) {
 		"client-side bridge, for guests that perform NAT; specify each guest's external address with --own")
 }
 
-func (o *scaleOptions) request(group string, members []string) (client.ScaleCreateRequest, error) {
+func (o *scaleOptions) request(group string, members []string) (apiv1.ScaleCreateRequest, error) {
 	q := o.q
 	q.Group, q.Members, q.Own = group, members, map[string][]string{}
 	q.WatchSeconds = new(int(o.watch / time.Second))
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
-			return q, client.Failure(client.CodeBadRequest, "",
+			return q, apiv1.Failure(apiv1.CodeBadRequest, "",
 				"invalid --own %q: must be GUEST=ADDRESS, such as fw2=192.0.2.7", text)
 		}
 		q.Own[guest] = append(q.Own[guest], address)
 	}
 	if o.auto != "" {
 		if n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most); n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
-			return q, client.Failure(client.CodeBadRequest, "", "invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
+			return q, apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
 		}
 	}
 	return q, nil
@@ -99,7 +100,7 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 	return c
 }
 
-func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, members []string) (g client.ScaleGroup, err error) {
+func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, members []string) (g apiv1.ScaleGroup, err error) {
 	q, err := o.request(group, members)
 	if err != nil {
 		return g, err
@@ -120,13 +121,13 @@ the replacement, run hamgr scale cancel.
 
 Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them after a while.`,
 		Example: "  hamgr scale replace fw1 fw2 --deadline 4h\n  hamgr scale status fw1\n  hamgr scale cancel fw1",
-	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		group, copied := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
 		if exitCode(err) == 3 {
 			g, err = a.createGroup(ctx, o, group, []string{group, copied})
 		}
-		return g, client.ScaleRequest{Serve: []string{copied}, Replace: true}, err
+		return g, apiv1.ScaleRequest{Serve: []string{copied}, Replace: true}, err
 	})
 	o.flags(c)
 	return c
@@ -144,9 +145,9 @@ autoscaler can do the same with PATCH /v1/scale-groups/fw and the body {"more": 
 
 Outgoing connections from a shared address may fail. If a guest opens connections itself, give it an --own address.`,
 		Example: "  hamgr scale share fw fw1 fw2\n  hamgr scale share fw fw1\n  hamgr scale share fw --more",
-	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
-		q := client.ScaleRequest{Serve: args[1:]}
+		q := apiv1.ScaleRequest{Serve: args[1:]}
 		switch {
 		case err != nil:
 		case more:
@@ -154,7 +155,7 @@ Outgoing connections from a shared address may fail. If a guest opens connection
 		case less:
 			q.More = -1
 		case len(q.Serve) == 0:
-			err = client.Failure(client.CodeBadRequest, "list the guests, or use --more or --less",
+			err = apiv1.Failure(apiv1.CodeBadRequest, "list the guests, or use --more or --less",
 				"no guests specified for scale group %s", args[0])
 		}
 		return g, q, err
@@ -170,9 +171,9 @@ func (a *App) scaleCancel() *cobra.Command {
 		Use: "cancel <group>", Short: "Cancel a replacement or stop sharing the load", Args: cobra.ExactArgs(1),
 		Long:    "Send all new flows to the active guest again. The copies are shut down when their flows have finished.",
 		Example: "  hamgr scale cancel fw",
-	}, func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error) {
+	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
-		return g, client.ScaleRequest{Replace: g.Replacing}, err
+		return g, apiv1.ScaleRequest{Replace: g.Replacing}, err
 	})
 }
 
@@ -204,11 +205,11 @@ func (a *App) scaleStatus() *cobra.Command {
 }
 
 func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
-	groups := []client.ScaleGroup{}
+	groups := []apiv1.ScaleGroup{}
 	var out any = &groups
 	var err error
 	if len(args) == 1 {
-		groups = make([]client.ScaleGroup, 1)
+		groups = make([]apiv1.ScaleGroup, 1)
 		groups[0], err = a.Client().ScaleGroup(ctx, args[0])
 		out = &groups[0]
 	} else {
@@ -231,7 +232,7 @@ func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 }
 
 // scaleGroup is the table of its members, and below it what is being done.
-func scaleGroup(w io.Writer, g client.ScaleGroup) {
+func scaleGroup(w io.Writer, g apiv1.ScaleGroup) {
 	var rows [][]string
 	var notes []string
 	for i, m := range g.Members {
@@ -258,7 +259,7 @@ func scaleGroup(w io.Writer, g client.ScaleGroup) {
 }
 
 // scaleProgress says what the group waits for; empty: it has come to rest.
-func scaleProgress(g client.ScaleGroup) string {
+func scaleProgress(g apiv1.ScaleGroup) string {
 	if g.Waits != "" {
 		return "waiting to redirect new flows: " + g.Waits
 	}
@@ -291,7 +292,7 @@ func plural(n int, what string) string {
 
 // scaleOrder is what replace, share and cancel have in common: they order something of a group, and follow it until nothing more is to be waited
 // for.
-func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args []string) (client.ScaleGroup, client.ScaleRequest, error)) *cobra.Command {
+func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error)) *cobra.Command {
 	var deadline time.Duration
 	var follow, detach bool
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -311,7 +312,7 @@ func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args 
 }
 
 // followScale has it done. A group that ends on the way is the end of a replacement.
-func (a *App) followScale(ctx context.Context, g client.ScaleGroup, q client.ScaleRequest, follow bool) error {
+func (a *App) followScale(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleRequest, follow bool) error {
 	if err := a.Client().Do(ctx, http.MethodPatch, client.ScalePath(g.Name), q, &g); err != nil {
 		return err
 	}
@@ -327,7 +328,7 @@ func (a *App) followScale(ctx context.Context, g client.ScaleGroup, q client.Sca
 		if wait.For(ctx, watchInterval) != nil {
 			advice := fmt.Sprintf("run hamgr scale status %s to follow it, or hamgr scale cancel %[1]s to cancel it",
 				shell.Arg(g.Name))
-			return client.Failure(client.CodeFailed, advice, "interrupted; the change continues in the background")
+			return apiv1.Failure(apiv1.CodeFailed, advice, "interrupted; the change continues in the background")
 		}
 		now, err := a.Client().ScaleGroup(ctx, g.Name)
 		switch {
@@ -343,7 +344,7 @@ func (a *App) followScale(ctx context.Context, g client.ScaleGroup, q client.Sca
 }
 
 // replaced says how a group has ended: as was ordered, or otherwise. Its last event is about the guest that is left.
-func (a *App) replaced(ctx context.Context, g client.ScaleGroup, q client.ScaleRequest) error {
+func (a *App) replaced(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleRequest) error {
 	events, err := a.Client().Events(ctx, 0, 0)
 	if err != nil {
 		return err
@@ -353,10 +354,10 @@ func (a *App) replaced(ctx context.Context, g client.ScaleGroup, q client.ScaleR
 			continue
 		}
 		if len(q.Serve) > 0 && !slices.Contains(q.Serve, e.Target) {
-			return client.Failure(client.CodeFailed, seeEvents, "%s is the only active guest: %s", e.Target, e.Cause)
+			return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is the only active guest: %s", e.Target, e.Cause)
 		}
 		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) { fmt.Fprintf(w, "%s is the only active guest now\n", e.Target) })
 	}
-	return client.Failure(client.CodeFailed, seeEvents,
+	return apiv1.Failure(apiv1.CodeFailed, seeEvents,
 		"scale group %s no longer exists, and no event explains why", g.Name)
 }

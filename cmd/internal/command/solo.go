@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -52,7 +52,7 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 		ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if job.period < time.Second {
-				return client.Failure(client.CodeBadRequest, "use a duration such as 30m or 1h",
+				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 30m or 1h",
 					"--for %s is too short", job.period)
 			}
 			if job.guest = args[0]; len(args) > 1 {
@@ -77,7 +77,7 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 }
 
 func (a *App) beginSolo(ctx context.Context, domain string, seconds int) (p core.Protection, err error) {
-	if err := a.Client().Do(ctx, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: &seconds}, &p); err != nil {
+	if err := a.Client().Do(ctx, http.MethodPatch, protectionPath(domain), apiv1.ChangeRequest{SoloSeconds: &seconds}, &p); err != nil {
 		return p, err
 	}
 	return a.waitForSolo(ctx, p)
@@ -120,7 +120,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
-			return p, client.Failure(client.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
+			return p, apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 func (a *App) endSolo(ctx context.Context, domain string, wait bool, limit time.Duration) (p core.Protection, err error) {
 	order, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // an interrupted command has begun it
 	defer cancel()
-	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), client.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait || p.Phase == core.Off {
+	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), apiv1.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait || p.Phase == core.Off {
 		return p, err
 	}
 	if err := a.waitProtected(ctx, domain, limit); err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -57,7 +58,7 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	}
 	solo, err := j.waitForSolo(ctx, now.Protection)
 	if err == nil && solo.Primary != "" && solo.Primary != now.Primary {
-		err = client.Failure(client.CodeConflict, "run the command again", "%s has just moved to %s", j.guest, solo.Primary)
+		err = apiv1.Failure(apiv1.CodeConflict, "run the command again", "%s has just moved to %s", j.guest, solo.Primary)
 	}
 	if err != nil {
 		return &exitStatus{notRun, err}
@@ -74,7 +75,7 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 func (j *soloJob) checkDisks(ctx context.Context, node string, p core.Protection) error {
 	const override = ", or pass --ignore-outdated-disks"
 	if p.OlderDisks != "" {
-		return client.Failure(client.CodeConflict, "see hamgr disks "+shell.Arg(p.Domain)+override,
+		return apiv1.Failure(apiv1.CodeConflict, "see hamgr disks "+shell.Arg(p.Domain)+override,
 			"the command could see outdated disks of %s: %s", p.Domain, p.OlderDisks)
 	}
 	if p.Shared != "" && !p.CopyShared {
@@ -88,7 +89,7 @@ func (j *soloJob) checkDisks(ctx context.Context, node string, p core.Protection
 	if err != nil || outdated == "" {
 		return err
 	}
-	return client.Failure(client.CodeConflict, "run the command on "+p.Primary+override,
+	return apiv1.Failure(apiv1.CodeConflict, "run the command on "+p.Primary+override,
 		"%s is on %s, and the command would see %s on this host", p.Domain, p.Primary, outdated)
 }
 
@@ -99,8 +100,8 @@ func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protecti
 			return "its outdated image " + origin.Path, nil
 		}
 	}
-	guests, err := client.Get[[]client.HostGuest](ctx, j.Client(), "/v1/guests")
-	if slices.ContainsFunc(guests, func(g client.HostGuest) bool { return g.Node == node && g.UUID == p.UUID }) {
+	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
+	if slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool { return g.Node == node && g.UUID == p.UUID }) {
 		return "its outdated definition", nil
 	}
 	return "", err
@@ -143,7 +144,7 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 }
 
 func (j *soloJob) request(ctx context.Context, period time.Duration) (p core.Protection, err error) {
-	q := client.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}
+	q := apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}
 	err = j.Client().Do(ctx, http.MethodPatch, protectionPath(j.guest), q, &p)
 	return p, err
 }

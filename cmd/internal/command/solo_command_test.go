@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -19,12 +19,12 @@ func TestSoloLastsAsLongAsItsCommand(t *testing.T) {
 		"an earlier period has ended": time.Now().Add(-time.Hour),
 	} {
 		n, done := newNode(t), filepath.Join(t.TempDir(), "done")
-		status := protection(core.Protected, 1, func(p *client.ProtectionStatus) { p.Alone = alone })
-		solo := protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{} })
+		status := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Alone = alone })
+		solo := protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{} })
 		n.Answers["GET /v1/status"] = []any{status}
 		n.Answers[change] = []any{status.Protections[0].Protection}
-		n.Answers["GET /v1/protections/web1"] = []any{client.Guest{ProtectionStatus: solo.Protections[0], AsOf: "1"}}
-		n.Answers["GET /v1/health"] = []any{client.Health{OK: true, Settled: true}}
+		n.Answers["GET /v1/protections/web1"] = []any{apiv1.Guest{ProtectionStatus: solo.Protections[0], AsOf: "1"}}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
 		exited := make(chan struct{})
 		go func() {
 			defer close(exited)

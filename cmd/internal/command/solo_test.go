@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -15,7 +15,7 @@ func TestWhileSolo(t *testing.T) {
 	for _, c := range []struct {
 		what          string
 		command       []string
-		before        func(*client.ProtectionStatus)
+		before        func(*apiv1.ProtectionStatus)
 		code          int
 		out, errOut   string
 		began, ended  int
@@ -25,17 +25,17 @@ func TestWhileSolo(t *testing.T) {
 		{"one that fails", []string{"sh", "-c", "exit 7"}, nil, 7, "", "", 1, 1, false},
 		{"one that is killed", []string{"sh", "-c", "kill -9 $$"}, nil, 137, "", "", 1, 1, false},
 		{"one that is not there", []string{"no-such-program"}, nil, notRun, "", "no-such-program", 1, 1, false},
-		{"a guest that its user has made solo", []string{"true"}, func(p *client.ProtectionStatus) { p.Alone = time.Now().Add(time.Hour) }, 0, "", "", 0, 0, false},
+		{"a guest that its user has made solo", []string{"true"}, func(p *apiv1.ProtectionStatus) { p.Alone = time.Now().Add(time.Hour) }, 0, "", "", 0, 0, false},
 		{"a guest without protection", []string{"sh", "-c", "exit 3"}, nil, 3, "", "", 0, 0, true},
 	} {
 		n := newNode(t)
 		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, c.before)}
 		if c.isUnprotected {
-			n.Answers["GET /v1/status"] = []any{client.Status{Node: "h3", Leader: "h1", Index: 9}}
+			n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h3", Leader: "h1", Index: 9}}
 		}
 		n.Answers[orders] = []any{protection(core.Protected, 1, nil).Protections[0].Protection}
-		n.Answers["GET /v1/protections/web1"] = []any{client.Guest{ProtectionStatus: protection(core.Solo, 2, func(p *client.ProtectionStatus) { p.Stats = &client.Stats{} }).Protections[0], AsOf: "1"}}
-		n.Answers["GET /v1/health"] = []any{client.Health{OK: true, Settled: true}}
+		n.Answers["GET /v1/protections/web1"] = []any{apiv1.Guest{ProtectionStatus: protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{} }).Protections[0], AsOf: "1"}}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
 		n.Want(t, c.code, c.out, c.errOut, append([]string{"solo", "web1", "--url", n.URL, "--"}, c.command...)...)
 		if began, ended := n.Count(orders+` {"solo_s":3600`), n.Count(orders+` {"solo_s":0`); began != c.began || ended != c.ended {
 			t.Errorf("%s: begun %d times, ended %d times: %s", c.what, began, ended, strings.Join(n.Asked, "\n"))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -85,8 +85,8 @@ func again(ctx context.Context, watch bool, show func() error) error {
 
 // everything is the status, with all guests if somebody has asked for them.
 type everything struct {
-	client.Status
-	Guests []client.HostGuest `json:"guests,omitempty"`
+	apiv1.Status
+	Guests []apiv1.HostGuest `json:"guests,omitempty"`
 }
 
 func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) error {
@@ -100,7 +100,7 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 			return err
 		}
 	}
-	var one *client.ProtectionStatus
+	var one *apiv1.ProtectionStatus
 	if len(args) == 1 {
 		p, err := lastKnown(s, args[0])
 		if err != nil {
@@ -132,13 +132,13 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 }
 
 // lastKnown finds a protected guest, even in a status that may be out of date.
-func lastKnown(s client.Status, guest string) (client.ProtectionStatus, error) {
-	i := slices.IndexFunc(s.Protections, func(p client.ProtectionStatus) bool { return p.Domain == guest })
+func lastKnown(s apiv1.Status, guest string) (apiv1.ProtectionStatus, error) {
+	i := slices.IndexFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Domain == guest })
 	switch {
 	case s.Stale == nil:
 		return s.Guest(guest)
 	case i < 0:
-		return client.ProtectionStatus{}, client.Failure(client.CodeUnreachable, "run hamgr status for the last known state",
+		return apiv1.ProtectionStatus{}, apiv1.Failure(apiv1.CodeUnreachable, "run hamgr status for the last known state",
 			"cannot tell whether %s is protected: %s", guest, s.Stale.Reason)
 	}
 	return s.Protections[i], nil
@@ -244,7 +244,7 @@ func protections(w io.Writer, s everything, wide bool) {
 }
 
 // hostNote is about a host that is away or gets no guests, and about each witness.
-func hostNote(n client.NodeStatus) string {
+func hostNote(n apiv1.NodeStatus) string {
 	var is []string
 	if n.State != "alive" && n.State != "unknown" || n.Witness {
 		is = append(is, n.Condition())
@@ -263,7 +263,7 @@ func hostNote(n client.NodeStatus) string {
 }
 
 // epoch is its length, or that it ends when output waits.
-func epoch(p client.ProtectionStatus) string {
+func epoch(p apiv1.ProtectionStatus) string {
 	if p.Function {
 		return "none"
 	}
@@ -276,7 +276,7 @@ func epoch(p client.ProtectionStatus) string {
 	return p.Epoch.String()
 }
 
-func phase(p client.ProtectionStatus) string {
+func phase(p apiv1.ProtectionStatus) string {
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent > 0 {
 		return fmt.Sprintf("%s %d%%", p.Phase, p.Stats.SyncPercent)
 	}
@@ -284,7 +284,7 @@ func phase(p client.ProtectionStatus) string {
 }
 
 // markedPhase qualifies the phase "protected" if the guest would not survive the next failure or has a problem.
-func markedPhase(p client.ProtectionStatus, s client.Status) string {
+func markedPhase(p apiv1.ProtectionStatus, s apiv1.Status) string {
 	switch {
 	case p.Waiting != "":
 		return "down (waiting)"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -19,7 +19,7 @@ func TestStatusColumns(t *testing.T) {
 	n := newNode(t)
 	s := protection(core.Protected, 4, nil)
 	n.Answers["GET /v1/status"] = []any{s}
-	guests := []client.HostGuest{{Domain: "web1", Node: "h1", Protected: true}, {Domain: "web2", Node: "h2", Running: true}, {Domain: "web3", Node: "h3"}}
+	guests := []apiv1.HostGuest{{Domain: "web1", Node: "h1", Protected: true}, {Domain: "web2", Node: "h2", Running: true}, {Domain: "web3", Node: "h3"}}
 	n.Answers["GET /v1/guests"] = []any{guests}
 	n.Want(t, 0, "web2    h2       -       unprotected  -    -      -      -      -     -\nweb3    h3       -       off", "", "status", "--all")
 	n.Want(t, 0, `"domain": "web3"`, "", "status", "--all", "-o", "json")
@@ -36,32 +36,32 @@ web3    h3       -       off          -       -
 
 func TestStatus(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h3", Leader: "h1"}}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h3", Leader: "h1"}}
 	n.Want(t, 0, "No guests are protected. To protect one, run hamgr protect GUEST.\n", "", "status")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *client.ProtectionStatus) {
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
 		p.Since = time.Now().Add(time.Hour) // by another clock
-		p.Stats = &client.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
+		p.Stats = &apiv1.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
 	})}
 	n.Want(t, 0, "DOMAIN  PRIMARY  BACKUP  PHASE      GEN  EPOCH  PAUSE  DIRTY  HELD  FOR\nweb1    h1       h2      protected  4    25ms   1.5ms  77     3     0s\n", "", "status")
 	n.Want(t, 0, "25% zero pages", "", "status", "web1")
 	n.Want(t, 0, "5120 MiB on h2", "", "status", "web1")
 	n.Want(t, 0, `"generation": 4`, "", "status", "web1", "-o", "json")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *client.ProtectionStatus) {
-		p.Stats = &client.Stats{InputCopied: 9, InputLapse: "libvirt takes vnet0 out of Open vSwitch then"}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 4, func(p *apiv1.ProtectionStatus) {
+		p.Stats = &apiv1.Stats{InputCopied: 9, InputLapse: "libvirt takes vnet0 out of Open vSwitch then"}
 	})}
 	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
 	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
-	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 5, func(p *client.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 5, func(p *apiv1.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
 	n.Want(t, 0, "web1 is solo: no heartbeat from h2\n", "", "status")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) {
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) {
 		p.AntiAffinity, p.Together = "web", "web2 of its group web runs on h1, too"
 	})}
 	n.Want(t, 0, "web1 is degraded: web2 of its group web runs on h1, too\n", "", "status")
 	n.Want(t, 0, "anti-affinity  group web (violated: web2 of its group", "", "status", "web1")
 	probed := core.Probe{URL: "tcp://web1:80", Interval: 2 * time.Second}
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Probe = probed })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Probe = probed })}
 	n.Want(t, 0, "tcp://web1:80, every 2s: passing", "", "status", "web1")
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Probe, p.ProbeFailed = probed, "its service has not answered" })}
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Probe, p.ProbeFailed = probed, "its service has not answered" })}
 	n.Want(t, 0, "web1 is degraded: its service has not answered\n", "", "status")
 	n.Want(t, 0, "every 2s: its service has not answered", "", "status", "web1")
 	s := protection(core.Protected, 1, nil)
@@ -74,14 +74,14 @@ func TestStatus(t *testing.T) {
 func TestStatusClock(t *testing.T) {
 	n := newNode(t)
 	for _, c := range []struct {
-		x         client.Stats
+		x         apiv1.Stats
 		list, one string
 	}{
-		{client.Stats{Stood: 4.1, ClockProblem: "no agent"}, "web1: the guest's clock loses up to 2.5 s per minute; install qemu-guest-agent", "clock        loses up to 2.5 s per minute: no agent\n"},
-		{client.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        corrected through the guest agent, 120 ms behind\n"},
-		{client.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s per minute: no agent\n"},
+		{apiv1.Stats{Stood: 4.1, ClockProblem: "no agent"}, "web1: the guest's clock loses up to 2.5 s per minute; install qemu-guest-agent", "clock        loses up to 2.5 s per minute: no agent\n"},
+		{apiv1.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        corrected through the guest agent, 120 ms behind\n"},
+		{apiv1.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s per minute: no agent\n"},
 	} {
-		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *client.ProtectionStatus) { p.Stats = &c.x })}
+		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Stats = &c.x })}
 		n.Want(t, 0, c.list, "", "status")
 		n.Want(t, 0, c.one, "", "status", "web1")
 		if _, out, _ := n.Hamgr(t, "status"); c.list == "" && strings.Contains(out, "clock") {
@@ -93,7 +93,7 @@ func TestStatusClock(t *testing.T) {
 // TestTune: nothing is changed before somebody says so, and people read what is gained.
 func TestTune(t *testing.T) {
 	n := newNode(t)
-	could := client.Tuning{Domain: "web1", Node: "h1", Running: true, Changes: []client.Change{
+	could := apiv1.Tuning{Domain: "web1", Node: "h1", Running: true, Changes: []apiv1.Change{
 		{What: "serial controller: 3 ports instead of 31", Was: `<controller type="virtio-serial"></controller>`, Is: `<controller type="virtio-serial" ports="3"></controller>`},
 		{What: "no memory balloon"}, {What: "no random number device", Was: `<rng model="virtio"><backend>/dev/urandom</backend></rng>`}}}
 	could.Expect(10.6, 50)
@@ -126,25 +126,25 @@ To apply them, run: hamgr tune web1 --yes
 	}
 	n.Want(t, 1, "", "--undo and --yes cannot be used together", "tune", "web1", "--undo", "--yes")
 
-	n.Answers["GET /v1/guests/web1/tuning"] = []any{client.Failure(client.CodeNotFound, "is the other side of another version?", "there is no GET /v1/guests/web1/tuning in this API")}
-	n.Answers["GET /v1/status"] = []any{client.Status{Node: "h1", Index: 1}}
+	n.Answers["GET /v1/guests/web1/tuning"] = []any{apiv1.Failure(apiv1.CodeNotFound, "is the other side of another version?", "there is no GET /v1/guests/web1/tuning in this API")}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 1}}
 	n.Want(t, 1, "", "hamgr on h1 is too old to tune a guest\n  upgrade hamgr on h1 first\n", "tune", "web1")
 }
 
 func TestTrace(t *testing.T) {
 	n := newNode(t)
 	const path = "GET /v1/protections/web1/failovers"
-	n.Answers[path] = []any{[]client.Failover{}}
+	n.Answers[path] = []any{[]apiv1.Failover{}}
 	n.Want(t, 3, "", "no failover of web1 is on record\n  run hamgr events", "trace", "web1")
 
 	start := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	f := client.Failover{Domain: "web1", Generation: 2, From: "h1", To: "h2", Cause: "no heartbeat from h1 for 100ms; <b>", Result: "restored epoch 7 in 90 ms"}
-	for what, ms := range map[string]int{client.LastHeartbeat: 0, client.Decided: 100, client.Received: 105, client.Running: 200} {
+	f := apiv1.Failover{Domain: "web1", Generation: 2, From: "h1", To: "h2", Cause: "no heartbeat from h1 for 100ms; <b>", Result: "restored epoch 7 in 90 ms"}
+	for what, ms := range map[string]int{apiv1.LastHeartbeat: 0, apiv1.Decided: 100, apiv1.Received: 105, apiv1.Running: 200} {
 		f.Add(what, start.Add(time.Duration(ms)*time.Millisecond))
 	}
-	later := client.Failover{Domain: "web1", Generation: 4, From: "h2", To: "h3"}
-	later.Add(client.Decided, start)
-	n.Answers[path] = []any{[]client.Failover{f, later}}
+	later := apiv1.Failover{Domain: "web1", Generation: 4, From: "h2", To: "h3"}
+	later.Add(apiv1.Decided, start)
+	n.Answers[path] = []any{[]apiv1.Failover{f, later}}
 	n.Want(t, 0, "web1: h2 -> h3, failover 4", "", "trace", "web1")
 	n.Want(t, 2, "", `invalid failover number "x"`, "trace", "web1", "x")
 	n.Want(t, 3, "", "web1 has no failover 3\n  recorded failovers: 2, 4", "trace", "web1", "3")

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 func (a *App) trace() *cobra.Command {
@@ -23,7 +23,7 @@ func (a *App) trace() *cobra.Command {
 of hamgr events.`,
 		Example: "  hamgr trace web1\n  hamgr trace web1 2\n  hamgr trace web1 --svg failover.svg\n  hamgr trace web1 -o json", ValidArgsFunction: a.completeDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var list []client.Failover
+			var list []apiv1.Failover
 			if err := a.Client().Do(cmd.Context(), http.MethodGet, protectionPath(args[0])+"/failovers", nil, &list); err != nil {
 				return err
 			}
@@ -44,16 +44,16 @@ of hamgr events.`,
 }
 
 // chosen is the last failover, or the one whose number was given.
-func chosen(list []client.Failover, args []string) (client.Failover, error) {
+func chosen(list []apiv1.Failover, args []string) (apiv1.Failover, error) {
 	if len(list) == 0 {
-		return client.Failover{}, client.Failure(client.CodeNotFound, seeEvents, "no failover of %s is on record", args[0])
+		return apiv1.Failover{}, apiv1.Failure(apiv1.CodeNotFound, seeEvents, "no failover of %s is on record", args[0])
 	}
 	if len(args) == 1 {
 		return list[len(list)-1], nil
 	}
 	number, err := strconv.ParseUint(args[1], 10, 64)
 	if err != nil {
-		return client.Failover{}, client.Failure(client.CodeBadRequest, "use a number from the GEN column of hamgr events",
+		return apiv1.Failover{}, apiv1.Failure(apiv1.CodeBadRequest, "use a number from the GEN column of hamgr events",
 			"invalid failover number %q", args[1])
 	}
 	var known []string
@@ -63,7 +63,7 @@ func chosen(list []client.Failover, args []string) (client.Failover, error) {
 		}
 		known = append(known, strconv.FormatUint(f.Generation, 10))
 	}
-	return client.Failover{}, client.Failure(client.CodeNotFound, "recorded failovers: "+strings.Join(known, ", "),
+	return apiv1.Failover{}, apiv1.Failure(apiv1.CodeNotFound, "recorded failovers: "+strings.Join(known, ", "),
 		"%s has no failover %d", args[0], number)
 }
 
@@ -75,18 +75,18 @@ type step struct {
 
 // steps are those of a failover; the first takes no time. Two hosts have seen them: if the clock of the second one is behind, its first step
 // seems to take none.
-func steps(f client.Failover) (list []step, total time.Duration) {
+func steps(f apiv1.Failover) (list []step, total time.Duration) {
 	for _, m := range f.Moments {
 		p := step{ends: m.What, after: max(total, m.Time.Sub(f.Moments[0].Time))}
 		p.took = p.after - total
 		switch m.What {
-		case client.Ordered:
+		case apiv1.Ordered:
 			p.ends = "requested"
-		case client.Received:
+		case apiv1.Received:
 			p.ends = "command received"
-		case client.LastHeartbeat:
+		case apiv1.LastHeartbeat:
 			p.ends += " from " + f.From
-		case client.Running:
+		case apiv1.Running:
 			p.ends += " on " + f.To
 		}
 		list, total = append(list, p), p.after
@@ -94,7 +94,7 @@ func steps(f client.Failover) (list []step, total time.Duration) {
 	return list, total
 }
 
-func title(f client.Failover) string {
+func title(f apiv1.Failover) string {
 	text := fmt.Sprintf("%s: %s -> %s, failover %d", f.Domain, f.From, f.To, f.Generation)
 	if len(f.Moments) > 0 {
 		text += ", " + f.Moments[0].Time.Local().Format(exactly)
@@ -103,7 +103,7 @@ func title(f client.Failover) string {
 }
 
 // reasons are what was said of it, a line each.
-func reasons(f client.Failover) (lines []string) {
+func reasons(f apiv1.Failover) (lines []string) {
 	for _, text := range []string{f.Cause, f.Result} {
 		if text != "" {
 			lines = append(lines, ours(strings.ReplaceAll(text, "\n", " ")))
@@ -115,7 +115,7 @@ func reasons(f client.Failover) (lines []string) {
 // barMost is how many characters the whole failover takes.
 const barMost = 40
 
-func story(w io.Writer, f client.Failover) {
+func story(w io.Writer, f apiv1.Failover) {
 	fmt.Fprintln(w, title(f))
 	for _, line := range reasons(f) {
 		fmt.Fprintln(w, line)
@@ -137,7 +137,7 @@ func inMS(d time.Duration) string {
 }
 
 // Picture is the same as an SVG file.
-func Picture(f client.Failover) string {
+func Picture(f apiv1.Failover) string {
 	const width, left, right, row = 900, 220, 110, 28
 	list, total := steps(f)
 	var b strings.Builder

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -27,9 +27,9 @@ No new hardware is added to Windows guests.`,
 		Example:           "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo",
 		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var q *client.TuneRequest
+			var q *apiv1.TuneRequest
 			if yes || undo {
-				q = &client.TuneRequest{Undo: undo}
+				q = &apiv1.TuneRequest{Undo: undo}
 			}
 			t, err := a.Client().Tune(cmd.Context(), args[0], q)
 			if err != nil {
@@ -49,7 +49,7 @@ No new hardware is added to Windows guests.`,
 	return c
 }
 
-func tuning(w io.Writer, t client.Tuning, undo, diff bool) {
+func tuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	name := shell.Arg(t.Domain)
 	switch {
 	case undo && len(t.Changes) == 0:
@@ -94,7 +94,7 @@ func tuning(w io.Writer, t client.Tuning, undo, diff bool) {
 	}
 }
 
-func shorter(t client.Tuning) string {
+func shorter(t apiv1.Tuning) string {
 	if t.Saves == 0 {
 		return "shorter"
 	}
@@ -102,7 +102,7 @@ func shorter(t client.Tuning) string {
 }
 
 // summary has the devices that are taken out on one line.
-func summary(changes []client.Change, undo bool) (lines []string) {
+func summary(changes []apiv1.Change, undo bool) (lines []string) {
 	var without []string
 	for _, c := range changes {
 		if strings.HasPrefix(c.What, "no ") {

@@ -12,15 +12,16 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // threeHosts returns a status with the hosts h1 to h3 and the guest web1.
-func threeHosts(phase core.Phase, primary, backup string) client.Status {
-	s := protection(phase, 1, func(p *client.ProtectionStatus) { p.Primary, p.Backup = primary, backup })
+func threeHosts(phase core.Phase, primary, backup string) apiv1.Status {
+	s := protection(phase, 1, func(p *apiv1.ProtectionStatus) { p.Primary, p.Backup = primary, backup })
 	for _, name := range []string{"h1", "h2", "h3"} {
-		s.Nodes = append(s.Nodes, client.NodeStatus{Node: core.Node{Name: name}, State: "alive"})
+		s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name}, State: "alive"})
 	}
 	return s
 }
@@ -29,10 +30,10 @@ func TestMistypedNames(t *testing.T) {
 	n := newNode(t)
 	s := threeHosts(core.Protected, "h1", "h2")
 	n.Answers["GET /v1/status"] = []any{s}
-	n.Answers["GET /v1/guests"] = []any{[]client.HostGuest{{Domain: "mail", Node: "h2", Running: true}}}
+	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "mail", Node: "h2", Running: true}}}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{{Kind: core.Unprotect, Domain: "deleted"}}}
-	n.Answers["GET /v1/protections/wbe1/failovers"] = []any{[]client.Failover{}}
-	n.Answers["DELETE /v1/protections/wbe1"] = []any{client.Failure(client.CodeNotFound, "", "wbe1 is not protected")}
+	n.Answers["GET /v1/protections/wbe1/failovers"] = []any{[]apiv1.Failover{}}
+	n.Answers["DELETE /v1/protections/wbe1"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "wbe1 is not protected")}
 	for _, command := range []string{"status", "events", "move", "start", "trace", "unprotect"} {
 		n.Want(t, 3, "", "hamgr: no guest named \"wbe1\"\n  did you mean web1?\n", command, "wbe1")
 	}
@@ -91,8 +92,8 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 	before, solo := threeHosts(core.Protected, "h1", "h2"), threeHosts(core.Solo, "h2", "")
 	syncing, done := threeHosts(core.Syncing, "h2", "h3"), threeHosts(core.Protected, "h2", "h3")
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
-	n.Answers["GET /v1/nodes/h1/drain"] = []any{client.Drained{Empty: true}}
-	n.Answers["GET /v1/guests"] = []any{[]client.HostGuest{
+	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{
 		{Domain: "build", Node: "h1", Running: true}, {Domain: "off", Node: "h1"}, {Domain: "far", Node: "h2", Running: true},
 	}}
 
@@ -102,7 +103,7 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 		t.Errorf("dry run: got %d requests that change something, want 0", got)
 	}
 
-	n.Answers["GET /v1/status"] = []any{before, solo, syncing, client.Failure(client.CodeUnreachable, "", "busy"), done}
+	n.Answers["GET /v1/status"] = []any{before, solo, syncing, apiv1.Failure(apiv1.CodeUnreachable, "", "busy"), done}
 	code, out, errOut := n.Hamgr(t, "drain", "h1")
 	want := "warning: unprotected guests stay on h1 and will stop if it shuts down: build\n" +
 		"h1 is empty; waiting for new replicas of web1\n"
@@ -141,12 +142,12 @@ func TestGuestAtRiskIsMarked(t *testing.T) {
 func TestControlCharactersNeverReachTheTerminal(t *testing.T) {
 	const text = "a\x1b[2J\r\x07\u009b\u202eb"
 	n := newNode(t)
-	s := protection(core.Solo, 1, func(p *client.ProtectionStatus) { p.Reason, p.Degraded = text, text })
+	s := protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason, p.Degraded = text, text })
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{{Domain: text, Cause: text}}}
 	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Because: text}}
-	n.Answers["DELETE /v1/protections/web1"] = []any{client.Failure(client.CodeFailed, text, "%s", text)}
-	n.Answers["POST /v1/protections"] = []any{client.Protected{Warning: text}}
+	n.Answers["DELETE /v1/protections/web1"] = []any{apiv1.Failure(apiv1.CodeFailed, text, "%s", text)}
+	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Warning: text}}
 	for _, line := range []string{
 		"status", "status web1", "status --check", "status -o json", "events", "explain web1", "unprotect web1",
 		"protect web1 --wait=false",
@@ -203,7 +204,7 @@ func TestRemoteClientSwitchesHosts(t *testing.T) {
 func TestHostsAreCached(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	a := &App{url: "127.0.0.1:7500", hosts: client.NewHosts([]string{"https://127.0.0.1:7500"}, nil)}
-	a.rememberHosts([]client.NodeStatus{
+	a.rememberHosts([]apiv1.NodeStatus{
 		{Node: core.Node{Addr: "127.0.0.2"}}, {Node: core.Node{Addr: "127.0.0.3", Witness: true}},
 	})
 	if got, want := (&App{url: a.url}).cachedHosts(), []string{"https://127.0.0.2:7500"}; !slices.Equal(got, want) {
@@ -225,8 +226,8 @@ func TestCheckBeforeCluster(t *testing.T) {
 	}
 	hamgr := func(command string) (int, string) {
 		var out strings.Builder
-		a := &App{Out: &out, ErrOut: &out, Preflight: func(context.Context) ([]client.CheckResult, error) {
-			return []client.CheckResult{{Name: "qemu", OK: true}}, nil
+		a := &App{Out: &out, ErrOut: &out, Preflight: func(context.Context) ([]apiv1.CheckResult, error) {
+			return []apiv1.CheckResult{{Name: "qemu", OK: true}}, nil
 		}}
 		code := a.Run(t.Context(), a.Root(), []string{command})
 		return code, out.String()
@@ -255,7 +256,7 @@ func TestCheckBeforeCluster(t *testing.T) {
 func TestStaleStatus(t *testing.T) {
 	n := newNode(t)
 	s := threeHosts(core.Protected, "h1", "h2")
-	s.Index, s.Leader, s.Stale = 0, "", &client.Stale{Reason: "no leader: start h2"}
+	s.Index, s.Leader, s.Stale = 0, "", &apiv1.Stale{Reason: "no leader: start h2"}
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Want(t, 0, "warning: no leader: start h2\nDOMAIN", "", "status")
 	n.Want(t, 0, "protected (at risk)", "warning: no leader: start h2\n", "status", "web1")
@@ -269,12 +270,12 @@ func TestStaleStatus(t *testing.T) {
 
 func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 	n := newNode(t)
-	s := protection(core.Recovering, 1, func(p *client.ProtectionStatus) { p.Waiting = "waiting for db1" })
+	s := protection(core.Recovering, 1, func(p *apiv1.ProtectionStatus) { p.Waiting = "waiting for db1" })
 	s.EventsSince = time.Now()
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{}}
 	n.Answers["POST /v1/protections/web1/failover"] = []any{protection(core.Recovering, 2, nil).Protections[0].Protection}
-	n.Answers["GET /v1/protections/web1"] = []any{client.GuestOf(protection(core.Solo, 2, nil).Protections[0])}
+	n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(protection(core.Solo, 2, nil).Protections[0])}
 	n.Want(t, 0, "web1 is down: waiting for db1\n", "", "status")
 	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
 	n.Want(t, 0, "TIME", "were discarded", "events")
@@ -282,7 +283,7 @@ func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 
 func TestStatusShowsBackupsAndVerification(t *testing.T) {
 	n := newNode(t)
-	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *client.ProtectionStatus) {
+	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) {
 		p.Disks, p.Mismatch = true, "2 blocks differed"
 		p.Backups = core.BackupHistory{Succeeded: time.Now(), Failed: "the disk is full"}
 	})}

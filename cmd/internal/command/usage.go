@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // cobra has no error types, so its usage errors can only be recognized by their text.
@@ -46,9 +46,9 @@ func plainUsageError(c *cobra.Command, err error) error {
 		return fmt.Errorf("--%s requires a value", e.GetFlag().Name)
 	}
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && e.GetSpecifiedShortnames() == "" {
-		return suggest(err.Error(), client.DidYouMean("--"+e.GetSpecifiedName(), flagNames(c)))
+		return suggest(err.Error(), apiv1.DidYouMean("--"+e.GetSpecifiedName(), flagNames(c)))
 	}
-	if _, coded := errors.AsType[*client.Error](err); coded {
+	if _, coded := errors.AsType[*apiv1.Error](err); coded {
 		return err
 	}
 	text := err.Error()
@@ -84,7 +84,7 @@ func unknownWord(c *cobra.Command, quoted string) error {
 		}
 	}
 	word := strings.Trim(quoted, `"`)
-	hint := client.DidYouMean(word, names)
+	hint := apiv1.DidYouMean(word, names)
 	if similar := c.SuggestionsFor(word); len(similar) > 0 {
 		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
 	}

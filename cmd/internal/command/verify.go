@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *App) verify() *cobra.Command {
-	var q client.VerifyRequest
+	var q apiv1.VerifyRequest
 	c := &cobra.Command{
 		Use: "verify <guest>", GroupID: "Guests", Short: "Compare a replica's disks with the guest's, and repair differences",
 		Long: `Compare every block of a guest's disks with its replica while the guest runs. The backup host reads from its
@@ -51,7 +51,7 @@ The exit status is 0 if the replica matches, and 1 if it differed or the verific
 }
 
 // followVerification shows a progress bar until the guest's host has a result. Each step there has a time limit.
-func (a *App) followVerification(ctx context.Context, guest string, q client.VerifyRequest) (client.Verification, error) {
+func (a *App) followVerification(ctx context.Context, guest string, q apiv1.VerifyRequest) (apiv1.Verification, error) {
 	v, err := a.Client().Verify(ctx, guest, q)
 	if err != nil || v.Done {
 		return v, err

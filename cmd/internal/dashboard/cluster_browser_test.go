@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -23,15 +23,15 @@ type cluster struct {
 	mu      sync.Mutex // guards the rest
 	state   core.State
 	dead    map[string]bool
-	other   []client.HostGuest // guests that nobody protects
-	free    map[string]uint64  // memory of hosts, as the managers know it
-	refuse  *client.Error      // the answer to every order
-	away    bool               // nobody answers
-	stale   *client.Stale      // set while there is no leader
-	standby *cluster           // the same cluster, as a second host serves it; nil: the dashboard knows one host
-	name    string             // of the host that answers
-	asked   []string           // orders
-	changed chan struct{}      // closed when there is an event
+	other   []apiv1.HostGuest // guests that nobody protects
+	free    map[string]uint64 // memory of hosts, as the managers know it
+	refuse  *apiv1.Error      // the answer to every order
+	away    bool              // nobody answers
+	stale   *apiv1.Stale      // set while there is no leader
+	standby *cluster          // the same cluster, as a second host serves it; nil: the dashboard knows one host
+	name    string            // of the host that answers
+	asked   []string          // orders
+	changed chan struct{}     // closed when there is an event
 	now     time.Time
 }
 
@@ -152,8 +152,8 @@ func (c *cluster) sorted() (list []core.Protection) {
 	return list
 }
 
-func (c *cluster) status() client.Status {
-	s := client.Status{Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []client.NodeStatus{}, Protections: []client.ProtectionStatus{}}
+func (c *cluster) status() apiv1.Status {
+	s := apiv1.Status{Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []apiv1.NodeStatus{}, Protections: []apiv1.ProtectionStatus{}}
 	s.Shortages, s.Limits = core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
 	if c.stale != nil {
 		s.Stale, s.Leader, s.Limits = c.stale, "", nil
@@ -162,18 +162,18 @@ func (c *cluster) status() client.Status {
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory
 		used[p.Backup] += p.Memory
-		x := client.Stats{Epochs: 900, PauseP50: 2.6, PauseP99: 8, OutputP50: 6 + float64(len(p.Domain)), OutputP99: 24, Stood: 4.3, Rate: 3 << 20, SyncPercent: 55, Session: true}
-		status := client.ProtectionStatus{Protection: p}
+		x := apiv1.Stats{Epochs: 900, PauseP50: 2.6, PauseP99: 8, OutputP50: 6 + float64(len(p.Domain)), OutputP99: 24, Stood: 4.3, Rate: 3 << 20, SyncPercent: 55, Session: true}
+		status := apiv1.ProtectionStatus{Protection: p}
 		if !c.dead[p.Primary] && p.Phase != core.Lost {
 			status.Stats = &x
 		}
 		s.Protections = append(s.Protections, status)
 	}
 	for i, name := range slices.Sorted(maps.Keys(c.state.Nodes)) {
-		n := client.NodeStatus{Node: c.state.Nodes[name], Manager: true, State: "alive", Leader: name == s.Leader}
+		n := apiv1.NodeStatus{Node: c.state.Nodes[name], Manager: true, State: "alive", Leader: name == s.Leader}
 		if !n.Witness {
 			total := max(64*gib, (used[name]*3/2)&^(64*gib-1))
-			n.Room = &client.Room{MemoryTotal: total, MemoryFree: total - used[name] - uint64(i)*gib, DiskTotal: 1800 * gib, DiskFree: 1800 * gib / uint64(i+2)}
+			n.Room = &apiv1.Room{MemoryTotal: total, MemoryFree: total - used[name] - uint64(i)*gib, DiskTotal: 1800 * gib, DiskFree: 1800 * gib / uint64(i+2)}
 		}
 		if c.dead[name] {
 			n.State, n.Room = "silent", nil
@@ -238,15 +238,15 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.ServeHTTP(w, r)
 }
 
-func tuning(name string) client.Tuning {
-	t := client.Tuning{Domain: name}
+func tuning(name string) apiv1.Tuning {
+	t := apiv1.Tuning{Domain: name}
 	t.Expect(10.6, 50)
 	return t
 }
 
 func reply(w http.ResponseWriter, out any, err error) {
 	if err != nil {
-		e := client.AsError(err)
+		e := apiv1.AsError(err)
 		w.WriteHeader(e.Status())
 		out = map[string]any{"error": e}
 	}
@@ -293,7 +293,7 @@ func (c *cluster) stepFor(r *http.Request) {
 func (c *cluster) guest(r *http.Request) (any, error) {
 	c.stepFor(r)
 	p, err := c.status().Guest(r.PathValue("domain"))
-	return client.GuestOf(p), err
+	return apiv1.GuestOf(p), err
 }
 
 func (c *cluster) firstCopy(r *http.Request) (any, error) {
@@ -302,63 +302,63 @@ func (c *cluster) firstCopy(r *http.Request) (any, error) {
 	began := p.Protection
 	began.Generation, _ = strconv.ParseUint(r.URL.Query().Get("generation"), 10, 64)
 	began.Backup = r.URL.Query().Get("backup")
-	return client.WatchFirstCopy(began)(p), err
+	return apiv1.WatchFirstCopy(began)(p), err
 }
 
 func (c *cluster) drained(r *http.Request) (any, error) {
 	c.stepFor(r)
-	return client.WatchDrained(r.PathValue("node"), false, nil)(c.status())
+	return apiv1.WatchDrained(r.PathValue("node"), false, nil)(c.status())
 }
 
 func (c *cluster) failovers(r *http.Request) (any, error) {
-	list := client.Failovers(c.state.Events, r.PathValue("domain"))
+	list := apiv1.Failovers(c.state.Events, r.PathValue("domain"))
 	for i := range list {
 		f := &list[i]
 		decided := f.Moments[len(f.Moments)-1].Time
 		for _, m := range f.Moments {
-			if m.What == client.Decided {
+			if m.What == apiv1.Decided {
 				decided = m.Time
 			}
 		}
-		f.Add(client.Received, decided.Add(1300*time.Microsecond))
-		f.Add(client.Loaded, decided.Add(16400*time.Microsecond))
-		f.Add(client.Delivered, decided.Add(47800*time.Microsecond))
+		f.Add(apiv1.Received, decided.Add(1300*time.Microsecond))
+		f.Add(apiv1.Loaded, decided.Add(16400*time.Microsecond))
+		f.Add(apiv1.Delivered, decided.Add(47800*time.Microsecond))
 	}
 	return list, nil
 }
 
-func checked(domain string) []client.CheckResult {
-	return []client.CheckResult{{Name: client.GuestRow(domain), OK: true, Detail: "on h2"}, {Name: "disks", OK: true, Detail: "vda is on the disk of the host, and is copied"},
+func checked(domain string) []apiv1.CheckResult {
+	return []apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: "on h2"}, {Name: "disks", OK: true, Detail: "vda is on the disk of the host, and is copied"},
 		{Name: "clock", OK: true, Detail: "its guest agent does not answer", Advice: "install qemu-guest-agent in it"}}
 }
 
-func (c *cluster) alarms() []client.Alarm {
-	list := []client.Alarm{}
+func (c *cluster) alarms() []apiv1.Alarm {
+	list := []apiv1.Alarm{}
 	for name := range c.dead {
-		list = append(list, client.Alarm{ID: "compute.host.down/" + name, Type: "compute.host.down", Severity: "CRITICAL", Since: c.now, Host: name, Cause: "no heartbeat from " + name + " for 141ms"})
+		list = append(list, apiv1.Alarm{ID: "compute.host.down/" + name, Type: "compute.host.down", Severity: "CRITICAL", Since: c.now, Host: name, Cause: "no heartbeat from " + name + " for 141ms"})
 	}
 	for _, p := range c.sorted() {
 		if p.Phase == core.Lost {
-			list = append(list, client.Alarm{ID: "hamgr.protection.lost/" + p.Domain, Type: "hamgr.protection.lost", Severity: "CRITICAL", Since: p.Since, Guest: p.Domain, Host: p.Primary, Cause: p.Reason})
+			list = append(list, apiv1.Alarm{ID: "hamgr.protection.lost/" + p.Domain, Type: "hamgr.protection.lost", Severity: "CRITICAL", Since: p.Since, Guest: p.Domain, Host: p.Primary, Cause: p.Reason})
 		}
 	}
 	return list
 }
 
-func (c *cluster) guests() []client.HostGuest {
-	list := append([]client.HostGuest{}, c.other...)
+func (c *cluster) guests() []apiv1.HostGuest {
+	list := append([]apiv1.HostGuest{}, c.other...)
 	for i := range list {
 		_, list[i].Protected = c.state.Protections[list[i].Domain]
 	}
 	for _, p := range c.sorted() {
-		list = append(list, client.HostGuest{Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: p.Phase != core.Lost, Protected: true})
+		list = append(list, apiv1.HostGuest{Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: p.Phase != core.Lost, Protected: true})
 	}
 	return list
 }
 
 // history is an hour in which nothing was measured for some minutes.
-func (c *cluster) history() client.History {
-	h := client.History{End: time.Now().UTC(), Step: 10}
+func (c *cluster) history() apiv1.History {
+	h := apiv1.History{End: time.Now().UTC(), Step: 10}
 	noise := rand.New(rand.NewPCG(1, 2))
 	o, s, b := 12.0, 4.0, 9.0
 	for i := range 360 {
@@ -388,7 +388,7 @@ func (c *cluster) order(do func(*http.Request) (any, error)) func(*http.Request)
 }
 
 func (c *cluster) protectOrder(r *http.Request) (any, error) {
-	var q client.ProtectRequest
+	var q apiv1.ProtectRequest
 	if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
 		return nil, err
 	}
@@ -397,15 +397,15 @@ func (c *cluster) protectOrder(r *http.Request) (any, error) {
 			p := core.Protection{Order: core.Order{Domain: q.Domain, UUID: "uuid of " + q.Domain, Mode: core.Buffer, Memory: g.MemoryBytes, Pinned: q.Backup}, Owner: core.Owner{Primary: g.Node}}
 			p.Backup, _ = core.ChooseBackup(c.state, c.view(), p)
 			err := c.agree(core.Command{Kind: core.Protect, Domain: q.Domain, Protection: &p, Cause: "asked by alice"})
-			return client.Protected{Protection: c.state.Protections[q.Domain]}, err
+			return apiv1.Protected{Protection: c.state.Protections[q.Domain]}, err
 		}
 	}
-	return nil, client.Failure(client.CodeNotFound, "see virsh list", "no host runs %s", q.Domain)
+	return nil, apiv1.Failure(apiv1.CodeNotFound, "see virsh list", "no host runs %s", q.Domain)
 }
 
 func (c *cluster) unprotectOrder(r *http.Request) (any, error) {
 	p := c.state.Protections[r.PathValue("domain")]
-	c.other = append(c.other, client.HostGuest{Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: true})
+	c.other = append(c.other, apiv1.HostGuest{Domain: p.Domain, Node: p.Primary, MemoryBytes: p.Memory, Running: true})
 	return p, c.agree(core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: "asked by alice"})
 }
 

@@ -19,6 +19,7 @@ import (
 	"io/fs"
 	"net/http"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
@@ -43,7 +44,7 @@ func Handler(c *client.Client, key string) http.Handler {
 	m := http.NewServeMux()
 	m.Handle("/", http.FileServerFS(page))
 	m.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, client.Failure(client.CodeForbidden, "use the hamgr command on a host",
+		refuse(w, apiv1.Failure(apiv1.CodeForbidden, "use the hamgr command on a host",
 			"%s %s is not available through the dashboard", r.Method, r.URL.Path))
 	})
 	for _, pattern := range passedOn {
@@ -56,21 +57,21 @@ func Handler(c *client.Client, key string) http.Handler {
 func pass(c *client.Client, w http.ResponseWriter, r *http.Request) {
 	in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	if err != nil {
-		refuse(w, client.Failure(client.CodeBadRequest, "", "cannot read the request: %v", err))
+		refuse(w, apiv1.Failure(apiv1.CodeBadRequest, "", "cannot read the request: %v", err))
 		return
 	}
 	if len(in) == 0 {
 		in = []byte("null")
 	}
 	if !json.Valid(in) {
-		refuse(w, client.Failure(client.CodeBadRequest, "", "the request is not JSON: %.80q", in))
+		refuse(w, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in))
 		return
 	}
 	var out json.RawMessage
 	if err := c.Do(r.Context(), r.Method, r.URL.RequestURI(), json.RawMessage(in), &out); err != nil {
-		e, ok := errors.AsType[*client.Error](err)
+		e, ok := errors.AsType[*apiv1.Error](err)
 		if !ok {
-			e = client.AsError(err)
+			e = apiv1.AsError(err)
 		}
 		refuse(w, e)
 		return
@@ -80,8 +81,8 @@ func pass(c *client.Client, w http.ResponseWriter, r *http.Request) {
 }
 
 // refuse answers as the API does.
-func refuse(w http.ResponseWriter, e *client.Error) {
+func refuse(w http.ResponseWriter, e *apiv1.Error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(cmp.Or(e.Status(), http.StatusInternalServerError)) // a newer node has codes that this program does not know
-	_ = json.NewEncoder(w).Encode(map[string]*client.Error{"error": e})
+	_ = json.NewEncoder(w).Encode(map[string]*apiv1.Error{"error": e})
 }

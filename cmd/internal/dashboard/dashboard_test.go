@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -29,7 +30,7 @@ func newPage(t *testing.T) (h http.Handler, node *asked) {
 		node.list = append(node.list, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+strings.TrimPrefix(string(body), "null")))
 		if strings.Contains(r.URL.Path, "none") {
 			w.WriteHeader(http.StatusNotFound)
-			json.NewEncoder(w).Encode(map[string]any{"error": client.Failure("from-the-future", "look elsewhere", "there is no such guest")})
+			json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure("from-the-future", "look elsewhere", "there is no such guest")})
 			return
 		}
 		io.WriteString(w, `{"node": "h1"}`)

@@ -3,7 +3,7 @@ package dashboard_test
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -18,7 +18,7 @@ func oneHostDown() *cluster {
 func withoutLeader() *cluster {
 	c := small()
 	c.name, c.dead["h1"], c.dead["h2"] = "h3", true, true
-	c.stale = &client.Stale{Reason: "no leader: start h1 or h2"}
+	c.stale = &apiv1.Stale{Reason: "no leader: start h1 or h2"}
 	return c
 }
 

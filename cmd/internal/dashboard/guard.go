@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // orderHeader marks the page's own orders. A form of another page cannot send it, and a script of another page has to ask first.
@@ -34,7 +34,7 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
 		if at := localAddr(r); !knownHost(r.Context(), r.Host, at) {
-			refuse(w, client.Failure(client.CodeForbidden, "open "+pageAt(at),
+			refuse(w, apiv1.Failure(apiv1.CodeForbidden, "open "+pageAt(at),
 				"%s is not a known name of the machine that serves the dashboard", r.Host))
 			return
 		}
@@ -54,17 +54,17 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 }
 
 // stranger says why a request is not one of the page's.
-func stranger(r *http.Request, name, key string) *client.Error {
+func stranger(r *http.Request, name, key string) *apiv1.Error {
 	if c, err := r.Cookie(name); err != nil || !same(c.Value, key) {
-		return client.Failure(client.CodeForbidden, "open "+pageAt(r.Host),
+		return apiv1.Failure(apiv1.CodeForbidden, "open "+pageAt(r.Host),
 			"the access key is missing or has expired")
 	}
 	// A page on another port of this machine has the same cookies. "none" is an address that somebody has typed.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "same-origin" && from != "none" {
-		return client.Failure(client.CodeForbidden, "", "cross-site requests are not allowed")
+		return apiv1.Failure(apiv1.CodeForbidden, "", "cross-site requests are not allowed")
 	}
 	if r.Method != http.MethodGet && r.Header.Get(orderHeader) != "1" {
-		return client.Failure(client.CodeForbidden, "set "+orderHeader+": 1",
+		return apiv1.Failure(apiv1.CodeForbidden, "set "+orderHeader+": 1",
 			"requests that change something need the header %s", orderHeader)
 	}
 	return nil

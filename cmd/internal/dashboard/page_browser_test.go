@@ -24,7 +24,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -173,7 +173,7 @@ func movesByKeyboard(t *testing.T, open opener) {
 
 func isRefused(_ *testing.T, open opener) {
 	c := small()
-	c.refuse = client.Failure(client.CodeForbidden, "ask an administrator for the role operator", "alice may only look")
+	c.refuse = apiv1.Failure(apiv1.CodeForbidden, "ask an administrator for the role operator", "alice may only look")
 	x := open(c, desk, "#guest/db1")
 	x.expected = "403"
 	x.click("#unprotect")
@@ -199,7 +199,7 @@ func isAskedAgain(t *testing.T, open opener) {
 
 func protectsAndDrains(t *testing.T, open opener) {
 	c := small()
-	c.other = []client.HostGuest{{Domain: "new", Node: "h2", MemoryBytes: gib, Running: true}}
+	c.other = []apiv1.HostGuest{{Domain: "new", Node: "h2", MemoryBytes: gib, Running: true}}
 	x := open(c, desk, "#guest/new")
 	x.click("#protect")
 	x.untilText("dialog .will", "new will keep running on h2.")
@@ -428,7 +428,7 @@ func quoted(text string) string {
 
 func trouble() *cluster {
 	c := small()
-	c.other = []client.HostGuest{{Domain: "build", Node: "h2", MemoryBytes: 4 * gib, Running: true}, {Domain: "old", Node: "h3", MemoryBytes: gib}}
+	c.other = []apiv1.HostGuest{{Domain: "build", Node: "h2", MemoryBytes: 4 * gib, Running: true}, {Domain: "old", Node: "h3", MemoryBytes: gib}}
 	c.dead["h1"] = true
 	for range 3 {
 		c.step()

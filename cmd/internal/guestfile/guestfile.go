@@ -15,7 +15,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/yamlfile"
 )
@@ -140,7 +140,7 @@ func (o Options) check() error {
 }
 
 // Of is the file of the orders in force.
-func Of(s client.Status) File {
+func Of(s apiv1.Status) File {
 	f := File{Guests: map[string]Options{}}
 	for _, p := range s.Protections {
 		if !p.Function {
@@ -178,14 +178,14 @@ func (o Options) brief(epoch time.Duration) Options {
 	omit(&o.Mode, core.Buffer)
 	omit(&o.AfterTimeout, core.DefaultAfterLimit)
 	omit(&o.OnLoss, core.OnLossStop)
-	omit(&o.ProbeInterval, client.ProbeInterval)
-	omit(&o.ProbeTimeout, client.ProbeTimeout(epoch))
-	omit(&o.ProbeFailures, client.ProbeFailures)
+	omit(&o.ProbeInterval, apiv1.ProbeInterval)
+	omit(&o.ProbeTimeout, apiv1.ProbeTimeout(epoch))
+	omit(&o.ProbeFailures, apiv1.ProbeFailures)
 	omit(&o.OnFailure, "alarm")
-	omit(&o.RestartAfter, client.RestartAfter)
-	omit(&o.MaxRestarts, client.RestartsPerHour)
+	omit(&o.RestartAfter, apiv1.RestartAfter)
+	omit(&o.MaxRestarts, apiv1.RestartsPerHour)
 	if o.Epoch == 0 { // an epoch without it has a fixed length
-		omit(&o.MaxPause, client.MaxPause)
+		omit(&o.MaxPause, apiv1.MaxPause)
 	}
 	if o.Input != nil && *o.Input {
 		o.Input = nil

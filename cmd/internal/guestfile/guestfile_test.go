@@ -8,22 +8,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 // site has db1 with all defaults, and web1 with none.
-func site() (s client.Status) {
+func site() (s apiv1.Status) {
 	for _, name := range []string{"h1", "h2"} {
-		s.Nodes = append(s.Nodes, client.NodeStatus{Node: core.Node{Name: name}})
+		s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name}})
 	}
 	for _, o := range []core.Order{
 		{Domain: "db1", Mode: core.Buffer, Input: true, Epoch: core.DefaultEpoch, MaxPause: 10},
 		{Domain: "web1", Mode: core.Checkpoint, Epoch: 200 * time.Millisecond, Pinned: "h2", OnLoss: core.OnLossRestart, CopyShared: true, AntiAffinity: "web", Prefer: "h1",
 			After: []string{"db1"}, AfterLimit: time.Minute, Probe: core.Probe{URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5, RestartAfter: time.Hour, Restarts: 1}},
 	} {
-		s.Protections = append(s.Protections, client.ProtectionStatus{Protection: core.Protection{Order: o, Owner: core.Owner{Primary: "h1"}}})
+		s.Protections = append(s.Protections, apiv1.ProtectionStatus{Protection: core.Protection{Order: o, Owner: core.Owner{Primary: "h1"}}})
 	}
 	return s
 }
@@ -56,13 +56,13 @@ func TestWrittenFileChangesNothing(t *testing.T) {
 }
 
 func TestWrittenFileIsAlwaysAccepted(t *testing.T) {
-	for name, change := range map[string]func(s *client.Status){
-		"a dependency was unprotected":    func(s *client.Status) { s.Protections = s.Protections[1:] },
-		"the hosts were removed":          func(s *client.Status) { s.Nodes = nil },
-		"the default epoch is a fraction": func(s *client.Status) { s.Protections[0].Epoch = 12500 * time.Microsecond },
-		"a guest is named null":           func(s *client.Status) { s.Protections[1].Domain = "null" },
-		"a guest is named 010":            func(s *client.Status) { s.Protections[1].Domain = "010" },
-		"nothing is protected":            func(s *client.Status) { s.Protections = nil },
+	for name, change := range map[string]func(s *apiv1.Status){
+		"a dependency was unprotected":    func(s *apiv1.Status) { s.Protections = s.Protections[1:] },
+		"the hosts were removed":          func(s *apiv1.Status) { s.Nodes = nil },
+		"the default epoch is a fraction": func(s *apiv1.Status) { s.Protections[0].Epoch = 12500 * time.Microsecond },
+		"a guest is named null":           func(s *apiv1.Status) { s.Protections[1].Domain = "null" },
+		"a guest is named 010":            func(s *apiv1.Status) { s.Protections[1].Domain = "010" },
+		"nothing is protected":            func(s *apiv1.Status) { s.Protections = nil },
 	} {
 		s := site()
 		change(&s)

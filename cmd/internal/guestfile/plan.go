@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -43,7 +43,7 @@ type Difference struct {
 
 // Plan lists the steps, each guest after its dependencies.
 // Protected guests that are not in the file are the others. With prune, the last steps unprotect them.
-func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, err error) {
+func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, err error) {
 	steps, have := []Step{}, map[string]core.Protection{}
 	var pruned []Step
 	for _, p := range s.Protections {
@@ -80,19 +80,19 @@ func (f File) Plan(s client.Status, prune bool) (steps []Step, others []string, 
 
 // checkNames checks the guests and hosts that a guest's options name. A name that its current policy already contains
 // may have disappeared since. That is accepted, so that the output of Of can always be applied.
-func (f File) checkNames(guest string, s client.Status, kept map[string]core.Protection) error {
+func (f File) checkNames(guest string, s apiv1.Status, kept map[string]core.Protection) error {
 	o, current := f.Guests[guest], kept[guest]
 	for _, name := range o.After {
 		if _, listed := f.Guests[name]; listed || kept[name].Domain != "" {
 			continue
 		}
-		pruned := slices.ContainsFunc(s.Protections, func(p client.ProtectionStatus) bool { return p.Domain == name })
+		pruned := slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Domain == name })
 		if pruned || !slices.Equal(slices.Sorted(slices.Values(o.After)), slices.Sorted(slices.Values(current.After))) {
 			return fmt.Errorf("after: %q is not in the file, and will not be protected", name)
 		}
 	}
 	for _, host := range []struct{ wanted, current string }{{o.Backup, current.Pinned}, {o.Prefer, current.Prefer}} {
-		exists := slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Name == host.wanted && !n.Witness })
+		exists := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host.wanted && !n.Witness })
 		if host.wanted != "" && host.wanted != host.current && !exists {
 			return fmt.Errorf("there is no host %.80q", host.wanted)
 		}
@@ -146,8 +146,8 @@ func text(v reflect.Value) string {
 }
 
 // CheckRequest asks whether the step can be carried out.
-func (s Step) CheckRequest() client.PlanStep {
-	q := client.PlanStep{Guest: s.Guest}
+func (s Step) CheckRequest() apiv1.PlanStep {
+	q := apiv1.PlanStep{Guest: s.Guest}
 	switch s.Action {
 	case Protect:
 		q.Protect = new(s.ProtectRequest())
@@ -158,14 +158,14 @@ func (s Step) CheckRequest() client.PlanStep {
 }
 
 // ProtectRequest is for a step that protects a guest.
-func (s Step) ProtectRequest() client.ProtectRequest {
+func (s Step) ProtectRequest() apiv1.ProtectRequest {
 	o := s.want
-	q := client.ProtectRequest{
+	q := apiv1.ProtectRequest{
 		Domain: s.Guest, Backup: o.Backup, EpochMS: int(o.Epoch.Milliseconds()), MaxPause: o.MaxPause, Mode: o.Mode, Input: o.Input, OnLoss: o.OnLoss,
 		CopyShared: o.CopyShared, AntiAffinity: o.AntiAffinity, After: o.After, AfterTimeoutMS: int(o.AfterTimeout.Milliseconds()), Prefer: o.Prefer,
 	}
 	if o.Probe != "" {
-		q.Probe = &client.ProbeRequest{
+		q.Probe = &apiv1.ProbeRequest{
 			URL: o.Probe, IntervalMS: int(o.ProbeInterval.Milliseconds()), TimeoutMS: int(o.ProbeTimeout.Milliseconds()), Failures: o.ProbeFailures,
 			OnFailure: o.OnFailure, RestartAfterMS: int(o.RestartAfter.Milliseconds()), Restarts: o.MaxRestarts,
 		}
@@ -174,7 +174,7 @@ func (s Step) ProtectRequest() client.ProtectRequest {
 }
 
 // ChangeRequest is for a step that changes one. It names only what differs.
-func (s Step) ChangeRequest() (c client.ChangeRequest) {
+func (s Step) ChangeRequest() (c apiv1.ChangeRequest) {
 	q := s.ProtectRequest()
 	for _, d := range s.Differences {
 		switch d.Key {
@@ -192,11 +192,11 @@ func (s Step) ChangeRequest() (c client.ChangeRequest) {
 			c.OnLoss = cmp.Or(q.OnLoss, core.OnLossStop)
 		case "epoch", "max_pause":
 			if c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause; q.EpochMS == 0 {
-				c.MaxPause = cmp.Or(q.MaxPause, client.MaxPause)
+				c.MaxPause = cmp.Or(q.MaxPause, apiv1.MaxPause)
 			}
 			c.Probe = cmp.Or(c.Probe, q.Probe) // its default timeout depends on the epoch
 		default:
-			c.Probe = cmp.Or(q.Probe, &client.ProbeRequest{})
+			c.Probe = cmp.Or(q.Probe, &apiv1.ProbeRequest{})
 		}
 	}
 	return c

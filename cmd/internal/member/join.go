@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
@@ -63,12 +63,12 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 		addr, err = netcheck.AddressTo(ctx, node)
 	default:
 		if addr, err = netip.ParseAddr(cfg.Addr); err != nil || addr.IsUnspecified() || addr.IsMulticast() {
-			return addr, client.Failure(client.CodeBadRequest, "pass an address, such as --addr 10.0.0.1", "%q is not the IP address of a host", cfg.Addr)
+			return addr, apiv1.Failure(apiv1.CodeBadRequest, "pass an address, such as --addr 10.0.0.1", "%q is not the IP address of a host", cfg.Addr)
 		}
 		err = netcheck.CheckAddress(addr)
 	}
 	if err != nil {
-		return addr, client.Failure(client.CodeBadRequest, "pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
+		return addr, apiv1.Failure(apiv1.CodeBadRequest, "pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
 	}
 	return addr, nil
 }
@@ -76,10 +76,10 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 // IsNew refuses a machine that is a node, or was one.
 func IsNew(cfg config.Config) error {
 	if identity.Exists(cfg.Identity) {
-		return client.Failure(client.CodeConflict, "to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is already part of a cluster")
+		return apiv1.Failure(apiv1.CodeConflict, "to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is already part of a cluster")
 	}
 	if _, err := os.Stat(serve.RaftDir(cfg.DataDir)); err == nil {
-		return client.Failure(client.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host still has the Raft log of an earlier cluster")
+		return apiv1.Failure(apiv1.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host still has the Raft log of an earlier cluster")
 	}
 	return nil
 }
@@ -102,15 +102,15 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 			}
 			token, err := ReadToken(args[0], cmd.InOrStdin())
 			if err != nil {
-				return client.Failure(client.CodeBadRequest, "", "%v", err)
+				return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
 			}
 			if token.Node == identity.AnyName {
 				token.Node = cfg.Node
 				if err := config.CheckName(token.Node); err != nil {
-					return client.Failure(client.CodeBadRequest, "pass a name, such as --node h2", "%v", err)
+					return apiv1.Failure(apiv1.CodeBadRequest, "pass a name, such as --node h2", "%v", err)
 				}
 			} else if l.Node != "" && l.Node != token.Node {
-				return client.Failure(client.CodeBadRequest, "omit --node", "the token is for %s, not for %s", token.Node, l.Node)
+				return apiv1.Failure(apiv1.CodeBadRequest, "omit --node", "the token is for %s, not for %s", token.Node, l.Node)
 			}
 			if host, _, _ := strings.Cut(cfg.Node, "."); host != token.Node && !witness {
 				if err := command.Confirm(cmd, "The token is for %s, but this host is named %s.", token.Node, cfg.Node); err != nil {
@@ -159,7 +159,7 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 		err = unix.Access(cfg.Identity, unix.W_OK)
 	}
 	if err != nil { // the token is good once: it is not spent on this
-		return known, client.Failure(client.CodeRefused, "run it as root", "%s cannot be written: %v", cfg.Identity, err)
+		return known, apiv1.Failure(apiv1.CodeRefused, "run it as root", "%s cannot be written: %v", cfg.Identity, err)
 	}
 	token.Witness = witness
 	err = identity.Join(ctx, cfg.Identity, token, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
@@ -170,10 +170,10 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 		return config.WriteKnown(cfg.Identity, known)
 	})
 	if errors.Is(err, identity.ErrRefused) {
-		return known, client.Failure(client.CodeRefused, "a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
+		return known, apiv1.Failure(apiv1.CodeRefused, "a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
 	}
 	if err != nil {
-		return known, client.Failure(client.CodeUnreachable, "check that hamgr is running there, and that its port is open", "%v", err)
+		return known, apiv1.Failure(apiv1.CodeUnreachable, "check that hamgr is running there, and that its port is open", "%v", err)
 	}
 	who, err := identity.Load(cfg.Identity)
 	if err != nil || witness || !who.Credential().Witness {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -29,7 +30,7 @@ func (l *Local) AddStart(c *cobra.Command) {
 
 // Start has systemd run hamgr, now and when the machine boots, and returns the cluster as it is once this node is a part of it. todo
 // is what is left to people: the service would not find this node's files, or has not started.
-func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, todo string) {
+func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, todo string) {
 	const byHand = "systemctl enable --now hamgr"
 	if _, err := os.Stat("/run/systemd/system"); err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
 		return s, byHand
@@ -55,7 +56,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s client.Status, 
 }
 
 // awaitVotes waits until the third node has made a failover possible.
-func awaitVotes(ctx context.Context, s client.Status, status func(context.Context) (client.Status, error)) {
+func awaitVotes(ctx context.Context, s apiv1.Status, status func(context.Context) (apiv1.Status, error)) {
 	ctx, cancel := context.WithTimeout(ctx, voteLimit)
 	defer cancel()
 	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.For(ctx, 100*time.Millisecond) == nil {
@@ -64,7 +65,7 @@ func awaitVotes(ctx context.Context, s client.Status, status func(context.Contex
 }
 
 // nextStep is for somebody who has just added a node.
-func nextStep(s client.Status) string {
+func nextStep(s apiv1.Status) string {
 	if len(s.Nodes) < 3 {
 		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
 	}

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -25,14 +25,14 @@ func TestAwaitVotes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				start := time.Now()
-				now := func() client.Status {
-					s := client.Status{Nodes: make([]client.NodeStatus, c.nodes)}
+				now := func() apiv1.Status {
+					s := apiv1.Status{Nodes: make([]apiv1.NodeStatus, c.nodes)}
 					if time.Since(start) < c.voted {
 						s.Limits = make([]core.Limit, 1)
 					}
 					return s
 				}
-				awaitVotes(t.Context(), now(), func(context.Context) (client.Status, error) { return now(), nil })
+				awaitVotes(t.Context(), now(), func(context.Context) (apiv1.Status, error) { return now(), nil })
 				if waited := time.Since(start); waited != c.waited {
 					t.Errorf("waited %v, not %v", waited, c.waited)
 				}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/support"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // SupportBundle returns the command that collects diagnostic data on this node.
@@ -31,7 +31,7 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 		Example: "  hamgr support-bundle\n  hamgr support-bundle /tmp/h1.tar.gz --since 72h",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if since < time.Second {
-				return client.Failure(client.CodeBadRequest, "use a duration such as 24h", "invalid --since %v: must be at least 1s", since)
+				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 24h", "invalid --since %v: must be at least 1s", since)
 			}
 			b := support.Bundle{Version: a.Version(), Client: a.Client(), Since: since}
 			b.Config, b.ConfigErr = l.Configuration()
@@ -45,7 +45,7 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 			}
 			f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
-				return client.Failure(client.CodeConflict, "choose another file", "cannot create the support bundle: %v", err)
+				return apiv1.Failure(apiv1.CodeConflict, "choose another file", "cannot create the support bundle: %v", err)
 			}
 			missing, err := b.Write(cmd.Context(), f)
 			if err := errors.Join(err, f.Close()); err != nil {

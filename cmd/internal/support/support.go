@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
@@ -80,7 +81,7 @@ func (b Bundle) sources() []source {
 
 func (b Bundle) get(path string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
-		var data client.Octets
+		var data apiv1.Octets
 		err := b.Client.Do(ctx, http.MethodGet, path, nil, &data)
 		return data, err
 	}

@@ -33,7 +33,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -76,7 +76,7 @@ type Backups struct {
 	unwanted  map[string]time.Time // since when, by directory
 	retried   map[string]time.Time // when a guest that did not boot here was last tried
 	keptAt    time.Time            // when kept was made
-	kept      atomic.Pointer[[]client.KeptDisks]
+	kept      atomic.Pointer[[]apiv1.KeptDisks]
 }
 
 // New makes an empty set.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // Follow has the replica of a guest be one of the guest as it is now. lacks names what stays as it was. One change at a time is made.
-func (b *Backups) Follow(ctx context.Context, name string, c client.GuestChange) (lacks []string, err error) {
+func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) (lacks []string, err error) {
 	s := b.of(name)
 	if s == nil || s.hello.Generation != c.Generation {
 		return nil, fmt.Errorf("%s has no replica of %s in generation %d", b.node.Name, name, c.Generation)

@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -80,9 +80,9 @@ func (p *memoryReplica) take(f wire.Frame) (err error) {
 
 // describe makes the replica for the memory that the primary describes.
 func (p *memoryReplica) describe(layout wire.Layout) error {
-	var blocks []client.Block
+	var blocks []apiv1.Block
 	for _, b := range layout.Blocks {
-		blocks = append(blocks, client.Block(b))
+		blocks = append(blocks, apiv1.Block(b))
 	}
 	if err := p.domain.Takes(p.ctx, blocks); err != nil {
 		_ = p.receiver.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -36,7 +36,7 @@ type rehearsal struct {
 
 // Rehearse runs a copy of a guest from this host's replica until it answers its probe, for patience at most. The result is in r. An
 // error says that nothing was found out. One rehearsal at a time may run.
-func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time.Duration, r *client.Rehearsal) error {
+func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time.Duration, r *apiv1.Rehearsal) error {
 	s := b.of(p.Domain)
 	if s == nil || s.hello.Generation != p.Generation {
 		return fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
@@ -70,7 +70,7 @@ func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time
 }
 
 // start lets the copy run. failed is what would also go wrong in a failover.
-func (x *rehearsal) start(ctx context.Context, r *client.Rehearsal) (failed, err error) {
+func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failed, err error) {
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
 	hello := x.now()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
@@ -37,7 +37,7 @@ func (b *Backups) tidyDisks(ctx context.Context) {
 		return
 	}
 	renew := time.Since(b.keptAt) > keptEvery
-	kept := []client.KeptDisks{}
+	kept := []apiv1.KeptDisks{}
 	guests, err := b.node.Disks().Guests(b.node.Cluster.State())
 	for _, g := range guests {
 		if b.Has(g.Name) && !renew {
@@ -99,8 +99,8 @@ func (b *Backups) isIdle(ctx context.Context, c diskstore.Copy) bool {
 	return !used && err == nil
 }
 
-func keptIn(c diskstore.Copy) client.KeptDisks {
-	k := client.KeptDisks{Domain: c.Domain, Dir: c.Dir, Bytes: domain.DiskUse(c.Dir)}
+func keptIn(c diskstore.Copy) apiv1.KeptDisks {
+	k := apiv1.KeptDisks{Domain: c.Domain, Dir: c.Dir, Bytes: domain.DiskUse(c.Dir)}
 	for _, path := range c.Info.Files {
 		if st, err := os.Stat(path); err == nil && st.ModTime().After(k.Written) {
 			k.Written = st.ModTime()
@@ -110,7 +110,7 @@ func keptIn(c diskstore.Copy) client.KeptDisks {
 }
 
 // Kept returns the copies that no guest uses, and that stay because they may have writes that no other copy has.
-func (b *Backups) Kept() []client.KeptDisks {
+func (b *Backups) Kept() []apiv1.KeptDisks {
 	if all := b.kept.Load(); all != nil {
 		return *all
 	}

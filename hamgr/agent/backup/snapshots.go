@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -34,9 +34,9 @@ type snapshot struct {
 }
 
 // Snapshot begins one of the replica that this host has of a guest in the present generation of p.
-func (b *Backups) Snapshot(p core.Protection) (client.Snapshot, error) {
+func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	s := &snapshot{under: map[int]*domain.OpenImage{}}
-	out := client.Snapshot{ID: rand.Text(), Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: client.CrashConsistent}
+	out := apiv1.Snapshot{ID: rand.Text(), Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent}
 	b.dirs.Lock() // no session takes the disks of a guest that is off before endSnapshots can see this one
 	defer b.dirs.Unlock()
 	disks, err := b.disksOf(p, s)
@@ -51,14 +51,14 @@ func (b *Backups) Snapshot(p core.Protection) (client.Snapshot, error) {
 		return out, err
 	}
 	if s.own != nil {
-		out.Consistency = client.WasOff
+		out.Consistency = apiv1.WasOff
 	}
 	for _, d := range s.hello.Disks {
 		if !domain.IsBeside(d.Target) { // these come last
-			out.Disks = append(out.Disks, client.SnapshotDisk{Target: d.Target, Size: d.Size})
+			out.Disks = append(out.Disks, apiv1.SnapshotDisk{Target: d.Target, Size: d.Size})
 		}
 	}
-	out.XML, out.Firmware = s.hello.DomainXML, (*client.Firmware)(s.hello.Firmware)
+	out.XML, out.Firmware = s.hello.DomainXML, (*apiv1.Firmware)(s.hello.Firmware)
 	return out, nil
 }
 
@@ -87,7 +87,7 @@ func (b *Backups) addSnapshot(id string, s *snapshot) error {
 		return fmt.Errorf("%d backups are already reading from %s", maxSnapshots, b.node.Name)
 	}
 	b.snapshots[id] = s
-	s.lease = time.AfterFunc(client.SnapshotLease, func() { b.endSnapshots(func(other *snapshot) bool { return other == s }) })
+	s.lease = time.AfterFunc(apiv1.SnapshotLease, func() { b.endSnapshots(func(other *snapshot) bool { return other == s }) })
 	return nil
 }
 
@@ -136,20 +136,20 @@ func (s *snapshot) close() {
 }
 
 // ReadSnapshot returns blocks or their checksums, one after another.
-func (b *Backups) ReadSnapshot(ctx context.Context, id string, q client.SnapshotRead) (data client.Octets, err error) {
+func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
 	b.mu.Lock()
 	s := b.snapshots[id]
 	b.mu.Unlock()
 	switch {
 	case s == nil:
-		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v", b.node.Name, client.SnapshotLease)
-	case len(q.Blocks) > client.MaxBlocks || q.Sums > client.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
-		return nil, client.Failure(client.CodeBadRequest, "", "a read is limited to one disk, %d blocks and %d checksums", client.MaxBlocks, client.MaxSums)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v", b.node.Name, apiv1.SnapshotLease)
+	case len(q.Blocks) > apiv1.MaxBlocks || q.Sums > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a read is limited to one disk, %d blocks and %d checksums", apiv1.MaxBlocks, apiv1.MaxSums)
 	case q.End:
 		b.endSnapshots(func(other *snapshot) bool { return other == s })
 		return nil, nil
 	}
-	s.lease.Reset(client.SnapshotLease)
+	s.lease.Reset(apiv1.SnapshotLease)
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)
@@ -173,7 +173,7 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q client.Snapshot
 		data = append(data, block...)
 	}
 	if err != nil {
-		return nil, client.Failure(client.CodeConflict, "", "the snapshot on %s has ended: %v", b.node.Name, err)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: %v", b.node.Name, err)
 	}
 	return data, nil
 }

@@ -8,14 +8,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/mdlayher/packet"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/rtnl"
-	"github.com/mdlayher/packet"
-	"golang.org/x/net/bpf"
-	"golang.org/x/sys/unix"
 )
 
 // storiesKept bounds the file of stories.
@@ -28,58 +29,58 @@ type stories struct {
 	mu   sync.Mutex
 }
 
-func (s *stories) read() (list []client.Failover, err error) {
-	list, _, err = durable.Record[[]client.Failover](s.path).Load()
+func (s *stories) read() (list []apiv1.Failover, err error) {
+	list, _, err = durable.Record[[]apiv1.Failover](s.path).Load()
 	return list, err
 }
 
 // add keeps a story, instead of what is known of the same failover. It replaces a file that is damaged, but not one that cannot be read.
-func (s *stories) add(f client.Failover) error {
+func (s *stories) add(f apiv1.Failover) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list, err := s.read()
 	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 		return err
 	}
-	list = append(slices.DeleteFunc(list, func(o client.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }), f)
-	return durable.Record[[]client.Failover](s.path).Store(list[max(0, len(list)-storiesKept):])
+	list = append(slices.DeleteFunc(list, func(o apiv1.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }), f)
+	return durable.Record[[]apiv1.Failover](s.path).Store(list[max(0, len(list)-storiesKept):])
 }
 
 // Failovers are those of a guest that have brought it here.
-func (b *Backups) Failovers(domain string) ([]client.Failover, error) {
+func (b *Backups) Failovers(domain string) ([]apiv1.Failover, error) {
 	list, err := b.stories.read()
-	return slices.DeleteFunc(list, func(f client.Failover) bool { return f.Domain != domain }), err
+	return slices.DeleteFunc(list, func(f apiv1.Failover) bool { return f.Domain != domain }), err
 }
 
 // tell keeps the story of a guest that runs here now. What came before this host had its order is in the managers' events.
-func (s *standby) tell(o core.Protection, received time.Time, c core.Command) client.Failover {
-	f := client.Failover{Domain: o.Domain, Generation: o.Generation, To: s.set.node.Name}
-	for _, known := range client.Failovers(s.set.node.Cluster.State().Events, o.Domain) {
+func (s *standby) tell(o core.Protection, received time.Time, c core.Command) apiv1.Failover {
+	f := apiv1.Failover{Domain: o.Domain, Generation: o.Generation, To: s.set.node.Name}
+	for _, known := range apiv1.Failovers(s.set.node.Cluster.State().Events, o.Domain) {
 		if known.Generation == o.Generation {
 			f = known
 		}
 	}
 	f.Result = c.Cause
-	f.Add(client.Received, received)
-	f.Add(client.Loaded, s.loaded)
-	f.Add(client.Running, c.Time)
-	f.Add(client.Delivered, s.delivered)
+	f.Add(apiv1.Received, received)
+	f.Add(apiv1.Loaded, s.loaded)
+	f.Add(apiv1.Running, c.Time)
+	f.Add(apiv1.Delivered, s.delivered)
 	s.keep(f)
 	return f
 }
 
-func (s *standby) keep(f client.Failover) {
+func (s *standby) keep(f apiv1.Failover) {
 	if err := s.set.stories.add(f); err != nil {
 		s.log.Warn("failed to save the failover record for hamgr trace", "err", err)
 	}
 }
 
 // tellReply adds to a story when the guest has replied to somebody.
-func (s *standby) tellReply(f client.Failover, r replies) {
+func (s *standby) tellReply(f apiv1.Failover, r replies) {
 	ctx, stop := context.WithTimeout(s.ctx, replyLimit)
 	defer stop()
 	if at := r.first(ctx); !at.IsZero() {
-		f.Add(client.Replied, at)
+		f.Add(apiv1.Replied, at)
 		s.keep(f)
 	}
 }

@@ -12,14 +12,15 @@ import (
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
+	"golang.org/x/net/bpf"
+
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/bridge"
-	"golang.org/x/net/bpf"
 )
 
 // restorable is a guest that runs at once, and has its packets a moment later.
@@ -69,7 +70,7 @@ func TestRestoreIsTold(t *testing.T) {
 	if err != nil || len(list) != 1 || list[0].From != "h1" || list[0].To != "h2" || list[0].Result != "restored epoch 7" {
 		t.Fatalf("%+v, %v", list, err)
 	}
-	want := []string{client.LastHeartbeat, client.Decided, client.Received, client.Loaded, client.Running, client.Delivered}
+	want := []string{apiv1.LastHeartbeat, apiv1.Decided, apiv1.Received, apiv1.Loaded, apiv1.Running, apiv1.Delivered}
 	for i, m := range list[0].Moments {
 		if len(list[0].Moments) != len(want) || m.What != want[i] {
 			t.Fatalf("%+v, want %q", list[0].Moments, want)
@@ -80,7 +81,7 @@ func TestRestoreIsTold(t *testing.T) {
 // TestStories: the newest are kept, also by the next process, and a damaged file costs no more than what was in it.
 func TestStories(t *testing.T) {
 	dir := t.TempDir()
-	of := func(domain string) []client.Failover {
+	of := func(domain string) []apiv1.Failover {
 		t.Helper()
 		list, err := (&Backups{stories: &stories{path: filepath.Join(dir, "failovers.json")}}).Failovers(domain)
 		must(t, err)
@@ -95,13 +96,13 @@ func TestStories(t *testing.T) {
 		if n%2 == 0 {
 			domain = "db1"
 		}
-		must(t, s.add(client.Failover{Domain: domain, Generation: n}))
+		must(t, s.add(apiv1.Failover{Domain: domain, Generation: n}))
 	}
 	if list := of("db1"); len(list) != storiesKept/2 || list[0].Generation != 2 {
 		t.Errorf("%d are kept: %+v", len(list), list[0])
 	}
 	must(t, os.WriteFile(s.path, []byte("[{"), 0o600))
-	must(t, s.add(client.Failover{Domain: "web1", Generation: 9}))
+	must(t, s.add(apiv1.Failover{Domain: "web1", Generation: 9}))
 	if list := of("web1"); len(list) != 1 || list[0].Generation != 9 {
 		t.Errorf("%+v", list)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -16,7 +16,7 @@ import (
 
 // Try says why a standby of a guest does not start here, or why the guest could not be booted here now, if that is what its host needs; nil: it does, or
 // there is one. Nothing of the guest is copied, and nothing stays. The copies of its disks that are here are not touched.
-func (b *Backups) Try(ctx context.Context, g client.GuestNeeds) error {
+func (b *Backups) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	ctx, end, err := b.beginTrial(ctx, g.Domain)
 	if err != nil {
 		return err

@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/storage"
 )
 
 // Checksums returns checksums of this host's replica of a guest, read from the device, for the guest's host to compare.
 // The error has the code CodeConflict while the replica is not ready for that yet.
-func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumRequest) (client.Octets, error) {
+func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
 	id := fmt.Sprintf("verify/%s/%d", name, q.Generation)
 	b.mu.Lock()
 	s := b.views[id]
@@ -31,10 +31,10 @@ func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumR
 			return nil, err
 		}
 	}
-	if q.Count > client.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks) {
-		return nil, client.Failure(client.CodeBadRequest, "", "ask for at most %d checksums of an existing disk", client.MaxSums)
+	if q.Count > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks) {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "ask for at most %d checksums of an existing disk", apiv1.MaxSums)
 	}
-	s.lease.Reset(client.SnapshotLease)
+	s.lease.Reset(apiv1.SnapshotLease)
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)
@@ -42,7 +42,7 @@ func (b *Backups) Checksums(ctx context.Context, name string, q client.ChecksumR
 		return nil, err
 	}
 	sums, err := s.view.Sums(q.Disk, q.First, q.Count, under)
-	var data client.Octets
+	var data apiv1.Octets
 	for _, sum := range sums {
 		data = append(data, sum[:]...)
 	}
@@ -77,7 +77,7 @@ func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error
 	}
 	view, err := standby.disks.View()
 	if errors.Is(err, storage.ErrMerging) {
-		return nil, client.Failure(client.CodeConflict, "try again later", "%s is still merging a resync", b.node.Name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again later", "%s is still merging a resync", b.node.Name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the replica of %s: %w", name, err)
@@ -89,7 +89,7 @@ func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error
 		return other, nil
 	}
 	s := &snapshot{hello: standby.hello, view: view, under: map[int]*domain.OpenImage{}}
-	s.lease = time.AfterFunc(client.SnapshotLease, func() { b.endView(id) })
+	s.lease = time.AfterFunc(apiv1.SnapshotLease, func() { b.endView(id) })
 	if b.views == nil {
 		b.views = map[string]*snapshot{}
 	}

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -14,8 +14,8 @@ func TestChecksumsComeFromTheDevice(t *testing.T) {
 	c, s := newSite(t)
 	c.flush(s)
 	s.set.enlist(s)
-	q := client.ChecksumRequest{Generation: s.hello.Generation, Count: 1}
-	defer s.set.Checksums(t.Context(), "g1", client.ChecksumRequest{Generation: q.Generation, End: true})
+	q := apiv1.ChecksumRequest{Generation: s.hello.Generation, Count: 1}
+	defer s.set.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: q.Generation, End: true})
 	healthy, err := s.set.Checksums(t.Context(), "g1", q)
 	must(t, err)
 	must(t, c.volume.FailIO())
@@ -32,7 +32,7 @@ func TestChecksumsComeFromTheDevice(t *testing.T) {
 func TestUnrepairedReplicaFails(t *testing.T) {
 	c, s := newSite(t)
 	s.set.enlist(s)
-	_, err := s.set.Checksums(t.Context(), "g1", client.ChecksumRequest{Generation: s.hello.Generation, Damaged: true})
+	_, err := s.set.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: s.hello.Generation, Damaged: true})
 	must(t, err)
 	s.flushDisks() // It returns when the replica has failed.
 	c.work.Wait()

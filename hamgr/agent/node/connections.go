@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
@@ -16,13 +16,13 @@ const writeEach = 15 * time.Millisecond
 
 // knownConnections are the TCP connections that a guest had last.
 type knownConnections struct {
-	list, stored []client.Connection
+	list, stored []apiv1.Connection
 	storedAt     time.Time
 }
 
 // PutConnections keeps those of a guest. Their file is for the time after a power cut. It is not flushed: without it, clients only
 // notice a boot later.
-func (n *Node) PutConnections(uuid string, list []client.Connection) {
+func (n *Node) PutConnections(uuid string, list []apiv1.Connection) {
 	value, known := n.connections.Load(uuid)
 	k, _ := value.(knownConnections)
 	k.list = list
@@ -45,7 +45,7 @@ func writeLazily(path string, v any) error {
 }
 
 // Connections are those that a guest had last, as far as this host knows.
-func (n *Node) Connections(uuid string) (list []client.Connection) {
+func (n *Node) Connections(uuid string) (list []apiv1.Connection) {
 	if k, known := n.connections.Load(uuid); known {
 		return k.(knownConnections).list
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -30,9 +30,9 @@ func (s *stream) tellChanges() {
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, changeTimeout)
 		backup := s.initial.Backup
-		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, client.GuestChange{Generation: s.initial.Generation, XML: now.XML})
+		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, apiv1.GuestChange{Generation: s.initial.Generation, XML: now.XML})
 		cancel()
-		if err != nil && client.AsError(err).Code == client.CodeNotFound {
+		if err != nil && apiv1.AsError(err).Code == apiv1.CodeNotFound {
 			lacks, err = []string{"its definition (hamgr on the backup host is too old to follow changes)"}, nil
 		}
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -31,7 +31,7 @@ type connections struct {
 	ports      map[string]*tickle.Port // by the address of the card; nil: they are not open
 	generation uint64                  // in which they were opened
 
-	shared     []client.Connection // sorted by address
+	shared     []apiv1.Connection // sorted by address
 	sharedWith []string
 	sharedAt   time.Time
 }
@@ -107,7 +107,7 @@ func (c *connections) share(ctx context.Context, o core.Protection) {
 		with = s.Hosts()
 	}
 	with = slices.DeleteFunc(with, func(host string) bool { return host == "" || host == o.Primary })
-	sorted := slices.SortedFunc(slices.Values(list), func(a, b client.Connection) int { return cmp.Or(a.Peer.Compare(b.Peer), a.Guest.Compare(b.Guest)) })
+	sorted := slices.SortedFunc(slices.Values(list), func(a, b apiv1.Connection) int { return cmp.Or(a.Peer.Compare(b.Peer), a.Guest.Compare(b.Guest)) })
 	same := slices.Equal(sorted, c.shared) && slices.Equal(with, c.sharedWith)
 	if age := time.Since(c.sharedAt); same && age < shareAgain || age < time.Duration(len(list))*time.Millisecond {
 		return

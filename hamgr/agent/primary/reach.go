@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
@@ -94,7 +94,7 @@ func (n *network) askOthers(ctx context.Context, nics []domain.NIC) (heard bool,
 	if err != nil || len(bridges) == 0 {
 		return false, ""
 	}
-	q := client.BridgeCheck{Host: n.node.Name, Bridges: bridges, Hear: true}
+	q := apiv1.BridgeCheck{Host: n.node.Name, Bridges: bridges, Hear: true}
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards heard and deaf
 	var deaf []string

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -17,12 +17,12 @@ import (
 type other struct {
 	hosts.Host
 	takes error
-	hears func(client.BridgeCheck) ([]string, error)
+	hears func(apiv1.BridgeCheck) ([]string, error)
 }
 
-func (o *other) CanTake(context.Context, client.GuestNeeds) error { return o.takes }
+func (o *other) CanTake(context.Context, apiv1.GuestNeeds) error { return o.takes }
 
-func (o *other) CompareBridges(_ context.Context, q client.BridgeCheck) ([]string, error) {
+func (o *other) CompareBridges(_ context.Context, q apiv1.BridgeCheck) ([]string, error) {
 	return o.hears(q)
 }
 
@@ -48,7 +48,7 @@ func TestAskOthers(t *testing.T) {
 		{"nobody knows", nil, errors.New("it is older"), false, ""},
 	} {
 		j.node.Host = func(host core.Node) hosts.Host {
-			return &other{hears: func(q client.BridgeCheck) ([]string, error) {
+			return &other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
 				switch {
 				case host.Name == "h3":
 					return nil, c.h3

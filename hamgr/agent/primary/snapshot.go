@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -45,20 +45,20 @@ type freezer struct {
 }
 
 // Snapshot asks the backup host to start a snapshot of the guest's disks. Any goroutine may call it.
-func (j *Job) Snapshot(ctx context.Context, q client.SnapshotRequest) (client.Snapshot, error) {
+func (j *Job) Snapshot(ctx context.Context, q apiv1.SnapshotRequest) (apiv1.Snapshot, error) {
 	j.freezer.Lock()
 	defer j.freezer.Unlock()
 	o, queue := j.Order(), j.disks.serving.Load()
 	if o == nil || o.Phase != core.Protected || queue == nil {
-		return client.Snapshot{}, fmt.Errorf("%s currently has no complete replica of its disks", j.domain)
+		return apiv1.Snapshot{}, fmt.Errorf("%s currently has no complete replica of its disks", j.domain)
 	}
 	info, err := j.node.Libvirt.Inspect(ctx, j.domain)
 	if err != nil {
-		return client.Snapshot{}, err
+		return apiv1.Snapshot{}, err
 	}
 	persistent, err := j.node.Libvirt.PersistentDefinition(ctx, j.domain)
 	if err != nil {
-		return client.Snapshot{}, err
+		return apiv1.Snapshot{}, err
 	}
 	f := freeze{
 		agent: j.node.Libvirt, guest: j.domain, windows: guestxml.IsWindows(info.Domain),
@@ -67,7 +67,7 @@ func (j *Job) Snapshot(ctx context.Context, q client.SnapshotRequest) (client.Sn
 	if now, _ := j.runsHere(); now.Frozen && !j.freezer.thawed {
 		f.impossible = errors.New("it has not been thawed yet after an earlier backup")
 	}
-	s, err := f.around(ctx, q, func(frozen bool) (s client.Snapshot, err error) {
+	s, err := f.around(ctx, q, func(frozen bool) (s apiv1.Snapshot, err error) {
 		ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 		defer cancel()
 		if frozen {
@@ -80,7 +80,7 @@ func (j *Job) Snapshot(ctx context.Context, q client.SnapshotRequest) (client.Sn
 			return s, err
 		}
 		s, err = j.node.Host(j.node.Cluster.State().Nodes[o.Backup]).SnapshotReplica(ctx, j.domain, o.Generation)
-		s.Firmware = (*client.Firmware)(firmware)
+		s.Firmware = (*apiv1.Firmware)(firmware)
 		return s, err
 	})
 	s.PersistentXML = persistent
@@ -109,11 +109,11 @@ type freeze struct {
 // around calls take while the guest is frozen, if that is requested and possible. The snapshot counts as frozen only
 // if the freeze is known to have lasted.
 func (f *freeze) around(
-	ctx context.Context, q client.SnapshotRequest, take func(frozen bool) (client.Snapshot, error),
-) (s client.Snapshot, err error) {
+	ctx context.Context, q apiv1.SnapshotRequest, take func(frozen bool) (apiv1.Snapshot, error),
+) (s apiv1.Snapshot, err error) {
 	began := time.Now()
 	notFrozen := f.begin(ctx, q)
-	if notFrozen == nil || q.Freeze != client.FreezeOn {
+	if notFrozen == nil || q.Freeze != apiv1.FreezeOn {
 		s, err = take(notFrozen == nil)
 	}
 	warning, broken := f.end(context.WithoutCancel(ctx), notFrozen == nil)
@@ -125,8 +125,8 @@ func (f *freeze) around(
 	}
 	switch {
 	case notFrozen == nil:
-		s.Consistency, s.FrozenMS = client.Frozen, float64(time.Since(began).Milliseconds())
-	case q.Freeze == client.FreezeOn:
+		s.Consistency, s.FrozenMS = apiv1.Frozen, float64(time.Since(began).Milliseconds())
+	case q.Freeze == apiv1.FreezeOn:
 		err = errors.Join(err, fmt.Errorf("%s could not be frozen: %w", f.guest, notFrozen))
 	default:
 		s.NotFrozen = notFrozen.Error()
@@ -135,8 +135,8 @@ func (f *freeze) around(
 }
 
 // begin returns the reason why the guest is not frozen. A guest that somebody else has frozen stays frozen.
-func (f *freeze) begin(ctx context.Context, q client.SnapshotRequest) error {
-	if q.Freeze == client.FreezeOff {
+func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
+	if q.Freeze == apiv1.FreezeOff {
 		return errors.New("a freeze was not requested")
 	}
 	if f.impossible != nil {
@@ -193,7 +193,7 @@ func (f *freeze) end(ctx context.Context, wasFrozen bool) (warning string, broke
 // thaw returns whether the guest is known to be thawed, and the agent's answer. An agent also reports an error if
 // only its hook fails or if thawing is disabled, so after an error it is asked for the real state.
 func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed bool, complaint error) {
-	if n, complaint = agent.Thaw(ctx, guest, client.ThawTimeout); complaint == nil {
+	if n, complaint = agent.Thaw(ctx, guest, apiv1.ThawTimeout); complaint == nil {
 		return n, true, nil
 	}
 	frozen, err := agent.Frozen(ctx, guest)

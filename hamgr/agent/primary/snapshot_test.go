@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
@@ -53,19 +53,19 @@ func TestFreezeReportsTheRealState(t *testing.T) {
 		{name: "frozen and thawed by it", agent: scriptedAgent{frozen: true}, otherThaws: true, notFrozen: "too early"},
 		{name: "stale status on Windows", agent: scriptedAgent{frozen: true}, windows: true, notFrozen: "domfsthaw"},
 	} {
-		for _, mode := range []string{client.FreezeAuto, client.FreezeOn} {
+		for _, mode := range []string{apiv1.FreezeAuto, apiv1.FreezeOn} {
 			agent, thawed := c.agent, false
 			f := freeze{agent: &agent, windows: c.windows,
 				announce: func() error { return nil }, thawed: func() { thawed = true }}
-			s, err := f.around(t.Context(), client.SnapshotRequest{Freeze: mode, FreezeTimeoutS: 90},
-				func(bool) (client.Snapshot, error) {
+			s, err := f.around(t.Context(), apiv1.SnapshotRequest{Freeze: mode, FreezeTimeoutS: 90},
+				func(bool) (apiv1.Snapshot, error) {
 					agent.frozen = agent.frozen && !c.otherThaws
-					return client.Snapshot{Consistency: client.CrashConsistent}, nil
+					return apiv1.Snapshot{Consistency: apiv1.CrashConsistent}, nil
 				})
-			if wantErr := mode == client.FreezeOn && c.notFrozen != ""; (err != nil) != wantErr || thawed != c.thawed {
+			if wantErr := mode == apiv1.FreezeOn && c.notFrozen != ""; (err != nil) != wantErr || thawed != c.thawed {
 				t.Errorf("%s, %s: got error %v and thawed %v, want %v and %v", c.name, mode, err, thawed, wantErr, c.thawed)
 			}
-			frozen := s.Consistency == client.Frozen
+			frozen := s.Consistency == apiv1.Frozen
 			if err == nil && (frozen != (c.notFrozen == "") || !strings.Contains(s.NotFrozen, c.notFrozen)) {
 				t.Errorf("%s: got %s because %q, want the reason %q", c.name, s.Consistency, s.NotFrozen, c.notFrozen)
 			}

@@ -5,15 +5,16 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"github.com/hamgr/hamgr/bufferqdisc/input"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Stats is client.Stats.
-type Stats = client.Stats
+// Stats is apiv1.Stats.
+type Stats = apiv1.Stats
 
 // stats collects Stats; the session writes, the API reads.
 type stats struct {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -54,14 +54,14 @@ type verification struct {
 	rate     uint64 // bytes per second
 	stop     context.CancelCauseFunc
 	done     chan struct{}
-	progress client.Verification
+	progress apiv1.Verification
 }
 
 // Verify starts, follows or stops a verification of the guest's replica. Any goroutine may call it.
-func (j *Job) Verify(ctx context.Context, q client.VerifyRequest) (client.Verification, error) {
+func (j *Job) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verification, error) {
 	run, err := j.verifier.find(q)
 	if err != nil {
-		return client.Verification{}, err
+		return apiv1.Verification{}, err
 	}
 	if q.Stop {
 		run.stop(errVerifyStopped)
@@ -71,23 +71,23 @@ func (j *Job) Verify(ctx context.Context, q client.VerifyRequest) (client.Verifi
 	case <-time.After(verifyAnswerAfter):
 	case <-ctx.Done():
 	}
-	return j.verifier.update(run, func(*client.Verification) {}), nil
+	return j.verifier.update(run, func(*apiv1.Verification) {}), nil
 }
 
 // find returns the run that a request refers to, and starts it if necessary.
-func (v *verifier) find(q client.VerifyRequest) (*verification, error) {
+func (v *verifier) find(q apiv1.VerifyRequest) (*verification, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
 	case q.ID != "" && v.last != nil && v.last.progress.ID == q.ID:
 		return v.last, nil
 	case q.ID != "":
-		return nil, client.Failure(client.CodeConflict, "hamgr status shows the last result",
+		return nil, apiv1.Failure(apiv1.CodeConflict, "hamgr status shows the last result",
 			"the verification of %s on %s was interrupted", v.domain, v.node.Name)
 	case v.last != nil && !v.last.progress.Done:
 		return v.last, nil
 	case q.Stop:
-		return nil, client.Failure(client.CodeConflict, "", "no verification of %s is running", v.domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "no verification of %s is running", v.domain)
 	}
 	return v.startLocked(cmp.Or(q.MiBPerSecond<<20, v.node.VerifyRate))
 }
@@ -96,11 +96,11 @@ func (v *verifier) startLocked(rate uint64) (*verification, error) {
 	o, queue := v.Order(), v.disks.serving.Load()
 	ready := o != nil && o.Phase == core.Protected && !o.Moving
 	if !ready || queue == nil || v.closed {
-		return nil, client.Failure(client.CodeConflict, "try again when it is protected",
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it is protected",
 			"%s has no complete replica of its disks now, or is being moved", v.domain)
 	}
 	run := &verification{order: *o, session: queue.session, queue: queue, rate: rate, done: make(chan struct{})}
-	run.progress = client.Verification{ID: rand.Text(), Domain: v.domain, Node: v.node.Name}
+	run.progress = apiv1.Verification{ID: rand.Text(), Domain: v.domain, Node: v.node.Name}
 	run.progress.Backup = o.Backup
 	for i := range mirrored(run.session.volumes, 0) {
 		run.progress.Total += run.session.volumes[i].Size
@@ -113,7 +113,7 @@ func (v *verifier) startLocked(rate uint64) (*verification, error) {
 }
 
 // update changes the progress of a run and returns a copy.
-func (v *verifier) update(run *verification, change func(*client.Verification)) client.Verification {
+func (v *verifier) update(run *verification, change func(*apiv1.Verification)) apiv1.Verification {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	change(&run.progress)
@@ -149,7 +149,7 @@ func (v *verifier) run(ctx context.Context, run *verification) {
 	if errors.Is(err, verify.ErrNotRepaired) {
 		v.failReplica(run)
 	}
-	result := v.update(run, func(p *client.Verification) {
+	result := v.update(run, func(p *apiv1.Verification) {
 		p.Time = time.Now()
 		if err != nil {
 			p.Incomplete = err.Error()
@@ -157,7 +157,7 @@ func (v *verifier) run(ctx context.Context, run *verification) {
 	})
 	v.log.Info("verification ended", "result", result.String())
 	v.report(run, result.Verification)
-	v.update(run, func(p *client.Verification) { p.Done = true })
+	v.update(run, func(p *apiv1.Verification) { p.Done = true })
 }
 
 // compare has QEMU export the guest's disks, and compares one after another.
@@ -187,7 +187,7 @@ func (v *verifier) compare(ctx context.Context, run *verification) error {
 		}
 		for i, disk := range disks {
 			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, volumes[i].Target))
-			v.update(run, func(p *client.Verification) { p.Repaired += repaired })
+			v.update(run, func(p *apiv1.Verification) { p.Repaired += repaired })
 			if err != nil {
 				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)
 			}
@@ -202,7 +202,7 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 	stepBegan := time.Now()
 	return verify.Observer{
 		Compared: func(bytes, used uint64) error {
-			v.update(run, func(p *client.Verification) { p.Bytes += bytes })
+			v.update(run, func(p *apiv1.Verification) { p.Bytes += bytes })
 			cost := used + (bytes-used)/emptyDiscount
 			err := node.Sleep(ctx, time.Duration(cost)*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
 			stepBegan = time.Now()
@@ -211,7 +211,7 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 		Mismatched: func(blocks []uint64) error {
 			v.log.Warn("the replica differs from the guest's disk", "backup", run.order.Backup, "disk", target,
 				"first_offset", blocks[0]*verify.BlockSize, "blocks", len(blocks))
-			now := v.update(run, func(p *client.Verification) { p.Mismatched += len(blocks) })
+			now := v.update(run, func(p *apiv1.Verification) { p.Mismatched += len(blocks) })
 			if now.Mismatched == len(blocks) {
 				now.Time, now.Incomplete = time.Now(), "it has not finished yet"
 				v.report(run, now.Verification)
@@ -226,7 +226,7 @@ func (v *verifier) closeReplica(run *verification) {
 	ctx, cancel := context.WithTimeout(v.lifetime, verifyAnswerAfter)
 	defer cancel()
 	backup := v.node.Host(v.node.Cluster.State().Nodes[run.order.Backup])
-	_, _ = backup.ReplicaChecksums(ctx, v.domain, client.ChecksumRequest{Generation: run.order.Generation, End: true})
+	_, _ = backup.ReplicaChecksums(ctx, v.domain, apiv1.ChecksumRequest{Generation: run.order.Generation, End: true})
 }
 
 // failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica as
@@ -235,7 +235,7 @@ func (v *verifier) failReplica(run *verification) {
 	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
 	defer cancel()
 	backup := v.node.Host(v.node.Cluster.State().Nodes[run.order.Backup])
-	q := client.ChecksumRequest{Generation: run.order.Generation, Damaged: true}
+	q := apiv1.ChecksumRequest{Generation: run.order.Generation, Damaged: true}
 	if _, err := backup.ReplicaChecksums(ctx, v.domain, q); err != nil {
 		v.log.Warn("could not mark the damaged replica as failed", "backup", run.order.Backup, "err", err)
 	}
@@ -271,7 +271,7 @@ func (v *verifier) schedule(ctx context.Context) {
 		if !due || !v.node.Verifying.TryLock() {
 			continue
 		}
-		if run, err := v.find(client.VerifyRequest{}); err == nil {
+		if run, err := v.find(apiv1.VerifyRequest{}); err == nil {
 			<-run.done // Each step of a run has a time limit, and the run ends with ctx.
 		}
 		v.node.Verifying.Unlock()

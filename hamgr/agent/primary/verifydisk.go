@@ -7,7 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -38,9 +38,9 @@ func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sum
 	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
 	defer cancel()
 	backup := d.node.Host(d.node.Cluster.State().Nodes[d.order.Backup])
-	q := client.ChecksumRequest{Generation: d.order.Generation, Disk: d.index, First: first, Count: count}
+	q := apiv1.ChecksumRequest{Generation: d.order.Generation, Disk: d.index, First: first, Count: count}
 	data, err := backup.ReplicaChecksums(ctx, d.domain, q)
-	for err != nil && client.AsError(err).Code == client.CodeConflict && node.Sleep(ctx, time.Second) == nil {
+	for err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict && node.Sleep(ctx, time.Second) == nil {
 		data, err = backup.ReplicaChecksums(ctx, d.domain, q)
 	}
 	for part := range slices.Chunk(data, len(wire.Sum{})) {

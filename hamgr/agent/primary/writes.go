@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -219,21 +219,21 @@ func (s *writes) watchStart() {
 		if err != nil { // it has ended, or libvirt is away
 			continue
 		}
-		s.askStart(s.ctx, client.GuestNeeds{
+		s.askStart(s.ctx, apiv1.GuestNeeds{
 			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes, Needs: info.StartNeeds(s.initial.Primary), Boot: true, Try: true,
 		}, s.initial.Backup)
 	}
 }
 
 // askStart keeps the first reason until there is none: the figures in it change all the time. Without an answer all stays as it is.
-func (s *stream) askStart(ctx context.Context, needs client.GuestNeeds, backup string) {
+func (s *stream) askStart(ctx context.Context, needs apiv1.GuestNeeds, backup string) {
 	ctx, cancel := context.WithTimeout(ctx, askStartTimeout)
 	defer cancel()
 	err := s.node.Host(s.node.Cluster.State().Nodes[backup]).CanTake(ctx, needs)
 	switch {
 	case err == nil:
 		s.degraded.unbootable.set("")
-	case client.AsError(err).Code != client.CodeRefused:
+	case apiv1.AsError(err).Code != apiv1.CodeRefused:
 		s.log.Debug("could not check whether the backup host can boot the guest", "err", err)
 	case s.degraded.unbootable.get() == "":
 		s.degraded.unbootable.set(backup + " could not boot it now: " + err.Error())

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -85,7 +85,7 @@ func TestBackupCouldNotBootIt(t *testing.T) {
 		{nil, []core.Kind{core.Degraded, core.FullyProtected}},
 	} {
 		j.node.Host = func(core.Node) hosts.Host { return &other{takes: s.err} }
-		j.stream.askStart(t.Context(), client.GuestNeeds{Domain: "g1"}, "h2")
+		j.stream.askStart(t.Context(), apiv1.GuestNeeds{Domain: "g1"}, "h2")
 		if len(s.want) == 1 && !strings.HasPrefix(j.degraded.unbootable.get(), "h2 could not boot it now: 100 huge pages") {
 			t.Errorf("%v: people would be told %q", s.err, j.degraded.unbootable.get())
 		}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
@@ -20,10 +20,10 @@ import (
 // What a host answers about guests, it answers about functions, too. The agent knows of guests alone.
 
 // Domain describes a function as if it were a domain.
-func (f *Functions) Domain(ctx context.Context, name string, index uint64) (client.DomainInfo, error) {
+func (f *Functions) Domain(ctx context.Context, name string, index uint64) (apiv1.DomainInfo, error) {
 	d, err := f.agent.Domain(ctx, name, index)
-	if x := f.here(name); x != nil && errors.Is(err, client.ErrNoDomain) {
-		return client.DomainInfo{
+	if x := f.here(name); x != nil && errors.Is(err, apiv1.ErrNoDomain) {
+		return apiv1.DomainInfo{
 			Name: name, UUID: UUID(name), Function: true, Running: true, State: "running", Serves: x.Serves,
 			MemoryBytes: uint64(x.Stats.Bytes), Problems: []string{}, SlowDevices: []core.SlowDevice{},
 		}, nil
@@ -40,15 +40,15 @@ func (f *Functions) Definition(ctx context.Context, name string) (string, error)
 }
 
 // Needs is what its program says.
-func (f *Functions) Needs(ctx context.Context, name string, copyShared bool) (client.GuestNeeds, error) {
+func (f *Functions) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
 	if x := f.here(name); x != nil {
-		return client.GuestNeeds{Domain: name, UUID: UUID(name), Function: x}, nil
+		return apiv1.GuestNeeds{Domain: name, UUID: UUID(name), Function: x}, nil
 	}
 	return f.agent.Needs(ctx, name, copyShared)
 }
 
 // CanTake says why a function cannot go on here; nil: it can.
-func (f *Functions) CanTake(ctx context.Context, g client.GuestNeeds) error {
+func (f *Functions) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 	if g.Function == nil {
 		return f.agent.CanTake(ctx, g)
 	}
@@ -56,7 +56,7 @@ func (f *Functions) CanTake(ctx context.Context, g client.GuestNeeds) error {
 }
 
 // Differences are CanTake, and what is otherwise here, although the function can go on.
-func (f *Functions) Differences(ctx context.Context, g client.GuestNeeds) ([]string, error) {
+func (f *Functions) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	if g.Function == nil {
 		return f.agent.Differences(ctx, g)
 	}
@@ -93,34 +93,34 @@ func (f *Functions) here(name string) *talk.Function {
 }
 
 // Stats has the functions that serve here.
-func (f *Functions) Stats() map[string]client.Stats {
+func (f *Functions) Stats() map[string]apiv1.Stats {
 	all := f.agent.Stats()
 	maps.Copy(all, f.stats())
 	return all
 }
 
-func (f *Functions) stats() map[string]client.Stats {
+func (f *Functions) stats() map[string]apiv1.Stats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	out := map[string]client.Stats{}
+	out := map[string]apiv1.Stats{}
 	for name, x := range f.all {
 		if !x.here() || !x.last.Serves {
 			continue
 		}
 		s := x.last.Stats
-		about := client.FunctionStats{Problem: x.problem, Entries: s.Entries, Bytes: s.Bytes, Turns: s.Turns, DelayMS: 1000 * s.Delay.Seconds()}
+		about := apiv1.FunctionStats{Problem: x.problem, Entries: s.Entries, Bytes: s.Bytes, Turns: s.Turns, DelayMS: 1000 * s.Delay.Seconds()}
 		if x.place.address.IsValid() {
 			about.Address = x.place.address.String()
 		}
-		out[name] = client.Stats{Session: vnf.Event(x.last.Event) == vnf.Copied, BytesSent: s.Logged, Held: uint64(s.Held), Dropped: s.Dropped, Function: &about}
+		out[name] = apiv1.Stats{Session: vnf.Event(x.last.Event) == vnf.Copied, BytesSent: s.Logged, Held: uint64(s.Held), Dropped: s.Dropped, Function: &about}
 	}
 	return out
 }
 
 // History has what functions have cost.
-func (f *Functions) History(name string) client.History {
+func (f *Functions) History(name string) apiv1.History {
 	now := time.Now()
-	return history.Merge(now, []client.History{f.agent.History(name), f.hour.Of(name, now)})
+	return history.Merge(now, []apiv1.History{f.agent.History(name), f.hour.Of(name, now)})
 }
 
 // measure is for one step of the history.
@@ -131,7 +131,7 @@ func (f *Functions) measure() map[string]history.Sample {
 }
 
 // cost is what functions have cost between two looks. One that was started meanwhile counts from the next look on.
-func cost(before, now map[string]client.Stats) map[string]history.Sample {
+func cost(before, now map[string]apiv1.Stats) map[string]history.Sample {
 	samples := map[string]history.Sample{}
 	for name, x := range now {
 		if was, known := before[name]; known && x.BytesSent >= was.BytesSent {

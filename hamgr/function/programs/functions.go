@@ -24,7 +24,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
@@ -47,7 +47,7 @@ const (
 // agent answers about guests, and checks the host.
 type agent interface {
 	hosts.Agent
-	Check(ctx context.Context) []client.CheckResult
+	Check(ctx context.Context) []apiv1.CheckResult
 }
 
 // Functions are those of this host, which asks them before its agent.
@@ -59,7 +59,7 @@ type Functions struct {
 	changed chan struct{}
 
 	hour     history.Hour
-	measured map[string]client.Stats // in its last step
+	measured map[string]apiv1.Stats // in its last step
 
 	mu  sync.Mutex // guards what follows; never held while waiting
 	all map[string]*one

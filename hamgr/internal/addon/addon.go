@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
@@ -16,18 +16,18 @@ import (
 // AddOn is what the API has of one. A host runs its loop beside the agent, and asks it before the agent about its names (hosts.Agent).
 type AddOn interface {
 	// Routes adds the requests that people make about it. least: the users who may; does: what it takes, what it answers, and what has happened then.
-	Routes(s Server, add func(pattern string, least client.Role, h http.Handler, does string))
+	Routes(s Server, add func(pattern string, least apiv1.Role, h http.Handler, does string))
 	Metrics(s core.State, here hosts.Host, gauge Gauge, counter Counter)
 	// Where chooses among the hosts that run something of a name; nil: it is a guest.
 	Where(s core.State, name string, running []Found) (*Found, error)
 	// Order completes the order to protect something that is no guest.
-	Order(q client.ProtectRequest, d client.DomainInfo, p *core.Protection) error
+	Order(q apiv1.ProtectRequest, d apiv1.DomainInfo, p *core.Protection) error
 }
 
 // Found is what a host has under a name.
 type Found struct {
 	Node string
-	Info client.DomainInfo
+	Info apiv1.DomainInfo
 	Err  error // it has nothing, or could not say
 }
 
@@ -39,7 +39,7 @@ func Taking[T any](h func(*http.Request, T) (any, error)) Handler {
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		var q T
 		if err := json.Unmarshal(in, &q); err != nil {
-			return nil, client.Failure(client.CodeBadRequest, "", "the request: %v", err)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request: %v", err)
 		}
 		return h(r, q)
 	}
@@ -53,9 +53,9 @@ type Server struct {
 	Agree  func(ctx context.Context, c core.Command) error // on the leader
 	ByUser func(r *http.Request) string                    // the cause of what somebody orders
 
-	Find    func(ctx context.Context, s core.State, name string) (host string, d client.DomainInfo, err error) // a guest that runs
-	Ask     func(ctx context.Context, s core.State, name string) (all []Found, skipped []string)               // what hosts have of that name
-	Reached func(s core.State, names []string) []string                                                        // those of some hosts that can be
+	Find    func(ctx context.Context, s core.State, name string) (host string, d apiv1.DomainInfo, err error) // a guest that runs
+	Ask     func(ctx context.Context, s core.State, name string) (all []Found, skipped []string)              // what hosts have of that name
+	Reached func(s core.State, names []string) []string                                                       // those of some hosts that can be
 	Host    func(name string) hosts.Host
 }
 

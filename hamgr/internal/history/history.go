@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -78,7 +78,7 @@ func (h *Hour) Note(end time.Time, measured map[string]Sample) {
 }
 
 // Of is the hour before a time, of one guest, or of all together if the name is empty.
-func (h *Hour) Of(name string, end time.Time) client.History {
+func (h *Hour) Of(name string, end time.Time) apiv1.History {
 	all := samples{}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -91,7 +91,7 @@ func (h *Hour) Of(name string, end time.Time) client.History {
 }
 
 // Merge is the hour before a time, by what several hosts have.
-func Merge(end time.Time, hosts []client.History) client.History {
+func Merge(end time.Time, hosts []apiv1.History) apiv1.History {
 	all := samples{}
 	for _, h := range hosts {
 		one, first := samples{}, number(h.End)-int32(len(h.Output))+1
@@ -112,9 +112,9 @@ func (s samples) add(more samples) {
 }
 
 // before is the hour before a time. The clocks of other hosts may be ahead.
-func (s samples) before(end time.Time) client.History {
+func (s samples) before(end time.Time) apiv1.History {
 	last := number(end)
-	h := client.History{End: time.Unix(int64(last)*int64(Step/time.Second), 0).UTC(), Step: int(Step / time.Second),
+	h := apiv1.History{End: time.Unix(int64(last)*int64(Step/time.Second), 0).UTC(), Step: int(Step / time.Second),
 		Output: make([]*float64, steps), Stood: make([]*float64, steps), Rate: make([]*float64, steps)}
 	for i := range h.Output {
 		if x, known := s[last-steps+1+int32(i)]; known {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // value is what a history has in a step, counted from its end.
@@ -96,7 +96,7 @@ func TestMerge(t *testing.T) {
 	}
 	now := begin.Add((2*steps-1)*Step + 7*time.Second)
 	for _, name := range []string{"", "g0", "g1", "g2", "nobody"} {
-		var parts []client.History
+		var parts []apiv1.History
 		for i := range hosts {
 			parts = append(parts, hosts[i].Of(name, now.Add(time.Duration(i-1)*Step))) // their clocks differ
 		}
@@ -114,7 +114,7 @@ func TestMerge(t *testing.T) {
 // TestMergeTakesAnything: an answer that makes no sense is no reason to fail.
 func TestMergeTakesAnything(t *testing.T) {
 	x := 1.0
-	got := Merge(time.Unix(1_800_000_000, 0), []client.History{{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}}, {End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}}})
+	got := Merge(time.Unix(1_800_000_000, 0), []apiv1.History{{}, {End: time.Unix(math.MaxInt64, 0), Output: []*float64{&x}}, {End: time.Unix(1_800_000_000, 0), Output: []*float64{&x, nil}, Stood: []*float64{nil}}})
 	if value(got.Output, 0) != nil || value(got.Output, 1) != nil {
 		t.Errorf("%v, %v", value(got.Output, 0), value(got.Output, 1))
 	}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -32,7 +32,7 @@ const (
 
 // measure notes what a member has to do, and how many flows it has in slots of others.
 func (c *care) measure(x *member) (found measured, err error) {
-	var s client.ScaleStats
+	var s apiv1.ScaleStats
 	err = tables(c.info.NICs, func(t *steer.Tables) error {
 		if err := x.forget(t, c.g, c.number); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (c *care) measure(x *member) (found measured, err error) {
 
 // tally tells a member's flows by who would get them today. What has no end in its protocol has ended when it was silent for as long as flows
 // are watched before a split.
-func tally(flows []steer.Known, g core.ScaleGroup, number int) (s client.ScaleStats) {
+func tally(flows []steer.Known, g core.ScaleGroup, number int) (s apiv1.ScaleStats) {
 	for _, f := range flows {
 		if f.Proto != unix.IPPROTO_TCP && f.Idle > g.Watch {
 			continue
@@ -85,10 +85,10 @@ func tally(flows []steer.Known, g core.ScaleGroup, number int) (s client.ScaleSt
 }
 
 // ScaleStats are those of the members here, by domain.
-func (m *Members) ScaleStats() map[string]client.ScaleStats {
+func (m *Members) ScaleStats() map[string]apiv1.ScaleStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := map[string]client.ScaleStats{}
+	all := map[string]apiv1.ScaleStats{}
 	for _, x := range m.here {
 		if x.domain != "" {
 			all[x.domain] = x.stats
@@ -153,7 +153,7 @@ func (l *loadMeter) busy(info domain.Info) int {
 }
 
 // note keeps since when a member has been overloaded, or has had little to do.
-func (l *loadMeter) note(s client.ScaleStats, droppedBefore uint64) {
+func (l *loadMeter) note(s apiv1.ScaleStats, droppedBefore uint64) {
 	found := core.MemberLoad("")
 	switch {
 	case s.CPU >= busyAbove || droppedBefore > 0 && s.Dropped > droppedBefore:

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -22,7 +22,7 @@ func TestLoad(t *testing.T) {
 	} {
 		before := dropped
 		dropped += c.drops
-		l.note(client.ScaleStats{CPU: c.cpu, Dropped: dropped}, before)
+		l.note(apiv1.ScaleStats{CPU: c.cpu, Dropped: dropped}, before)
 		l.since = time.Now().Add(-c.lasts)
 		if said = l.load(said); said != c.want {
 			t.Errorf("%q after %+v", said, c)

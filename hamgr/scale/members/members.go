@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
@@ -46,7 +46,7 @@ type member struct {
 	busy  bool  // its goroutine runs; under Members.mu, as are stats, deaf and slots
 	deaf  bool  // it was restored here, and the flows of the others are not known
 	slots []int // as they were then
-	stats client.ScaleStats
+	stats apiv1.ScaleStats
 
 	group   string
 	domain  string

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -62,8 +62,8 @@ type other struct {
 	runs bool
 }
 
-func (o other) Domain(context.Context, string, uint64) (client.DomainInfo, error) {
-	return client.DomainInfo{UUID: "2", Running: o.runs}, nil
+func (o other) Domain(context.Context, string, uint64) (apiv1.DomainInfo, error) {
+	return apiv1.DomainInfo{UUID: "2", Running: o.runs}, nil
 }
 
 // TestRunsElsewhere: a member that somebody has moved to another host is not started a second time.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/test/commit"
 	"github.com/hamgr/hamgr/test/lab"
@@ -27,7 +27,7 @@ var provocations = map[string]func(ctx context.Context, r *Rig) error{
 	ordinary: func(ctx context.Context, r *Rig) error {
 		var first uint64
 		judged := time.Now().Add(r.Answer())
-		_, err := r.WaitStatus(ctx, "h1", r.Patience(), "more epochs", func(_ api.Status, g *api.ProtectionStatus) bool {
+		_, err := r.WaitStatus(ctx, "h1", r.Patience(), "more epochs", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 			if g == nil || g.Stats == nil {
 				return false
 			}

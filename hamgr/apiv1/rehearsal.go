@@ -1,10 +1,7 @@
-package client
+package apiv1
 
 import (
-	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -40,10 +37,4 @@ func (r Rehearsal) String() string {
 		return did + "; it has no health probe, so only QEMU was checked"
 	}
 	return fmt.Sprintf("%s and passed its probe after %.1f s", did, r.AnsweredMS/1000)
-}
-
-// Rehearse returns when the rehearsal is done, or after some seconds. Ask again then, with its ID and its node.
-func (c *Client) Rehearse(ctx context.Context, domain string, q RehearsalRequest) (r Rehearsal, err error) {
-	err = c.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(domain)+"/rehearsal", q, &r)
-	return r, err
 }

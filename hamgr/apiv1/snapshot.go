@@ -1,10 +1,7 @@
-package client
+package apiv1
 
 import (
 	"cmp"
-	"context"
-	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -33,9 +30,9 @@ func (q SnapshotRequest) FreezeTimeout() time.Duration {
 // Timeout returns how long the whole request may take.
 func (q SnapshotRequest) Timeout() time.Duration {
 	if q.Freeze == FreezeOff {
-		return callTimeout
+		return CallTimeout
 	}
-	return callTimeout + q.FreezeTimeout() + ThawTimeout
+	return CallTimeout + q.FreezeTimeout() + ThawTimeout
 }
 
 // The values of SnapshotRequest.Freeze.
@@ -113,35 +110,6 @@ const (
 // Octets are an answer that is not JSON.
 type Octets []byte
 
-// Snapshot begins one of a protected guest.
-func (c *Client) Snapshot(ctx context.Context, domain string, q SnapshotRequest) (s Snapshot, err error) {
-	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "", &q)
-}
-
-// SnapshotHere is Snapshot for a guest that runs on the node that is asked.
-func (c *Client) SnapshotHere(ctx context.Context, domain string, q SnapshotRequest) (s Snapshot, err error) {
-	return guestSnapshot.ask(ctx, c.withTimeout(q.Timeout()+snapshotMargin), domain, "?here", &q)
-}
-
-// snapshotMargin lets the server's timeout expire first, because its error is more specific.
-const snapshotMargin = 5 * time.Second
-
-// withTimeout returns a copy of the client whose calls may take longer.
-func (c *Client) withTimeout(limit time.Duration) *Client {
-	patient, transport := *c, *c.http
-	transport.Timeout = limit
-	patient.http = &transport
-	return &patient
-}
-
-var guestSnapshot = guestPart[SnapshotRequest, Snapshot]{command: "backup", path: "/snapshots", to: "back up"}
-
-// ReadSnapshot reads one that a node has; without a name, the node that is asked.
-func (c *Client) ReadSnapshot(ctx context.Context, node, id string, q SnapshotRead) (data Octets, err error) {
-	err = c.Do(ctx, http.MethodPost, "/v1/snapshots/"+url.PathEscape(id)+"?node="+url.QueryEscape(node), q, &data)
-	return data, err
-}
-
 // BackupReport tells the cluster the result of a backup, so that it can raise or clear the backup alarm.
 type BackupReport struct {
 	// Error is why the backup failed. It is empty after a success.
@@ -149,9 +117,4 @@ type BackupReport struct {
 	// OverdueAfterS is after how many seconds without a successful backup the alarm is raised. With 0 it never is.
 	// If the field is absent, the previous setting remains.
 	OverdueAfterS *int64 `json:"overdue_after_s,omitempty"`
-}
-
-// ReportBackup records the result of a backup of a protected guest.
-func (c *Client) ReportBackup(ctx context.Context, domain string, r BackupReport) error {
-	return c.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(domain)+"/backup-report", r, nil)
 }

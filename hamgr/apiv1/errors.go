@@ -1,9 +1,8 @@
-package client
+package apiv1
 
 import (
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -14,7 +13,8 @@ type Error struct {
 	Message string `json:"message"`          // what failed, on what, and why
 	Advice  string `json:"advice,omitempty"` // what to do about it
 
-	hostFailed bool // The host did not respond, so the client created this error.
+	// NoResponse is set if the client created this error because the host did not respond.
+	NoResponse bool `json:"-"`
 }
 
 // Error is the message alone; the advice goes on a line of its own.
@@ -35,33 +35,34 @@ const (
 	CodeNoRoom      = "no-room"         // a failure would leave guests without a place
 )
 
-// codes are the HTTP status and the exit code of each.
+// codes maps each error code to its HTTP status and its exit code. The statuses are numbers because this package
+// must not import net/http.
 var codes = map[string]struct{ HTTP, Exit int }{
-	CodeFailed:      {http.StatusInternalServerError, 1},
-	CodeRefused:     {http.StatusUnprocessableEntity, 1},
-	CodeForbidden:   {http.StatusForbidden, 1},
-	CodeBadRequest:  {http.StatusBadRequest, 2},
-	CodeNotFound:    {http.StatusNotFound, 3},
-	CodeConflict:    {http.StatusConflict, 4},
-	CodeUnreachable: {http.StatusServiceUnavailable, 5},
-	CodeUnknown:     {http.StatusGatewayTimeout, 5},
-	CodeNotLeader:   {http.StatusServiceUnavailable, 5},
-	CodeLeads:       {http.StatusConflict, 4},
-	CodeNoRoom:      {http.StatusConflict, 4},
+	CodeFailed:      {500, 1},
+	CodeRefused:     {422, 1},
+	CodeForbidden:   {403, 1},
+	CodeBadRequest:  {400, 2},
+	CodeNotFound:    {404, 3},
+	CodeConflict:    {409, 4},
+	CodeUnreachable: {503, 5},
+	CodeUnknown:     {504, 5},
+	CodeNotLeader:   {503, 5},
+	CodeLeads:       {409, 4},
+	CodeNoRoom:      {409, 4},
 
-	"bad-command":       {http.StatusBadRequest, 2},
-	"unknown-domain":    {http.StatusNotFound, 3},
-	"unknown-node":      {http.StatusNotFound, 3},
-	"stale-generation":  {http.StatusConflict, 4},
-	"wrong-phase":       {http.StatusConflict, 4},
-	"unfenced":          {http.StatusConflict, 4},
-	"replica-lost":      {http.StatusConflict, 4},
-	"name-taken":        {http.StatusConflict, 4},
-	"node-busy":         {http.StatusConflict, 4},
-	"older-host":        {http.StatusConflict, 4},
-	"already-protected": {http.StatusConflict, 4},
-	CodeOlderDisks:      {http.StatusConflict, 4},
-	"unknown-group":     {http.StatusNotFound, 3},
+	"bad-command":       {400, 2},
+	"unknown-domain":    {404, 3},
+	"unknown-node":      {404, 3},
+	"stale-generation":  {409, 4},
+	"wrong-phase":       {409, 4},
+	"unfenced":          {409, 4},
+	"replica-lost":      {409, 4},
+	"name-taken":        {409, 4},
+	"node-busy":         {409, 4},
+	"older-host":        {409, 4},
+	"already-protected": {409, 4},
+	CodeOlderDisks:      {409, 4},
+	"unknown-group":     {404, 3},
 }
 
 // refusals carry the sentinels of core, and ErrNoDomain, over HTTP.

@@ -1,7 +1,6 @@
-package client
+package apiv1
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -89,18 +88,6 @@ func (g GuestDisks) Advice() string {
 	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, or --keep-older to accept the older disks", name)
 }
 
-// Disks says from which files a guest of any node ran last. With q it changes what its next start takes.
-func (c *Client) Disks(ctx context.Context, domain string, q *DisksRequest) (GuestDisks, error) {
-	return guestDisks.ask(ctx, c, domain, "", q)
-}
-
-// DisksHere is Disks for a guest of the node that is asked.
-func (c *Client) DisksHere(ctx context.Context, domain string, q *DisksRequest) (GuestDisks, error) {
-	return guestDisks.ask(ctx, c, domain, "?here", q)
-}
-
-var guestDisks = guestPart[DisksRequest, GuestDisks]{command: "disks", path: "/disks", to: "look at the disks of"}
-
 // DiskMoveRequest has the disks of a guest that runs from hamgr's disk_dir moved to another directory of its host.
 type DiskMoveRequest struct {
 	Dir  string `json:"dir"`
@@ -124,15 +111,3 @@ type MovedDisk struct {
 	Copied uint64 `json:"copied_bytes"`
 	Total  uint64 `json:"total_bytes"`
 }
-
-// MoveDisks begins that for a guest of any node, or says how far it is.
-func (c *Client) MoveDisks(ctx context.Context, domain string, q DiskMoveRequest) (DiskMove, error) {
-	return diskMove.ask(ctx, c, domain, "", &q)
-}
-
-// MoveDisksHere is MoveDisks for a guest of the node that is asked.
-func (c *Client) MoveDisksHere(ctx context.Context, domain string, q DiskMoveRequest) (DiskMove, error) {
-	return diskMove.ask(ctx, c, domain, "?here", &q)
-}
-
-var diskMove = guestPart[DiskMoveRequest, DiskMove]{command: "disks", path: "/disk-move", to: "move the disks of"}

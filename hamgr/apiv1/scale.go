@@ -1,11 +1,6 @@
-package client
+package apiv1
 
-import (
-	"context"
-	"net/url"
-
-	"github.com/hamgr/hamgr/hamgr/core"
-)
+import "github.com/hamgr/hamgr/hamgr/core"
 
 // ScaleCreateRequest asks for a scale group: guests that serve one network function together.
 type ScaleCreateRequest struct {
@@ -61,16 +56,3 @@ type ScaleMember struct {
 	Share int         `json:"share_percent"` // of the new flows
 	Stats *ScaleStats `json:"stats,omitempty"`
 }
-
-// ScaleGroups asks for all.
-func (c *Client) ScaleGroups(ctx context.Context) ([]ScaleGroup, error) {
-	return Get[[]ScaleGroup](ctx, c, "/v1/scale-groups")
-}
-
-// ScaleGroup asks for one.
-func (c *Client) ScaleGroup(ctx context.Context, name string) (ScaleGroup, error) {
-	return Get[ScaleGroup](ctx, c, ScalePath(name))
-}
-
-// ScalePath is that of a scale group in the API.
-func ScalePath(name string) string { return "/v1/scale-groups/" + url.PathEscape(name) }

@@ -1,13 +1,11 @@
-package client
+package apiv1
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -382,11 +380,6 @@ func (p ProtectionStatus) remaining(node string) string {
 		return p.Domain + " is waiting to move"
 	}
 	return fmt.Sprintf("%s is %s", p.Domain, p.Phase)
-}
-
-// Domain asks the node for a domain of its own, once it has seen to what the state of that index asks of it.
-func (c *Client) Domain(ctx context.Context, name string, index uint64) (DomainInfo, error) {
-	return Get[DomainInfo](ctx, c, fmt.Sprintf("/v1/agent/domains/%s?index=%d", url.PathEscape(name), index))
 }
 
 // IsCopy says that a node has not ended its copy of a guest, by what Domain says.

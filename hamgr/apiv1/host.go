@@ -1,4 +1,4 @@
-package client
+package apiv1
 
 import (
 	"time"
@@ -162,3 +162,6 @@ func Wake(guest, state string) string {
 	}
 	return "virsh " + do + " " + shell.Arg(guest)
 }
+
+// GuestRow names the first row of a guest's check. A hamgr that knows only the check of a node answers with that, and without this row.
+func GuestRow(domain string) string { return "guest " + domain }

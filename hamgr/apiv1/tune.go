@@ -1,7 +1,6 @@
-package client
+package apiv1
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/hamgr/hamgr/internal/shell"
@@ -42,18 +41,6 @@ type LeftOut struct {
 type TuneRequest struct {
 	Undo bool `json:"undo,omitempty"` // take back what was changed before
 }
-
-// Tune changes the definition of a guest of any node. Without q it says what that would change.
-func (c *Client) Tune(ctx context.Context, domain string, q *TuneRequest) (Tuning, error) {
-	return guestTuning.ask(ctx, c, domain, "", q)
-}
-
-// TuneHere is Tune for a guest of the node that is asked.
-func (c *Client) TuneHere(ctx context.Context, domain string, q *TuneRequest) (Tuning, error) {
-	return guestTuning.ask(ctx, c, domain, "?here", q)
-}
-
-var guestTuning = guestPart[TuneRequest, Tuning]{command: "tune", path: "/tuning", to: "tune"}
 
 // Expect is for who knows the guest's pauses, and which share of them the changes save, in percent. Both are 0 where that is not known.
 func (t *Tuning) Expect(pause float64, percent int) {

@@ -1,9 +1,6 @@
-package client
+package apiv1
 
 import (
-	"context"
-	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -26,10 +23,4 @@ type DiskCopy struct {
 // KeepRequest chooses between the diverged copies of a guest.
 type KeepRequest struct {
 	Host string `json:"host"` // the guest continues from the copy on this host
-}
-
-// KeepCopy makes a guest with diverged disks continue from the copy on host. The switch continues in the background.
-func (c *Client) KeepCopy(ctx context.Context, domain, host string) (p core.Protection, err error) {
-	err = c.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(domain)+"/keep", KeepRequest{Host: host}, &p)
-	return p, err
 }

@@ -1,12 +1,6 @@
-package client
+package apiv1
 
-import (
-	"context"
-	"net/http"
-	"net/url"
-
-	"github.com/hamgr/hamgr/hamgr/core"
-)
+import "github.com/hamgr/hamgr/hamgr/core"
 
 // VerifyRequest starts a verification of a guest's replica, follows it, or stops it.
 type VerifyRequest struct {
@@ -36,10 +30,4 @@ type ChecksumRequest struct {
 	Count      uint64 `json:"count"`             // MaxSums at most
 	End        bool   `json:"end,omitempty"`     // no more requests follow, so the host can close its files
 	Damaged    bool   `json:"damaged,omitempty"` // a repair did not hold, so the host must mark the replica as failed
-}
-
-// Verify returns when the verification is done, or after a second. Ask again then, with its ID and its node.
-func (c *Client) Verify(ctx context.Context, domain string, q VerifyRequest) (v Verification, err error) {
-	err = c.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(domain)+"/verification", q, &v)
-	return v, err
 }
