@@ -1,0 +1,107 @@
+package definition
+
+import (
+	"bytes"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// TestPutBeside: a guest that is booted gets its firmware's variables, in the format of its definition, and its TPM's state. What was here of
+// former times does not win, nor stay beside them.
+func TestPutBeside(t *testing.T) {
+	dir := t.TempDir()
+	in := func(name string) string { return filepath.Join(dir, name) }
+	write := func(path string, data []byte) {
+		t.Helper()
+		must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		must(t, os.WriteFile(path, data, 0o600))
+	}
+	has := func(path, want string) {
+		t.Helper()
+		if got, err := os.ReadFile(path); err != nil || !bytes.Contains(got, []byte(want)) {
+			t.Errorf("%s has %.40q, %v", path, got, err)
+		}
+	}
+	for _, c := range []struct{ format, variables string }{
+		{"", `<nvram template='/x/template'>` + in("qemu/g1_VARS.fd") + `</nvram>`},
+		{"QFI\xfb", `<nvram template='/x/template' format='qcow2'>` + in("g1.qcow2") + `</nvram>`},
+		{"", `<nvram type='file'><source file='` + in("g1.fd") + `'/></nvram>`},
+	} {
+		d, err := guestxml.Parse("<domain type='kvm'><name>g1</name><uuid>6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e</uuid><os><type>hvm</type>" + c.variables +
+			"</os><devices><tpm><backend type='emulator' version='2.0'/></tpm></devices></domain>")
+		must(t, err)
+		variables, state := guestxml.VariablesFile(d), guestxml.TPMFile(in("swtpm"), d)
+		write(variables, []byte("former"))
+		write(state, []byte("former"))
+		write(filepath.Join(filepath.Dir(state), "tpm2-00.volatilestate"), []byte("former"))
+		write(state+".before-upgrade", []byte("its user's"))
+
+		write(in("nvram.raw"), []byte("boots from the disk"))
+		writes, err := wire.FileWrites(0, 2, []byte("a secret"))
+		must(t, err)
+		write(in("tpm.raw"), writes[0].Data)
+		must(t, putVariables(d, in("nvram.raw")))
+		must(t, putTPM(state, in("tpm.raw")))
+		has(variables, "boots from the disk")
+		has(variables, c.format)
+		has(state, "a secret")
+		has(state+".before-upgrade", "its user's")
+		if left, err := os.ReadDir(filepath.Dir(state)); err != nil || len(left) != 2 {
+			t.Errorf("beside the TPM's state there is %v, %v", left, err)
+		}
+		if !strings.HasSuffix(state, "/6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e/tpm2/tpm2-00.permall") {
+			t.Errorf("the TPM's state is in %s", state)
+		}
+		write(in("tpm.raw"), writes[0].Data[:20])
+		if err := putTPM(state, in("tpm.raw")); err == nil {
+			t.Error("half a state was taken for one")
+		}
+		has(state, "a secret")
+	}
+}
+
+// TestKeepVariables: those of an older copy of a guest are kept once. Those that the guest, or hamgr for it, has left here are not.
+func TestKeepVariables(t *testing.T) {
+	const uuid = "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
+	for _, c := range []struct {
+		note definitionNote
+		kept bool
+	}{
+		{definitionNote{}, true},
+		{definitionNote{Says: "all that the guest is"}, false},
+		{definitionNote{NVRAM: "it"}, false},
+	} {
+		dir := t.TempDir()
+		h, file := &virt.Host{Images: virt.Images{Own: filepath.Join(dir, "own")}, Log: slog.Default()}, filepath.Join(dir, "g1_VARS.fd")
+		d := &libvirtxml.Domain{UUID: uuid, OS: &libvirtxml.DomainOS{NVRam: &libvirtxml.DomainNVRam{NVRam: file}}}
+		if c.note.NVRAM != "" {
+			c.note.NVRAM = file
+		}
+		must(t, writeNote(h, uuid, c.note))
+		if err := PreserveNVRAM(h, d); err != nil {
+			t.Errorf("there are none: %v", err)
+		}
+		must(t, os.WriteFile(file, []byte("outdated disks"), 0o600))
+		for range 2 {
+			must(t, PreserveNVRAM(h, d))
+		}
+		kept, err := filepath.Glob(file + ".*")
+		if err != nil || len(kept) == 1 != c.kept || len(kept) > 1 {
+			t.Fatalf("%+v: kept %q, %v", c.note, kept, err)
+		}
+		for _, path := range kept {
+			if text, err := os.ReadFile(path); err != nil || string(text) != "outdated disks" {
+				t.Errorf("%s has %q, %v", path, text, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,253 @@
+package definition
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
+)
+
+// A restore takes effect when libvirt accepts the new definition. The images and the UEFI variables are new files, so
+// nothing refers to them before that. Only the TPM state has a fixed path. It is copied first and put back if the
+// definition fails. A journal lets the next restore put it back if this process is killed in between.
+
+// ErrOutcomeUnknown means that libvirt may have accepted the new definition, so the new images must be kept.
+var ErrOutcomeUnknown = errors.New("libvirt did not confirm the new definition")
+
+// Replaced says where the guest's previous state is after a restore.
+type Replaced struct {
+	Definition string `json:"definition,omitempty"` // a copy, which refers to the previous images and UEFI variables
+	TPM        string `json:"tpm,omitempty"`        // a copy
+	TPMPath    string `json:"tpm_path,omitempty"`   // where the copy belongs
+}
+
+// tpmJournal records that the TPM state is being replaced.
+type tpmJournal struct {
+	Replaced
+	Installed []byte `json:"installed"` // the state from the backup
+	Current   string `json:"current"`   // the definition before the restore
+}
+
+// Lock keeps other restores of the guest on this host out until the returned file is closed.
+func (p *RestorePlan) Lock() (*os.File, error) {
+	if err := os.MkdirAll(p.from.KeepDir, 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(p.keepPath(".lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		return nil, errors.Join(fmt.Errorf("another restore of %s is in progress", p.from.Name), f.Close())
+	}
+	return f, nil
+}
+
+func (p *RestorePlan) keepPath(suffix string) string {
+	return filepath.Join(p.from.KeepDir, "."+filepath.Base(p.from.UUID)+suffix)
+}
+
+// Install defines the guest with the given images, by target. After an error the guest is unchanged, unless the error
+// is ErrOutcomeUnknown. Install is not interrupted by ctx, as it takes only a moment.
+func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r Replaced, err error) {
+	ctx = context.WithoutCancel(ctx)
+	if current, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID); err != nil {
+		return r, err
+	} else if current != p.current {
+		return r, errors.New("the guest's definition was changed while its disks were being restored")
+	}
+	if err := p.undoTPM(); err != nil {
+		return r, fmt.Errorf("undo an interrupted restore: %w", err)
+	}
+	files := maps.Clone(images)
+	defer func() {
+		if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
+			err = errors.Join(err, p.rollBack(r, files[image.NVRAMTarget]))
+			r = Replaced{}
+		}
+	}()
+	if p.from.Firmware.Variables != nil && p.tree.FindElement("os/nvram") != nil {
+		if files[image.NVRAMTarget], err = p.writeVariables(); err != nil {
+			return r, fmt.Errorf("write the UEFI variables: %w", err)
+		}
+	}
+	text, err := WithImages(p.tree.String(), files)
+	if err != nil {
+		return r, err
+	}
+	d, err := guestxml.Parse(text)
+	if err != nil {
+		return r, err
+	}
+	if err := p.host.ChownToQEMU(ctx, d, slices.Collect(maps.Values(files))); err != nil {
+		return r, err
+	}
+	if p.from.Firmware.TPM != nil {
+		r.TPMPath = guestxml.TPMFile(p.tpmDir, d)
+	}
+	if err := p.keep(&r); err != nil {
+		return r, fmt.Errorf("save the guest's current state: %w", err)
+	}
+	if err := p.replaceTPM(r); err != nil {
+		return r, fmt.Errorf("write the TPM state: %w", err)
+	}
+	if err := p.define(ctx, text); err != nil {
+		return r, err
+	}
+	p.finish(ctx)
+	return r, nil
+}
+
+// writeVariables stores the UEFI variables in a new file, and returns its path.
+func (p *RestorePlan) writeVariables() (string, error) {
+	if err := os.MkdirAll(p.nvramDir, 0o711); err != nil {
+		return "", err
+	}
+	extension := ".fd"
+	if p.tree.FindElement("os/nvram").SelectAttrValue("format", "") == "qcow2" {
+		extension = ".qcow2"
+	}
+	f, err := os.CreateTemp(p.nvramDir, p.fileName()+"_VARS-*"+extension)
+	if err != nil {
+		return "", err
+	}
+	_, err = f.Write(p.from.Firmware.Variables)
+	return f.Name(), errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(p.nvramDir))
+}
+
+// fileName returns the guest's name in a form that can start a file name.
+func (p *RestorePlan) fileName() string {
+	const maxLength = 180
+	name := strings.ToValidUTF8(p.from.Name[:min(len(p.from.Name), maxLength)], "")
+	return strings.ReplaceAll(name, "/", "_")
+}
+
+// keep copies the current definition and the TPM state at r.TPMPath into a new directory.
+func (p *RestorePlan) keep(r *Replaced) error {
+	tpm, err := image.ReadStateFile(r.TPMPath)
+	if err != nil || p.current == "" && tpm == nil {
+		return err
+	}
+	if err := os.MkdirAll(p.from.KeepDir, 0o700); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(p.from.KeepDir, p.fileName()+time.Now().UTC().Format("-20060102T150405Z-"))
+	if err != nil {
+		return err
+	}
+	if p.current != "" {
+		r.Definition = filepath.Join(dir, "domain.xml")
+		if err := durable.Replace(r.Definition, []byte(p.current)); err != nil {
+			return err
+		}
+	}
+	if tpm != nil {
+		r.TPM = filepath.Join(dir, "tpm")
+		if err := durable.Replace(r.TPM, tpm); err != nil {
+			return err
+		}
+	}
+	return durable.SyncDir(p.from.KeepDir)
+}
+
+func (p *RestorePlan) replaceTPM(r Replaced) error {
+	if r.TPMPath == "" {
+		return nil
+	}
+	if err := os.MkdirAll(p.from.KeepDir, 0o700); err != nil {
+		return err
+	}
+	if err := durable.ReplaceJSON(p.keepPath(".journal"), tpmJournal{r, p.from.Firmware.TPM, p.current}); err != nil {
+		return err
+	}
+	return image.WriteTPMState(r.TPMPath, p.from.Firmware.TPM)
+}
+
+// undoTPM puts the previous TPM state back if a restore replaced it without replacing the definition. A state that
+// has changed since then is left alone.
+func (p *RestorePlan) undoTPM() error {
+	var j tpmJournal
+	err := durable.ReadJSON(p.keepPath(".journal"), &j)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", p.keepPath(".journal"), err)
+	}
+	state, err := image.ReadStateFile(j.TPMPath)
+	if err == nil && j.Current == p.current && bytes.Equal(state, j.Installed) {
+		err = j.putBack()
+	}
+	if err != nil {
+		return fmt.Errorf("put back the TPM state from %s: %w", j.TPM, err)
+	}
+	return os.Remove(p.keepPath(".journal"))
+}
+
+func (r Replaced) putBack() error {
+	if r.TPM == "" {
+		return os.Remove(r.TPMPath)
+	}
+	previous, err := os.ReadFile(r.TPM)
+	if err != nil {
+		return err
+	}
+	return image.WriteStateFile(r.TPMPath, previous)
+}
+
+// rollBack undoes a failed Install. The copies are deleted only when the TPM state is back in its place.
+func (p *RestorePlan) rollBack(r Replaced, variables string) error {
+	if err := p.undoTPM(); err != nil {
+		return err
+	}
+	for _, path := range []string{variables, r.TPM, r.Definition} {
+		_ = os.Remove(path) // nothing refers to it
+	}
+	for _, path := range []string{r.TPM, r.Definition} {
+		if path != "" {
+			_ = os.Remove(filepath.Dir(path))
+		}
+	}
+	return nil
+}
+
+// define replaces the definition. After an error it asks libvirt whether the old definition is still in effect.
+func (p *RestorePlan) define(ctx context.Context, text string) error {
+	err := p.host.WithConnection(ctx, "define "+p.from.Name, func(c *libvirt.Connect) error { return virt.DefineXML(c, text) })
+	if err == nil {
+		return nil
+	}
+	current, unknown := replaceable(ctx, p.host, p.from.Name, p.from.UUID)
+	if unknown != nil || current != p.current || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// finish does what remains once the guest is defined. Failures are only warnings by then.
+func (p *RestorePlan) finish(ctx context.Context) {
+	if err := os.Remove(p.keepPath(".journal")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		p.warn("%v", err)
+	}
+	if p.from.Autostart == nil {
+		return
+	}
+	if err := p.host.SetAutostart(ctx, p.from.Name, *p.from.Autostart); err != nil {
+		p.warn("the autostart setting was not restored: %v", err)
+	}
+}

@@ -1,0 +1,305 @@
+package definition
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
+// for Variables replaces the path of the UEFI variables. The cache and discard settings of the disks are preserved.
+func WithImages(xml string, files map[string]string) (string, error) {
+	text, err := virt.UserXML(xml)
+	if err != nil {
+		return "", err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return "", err
+	}
+	t.RemoveAttr("id")
+	for _, e := range t.Devices("disk") {
+		file := files[e.SelectElement("target").NotNil().SelectAttrValue("dev", "")]
+		if file == "" {
+			continue
+		}
+		before := e.SelectElement("driver").NotNil().Copy()
+		image.SetSource(e, image.Image{Path: file, Format: "qcow2"}, image.Image{})
+		for _, setting := range []string{"cache", "discard"} {
+			if value := before.SelectAttrValue(setting, ""); value != "" {
+				e.SelectElement("driver").CreateAttr(setting, value)
+			} else {
+				e.SelectElement("driver").RemoveAttr(setting)
+			}
+		}
+	}
+	if nvram := t.FindElement("os/nvram"); nvram != nil && files[image.NVRAMTarget] != "" {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
+		nvram.SetText(files[image.NVRAMTarget])
+	}
+	return t.String(), nil
+}
+
+// nvramDir is libvirt's directory for UEFI variables.
+const nvramDir = "/var/lib/libvirt/qemu/nvram"
+
+// FromBackup describes a guest that is to be defined from a backup. All fields except KeepDir are untrusted.
+type FromBackup struct {
+	Name, UUID string
+	XML        string
+	Targets    []string // of the disks in the backup
+	Firmware   wire.Firmware
+	Autostart  *bool // nil leaves the setting as it is
+
+	KeepDir string // receives a subdirectory with the guest's previous definition and TPM state
+}
+
+// RestorePlan is a restore that has been validated but has not changed anything yet.
+type RestorePlan struct {
+	Replaces    bool // the guest is defined on this host
+	ReplacesTPM bool
+	// Reads lists publicly readable host files that the definition uses, and Privileges any other access to the host.
+	// Neither includes what the guest's current definition has already.
+	Reads, Privileges []string
+	Warnings          []string
+
+	from             FromBackup
+	host             *virt.Host
+	tree             guestxml.Tree // the new definition, still with the original disks
+	current          string        // the current definition, if there is one
+	nvramDir, tpmDir string
+}
+
+// PlanRestore checks that the guest can be defined on this host from a backup.
+func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePlan, error) {
+	p := &RestorePlan{from: from, host: h, nvramDir: nvramDir, tpmDir: guestxml.TPMDir}
+	var err error
+	if p.tree, err = readRestored(from); err != nil {
+		return nil, fmt.Errorf("the definition in the backup is invalid: %w", err)
+	}
+	if p.current, err = replaceable(ctx, h, from.Name, from.UUID); err != nil {
+		return nil, err
+	}
+	var granted []guestxml.Access
+	currentVariables := ""
+	if p.Replaces = p.current != ""; p.Replaces {
+		current, err := guestxml.ReadTree(p.current)
+		if err != nil {
+			return nil, err
+		}
+		d, err := current.Domain()
+		if err != nil {
+			return nil, err
+		}
+		granted, currentVariables = current.HostAccess(), guestxml.VariablesFile(d)
+		p.ReplacesTPM = guestxml.EmulatedTPM(d) != nil && from.Firmware.TPM != nil
+	}
+	if currentVariables != "" {
+		p.nvramDir = filepath.Dir(currentVariables)
+	}
+	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
+	if nvram := p.tree.FindElement("os/nvram"); nvram != nil {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
+		nvram.SetText(currentVariables)
+	}
+	p.detachAbsent()
+	return p, p.review(granted)
+}
+
+// readRestored parses the definition in a backup, and makes sure that libvirt will see the same guest in it.
+func readRestored(from FromBackup) (guestxml.Tree, error) {
+	text, err := virt.UserXML(from.XML)
+	if err != nil {
+		return guestxml.Tree{}, err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return t, err
+	}
+	for _, path := range []string{"name", "uuid", "os", "devices", "os/nvram"} {
+		if len(t.FindElements(path)) > 1 {
+			return t, fmt.Errorf("it contains more than one <%s>", filepath.Base(path))
+		}
+	}
+	for tag, want := range map[string]string{"name": from.Name, "uuid": from.UUID} {
+		if e := t.SelectElement(tag).NotNil(); len(e.Child) != 1 || e.Text() != want {
+			return t, fmt.Errorf("its <%s> is not %q", tag, want)
+		}
+	}
+	if virt.MarkOf(t) != nil {
+		return t, errors.New("it describes a replica")
+	}
+	for _, target := range from.Targets {
+		count := 0
+		for _, disk := range t.Devices("disk") {
+			if disk.SelectElement("target").NotNil().SelectAttrValue("dev", "") == target {
+				count++
+			}
+		}
+		if count != 1 {
+			return t, fmt.Errorf("it contains disk %s %d times", target, count)
+		}
+	}
+	_, err = t.Domain()
+	return t, err
+}
+
+// replaceable returns the definition that a restore would replace, which is empty if the guest is not defined here.
+// It fails if the guest is not off, or if its name or its UUID belongs to another guest.
+func replaceable(ctx context.Context, h *virt.Host, name, uuid string) (string, error) {
+	return virt.Query(ctx, h, "look for "+name, func(c *libvirt.Connect) (text string, err error) {
+		err = virt.WithNamedDomain(c, name, func(d *libvirt.Domain) error {
+			if err := checkReplaceable(d, name, uuid); err != nil {
+				return err
+			}
+			text, err = virt.DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
+			return err
+		})
+		if !errors.Is(err, virt.ErrNoDomain) {
+			return text, err
+		}
+		other, err := c.LookupDomainByUUIDString(uuid)
+		if virt.HasCode(err, libvirt.ERR_NO_DOMAIN) {
+			return "", nil
+		}
+		if err != nil {
+			return "", fmt.Errorf("look up UUID %s: %w", uuid, err)
+		}
+		defer other.Free()
+		otherName, err := other.GetName()
+		return "", errors.Join(err, fmt.Errorf("the UUID in the backup belongs to the guest %s on this host; "+
+			"if that is the same guest, rename it to %s with virsh domrename", otherName, name))
+	})
+}
+
+func checkReplaceable(d *libvirt.Domain, name, uuid string) error {
+	i, err := virt.InspectDomain(d)
+	if err != nil {
+		return err
+	}
+	saved, err := d.HasManagedSaveImage(0)
+	switch {
+	case i.UUID != uuid:
+		return fmt.Errorf("another guest (UUID %s) has this name; rename it with virsh domrename", i.UUID)
+	case !i.IsOff():
+		return fmt.Errorf("the guest is %s; shut it down first", i.State)
+	case saved:
+		return fmt.Errorf("the guest would resume from its saved memory; discard that with virsh managedsave-remove %s",
+			shell.Arg(name))
+	}
+	return err
+}
+
+// detachAbsent removes media and disks that are neither in the backup nor on this host, because libvirt would not
+// start the guest with them. It warns about other missing files.
+func (p *RestorePlan) detachAbsent() {
+	for _, disk := range p.tree.Devices("disk") {
+		target := disk.SelectElement("target").NotNil().SelectAttrValue("dev", "")
+		path := disk.SelectElement("source").NotNil().SelectAttrValue("file", "")
+		if slices.Contains(p.from.Targets, target) || !isAbsent(path) {
+			continue
+		}
+		action := "the disk is detached"
+		if image.IsRemovable(disk) {
+			guestxml.Put(disk, "source", nil)
+			action = "the drive is left empty"
+		} else {
+			disk.Remove()
+		}
+		p.warn("%s (%s) is neither in the backup nor on this host, so %s", target, path, action)
+	}
+	for _, name := range []string{"os/loader", "os/kernel", "os/initrd", "os/dtb", "devices/emulator"} {
+		if path := p.tree.FindElement(name).NotNil().Text(); isAbsent(path) {
+			p.warn("the guest needs %s to start, which is neither in the backup nor on this host", path)
+		}
+	}
+}
+
+func isAbsent(path string) bool {
+	_, err := os.Stat(path)
+	return path != "" && errors.Is(err, fs.ErrNotExist)
+}
+
+func (p *RestorePlan) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+// review finds the access to the host that the new definition would add. It examines the definition in its final
+// form, with a random path in place of the files that the restore creates.
+func (p *RestorePlan) review(granted []guestxml.Access) error {
+	placeholder := "/" + rand.Text()
+	files := map[string]string{}
+	for _, target := range p.from.Targets {
+		files[target] = placeholder
+	}
+	if p.from.Firmware.Variables != nil {
+		files[image.NVRAMTarget] = placeholder
+	}
+	text, err := WithImages(p.tree.String(), files)
+	if err != nil {
+		return err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return err
+	}
+	currentVariables := p.tree.FindElement("os/nvram").NotNil().Text()
+	for _, a := range t.HostAccess(placeholder) {
+		switch {
+		case slices.Contains(granted, a), currentVariables != "" && a.What == "nvram: "+currentVariables:
+		case a.ReadOnlyFile != "" && isPublic(a.ReadOnlyFile):
+			p.Reads = append(p.Reads, a.What)
+		default:
+			p.Privileges = append(p.Privileges, a.What)
+		}
+	}
+	return nil
+}
+
+// isPublic reports whether every user of the host can read a file, or it does not exist.
+func isPublic(path string) bool {
+	if !filepath.IsAbs(path) {
+		return false
+	}
+	st, err := os.Stat(path)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	closed, err := ClosedDir(filepath.Dir(path))
+	return err == nil && closed == "" && st.Mode().IsRegular() && st.Mode()&0o004 != 0
+}
+
+// ClosedDir is the outermost directory on the way to a path that not everybody can pass through; empty: there
+// is none.
+func ClosedDir(path string) (closed string, err error) {
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return "", err
+	}
+	for ; ; path = filepath.Dir(path) {
+		st, err := os.Stat(path)
+		if err != nil {
+			return "", err
+		}
+		if st.Mode()&0o001 == 0 {
+			closed = path
+		}
+		if path == filepath.Dir(path) {
+			return closed, nil
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package image
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+func TestSharedStorageUnderAnotherName(t *testing.T) {
+	top := t.TempDir()
+	in := func(name string) string { return filepath.Join(top, name) }
+	err := errors.Join(
+		os.Mkdir(in("share"), 0o700), os.Mkdir(in("share2"), 0o700), os.Mkdir(in("vg"), 0o700),
+		os.WriteFile(in("share/a"), nil, 0o600), os.WriteFile(in("share2/a"), nil, 0o600),
+		os.Symlink(in("share"), in("vms")), os.Symlink(in("share/a"), in("image")), os.Symlink("/dev/null", in("vg/lv")),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		name, entry, path string
+		shared            bool
+	}{
+		{"the guest uses a link to the directory", in("share"), in("vms/a"), true},
+		{"the guest uses a link to the image", in("share"), in("image"), true},
+		{"the configuration uses a link", in("vms"), in("share/a"), true},
+		{"a device under another name", in("vg/lv"), "/dev/null", true},
+		{"a directory of links to devices", in("vg"), "/dev/null", true},
+		{"another device", in("vg"), "/dev/zero", false},
+		{"a directory with a similar name", in("share"), in("share2/a"), false},
+		{"an entry that does not exist", in("missing"), in("share/a"), false},
+	} {
+		want := ""
+		if c.shared {
+			want = c.entry
+		}
+		h := &virt.Host{Images: virt.Images{Shared: []string{c.entry}}}
+		if got, err := SharedOn(t.Context(), h, c.path); got != want || err != nil {
+			t.Errorf("%s: got %q and error %v, want %q", c.name, got, err, want)
+		}
+	}
+}
+
+func TestDetachedNodes(t *testing.T) {
+	const (
+		vda = `<disk type='file'><source file='/a' index='1'/><backingStore/></disk>`
+		vdb = `<disk type='file'><source file='/b' index='2'/>` +
+			`<backingStore type='file' index='3'><source file='/base'/><backingStore/></backingStore></disk>`
+		vdc = `<disk type='file'><source file='/c' index='5'/></disk>`
+	)
+	before := domainFromXML(t, "<devices>"+vda+vdb+"</devices>")
+	for _, c := range []struct {
+		name, now, top string
+		want           []string
+	}{
+		{"nothing changed", vda + vdb, "libvirt-2-format", nil},
+		{"a disk was attached", vda + vdb + vdc, "libvirt-2-format", nil},
+		{"a disk with a backing file was replaced", vda + vdc, "libvirt-2-format", []string{"2", "3"}},
+		{"a disk with an overlay was detached", vda, "libvirt-4-format", []string{"4", "2", "3"}},
+	} {
+		var want []string
+		for _, n := range c.want {
+			want = append(want, "libvirt-"+n+"-format", "libvirt-"+n+"-slice-sto", "libvirt-"+n+"-storage")
+		}
+		now := domainFromXML(t, "<devices>"+c.now+"</devices>")
+		got := detachedNodes(before, now, []Disk{{Node: "libvirt-1-format"}, {Node: c.top}})
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", c.name, got, want)
+		}
+	}
+}

@@ -1,0 +1,418 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/sysfile"
+)
+
+// TestLibvirtActivate: what was written into the RAM file while the standby waited is what
+// the guest sees, even if the kernel has swapped it out; and the guest that runs is an ordinary
+// domain in the user's words, of which no page exists twice, and which can be checkpointed again.
+func TestLibvirtActivate(t *testing.T) {
+	b := newBench(t)
+	before := b.guest("dom-activate")
+	c := b.copyOf(before.Name)
+	b.must(b.h.Destroy(b.ctx, before.Name))
+	s := b.standby(before.XML)
+	b.quietWhileWaiting(s)
+
+	pattern := bytes.Repeat([]byte("replica "), 1<<17)
+	const at = 32 << 20
+	copy(c.ram[c.main()][at:], pattern)
+	b.fill(s, c)
+	b.swapOut(s.RAMPath)
+
+	b.must(s.Activate(b.ctx, c.restore))
+	b.must(s.Settle(b.ctx))
+	t.Logf("%+v", s.Timing)
+	if got := b.memory(s.Name, at, len(pattern)); !bytes.Equal(got, pattern) {
+		t.Error("the guest does not see what is in its RAM file")
+	}
+	b.ordinary(before, s)
+	if again := b.copyOf(s.Name); !bytes.Equal(again.ram[again.main()][at:][:len(pattern)], pattern) {
+		t.Error("the restored guest's next replica is not like it")
+	}
+	b.sameCPU(before, s.Name)
+	if n := b.ownPages(s.PID); n > 0 {
+		t.Errorf("%d KiB of the restored guest's memory exist twice", n)
+	}
+	b.must(s.Discard())
+	if i := b.look(s.Name); i.State != "running" {
+		t.Errorf("%s after Discard of a standby that was let run", i.State)
+	}
+	b.must(b.h.Destroy(b.ctx, s.Name))
+	b.persists(s)
+}
+
+// fill gives a standby the guest's memory.
+func (b *bench) fill(s *standby.Standby, c *copied) {
+	b.Helper()
+	ram, err := os.OpenFile(s.RAMPath, os.O_RDWR, 0)
+	b.must(err)
+	_, err = ram.WriteAt(c.ram[c.main()], 0)
+	b.must(errors.Join(err, ram.Close()))
+}
+
+// swapOut has the kernel swap out what is in a RAM file, where there is swap.
+func (b *bench) swapOut(path string) {
+	b.Helper()
+	f, err := os.Open(path)
+	b.must(err)
+	defer f.Close()
+	st, err := f.Stat()
+	b.must(err)
+	m, err := unix.Mmap(int(f.Fd()), 0, int(st.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	b.must(err)
+	defer unix.Munmap(m)
+	sum := 0
+	for at := 0; at < len(m); at += 4096 {
+		sum += int(m[at]) // the kernel looks at pages that are mapped here
+	}
+	b.must(unix.Madvise(m, unix.MADV_PAGEOUT))
+	swaps, err := os.ReadFile("/proc/swaps")
+	b.must(err)
+	b.Logf("swapped out (%d):\n%s", sum, swaps)
+}
+
+// ownPages are the KiB of a process's RAM that are not the file's (proc_pid_smaps(5)).
+func (b *bench) ownPages(pid int) (kib int) {
+	b.Helper()
+	smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
+	b.must(err)
+	ram := false
+	for line := range strings.Lines(string(smaps)) {
+		f := strings.Fields(line)
+		if !strings.HasSuffix(f[0], ":") {
+			ram = strings.Contains(line, "/memfd:memory-backend-memfd")
+		} else if n := 0; ram && f[0] == "Anonymous:" {
+			_, err := fmt.Sscan(f[1], &n)
+			b.must(err)
+			kib += n
+		}
+	}
+	return kib
+}
+
+// quietWhileWaiting: a waiting standby does not write to its memory, and its XML and state can be had.
+func (b *bench) quietWhileWaiting(s *standby.Standby) {
+	b.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, 20*time.Second)
+	defer cancel()
+	start := time.Now()
+	i, err := b.h.Lookup(ctx, s.Name)
+	b.must(err)
+	b.Logf("looked up in %s: %s (%s), PID %d", time.Since(start).Round(time.Microsecond), i.State, i.Reason, i.PID)
+	if i.State != "waiting" || i.Running() || i.PID != s.PID {
+		b.Errorf("a waiting standby is %s, PID %d", i.State, i.PID)
+	}
+	if ram, err := os.ReadFile(s.RAMPath); err != nil || len(bytes.Trim(ram, "\x00")) > 0 {
+		b.Errorf("the standby has written to its memory (%v)", err)
+	}
+	for _, n := range s.NICs {
+		if n.Bridge != "br0" || !strings.HasPrefix(n.Tap, hostnet.TapPrefix) {
+			b.Errorf("interface %+v", n)
+		}
+	}
+}
+
+func (b *bench) ordinary(before virt.Info, s *standby.Standby) {
+	b.Helper()
+	i := b.look(s.Name)
+	if i.State != "running" || i.UUID != before.UUID || i.QEMUVersion == "" || i.PID != s.PID || len(i.NICs) != 2 {
+		b.Errorf("after Activate: %+v", i)
+	}
+	if p := preflight.ProtectionProblems(b.ctx, b.h, i); len(p) > 0 {
+		b.Errorf("cannot be protected again: %q", p)
+	}
+	for _, n := range i.NICs {
+		for line := range strings.Lines(b.links()) {
+			if strings.HasPrefix(line, n.Tap) && !strings.Contains(line, "UP") {
+				b.Errorf("not up: %s", line)
+			}
+		}
+	}
+	plain, err := i.Definition()
+	b.must(err)
+	b.userWords(plain)
+}
+
+// userWords checks a definition against firmwareGuest.
+func (b *bench) userWords(xml string) {
+	b.Helper()
+	d, err := guestxml.Parse(xml)
+	b.must(err)
+	if d.Metadata != nil || d.MemoryBacking != nil {
+		b.Errorf("hamgr's words are left: %s", xml)
+	}
+	if d.CPU == nil || d.CPU.Mode != "host-model" || len(d.CPU.Features) > 0 {
+		b.Errorf("the CPU is not in the user's words: %s", xml)
+	}
+	n := d.Devices.Interfaces
+	if n[1].Target == nil || n[1].Target.Dev != "uplink7" || n[0].Target != nil {
+		b.Errorf("names of taps: %+v, %+v", n[0].Target, n[1].Target)
+	}
+}
+
+// sameCPU checks that a domain has the very CPU of a guest.
+func (b *bench) sameCPU(guest virt.Info, name string) {
+	b.Helper()
+	i, err := b.h.Inspect(b.ctx, name)
+	b.must(err)
+	is, err := xml.Marshal(i.Domain.CPU)
+	b.must(err)
+	want, err := xml.Marshal(guest.Domain.CPU)
+	b.must(err)
+	if !bytes.Equal(is, want) {
+		b.Errorf("%s has the CPU\n%s, and the guest had\n%s", name, is, want)
+	}
+}
+
+// TestLibvirtCPUStays: a guest keeps the CPU that QEMU gave it, whatever its XML says: another host would make something
+// else of host-model, and a named model may lack features here. Its name is one that libvirt writes in its own way in places.
+func TestLibvirtCPUStays(t *testing.T) {
+	b := newBench(t)
+	for _, cpu := range []libvirtxml.DomainCPU{
+		{Mode: "host-model"},
+		{Mode: "custom", Match: "exact", Check: "none", Model: &libvirtxml.DomainCPUModel{Fallback: "allow", Value: "Skylake-Server"}},
+	} {
+		const name = `R&D's <"cpu">`
+		before := b.start(name, b.changed(firmwareGuest(t, name), func(d *libvirtxml.Domain) { d.CPU, d.Clock = &cpu, &libvirtxml.DomainClock{Offset: "localtime"} }))
+		if !strings.Contains(before.XML, `<clock offset="timezone" timezone="`) {
+			t.Errorf("other hosts start it with its clock in another time zone: %s", before.XML)
+		}
+		if cpu := before.Domain.CPU; cpu.Check != "full" || len(cpu.Features) == 0 {
+			t.Errorf("libvirt does not say what CPU the guest has: %+v", cpu)
+		}
+		needs, err := preflight.NeedsOf(b.ctx, b.h, before, false)
+		b.must(err)
+		b.must(b.h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+			d, err := guestxml.Parse(needs.XML)
+			b.must(err)
+			list, err := preflight.CheckCPU(c, d, "")
+			if len(list) > 0 {
+				t.Errorf("its own host does not fit: %q", list)
+			}
+			return err
+		}))
+		b.must(b.h.Destroy(b.ctx, before.Name))
+		s := b.standby(before.XML)
+		b.sameCPU(before, s.Name)
+		b.must(s.Discard())
+		own, err := before.Definition()
+		b.must(err)
+		if d, err := guestxml.Parse(own); err != nil || d.CPU.Mode != cpu.Mode || d.CPU.Check == "full" || len(d.CPU.Features) > 0 {
+			t.Errorf("the definition is not in the user's words: %+v, %v", d.CPU, err)
+		}
+	}
+}
+
+func (b *bench) persists(s *standby.Standby) {
+	b.Helper()
+	i := b.look(s.Name)
+	// How it ended is libvirt's to word: a standby ended in mid-restore has "failed".
+	if i.State != "shut off" {
+		b.Errorf("%s, end %d", i.State, i.End)
+	}
+	b.userWords(i.XML)
+	b.undefine(s.Name)
+}
+
+func (b *bench) undefine(name string) {
+	b.Helper()
+	b.must(b.h.WithDomain(b.ctx, name, "undefine", func(d *libvirt.Domain) error { return d.Undefine() }))
+	if _, err := b.h.Lookup(b.ctx, name); !errors.Is(err, virt.ErrNoDomain) {
+		b.Errorf("after undefine: %v", err)
+	}
+}
+
+// TestLibvirtDiscard: nothing of a standby is left, and the user's definition is.
+func TestLibvirtDiscard(t *testing.T) {
+	b := newBench(t)
+	before := b.guest("dom-discard")
+	b.must(b.h.Define(b.ctx, before.XML))
+	b.must(b.h.Destroy(b.ctx, before.Name))
+	s := b.standby(before.XML)
+	start := time.Now()
+	b.must(s.Discard())
+	t.Logf("discarded in %s", time.Since(start).Round(time.Millisecond))
+	b.must(s.Discard())
+	b.nothingLeft(s)
+	b.persists(s)
+}
+
+// TestLibvirtBadStream: a stream that QEMU does not take, or that breaks off, is an error
+// with libvirt's reason, and nothing is left.
+func TestLibvirtBadStream(t *testing.T) {
+	b := newBench(t)
+	before := b.guest("dom-bad")
+	b.must(b.h.Destroy(b.ctx, before.Name))
+	broken := errors.New("the replica cannot be read")
+	for name, write := range map[string]func(io.Writer) error{
+		"garbage": func(w io.Writer) error { _, err := w.Write(make([]byte, 1<<16)); return err },
+		"empty":   func(io.Writer) error { return nil },
+		"broken":  func(io.Writer) error { return broken },
+	} {
+		s := b.standby(before.XML)
+		err := s.Activate(b.ctx, write)
+		t.Logf("%s: %v", name, err)
+		if err == nil || name == "broken" && !errors.Is(err, broken) {
+			t.Errorf("%s: %v", name, err)
+		}
+		b.must(s.Discard())
+		b.nothingLeft(s)
+	}
+	if _, err := b.h.Lookup(b.ctx, before.Name); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("left: %v", err)
+	}
+}
+
+// TestLibvirtCleanStale: what waits is ended, and nothing else. A guest of the user's that runs is not touched.
+func TestLibvirtCleanStale(t *testing.T) {
+	b := newBench(t)
+	before := b.guest("dom-stale")
+	user := b.guestLike(before, "dom-user")
+	b.must(b.h.Destroy(b.ctx, before.Name))
+	s := b.standby(before.XML)
+	if _, err := standby.Prepare(b.ctx, b.h, standby.Spec{XML: user.XML}); !errors.Is(err, virt.ErrBusy) {
+		t.Errorf("a standby of a guest that runs here: %v", err)
+	}
+	tried := strings.Replace(before.XML, before.UUID, "0d1f2a3b-98f6-40c2-bc7a-8ceeb54e746e", 1)
+	trial, err := guestxml.ReadTree(b.changed(tried, func(d *libvirtxml.Domain) { d.Name, d.Devices.Interfaces = "dom-tried", nil }))
+	b.must(err)
+	trial.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: "trial", State: virt.MarkWaiting, Moves: true, Original: virt.OriginalOf(trial)}).Element())
+	b.must(b.h.CreatePaused(b.ctx, "dom-tried", "trial", trial.String()))
+	b.must(standby.CleanStale(b.ctx, b.h))
+	if _, err := b.h.Lookup(b.ctx, "dom-tried"); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("a trial whose process has ended is left: %v", err)
+	}
+	select {
+	case <-s.Ended():
+	case <-time.After(patience):
+		t.Fatal("the standby lives on")
+	}
+	b.nothingLeft(s)
+	if i := b.look(user.Name); i.PID != user.PID || i.State != "running" {
+		t.Errorf("the user's guest: %+v", i)
+	}
+	b.must(s.Discard())
+}
+
+// guestLike starts another guest without interfaces.
+func (b *bench) guestLike(i virt.Info, name string) virt.Info {
+	b.Helper()
+	return b.start(name, b.changed(i.XML, func(d *libvirtxml.Domain) { d.Name, d.UUID, d.Devices.Interfaces = name, "", nil }))
+}
+
+// TestLibvirtSpanningTree: a standby hears nothing while it waits. When it is let run, it has its network at once, also
+// at a bridge that makes new ports wait.
+func TestLibvirtSpanningTree(t *testing.T) {
+	b := newBench(t)
+	b.spanningTree("br0")
+	before := b.guest("dom-tree")
+	c := b.copyOf(before.Name)
+	b.must(b.h.Destroy(b.ctx, before.Name))
+	s := b.standby(before.XML)
+	for _, n := range s.NICs {
+		b.awaitForwarding(n.Tap)
+		if b.hears(n.Tap) {
+			t.Errorf("%s hears what is sent, while the standby waits", n.Tap)
+		}
+	}
+	b.fill(s, c)
+	b.must(s.Activate(b.ctx, c.restore))
+	for _, n := range s.NICs {
+		b.must(input.Clear([]string{n.Tap}))
+		if state := portState(n.Tap); state != forwarding {
+			t.Errorf("the guest runs, and its port %s is in state %d", n.Tap, state)
+		}
+		if !b.hears(n.Tap) {
+			t.Errorf("the guest runs, and %s hears nothing", n.Tap)
+		}
+	}
+	b.must(b.h.Destroy(b.ctx, s.Name))
+}
+
+// spanningTree turns it on, with the shortest wait that the kernel has: two seconds, twice.
+func (b *bench) spanningTree(bridge string) {
+	b.Helper()
+	set := func(on string) {
+		out, err := exec.Command("ip", "link", "set", bridge, "type", "bridge", "forward_delay", "200", "stp_state", on).CombinedOutput()
+		if err != nil {
+			b.Errorf("%v: %s", err, out)
+		}
+	}
+	set("1")
+	b.Cleanup(func() { set("0") })
+}
+
+const forwarding = 3 // BR_STATE_FORWARDING, include/uapi/linux/if_bridge.h
+
+// awaitForwarding looks at a port whenever the kernel tells of a change of any link.
+func (b *bench) awaitForwarding(tap string) {
+	b.Helper()
+	changed, done := make(chan netlink.LinkUpdate, 1), make(chan struct{})
+	defer close(done)
+	b.must(netlink.LinkSubscribe(changed, done))
+	for portState(tap) != forwarding {
+		select {
+		case <-changed:
+		case <-b.ctx.Done():
+			b.Fatalf("%s is still no forwarding port, but in state %d", tap, portState(tap))
+		}
+	}
+}
+
+func portState(tap string) uint64 { return sysfile.Number("/sys/class/net/"+tap+"/brport", "state") }
+
+// hears sends a frame to everybody on br0, and says whether it came to the tap. The kernel delivers it before the call
+// returns.
+func (b *bench) hears(tap string) bool {
+	b.Helper()
+	open := func(dev string, protocol uint16) int {
+		link, err := netlink.LinkByName(dev)
+		b.must(err)
+		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+		b.must(err)
+		b.must(unix.Bind(fd, &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index, Protocol: protocol}))
+		return fd
+	}
+	at, from := open(tap, binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL})), open("br0", 0)
+	defer unix.Close(at)
+	defer unix.Close(from)
+	frame := append(bytes.Repeat([]byte{0xff}, 6), "\x02hamgr\x88\xb5 a frame for everybody"...)
+	_, err := unix.Write(from, frame)
+	b.must(err)
+	got := make([]byte, 2048)
+	for {
+		n, err := unix.Read(at, got)
+		if err != nil {
+			return false
+		}
+		if bytes.HasPrefix(got[:n], frame) {
+			return true
+		}
+	}
+}

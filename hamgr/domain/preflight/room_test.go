@@ -1,0 +1,38 @@
+package preflight
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+)
+
+// TestDiskMisfits: a directory has to have room, and QEMU has to reach it.
+func TestDiskMisfits(t *testing.T) {
+	home, err := os.MkdirTemp("/var/tmp", "disks")
+	must(t, err)
+	defer os.RemoveAll(home)
+	for _, c := range []struct {
+		mode os.FileMode
+		need uint64
+		want string
+	}{
+		{0o711, 1 << 20, ""},
+		{0o711, 1 << 60, "MiB free"},
+		{0o700, 1 << 20, "chmod o+x " + home},
+	} {
+		must(t, os.Chmod(home, c.mode))
+		list, err := CheckDiskDir(t.Context(), home+"/of/hamgr", "", []image.Disk{{Allocated: c.need / 2}, {Allocated: c.need / 2}})
+		must(t, err)
+		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0], c.want)) {
+			t.Errorf("%v, %d bytes: %q, want %q", c.mode, c.need, list, c.want)
+		}
+	}
+	if left, err := os.ReadDir(home + "/of/hamgr"); err != nil || len(left) > 0 {
+		t.Errorf("left: %v, %v", left, err)
+	}
+	if list, err := CheckDiskDir(t.Context(), "/proc/none", "", nil); err != nil || len(list) > 0 {
+		t.Errorf("a guest without disks: %q, %v", list, err)
+	}
+}

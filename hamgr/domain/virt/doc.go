@@ -1,0 +1,13 @@
+// Package virt is hamgr's connection to the libvirt daemon of one host. It inspects, starts and stops domains, delivers
+// their events, and gives access to the QEMU monitor and the guest agent.
+//
+// A call into libvirt cannot be interrupted, and can hang for as long as a QEMU does. Calls therefore have a time
+// limit, each uses a connection of its own, and only one call at a time is sent to each QEMU.
+//
+// # Goroutines
+//
+//	owner    goroutine                       ends
+//	process  libvirt's event loop            never; libvirt has one per process
+//	Host     reconnects for events           with Host.Close
+//	call     one blocking call into libvirt  when libvirt returns; see Bounded
+package virt

@@ -1,0 +1,26 @@
+package virt
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// TestUserWith: a guest of a user's own session is found while it runs, and when it is only defined.
+func TestUserWith(t *testing.T) {
+	root := t.TempDir()
+	for _, file := range []string{"run/user/4294967/libvirt/qemu/run/runs.xml", "home/ann/.config/libvirt/qemu/off.xml", "run/user/0/secret.xml"} {
+		path := filepath.Join(root, file)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, want := range map[string]string{"runs": "4294967", "off": "ann", "nobody": "", "": "", "../../../secret": ""} {
+		if got := userWith(root, name); got != want {
+			t.Errorf("%q is of %q, not %q", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package virt
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+)
+
+// TestClockInLocalTime: wherever the guest is started, its clock is in the zone that it has here.
+func TestClockInLocalTime(t *testing.T) {
+	link, copied := filepath.Join(t.TempDir(), "link"), filepath.Join(t.TempDir(), "copy")
+	must(t, os.Symlink("../usr/share/zoneinfo/Europe/Berlin", link))
+	must(t, os.WriteFile(copied, []byte("TZif2\n\x00\nCET-1CEST,M3.5.0,M10.5.0/3\n"), 0o600))
+	for _, c := range []struct{ clock, file, want string }{
+		{`<clock offset="localtime"><timer name="rtc"/></clock>`, link, `<clock offset="timezone" timezone="Europe/Berlin"><timer name="rtc"/></clock>`},
+		{`<clock offset="localtime"/>`, copied, `<clock offset="timezone" timezone="CET-1CEST,M3.5.0,M10.5.0/3"/>`},
+		{`<clock offset="localtime"/>`, copied + ".none", `<clock offset="timezone" timezone="UTC"/>`},
+		{`<clock offset="variable" adjustment="-60" basis="localtime"/>`, link, `<clock offset="variable" adjustment="7140" basis="utc"/>`},
+		{`<clock offset="variable" adjustment="-60" basis="utc"/>`, link, `<clock offset="variable" adjustment="-60" basis="utc"/>`},
+		{`<clock offset="utc"/>`, link, `<clock offset="utc"/>`},
+	} {
+		tree, err := guestxml.ReadTree("<domain>" + c.clock + "</domain>")
+		must(t, err)
+		if err := useZone(tree, c.file, 7200); err != nil || tree.String() != "<domain>"+c.want+"</domain>" {
+			t.Errorf("%s, %s: %s, %v", c.clock, c.file, tree, err)
+		}
+	}
+}
+
+// TestStays: a device of the host does not move.
+func TestStays(t *testing.T) {
+	for devices, stays := range map[string]bool{bootedDisk: false, bootedDisk + pciDevice("0x01"): true} {
+		var i Info
+		must(t, i.read("<domain type='kvm'><name>g1</name><devices>"+devices+"</devices></domain>"))
+		if got := i.Stays(); (got != "") != stays {
+			t.Errorf("%s: %q", devices, got)
+		}
+	}
+}
