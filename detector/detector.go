@@ -219,7 +219,7 @@ func (d *Detector) Run(ctx context.Context) error {
 	defer cancel()
 	defer d.closeListeners() // ends the second path
 	wg.Go(func() {
-		for wait.For(beating, d.tick()) == nil {
+		for wait.Sleep(beating, d.tick()) == nil {
 		}
 	})
 	if d.second != nil {

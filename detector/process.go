@@ -87,7 +87,7 @@ func (p *Process) awaitKill(ctx context.Context, fd int) (unix.WaitStatus, bool)
 		if status, ok := p.dying(fd); ok {
 			return status, true
 		}
-		_ = wait.For(ctx, interval)
+		_ = wait.Sleep(ctx, interval)
 	}
 	return 0, false
 }

@@ -76,6 +76,6 @@ func awaitThreadFDs(ctx context.Context, tids []int) error {
 func probeThreads(ctx context.Context, pid int, tids []int) {
 	exited := func(tid int) bool { return unix.Tgkill(pid, tid, 0) != nil }
 	for ctx.Err() == nil && !slices.ContainsFunc(tids, exited) {
-		_ = wait.For(ctx, time.Until(time.Now().Truncate(maxExitPoll).Add(maxExitPoll)))
+		_ = wait.Sleep(ctx, time.Until(time.Now().Truncate(maxExitPoll).Add(maxExitPoll)))
 	}
 }

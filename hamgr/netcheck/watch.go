@@ -26,7 +26,7 @@ func (n *Network) Watch(ctx context.Context, leads func() bool, changed func() <
 			return
 		case <-time.After(pause):
 		case <-heartbeats:
-			if wait.For(ctx, watchAgain) != nil { // it may be a failover, which has more urgent things to ask
+			if wait.Sleep(ctx, watchAgain) != nil { // it may be a failover, which has more urgent things to ask
 				return
 			}
 		}

@@ -74,7 +74,7 @@ const (
 func endCopy(ctx context.Context, c *qmp.Client, most time.Duration) error {
 	p := passes{turned: time.Now()}
 	p.began = p.turned
-	for wait.For(ctx, lookAtPasses) == nil {
+	for wait.Sleep(ctx, lookAtPasses) == nil {
 		asked := time.Now()
 		s, err := queryStatus(ctx, c)
 		if err != nil || !p.endless(s.RAM, asked, time.Now()) || s.run != "running" {
@@ -84,7 +84,7 @@ func endCopy(ctx context.Context, c *qmp.Client, most time.Duration) error {
 		if err != nil {
 			return err
 		}
-		if stopped && wait.For(ctx, most) == nil {
+		if stopped && wait.Sleep(ctx, most) == nil {
 			return fmt.Errorf("colo: the guest was paused for %v during the last pass of its initial sync; check that the backup host is reachable and that the network is fast enough", most)
 		}
 	}

@@ -88,7 +88,7 @@ type poll struct{ next time.Duration }
 
 func (p *poll) wait(ctx context.Context) error {
 	p.next = min(max(p.next*2, 2*time.Millisecond), 32*time.Millisecond)
-	return wait.For(ctx, p.next)
+	return wait.Sleep(ctx, p.next)
 }
 
 // QEMU ends when a checkpoint meets a guest in a state without a way to or from "colo" (system/runstate.c, read in 10.0): to there from

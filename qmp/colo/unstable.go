@@ -80,7 +80,7 @@ func enable(ctx context.Context, c *qmp.Client, v Version, o Options) error {
 // QEMU reports how that one ended until then. Before the first one it reports nothing, so a guest that has not run yet gets a pause.
 func endSession(ctx context.Context, c *qmp.Client, s status) error {
 	if s.run == "finish-migrate" {
-		if err := wait.For(ctx, 50*time.Millisecond); err != nil {
+		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}

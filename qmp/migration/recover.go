@@ -50,7 +50,7 @@ func Recover(ctx context.Context, c *qmp.Client) error {
 		default:
 			return reset(ctx, c)
 		}
-		if err := wait.For(ctx, soonEvery); err != nil {
+		if err := wait.Sleep(ctx, soonEvery); err != nil {
 			return errors.Join(fmt.Errorf("QEMU does not resume its guest (migration %q, guest %q): %w", now.Status, run, err), refused)
 		}
 	}

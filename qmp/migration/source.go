@@ -108,7 +108,7 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 		if s.pass.stopped || s.pass.done > 0 && s.pass.each < time.Second {
 			pause = soonEvery
 		}
-		if err := wait.For(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func (s *Source) Switch(ctx context.Context) error {
 		if _, there, err := s.look(ctx, "completed"); err != nil || there {
 			return err
 		}
-		if err := wait.For(ctx, soonEvery); err != nil {
+		if err := wait.Sleep(ctx, soonEvery); err != nil {
 			return err
 		}
 	}

@@ -135,7 +135,7 @@ func (n *Node) LeaseOf(name string) time.Time {
 // Sleep waits for d, or until ctx ends.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
-		_ = wait.For(ctx, d)
+		_ = wait.Sleep(ctx, d)
 	}
 	return ctx.Err()
 }

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/tickle"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -39,7 +39,7 @@ type connections struct {
 func (g *guest) watchConnections(ctx context.Context, uuid string) {
 	c := &connections{guest: g, table: tickle.NewTable(g.node.Connections(uuid), time.Now())}
 	defer c.closePorts()
-	for node.Sleep(ctx, connectionsEvery) == nil {
+	for wait.Sleep(ctx, connectionsEvery) == nil {
 		o, runs := c.runsHere()
 		if !runs {
 			continue

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // QEMU pauses a guest whose image cannot grow, before the guest notices. Its backup has disks of its own, on which it can continue with its memory. In mode
@@ -46,7 +46,7 @@ func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 // endWithDisk ends a session when the guest's disk is full, and in mode restart when it stays full.
 func (s *stream) endWithDisk() {
 	defer s.degraded.diskFull.Store(false)
-	for f := (fullDisk{}); node.Sleep(s.ctx, diskEvery) == nil; {
+	for f := (fullDisk{}); wait.Sleep(s.ctx, diskEvery) == nil; {
 		full := domain.PauseReason(s.initial.Domain) == domain.ByDisk
 		waits, tooLong := f.waits(time.Now(), full)
 		if tooLong || full && s.initial.Mode != core.ModeRestart {

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // A guest's clock stops with the guest, at each checkpoint. The guest gets that time back through its agent, in steps
@@ -76,7 +76,7 @@ func (c *guestClock) owe(d time.Duration) {
 
 func (c *guestClock) run(ctx context.Context) {
 	c.began = time.Now()
-	for node.Sleep(ctx, clockTick) == nil {
+	for wait.Sleep(ctx, clockTick) == nil {
 		if c.runs() {
 			c.round(ctx)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/qmp/migration"
 )
@@ -74,7 +75,7 @@ func (m *machine) look(ending bool) protocol.Guest {
 			m.fate.note(func(f *fate) { f.reason = info.Reason })
 			return m.fate.known().meant(howEnded(info.End, m.qemu))
 		}
-		_ = node.Sleep(ctx, endPoll)
+		_ = wait.Sleep(ctx, endPoll)
 	}
 	if m.qemu == nil || m.lifetime.Err() != nil {
 		return protocol.Unknown
@@ -132,7 +133,7 @@ func (m *machine) awaitOver(ctx context.Context) {
 		if info, err := m.node.Libvirt.Inspect(ctx, m.domain); errors.Is(err, domain.ErrNoDomain) || err == nil && info.End != domain.EndNone {
 			return
 		}
-		_ = node.Sleep(ctx, endPoll)
+		_ = wait.Sleep(ctx, endPoll)
 	}
 }
 
@@ -217,7 +218,7 @@ func (m *machine) awaitRestore() {
 			return
 		}
 	}
-	_ = node.Sleep(ctx, announced)
+	_ = wait.Sleep(ctx, announced)
 }
 
 // freeQEMU takes QEMU out of the last session if it did not leave that when the session ended,
@@ -231,7 +232,7 @@ func (m *machine) freeQEMU(ctx context.Context, once bool) {
 		} else if err == nil || once {
 			return
 		}
-		if node.Sleep(ctx, pause) != nil {
+		if wait.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

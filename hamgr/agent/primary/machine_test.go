@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -181,7 +180,7 @@ func TestWatchdog(t *testing.T) {
 	}{
 		"slow checkpoints": {func(ctx context.Context, w *wait.Watchdog) {
 			for ctx.Err() == nil {
-				_ = w.During(func() error { return node.Sleep(ctx, watchdogTick*(watchdogTicks-2)) })
+				_ = w.During(func() error { return wait.Sleep(ctx, watchdogTick*(watchdogTicks-2)) })
 			}
 		}, false},
 		"a slow backup": {func(ctx context.Context, _ *wait.Watchdog) { <-ctx.Done() }, false},

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // orders holds what the cluster wants of one guest on this host, and derives the guest's lease from it.
@@ -106,7 +107,7 @@ func (r *orders) isOurs(ctx context.Context) bool {
 		if until := r.lease(); !until.Before(newest) && time.Now().Before(until) {
 			return true
 		}
-		if node.Sleep(ctx, closeDelay) != nil {
+		if wait.Sleep(ctx, closeDelay) != nil {
 			return false
 		}
 	}

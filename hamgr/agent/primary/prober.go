@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/probe"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // prober asks the guest's service whether it answers, for as long as the guest runs here.
@@ -83,7 +84,7 @@ func (j *Job) excused(o core.Protection) bool {
 // run begins anew with what a probe is by then after each interval.
 func (r *prober) run(ctx context.Context) {
 	o, _ := r.state()
-	for node.Sleep(ctx, cmp.Or(o.Probe.Interval, time.Second)) == nil {
+	for wait.Sleep(ctx, cmp.Or(o.Probe.Interval, time.Second)) == nil {
 		var runs bool
 		if o, runs = r.state(); !runs {
 			r.failed, r.silent = 0, time.Time{}

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 func (n *network) watchReach(ctx context.Context) {
 	var w reachWatch
 	defer w.close()
-	for last := ""; node.Sleep(ctx, reachEvery) == nil; {
+	for last := ""; wait.Sleep(ctx, reachEvery) == nil; {
 		o := n.Order()
 		if o == nil || !runsOn(n.node.Name, *o) {
 			w.close()

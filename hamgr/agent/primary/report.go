@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // reporter sends a primary's commands to the cluster.
@@ -50,7 +51,7 @@ func (r *reporter) Propose(c core.Command) error {
 	return err
 }
 
-func (r *reporter) Pause() bool { return node.Sleep(r.of.lifetime, node.Pause) == nil }
+func (r *reporter) Pause() bool { return wait.Sleep(r.of.lifetime, node.Pause) == nil }
 
 func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, func() {}) }
 

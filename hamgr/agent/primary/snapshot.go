@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // A guest that hamgr freezes must be thawed whatever fails. Its replica is frozen too, so the cluster records the
@@ -202,7 +202,7 @@ func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed b
 
 // thawLeftovers ends the freeze that the cluster has recorded.
 func (j *Job) thawLeftovers(ctx context.Context) {
-	for failures, pause := 0, thawEvery; node.Sleep(ctx, pause) == nil; {
+	for failures, pause := 0, thawEvery; wait.Sleep(ctx, pause) == nil; {
 		if o, runs := j.runsHere(); !runs || !o.Frozen {
 			failures, pause = 0, thawEvery
 			continue

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // QEMU lets its guest run after each checkpoint, and when it leaves a session, also one that somebody
@@ -45,7 +45,7 @@ const errAsleep = takenOver("it is in sleep mode, and was taken over from its la
 // awaitReboot returns when libvirt has let a guest run that it reboots. It may have failed to.
 func (s *stream) awaitReboot() error {
 	for end := time.Now().Add(killsWithin); s.fate.known().reboots() && time.Now().Before(end); {
-		if err := node.Sleep(s.ctx, userEvery); err != nil {
+		if err := wait.Sleep(s.ctx, userEvery); err != nil {
 			return err
 		}
 	}
@@ -61,7 +61,7 @@ func (s *stream) awaitAwake() error {
 			return err
 		}
 		for end := time.Now().Add(asleepEvery); time.Now().Before(end) && s.vcpus.idle(); {
-			if err := node.Sleep(s.ctx, userEvery); err != nil {
+			if err := wait.Sleep(s.ctx, userEvery); err != nil {
 				return err
 			}
 		}
@@ -147,7 +147,7 @@ func (s *stream) awaitResumed() error {
 		if told := s.tellSuspended(why == domain.ByUser); told && (why == "" || moving) {
 			return nil
 		}
-		if err := node.Sleep(s.ctx, userEvery); err != nil {
+		if err := wait.Sleep(s.ctx, userEvery); err != nil {
 			return err
 		}
 	}
