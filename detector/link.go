@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/qos"
 )
 
 // link is the connected socket to one peer; nil conn: not dialled yet.
@@ -29,6 +31,7 @@ func (l *link) send(b []byte, local net.IP) (refused bool) {
 		if err != nil {
 			return false
 		}
+		_ = qos.Set(conn, qos.Heartbeat) // Unmarked heartbeats are better than none.
 		l.conn = conn
 	}
 	_, err := l.conn.Write(b)

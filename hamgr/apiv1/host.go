@@ -34,6 +34,10 @@ type Stats struct {
 	Asleep      bool   `json:"asleep,omitempty"`   // the guest has suspended itself to memory
 	Panicked    bool   `json:"panicked,omitempty"` // the guest stands still since its kernel panicked, by its on_crash
 	SyncPercent int    `json:"sync_percent"`
+
+	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
+	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
+
 	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the first copy of the disks, in the last session
 	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the disks take on the backup, as that says
 	Backend     string `json:"buffer_backend,omitempty"`

@@ -76,8 +76,8 @@ type Config struct {
 	// Default checkpoint interval in checkpoint mode. In buffer mode, hamgr aims to hold outgoing packets for no more
 	// than four times this value.
 	Epoch time.Duration `yaml:"epoch"`
-	// Bandwidth limit for the initial sync of a guest's memory and disks, in MiB/s. The default suits 10 Gbit/s; use 80
-	// for 1 Gbit/s.
+	// Bandwidth limit for the initial syncs of memory and disks, in MiB/s. All syncs from this host share it. The
+	// default suits 10 Gbit/s; use 80 for 1 Gbit/s.
 	SyncMiB uint64 `yaml:"sync_mib_per_s"`
 	// Settings for failure detection. They must be the same on all nodes at all times, so stop hamgr everywhere to
 	// change them.

@@ -24,6 +24,10 @@ type Options struct {
 	MaxBandwidth    uint64        // of the first copy while the guest runs, bytes a second; default 10 GiB/s
 	DowntimeLimit   time.Duration // of the end of the first copy, in whole ms, with KVM; default 300 ms
 
+	// OnRunning is called frequently during the first copy, whenever QEMU confirms that the guest is running. Its
+	// argument is the share of the guest's CPU time that QEMU withholds so that the copy converges. It may be nil.
+	OnRunning func(throttlePercent int)
+
 	lastPassMost time.Duration // default 5 s
 }
 
@@ -42,7 +46,7 @@ const disarmTimeout = 5 * time.Second
 // still on return, until Ready. After an error the guest runs and COLO is off; if even that
 // failed, the error says so.
 //
-// Errors: ErrUnsupported, ErrTruncated (QEMU or its guest died), ErrProtocol, the sink's
+// Errors: ErrUnsupported, ErrNoConvergence, ErrTruncated (QEMU or its guest died), ErrProtocol, the sink's
 // own, ctx's cause.
 func Arm(ctx context.Context, c *qmp.Client, o Options, sink Sink) (*Session, error) {
 	o.defaults()
@@ -79,7 +83,7 @@ func Arm(ctx context.Context, c *qmp.Client, o Options, sink Sink) (*Session, er
 		return nil, joinCleanup(err, recoverFrom(ctx, c))
 	}
 	s := &Session{client: c, conn: conn, in: newReader(conn, sink)}
-	if err := s.firstCopy(ctx, v, o.lastPassMost); err != nil {
+	if err := s.firstCopy(ctx, v, o); err != nil {
 		conn.Close()
 		return nil, joinCleanup(err, recoverFrom(ctx, c))
 	}

@@ -39,6 +39,7 @@ type fakeQEMU struct {
 	commands  []string
 	downtime  int    // the parameter downtime-limit, ms
 	bandwidth uint64 // the parameter max-bandwidth
+	throttle  int    // percent, while auto-converge is on
 	passes    int    // of the first copy
 	problem   error  // the agent's answers were not the golden ones
 	action    struct{ Panic string }
@@ -46,7 +47,7 @@ type fakeQEMU struct {
 
 func newFake(t *testing.T, g *golden) (*fakeQEMU, *qmp.Client) {
 	q := &fakeQEMU{golden: g, run: "running", migration: "none", refuse: map[string]error{},
-		caps: map[string]bool{"xbzrle": true, "events": true, "multifd": false, "x-colo": false, "return-path": false}}
+		caps: map[string]bool{"xbzrle": true, "events": true, "multifd": false, "x-colo": false, "return-path": false, "auto-converge": false}}
 	t.Cleanup(func() {
 		q.work.Wait()
 		if q.file != nil {
@@ -118,7 +119,11 @@ func (q *fakeQEMU) progress() any {
 	if q.migration != "active" {
 		return map[string]string{"status": q.migration}
 	}
-	return map[string]any{"status": q.migration, "ram": map[string]int{"dirty-sync-count": q.passes}}
+	info := map[string]any{"status": q.migration, "ram": map[string]int{"dirty-sync-count": q.passes}}
+	if q.caps["auto-converge"] {
+		info["cpu-throttle-percentage"] = q.throttle
+	}
+	return info
 }
 
 func (q *fakeQEMU) capabilities() (list []migrate.Capability) {
@@ -304,7 +309,7 @@ func (q *fakeQEMU) wantOut(t *testing.T) {
 	q.work.Wait()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.quieted || q.action.Panic == "none" || q.caps["x-colo"] || q.caps["return-path"] || q.migration == "colo" || q.migration == "active" || q.run != "running" {
+	if q.quieted || q.action.Panic == "none" || q.caps["x-colo"] || q.caps["auto-converge"] || q.caps["return-path"] || q.migration == "colo" || q.migration == "active" || q.run != "running" {
 		t.Errorf("QEMU is left in %q, %q, with %v", q.migration, q.run, q.caps)
 	}
 }

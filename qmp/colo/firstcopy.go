@@ -12,11 +12,11 @@ import (
 
 // firstCopy reads all of memory, sees to it that this comes to an end, and waits until QEMU
 // is ready for its first checkpoint.
-func (s *Session) firstCopy(ctx context.Context, v Version, most time.Duration) error {
+func (s *Session) firstCopy(ctx context.Context, v Version, o Options) error {
 	reading, cancel := context.WithCancelCause(ctx)
 	ended := make(chan error, 1)
 	go func() {
-		err := endCopy(reading, s.client, most)
+		err := endCopy(reading, s.client, o)
 		if err != nil {
 			cancel(err)
 		}
@@ -33,7 +33,8 @@ func (s *Session) firstCopy(ctx context.Context, v Version, most time.Duration) 
 		err = s.waitCOLO(ctx)
 	}
 	if err == nil { // should a user pause the guest later, it is not for the last pass
-		err = setBandwidth(ctx, s.client, unbounded)
+		parameters := sessionThrottle.with(map[string]any{"max-bandwidth": uint64(unbounded)})
+		err = s.client.Execute(ctx, "migrate-set-parameters", parameters, nil)
 	}
 	return err
 }
@@ -61,31 +62,43 @@ const (
 	lookAtPasses = 10 * time.Millisecond
 	shortPass    = 20 * time.Millisecond
 	longPass     = time.Second
-	patience     = 3 // times what it took to send all memory once
-	patienceMin  = time.Second
-	patienceMost = time.Minute // beyond the first pass
-	lastPassMost = 5 * time.Second
-	stopTimeout  = 45 * time.Second // more than libvirt waits for a lock of its own
+	// longThrottledPass replaces longPass at maxThrottle, where the guest hardly runs anyway.
+	longThrottledPass = 3 * time.Second
+	patience          = 3 // times what it took to send all memory once
+	patienceMin       = time.Second
+	patienceMost      = time.Minute // beyond the first pass
+	lastPassMost      = 5 * time.Second
+	stopTimeout       = 45 * time.Second // more than libvirt waits for a lock of its own
 )
 
 // endCopy stops the guest if the first copy would not end otherwise, and sees to it that it
 // does then. It returns when ctx ends, as it does when the copy has been read. While QEMU
 // cannot be asked, as libvirtd restarts, say, the copy goes on.
-func endCopy(ctx context.Context, c *qmp.Client, most time.Duration) error {
+func endCopy(ctx context.Context, c *qmp.Client, o Options) error {
 	p := passes{turned: time.Now()}
 	p.began = p.turned
 	for wait.Sleep(ctx, lookAtPasses) == nil {
 		asked := time.Now()
 		s, err := queryStatus(ctx, c)
-		if err != nil || !p.endless(s.RAM, asked, time.Now()) || s.run != "running" {
+		if err != nil {
+			continue
+		}
+		running := s.run == "running"
+		if running && o.OnRunning != nil {
+			o.OnRunning(s.Throttle)
+		}
+		if p.hopeless(s.Info) {
+			return ErrNoConvergence
+		}
+		if !p.endless(s.RAM, asked, time.Now()) || !running {
 			continue
 		}
 		stopped, err := stop(ctx, c)
 		if err != nil {
 			return err
 		}
-		if stopped && wait.Sleep(ctx, most) == nil {
-			return fmt.Errorf("colo: the guest was paused for %v during the last pass of its initial sync; check that the backup host is reachable and that the network is fast enough", most)
+		if stopped && wait.Sleep(ctx, o.lastPassMost) == nil {
+			return fmt.Errorf("colo: the guest was paused for %v during the last pass of its initial sync; check that the backup host is reachable and that the network is fast enough", o.lastPassMost)
 		}
 	}
 	return nil
@@ -98,6 +111,18 @@ type passes struct {
 	first  time.Duration // how long the first one took
 	each   time.Duration // how long the last ones took, each
 	turned time.Time     // when that was seen
+
+	throttle    int    // percent
+	sentAtLimit uint64 // bytes that had been sent when the throttle reached maxThrottle
+}
+
+// hopeless records the throttle, and reports whether the copy fails to converge even at maxThrottle.
+func (p *passes) hopeless(now migrate.Info) bool {
+	if p.throttle < maxThrottle {
+		p.sentAtLimit = now.RAM.Sent
+	}
+	p.throttle = now.Throttle
+	return p.throttle == maxThrottle && now.RAM.Sent-p.sentAtLimit > maxThrottledCopies*now.RAM.Total
 }
 
 // endless says whether the guest is to be stopped, by a look that was asked for and answered
@@ -111,15 +136,19 @@ func (p *passes) endless(l migrate.RAM, asked, now time.Time) bool {
 	}
 	each := max(p.each, now.Sub(p.turned)) // the pass under way
 	took := now.Sub(p.began)
+	long := longPass
+	if p.throttle == maxThrottle {
+		long = longThrottledPass
+	}
 	switch {
 	case l.Passes == 0 || p.done == 0:
 		return false
 	case each < shortPass:
 		return true
-	case took < max(patienceMin, min(patience*p.first, p.first+patienceMost)):
+	case p.throttle == 0 && took < max(patienceMin, min(patience*p.first, p.first+patienceMost)):
 		return false
 	default: // this one, and the next
-		return float64(l.Remaining)*took.Seconds() < float64(l.Sent)*longPass.Seconds() && each < longPass
+		return float64(l.Remaining)*took.Seconds() < float64(l.Sent)*long.Seconds() && each < long
 	}
 }
 

@@ -33,13 +33,12 @@ func (v Version) returnPath() bool { return v.Major >= returnPathMajor }
 // somebody left on and that changes the stream (multifd, xbzrle, postcopy...). QEMU's
 // default for all of those is off.
 func wanted(v Version, now []migrate.Capability) []migrate.Capability {
-	set := []migrate.Capability{{Name: capCOLO, State: true}}
+	set := []migrate.Capability{{Name: capCOLO, State: true}, {Name: capAutoConverge, State: true}}
 	if v.returnPath() {
 		set = append(set, migrate.Capability{Name: capReturnPath, State: true})
 	}
 	for _, c := range now {
-		ours := c.Name == capCOLO || c.Name == capEvents || c.Name == capReturnPath && v.returnPath()
-		if c.State && !ours {
+		if c.State && c.Name != capEvents && !slices.Contains(set, c) {
 			set = append(set, migrate.Capability{Name: c.Name})
 		}
 	}
@@ -60,10 +59,10 @@ func enable(ctx context.Context, c *qmp.Client, v Version, o Options) error {
 	if err != nil {
 		return err
 	}
-	err = c.Execute(ctx, "migrate-set-parameters", map[string]any{
+	err = c.Execute(ctx, "migrate-set-parameters", syncThrottle.with(map[string]any{
 		paramDelay: o.CheckpointDelay.Milliseconds(), "max-bandwidth": o.MaxBandwidth,
 		"downtime-limit": o.DowntimeLimit.Milliseconds(),
-	}, nil)
+	}), nil)
 	if err != nil {
 		return err
 	}
@@ -105,7 +104,7 @@ func disable(ctx context.Context, c *qmp.Client, v Version) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer time.AfterFunc(2*time.Second, func() { context.AfterFunc(until, cancel) }).Stop()
-	caps := []migrate.Capability{{Name: capCOLO}}
+	caps := []migrate.Capability{{Name: capCOLO}, {Name: capAutoConverge}}
 	if v.returnPath() {
 		caps = append(caps, migrate.Capability{Name: capReturnPath})
 	}
@@ -116,7 +115,8 @@ func disable(ctx context.Context, c *qmp.Client, v Version) error {
 // downtime limit of 0 an ordinary migration might never end. The delay stays: setting it,
 // QEMU uses a timer that there is in the middle of a session only (colo.c).
 func resetParameters(ctx context.Context, c *qmp.Client) error {
-	return c.Execute(ctx, "migrate-set-parameters", map[string]any{"max-bandwidth": 128 << 20, "downtime-limit": 300}, nil)
+	defaults := defaultThrottle.with(map[string]any{"max-bandwidth": 128 << 20, "downtime-limit": 300})
+	return c.Execute(ctx, "migrate-set-parameters", defaults, nil)
 }
 
 // describe switches QEMU's description of its devices' state, in JSON, for debuggers. In a

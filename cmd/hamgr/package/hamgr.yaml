@@ -35,7 +35,7 @@
 # copied. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
 #shared_storage: []
 
-# Bandwidth limit for the initial sync, in MiB/s. Use 400 for a 10 Gbit/s network and 80 for 1 Gbit/s.
+# Bandwidth limit for all initial syncs from this host together, in MiB/s. Use 400 for 10 Gbit/s and 80 for 1 Gbit/s.
 #sync_mib_per_s: 400
 
 # How often to compare each replica's disks with the guest's (0s disables this), and the read rate in MiB/s.

@@ -277,6 +277,9 @@ func epoch(p apiv1.ProtectionStatus) string {
 }
 
 func phase(p apiv1.ProtectionStatus) string {
+	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncThrottle > 0 {
+		return fmt.Sprintf("%s, guest throttled by %d%%", p.Phase, p.Stats.SyncThrottle)
+	}
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent > 0 {
 		return fmt.Sprintf("%s %d%%", p.Phase, p.Stats.SyncPercent)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -46,7 +47,7 @@ type Config struct {
 	Port          uint16        // TCP and UDP, the same on all nodes
 	EncryptInput  bool          // copies of what is sent to guests travel encrypted, or not at all
 	QuietEpoch    time.Duration // between two checkpoints of a guest that sends nothing, at most
-	SyncBandwidth uint64        // of the first copy of one guest, bytes a second; 0: QEMU's own bound
+	SyncBandwidth uint64        // of all initial syncs together, in bytes per second; 0 means unlimited
 
 	VerifyInterval time.Duration // between automatic verifications of a replica; 0: there are none
 	VerifyRate     uint64        // of a verification, in bytes per second
@@ -72,6 +73,8 @@ type Node struct {
 
 	// Copies holds an entry for each guest whose first copy is under way from this host.
 	Copies chan struct{}
+	// SyncBudget limits the bandwidth of those copies together.
+	SyncBudget *syncbudget.Budget
 
 	// Verifying is held during an automatic verification, so that only one at a time reads this host's disks.
 	Verifying sync.Mutex
@@ -89,7 +92,10 @@ const copiesAtOnce = 4
 // New reads what an earlier process has noted.
 func New(c Config, cluster Cluster) *Node {
 	c.Log = c.Log.With("part", "agent")
-	return &Node{Config: c, Cluster: cluster, Notes: OpenNotes(c.RunDir, c.Log), Changes: openChanges(c.DataDir), Copies: make(chan struct{}, copiesAtOnce)}
+	return &Node{
+		Config: c, Cluster: cluster, Notes: OpenNotes(c.RunDir, c.Log), Changes: openChanges(c.DataDir),
+		Copies: make(chan struct{}, copiesAtOnce), SyncBudget: syncbudget.New(c.SyncBandwidth),
+	}
 }
 
 const (

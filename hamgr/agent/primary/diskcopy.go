@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -106,7 +105,7 @@ var errCopyStall = errors.New("the disk sync has stalled; check that the backup 
 func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reader, send func(offset, length uint64) error) error) error {
 	d.exporting.Lock()
 	defer d.exporting.Unlock()
-	s, began, sent := d.session, time.Now(), 0.0
+	s := d.session
 	stall := time.AfterFunc(mirrorStall, func() { s.end(errCopyStall) })
 	defer stall.Stop()
 	return mirror.ReadChanges(s.ctx, c, d.mirrored(), mark, func(conns []net.Conn) error {
@@ -130,11 +129,9 @@ func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reade
 					if err := d.queue.copy(&piece{disk: i, offset: offset, data: make([]byte, n)}, from.Read); err != nil {
 						return err
 					}
-					offset, length, sent = offset+n, length-n, sent+float64(n)
-					if limit := float64(d.node.SyncBandwidth); limit > 0 {
-						if err := node.Sleep(s.ctx, time.Until(began.Add(time.Duration(sent/limit*float64(time.Second))))); err != nil {
-							return err
-						}
+					offset, length = offset+n, length-n
+					if err := d.node.SyncBudget.Wait(s.ctx, int(n)); err != nil {
+						return err
 					}
 				}
 				return nil

@@ -221,6 +221,7 @@ func (t target) Zero(offset, length uint64) error {
 func (d *disks) awaitCopy(c *qmp.Client) error {
 	ctx := d.session.ctx
 	var last mirror.Progress
+	var pacer mirrorPacer
 	for moved := time.Now(); ; {
 		p, err := mirror.Query(ctx, c)
 		switch {
@@ -235,6 +236,7 @@ func (d *disks) awaitCopy(c *qmp.Client) error {
 		case time.Since(moved) > mirrorStall:
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
 		}
+		pacer.update(d, c)
 		d.stats.sync(p.Done, p.Total+d.session.memory)
 		if err := node.Sleep(ctx, mirrorEvery); err != nil {
 			return err

@@ -105,6 +105,7 @@ type firstCopy struct {
 	sender  *wire.Sender
 	pages   wire.Pages
 	stats   *stats
+	pacer   *memoryPacer // may be nil
 	total   uint64
 	done    uint64
 	last    uint64
@@ -143,7 +144,12 @@ func (s *firstCopy) progress() error {
 	}
 	s.stats.sync(s.done, s.total)
 	s.flushed()
-	return s.flush()
+	size, before := s.pages.Bytes(), s.sender.Sent()
+	if err := s.flush(); err != nil || s.pacer == nil {
+		return err
+	}
+	// Compression may have shrunk the pages. Any traffic beyond their size consists of the guest's disk writes.
+	return s.pacer.pace(s.ctx, min(size, int(s.sender.Sent()-before)), s.mayEnd())
 }
 
 // mayEnd: all memory has been sent once, or nearly.

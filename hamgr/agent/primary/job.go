@@ -99,7 +99,8 @@ func (j *Job) Start(ctx context.Context) {
 	output := &protocol.Output{Network: j.network, Cluster: j}
 	p := protocol.Primary{
 		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: &streams{j.stream, j.stream},
-		Output: output, Parts: []protocol.Part{output, j.disks, j.input, j.degraded}, Restored: j.restored,
+		Output: output, Restored: j.restored,
+		Parts: []protocol.Part{output, &syncPriority{stream: j.stream}, j.disks, j.input, j.degraded},
 	}
 	go func() {
 		defer close(j.done)

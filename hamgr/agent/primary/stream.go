@@ -99,8 +99,11 @@ func (s *stream) Copy() error {
 		// has been sent once. With KVM nobody knows when.
 		first.ending = s.input.pause
 	}
+	first.pacer = s.newMemoryPacer()
 	client := s.node.Libvirt.Monitor(s.initial.Domain)
-	armed, err := colo.Arm(ctx, client, colo.Options{CheckpointDelay: pollDelay, MaxBandwidth: bandwidth}, first)
+	options := colo.Options{CheckpointDelay: pollDelay, MaxBandwidth: bandwidth, OnRunning: first.pacer.running}
+	armed, err := colo.Arm(ctx, client, options, first)
+	first.pacer.onThrottle(0) // QEMU has lifted the throttle.
 	if err != nil {
 		s.machine.mayBeInCOLO = true // libvirtd may have been away when QEMU was to leave the session
 		return s.rootCause(fmt.Errorf("checkpoints of %s: %w", s.initial.Domain, err))

@@ -41,6 +41,8 @@ type Info struct {
 	Reason  string   `json:"error-desc"`
 	Blocked []string `json:"blocked-reasons"` // since QEMU 6.0
 	RAM     RAM      `json:"ram"`
+	// Throttle is the share of the guest's CPU time that auto-converge withholds, in percent.
+	Throttle int `json:"cpu-throttle-percentage"`
 }
 
 // RAM is how far the guest's memory is.
@@ -48,6 +50,7 @@ type RAM struct {
 	Passes    int    `json:"dirty-sync-count"` // how often QEMU has taken stock of what its guest wrote: at the beginning of every pass; 0: no copy is under way
 	Remaining uint64 `json:"remaining"`        // of what it knew then, bytes that are to be sent
 	Sent      uint64 `json:"transferred"`      // bytes since the beginning
+	Total     uint64 `json:"total"`            // size of the guest's memory, in bytes
 }
 
 // Look asks for it.
