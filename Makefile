@@ -45,21 +45,21 @@ client: ## build hamgr-client for Linux, macOS and Windows in out/ (VERSION=1.2.
 	  CGO_ENABLED=0 GOOS=$${to%-*} GOARCH=$${to#*-} $(GO) build $(RELEASE) -o $(OUT)/hamgr-client-$$t ./cmd/hamgr-client || exit 1; done
 
 demo: HOSTS = stock
-demo: deps ## show a guest surviving a host failure (KEEP=1 leaves the hosts running; HOSTS=uml or kvm; GUEST=debian)
+demo: deps ## show a guest surviving a host failure (KEEP=1 leaves the hosts running; HOSTS=uml or kvm; GUEST=debian; ACCEL=kvm)
 	@$(GO) build -o $(OUT)/bin/ ./test/demo ./test/lab/cmd/lab
-	@$(OUT)/bin/demo -hosts $(HOSTS) -guest "$(GUEST)" $(if $(filter 1,$(KEEP)),-keep)
+	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/demo -hosts $(HOSTS) -guest "$(GUEST)" $(if $(filter 1,$(KEEP)),-keep)
 
 demo-scale: deps ## show a firewall being replaced under load; results go to out/demo-scale (KEEP=1)
 	@$(GO) build -o $(OUT)/bin/ ./test/demo ./test/lab/cmd/lab
-	@$(OUT)/bin/demo -scale -out $(OUT)/demo-scale $(if $(filter 1,$(KEEP)),-keep)
+	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/demo -scale -out $(OUT)/demo-scale $(if $(filter 1,$(KEEP)),-keep)
 
 lab: deps ## build out/bin/lab, which starts test hosts for experiments
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab
 	@$(OUT)/bin/lab --help
 
-bench: deps ## run the benchmarks; results go to out/bench (ONLY=failover)
+bench: deps ## run the benchmarks; results go to out/bench (ONLY=failover; ACCEL=kvm)
 	@$(GO) build -o $(OUT)/bin/bench ./test/bench
-	@$(OUT)/bin/bench -only "$(ONLY)"
+	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/bench -only "$(ONLY)"
 
 sim: ## run the failure simulator; results go to out/sim (SEEDS=n SEED=first; SEEDS=1 prints every step)
 	@$(GO) build -o $(OUT)/bin/sim ./test/sim/campaign

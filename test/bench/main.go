@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/test/bench/annex"
 	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // section is a group of figures. Each has a file of its own here, and an entry in sections.
@@ -77,6 +78,9 @@ func measure(ctx context.Context, only, out string) error {
 		if slices.Contains(wanted, s.name) {
 			errs = append(errs, s.measure(ctx, out))
 		}
+		if errors.Is(errors.Join(errs...), testbed.ErrNoKVM) { // The other sections would fail, too.
+			break
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -86,7 +90,11 @@ func (s section) measure(ctx context.Context, out string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.limit)
 	defer cancel()
 	r := &run{Report: NewReport(s.name), out: out + "/" + s.name, began: time.Now()}
+	r.Versions["accel"] = testbed.Accel()
 	err := s.run(ctx, r)
+	if errors.Is(err, testbed.ErrNoKVM) { // Keep the results of earlier runs.
+		return err
+	}
 	if err != nil {
 		r.Error = err.Error()
 	}

@@ -25,6 +25,7 @@ type hostSpec struct {
 	Switch    bool
 	Client    bool
 	Outside   bool // it has a link to the guests' second network
+	DevKVM    bool // see Spec.DevKVM
 	Kind      Kind
 	MemoryMiB int
 	Root      string
@@ -277,9 +278,16 @@ func (s hostSpec) systemMounts(root string) error {
 			return fmt.Errorf("mount %s: %w", m.to, err)
 		}
 	}
-	for name, dev := range map[string][2]uint32{
+	devices := map[string][2]uint32{
 		"null": {1, 3}, "zero": {1, 5}, "full": {1, 7}, "random": {1, 8}, "urandom": {1, 9}, "tty": {5, 0}, "ptmx": {5, 2}, "net/tun": {10, 200},
-	} {
+	}
+	if s.DevKVM {
+		devices["kvm"] = [2]uint32{10, 232}
+		if _, err := os.Stat("/dev/vhost-net"); err == nil {
+			devices["vhost-net"] = [2]uint32{10, 238}
+		}
+	}
+	for name, dev := range devices {
 		path := filepath.Join(root, "dev", name)
 		os.MkdirAll(filepath.Dir(path), 0o755)
 		if err := unix.Mknod(path, unix.S_IFCHR|0o666, int(unix.Mkdev(dev[0], dev[1]))); err != nil {

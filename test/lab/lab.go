@@ -48,6 +48,7 @@ type Spec struct {
 	Kind      Kind   // of these hosts, a container by default; the client always is one
 	MemoryMiB int    // of a UML host; 1280 by default
 	Outside   bool   // containers and stock hosts have a second network for guests, on their bridge br1, and Server is on it
+	DevKVM    bool   // containers and stock hosts may use this machine's /dev/kvm and /dev/vhost-net
 	Services  func(host string) []Service
 	Binds     []Bind
 	Volumes   []Volume // of each stock host
@@ -178,6 +179,7 @@ func (l *Lab) add(name string, number int, client bool) error {
 	h.spec = hostSpec{Name: name, Number: number, Client: client, Outside: l.spec.Outside, Root: l.spec.Root, Binds: l.spec.Binds, LogDir: filepath.Join(l.spec.RunDir, name), Began: l.began}
 	if !client {
 		h.spec.Kind, h.spec.MemoryMiB = l.spec.Kind, l.spec.MemoryMiB
+		h.spec.DevKVM = l.spec.DevKVM
 		if h.spec.Kind == Stock {
 			h.spec.Disk = filepath.Join(l.spec.RunDir, name+".disk")
 			h.spec.Volumes = l.spec.Volumes

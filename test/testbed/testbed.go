@@ -52,6 +52,7 @@ type Bed struct {
 	hosts    []string
 	kind     lab.Kind
 	patience time.Duration // how many times longer than a container everything may take
+	devKVM   bool          // guests run with this machine's KVM
 	nat      bool          // the firewalls hide their clients
 }
 
@@ -67,6 +68,10 @@ const guestAddr = "10.78.0.201"
 
 // Up builds what is needed and starts the lab.
 func Up(ctx context.Context, o Options) (*Bed, error) {
+	devKVM, err := wantsKVM(o.Kind)
+	if err != nil {
+		return nil, err
+	}
 	p, err := o.prepare(ctx)
 	if err != nil {
 		return nil, err
@@ -107,7 +112,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 		}
 		binds = append(binds, lab.Bind{From: dir, To: "/etc/apparmor.d/abstractions/libvirt-qemu.d"})
 	}
-	b := &Bed{Out: out, kind: o.Kind, patience: 1}
+	b := &Bed{Out: out, kind: o.Kind, patience: 1, devKVM: devKVM}
 	switch o.Kind {
 	case lab.UML:
 		b.patience = 4
@@ -128,7 +133,7 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	}
 	b.Lab, err = lab.Up(ctx, lab.Spec{
 		Root: p.Root, RunDir: filepath.Join(out, "logs"), Hosts: o.Hosts, Kind: o.Kind, Outside: o.Outside, Progress: o.Progress,
-		Binds: binds, Volumes: o.Volumes,
+		Binds: binds, Volumes: o.Volumes, DevKVM: devKVM,
 		Services: func(host string) []lab.Service {
 			if o.Empty && host != "client" {
 				return nil
@@ -139,7 +144,10 @@ func Up(ctx context.Context, o Options) (*Bed, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !o.Empty {
+	if devKVM {
+		err = b.probeKVM(ctx)
+	}
+	if err == nil && !o.Empty {
 		err = b.join(ctx, b.hosts[min(voters, o.Hosts):])
 	}
 	if err != nil {
@@ -262,6 +270,9 @@ func (b *Bed) g1(memoryMiB uint) image.Guest {
 // WriteDomain shows a guest's definition to the hosts, as /opt/hamgr/guest/NAME.xml.
 func (b *Bed) WriteDomain(g image.Guest) error {
 	g.Dir = "/opt/hamgr/guest"
+	if b.devKVM {
+		g.Type = "kvm"
+	}
 	xml, err := g.XML()
 	if err != nil {
 		return err
