@@ -83,6 +83,7 @@ func Arm(ctx context.Context, c *qmp.Client, o Options, sink Sink) (*Session, er
 		return nil, joinCleanup(err, recoverFrom(ctx, c))
 	}
 	s := &Session{client: c, conn: conn, in: newReader(conn, sink)}
+	s.timer.client, s.timer.normal = c, o.CheckpointDelay
 	if err := s.firstCopy(ctx, v, o); err != nil {
 		conn.Close()
 		return nil, joinCleanup(err, recoverFrom(ctx, c))

@@ -29,6 +29,7 @@ type Session struct {
 	conn   net.Conn
 	in     *reader
 	state  []byte // reused for every checkpoint
+	timer  requestTimer
 }
 
 // Configuration is the stream's configuration section without its type byte, as
@@ -79,6 +80,8 @@ func (s *Session) Ready() error { return s.send(msgReady) }
 // and colo_do_checkpoint_transaction). The guest runs until Capture answers: the time
 // between the two is the caller's.
 func (s *Session) WaitRequest(ctx context.Context) error {
+	stop := s.timer.prompt(ctx)
+	defer stop()
 	return s.guard(ctx, func() error { return s.in.expect(msgRequest) })
 }
 
@@ -133,6 +136,7 @@ func (s *Session) Resume() error { return s.send(msgVMStateReceived, msgVMStateL
 // When ctx ends first, the guest may stand still: call Recover.
 func (s *Session) Disarm(ctx context.Context) error {
 	s.conn.Close()
+	s.timer.close()
 	return Recover(ctx, s.client)
 }
 

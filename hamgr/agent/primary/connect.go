@@ -24,6 +24,7 @@ import (
 // checkpoints is QEMU in its session: a *colo.Session.
 type checkpoints interface {
 	Ready() error
+	SetQuiet(quiet bool)
 	WaitRequest(ctx context.Context) error
 	CaptureEarly(ctx context.Context, stopped, saved func() error, sink colo.Sink) ([]byte, error)
 	Resume() error

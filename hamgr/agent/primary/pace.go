@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -49,7 +48,7 @@ func (s *stream) awaitEnd() error {
 	ctx, end := endWith(s.ctx, changed, s.disks.queue.full)
 	defer end()
 	if s.flow.slice > 0 {
-		_ = node.Sleep(ctx, time.Until(s.resumed.Add(s.flow.slice)))
+		_ = wait.Sleep(ctx, time.Until(s.resumed.Add(s.flow.slice)))
 		return s.ctx.Err()
 	}
 	for s.clock.Budget > 0 && s.sent.IsZero() && ctx.Err() == nil && time.Now().Before(s.clock.End()) {
@@ -64,7 +63,7 @@ func (s *stream) awaitEnd() error {
 	}
 	s.clock.Idle = !s.sent.IsZero() && s.awaitIdle(ctx)
 	if !s.clock.Idle {
-		_ = node.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
+		_ = wait.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
 		s.clock.IdleShare = s.vcpus.idleShare()
 	}
 	return s.ctx.Err()

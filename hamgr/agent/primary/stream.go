@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector/lease"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -43,6 +42,8 @@ const (
 	keptMost = 1024
 	// pollDelay is QEMU's own checkpoint timer. It is short: this process decides when an epoch ends.
 	pollDelay = 2 * time.Millisecond
+	// quietEpoch is the length of an epoch without output from which that timer is slowed down.
+	quietEpoch = 200 * time.Millisecond
 )
 
 // stream carries checkpoints from QEMU to the backup (protocol.Stream).
@@ -206,6 +207,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 	s.sender.Begin(s.checkpoint)
 	pausedAt, suspended := time.Time{}, false
 	s.asked, s.held = time.Now(), false
+	s.colo.SetQuiet(s.sent.IsZero() && s.ran() >= quietEpoch)
 	err := s.watchdog.During(func() error {
 		state, err := s.colo.CaptureEarly(ctx, func() error { // the guest is paused
 			pausedAt = time.Now()
@@ -371,7 +373,7 @@ func (s *stream) releaseDeadline(ctx context.Context, expired bool) (until time.
 	if silent >= cmp.Or(s.node.Patience, commitTimeout) && !s.isOurs(ctx) {
 		return until, fmt.Errorf("the commit from backup host %s was %v late, and the managers have not confirmed who owns the guest", s.initial.Backup, silent.Round(time.Millisecond))
 	}
-	if err := node.Sleep(ctx, closeDelay); err != nil {
+	if err := wait.Sleep(ctx, closeDelay); err != nil {
 		return until, err
 	}
 	now := time.Now()
