@@ -93,6 +93,7 @@ func measureLoad(ctx context.Context, r *run) error {
 	if err := errors.Join(labs[0].prepare(ctx), <-prepared); err != nil {
 		return err
 	}
+	r.say("measuring")
 	for i := range *loadRounds {
 		for _, l := range labs {
 			if err := l.round(ctx); err != nil {
@@ -101,6 +102,7 @@ func measureLoad(ctx context.Context, r *run) error {
 		}
 	}
 	errs := []error{addLoadFigures(r, labs[0].rounds, labs[1].rounds)}
+	r.say("a planned move and a memory burst in each lab")
 	for _, l := range labs {
 		errs = append(errs, l.move(ctx), l.burst(ctx))
 	}
