@@ -1,12 +1,7 @@
 package primary
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -31,6 +26,7 @@ func (s *stream) begin(since time.Time) {
 		return
 	}
 	paused := since.Sub(s.asked)
+	s.clock.IdleShare = s.vcpus.idleShare(time.Now(), paused)
 	s.clock.Next(since, paused)
 	s.stats.epoch(paused, s.took, s.clock.Idle, s.checkpoint)
 }
@@ -64,7 +60,6 @@ func (s *stream) awaitEnd() error {
 	s.clock.Idle = !s.sent.IsZero() && s.awaitIdle(ctx)
 	if !s.clock.Idle {
 		_ = wait.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
-		s.clock.IdleShare = s.vcpus.idleShare()
 	}
 	return s.ctx.Err()
 }
@@ -85,60 +80,4 @@ func (s *stream) awaitIdle(ctx context.Context) bool {
 		wait.Precisely(min(every, left))
 	}
 	return true
-}
-
-// vcpus are the threads in which QEMU runs the guest's processors.
-type vcpus struct {
-	stat []*os.File // of each thread, in /proc
-}
-
-// findVCPUs knows them by the names that QEMU gives them for libvirt: "CPU 0/KVM".
-func findVCPUs(qemu int) (v vcpus) {
-	names, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/comm", qemu))
-	for _, name := range names {
-		if comm, err := os.ReadFile(name); err != nil || !strings.HasPrefix(string(comm), "CPU ") {
-			continue
-		}
-		f, err := os.Open(filepath.Join(filepath.Dir(name), "stat"))
-		if err != nil { // QEMU ends
-			continue
-		}
-		v.stat = append(v.stat, f)
-	}
-	return v
-}
-
-// idle reports whether all processors are idle at the moment; false if the threads are not known.
-func (v vcpus) idle() bool {
-	for _, f := range v.stat {
-		if !sleeps(f) {
-			return false
-		}
-	}
-	return len(v.stat) > 0
-}
-
-// idleShare is the share of the processors that are idle at the moment; 0 if the threads are not known.
-func (v vcpus) idleShare() float64 {
-	idle := 0
-	for _, f := range v.stat {
-		if sleeps(f) {
-			idle++
-		}
-	}
-	return float64(idle) / float64(max(len(v.stat), 1))
-}
-
-// sleeps reads a thread's state, which follows its name in parentheses.
-func sleeps(stat *os.File) bool {
-	var b [128]byte
-	n, _ := stat.ReadAt(b[:], 0)
-	_, after, _ := bytes.Cut(b[:n], []byte(") "))
-	return len(after) > 0 && after[0] == 'S'
-}
-
-func (v vcpus) close() {
-	for _, f := range v.stat {
-		f.Close()
-	}
 }

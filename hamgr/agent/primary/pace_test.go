@@ -45,7 +45,7 @@ func TestVCPUsWait(t *testing.T) {
 		t.Fatalf("%d and %d processors", len(busy.stat), len(other.stat))
 	}
 	for range 100 {
-		if busy.idle() || other.idle() || (vcpus{append(asleep.stat[:1:1], busy.stat...)}).idle() {
+		if busy.idle() || other.idle() || (&vcpus{stat: append(asleep.stat[:1:1], busy.stat...)}).idle() {
 			t.Fatal("one has something to do, or is not known")
 		}
 	}

@@ -58,9 +58,12 @@ func (c *Clock) Output(now time.Time) {
 // budget is larger. Without it, a single busy thread in a large guest could be starved.
 const mostPaused = 0.5
 
-// cost is what a pause takes from the budget.
+// cost is what a pause takes from the budget. It is charged by the square of the vCPUs' load: a fully busy guest keeps
+// to its budget, and one that is half busy may be paused four times as long. A linear charge leaves a guest with one
+// busy vCPU of two too few checkpoints for 20 requests per second.
 func (c *Clock) cost(pause time.Duration) time.Duration {
-	share := max(1-c.IdleShare, min(c.Budget/mostPaused, 1))
+	load := 1 - c.IdleShare
+	share := max(load*load, min(c.Budget/mostPaused, 1))
 	return time.Duration(float64(pause) * share)
 }
 
@@ -111,7 +114,8 @@ func (c *Clock) adapt(lasted, paused time.Duration) {
 	}
 	switch {
 	case c.sent:
-		c.quiet = c.Epoch
+		// A checkpoint that nobody waits for may use at most half of the budget.
+		c.quiet = min(max(c.Epoch, time.Duration(2*float64(c.cost(c.pause))/c.Budget)), core.LongWait*c.Epoch)
 	case c.Costly:
 		c.quiet = max(c.Epoch, c.quiet/2)
 	default:
