@@ -8,13 +8,13 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A fork copies a replica's memory as of one commit while later commits go on. Like a snapshot it copies before write, and whatever
-// goes wrong ends the fork, and never a commit.
-
-// forkStep is how many pages a fork copies while commits wait.
+// forkStep is how many pages a fork copies at a time. Commits wait meanwhile.
 const forkStep = 256
 
-// fork is guarded by the lock of the replica that is copied.
+// fork copies a replica's memory as of one commit, while later commits continue. A page is copied before a commit
+// overwrites it. An error fails the fork, and never the commit.
+//
+// Its fields are guarded by the mutex of the source replica.
 type fork struct {
 	to      *Replica
 	pending []bits // by block: the pages that are not copied yet
@@ -22,8 +22,10 @@ type fork struct {
 	err     error
 }
 
-// Fork fills an empty replica of the same layout with the last commit. It calls atCommit while there is no newer one, for a snapshot of
-// the disks. Errors: ErrEmpty, ErrBroken, ErrReplicaEnded, those of atCommit, ctx's cause.
+// Fork copies the last commit into an empty replica with the same layout. It calls atCommit while commits are blocked,
+// so that the caller can take a matching snapshot of the disks.
+//
+// It returns ErrEmpty, ErrBroken, ErrReplicaEnded, the error of atCommit, or the cause of ctx.
 func (r *Replica) Fork(ctx context.Context, to *Replica, atCommit func() error) error {
 	f, err := r.beginFork(to, atCommit)
 	if err != nil {
@@ -47,6 +49,7 @@ func (r *Replica) Fork(ctx context.Context, to *Replica, atCommit func() error) 
 	return nil
 }
 
+// beginFork registers a fork of the last commit.
 func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,7 +74,7 @@ func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 func (r *Replica) copyPages(f *fork, block int, first, end uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.frozen != r.id.Generation { // the guest may run in this memory now
+	if r.frozen != r.id.Generation { // After a failover, the guest may be running in this memory.
 		return ErrReplicaEnded
 	}
 	for page := first; page < end; page++ {
@@ -80,14 +83,15 @@ func (r *Replica) copyPages(f *fork, block int, first, end uint64) error {
 	return f.err
 }
 
-// save copies a page unless that was done before.
+// save copies a page, unless it was already copied or was never written.
 func (f *fork) save(from *image, block int, page uint64) {
 	if f.err != nil || !f.pending[block].isSet(page) {
 		return
 	}
 	f.pending[block].clear(page)
 	at := int64(page * wire.PageSize)
-	if _, f.err = from.ReadAt(f.page[:], at); f.err == nil {
+	_, f.err = from.ReadAt(f.page[:], at)
+	if f.err == nil {
 		f.err = f.to.images[block].WriteAllAt([][]byte{f.page[:]}, at)
 	}
 }

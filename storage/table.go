@@ -14,7 +14,7 @@ import (
 const (
 	// tableSuffix is appended to the path of an overlay for its flushedTable.
 	tableSuffix = ".table"
-	// tablesAtOnce bounds the memory of a flush, in clusters.
+	// tablesAtOnce is how many L2 tables a flush holds in memory.
 	tablesAtOnce = 1024
 )
 
@@ -27,7 +27,7 @@ const (
 // The file holds the tables in order, followed by one byte that is written once they are complete.
 type flushedTable struct {
 	file     *os.File
-	complete bool // this process has written that byte; guarded by Disks.syncing
+	complete bool // this process has written the final byte; guarded by Disks.syncing
 
 	mu    sync.Mutex // guards dirty, and the tables in the overlay
 	dirty bits       // tables that may differ from the file
@@ -49,7 +49,7 @@ func (f *diskFile) trackTable(flags int) error {
 		return err
 	}
 	f.table = &flushedTable{file: file, dirty: makeBits(f.overlay.tables)}
-	if flags&os.O_TRUNC == 0 { // an earlier process may have changed any of them
+	if flags&os.O_TRUNC == 0 { // An earlier process may have changed any table.
 		for i := range f.overlay.tables {
 			f.table.dirty.set(i)
 		}
@@ -57,6 +57,7 @@ func (f *diskFile) trackTable(flags int) error {
 	return nil
 }
 
+// coverTracked maps the sectors of a write in the overlay's tables, and marks those tables dirty.
 func (f *diskFile) coverTracked(w wire.DiskWrite) error {
 	const perL2 = perTable * cluster // bytes of the disk
 	f.table.mu.Lock()

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -15,14 +16,14 @@ import (
 // directAlignment is what O_DIRECT requires of offsets, lengths and buffers on any common device, in bytes.
 const directAlignment = 4096
 
-// unreadable is the checksum of a block that the device cannot read. In practice no data has this checksum, so the block
-// differs from the guest's and is written again.
-var unreadable = wire.Sum{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+// unreadable is the checksum of a block that the device cannot read. In practice no data has this checksum, so the
+// block differs from the guest's and is written again.
+var unreadable = wire.Sum(bytes.Repeat([]byte{0xff}, len(wire.Sum{})))
 
-// View reads a replica's disks from their device, bypassing the page cache. Unlike a Snapshot, it shows later commits, so
-// a block that is being committed may read as a mixture of old and new data. It is safe for concurrent use.
+// View reads a replica's disks from their device, bypassing the page cache. Unlike a Snapshot, it shows later commits,
+// so a block that is being committed may read as a mixture of old and new data. It is safe for concurrent use.
 type View struct {
-	of *Disks
+	replica *Disks
 
 	mu     sync.Mutex // guards what follows
 	files  []*os.File
@@ -38,7 +39,7 @@ func (d *Disks) View() (*View, error) {
 	if err != nil {
 		return nil, fmt.Errorf("allocate a buffer for direct reads: %w", err)
 	}
-	v := &View{of: d, buffer: buffer}
+	v := &View{replica: d, buffer: buffer}
 	for i := range d.disks {
 		f, err := os.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
 		if errors.Is(err, unix.EINVAL) { // The file system has no direct I/O, such as tmpfs before Linux 6.6.
@@ -69,16 +70,16 @@ func (d *Disks) viewable() error {
 	return nil
 }
 
-// Sums returns the checksums of consecutive blocks of a disk. For an overlay, under is its backing image.
-func (v *View) Sums(disk int, first, count uint64, under io.ReaderAt) ([]wire.Sum, error) {
-	if disk < 0 || disk >= len(v.of.disks) {
+// Sums returns the checksums of consecutive blocks of a disk. For an overlay, backing is its backing image.
+func (v *View) Sums(disk int, first, count uint64, backing io.ReaderAt) ([]wire.Sum, error) {
+	if disk < 0 || disk >= len(v.replica.disks) {
 		return nil, fmt.Errorf("the replica has no disk %d", disk)
 	}
-	d := v.of.disks[disk]
+	d := v.replica.disks[disk]
 	if total := divideUp(d.Size, Block); first > total || count > total-first {
 		return nil, fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", count, first, d.Target)
 	}
-	if err := v.of.viewable(); err != nil {
+	if err := v.replica.viewable(); err != nil {
 		return nil, err
 	}
 	v.mu.Lock()
@@ -94,7 +95,7 @@ func (v *View) Sums(disk int, first, count uint64, under io.ReaderAt) ([]wire.Su
 			continue
 		}
 		if err == nil && d.Backing != nil {
-			err = fillIn(data, has, under, int64(block*Block))
+			err = fillIn(data, has, backing, int64(block*Block))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
@@ -106,11 +107,12 @@ func (v *View) Sums(disk int, first, count uint64, under io.ReaderAt) ([]wire.Su
 
 // readBlock returns a block in v.buffer. For an overlay it also reports which sectors the overlay contains.
 func (v *View) readBlock(disk int, block uint64) (data []byte, has sectors, err error) {
-	d, at := v.of.disks[disk], block*Block
+	d, at := v.replica.disks[disk], block*Block
 	length := min(Block, d.Size-at)
 	if d.Backing != nil {
 		l := layoutOf(d.Size)
-		entries, err := v.read(disk, l.l2*cluster+block*uint64(len(has))*tableEntry, divideUp(length, cluster)*tableEntry)
+		entriesAt := l.l2*cluster + block*uint64(len(has))*tableEntry
+		entries, err := v.read(disk, entriesAt, divideUp(length, cluster)*tableEntry)
 		if err != nil {
 			return nil, has, err
 		}
@@ -139,7 +141,7 @@ func (v *View) read(disk int, at, length uint64) ([]byte, error) {
 	}
 }
 
-// Close ends the view. It waits for a read that is in progress.
+// Close releases the view. It waits for a read that is in progress.
 func (v *View) Close() {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -7,17 +7,20 @@ import (
 	"strings"
 )
 
-// Shortage is a host whose death its guests would survive, but after which some would stay without a replica for lack of memory.
+// Shortage is a lack of N+1 capacity. If Node failed, Guests would keep running, but no host would have the memory for
+// their new replicas.
 type Shortage struct {
 	Node   string   `json:"node"`
 	Guests []string `json:"guests"`
-	Memory uint64   `json:"memory_bytes"` // of these guests
+	Memory uint64   `json:"memory_bytes"` // the total of Guests
 	// Unfit names a host that has enough memory but cannot run one of the guests, and says why.
 	Unfit string `json:"unfit,omitempty"`
 }
 
-// Shortages places new replicas as Decide would after each host's death. With fewer than three usable hosts there is never a place, and
-// more memory would not help: that is no shortage. Nor is a guest with a pinned backup part of one.
+// Shortages simulates the failure of each host, and places the new replicas as Decide would.
+//
+// It ignores the cases in which more memory would not help: clusters with fewer than three usable hosts, and guests
+// with a pinned backup host.
 func Shortages(s State, v View) []Shortage {
 	v.Unfit = nil
 	return shortages(s, v)
@@ -28,10 +31,11 @@ func shortages(s State, v View) (list []Shortage) {
 	if len(hosts) < 3 {
 		return nil
 	}
-	affected := map[string][]Protection{}
+	affected := map[string][]Protection{} // by host: the guests that need a new replica if it fails
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
 		if p := s.Protections[name]; p.Backup != "" && p.Pinned == "" && p.Mode != ModeRestart {
-			affected[p.Primary], affected[p.Backup] = append(affected[p.Primary], p), append(affected[p.Backup], p)
+			affected[p.Primary] = append(affected[p.Primary], p)
+			affected[p.Backup] = append(affected[p.Backup], p)
 		}
 	}
 	for _, dead := range hosts {
@@ -42,7 +46,8 @@ func shortages(s State, v View) (list []Shortage) {
 	return list
 }
 
-// shortageAfter asks no host. It assumes that a host can run a guest unless the view knows otherwise.
+// shortageAfter simulates the failure of one host. It assumes that every other host can run a guest, unless the view
+// says otherwise.
 func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	short := Shortage{Node: dead}
 	if len(guests) == 0 {
@@ -57,7 +62,7 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	}
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
 	for _, p := range s.Protections {
-		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // it boots on its backup host
+		if p.Mode == ModeRestart && p.Primary == dead && p.Phase == Protected { // It boots on its backup host.
 			pl.promise(p.Backup, p)
 		}
 	}
@@ -79,30 +84,36 @@ func shortageAfter(s State, v View, dead string, guests []Protection) Shortage {
 	return short
 }
 
-// NewShortages are those that a new order would cause, or make worse. It has its primary and its backup.
+// NewShortages returns the shortages that a new protection would cause or make worse. p must have its primary and its
+// backup host set.
 func NewShortages(s State, v View, p Protection) []Shortage {
 	v.Unfit = nil
 	return NewShortagesOnHosts(s, v, p)
 }
 
-// NewShortagesOnHosts is NewShortages without the hosts that have said that they cannot run a guest (View.Unfit).
+// NewShortagesOnHosts is like NewShortages, but does not count the memory of a host for the guests that it cannot run
+// (View.Unfit).
 func NewShortagesOnHosts(s State, v View, p Protection) []Shortage {
 	before := shortages(s, v)
 	p.Phase = Syncing
 	s.Protections = with(s.Protections, p.Domain, p)
 	return slices.DeleteFunc(shortages(s, v), func(now Shortage) bool {
-		return slices.ContainsFunc(before, func(was Shortage) bool { return was.Node == now.Node && len(was.Guests) >= len(now.Guests) })
+		return slices.ContainsFunc(before, func(was Shortage) bool {
+			return was.Node == now.Node && len(was.Guests) >= len(now.Guests)
+		})
 	})
 }
 
-// String is for people, on one line.
+// String describes the shortage in one line.
 func (s Shortage) String() string {
 	names := strings.Join(s.Guests[:min(len(s.Guests), namesMost)], ", ")
 	if more := len(s.Guests) - namesMost; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	if s.Unfit != "" {
-		return fmt.Sprintf("after a failure of %s, no host could take a new replica of %s (%s)", s.Node, names, s.Unfit)
+		return fmt.Sprintf("after a failure of %s, no host could take a new replica of %s (%s)",
+			s.Node, names, s.Unfit)
 	}
-	return fmt.Sprintf("after a failure of %s, no host would have memory for a new replica of %s (%d MiB)", s.Node, names, s.Memory>>20)
+	return fmt.Sprintf("after a failure of %s, no host would have memory for a new replica of %s (%d MiB)",
+		s.Node, names, s.Memory>>20)
 }

@@ -16,12 +16,12 @@ const (
 	maxSkipped = 32
 )
 
-// compressor builds the frames of one kind of data, and compresses them where that pays. After a frame that did not shrink
-// by an eighth, it skips more and more frames, so that encrypted or random data costs little CPU time.
+// compressor builds the frames for one kind of data, and compresses them if that saves at least an eighth. After a
+// failed attempt it backs off exponentially, so that encrypted or random data costs little CPU time.
 type compressor struct {
 	enabled bool
 	skip    int // frames left until the next attempt
-	backoff int
+	backoff int // frames skipped after the last failed attempt
 }
 
 // appendFrame appends a frame of the given type, or a COMPRESSED frame that contains it.
@@ -59,7 +59,8 @@ func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
 	}
 	size, err := s2.DecodedLen(payload[2:])
 	if err == nil && size > maxFrame {
-		return 0, nil, fmt.Errorf("%w: a compressed frame contains %d bytes, at most %d are allowed", ErrTooLarge, size, maxFrame)
+		return 0, nil, fmt.Errorf("%w: a compressed frame contains %d bytes, at most %d are allowed",
+			ErrTooLarge, size, maxFrame)
 	}
 	if err == nil {
 		*buf, err = s2.Decode(slices.Grow((*buf)[:0], size), payload[2:])
@@ -73,35 +74,35 @@ func decompress(payload []byte, buf *[]byte) (Type, []byte, error) {
 // pageEncoder turns slabs of page records into frames. One goroutine at a time may use it.
 type pageEncoder struct {
 	compressor
-	cache         *pageCache    // nil: there are no deltas
-	encoded       atomic.Uint64 // bytes of all slabs so far; any goroutine may read it
-	records, made []byte        // reused
+	cache           *pageCache    // nil if deltas are disabled
+	encoded         atomic.Uint64 // bytes of all slabs so far; any goroutine may read it
+	records, output []byte        // buffers that each call reuses
 }
 
-// frames returns the frames for slabs of a checkpoint, or of the first copy if epoch is 0. They are valid until the next
-// call. The first copy bypasses the cache, because most of its pages never change again.
+// frames returns the frames for slabs of a checkpoint, or of the first copy if epoch is 0. They are valid until the
+// next call. The first copy bypasses the cache, because most of its pages never change again.
 func (e *pageEncoder) frames(slabs [][]byte, epoch uint64) [][]byte {
 	e.encoded.Add(uint64(totalSize(slabs)))
 	if !e.enabled {
 		for _, slab := range slabs {
 			putHeader(slab, TypePages)
 		}
-		return slices.Clone(slabs) // net.Buffers forgets what it has written.
+		return slices.Clone(slabs) // Writing net.Buffers modifies the slice.
 	}
-	e.made = e.made[:0]
+	e.output = e.output[:0]
 	for _, slab := range slabs {
 		payload := slab[headerSize:]
 		if e.cache != nil && epoch > 0 {
 			e.records = e.cache.encode(e.records[:0], payload, epoch)
 			payload = e.records
 		}
-		e.made = e.appendFrame(e.made, TypePages, payload)
+		e.output = e.appendFrame(e.output, TypePages, payload)
 	}
-	return [][]byte{e.made}
+	return [][]byte{e.output}
 }
 
-// Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of the given size in
-// bytes. It does nothing if the backup host has not offered that in its answer to Hello. Call it before the first page.
+// Compact makes the sender compress pages and disk writes, and send pages as deltas against a cache of cacheBytes. It
+// does nothing unless the backup host has offered this in a. Call it before the first page is sent.
 func (s *Sender) Compact(a Accepted, cacheBytes uint64) (err error) {
 	if !a.Compact {
 		return nil

@@ -21,8 +21,8 @@ const (
 	lineSize = 8 * wordSize
 )
 
-// appendDelta appends a delta record that turns old into page, and updates old. It appends nothing and returns false if
-// the record would be larger than the page.
+// appendDelta appends a delta record that turns old into page, and updates old. It appends nothing and returns false
+// if the record would be larger than the page.
 func appendDelta(out []byte, block int, offset uint64, old, page *[PageSize]byte) ([]byte, bool) {
 	start := len(out)
 	out = appendRecord(out, block, pageDelta, 0, offset)
@@ -77,7 +77,8 @@ func applyDelta(page, body []byte) (rest []byte, changed bool, err error) {
 	return body, changed, nil
 }
 
-// maxExpansion bounds the size of a PAGES payload after ExpandPages. A sender's frame has at most slabSize before encoding.
+// maxExpansion limits the size of a PAGES payload after ExpandPages. A correct sender stays far below it, because its
+// payloads have at most slabSize bytes before encoding.
 const maxExpansion = maxFrame
 
 // ExpandPages appends the records of a PAGES payload to out, with each delta record replaced by the whole page, so that
@@ -106,7 +107,7 @@ func ExpandPages(out, payload []byte, read func(Page) error) (expanded []byte, r
 	return out, records, nil
 }
 
-// expandDelta expands the first record of a payload, and returns the other ones.
+// expandDelta expands the first record of a payload, and returns the remaining records.
 func expandDelta(out, payload []byte, read func(Page) error) (expanded, rest []byte, err error) {
 	p := Page{Block: int(binary.BigEndian.Uint16(payload)), Offset: binary.BigEndian.Uint64(payload[8:])}
 	if p.Offset%PageSize != 0 {
@@ -124,7 +125,8 @@ func expandDelta(out, payload []byte, read func(Page) error) (expanded, rest []b
 		return nil, nil, err
 	}
 	if crc32.Checksum(p.Data, castagnoli) != binary.BigEndian.Uint32(payload[4:]) {
-		return nil, nil, fmt.Errorf("%w: the page at %#x of block %d has the wrong checksum after its delta was applied",
+		return nil, nil, fmt.Errorf(
+			"%w: the page at %#x of block %d has the wrong checksum after its delta was applied",
 			ErrCorrupt, p.Offset, p.Block)
 	}
 	if !changed {

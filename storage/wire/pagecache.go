@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pageCache holds the pages that were sent last, as the backup host has them, so that their next versions can be sent as
-// deltas. It has a fixed size, and replaces pages with the clock algorithm. It is safe for concurrent use.
+// pageCache holds the last sent version of recently changed pages, so that their next versions can be sent as deltas.
+// It has a fixed size, and evicts pages with the clock algorithm. It is safe for concurrent use.
 type pageCache struct {
 	mu     sync.Mutex // guards what follows
 	memory []byte     // outside the Go heap, where the garbage collector would reserve as much again; nil after close
@@ -23,10 +23,11 @@ type pageKey struct {
 	offset       uint64
 }
 
+// slot describes one page of pageCache.memory.
 type slot struct {
 	key    pageKey
-	epoch  uint64 // in which the page was sent last
-	reused bool   // it was sent again since the hand last passed
+	epoch  uint64 // the last epoch in which the page was sent
+	reused bool   // the page was sent again since the hand last passed
 }
 
 // newPageCache reserves address space for a cache. The kernel allocates the memory when it is first used.
@@ -78,7 +79,7 @@ func (c *pageCache) encodePage(out []byte, p Page, epoch uint64) []byte {
 	return append(appendRecord(out, p.Block, pageData, 0, p.Offset), p.Data...)
 }
 
-// replace gives a page the next slot whose page has not been sent again lately.
+// replace evicts the next page that was not reused recently, and assigns its slot to key.
 func (c *pageCache) replace(key pageKey) int {
 	for c.slots[c.hand].reused {
 		c.slots[c.hand].reused = false

@@ -1,5 +1,5 @@
-// Package guestxml reads the definitions of guests, in libvirt's XML: what a guest has, why it cannot be protected, what makes its pauses long, and how it
-// would be better. It asks nobody: no libvirt, no QEMU, and nothing of this host.
+// Package guestxml analyses and edits guest definitions in libvirt's XML. It reports which devices and memory a guest
+// has, why it cannot be protected, and what lengthens its pauses. It uses neither libvirt, QEMU nor the host's files.
 package guestxml
 
 import (
@@ -12,37 +12,63 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// NetworkOf is the network or bridge that an interface is attached to, by libvirt's name.
-func NetworkOf(n libvirtxml.DomainInterface) string {
-	switch {
-	case !HasTap(n):
-		return ""
-	case n.Source.Network != nil:
-		return n.Source.Network.Network
-	case n.Source.Bridge != nil:
-		return n.Source.Bridge.Bridge
+// MainRAM is the name of the RAM block that holds the memory of a guest without NUMA cells.
+const MainRAM = "pc.ram"
+
+// Parse parses a definition.
+func Parse(xml string) (*libvirtxml.Domain, error) {
+	d := &libvirtxml.Domain{}
+	if err := d.Unmarshal(xml); err != nil {
+		return nil, fmt.Errorf("parse domain XML: %w", err)
 	}
-	return ""
+	return d, nil
 }
 
-// PCIDevices are the devices of its host that a guest has, by address.
-func PCIDevices(d *libvirtxml.Domain) (list []string) {
-	at := func(n *uint) uint {
-		if n == nil {
-			return 0
-		}
-		return *n
+// valueOrZero dereferences p. libvirtxml represents a missing element or attribute as nil.
+func valueOrZero[T any](p *T) (value T) {
+	if p == nil {
+		return value
 	}
-	for _, dev := range Devices(d).Hostdevs {
-		if dev.SubsysPCI != nil && dev.SubsysPCI.Source != nil && dev.SubsysPCI.Source.Address != nil {
-			a := dev.SubsysPCI.Source.Address
-			list = append(list, fmt.Sprintf("%04x:%02x:%02x.%x", at(a.Domain), at(a.Bus), at(a.Slot), at(a.Function)))
-		}
-	}
-	return list
+	return *p
 }
 
-// WritableDisks are those that a guest can write to. An empty drive is none.
+// Devices returns a guest's devices. The result is never nil.
+func Devices(d *libvirtxml.Domain) *libvirtxml.DomainDeviceList {
+	if d == nil || d.Devices == nil {
+		return &libvirtxml.DomainDeviceList{}
+	}
+	return d.Devices
+}
+
+// Machine returns a guest's architecture and machine type.
+func Machine(d *libvirtxml.Domain) libvirtxml.DomainOSType {
+	return valueOrZero(valueOrZero(d.OS).Type)
+}
+
+// CPUs returns the number of vCPUs that are plugged in.
+func CPUs(d *libvirtxml.Domain) int {
+	if d.VCPU == nil {
+		return 1
+	}
+	return int(cmp.Or(d.VCPU.Current, d.VCPU.Value))
+}
+
+// MemoryOf returns the size of a guest's memory, including its DIMMs, in bytes.
+func MemoryOf(d *libvirtxml.Domain) uint64 {
+	memory := valueOrZero(d.Memory)
+	return uint64(memory.Value) * Unit(memory.Unit)
+}
+
+// units are the units that libvirt accepts for memory sizes, apart from the default.
+var units = map[string]uint64{
+	"b": 1, "byte": 1, "bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9,
+	"m": 1 << 20, "mib": 1 << 20, "g": 1 << 30, "gib": 1 << 30, "t": 1 << 40, "tib": 1 << 40,
+}
+
+// Unit returns the number of bytes in a unit of memory. The default is KiB.
+func Unit(name string) uint64 { return cmp.Or(units[strings.ToLower(name)], 1<<10) }
+
+// WritableDisks returns the disks for which IsWritable is true.
 func WritableDisks(d *libvirtxml.Domain) (out []*libvirtxml.DomainDisk) {
 	all := Devices(d).Disks
 	for i := range all {
@@ -53,68 +79,51 @@ func WritableDisks(d *libvirtxml.Domain) (out []*libvirtxml.DomainDisk) {
 	return out
 }
 
-// IsWritable says that a guest can write to a disk.
+// IsWritable reports whether the guest can write to a disk. An empty drive is not writable.
 func IsWritable(disk *libvirtxml.DomainDisk) bool {
 	empty := disk.Source == nil || disk.Source.File != nil && disk.Source.File.File == ""
 	return disk.ReadOnly == nil && disk.Device != "cdrom" && disk.Target != nil && !empty
 }
 
-// HasTap says that an interface is a tap device, through which all of its traffic goes.
+// Cards returns a guest's network cards, in the order of its definition.
+func Cards(d *libvirtxml.Domain) (list []core.NetworkCard) {
+	for _, n := range Devices(d).Interfaces {
+		if n.MAC != nil {
+			list = append(list, core.NetworkCard{MAC: n.MAC.Address, Network: NetworkOf(n)})
+		}
+	}
+	return list
+}
+
+// HasTap reports whether all traffic of an interface passes through a tap device.
 func HasTap(n libvirtxml.DomainInterface) bool {
 	return n.Source != nil && (n.Source.Bridge != nil || n.Source.Network != nil || n.Source.Ethernet != nil)
 }
 
-// MemoryOf is in bytes.
-func MemoryOf(d *libvirtxml.Domain) uint64 {
-	if d.Memory == nil {
-		return 0
+// NetworkOf returns the name of the libvirt network or the bridge that an interface is attached to, or "".
+func NetworkOf(n libvirtxml.DomainInterface) string {
+	source := valueOrZero(n.Source)
+	return cmp.Or(valueOrZero(source.Network).Network, valueOrZero(source.Bridge).Bridge)
+}
+
+// PCIDevices returns the addresses of the host's PCI devices that are passed through to a guest.
+func PCIDevices(d *libvirtxml.Domain) (list []string) {
+	for _, dev := range Devices(d).Hostdevs {
+		if a := valueOrZero(valueOrZero(dev.SubsysPCI).Source).Address; a != nil {
+			list = append(list, fmt.Sprintf("%04x:%02x:%02x.%x",
+				valueOrZero(a.Domain), valueOrZero(a.Bus), valueOrZero(a.Slot), valueOrZero(a.Function)))
+		}
 	}
-	return uint64(d.Memory.Value) * Unit(d.Memory.Unit)
+	return list
 }
 
-// units are libvirt's scales of memory sizes (its page on the domain's format).
-var units = map[string]uint64{
-	"b": 1, "byte": 1, "bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "m": 1 << 20, "mib": 1 << 20, "g": 1 << 30, "gib": 1 << 30, "t": 1 << 40, "tib": 1 << 40,
-}
-
-// Unit is one of them; KiB unless said.
-func Unit(name string) uint64 { return cmp.Or(units[strings.ToLower(name)], 1<<10) }
-
-// MainRAM is the name of the main RAM's block under libvirt.
-const MainRAM = "pc.ram"
-
-// Parse reads a definition.
-func Parse(xml string) (*libvirtxml.Domain, error) {
-	d := &libvirtxml.Domain{}
-	if err := d.Unmarshal(xml); err != nil {
-		return nil, fmt.Errorf("parse domain XML: %w", err)
-	}
-	return d, nil
-}
-
-// Devices are those of a guest, which may have none.
-func Devices(d *libvirtxml.Domain) *libvirtxml.DomainDeviceList {
-	if d == nil || d.Devices == nil {
-		return &libvirtxml.DomainDeviceList{}
-	}
-	return d.Devices
-}
-
-// Machine is the kind of computer that a guest takes itself for.
-func Machine(d *libvirtxml.Domain) (m libvirtxml.DomainOSType) {
-	if d.OS != nil && d.OS.Type != nil {
-		m = *d.OS.Type
-	}
-	return m
-}
-
-// Port is one to which a guest writes as to a serial line.
+// Port is a character device of a guest: a serial or parallel port, a console or a channel.
 type Port struct {
-	Name string // "": it is the first serial port once more
-	To   *libvirtxml.DomainChardevSource
+	Name string                          // the kind of port; empty for a console that is an alias of a serial port
+	To   *libvirtxml.DomainChardevSource // what it is connected to on the host
 }
 
-// Ports are those that lead anywhere.
+// Ports returns the character devices that are connected to anything.
 func Ports(d *libvirtxml.Domain) (list []Port) {
 	v := Devices(d)
 	for _, x := range v.Serials {
@@ -125,7 +134,7 @@ func Ports(d *libvirtxml.Domain) (list []Port) {
 	}
 	for _, x := range v.Consoles {
 		p := Port{"console", x.Source}
-		if x.Target != nil && x.Target.Type == "serial" {
+		if valueOrZero(x.Target).Type == "serial" {
 			p.Name = ""
 		}
 		list = append(list, p)
@@ -134,26 +143,4 @@ func Ports(d *libvirtxml.Domain) (list []Port) {
 		list = append(list, Port{"channel", x.Source})
 	}
 	return slices.DeleteFunc(list, func(p Port) bool { return p.To == nil })
-}
-
-// Cards are all network cards of a guest, in the order of its definition.
-func Cards(d *libvirtxml.Domain) (list []core.NetworkCard) {
-	for _, n := range Devices(d).Interfaces {
-		if n.MAC != nil {
-			list = append(list, core.NetworkCard{MAC: n.MAC.Address, Network: NetworkOf(n)})
-		}
-	}
-	return list
-}
-
-// CPUs is how many a guest has at the moment.
-func CPUs(d *libvirtxml.Domain) int {
-	c := d.VCPU
-	switch {
-	case c == nil:
-		return 1
-	case c.Current != 0:
-		return int(c.Current)
-	}
-	return int(c.Value)
 }

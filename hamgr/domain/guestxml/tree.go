@@ -11,11 +11,11 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// Tree is a guest's definition, to be edited in place. What an edit does not name stays as it is, also what this program does not know:
-// libvirt has new elements each month. Its root is <domain>.
+// Tree is a guest's definition that can be edited in place. Its root is <domain>. Unlike libvirtxml's types, it
+// preserves the elements that this program does not know, which newer versions of libvirt keep adding.
 type Tree struct{ *etree.Element }
 
-// ReadTree reads a definition.
+// ReadTree parses a definition.
 func ReadTree(text string) (Tree, error) {
 	doc := etree.NewDocument()
 	err := doc.ReadFromString(text)
@@ -28,18 +28,18 @@ func ReadTree(text string) (Tree, error) {
 	return Tree{doc.Root()}, nil
 }
 
-// String is the definition as a text.
+// String returns the definition as XML.
 func (t Tree) String() string { return Text(t.Element) }
 
-// Domain is what libvirtxml knows of the definition.
+// Domain parses the definition with libvirtxml.
 func (t Tree) Domain() (*libvirtxml.Domain, error) { return Parse(t.String()) }
 
-// Devices are the definition's devices of one kind, in its order, which is that of libvirtxml's lists.
+// Devices returns the devices with the given element name, in the same order as libvirtxml.
 func (t Tree) Devices(kind string) []*etree.Element {
 	return t.SelectElement("devices").NotNil().SelectElements(kind)
 }
 
-// Own is the element of a name space in the metadata; nil: there is none.
+// Own returns the metadata element of an XML namespace, or nil.
 func (t Tree) Own(space string) *etree.Element {
 	for e := range t.SelectElement("metadata").NotNil().ChildElementsSeq() {
 		if e.NamespaceURI() == space {
@@ -49,7 +49,7 @@ func (t Tree) Own(space string) *etree.Element {
 	return nil
 }
 
-// SetOwn replaces the element of a name space in the metadata; nil takes it out.
+// SetOwn replaces the metadata element of an XML namespace. If e is nil, it removes the element.
 func (t Tree) SetOwn(space string, e *etree.Element) {
 	if old := t.Own(space); old != nil {
 		removeLine(old)
@@ -65,7 +65,7 @@ func (t Tree) SetOwn(space string, e *etree.Element) {
 	}
 }
 
-// removeLine takes an element out with the white space before it.
+// removeLine removes an element and its indentation.
 func removeLine(e *etree.Element) {
 	parent, at := e.Parent(), e.Index()
 	parent.RemoveChildAt(at)
@@ -79,13 +79,12 @@ func removeLine(e *etree.Element) {
 	}
 }
 
-// Put replaces the child of that name in its place; a nil element takes it out.
+// Put replaces the named child of parent with e, or appends e if there is none. If e is nil, it removes the child.
 func Put(parent *etree.Element, name string, e *etree.Element) {
 	old := parent.SelectElement(name)
 	switch {
 	case old != nil && e != nil:
-		parent.InsertChildAt(old.Index(), e)
-		old.Remove()
+		replaceElement(old, e)
 	case e != nil:
 		parent.AddChild(e)
 	case old != nil:
@@ -93,17 +92,22 @@ func Put(parent *etree.Element, name string, e *etree.Element) {
 	}
 }
 
-// Build makes an element of that name of a part of libvirtxml.
+func replaceElement(old, replacement *etree.Element) {
+	old.Parent().InsertChildAt(old.Index(), replacement)
+	old.Remove()
+}
+
+// Build converts a value of one of libvirtxml's types into an element with the given name.
 func Build(name string, part any) *etree.Element {
 	var text strings.Builder
 	if err := xml.NewEncoder(&text).EncodeElement(part, xml.StartElement{Name: xml.Name{Local: name}}); err != nil {
-		panic(err) // no value of these types is without an XML
+		panic(err) // Every value of these types can be encoded.
 	}
-	return element(text.String())
+	return parseElement(text.String())
 }
 
-// element is nil for an empty text, and for what is no element.
-func element(text string) *etree.Element {
+// parseElement returns nil if text is empty or malformed.
+func parseElement(text string) *etree.Element {
 	doc := etree.NewDocument()
 	if err := doc.ReadFromString(text); err != nil {
 		return nil
@@ -111,26 +115,28 @@ func element(text string) *etree.Element {
 	return doc.Root()
 }
 
-// Text is an element as a text; empty: there is none.
+// Text returns an element as XML, or "" if e is nil.
 func Text(e *etree.Element) string {
 	if e == nil {
 		return ""
 	}
 	var out strings.Builder
-	e.WriteTo(&out, &etree.WriteSettings{CanonicalText: true, CanonicalAttrVal: true}) // else a line feed in an attribute would become a space
+	// Without escaping, a line feed in an attribute would be read back as a space.
+	e.WriteTo(&out, &etree.WriteSettings{CanonicalText: true, CanonicalAttrVal: true})
 	return out.String()
 }
 
-// qemuSpace is that of the elements with arguments for QEMU.
+// qemuSpace is the XML namespace of <commandline>, which passes arguments to QEMU.
 const qemuSpace = "http://libvirt.org/schemas/domain/qemu/1.0"
 
-// incoming has QEMU wait for its state until it is told where that comes from. libvirt would be busy with a domain for as long as it waits for a restore.
+// incoming makes QEMU wait for a migration stream. libvirt's own restore is not used for this, because it would lock
+// the domain for as long as the standby waits.
 var incoming = []string{"-incoming", "defer"}
 
-// AwaitState is for a definition that is to start a standby.
+// AwaitState makes the domain wait for a migration stream instead of booting.
 func (t Tree) AwaitState() { t.addArguments(incoming...) }
 
-// DoNotAwaitState takes AwaitState back: a guest that is to boot would wait for ever.
+// DoNotAwaitState undoes AwaitState.
 func (t Tree) DoNotAwaitState() {
 	c := t.SelectElement("commandline").NotNil()
 	args := c.SelectElements("arg")

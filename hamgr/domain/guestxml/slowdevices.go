@@ -1,0 +1,221 @@
+package guestxml
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/beevik/etree"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"libvirt.org/go/libvirtxml"
+)
+
+// MoreInFlight is advice for guests that serve downloads. A TCP sender waits for a checkpoint whenever its send buffer,
+// 4 MiB by default, is full.
+const MoreInFlight = "larger TCP buffers in the guest speed up downloads from it: " +
+	"sysctl -w net.ipv4.tcp_wmem='4096 16384 33554432'"
+
+// The share of each device in the pause time of an idle guest from virt-install, in percent, as measured without KVM.
+// The shares are smaller in a guest that writes much memory.
+const (
+	serialPercent  = 7
+	videoPercent   = 25
+	balloonPercent = 5
+	rngPercent     = 5
+	modernPercent  = 8 // virtio 1.0 instead of 0.9
+)
+
+// waitsPerQueue is how often the host's kernel waits for an RCU grace period for each queue in each checkpoint, with
+// KVM. QEMU removes every queue from two of KVM's I/O buses, and adds it to them again.
+const waitsPerQueue = 4
+
+// allQueues is the cost of any virtio device, although most of them use only one or two queues.
+const allQueues = "QEMU saves the state of 1024 queues for it"
+
+// defaultPorts is the default number of ports of a virtio-serial controller.
+const defaultPorts = 31
+
+// slowPart is a part of a definition that lengthens every pause. hamgr check reports it, and hamgr tune changes it.
+type slowPart struct {
+	core.SlowDevice
+	percent int      // its share of an idle guest's pause time
+	changes []change // empty if the guest may depend on the part
+}
+
+// SlowDevices returns the devices that lengthen a guest's pauses. The result is never nil.
+func SlowDevices(d *libvirtxml.Domain) []core.SlowDevice {
+	list := []core.SlowDevice{}
+	for _, s := range findSlowParts(d) {
+		list = append(list, s.SlowDevice)
+	}
+	return list
+}
+
+// Better returns how many changes TunedXML would make, and the share of the pause time that they save, in percent.
+func Better(d *libvirtxml.Domain) (changes, percent int) {
+	for _, s := range findSlowParts(d) {
+		if len(s.changes) > 0 {
+			changes, percent = changes+len(s.changes), percent+s.percent
+		}
+	}
+	return changes, percent
+}
+
+// findSlowParts lists the slow parts of a definition. The serial controller comes first, because with KVM its grace
+// periods can take longer than all the rest.
+func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
+	if d == nil || d.Devices == nil {
+		return nil
+	}
+	add := func(name string, percent int, queues uint, why, advice string, changes ...change) {
+		cost := why
+		if percent > 0 {
+			cost = fmt.Sprintf("about %d%% of an idle guest's pause time: %s", percent, why)
+		}
+		if queues > 0 && d.Type == "kvm" {
+			cost += fmt.Sprintf("; with KVM, the kernel waits %d times for it in each pause", queues*waitsPerQueue)
+		}
+		list = append(list, slowPart{core.SlowDevice{Name: name, Cost: cost, Better: advice}, percent, changes})
+	}
+	for i, c := range d.Devices.Controllers {
+		if needed := portsNeeded(d, c); hasDefaultPorts(c) && needed < defaultPorts {
+			add("serial controller", serialPercent, 2*(defaultPorts+1),
+				fmt.Sprintf("QEMU reinitializes %d ports, of which the guest needs %d", defaultPorts, needed),
+				fmt.Sprintf("ports='%d' in <controller type='virtio-serial'>", needed), fewerPorts(i, needed))
+		}
+	}
+	for i, card := range d.Devices.Videos {
+		if card.Model.Type != "virtio" {
+			continue
+		}
+		advice := "<model type='vga'/> in <video>"
+		if i > 0 { // libvirt allows VGA only for the first card.
+			advice = "remove the second <video>"
+		}
+		add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint", advice, plainVideo(d)...)
+	}
+	if b := d.Devices.MemBalloon; b != nil && isVirtio(b.Model) {
+		add("memory balloon", balloonPercent, 3, allQueues,
+			"<memballoon model='none'/>, unless you resize the guest's memory while it runs", withoutBalloon(d)...)
+	}
+	for i, r := range d.Devices.RNGs {
+		if isVirtio(r.Model) {
+			add("random numbers", rngPercent, 1, allQueues,
+				"remove <rng>, if /proc/cpuinfo in the guest lists rdrand", withoutRNG(i, r)...)
+		}
+	}
+	changes, legacy := fewerQueues(d)
+	if legacy {
+		add("virtio 1.0", modernPercent, 0,
+			"QEMU saves the state of 1024 queues for each network card, disk and serial controller",
+			"virtio 0.9, as hamgr tune sets it", changes...)
+	} else if len(changes) > 0 {
+		var advice []string
+		for _, c := range changes {
+			advice = append(advice, strings.TrimPrefix(c.what, "queues: "))
+		}
+		add("queues", 0, 0, "with KVM, the kernel waits 4 times in each pause for each queue that has an ioeventfd",
+			"as hamgr tune sets it: "+strings.Join(advice, ", "), changes...)
+	}
+	return list
+}
+
+// isVirtio also matches the models virtio-transitional and virtio-non-transitional.
+func isVirtio(model string) bool { return strings.HasPrefix(model, "virtio") }
+
+// hasDefaultPorts reports whether c is a virtio-serial controller whose number of ports was not reduced.
+func hasDefaultPorts(c libvirtxml.DomainController) bool {
+	reduced := c.VirtIOSerial != nil && c.VirtIOSerial.Ports != nil && *c.VirtIOSerial.Ports < defaultPorts
+	return c.Type == "virtio-serial" && !reduced
+}
+
+// portsNeeded returns how many ports a virtio-serial controller must have. The minimum is two: port 0 is reserved for
+// a console, and the guest agent needs another one.
+func portsNeeded(d *libvirtxml.Domain, c libvirtxml.DomainController) uint {
+	highest := uint(1)
+	use := func(a *libvirtxml.DomainAddress) {
+		if a == nil || a.VirtioSerial == nil || a.VirtioSerial.Port == nil {
+			return
+		}
+		if valueOrZero(a.VirtioSerial.Controller) == valueOrZero(c.Index) {
+			highest = max(highest, *a.VirtioSerial.Port)
+		}
+	}
+	for _, x := range d.Devices.Channels {
+		use(x.Address)
+	}
+	for _, x := range d.Devices.Consoles {
+		use(x.Address)
+	}
+	return highest + 1
+}
+
+func fewerPorts(index int, needed uint) change {
+	return change{
+		what: fmt.Sprintf("serial controller: %d ports instead of %d", needed, defaultPorts),
+		kind: "controller", index: index,
+		edit: func(c *etree.Element) *etree.Element {
+			c.CreateAttr("ports", fmt.Sprint(needed))
+			return c
+		},
+	}
+}
+
+// plainVideo replaces a virtio graphics card with VGA. It keeps a card that the user has configured, for example with
+// a second screen or 3D, and that of a Windows guest, which would detect new hardware.
+func plainVideo(d *libvirtxml.Domain) []change {
+	card := d.Devices.Videos[0]
+	m := card.Model
+	accelerated := m.Accel != nil || m.Blob != "" || slices.ContainsFunc(d.Devices.Graphics, usesGL)
+	configured := len(d.Devices.Videos) > 1 || m.Heads > 1 || m.Resolution != nil || card.Driver != nil
+	if accelerated || configured || IsWindows(d) {
+		return nil
+	}
+	return []change{{what: "video: VGA instead of virtio", kind: "video", edit: func(e *etree.Element) *etree.Element {
+		// These are libvirt's defaults. With them, libvirt stores the element unchanged.
+		Put(e, "model", Build("model", libvirtxml.DomainVideoModel{Type: "vga", VRam: 16384, Heads: 1, Primary: "yes"}))
+		return e
+	}}}
+}
+
+func usesGL(g libvirtxml.DomainGraphic) bool {
+	return g.EGLHeadless != nil ||
+		valueOrZero(valueOrZero(g.Spice).GL).Enable == "yes" ||
+		valueOrZero(valueOrZero(g.SDL).GL).Enable == "yes"
+}
+
+// withoutBalloon removes the memory balloon, unless the user has configured it or it is inflated.
+func withoutBalloon(d *libvirtxml.Domain) []change {
+	b, current := d.Devices.MemBalloon, d.CurrentMemory
+	configured := b.AutoDeflate != "" || b.FreePageReporting != "" || b.Driver != nil || b.Stats != nil
+	if configured || current != nil && uint64(current.Value)*Unit(current.Unit) < MemoryOf(d) {
+		return nil
+	}
+	return []change{{what: "no memory balloon", kind: "memballoon", edit: func(*etree.Element) *etree.Element {
+		return Build("memballoon", libvirtxml.DomainMemBalloon{Model: "none"})
+	}}}
+}
+
+// withoutRNG removes a random number device, unless the user has configured it.
+func withoutRNG(index int, r libvirtxml.DomainRNG) []change {
+	if r.Rate != nil || r.Driver != nil || valueOrZero(valueOrZero(r.Backend).Random).Device != "/dev/urandom" {
+		return nil
+	}
+	return []change{{what: "no random number device", kind: "rng", index: index}}
+}
+
+var osIDPattern = regexp.MustCompile(`<(?:\w+:)?os\s[^>]*\bid=["']([^"']+)`)
+
+// osID returns libosinfo's identifier of the guest's operating system, or "" if the metadata has none.
+func osID(d *libvirtxml.Domain) string {
+	if match := osIDPattern.FindStringSubmatch(valueOrZero(d.Metadata).XML); match != nil {
+		return match[1]
+	}
+	return ""
+}
+
+// IsWindows reports whether the metadata names Windows, or the guest has Hyper-V features, which only Windows uses.
+func IsWindows(d *libvirtxml.Domain) bool {
+	return strings.Contains(osID(d), "microsoft.com") || d.Features != nil && d.Features.HyperV != nil
+}
