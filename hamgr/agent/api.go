@@ -25,6 +25,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/switches"
@@ -64,6 +65,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 	}
 	d := apiv1.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		Problems: a.node.Libvirt.Protectable(ctx, i), ForBoot: a.node.Libvirt.Bootable(ctx, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
+	d.HugePages = preflight.HugePagesOf(i.Domain)
 	if d.Origins = a.node.Libvirt.Origins(i); i.IsOff() {
 		describeOff(i, &d)
 	}
@@ -200,7 +202,7 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 		return errors.New(strings.Join(list, "; "))
 	}
 	if err == nil && !g.Boot {
-		err = a.node.CheckMemory(g.MemoryBytes)
+		err = a.node.CheckGuestMemory(ctx, g.Needs, g.MemoryBytes)
 	}
 	if err != nil || !g.Try {
 		return err

@@ -64,6 +64,6 @@ func describeOff(i domain.Info, d *apiv1.DomainInfo) {
 		}
 	}
 	d.WhenOff = &apiv1.OffProblems{
-		Problems: append(guestxml.Problems(i.Domain), guestxml.VSockProblems(i.Domain)...), ForBoot: append([]string{}, guestxml.BootProblems(i.Domain)...),
+		Problems: guestxml.AdmissionProblems(i.XML, i.Domain), ForBoot: guestxml.BootAdmissionProblems(i.XML, i.Domain),
 	}
 }

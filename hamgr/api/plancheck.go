@@ -57,7 +57,7 @@ func (s *Server) checkProtectStep(ctx context.Context, st core.State, q apiv1.Pr
 	if len(reserved) > 0 {
 		p.Backup, err = s.backupAfter(ctx, st, p, reserved)
 	}
-	return apiv1.PlanStepResult{Backup: p.Backup, MemoryBytes: p.Memory}, err
+	return apiv1.PlanStepResult{Backup: p.Backup, MemoryBytes: p.OrdinaryMemory()}, err
 }
 
 // backupAfter chooses a backup host as if the reserved memory were already in use.

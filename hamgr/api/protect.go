@@ -121,6 +121,7 @@ func (s *Server) place(ctx context.Context, st core.State, q apiv1.ProtectReques
 	p.Shared, p.OwnNetworks = strings.Join(info.SharedDisks, ", "), strings.Join(info.OwnNetworks, ", ")
 	p.Primary, p.UUID, p.Memory, p.Disks = node, info.UUID, info.MemoryBytes, info.Disks
 	p.Home = st.AsHome(node)
+	p.HugePages = st.AsHugePages(info.HugePages)
 	if st.KnowsDisks() {
 		p.Origins = info.Origins
 	}

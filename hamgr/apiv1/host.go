@@ -87,6 +87,8 @@ type DomainInfo struct {
 
 	Origins map[string]core.Origin `json:"origins,omitempty"` // its images that hamgr has not made, by target
 
+	HugePages core.HugePages `json:"huge_pages,omitzero"` // the part of MemoryBytes that is in huge pages
+
 	WhenOff *OffProblems `json:"when_off,omitempty"` // nil: it is not off, or an older host does not say
 
 	SlowDevices []core.SlowDevice `json:"slow_devices"` // nil: an older host, which does not say

@@ -40,6 +40,10 @@ type Needs struct {
 
 	Blocks []Block           `json:"blocks,omitempty"` // of its memory
 	Around map[string]string `json:"around,omitempty"` // what that host has for it besides
+
+	SpecialMemory bool   `json:"special_memory,omitempty"` // it has NUMA cells, DIMMs, huge pages or locked memory
+	HugePageSize  uint64 `json:"huge_page_size,omitempty"` // the default of its host in bytes, with SpecialMemory
+	PinnedCPUs    []uint `json:"pinned_cpus,omitempty"`    // the CPUs of its host that it is pinned to
 }
 
 // GuestChange has the replica of a guest be one of the guest as it is now.

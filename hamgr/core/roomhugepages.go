@@ -1,6 +1,9 @@
 package core
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // The sizes of huge pages on x86, in bytes.
 const (
@@ -24,6 +27,16 @@ func (s State) AsHugePages(h HugePages) HugePages {
 		return HugePages{}
 	}
 	return h
+}
+
+// CheckSpecialMemory returns an error if the node's hamgr cannot hold a replica of a guest with NUMA cells, DIMMs, huge
+// pages or locked memory. An older version would fail with an obscure message, or restore the guest with ordinary pages.
+func (n Node) CheckSpecialMemory() error {
+	if n.Level() < Since["Protection.huge_pages"] {
+		return errors.New("its hamgr is too old for a guest with NUMA cells, DIMMs, huge pages or locked memory; " +
+			"upgrade hamgr there, or use mode restart")
+	}
+	return nil
 }
 
 // OrdinaryMemory returns the part of the guest's memory that is not in huge pages, in bytes.

@@ -134,6 +134,9 @@ func (at At) CanTake(ctx context.Context, n core.Node, needs json.RawMessage) er
 	if err := json.Unmarshal(needs, &g); err != nil {
 		return err
 	}
+	if err := n.CheckSpecialMemory(); err != nil && g.SpecialMemory && !g.Boot {
+		return err
+	}
 	return at(n).CanTake(ctx, g)
 }
 

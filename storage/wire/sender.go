@@ -33,6 +33,10 @@ type Hello struct {
 	Firmware *Firmware `json:"firmware,omitempty"` // with Last
 }
 
+// AllocationTime is the additional time that the backup host may need to start the standby. QEMU allocates huge pages
+// and locked memory before it responds.
+func (h Hello) AllocationTime() time.Duration { return time.Duration(h.MemoryBytes>>30) * time.Second }
+
 // Firmware is what a guest keeps beside its disks, as the files that its host has.
 type Firmware struct {
 	Variables []byte `json:"nvram,omitempty"` // of UEFI

@@ -13,14 +13,11 @@ import (
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
 )
 
-// TestRestart: a guest that cannot be checkpointed is protected by copies of its disks. It moves with its memory. Its host loses its power right
+// TestRestart: a guest is protected by copies of its disks. It moves with its memory. Its host loses its power right
 // after the guest has called a record written. The guest is booted on its backup, and the record is there.
 func TestRestart(t *testing.T) {
 	b := use(t)
 	r := startForRestart(t, b, true)
-	if text, err := b.Protect(t.Context(), "h1", "g1"); err == nil || !strings.Contains(text+err.Error(), "--mode restart") {
-		t.Errorf("without checkpoints, hamgr protect should speak of mode restart: %s %v", text, err)
-	}
 	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
 	for range 20 {
 		r.tell(t)
@@ -40,7 +37,7 @@ func TestRestart(t *testing.T) {
 }
 
 // startForRestart starts g1 on h1 with two disks, to which nothing but records is written: another write would have the last record
-// committed. cell: its memory is in a NUMA cell, so that it cannot be checkpointed.
+// committed. cell: its memory is in a NUMA cell.
 func startForRestart(t *testing.T, b *Bed, cell bool) *told {
 	t.Helper()
 	g := b.g1(128)

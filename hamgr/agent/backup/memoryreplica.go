@@ -16,7 +16,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
@@ -90,7 +89,7 @@ func (p *memoryReplica) describe(layout wire.Layout) error {
 	}
 	dir := filepath.Join(p.set.node.MemoryDir, "replicas", p.hello.Domain)
 	id := storage.Identity{Domain: p.hello.Domain, Generation: p.hello.Generation}
-	r, err := storage.Create(dir, id, layout, p.domain.RAMPath, guestxml.MainRAM)
+	r, err := storage.NewReplica(dir, id, layout, p.domain.RAMFiles)
 	if err != nil {
 		_ = p.receiver.Refuse(&wire.RefusedError{Code: wire.CodeNoMemory, Text: err.Error()})
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -100,7 +101,7 @@ func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Sta
 		}
 		m.domain = nil
 	}
-	if err := b.set.node.CheckMemory(b.hello.MemoryBytes); err != nil {
+	if err := b.set.node.CheckGuestMemory(ctx, apiv1.Needs{XML: b.now().DomainXML}, b.hello.MemoryBytes); err != nil {
 		return nil, err
 	}
 	ctx, stop := context.WithTimeout(ctx, standbyTimeout)

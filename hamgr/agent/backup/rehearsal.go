@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
@@ -106,7 +105,8 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failed,
 	if from == nil {
 		return nil, storage.ErrEmpty
 	}
-	fork, err := storage.Create(filepath.Join(x.set.node.MemoryDir, rehearsalDir), from.Identity(), from.Layout(), x.copy.RAMPath, guestxml.MainRAM)
+	dir := filepath.Join(x.set.node.MemoryDir, rehearsalDir)
+	fork, err := storage.NewReplica(dir, from.Identity(), from.Layout(), x.copy.RAMFiles)
 	if err != nil {
 		return nil, err
 	}

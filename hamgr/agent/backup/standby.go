@@ -15,6 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
@@ -128,7 +129,7 @@ func (s *standby) CatchUp() (core.State, error) {
 func (s *standby) Prepare() error {
 	n, h := s.set.node, s.hello
 	if !h.Boot { // else it takes none before it is booted
-		if err := n.CheckMemory(h.MemoryBytes); err != nil {
+		if err := n.CheckGuestMemory(s.ctx, apiv1.Needs{XML: h.DomainXML}, h.MemoryBytes); err != nil {
 			return err
 		}
 	}
@@ -146,7 +147,7 @@ func (s *standby) Prepare() error {
 		return err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout+h.AllocationTime())
 	defer cancel()
 	if err := s.openDisks(); err != nil {
 		return err

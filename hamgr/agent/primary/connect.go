@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -64,6 +65,11 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	if list := problems(s.info.Domain); len(list) > 0 { // somebody has changed it since hamgr protect
 		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(list, "; "))
 	}
+	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(s.info.Domain) {
+		if err := s.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
+			return fmt.Errorf("backup host %s: %w", o.Backup, err)
+		}
+	}
 	last := domain.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	if g, err := s.node.Libvirt.LookAtDisks(s.ctx, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
 		return fmt.Errorf("%s would use outdated disks: %s; %s, or run hamgr unprotect and then hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
@@ -104,8 +110,10 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 
 // tellSize corrects what the cluster has noted of the guest.
 func (s *stream) tellSize(o core.Protection) {
+	state := s.node.Cluster.State()
 	now := core.Order{Memory: s.info.MemoryBytes, Disks: len(s.volumes) > 0}
-	if (now.Memory != o.Memory || now.Disks != o.Disks) && s.node.Cluster.State().Knows(core.Resized) {
+	now.HugePages = state.AsHugePages(preflight.HugePagesOf(s.info.Domain))
+	if (now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages) && state.Knows(core.Resized) {
 		s.report.Tell(core.Command{Kind: core.Resized, Domain: o.Domain, Generation: o.Generation, Protection: &core.Protection{Order: now}})
 	}
 }
@@ -151,13 +159,13 @@ func (s *stream) dial() (err error) {
 		return err
 	}
 	s.sender = wire.NewSender(s.conn)
-	ctx, cancel := context.WithTimeout(s.ctx, helloTimeout)
-	defer cancel()
 	hello := wire.Hello{
 		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.initial.Primary, Generation: s.initial.Generation,
 		RaftIndex: state.Index, DomainXML: s.info.XML, QEMUVersion: s.info.QEMUVersion, MemoryBytes: s.info.MemoryBytes,
 		Disks: node.WireDisks(s.volumes), Boot: s.initial.Mode == core.ModeRestart,
 	}
+	ctx, cancel := context.WithTimeout(s.ctx, helloTimeout+hello.AllocationTime())
+	defer cancel()
 	if len(s.volumes) > 0 {
 		hello.Session, hello.Known = s.disks.marks.known(ctx, s.disks)
 	}

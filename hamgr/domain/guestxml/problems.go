@@ -64,32 +64,22 @@ func machineProblems(d *libvirtxml.Domain) []string {
 	m := Machine(d)
 	return found(
 		problem{!slices.Contains([]string{"x86_64", "i686", ""}, m.Arch),
-			fmt.Sprintf("its architecture is %s; hamgr supports x86_64 with a single memory block named %s", m.Arch, MainRAM)},
+			fmt.Sprintf("its architecture is %s; hamgr supports x86_64", m.Arch)},
 		problem{strings.HasPrefix(m.Machine, "microvm"), "its machine type is microvm; use pc or q35"},
 		problem{d.LaunchSecurity != nil, "its memory is encrypted, so it cannot be replicated; remove <launchSecurity>"},
 	)
 }
 
-func memoryProblems(d *libvirtxml.Domain) []string {
-	b := d.MemoryBacking
-	return found(
-		problem{d.CPU != nil && d.CPU.Numa != nil && len(d.CPU.Numa.Cell) > 0, "its memory is divided into NUMA cells; remove " + cellsXML(d) + " so that it is a single block"},
-		problem{len(Devices(d).Memorydevs) > 0, "it has memory devices (dimm, nvdimm, virtio-mem); put all of its memory into <memory>"},
-		problem{b != nil && (b.MemoryHugePages != nil || b.MemoryLocked != nil),
-			"it uses huge pages or locked memory, which replicas do not support; remove <hugepages> and <locked> from <memoryBacking>"},
-	)
-}
-
-// cellsXML is all that has to go at once: libvirt puts <numa> back for as long as there is <maxMemory>, and refuses <memnode> without it.
-func cellsXML(d *libvirtxml.Domain) string {
-	list := []string{"<numa>"}
-	if d.MaximumMemory != nil {
-		list = append(list, "<maxMemory>")
+// memoryProblems refuses the memory devices other than DIMMs. virtio-mem needs its own migration protocol, and the
+// others keep their contents outside of QEMU.
+func memoryProblems(d *libvirtxml.Domain) (list []string) {
+	for _, m := range Devices(d).Memorydevs {
+		if m.Model != "dimm" {
+			list = append(list, "it has a memory device of model "+m.Model+
+				", which cannot be checkpointed; replace it with <memory model='dimm'> or a disk")
+		}
 	}
-	if d.NUMATune != nil && len(d.NUMATune.MemNodes) > 0 {
-		list = append(list, "<memnode>")
-	}
-	return strings.Join(list, " and ")
+	return slices.Compact(list)
 }
 
 func cpuProblems(d *libvirtxml.Domain) []string {
@@ -234,14 +224,12 @@ func besideProblems(d *libvirtxml.Domain) []string {
 	if d.OS != nil {
 		o = *d.OS
 	}
-	v, tpm := Devices(d), EmulatedTPM(d)
+	v := Devices(d)
 	return found(
 		problem{o.NVRam != nil && VariablesFile(d) == "", "its UEFI variables are not stored in a file, so this mode cannot replicate them; store them in a file (<nvram>)"},
 		problem{o.NVRam == nil && o.Loader != nil && o.Loader.Type == "pflash" && o.Loader.Readonly != "yes" && o.Loader.Stateless != "yes",
 			"its UEFI firmware writes to its own image, which this mode does not replicate; use <loader readonly='yes'> with <nvram>"},
 		problem{slices.ContainsFunc(v.TPMs, isHosts), "its TPM is not emulated, so its state cannot be replicated; use <backend type='emulator'/>"},
-		problem{tpm != nil && tpm.Source != nil,
-			"its TPM state is at a custom location, which this mode does not replicate; remove <source> from <tpm>, and move the state to " + TPMFile(TPMDir, d)},
 		problem{len(v.Filesystems) > 0, "it shares directories with the host (filesystem), which are not replicated; detach them"},
 		problem{len(v.Shmems) > 0, "it shares memory with other processes (shmem), and hamgr cannot buffer what it writes there; detach it"},
 	)
@@ -250,7 +238,7 @@ func besideProblems(d *libvirtxml.Domain) []string {
 // BootProblems are the reasons why a domain cannot be booted elsewhere from copies of its disks, or says something to others that
 // hamgr cannot hold until these are there.
 func BootProblems(d *libvirtxml.Domain) []string {
-	return problems(d, typeProblems, DiskProblems, nicProblems, besideProblems, VSockProblems, func(d *libvirtxml.Domain) []string {
+	return problems(d, typeProblems, DiskProblems, nicProblems, besideProblems, customTPMProblems, VSockProblems, func(d *libvirtxml.Domain) []string {
 		return found(problem{len(WritableDisks(d)) == 0,
 			"it has no writable disk, so there is nothing to replicate in this mode; protect it in another mode"})
 	})

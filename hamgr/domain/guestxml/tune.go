@@ -5,7 +5,8 @@ import (
 	"slices"
 
 	"github.com/beevik/etree"
-	"github.com/hamgr/hamgr/hamgr/client"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // tunedSpace is the XML namespace of the metadata element in which hamgr tune records its changes, so that they can be
@@ -25,7 +26,7 @@ type change struct {
 
 // TunedXML returns a definition with the changes that shorten the guest's pauses, and lists them. It makes only the
 // changes for whose description takes returns true.
-func TunedXML(text string, takes func(what string) bool) (string, []client.Change, error) {
+func TunedXML(text string, takes func(what string) bool) (string, []apiv1.Change, error) {
 	t, err := ReadTree(text)
 	if err != nil {
 		return "", nil, err
@@ -35,7 +36,7 @@ func TunedXML(text string, takes func(what string) bool) (string, []client.Chang
 		return "", nil, err
 	}
 	devices := map[string][]*etree.Element{} // by kind, as they were numbered before any of them was removed
-	list := []client.Change{}
+	list := []apiv1.Change{}
 	for _, s := range findSlowParts(d) {
 		for _, c := range s.changes {
 			if !takes(c.what) {
@@ -55,26 +56,26 @@ func TunedXML(text string, takes func(what string) bool) (string, []client.Chang
 }
 
 // apply makes a change, and returns the XML before and after it. devices are those of the change's kind.
-func (t Tree) apply(c change, devices []*etree.Element) client.Change {
+func (t Tree) apply(c change, devices []*etree.Element) apiv1.Change {
 	if c.kind == "" {
 		before := Text(t.SelectElement("commandline"))
 		t.addArguments(c.args...)
-		return client.Change{What: c.what, Was: before, Is: Text(t.SelectElement("commandline"))}
+		return apiv1.Change{What: c.what, Was: before, Is: Text(t.SelectElement("commandline"))}
 	}
 	old := devices[c.index]
 	if c.edit == nil {
 		removeLine(old)
-		return client.Change{What: c.what, Was: Text(old)}
+		return apiv1.Change{What: c.what, Was: Text(old)}
 	}
 	replacement := c.edit(old.Copy())
 	replaceElement(old, replacement)
-	return client.Change{What: c.what, Was: Text(old), Is: Text(replacement)}
+	return apiv1.Change{What: c.what, Was: Text(old), Is: Text(replacement)}
 }
 
 // UntunedXML undoes the changes of TunedXML and lists them in undone. A device that the user has edited since is left
 // alone, and its change is listed in kept.
-func UntunedXML(text string) (out string, undone []client.Change, kept []string, err error) {
-	undone = []client.Change{}
+func UntunedXML(text string) (out string, undone []apiv1.Change, kept []string, err error) {
+	undone = []apiv1.Change{}
 	t, err := ReadTree(text)
 	if err != nil {
 		return "", nil, nil, err
@@ -86,7 +87,7 @@ func UntunedXML(text string) (out string, undone []client.Change, kept []string,
 	t.SetOwn(tunedSpace, nil)
 	for _, c := range slices.Backward(changes) {
 		if t.undo(c) {
-			undone = append(undone, client.Change{What: c.What, Was: c.Is, Is: c.Was})
+			undone = append(undone, apiv1.Change{What: c.What, Was: c.Is, Is: c.Was})
 		} else {
 			kept = append(kept, c.What)
 		}
@@ -95,7 +96,7 @@ func UntunedXML(text string) (out string, undone []client.Change, kept []string,
 }
 
 // undo reverts one change. It returns false if the definition no longer contains the change's result.
-func (t Tree) undo(c client.Change) bool {
+func (t Tree) undo(c apiv1.Change) bool {
 	original, tuned := parseElement(c.Was), parseElement(c.Is)
 	either := cmp.Or(original, tuned)
 	if either == nil {
@@ -166,16 +167,16 @@ func comparableXML(e *etree.Element) string {
 }
 
 // recordedChanges reads the changes of earlier tunings from the metadata.
-func (t Tree) recordedChanges() (list []client.Change) {
+func (t Tree) recordedChanges() (list []apiv1.Change) {
 	for c := range t.Own(tunedSpace).NotNil().ChildElementsSeq() {
 		field := func(name string) string { return c.SelectElement(name).NotNil().Text() }
-		list = append(list, client.Change{What: field("what"), Was: field("was"), Is: field("is")})
+		list = append(list, apiv1.Change{What: field("what"), Was: field("was"), Is: field("is")})
 	}
 	return list
 }
 
 // recordChanges replaces the changes in the metadata.
-func (t Tree) recordChanges(changes []client.Change) {
+func (t Tree) recordChanges(changes []apiv1.Change) {
 	e := etree.NewElement("tuned")
 	e.CreateAttr("xmlns", tunedSpace)
 	for _, c := range changes {

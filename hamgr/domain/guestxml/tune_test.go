@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 func must(t *testing.T, err error) {
@@ -25,7 +25,7 @@ func ofSystem(id string) string {
 
 const debian = "http://debian.org/debian/13"
 
-func whats(list []client.Change) (out []string) {
+func whats(list []apiv1.Change) (out []string) {
 	for _, c := range list {
 		out = append(out, c.What)
 	}

@@ -31,11 +31,7 @@ func TestLibvirtAdvice(t *testing.T) {
 	}
 	b.Cleanup(func() { b.undefine(name) })
 	for what, change := range map[string][2]string{
-		"room for memory": {"<memory ", `<maxMemory slots="4" unit="MiB">1024</maxMemory><memory `},
-		"cells":           {"<cpu mode=\"host-model\"></cpu>", `<numatune><memnode cellid="0" mode="preferred" nodeset="0"/></numatune><cpu mode="host-model"><numa><cell id="0" cpus="0" memory="65536"/></numa></cpu>`},
-		"locked memory":   {"<os>", `<memoryBacking><locked/></memoryBacking><memtune><hard_limit unit="GiB">1</hard_limit></memtune><os>`},
-		"huge pages":      {"<os>", `<memoryBacking><hugepages/></memoryBacking><os>`},
-		"vsock":           {"</devices>", `<vsock model="virtio"><cid auto="yes"/></vsock></devices>`},
+		"vsock": {"</devices>", `<vsock model="virtio"><cid auto="yes"/></vsock></devices>`},
 	} {
 		text := strings.Replace(firmwareGuest(t, name), "</name>", "</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid>", 1)
 		text = strings.Replace(text, change[0], change[1], 1)

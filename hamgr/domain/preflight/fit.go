@@ -63,6 +63,7 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 		return n, err
 	}
 	n.Blocks = RAMBlocks(ctx, h, i.Name)
+	describeMemory(&n, i.Domain)
 	if n.Around, err = hostSetup(ctx, h, i.Domain); err != nil {
 		return n, err
 	}
@@ -102,7 +103,8 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) ([]string, error) {
 		return list, err
 	}
 	lacking, err := virt.Bounded(ctx, "check the disks of "+d.Name, func() ([]string, error) {
-		return slices.Concat(tpmMisfits(d), ownFilesMisfits(ownFiles), backingMisfits(n.Disks)), nil
+		return slices.Concat(tpmMisfits(d), ownFilesMisfits(ownFiles), backingMisfits(n.Disks),
+			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
 	})
 	if list = append(list, lacking...); err != nil {
 		return list, err

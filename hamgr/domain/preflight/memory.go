@@ -1,140 +1,199 @@
 package preflight
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
-// A guest that is booted after a failure has nothing on its backup before: no memory, and no device. So its backup says now and then whether these
-// would be free.
+// memoryNeeds is how many bytes of each kind of memory one or more guests need.
+type memoryNeeds map[guestxml.MemoryKind]uint64
 
-// memory is a kind of it: of which pages, and on which NUMA nodes of the host.
-type memory struct {
-	page  uint64 // bytes; 0: ordinary memory
-	nodes string // as libvirt writes them; empty: any
-}
-
-// addMemory adds what a guest takes of each kind, in bytes. usual is the size of a huge page if the guest does not say it.
-func addMemory(d *libvirtxml.Domain, usual uint64, sum map[memory]uint64) {
-	add := func(cell uint, bytes uint64) { sum[memory{pageOf(d, cell, usual), nodesOf(d, cell)}] += bytes }
-	if d.CPU == nil || d.CPU.Numa == nil || len(d.CPU.Numa.Cell) == 0 {
-		add(0, guestxml.MemoryOf(d))
-		return
-	}
-	for at, c := range d.CPU.Numa.Cell {
-		id := uint(at)
-		if c.ID != nil {
-			id = *c.ID
-		}
-		add(id, uint64(c.Memory)*guestxml.Unit(c.Unit))
+// add adds the memory of a guest.
+func (needs memoryNeeds) add(d *libvirtxml.Domain) {
+	for kind, bytes := range guestxml.MemoryByKind(d, DefaultHugePageSize()) {
+		needs[kind] += bytes
 	}
 }
 
-func pageOf(d *libvirtxml.Domain, cell uint, usual uint64) (size uint64) {
-	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
-		return 0
-	}
-	pages := d.MemoryBacking.MemoryHugePages.Hugepages
-	if len(pages) == 0 {
-		return usual
-	}
-	for _, p := range pages {
-		if p.Nodeset == "" && size == 0 || slices.Contains(nodeSet(p.Nodeset), cell) {
-			size = uint64(p.Size) * guestxml.Unit(p.Unit)
-		}
-	}
-	if size <= uint64(os.Getpagesize()) {
-		return 0
-	}
-	return size
+// DefaultHugePageSize returns the size of this host's huge pages for a guest that names no size, in bytes.
+func DefaultHugePageSize() uint64 {
+	size, _ := MemoryInfo("Hugepagesize") // A kernel without huge pages has no free ones of any size.
+	return cmp.Or(size, core.HugePage2M)
 }
 
-// nodesOf are the only ones that a part of the guest's memory may be on.
-func nodesOf(d *libvirtxml.Domain, cell uint) string {
-	if d.NUMATune == nil {
-		return ""
-	}
-	mode, nodes := "", ""
-	if m := d.NUMATune.Memory; m != nil {
-		mode, nodes = m.Mode, m.Nodeset
-	}
-	for _, n := range d.NUMATune.MemNodes {
-		if n.CellID == cell {
-			mode, nodes = n.Mode, n.Nodeset
-		}
-	}
-	if !slices.Contains([]string{"", "strict", "restrictive"}, mode) {
-		return ""
-	}
-	return nodes
+// HugePagesOf returns the huge pages that a guest uses on this host.
+func HugePagesOf(d *libvirtxml.Domain) core.HugePages {
+	return guestxml.HugePages(d, DefaultHugePageSize())
 }
 
-// nodeSet reads a list such as 0-3,^2,5.
-func nodeSet(text string) (set []uint) {
-	for _, part := range strings.Split(text, ",") {
-		part, without := strings.CutPrefix(strings.TrimSpace(part), "^")
-		from, to, several := strings.Cut(part, "-")
-		first, err := strconv.ParseUint(from, 10, 16)
-		last := first
-		if several && err == nil {
-			last, err = strconv.ParseUint(to, 10, 16)
-		}
-		for n := first; err == nil && n <= last; n++ {
-			if set = slices.DeleteFunc(set, func(m uint) bool { return m == uint(n) }); !without {
-				set = append(set, uint(n))
-			}
-		}
+// FreeHugePages returns the huge pages that this host can give to replicas.
+func FreeHugePages() core.HugePages {
+	return core.HugePages{
+		Size2M: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage2M}),
+		Size1G: freeHugePages(virt.Sysfs, guestxml.MemoryKind{PageSize: core.HugePage1G}),
 	}
-	return set
 }
 
-// hugePages are those of a size that nobody has, by what the kernel says below sys.
-func hugePages(sys string, size uint64, nodes string) (free uint64) {
-	dir := fmt.Sprintf("hugepages/hugepages-%dkB", size>>10)
-	if nodes == "" {
-		dir = filepath.Join(sys, "kernel/mm", dir)
-		free = sysfile.Number(dir, "free_hugepages")
-		return free - min(free, sysfile.Number(dir, "resv_hugepages"))
+// describeMemory adds to n what other hosts cannot tell from the definition of a guest of this host.
+func describeMemory(n *Needs, d *libvirtxml.Domain) {
+	n.PinnedCPUs = pinnedCPUs(virt.Sysfs, d)
+	if !guestxml.HasPlainMemory(d) {
+		n.SpecialMemory, n.HugePageSize = true, DefaultHugePageSize()
 	}
-	for _, n := range nodeSet(nodes) {
-		free += sysfile.Number(filepath.Join(sys, "devices/system/node", fmt.Sprint("node", n), dir), "free_hugepages")
-	}
-	return free
 }
 
-// memoryMisfits says what is missing of that memory. free is what there is of the ordinary one.
-func memoryMisfits(sys string, needs map[memory]uint64, free uint64) (list []string) {
-	total := map[memory]uint64{}
-	for m, bytes := range needs {
-		total[memory{page: m.page}] += bytes
-		if m.page > 0 && m.nodes != "" {
-			total[m] += bytes
+// CheckMemoryPools returns the reasons why this host lacks the huge pages, or the memory on specific NUMA nodes, for a
+// second copy of a guest. It also returns how many bytes of the guest are in huge pages; the caller checks the rest
+// against the host's ordinary memory.
+func CheckMemoryPools(ctx context.Context, h *virt.Host, n Needs) (problems []string, huge uint64, err error) {
+	d, err := guestxml.Parse(n.XML)
+	if err != nil {
+		return nil, 0, err
+	}
+	pages := HugePagesOf(d)
+	if size := cmp.Or(n.HugePageSize, DefaultHugePageSize()); guestxml.HugePages(d, size) != pages {
+		problems = append(problems, fmt.Sprintf("its default huge page size is %d KiB, but the guest's pages have %d KiB; "+
+			"set <page size> in the guest's <hugepages>, and restart the guest", DefaultHugePageSize()>>10, size>>10))
+	}
+	if len(problems) > 0 || pages.Bytes() == 0 && len(guestxml.PinnedNodes(d)) == 0 {
+		return problems, pages.Bytes(), nil
+	}
+	needs := memoryNeeds{}
+	needs.add(d)
+	// An older replica, or the guest's copy from before a failover, gives up its pages before the new standby starts.
+	here, err := h.Inspect(ctx, d.Name)
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		return nil, 0, err
+	}
+	if here.PID != 0 && here.UUID == d.UUID {
+		for kind, bytes := range guestxml.MemoryByKind(here.Domain, DefaultHugePageSize()) {
+			needs[kind] -= min(needs[kind], bytes)
 		}
 	}
-	for m, bytes := range total {
-		if m.page == 0 {
-			if bytes > free {
-				list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free", bytes>>20, free>>20))
+	return poolProblems(virt.Sysfs, "the guest needs", needs), pages.Bytes(), nil
+}
+
+// bootMemoryProblems returns the reasons why a guest could not boot together with others, whose definitions are given.
+// free is the host's ordinary memory.
+func bootMemoryProblems(d *libvirtxml.Domain, others []string, free uint64) []string {
+	needs := memoryNeeds{}
+	needs.add(d)
+	own := needs.byPool()
+	for _, text := range others {
+		if other, err := guestxml.Parse(text); err == nil {
+			needs.add(other)
+		}
+	}
+	maps.DeleteFunc(needs, func(kind guestxml.MemoryKind, _ uint64) bool { // Page sizes that only the others use.
+		_, used := own[guestxml.MemoryKind{PageSize: kind.PageSize}]
+		return !used
+	})
+	return memoryMisfits(virt.Sysfs, needs, free)
+}
+
+// memoryMisfits returns the reasons why guests with these needs could not boot. free is the host's ordinary memory.
+func memoryMisfits(sys string, needs memoryNeeds, free uint64) []string {
+	list := poolProblems(sys, "booting it needs", needs)
+	if bytes := needs.byPool()[guestxml.MemoryKind{}]; bytes > free {
+		list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free", bytes>>20, free>>20))
+	}
+	return list
+}
+
+// byPool returns the needs for each set of NUMA nodes, and under the empty set the total for each page size.
+func (needs memoryNeeds) byPool() memoryNeeds {
+	pools := memoryNeeds{}
+	for kind, bytes := range needs {
+		pools[guestxml.MemoryKind{PageSize: kind.PageSize}] += bytes
+		if kind.Nodes != "" {
+			pools[kind] += bytes
+		}
+	}
+	return pools
+}
+
+// poolProblems compares the needs with every pool except the host's ordinary memory as a whole. Each message starts
+// with subject. sys is the root of sysfs.
+func poolProblems(sys, subject string, needs memoryNeeds) (list []string) {
+	for kind, bytes := range needs.byPool() {
+		where := ""
+		if kind.Nodes != "" {
+			where = " on NUMA node " + kind.Nodes
+		}
+		if kind.PageSize == 0 {
+			if free, known := availableOnNodes(sys, kind.Nodes); known && bytes > free {
+				list = append(list, fmt.Sprintf("%s %d MiB of memory%s, but only %d MiB are free",
+					subject, bytes>>20, where, free>>20))
 			}
 			continue
 		}
-		where, there := "", hugePages(sys, m.page, m.nodes)
-		if m.nodes != "" {
-			where = " on NUMA node " + m.nodes
-		}
-		if need := (bytes + m.page - 1) / m.page; need > there {
-			list = append(list, fmt.Sprintf("booting it needs %d huge pages of %d KiB%s, but only %d are free; reserve more (/sys/kernel/mm/hugepages)", need, m.page>>10, where, there))
+		pages, free := (bytes+kind.PageSize-1)/kind.PageSize, freeHugePages(sys, kind)
+		if pages > free {
+			list = append(list, fmt.Sprintf("%s %d huge pages of %d KiB%s, but only %d are free; "+
+				"reserve more (/sys/kernel/mm/hugepages)", subject, pages, kind.PageSize>>10, where, free))
 		}
 	}
 	slices.Sort(list)
 	return list
+}
+
+// freeHugePages returns how many pages of a kind are neither used nor reserved. It includes those that the kernel may
+// allocate on demand (nr_overcommit_hugepages).
+func freeHugePages(sys string, kind guestxml.MemoryKind) uint64 {
+	pool := fmt.Sprintf("hugepages/hugepages-%dkB", kind.PageSize>>10)
+	count := func(name string) uint64 { return sysfile.Number(filepath.Join(sys, "kernel/mm", pool), name) }
+	allowed, surplus := count("nr_overcommit_hugepages"), count("surplus_hugepages")
+	free := allowed - min(allowed, surplus)
+	if kind.Nodes == "" {
+		free += count("free_hugepages")
+		return free - min(free, count("resv_hugepages"))
+	}
+	for _, node := range guestxml.ParseSet(kind.Nodes) {
+		free += sysfile.Number(filepath.Join(nodeDir(sys, node), pool), "free_hugepages")
+	}
+	return free
+}
+
+// availableOnNodes returns the free and the reclaimable memory of some NUMA nodes, in bytes. A strictly bound guest
+// that needs more would trigger the OOM killer, however much memory the other nodes have.
+//
+// known is false if the nodes are all that the host has. The figure for the whole host is more accurate then.
+func availableOnNodes(sys, nodes string) (bytes uint64, known bool) {
+	set := guestxml.ParseSet(nodes)
+	if len(missingFrom(set, readSet(sys, "devices/system/node/has_memory"))) == 0 {
+		return 0, false
+	}
+	for _, node := range set {
+		text, err := os.ReadFile(filepath.Join(nodeDir(sys, node), "meminfo"))
+		if err != nil {
+			return 0, false
+		}
+		for line := range strings.Lines(string(text)) {
+			var name string
+			var kib uint64
+			_, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib)
+			if err == nil && slices.Contains([]string{"MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"}, name) {
+				bytes += kib << 10
+			}
+		}
+	}
+	return bytes, len(set) > 0
+}
+
+func nodeDir(sys string, node uint) string {
+	return filepath.Join(sys, "devices/system/node", fmt.Sprint("node", node))
 }

@@ -38,8 +38,7 @@ func TestMemoryToStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(c.what, err)
 		}
-		needs := map[memory]uint64{}
-		addMemory(d, 2<<20, needs)
+		needs := guestxml.MemoryByKind(d, 2<<20)
 		if got := strings.Join(memoryMisfits(sys, needs, 2<<30), "; "); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}

@@ -15,7 +15,7 @@ import (
 // ProtectionProblems has the reasons why a domain cannot be protected, each with what to do. Some are
 // in its XML; others only QEMU knows, such as a device that it cannot migrate.
 func ProtectionProblems(ctx context.Context, h *virt.Host, i virt.Info) []string {
-	return running(ctx, h, i, append(guestxml.Problems(i.Domain), guestxml.VSockProblems(i.Domain)...), blocked, jobs, pluggedNVMe)
+	return running(ctx, h, i, guestxml.AdmissionProblems(i.XML, i.Domain), blocked, jobs, pluggedNVMe)
 }
 
 // running adds to a list what QEMU knows.
@@ -36,7 +36,7 @@ func running(ctx context.Context, h *virt.Host, i virt.Info, list []string, chec
 
 // RestartProblems has the reasons why a domain cannot be protected by copies of its disks alone, each with what to do. It is never nil.
 func RestartProblems(ctx context.Context, h *virt.Host, i virt.Info) []string {
-	list := append([]string{}, guestxml.BootProblems(i.Domain)...) // an empty list says that there are none, and a missing one nothing
+	list := guestxml.BootAdmissionProblems(i.XML, i.Domain)
 	return running(ctx, h, i, append(list, guestxml.CardProblems(i.Domain, pciClass)...), jobs)
 }
 

@@ -2,74 +2,90 @@ package preflight
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// QEMU takes a guest's state only where each block of memory has the size that it had. Those of firmware and of the boot programs of network cards
-// are as large as their files, which come with packages of their own (ovmf, seabios, ipxe-qemu).
+// RAMBlock is one of QEMU's memory regions: a NUMA cell, a DIMM, a framebuffer or a ROM.
+type RAMBlock struct {
+	Size    uint64
+	MaxSize uint64 // larger than Size if the block is resizable
+	Address uint64 // in QEMU's process; 0 before QEMU 8.0, which does not report it
+}
 
-// memoryBlock is how large a block is, and may become.
-type memoryBlock struct{ used, most uint64 }
+// blockLine matches a row of QEMU's table: name, page size, offset, size, maximum size and, optionally, the address.
+var blockLine = regexp.MustCompile(
+	`^\s*(\S+)\s+\d+ \S+\s+0x[0-9a-f]+ 0x([0-9a-f]+) 0x([0-9a-f]+)(?: 0x([0-9a-f]+))?`)
 
-// blockLine is one of QEMU's table: name, size of its pages, offset, size used, size at most.
-var blockLine = regexp.MustCompile(`^\s*(\S+)\s+\d+ \S+\s+0x[0-9a-f]+ 0x([0-9a-f]+) 0x([0-9a-f]+)`)
-
-// blocks asks QEMU for all of a domain's memory, by name. A QEMU that has another table for people has no blocks.
-func blocks(ctx context.Context, h *virt.Host, name string) (map[string]memoryBlock, error) {
+// QueryRAMBlocks returns the RAM blocks of a domain, by name. QEMU lists them only in a table for people to read. The
+// result is empty if that table has an unknown format.
+func QueryRAMBlocks(ctx context.Context, h *virt.Host, name string) (map[string]RAMBlock, error) {
 	var table struct {
 		Text string `json:"human-readable-text"`
 	}
-	if err := h.Monitor(name).Execute(ctx, "x-query-ramblock", nil, &table); err != nil {
-		return nil, err
-	}
-	return parseBlocks(table.Text), nil
+	err := h.Monitor(name).Execute(ctx, "x-query-ramblock", nil, &table)
+	return parseBlocks(table.Text), err
 }
 
-func parseBlocks(table string) map[string]memoryBlock {
-	all := map[string]memoryBlock{}
+func parseBlocks(table string) map[string]RAMBlock {
+	hex := func(digits string) uint64 {
+		n, _ := strconv.ParseUint(digits, 16, 64) // A missing column is 0.
+		return n
+	}
+	all := map[string]RAMBlock{}
 	for line := range strings.Lines(table) {
-		if found := blockLine.FindStringSubmatch(line); found != nil {
-			used, _ := strconv.ParseUint(found[2], 16, 64)
-			most, _ := strconv.ParseUint(found[3], 16, 64)
-			all[found[1]] = memoryBlock{used, most}
+		if row := blockLine.FindStringSubmatch(line); row != nil {
+			all[row[1]] = RAMBlock{hex(row[2]), hex(row[3]), hex(row[4])}
 		}
 	}
 	return all
 }
 
-// CheckRAMBlocks returns an error if the QEMU of the named domain could not load a guest with these RAM blocks.
-func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []client.Block) error {
-	here, err := blocks(ctx, h, name)
-	if err != nil || len(here) == 0 { // it is not known
+// RAMBlocks returns the RAM blocks of a running guest, sorted by name. It returns nil if QEMU does not list them. The
+// backup host then sees them only in the first copy.
+func RAMBlocks(ctx context.Context, h *virt.Host, name string) (list []apiv1.Block) {
+	all, _ := QueryRAMBlocks(ctx, h, name)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		list = append(list, apiv1.Block{Name: name, Size: all[name].Size})
+	}
+	return list
+}
+
+// CheckRAMBlocks returns an error if the QEMU of the named domain could not load a guest with these RAM blocks. It
+// returns nil if QEMU does not list its blocks.
+func CheckRAMBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv1.Block) error {
+	here, err := QueryRAMBlocks(ctx, h, name)
+	if err != nil || len(here) == 0 {
 		return nil
 	}
 	return compareBlocks(guest, here)
 }
 
-func compareBlocks(guest []client.Block, here map[string]memoryBlock) error {
+// compareBlocks applies QEMU's rule that each block must keep its size, unless it is resizable. The size of a ROM is
+// that of its file, which can differ between versions of a firmware package.
+func compareBlocks(guest []apiv1.Block, here map[string]RAMBlock) error {
 	for _, b := range guest {
-		is, ok := here[b.Name]
-		if grows := is.used < is.most; ok && (b.Size == is.used || grows && b.Size <= is.most) {
+		local, exists := here[b.Name]
+		resizable := local.Size < local.MaxSize
+		if exists && (b.Size == local.Size || resizable && b.Size <= local.MaxSize) {
 			continue
 		}
-		return fmt.Errorf("QEMU allocates %d KiB for %s, but the guest has %d KiB; install the same QEMU and firmware packages (such as ovmf, seabios, ipxe-qemu) on both hosts, and restart the guest if it predates the upgrade", is.used>>10, b.Name, b.Size>>10)
+		if !exists && b.Name == guestxml.MainRAM {
+			return errors.New("the guest's machine type keeps all of its NUMA cells in one RAM block, which cannot be " +
+				"replicated; choose a machine type of version 5.1 or newer (virsh edit), and restart the guest")
+		}
+		return fmt.Errorf("QEMU allocates %d KiB for %s, but the guest has %d KiB; install the same QEMU and firmware "+
+			"packages (such as ovmf, seabios, ipxe-qemu) on both hosts, and restart the guest if it predates the upgrade",
+			local.Size>>10, b.Name, b.Size>>10)
 	}
 	return nil
-}
-
-// RAMBlocks are a running guest's, as its checkpoints have them.
-func RAMBlocks(ctx context.Context, h *virt.Host, name string) (list []client.Block) {
-	all, _ := blocks(ctx, h, name) // without them its first copy will tell
-	for name, b := range all {
-		list = append(list, client.Block{Name: name, Size: b.used})
-	}
-	slices.SortFunc(list, func(a, b client.Block) int { return strings.Compare(a.Name, b.Name) })
-	return list
 }

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // TestBlocksOfOtherSizes: a standby whose firmware has another size could not be restored.
@@ -18,6 +18,12 @@ func TestBlocksOfOtherSizes(t *testing.T) {
 	if len(here) != 3 {
 		t.Fatalf("%+v", here)
 	}
+	if got, want := here["pc.ram"].Address, uint64(0x7f2b3be00000); got != want {
+		t.Errorf("got address %#x, want %#x", got, want)
+	}
+	if got := parseBlocks("pc.ram    4 KiB  0x00 0x1000 0x1000\n")["pc.ram"]; got != (RAMBlock{Size: 4096, MaxSize: 4096}) {
+		t.Errorf("got %+v from the table of QEMU 7.2, want a block of 4096 bytes without an address", got)
+	}
 	for _, c := range []struct {
 		name string
 		size uint64
@@ -26,7 +32,7 @@ func TestBlocksOfOtherSizes(t *testing.T) {
 		{"pc.ram", 128 << 20, true}, {"pc.bios", 256 << 10, true}, {"pc.bios", 128 << 10, false}, {"pc.bios", 512 << 10, false},
 		{"/rom@etc/acpi/tables", 64 << 10, true}, {"/rom@etc/acpi/tables", 4 << 20, false}, {"0000:00:03.0/virtio-net-pci.rom", 256 << 10, false},
 	} {
-		err := compareBlocks([]client.Block{{Name: c.name, Size: c.size}}, here)
+		err := compareBlocks([]apiv1.Block{{Name: c.name, Size: c.size}}, here)
 		if fits := err == nil; fits != c.fits || !fits && !strings.Contains(err.Error(), c.name) {
 			t.Errorf("%s of %d KiB: %v", c.name, c.size>>10, err)
 		}

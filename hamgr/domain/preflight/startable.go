@@ -3,7 +3,6 @@ package preflight
 import (
 	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,22 +23,7 @@ func CheckBootCapacity(ctx context.Context, h *virt.Host, n Needs, others []stri
 	if err != nil {
 		return nil, err
 	}
-	needs := map[memory]uint64{}
-	usual, err := MemoryInfo("Hugepagesize")
-	if err != nil { // a kernel without huge pages has none of any size that are free
-		usual = 2 << 20
-	}
-	addMemory(d, usual, needs)
-	kinds := slices.Collect(maps.Keys(needs))
-	for _, text := range others {
-		if other, err := guestxml.Parse(text); err == nil {
-			addMemory(other, usual, needs)
-		}
-	}
-	maps.DeleteFunc(needs, func(m memory, _ uint64) bool { // what only others need is not this guest's fault
-		return !slices.ContainsFunc(kinds, func(k memory) bool { return k.page == m.page })
-	})
-	list := memoryMisfits(virt.Sysfs, needs, free)
+	list := bootMemoryProblems(d, others, free)
 	if len(guestxml.PCIDevices(d)) == 0 {
 		return list, nil
 	}

@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -108,7 +108,7 @@ func EndBooted(ctx context.Context, h *virt.Host, name, uuid string) error {
 
 // Try starts a standby and ends it. Much of what a guest needs only libvirt and QEMU know: modules, addresses and ports to listen at, CPUs, rights, what a hook
 // says. It takes as long as the start of a QEMU; the guest's memory takes no room. Errors: those of PrepareStandby.
-func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []client.Block) error {
+func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) error {
 	spec.trial = true
 	s, err := Prepare(ctx, h, spec)
 	if err != nil {
@@ -153,7 +153,7 @@ func bootTrial(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain
 	}
 	t.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Original: virt.OriginalOf(t)}).Element()) // it never is the guest
 	keepLogs(t)
-	guestxml.Put(t.Element, "memoryBacking", guestxml.Build("memoryBacking", onDemand()))
+	useOnDemandMemory(t)
 	nameTaps(t)
 	for _, tpm := range t.Devices("tpm") {
 		tpm.Remove()

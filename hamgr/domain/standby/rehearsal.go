@@ -68,7 +68,7 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 		r.Network, err = hostnet.Isolate(nics)
 	}
 	if err == nil && !spec.Boot {
-		err = r.ready(ctx, spec.QEMUVersion, guestxml.MemoryOf(def), nil)
+		err = r.ready(ctx, spec.QEMUVersion, def, nil)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.End())
@@ -106,7 +106,7 @@ func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t gue
 		}
 	}
 	t.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Rehearsal: true, Original: etree.NewElement("original")}).Element())
-	guestxml.Put(t.Element, "memoryBacking", guestxml.Build("memoryBacking", onDemand()))
+	useOnDemandMemory(t)
 	for path, text := range map[string]string{"name": rehearsalName, "uuid": rehearsalUUID, "sysinfo/system/entry[@name='uuid']": rehearsalUUID, "on_crash": "destroy"} {
 		if e := t.FindElement(path); e != nil {
 			e.SetText(text)

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
@@ -28,7 +28,7 @@ import (
 )
 
 // Takes says why QEMU could not load a guest with these blocks into the standby. It does not say so before the guest is to run there.
-func (s *Standby) Takes(ctx context.Context, guest []client.Block) error {
+func (s *Standby) Takes(ctx context.Context, guest []apiv1.Block) error {
 	return preflight.CheckRAMBlocks(ctx, s.host, s.Name, guest)
 }
 
@@ -65,6 +65,8 @@ type Standby struct {
 	RAMPath string // the main RAM's file, for as long as QEMU lives
 	NICs    []virt.NIC
 	Timing  Timing // of Activate
+
+	RAMFiles map[string]string // the files that hold the guest's memory, by the name of their RAM block
 
 	host    *virt.Host
 	uuid    string
@@ -111,7 +113,7 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 	if err == nil && spec.Moves {
 		err = s.readyToMove(ctx, muted)
 	} else if err == nil {
-		err = s.ready(ctx, spec.QEMUVersion, guestxml.MemoryOf(def), muted)
+		err = s.ready(ctx, spec.QEMUVersion, def, muted)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("standby %s: %w", s.Name, err), s.Discard())
@@ -163,17 +165,18 @@ func (s *Standby) started(ctx context.Context, muted map[string]bool) error {
 }
 
 // ready has QEMU wait for its state.
-func (s *Standby) ready(ctx context.Context, version string, size uint64, muted map[string]bool) error {
+func (s *Standby) ready(ctx context.Context, version string, def *libvirtxml.Domain, muted map[string]bool) error {
 	if version != "" { // another one may refuse the guest's state, and says so when the guest is to run there
 		if err := preflight.CheckRunningQEMU(ctx, s.host, s.Name, version); err != nil {
 			return err
 		}
 	}
-	var ok bool
-	if s.RAMPath, ok = ramFile(s.PID, size); !ok {
-		return fmt.Errorf("QEMU (process %d) has no shared RAM file of %d bytes", s.PID, size)
-	}
 	var err error
+	s.RAMFiles, err = s.findRAMFiles(ctx, def)
+	if err != nil {
+		return err
+	}
+	s.RAMPath = s.RAMFiles[guestxml.MainRAM]
 	if s.stream, err = listen(ctx, s.host.Monitor(s.Name)); err != nil {
 		return err
 	}

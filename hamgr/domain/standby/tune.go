@@ -63,7 +63,7 @@ func tuneTrial(text, disk, token string) (*libvirtxml.Domain, string, error) {
 	for _, name := range []string{"memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo"} {
 		guestxml.Put(t.Element, name, nil)
 	}
-	guestxml.Put(t.Element, "memoryBacking", guestxml.Build("memoryBacking", onDemand()))
+	useOnDemandMemory(t)
 	if firmware := t.SelectElement("os"); firmware != nil { // nobody boots
 		firmware.RemoveAttr("firmware")
 		for _, e := range firmware.ChildElements() {

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -42,25 +39,6 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 	return nil
 }
 
-// ramFile is the way to the file of a QEMU's RAM: a memfd of that size, which has no name, and ends with
-// QEMU. libvirt needs no configuration for it.
-func ramFile(pid int, size uint64) (string, bool) {
-	files, _ := filepath.Glob(virt.ProcPath(pid, "fd/*"))
-	for _, path := range files {
-		to, err := os.Readlink(path)
-		if err != nil || !strings.HasPrefix(to, memfdPrefix) {
-			continue
-		}
-		if st, err := os.Stat(path); err == nil && uint64(st.Size()) == size {
-			return path, true
-		}
-	}
-	return "", false
-}
-
-// memfdPrefix begins the name that /proc has for such a file (backends/hostmem-memfd.c in QEMU).
-const memfdPrefix = "/memfd:memory-backend-memfd"
-
 // standbyXML makes a primary's XML wait for a restore: RAM in a memfd, a file without a name that others
 // may write, taps of names no other domain uses, and a mark. MAC addresses, name and UUID
 // stay. What the user wrote where it is changed goes into the mark, but for the disks: the former ones are not
@@ -74,15 +52,17 @@ func standbyXML(ctx context.Context, spec Spec, token string) (*libvirtxml.Domai
 	if old := virt.MarkOf(t); old != nil { // it was a standby before: what it says now are hamgr's words
 		m.Original = old.Original
 	}
+	t.RecordPrivateDIMMs(m.Original)
 	t.SetOwn(virt.MarkNamespace, m.Element())
 	t.RemoveAttr("id")
-	// Shared, so that the restored guest writes into the file: a private mapping would keep
-	// each page that it changes twice. Neither huge nor locked pages, which a replica has not.
-	backing := guestxml.Build("memoryBacking", onDemand())
-	if spec.Moves {
-		backing = virt.CopyElement(m.Original.SelectElement("memoryBacking"))
+	switch {
+	case spec.Moves:
+		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))
+	case spec.trial:
+		useOnDemandMemory(t)
+	default:
+		useSharedMemory(t)
 	}
-	guestxml.Put(t.Element, "memoryBacking", backing)
 	nameTaps(t)
 	if err := useReplicas(ctx, t, spec); err != nil {
 		return nil, "", err
@@ -94,15 +74,6 @@ func standbyXML(ctx context.Context, spec Spec, token string) (*libvirtxml.Domai
 	t.AwaitState()
 	d, err := t.Domain()
 	return d, t.String(), err
-}
-
-// onDemand is memory that takes no room before it is written to.
-func onDemand() *libvirtxml.DomainMemoryBacking {
-	return &libvirtxml.DomainMemoryBacking{
-		MemorySource:     &libvirtxml.DomainMemorySource{Type: "memfd"},
-		MemoryAccess:     &libvirtxml.DomainMemoryAccess{Mode: "shared"},
-		MemoryAllocation: &libvirtxml.DomainMemoryAllocation{Mode: "ondemand"},
-	}
 }
 
 // nameTaps gives the taps of a standby names that no other domain uses, of at most 15 characters, as names of links must be.

@@ -96,6 +96,7 @@ func restoreOriginal(t guestxml.Tree, m *Mark) {
 	if cpu := m.Original.SelectElement("cpu"); cpu != nil {
 		guestxml.Put(t.Element, "cpu", cpu.Copy())
 	}
+	t.RestorePrivateDIMMs(m.Original)
 	all := t.Devices("interface")
 	for _, n := range all {
 		SetTapName(n, "") // libvirt chooses a name

@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
@@ -47,7 +48,8 @@ type host struct {
 	cfg        config.Config
 	log        *slog.Logger
 	trace      *trace.Log
-	memoryFree atomic.Uint64 // see watchMemory
+	memoryFree atomic.Uint64                      // see watchMemory
+	hugePages  atomic.Pointer[detector.HugePages] // likewise
 	releases   *node.Releases
 }
 
@@ -56,6 +58,8 @@ func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, 
 func (h *host) Watch(d *detector.Config, part serve.Parts) {
 	h.memoryFree.Store(math.MaxUint64) // until it is measured
 	d.MemoryFree, d.Control = h.memoryFree.Load, input.TakeESP
+	h.hugePages.Store(&detector.HugePages{})
+	d.HugePagesFree = func() detector.HugePages { return *h.hugePages.Load() }
 	h.announceReleases(d)
 	part("memory", h.watchMemory)
 }
@@ -127,6 +131,7 @@ func (h *host) watchMemory(ctx context.Context) error {
 			free = math.MaxUint64
 		}
 		h.memoryFree.Store(free)
+		h.hugePages.Store(new(detector.HugePages(preflight.FreeHugePages())))
 		if wait.For(ctx, time.Second) != nil {
 			return nil
 		}

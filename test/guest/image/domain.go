@@ -39,7 +39,7 @@ type Guest struct {
 	NICs                 []NIC  // more of them
 	Disks                []Disk
 	Queues               uint // of the first NIC, as in NIC
-	Cell                 bool // its memory is in a NUMA cell, which no checkpoint can have
+	Cell                 bool // its memory is in a NUMA cell
 	HugePages            bool // its memory is in the host's huge pages
 	Pvpanic              bool // a device that tells QEMU when its kernel panics
 	Sleeps               bool // it can be suspended to its memory (S3)

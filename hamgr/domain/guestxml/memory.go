@@ -1,0 +1,218 @@
+package guestxml
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/beevik/etree"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// basePageSize is the size of an ordinary page, in bytes.
+const basePageSize = 4096
+
+// MemoryKind says which memory of the host a part of a guest's memory must come from.
+type MemoryKind struct {
+	PageSize uint64 // of a huge page, in bytes; 0 for ordinary memory
+	Nodes    string // the host's NUMA nodes, in libvirt's notation; empty for any node
+}
+
+// MemoryByKind returns how many bytes of each kind a guest needs for its NUMA cells and memory devices.
+// defaultHugePage is the page size for a guest that asks for huge pages without naming a size.
+func MemoryByKind(d *libvirtxml.Domain, defaultHugePage uint64) map[MemoryKind]uint64 {
+	kindOf := func(cell uint) MemoryKind {
+		return MemoryKind{cellPageSize(d, cell, defaultHugePage), cellNodes(d, cell)}
+	}
+	if len(Cells(d)) == 0 {
+		return map[MemoryKind]uint64{kindOf(0): MemoryOf(d)}
+	}
+	sizes := map[MemoryKind]uint64{}
+	for i, c := range Cells(d) {
+		id := cmp.Or(c.ID, new(uint(i)))
+		sizes[kindOf(*id)] += uint64(c.Memory) * Unit(c.Unit)
+	}
+	for _, m := range Devices(d).Memorydevs {
+		if m.Target == nil || m.Target.Size == nil || m.Model != "dimm" {
+			continue
+		}
+		kind := kindOf(valueOrZero(m.Target.Node).Value)
+		if m.Source != nil {
+			kind.Nodes = cmp.Or(m.Source.NodeMask, kind.Nodes)
+			if size := m.Source.PageSize; size != nil {
+				kind.PageSize = hugeOrZero(size.Value * Unit(size.Unit))
+			}
+		}
+		sizes[kind] += uint64(m.Target.Size.Value) * Unit(m.Target.Size.Unit)
+	}
+	return sizes
+}
+
+// Cells returns the guest's NUMA cells. libvirt adds one to a guest that has <maxMemory>.
+func Cells(d *libvirtxml.Domain) []libvirtxml.DomainCell {
+	return valueOrZero(valueOrZero(d.CPU).Numa).Cell
+}
+
+// HugePages returns how many huge pages a guest uses. defaultHugePage is as for MemoryByKind.
+func HugePages(d *libvirtxml.Domain, defaultHugePage uint64) (pages core.HugePages) {
+	for kind, size := range MemoryByKind(d, defaultHugePage) {
+		switch kind.PageSize {
+		case core.HugePage2M:
+			pages.Size2M += size / core.HugePage2M
+		case core.HugePage1G:
+			pages.Size1G += size / core.HugePage1G
+		}
+	}
+	return pages
+}
+
+// HasPlainMemory reports whether a guest's memory is a single block of ordinary pages that are not locked. Releases
+// before level 5 can hold a replica of such memory only.
+func HasPlainMemory(d *libvirtxml.Domain) bool {
+	locked := valueOrZero(d.MemoryBacking).MemoryLocked != nil
+	return len(Cells(d)) == 0 && !locked && HugePages(d, core.HugePage2M).Bytes() == 0
+}
+
+func cellPageSize(d *libvirtxml.Domain, cell uint, defaultHugePage uint64) (size uint64) {
+	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
+		return 0
+	}
+	pages := d.MemoryBacking.MemoryHugePages.Hugepages
+	if len(pages) == 0 {
+		return defaultHugePage
+	}
+	for _, p := range pages {
+		if p.Nodeset == "" && size == 0 || slices.Contains(ParseSet(p.Nodeset), cell) {
+			size = uint64(p.Size) * Unit(p.Unit)
+		}
+	}
+	return hugeOrZero(size)
+}
+
+func hugeOrZero(pageSize uint64) uint64 {
+	if pageSize <= basePageSize {
+		return 0
+	}
+	return pageSize
+}
+
+// cellNodes returns the host's NUMA nodes to which a cell is strictly bound.
+func cellNodes(d *libvirtxml.Domain, cell uint) string {
+	if d.NUMATune == nil {
+		return ""
+	}
+	var mode, nodes string
+	if m := d.NUMATune.Memory; m != nil {
+		mode, nodes = m.Mode, m.Nodeset
+	}
+	for _, n := range d.NUMATune.MemNodes {
+		if n.CellID == cell {
+			mode, nodes = n.Mode, n.Nodeset
+		}
+	}
+	if !slices.Contains([]string{"", "strict", "restrictive"}, mode) {
+		return ""
+	}
+	return nodes
+}
+
+// PinnedNodes returns the host's NUMA nodes that the definition names, in any mode.
+func PinnedNodes(d *libvirtxml.Domain) []uint {
+	var sets []string
+	if tune := d.NUMATune; tune != nil {
+		if tune.Memory != nil {
+			sets = append(sets, tune.Memory.Nodeset)
+		}
+		for _, n := range tune.MemNodes {
+			sets = append(sets, n.Nodeset)
+		}
+	}
+	for kind := range MemoryByKind(d, 0) {
+		sets = append(sets, kind.Nodes)
+	}
+	return union(sets)
+}
+
+// PinnedCPUs returns the host's CPUs to which the guest's vCPUs, emulator or I/O threads are pinned.
+func PinnedCPUs(d *libvirtxml.Domain) []uint {
+	var sets []string
+	if d.VCPU != nil {
+		sets = append(sets, d.VCPU.CPUSet)
+	}
+	if tune := d.CPUTune; tune != nil {
+		for _, pin := range tune.VCPUPin {
+			sets = append(sets, pin.CPUSet)
+		}
+		for _, pin := range tune.IOThreadPin {
+			sets = append(sets, pin.CPUSet)
+		}
+		if tune.EmulatorPin != nil {
+			sets = append(sets, tune.EmulatorPin.CPUSet)
+		}
+	}
+	return union(sets)
+}
+
+func union(sets []string) (all []uint) {
+	for _, set := range sets {
+		all = append(all, ParseSet(set)...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// maxSetMember is the highest CPU or node number that libvirt accepts.
+const maxSetMember = 16383
+
+// ParseSet returns the members of a set of CPUs or nodes such as "0-3,^2,5", in ascending order. It skips the parts
+// that are malformed.
+func ParseSet(text string) (members []uint) {
+	var included []bool
+	for part := range strings.SplitSeq(text, ",") {
+		part, excluded := strings.CutPrefix(strings.TrimSpace(part), "^")
+		from, to, _ := strings.Cut(part, "-")
+		first, firstErr := strconv.Atoi(from)
+		last, lastErr := strconv.Atoi(cmp.Or(to, from))
+		if firstErr != nil || lastErr != nil || last > maxSetMember {
+			continue
+		}
+		included = append(included, make([]bool, max(0, last+1-len(included)))...)
+		for n := first; n <= last; n++ {
+			included[n] = !excluded
+		}
+	}
+	for n, is := range included {
+		if is {
+			members = append(members, uint(n))
+		}
+	}
+	return members
+}
+
+// PrivateDIMMs is the path of the memory devices that ask for a private mapping, which a standby cannot use.
+const PrivateDIMMs = "devices/memory[@access='private']"
+
+// RecordPrivateDIMMs adds the slots of the PrivateDIMMs to record, for RestorePrivateDIMMs.
+func (t Tree) RecordPrivateDIMMs(record *etree.Element) {
+	for _, dimm := range t.FindElements(PrivateDIMMs) {
+		record.CreateElement("privateDIMM").CreateAttr("slot", slotOf(dimm))
+	}
+}
+
+// RestorePrivateDIMMs makes the DIMMs in the recorded slots private again.
+func (t Tree) RestorePrivateDIMMs(record *etree.Element) {
+	for _, private := range record.SelectElements("privateDIMM") {
+		for _, dimm := range t.Devices("memory") {
+			if slotOf(dimm) == private.SelectAttrValue("slot", "") {
+				dimm.CreateAttr("access", "private")
+			}
+		}
+	}
+}
+
+func slotOf(dimm *etree.Element) string {
+	return dimm.SelectElement("address").NotNil().SelectAttrValue("slot", "")
+}
