@@ -122,17 +122,17 @@ func answering(t *testing.T, host bridge.Host, at netip.AddrPort, closed bool) {
 
 // FuzzAnswer: only who has the key gets an answer, and it is never longer than the question.
 func FuzzAnswer(f *testing.F) {
-	whole := seal(append([]byte(question), make([]byte, atSeal-len(question))...), key)
-	f.Add(whole)
-	f.Add(append(bytes.Clone(whole), make([]byte, 1000)...))
-	f.Add(Answer(whole, key))
-	f.Add(whole[:length-1])
+	dontFragment := appendMAC(append([]byte(probeMagic), make([]byte, macOffset-len(probeMagic))...), key)
+	f.Add(dontFragment)
+	f.Add(append(bytes.Clone(dontFragment), make([]byte, 1000)...))
+	f.Add(Answer(dontFragment, key))
+	f.Add(dontFragment[:messageLength-1])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a := Answer(b, key)
 		if len(a) > len(b) || Answer(a, key) != nil {
 			t.Errorf("%d octets for %d", len(a), len(b))
 		}
-		if len(b) >= length && (a != nil) != (string(b[:len(question)]) == question && bytes.Equal(b[:length], seal(bytes.Clone(b[:atSeal]), key))) {
+		if len(b) >= messageLength && (a != nil) != (string(b[:len(probeMagic)]) == probeMagic && bytes.Equal(b[:messageLength], appendMAC(bytes.Clone(b[:macOffset]), key))) {
 			t.Errorf("%x has the answer %x", b, a)
 		}
 		if Answer(b, []byte("another")) != nil && a != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Receiver is somebody who is told of alarms.
+// Receiver is a destination for alarms.
 type Receiver struct {
 	// The receiver's format: alertmanager, chat, cloudevents, discord, doctor, doctor-southbound, mail, masakari,
 	// syslog, teams, vitrage or webhook.
@@ -34,19 +34,20 @@ type Receiver struct {
 	From string `yaml:"from,omitempty"`
 }
 
-// receiverSchemes has the types of receivers, with how their URLs may begin.
+// receiverSchemes maps each type of receiver to the URL schemes that it supports.
 var receiverSchemes = map[string][]string{
-	"doctor": web, "doctor-southbound": web, "vitrage": web, "masakari": web, "alertmanager": web, "cloudevents": web, "webhook": web,
-	"chat": web, "discord": web, "teams": web,
+	"doctor": httpSchemes, "doctor-southbound": httpSchemes, "vitrage": httpSchemes, "masakari": httpSchemes,
+	"alertmanager": httpSchemes, "cloudevents": httpSchemes, "webhook": httpSchemes,
+	"chat": httpSchemes, "discord": httpSchemes, "teams": httpSchemes,
 	"syslog": {"udp", "tcp", "tls"}, "mail": {"smtp", "smtps"},
 }
 
-var web = []string{"http", "https"}
+var httpSchemes = []string{"http", "https"}
 
-// Name is for people. The rest of the URL may be a secret.
+// Name identifies the receiver in messages. It omits the parts of the URL that may be secret.
 func (r Receiver) Name() string { return r.Type + " " + origin(r.URL) }
 
-// origin is a URL without its user, password and path.
+// origin returns the scheme and host of a URL.
 func origin(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
@@ -55,7 +56,7 @@ func origin(text string) string {
 	return u.Scheme + "://" + u.Host
 }
 
-// Receivers are all who are told of alarms. The one at InspectorURL is the first.
+// Receivers returns all receivers of alarms, starting with the one at InspectorURL.
 func (c Config) Receivers() []Receiver {
 	if c.InspectorURL == "" {
 		return c.Alarms
@@ -79,18 +80,21 @@ func checkAlarms(c Config) (errs []error) {
 	return errs
 }
 
-// check finds the first thing that is wrong. Files may come later, so that a token which is missing keeps no host from starting.
+// check returns the first mistake in the receiver. It does not require the files to exist, because a missing token must
+// not prevent a host from starting.
 func (r Receiver) check() error {
 	schemes, known := receiverSchemes[r.Type]
 	if !known {
-		return fmt.Errorf("type: %q is unknown; valid types are %s", r.Type, strings.Join(slices.Sorted(maps.Keys(receiverSchemes)), ", "))
+		return fmt.Errorf("type: %q is unknown; valid types are %s",
+			r.Type, strings.Join(slices.Sorted(maps.Keys(receiverSchemes)), ", "))
 	}
 	u, err := url.Parse(r.URL)
 	if err != nil || u.Hostname() == "" || !slices.Contains(schemes, u.Scheme) {
-		if strings.Contains(r.URL, "@") { // and nobody else is to see the password
+		// The errors do not quote the URL, because it may contain a secret.
+		if strings.Contains(r.URL, "@") {
 			return errors.New("url: invalid URL; write / in a password as %2F, # as %23, ? as %3F and % as %25")
 		}
-		return fmt.Errorf("url: does not begin with %s:// and a host", strings.Join(schemes, ":// or ")) // the URL may be secret
+		return fmt.Errorf("url: does not begin with %s:// and a host", strings.Join(schemes, ":// or "))
 	}
 	for _, f := range []struct{ key, path string }{{"token_file", r.TokenFile}, {"ca_file", r.CAFile}} {
 		if f.path != "" && !filepath.IsAbs(f.path) {
@@ -128,31 +132,32 @@ func (r Receiver) checkMail(u *url.URL) error {
 	return nil
 }
 
-// Policy is what is done when a monitor outside of hamgr says that a host fails.
+// Policy is the response when an external monitoring system reports that a host is failing.
 type Policy string
 
 // The policies.
 const (
 	Ignore Policy = "ignore"
-	Warn   Policy = "warn" // people are told
-	Move   Policy = "move" // and the host is drained, while it lives
-	Dead   Policy = "dead" // and its guests do not wait for it to hand them over
+	Warn   Policy = "warn" // raise an alarm
+	Move   Policy = "move" // also drain the host, if it is still running
+	Dead   Policy = "dead" // also fail its guests over, without waiting for a handover
 )
 
 var policies = []Policy{Ignore, Warn, Move, Dead}
 
-// HostEvents has the policy for each type of event, and at anyType that for all others.
+// HostEvents maps each type of event to its policy. The key "*" applies to all other types.
 type HostEvents map[string]Policy
 
 const anyType = "*"
 
-// For is the policy for events of a type.
+// For returns the policy for a type of event.
 func (h HostEvents) For(typ string) Policy { return cmp.Or(h[typ], h[anyType], Warn) }
 
 func checkHostEvents(c Config) (errs []error) {
 	for _, typ := range slices.Sorted(maps.Keys(c.HostEvents)) {
 		if p := c.HostEvents[typ]; !slices.Contains(policies, p) {
-			errs = append(errs, fmt.Errorf("host_events: %s: %q is unknown; valid policies are %s", typ, p, strings.Trim(fmt.Sprint(policies), "[]")))
+			errs = append(errs, fmt.Errorf("host_events: %s: %q is unknown; valid policies are %s",
+				typ, p, strings.Trim(fmt.Sprint(policies), "[]")))
 		}
 	}
 	return errs

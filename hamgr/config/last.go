@@ -13,51 +13,56 @@ import (
 	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
-// lastGood has the settings with which this node has worked last. It is beside the cluster's log.
-const lastGood = "settings.yaml"
+// lastWorkingFile is a copy of the last configuration with which this node started successfully. It is in the data
+// directory.
+const lastWorkingFile = "settings.yaml"
 
-// Run runs a node with the settings of a file, which load reads. If there is a mistake in them, or if the node does not start with them, it runs with
-// those with which it has worked last, and Config.Mistake says why: a typing error must not keep the host's guests without protection after its
-// next reboot.
-func Run(ctx context.Context, path, dataDir string, load func(path string) (Config, error), run func(Config) error) error {
-	kept := filepath.Join(dataDir, lastGood)
-	text, err := yamlfile.ReadFile(path) // load says what is wrong with it
+// Run loads the configuration file at path, and calls run with it. If the file is invalid, or run fails before it calls
+// Config.Works, Run falls back to the last working configuration and sets Config.Mistake to the reason. A typo must not
+// leave the host's guests unprotected after its next reboot.
+func Run(
+	ctx context.Context, path, dataDir string, load func(path string) (Config, error), run func(Config) error,
+) error {
+	savedPath := filepath.Join(dataDir, lastWorkingFile)
+	text, err := yamlfile.ReadFile(path) // load reports any error in more detail.
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	c, mistake := load(path)
-	if mistake == nil {
-		works := false
+	c, failure := load(path)
+	if failure == nil {
+		started := false
 		c.Works = func() error {
-			works = true
+			started = true
 			if err != nil {
 				return err
 			}
-			return keep(kept, text)
+			return saveSettings(savedPath, text)
 		}
-		if mistake = run(c); mistake == nil || works || ctx.Err() != nil {
-			return mistake
+		failure = run(c)
+		if failure == nil || started || ctx.Err() != nil {
+			return failure
 		}
 	}
-	old, err := os.ReadFile(kept)
+	old, err := os.ReadFile(savedPath)
 	if err != nil || bytes.Equal(old, text) {
-		return mistake
+		return failure
 	}
-	last, err := load(kept)
+	last, err := load(savedPath)
 	if err != nil {
-		return mistake
+		return failure
 	}
-	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and restart hamgr", mistake, path)
+	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and restart hamgr",
+		failure, path)
 	return run(last)
 }
 
-// keep writes the settings if they are others than those that are kept.
-func keep(kept string, text []byte) error {
-	if old, err := os.ReadFile(kept); err == nil && bytes.Equal(old, text) {
+// saveSettings stores the configuration, unless the saved copy is identical.
+func saveSettings(savedPath string, text []byte) error {
+	if old, err := os.ReadFile(savedPath); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(kept), 0o711); err != nil { // QEMU passes through to its disks
+	if err := os.MkdirAll(filepath.Dir(savedPath), 0o711); err != nil { // QEMU must be able to reach disks below it.
 		return err
 	}
-	return durable.Replace(kept, text)
+	return durable.Replace(savedPath, text)
 }

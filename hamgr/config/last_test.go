@@ -60,7 +60,7 @@ func TestRunWithLast(t *testing.T) {
 			}
 		}
 	}
-	kept, err := os.ReadFile(dir + "/" + lastGood)
+	kept, err := os.ReadFile(dir + "/" + lastWorkingFile)
 	if err != nil || string(kept) != good {
 		t.Errorf("it keeps %q, %v", kept, err)
 	}

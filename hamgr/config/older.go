@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// older are keys that a hamgr.yaml may have from before the first release. Nobody writes them any more.
+// older holds the deprecated keys from before the first release. They are still read, but never written.
 type older struct {
 	Ports struct {
 		API        int `yaml:"api"`
@@ -21,13 +21,13 @@ type older struct {
 	} `yaml:"raft,omitempty"`
 }
 
-// olderHeartbeat are those among the keys of Heartbeat.
+// olderHeartbeat holds the deprecated keys of the heartbeat section.
 type olderHeartbeat struct {
 	Detour time.Duration `yaml:"detour,omitempty"`
 	Grace  time.Duration `yaml:"grace,omitempty"`
 }
 
-// adopt takes over what a file says with older keys, and notes in Outdated what to write instead.
+// adopt applies the deprecated keys of a file, and lists their replacements in Outdated.
 func (c *Config) adopt(file Config) {
 	p, r, h := file.Ports, file.Raft, file.Heartbeat
 	c.Port = cmp.Or(p.API, c.Port)
@@ -35,20 +35,25 @@ func (c *Config) adopt(file Config) {
 	c.Heartbeat.SecondPathTimeout = cmp.Or(h.Detour, c.Heartbeat.SecondPathTimeout)
 	c.Heartbeat.RestartGrace = cmp.Or(h.Grace, c.Heartbeat.RestartGrace)
 	c.Outdated = nil
-	const alone = "no longer used; the key port sets the only port, for TCP and UDP"
+	const singlePort = "no longer used; the key port sets the only port, for TCP and UDP"
 	const derived = "no longer used; it is derived from election_timeout"
 	for _, key := range []struct {
-		given    bool
-		old, now string
+		given        bool
+		name, advice string
 	}{
-		{p.API != 0, "ports.api", "deprecated; use port, which sets TCP and UDP"}, {p.Raft != 0, "ports.raft", alone},
-		{p.Heartbeat != 0, "ports.heartbeat", alone}, {p.Checkpoint != 0, "ports.checkpoint", alone},
-		{r.Heartbeat != 0, "raft.heartbeat", "deprecated; use election_timeout"}, {r.Election != 0, "raft.election", derived},
-		{r.LeaderLease != 0, "raft.leader_lease", derived}, {r.Commit != 0, "raft.commit", derived},
-		{h.Detour != 0, "heartbeat.detour", "deprecated; use heartbeat.second_path_timeout"}, {h.Grace != 0, "heartbeat.grace", "deprecated; use heartbeat.restart_grace"},
+		{p.API != 0, "ports.api", "deprecated; use port, which sets TCP and UDP"},
+		{p.Raft != 0, "ports.raft", singlePort},
+		{p.Heartbeat != 0, "ports.heartbeat", singlePort},
+		{p.Checkpoint != 0, "ports.checkpoint", singlePort},
+		{r.Heartbeat != 0, "raft.heartbeat", "deprecated; use election_timeout"},
+		{r.Election != 0, "raft.election", derived},
+		{r.LeaderLease != 0, "raft.leader_lease", derived},
+		{r.Commit != 0, "raft.commit", derived},
+		{h.Detour != 0, "heartbeat.detour", "deprecated; use heartbeat.second_path_timeout"},
+		{h.Grace != 0, "heartbeat.grace", "deprecated; use heartbeat.restart_grace"},
 	} {
 		if key.given {
-			c.Outdated = append(c.Outdated, key.old+" is "+key.now)
+			c.Outdated = append(c.Outdated, key.name+" is "+key.advice)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestTemporaryAddress(t *testing.T) {
 		if time.Now().After(limit) {
 			t.Fatal("the kernel makes no temporary address")
 		}
-		list, err := addresses()
+		list, err := localAddresses()
 		check.Must(t, err)
 		for _, a := range list {
 			if a.flags&unix.IFA_F_TEMPORARY != 0 && a.flags&unix.IFA_F_TENTATIVE == 0 {
@@ -38,14 +38,14 @@ func TestTemporaryAddress(t *testing.T) {
 	if err := CheckAddress(temporary); err == nil || !strings.Contains(err.Error(), "temporary") || !strings.Contains(err.Error(), "fd77::2 (eth0)") {
 		t.Errorf("--addr %s: %v", temporary, err)
 	}
-	lasting := netip.MustParseAddr("fd77::2")
-	if err := CheckAddress(lasting); err != nil {
+	stable := netip.MustParseAddr("fd77::2")
+	if err := CheckAddress(stable); err != nil {
 		t.Error(err)
 	}
-	if addr, err := AddressTo(t.Context(), "[fd77::1]:7400"); addr != lasting || err != nil {
+	if addr, err := AddressTo(t.Context(), "[fd77::1]:7400"); addr != stable || err != nil {
 		t.Errorf("a host that joins has %s, %v", addr, err)
 	}
-	if addr, err := OnlyAddress(); addr != lasting || err != nil {
+	if addr, err := OnlyAddress(); addr != stable || err != nil {
 		t.Errorf("the first host of a cluster has %s, %v", addr, err)
 	}
 }

@@ -13,36 +13,37 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// survey is what the nodes have said of the network between them.
+// survey holds the nodes' reports about the network between them. Its methods do no I/O.
 type survey struct {
-	self    string
-	port    int
-	nodes   map[string]core.Node
-	heard   map[string]detector.PeerStatus // by self
-	reports map[string]apiv1.Paths         // of the nodes that have answered
-	older   map[string]bool                // nodes whose hamgr does not know the question, nor answers datagrams
+	self     string
+	port     int
+	nodes    map[string]core.Node
+	heard    map[string]detector.PeerStatus // according to this node's heartbeats
+	reports  map[string]apiv1.Paths         // by node, for those that responded
+	outdated map[string]bool                // nodes that are too old to send or answer probes
 }
 
-// fault is what is wrong at a node, as far as can be said where.
+// fault is a network problem, attributed to the node where it most likely lies.
 type fault struct {
-	node     string
-	what, do string // what ends before the names of the other nodes that it is about
+	node           string
+	detail, advice string // sorted appends the names of the affected peers to detail
 }
 
-// faults are all that are found, with the names of the other nodes that each is about.
+// faults returns all faults, each with the names of the affected peers.
 func (s survey) faults() map[fault][]string {
 	found := map[fault][]string{}
 	add := func(f fault, other string) { found[f] = append(found[f], other) }
 	for _, from := range slices.Sorted(maps.Keys(s.reports)) {
 		if why := s.reports[from].Address; why != "" {
-			found[fault{from, "the address of " + from + " may change: " + why, "rejoin " + from + " with a permanent address (hamgr join --addr)"}] = nil
+			advice := "rejoin " + from + " with a permanent address (hamgr join --addr)"
+			found[fault{from, "the address of " + from + " may change: " + why, advice}] = nil
 		}
-		first := apiv1.Path{} // to the same node, without Second
+		first := apiv1.Path{} // the most recent first path, which precedes the second path to the same node
 		for _, p := range s.reports[from].To {
 			if !p.Second {
 				first = p
 			} else if first.To == p.To && first.Most == 0 && p.Most == 0 {
-				continue // one firewall does both
+				continue // One firewall probably blocks both paths, so report it once.
 			}
 			if f, ok := s.judge(from, p); ok && f.node == from {
 				add(f, p.To)
@@ -51,117 +52,129 @@ func (s survey) faults() map[fault][]string {
 			}
 		}
 	}
-	for _, other := range slices.Sorted(maps.Keys(s.older)) { // only heartbeats tell about these
+	for _, other := range slices.Sorted(maps.Keys(s.outdated)) { // Only heartbeats reveal faults of these nodes.
 		switch s.heard[other].State {
 		case judge.Silent, judge.SecondPath:
-			add(s.closed(s.self, "UDP"), other)
+			add(s.blockedPort(s.self, "UDP"), other)
 		case judge.Deaf:
-			add(s.closed(other, "UDP"), s.self)
+			add(s.blockedPort(other, "UDP"), s.self)
 		}
 	}
 	return found
 }
 
-// judge says what is wrong on a path.
+// judge returns the fault of one path, if it has one.
 func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
-	answers := p.Most > 0 || s.older[p.To]
+	answers := p.Most > 0 || s.outdated[p.To]
 	switch {
 	case p.Identity != "":
-		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ", "rejoin " + p.To + " with hamgr join"}, true
+		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ",
+			"rejoin " + p.To + " with hamgr join"}, true
 	case p.Second && !answers && s.alive(p.To):
-		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ", "check that network, and the firewall of " + p.To + ", " + s.open("UDP")}, true
+		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ",
+			"check that network, and the firewall of " + p.To + ", " + s.firewallAdvice("UDP")}, true
 	case p.Second && !answers:
 		return f, false
 	case p.TCP != "" && p.Most > 0:
-		return s.closed(p.To, "TCP"), true
+		return s.blockedPort(p.To, "TCP"), true
 	case p.TCP != "" && s.alive(p.To):
-		return s.closed(p.To, "TCP", "UDP"), true
+		return s.blockedPort(p.To, "TCP", "UDP"), true
 	case p.TCP == "" && !answers:
-		return s.closed(p.To, "UDP"), true
+		return s.blockedPort(p.To, "UDP"), true
 	case p.Most > 0 && p.Most < p.MTU:
-		return s.tooLarge(from, p), true
+		return s.mtuMismatch(from, p), true
 	}
 	return f, false
 }
 
-// closed is a firewall that drops what others send to a node.
-func (s survey) closed(node string, protocols ...string) fault {
-	return fault{node, fmt.Sprintf("%s packets do not reach port %d of %s from ", strings.Join(protocols, " and "), s.port, node),
-		"a firewall may be blocking them; on " + node + ", " + s.open(protocols...)}
+// blockedPort returns the fault of a node whose port is unreachable with the given protocols.
+func (s survey) blockedPort(node string, protocols ...string) fault {
+	return fault{
+		node,
+		fmt.Sprintf("%s packets do not reach port %d of %s from ", strings.Join(protocols, " and "), s.port, node),
+		"a firewall may be blocking them; on " + node + ", " + s.firewallAdvice(protocols...),
+	}
 }
 
-func (s survey) open(protocols ...string) string {
+func (s survey) firewallAdvice(protocols ...string) string {
 	var ufw, firewalld []string
 	for _, p := range protocols {
 		port := fmt.Sprintf("%d/%s", s.port, strings.ToLower(p))
 		ufw, firewalld = append(ufw, "ufw allow "+port), append(firewalld, "--add-port="+port)
 	}
-	return fmt.Sprintf("open port %d for %s: %s, or firewall-cmd %s (repeat with --permanent)", s.port, strings.Join(protocols, " and "), strings.Join(ufw, " and "), strings.Join(firewalld, " "))
+	return fmt.Sprintf("open port %d for %s: %s, or firewall-cmd %s (repeat with --permanent)",
+		s.port, strings.Join(protocols, " and "), strings.Join(ufw, " and "), strings.Join(firewalld, " "))
 }
 
-// tooLarge is for packets that a node may send, and that get lost on the way.
-func (s survey) tooLarge(from string, p apiv1.Path) fault {
+// mtuMismatch returns the fault of a path that drops packets of the sender's MTU.
+func (s survey) mtuMismatch(from string, p apiv1.Path) fault {
 	smaller := "a switch between them seems to allow only"
 	for _, back := range s.reports[p.To].To {
 		if back.To == from && back.Second == p.Second && back.MTU < p.MTU {
 			smaller = fmt.Sprintf("%s on %s has", back.Device, p.To)
 		}
 	}
-	return fault{from, fmt.Sprintf("%s on %s has an MTU of %d, but %s %d: larger packets do not reach ", p.Device, from, p.MTU, smaller, p.Most),
-		fmt.Sprintf("set the same MTU on all hosts and switches of this network; as a workaround, run on %s: ip link set %s mtu %d", from, p.Device, p.Most)}
+	return fault{
+		from,
+		fmt.Sprintf("%s on %s has an MTU of %d, but %s %d: larger packets do not reach ",
+			p.Device, from, p.MTU, smaller, p.Most),
+		fmt.Sprintf("set the same MTU on all hosts and switches of this network; "+
+			"as a workaround, run on %s: ip link set %s mtu %d", from, p.Device, p.Most),
+	}
 }
 
-// alive says that a node gives a sign of life, whatever does not reach it.
+// alive reports whether a node shows any sign of life, even if some packets do not reach it.
 func (s survey) alive(node string) bool {
 	_, answered := s.reports[node]
 	heard, known := s.heard[node]
 	beats := known && (heard.State == judge.Alive || heard.State == judge.Deaf || heard.State == judge.SecondPath)
-	return answered || s.older[node] || beats
+	return answered || s.outdated[node] || beats
 }
 
-// rows are for hamgr check on the node that has asked.
+// rows returns the results that hamgr check prints on this node.
 func (s survey) rows() (rows []apiv1.CheckResult) {
-	add := func(ok bool, what, do string) {
-		rows = append(rows, apiv1.CheckResult{Name: "network", OK: ok, Detail: what, Advice: do})
+	add := func(ok bool, detail, advice string) {
+		rows = append(rows, apiv1.CheckResult{Name: "network", OK: ok, Detail: detail, Advice: advice})
 	}
 	for _, f := range s.sorted() {
-		add(false, f.what, f.do)
+		add(false, f.detail, f.advice)
 	}
 	var fine []string
-	least := 0
+	mtu := 0
 	for _, p := range s.reports[s.self].To {
 		switch n := s.nodes[p.To]; {
 		case p.Second:
-		case s.older[p.To]:
+		case s.outdated[p.To]:
 			add(true, "hamgr on "+p.To+" is too old to support the network test", "upgrade it")
 		case p.TCP != "" && p.Most == 0 && !s.alive(p.To):
-			add(n.Drained || n.Leaving, p.To+" does not respond on TCP or UDP port "+fmt.Sprint(s.port), "start hamgr there; if it is already running, "+s.open("TCP", "UDP"))
+			add(n.Drained || n.Leaving, p.To+" does not respond on TCP or UDP port "+fmt.Sprint(s.port),
+				"start hamgr there; if it is already running, "+s.firewallAdvice("TCP", "UDP"))
 		default:
 			fine = append(fine, p.To)
-			if least == 0 || p.Most < least {
-				least = p.Most
-			}
+			mtu = min(cmp.Or(mtu, p.Most), p.Most)
 		}
 	}
 	if len(rows) == 0 && len(fine) > 0 {
-		add(true, fmt.Sprintf("%s can reach each other, MTU %d", list(append(fine, "this host")), least), "")
+		add(true, fmt.Sprintf("%s can reach each other, MTU %d", joinNames(append(fine, "this host")), mtu), "")
 	}
 	return rows
 }
 
-// sorted are the faults in the order of their nodes, and complete.
+// sorted returns the faults ordered by node, with the affected peers appended to their details.
 func (s survey) sorted() (all []fault) {
 	for f, others := range s.faults() {
 		slices.Sort(others)
-		f.what += list(slices.Compact(others))
+		f.detail += joinNames(slices.Compact(others))
 		all = append(all, f)
 	}
-	slices.SortFunc(all, func(a, b fault) int { return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.what, b.what)) })
+	slices.SortFunc(all, func(a, b fault) int {
+		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.detail, b.detail))
+	})
 	return all
 }
 
-// list has names as people write them.
-func list(names []string) string {
+// joinNames formats names as "a, b and c".
+func joinNames(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
 	}
@@ -169,6 +182,13 @@ func list(names []string) string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-func cmpPath(a, b apiv1.Path) int {
-	return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(map[bool]int{true: 1}[a.Second], map[bool]int{true: 1}[b.Second]))
+// comparePaths orders paths by their destination, and the first path before the second.
+func comparePaths(a, b apiv1.Path) int {
+	switch {
+	case a.To != b.To || a.Second == b.Second:
+		return cmp.Compare(a.To, b.To)
+	case a.Second:
+		return 1
+	}
+	return -1
 }

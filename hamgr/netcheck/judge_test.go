@@ -12,7 +12,7 @@ import (
 
 // fine is what three hosts say when all gets through. change may change a path.
 func fine(change func(from string, p *apiv1.Path)) survey {
-	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]apiv1.Paths{}, older: map[string]bool{}}
+	s := survey{self: "h1", port: 7400, nodes: map[string]core.Node{}, heard: map[string]detector.PeerStatus{}, reports: map[string]apiv1.Paths{}, outdated: map[string]bool{}}
 	names := []string{"h1", "h2", "h3"}
 	for _, from := range names {
 		s.nodes[from] = core.Node{Name: from}
@@ -100,7 +100,7 @@ func TestFaults(t *testing.T) {
 			continue
 		}
 		for i, f := range got {
-			if text := f.what + " | " + f.do; !strings.Contains(text, c.want[i]) {
+			if text := f.detail + " | " + f.advice; !strings.Contains(text, c.want[i]) {
 				t.Errorf("%s:\n%s\nhas no\n%s", name, text, c.want[i])
 			}
 		}
@@ -116,7 +116,7 @@ func TestOlderHosts(t *testing.T) {
 	})
 	for name, state := range map[string]judge.State{"h2": judge.Silent, "h3": judge.Alive} {
 		delete(s.reports, name)
-		s.older[name], s.heard[name] = true, detector.PeerStatus{State: state}
+		s.outdated[name], s.heard[name] = true, detector.PeerStatus{State: state}
 	}
 	rows := s.rows()
 	if len(rows) != 3 || rows[0].OK || !strings.Contains(rows[0].Detail, "UDP packets do not reach port 7400 of h1 from h2") || !rows[1].OK || !strings.Contains(rows[1].Detail, "hamgr on h2 is too old") {

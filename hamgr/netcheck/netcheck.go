@@ -1,12 +1,12 @@
-// Package netcheck looks at the network between the nodes: is hamgr's port open for TCP and UDP, in both directions and on both paths, do packets of all sizes arrive, and
-// does a node keep the address at which others reach it?
+// Package netcheck diagnoses the network between the nodes. It checks that hamgr's port is open for TCP and UDP, in
+// both directions and on both paths, that full-size packets arrive, and that each node has a stable address.
 //
-//	netcheck.go  what one node finds out, and has others find out
-//	judge.go     what is wrong by that, and what helps; pure
-//	watch.go     the leader's look at all nodes now and then, for alarms
-//	address.go   which addresses a host keeps
+//	netcheck.go  probes the other nodes, and collects their reports
+//	judge.go     turns the reports into faults and advice, without I/O
+//	watch.go     repeats the check on the leader, for alarms
+//	address.go   finds the stable addresses of a host
 //
-// Datagrams are those of package reach. Watch is the only goroutine that stays.
+// Package reach sends the UDP probes. Watch is the only long-lived goroutine.
 package netcheck
 
 import (
@@ -30,24 +30,24 @@ import (
 )
 
 const (
-	// lookTimeout is what a node gets to look at others: more than a connection takes that fails.
-	lookTimeout = 2500 * time.Millisecond
-	// askTimeout is for its answer, too.
-	askTimeout = 3 * time.Second
+	// probeTimeout bounds a node's probes. It is longer than the timeout of a TCP connection attempt.
+	probeTimeout = 2500 * time.Millisecond
+	// surveyTimeout bounds the wait for another node's report, which includes its probes.
+	surveyTimeout = 3 * time.Second
 )
 
-// Network is how one node looks at it. What is not said to be optional must be set.
+// Network runs the checks of one node. All exported fields must be set.
 type Network struct {
 	Node     string
 	Endpoint *transport.Endpoint
 	State    func() core.State
 	Host     func(core.Node) hosts.Host
-	Heard    func() map[string]detector.PeerStatus // what heartbeats say of other nodes
+	Heard    func() map[string]detector.PeerStatus // the state of the other nodes, according to their heartbeats
 
-	faults atomic.Pointer[[]core.Unfit] // what the last looks of Watch have found; nil: nothing is known, as another node leads
+	faults atomic.Pointer[[]core.Unfit] // Watch's confirmed result; nil unless this node is the leader
 }
 
-// Answers says whether an address is that of a node, which may ask what gets through (detector.Config).
+// Answers reports whether an address belongs to a node, and may therefore probe this one. See detector.Config.
 func (n *Network) Answers(from netip.Addr) bool {
 	s, text := n.State(), from.String()
 	for _, addr := range s.Managers {
@@ -63,9 +63,9 @@ func (n *Network) Answers(from netip.Addr) bool {
 	return false
 }
 
-// Paths is hosts.Host's.
+// Paths probes the paths to the given nodes, or to all other nodes if none are given. It implements hosts.Network.
 func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	nodes := n.State().Nodes
 	p := apiv1.Paths{From: n.Node, To: []apiv1.Path{}}
@@ -76,9 +76,9 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	}
 	var mu sync.Mutex // guards p.To
 	var all sync.WaitGroup
-	look := func(path apiv1.Path, from, at string) {
+	start := func(path apiv1.Path, from, at string) {
 		all.Go(func() {
-			n.look(ctx, &path, from, at)
+			n.probe(ctx, &path, from, at)
 			mu.Lock()
 			defer mu.Unlock()
 			p.To = append(p.To, path)
@@ -88,18 +88,18 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 		if name == n.Node || len(to) > 0 && !slices.Contains(to, name) {
 			continue
 		}
-		look(apiv1.Path{To: name}, n.Endpoint.Addr, other.Addr)
+		start(apiv1.Path{To: name}, n.Endpoint.Addr, other.Addr)
 		if second := nodes[n.Node].Second; second != "" && other.Second != "" {
-			look(apiv1.Path{To: name, Second: true}, second, other.Second)
+			start(apiv1.Path{To: name, Second: true}, second, other.Second)
 		}
 	}
 	all.Wait()
-	slices.SortFunc(p.To, cmpPath)
+	slices.SortFunc(p.To, comparePaths)
 	return p, nil
 }
 
-// look completes a path.
-func (n *Network) look(ctx context.Context, p *apiv1.Path, from, to string) {
+// probe tests one path, and stores the results in p. The second path carries only UDP.
+func (n *Network) probe(ctx context.Context, p *apiv1.Path, from, to string) {
 	var tcp sync.WaitGroup
 	if !p.Second {
 		tcp.Go(func() { p.TCP, p.Identity = n.connect(ctx, to) })
@@ -114,7 +114,7 @@ func (n *Network) look(ctx context.Context, p *apiv1.Path, from, to string) {
 	p.Device, p.MTU, p.Most = r.Device, r.MTU, r.Most
 }
 
-// connect says why there is no connection to a node, or why the other end is not that node.
+// connect opens a TLS connection to a node. It returns the text of a TCP error or of a certificate error.
 func (n *Network) connect(ctx context.Context, addr string) (tcp, identity string) {
 	conn, err := n.Endpoint.Dial(ctx, transport.API, addr)
 	if err == nil {
@@ -127,36 +127,40 @@ func (n *Network) connect(ctx context.Context, addr string) (tcp, identity strin
 	if _, other := errors.AsType[*tls.CertificateVerificationError](err); other {
 		return "", err.Error()
 	}
-	return "", "" // it is open, and what is wrong is no matter of the network, or of the size of packets
+	return "", "" // The port is open. The UDP probes detect MTU problems, and other errors are not network faults.
 }
 
-// Check is the part of hamgr check about the network between this node and the others.
+// Check returns the results of hamgr check for the network between this node and the others.
 func (n *Network) Check(ctx context.Context) []apiv1.CheckResult {
 	return append(n.survey(ctx, []string{n.Node}).rows(), checkLease(n.Endpoint.Addr)...)
 }
 
-// survey asks this node about all others, and these about some nodes; nil: about all.
+// survey probes all other nodes, and asks each of them to probe the nodes in about, or all nodes if about is nil.
 func (n *Network) survey(ctx context.Context, about []string) survey {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	st := n.State()
-	s := survey{self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(), reports: map[string]apiv1.Paths{}, older: map[string]bool{}}
+	s := survey{
+		self: n.Node, port: n.Endpoint.Port, nodes: st.Nodes, heard: n.Heard(),
+		reports: map[string]apiv1.Paths{}, outdated: map[string]bool{},
+	}
 	type answer struct {
 		paths apiv1.Paths
 		err   error
 	}
-	for name, a := range hosts.Ask(slices.Collect(maps.Keys(st.Nodes)), func(name string) (a answer, _ error) {
+	answers := hosts.Ask(slices.Collect(maps.Keys(st.Nodes)), func(name string) (a answer, _ error) {
 		if name == n.Node {
 			a.paths, a.err = n.Paths(ctx, nil)
 		} else {
 			a.paths, a.err = n.Host(st.Nodes[name]).Paths(ctx, about)
 		}
 		return a, nil
-	}) {
+	})
+	for name, a := range answers {
 		if a.err == nil {
 			s.reports[name] = a.paths
 		} else if apiv1.AsError(a.err).Code == apiv1.CodeNotFound {
-			s.older[name] = true
+			s.outdated[name] = true
 		}
 	}
 	return s

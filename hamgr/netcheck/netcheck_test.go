@@ -66,7 +66,7 @@ func TestCheck(t *testing.T) {
 	if strings.Contains(text, "of h1 from") {
 		t.Errorf("nothing is wrong with h1: %s", text)
 	}
-	if most := askTimeout + 10*time.Second; took > most { // a busy machine
+	if most := surveyTimeout + 10*time.Second; took > most { // a busy machine
 		t.Errorf("it took %v", took)
 	}
 }

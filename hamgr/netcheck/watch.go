@@ -10,44 +10,48 @@ import (
 )
 
 const (
-	// watchEvery is the time between two looks while nothing changes: each is a connection and a few datagrams for every two nodes.
-	watchEvery = time.Minute
-	// watchAgain is the time until a look is repeated that has found something else than the last one. A busy network may lose packets now and then.
-	watchAgain = 5 * time.Second
+	// watchInterval is the time between surveys while their results agree. A survey costs one connection and a few
+	// datagrams for each pair of nodes.
+	watchInterval = time.Minute
+	// confirmDelay is the time until a survey with a new result is repeated, because a busy network can lose packets.
+	confirmDelay = 5 * time.Second
 )
 
-// Watch has all nodes look at each other now and then while this one leads, and sooner when heartbeats show a change. It ends with ctx.
+// Watch surveys the whole network periodically while this node is the leader, and sooner if the heartbeats show a
+// change. It returns when ctx is cancelled.
 func (n *Network) Watch(ctx context.Context, leads func() bool, changed func() <-chan struct{}) {
 	var last []core.Unfit
-	for pause := watchAgain; ; {
+	for pause := confirmDelay; ; {
 		heartbeats := changed()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		case <-heartbeats:
-			if wait.Sleep(ctx, watchAgain) != nil { // it may be a failover, which has more urgent things to ask
+			if wait.Sleep(ctx, confirmDelay) != nil { // Do not compete with a failover.
 				return
 			}
 		}
 		if !leads() {
 			n.faults.Store(nil)
-			last, pause = nil, watchAgain
+			last, pause = nil, confirmDelay
 			continue
 		}
 		found := []core.Unfit{}
 		for _, f := range n.survey(ctx, nil).sorted() {
-			found = append(found, core.Unfit{Node: f.node, Why: f.what + "; " + f.do})
+			found = append(found, core.Unfit{Node: f.node, Why: f.detail + "; " + f.advice})
 		}
-		if pause = watchAgain; slices.Equal(found, last) && last != nil {
+		pause = confirmDelay
+		if slices.Equal(found, last) && last != nil {
 			n.faults.Store(&found)
-			pause = watchEvery
+			pause = watchInterval
 		}
 		last = found
 	}
 }
 
-// Faults are those that two looks in a row have found; known: this node leads, and has looked.
+// Faults returns the faults that two consecutive surveys have found. known is false until then, and on nodes other than
+// the leader.
 func (n *Network) Faults() (list []core.Unfit, known bool) {
 	f := n.faults.Load()
 	if f == nil {

@@ -194,7 +194,7 @@ func TestGivesUp(t *testing.T) {
 		s.RAM.Passes, s.RAM.Sent = passes, sent
 		return s
 	}
-	p := pass{began: began, moved: began, turned: began}
+	p := progress{started: began, lastProgress: began, passStarted: began}
 	at := began.Add
 	for _, step := range []struct {
 		after time.Duration
@@ -207,13 +207,13 @@ func TestGivesUp(t *testing.T) {
 		{40 * time.Second, look(3, 30), false, nil}, // what was written meanwhile took 10 s
 		{40*time.Second + 100*time.Millisecond, look(4, 40), true, nil},
 		{41 * time.Second, look(4, 40), false, nil}, // this one takes longer
-		{6 * time.Minute, look(9, 50), false, errEndless},
-		{8 * time.Minute, look(9, 50), false, errStalls},
+		{6 * time.Minute, look(9, 50), false, errNoConvergence},
+		{8 * time.Minute, look(9, 50), false, errStalled},
 	} {
-		if err := p.see(step.now, at(step.after)); !errors.Is(err, step.want) {
+		if err := p.update(step.now, at(step.after)); !errors.Is(err, step.want) {
 			t.Errorf("after %v: %v, want %v", step.after, err, step.want)
 		}
-		if step.want == nil && p.short(300*time.Millisecond, at(step.after)) != step.short {
+		if step.want == nil && p.readyToPause(300*time.Millisecond, at(step.after)) != step.short {
 			t.Errorf("after %v: short %v", step.after, !step.short)
 		}
 	}

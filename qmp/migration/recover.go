@@ -12,24 +12,26 @@ import (
 	"github.com/hamgr/hamgr/qmp/internal/migrate"
 )
 
-// fdName is what QEMU knows its end of a socket by.
+// fdName is the name under which QEMU receives its end of the socket.
 const fdName = "hamgr-migration"
 
-// A QEMU whose guest is sent by this package has this parameter, which has no meaning without post-copy: so a later process knows why a guest
-// stands still.
+// Start marks its migrations by setting a parameter that has no effect without post-copy. A later process can thus tell
+// that hamgr has paused the guest.
 const (
-	markedBy        = "max-postcopy-bandwidth"
-	mark     uint64 = 0x68616d6772
+	markerParameter        = "max-postcopy-bandwidth"
+	markerValue     uint64 = 0x68616d6772
 )
 
-// Recover has the guest go on here, whatever became of a migration of this package's, also one of an earlier process. It returns when the guest
-// runs. The other QEMU must not have been let run. Migrations of others are left alone.
+// Recover cancels a migration that this package has started, even in an earlier process, and returns when the guest is
+// running again. Migrations that others have started are not touched.
+//
+// The caller must ensure that the destination QEMU has never run the guest.
 func Recover(ctx context.Context, c *qmp.Client) error {
 	var parameters map[string]any
 	if err := c.Execute(ctx, "query-migrate-parameters", nil, &parameters); err != nil {
 		return err
 	}
-	if marked, _ := parameters[markedBy].(float64); uint64(marked) != mark {
+	if marked, _ := parameters[markerParameter].(float64); uint64(marked) != markerValue {
 		return nil
 	}
 	var refused error
@@ -50,22 +52,25 @@ func Recover(ctx context.Context, c *qmp.Client) error {
 		default:
 			return reset(ctx, c)
 		}
-		if err := wait.Sleep(ctx, soonEvery); err != nil {
-			return errors.Join(fmt.Errorf("QEMU does not resume its guest (migration %q, guest %q): %w", now.Status, run, err), refused)
+		if err := wait.Sleep(ctx, fastPollInterval); err != nil {
+			return errors.Join(fmt.Errorf("QEMU does not resume its guest (migration %q, guest %q): %w",
+				now.Status, run, err), refused)
 		}
 	}
 }
 
-// reset sets what QEMU has by default.
+// reset restores QEMU's default capabilities and parameters.
 func reset(ctx context.Context, c *qmp.Client) error {
 	if err := setCapabilities(ctx, c); err != nil {
 		return err
 	}
-	return c.Execute(ctx, "migrate-set-parameters", map[string]any{"max-bandwidth": 128 << 20, "downtime-limit": 300, markedBy: 0}, nil)
+	return c.Execute(ctx, "migrate-set-parameters", map[string]any{
+		"max-bandwidth": 128 << 20, "downtime-limit": 300, markerParameter: 0,
+	}, nil)
 }
 
-// Accept has a QEMU that was started with "-incoming defer" take a guest from a socket. It does not let it run, and does not touch its disks before
-// it is told to run it (cont).
+// Accept makes a QEMU that was started with "-incoming defer" receive a guest from a socket. That QEMU neither runs the
+// guest nor touches its disks until it receives the command "cont".
 func Accept(ctx context.Context, c *qmp.Client, f *os.File) error {
 	err := setCapabilities(ctx, c, "late-block-activate")
 	if err == nil {
@@ -77,13 +82,13 @@ func Accept(ctx context.Context, c *qmp.Client, f *os.File) error {
 	return err
 }
 
-// Arrived says that a QEMU has all of the guest that Accept was for.
+// Arrived reports whether the migration that Accept started is complete.
 func Arrived(ctx context.Context, c *qmp.Client) (bool, error) {
 	run, err := migrate.RunState(ctx, c)
 	return run == "paused", err
 }
 
-// setCapabilities switches these on, and off what somebody else has left on. QEMU's events are libvirt's.
+// setCapabilities enables the given capabilities and disables all others, except for "events", which libvirt needs.
 func setCapabilities(ctx context.Context, c *qmp.Client, on ...string) error {
 	now, err := migrate.Capabilities(ctx, c)
 	if err != nil {

@@ -1,11 +1,12 @@
-// Package migration has QEMU send its guest, while that runs, to a QEMU that waits for it (commands migrate and migrate-incoming, with the
-// capability pause-before-switchover). Before the last step the guest stands still, and the caller says whether it is taken. The bytes go
-// through sockets of the caller's.
+// Package migration live-migrates a guest between two QEMU processes, over sockets that the caller provides. It does
+// not use COLO, and starts no goroutines.
 //
-// Nothing here is COLO. There is no goroutine.
+// The source pauses the guest before the last step (the capability pause-before-switchover), and the caller decides
+// whether to complete the migration.
 package migration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,39 +19,40 @@ import (
 )
 
 const (
-	// lookEvery is how often QEMU is asked how far it is, and soonEvery when the guest may stand still: it waits for the answer.
-	lookEvery = 20 * time.Millisecond
-	soonEvery = 2 * time.Millisecond
-	// stallMost bounds the time without progress.
-	stallMost = time.Minute
-	// againMost bounds what comes after all memory was sent once, unless that took longer.
-	againMost = 5 * time.Minute
-	// noLimit is a bandwidth that is no bound, bytes a second.
+	// pollInterval is how often the progress is queried. fastPollInterval applies when the guest may be paused, because
+	// any delay then adds to its downtime.
+	pollInterval     = 20 * time.Millisecond
+	fastPollInterval = 2 * time.Millisecond
+	// stallTimeout bounds the time without progress.
+	stallTimeout = time.Minute
+	// convergeTimeout bounds the time after the first pass, unless that pass took longer.
+	convergeTimeout = 5 * time.Minute
+	// noLimit is a bandwidth that is practically unlimited, in bytes per second.
 	noLimit = 10 << 30
 )
 
-// Source is a QEMU whose guest is on its way.
+// Source is the sending side of a migration.
 type Source struct {
-	client *qmp.Client
-	o      Options
-	kvm    bool
-	pass   pass
+	client   *qmp.Client
+	o        Options
+	kvm      bool
+	progress progress
 }
 
-// Options tune how a guest is sent.
+// Options are the limits of a migration.
 type Options struct {
-	Bandwidth uint64        // while it runs, bytes a second; 0: no limit
-	Downtime  time.Duration // for which the last part of its memory may take while it stands still
+	Bandwidth uint64        // bytes per second while the guest is running; 0 means unlimited
+	Downtime  time.Duration // how long the guest may be paused for the last pass
 }
 
-// Blocked has QEMU's reasons why it cannot send its guest.
+// Blocked returns the reasons why QEMU cannot migrate its guest, if there are any.
 func Blocked(ctx context.Context, c *qmp.Client) ([]string, error) {
 	now, err := migrate.Look(ctx, c)
 	return now.Blocked, err
 }
 
-// Start begins to send a guest that runs. What QEMU writes into conn is for the other QEMU, whose answers it reads there. After an error, and
-// whenever the guest is to go on here, Recover is due.
+// Start begins to migrate a running guest. The caller must relay conn to the destination QEMU, in both directions. It
+// must call Recover after an error, and whenever the guest is to stay on this host.
 func Start(ctx context.Context, c *qmp.Client, o Options) (s *Source, conn *net.UnixConn, err error) {
 	s = &Source{client: c, o: o}
 	if s.kvm, err = migrate.HasKVM(ctx, c); err != nil {
@@ -68,16 +70,18 @@ func Start(ctx context.Context, c *qmp.Client, o Options) (s *Source, conn *net.
 		conn.Close()
 		return nil, nil, err
 	}
-	s.pass = pass{began: time.Now(), moved: time.Now(), turned: time.Now()}
+	s.progress = progress{started: time.Now(), lastProgress: time.Now(), passStarted: time.Now()}
 	return s, conn, nil
 }
 
-// prepare: under emulation QEMU (seen in 11.1.3) may miss what its guest writes if it is to guess when little is left (migration/ram.c). So it is not
-// to guess there, and standStill says when.
+// prepare sets the capabilities and parameters. Without KVM, it sets the downtime limit to 0, because QEMU can miss
+// writes of an emulated guest when it estimates the remaining memory (migration/ram.c, seen in 11.1.3). AwaitSwitch
+// then pauses the guest itself.
 func (s *Source) prepare(ctx context.Context) error {
-	parameters := map[string]any{markedBy: mark, "max-bandwidth": s.o.Bandwidth, "downtime-limit": s.o.Downtime.Milliseconds()}
-	if s.o.Bandwidth == 0 {
-		parameters["max-bandwidth"] = uint64(noLimit)
+	parameters := map[string]any{
+		markerParameter:  markerValue,
+		"max-bandwidth":  cmp.Or(s.o.Bandwidth, noLimit),
+		"downtime-limit": s.o.Downtime.Milliseconds(),
 	}
 	if !s.kvm {
 		parameters["downtime-limit"] = 0
@@ -88,25 +92,25 @@ func (s *Source) prepare(ctx context.Context) error {
 	return s.client.Execute(ctx, "migrate-set-parameters", parameters, nil)
 }
 
-// AwaitSwitch returns when the guest stands still, with all that it had under way to its disks done, and QEMU waits for Switch.
+// AwaitSwitch returns when the guest is paused, its disk I/O is complete, and QEMU is waiting for Switch.
 func (s *Source) AwaitSwitch(ctx context.Context) error {
 	for {
-		now, there, err := s.look(ctx, "pre-switchover")
-		if err != nil || there {
+		now, reached, err := s.poll(ctx, "pre-switchover")
+		if err != nil || reached {
 			return err
 		}
-		if err := s.pass.see(now, time.Now()); err != nil {
+		if err := s.progress.update(now, time.Now()); err != nil {
 			return err
 		}
-		if !s.kvm && !s.pass.stopped && s.pass.short(s.o.Downtime, time.Now()) {
+		if !s.kvm && !s.progress.stopped && s.progress.readyToPause(s.o.Downtime, time.Now()) {
 			if err := s.client.Typed(ctx).Stop(); err != nil {
 				return err
 			}
-			s.pass.stopped = true
+			s.progress.stopped = true
 		}
-		pause := lookEvery
-		if s.pass.stopped || s.pass.done > 0 && s.pass.each < time.Second {
-			pause = soonEvery
+		pause := pollInterval
+		if s.progress.stopped || s.progress.passes > 0 && s.progress.passTime < time.Second {
+			pause = fastPollInterval
 		}
 		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
@@ -114,66 +118,66 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 	}
 }
 
-// Switch has QEMU send the rest. It returns when the other QEMU has its guest, and has said so. From then on this one does nothing to its disks.
-// After an error the guest is still this QEMU's.
+// Switch sends the rest of the guest, and returns when the destination has confirmed it. The source no longer accesses
+// the disks after that. After an error, the source still owns the guest.
 func (s *Source) Switch(ctx context.Context) error {
 	if err := s.client.Execute(ctx, "migrate-continue", map[string]string{"state": "pre-switchover"}, nil); err != nil {
 		return err
 	}
-	for {
-		if _, there, err := s.look(ctx, "completed"); err != nil || there {
-			return err
-		}
-		if err := wait.Sleep(ctx, soonEvery); err != nil {
-			return err
-		}
-	}
+	return wait.Poll(ctx, fastPollInterval, func() (bool, error) {
+		_, reached, err := s.poll(ctx, "completed")
+		return reached, err
+	})
 }
 
-// pass is what was seen of QEMU's passes: in each it sends what the guest has written during the one before.
-type pass struct {
-	began   time.Time
-	moved   time.Time // when more had been sent than before
-	sent    uint64
-	done    int
-	each    time.Duration // how long the last ones took
-	turned  time.Time     // when that was seen
-	first   time.Time     // when all memory had been sent once
-	stopped bool          // the guest was stopped for the last one
+// progress tracks the passes of a migration. Each pass sends the pages that the guest dirtied during the previous one.
+type progress struct {
+	started        time.Time
+	lastProgress   time.Time // when sent last increased
+	sent           uint64
+	passes         int           // completed passes
+	passTime       time.Duration // the average duration of the latest passes
+	passStarted    time.Time     // when the current pass was first observed
+	firstPassEnded time.Time
+	stopped        bool // the guest has been paused for the last pass
 }
 
 var (
-	errStalls  = errors.New("the migration has stalled; is the backup host reachable?")
-	errEndless = errors.New("it changes its memory faster than the network can carry; move it when it is less busy")
+	errStalled       = errors.New("the migration has stalled; is the backup host reachable?")
+	errNoConvergence = errors.New("it changes its memory faster than the network can carry; " +
+		"move it when it is less busy")
 )
 
-func (p *pass) see(now migrate.Info, at time.Time) error {
+// update records an observation. It returns an error if the migration has stalled or does not converge.
+func (p *progress) update(now migrate.Info, at time.Time) error {
 	if now.RAM.Sent > p.sent {
-		p.sent, p.moved = now.RAM.Sent, at
+		p.sent, p.lastProgress = now.RAM.Sent, at
 	}
-	if more := now.RAM.Passes - 1 - p.done; more > 0 {
-		p.each = at.Sub(p.turned) / time.Duration(more)
-		if p.done == 0 {
-			p.first = at
+	if more := now.RAM.Passes - 1 - p.passes; more > 0 {
+		p.passTime = at.Sub(p.passStarted) / time.Duration(more)
+		if p.passes == 0 {
+			p.firstPassEnded = at
 		}
-		p.done, p.turned = now.RAM.Passes-1, at
+		p.passes, p.passStarted = now.RAM.Passes-1, at
 	}
 	switch {
-	case at.Sub(p.moved) > stallMost:
-		return errStalls
-	case p.done > 0 && at.Sub(p.first) > max(againMost, p.first.Sub(p.began)):
-		return errEndless
+	case at.Sub(p.lastProgress) > stallTimeout:
+		return errStalled
+	case p.passes > 0 && at.Sub(p.firstPassEnded) > max(convergeTimeout, p.firstPassEnded.Sub(p.started)):
+		return errNoConvergence
 	}
 	return nil
 }
 
-// short says that a last pass would keep the guest for no longer than it may stand still. The longer the others have taken, the longer it may.
-func (p *pass) short(most time.Duration, at time.Time) bool {
-	return p.done > 1 && max(p.each, at.Sub(p.turned)) < most+at.Sub(p.began)/100
+// readyToPause reports whether a last pass would fit into the downtime. The allowance grows by 1% of the elapsed time,
+// so that a slow migration eventually ends.
+func (p *progress) readyToPause(downtime time.Duration, at time.Time) bool {
+	return p.passes > 1 && max(p.passTime, at.Sub(p.passStarted)) < downtime+at.Sub(p.started)/100
 }
 
-// look says how far QEMU is, and whether it has come to a status. It is an error when it will not.
-func (s *Source) look(ctx context.Context, status string) (now migrate.Info, there bool, err error) {
+// poll queries the migration, and reports whether it has reached the given status. It returns an error if the migration
+// has ended otherwise.
+func (s *Source) poll(ctx context.Context, status string) (now migrate.Info, reached bool, err error) {
 	now, err = migrate.Look(ctx, s.client)
 	switch {
 	case err != nil || now.Status == status:

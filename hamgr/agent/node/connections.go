@@ -11,29 +11,31 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// writeEach is the time for each connection of a list before its file is written again, so that a busy guest does not wear the disk.
-const writeEach = 15 * time.Millisecond
+// writeDelayPerConnection limits how often a list of connections is written, so that a busy guest does not wear out the
+// disk. The minimum interval is proportional to the length of the list.
+const writeDelayPerConnection = 15 * time.Millisecond
 
-// knownConnections are the TCP connections that a guest had last.
+// knownConnections holds a guest's latest TCP connections, and the list that was last written to disk.
 type knownConnections struct {
 	list, stored []apiv1.Connection
 	storedAt     time.Time
 }
 
-// PutConnections keeps those of a guest. Their file is for the time after a power cut. It is not flushed: without it, clients only
-// notice a boot later.
+// PutConnections records a guest's TCP connections. It also writes them to a file, for use after a power failure. The
+// file is not synced, because without it clients only take longer to notice that the guest has rebooted.
 func (n *Node) PutConnections(uuid string, list []apiv1.Connection) {
 	value, known := n.connections.Load(uuid)
 	k, _ := value.(knownConnections)
 	k.list = list
 	changed := !known || !slices.Equal(list, k.stored)
-	if changed && time.Since(k.storedAt) > time.Duration(len(list))*writeEach && writeLazily(n.NoteOf("connections", uuid), list) == nil {
+	due := time.Since(k.storedAt) > time.Duration(len(list))*writeDelayPerConnection
+	if changed && due && writeUnsynced(n.NoteOf("connections", uuid), list) == nil {
 		k.stored, k.storedAt = list, time.Now()
 	}
 	n.connections.Store(uuid, k)
 }
 
-func writeLazily(path string, v any) error {
+func writeUnsynced(path string, v any) error {
 	text, err := json.Marshal(v)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(path), 0o700)
@@ -44,7 +46,7 @@ func writeLazily(path string, v any) error {
 	return err
 }
 
-// Connections are those that a guest had last, as far as this host knows.
+// Connections returns the latest TCP connections of a guest that this host knows of.
 func (n *Node) Connections(uuid string) (list []apiv1.Connection) {
 	if k, known := n.connections.Load(uuid); known {
 		return k.(knownConnections).list

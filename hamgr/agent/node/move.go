@@ -9,37 +9,37 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain"
 )
 
-// MergeMost bounds the time for which a move waits until the backup has put together what it was sent of the disks.
+// MergeMost bounds how long a live migration waits for the backup host to merge the disk writes that it has staged.
 const MergeMost = 2 * time.Minute
 
-// MoveRequest is what a primary says first on a connection for transport.Move, as a line of JSON.
+// MoveRequest is the primary's first message on a transport.Move connection. It is one line of JSON.
 type MoveRequest struct {
 	Domain     string `json:"domain"`
 	Generation uint64 `json:"generation"`
 	domain.RunsOn
 }
 
-// MoveAnswer is the backup's. If it refuses nothing, what the QEMUs say to each other follows.
+// MoveAnswer is the backup host's reply. Unless it is a refusal, the migration stream follows.
 type MoveAnswer struct {
-	Refused string `json:"refused,omitempty"` // why the guest cannot come with its memory
-	Boots   bool   `json:"boots,omitempty"`   // it can be booted there all the same
+	Refused string `json:"refused,omitempty"` // why the guest cannot be live-migrated
+	Boots   bool   `json:"boots,omitempty"`   // the guest can be booted on the backup host instead
 }
 
-// halves is a connection whose two directions end one after the other.
-type halves interface {
+// duplexConn is a connection that can be half-closed.
+type duplexConn interface {
 	net.Conn
 	CloseWrite() error
 }
 
-// relayedAtOnce is how much is read and written at a time.
-const relayedAtOnce = 256 << 10
+const relayBufferSize = 256 << 10
 
-// Relay carries bytes between the QEMUs of a guest that moves, both ways, until both directions have ended. One that breaks off ends the other.
-func Relay(a, b halves) {
+// Relay copies the migration stream in both directions until both have ended. An error in one direction also ends the
+// other.
+func Relay(a, b duplexConn) {
 	var both sync.WaitGroup
-	carry := func(to, from halves) {
-		// Both have a method that would copy in small pieces.
-		_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, relayedAtOnce))
+	forward := func(to, from duplexConn) {
+		// Hide ReadFrom and WriteTo, which would copy with a smaller buffer.
+		_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, relayBufferSize))
 		if err == nil {
 			err = to.CloseWrite()
 		}
@@ -48,7 +48,7 @@ func Relay(a, b halves) {
 			b.Close()
 		}
 	}
-	both.Go(func() { carry(a, b) })
-	carry(b, a)
+	both.Go(func() { forward(a, b) })
+	forward(b, a)
 	both.Wait()
 }

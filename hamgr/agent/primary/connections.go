@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// connectionsEvery is the time between two looks at the guest's segments, and between two rounds of tickles. Linux answers one
-	// tickle of a connection in half a second.
-	connectionsEvery = 600 * time.Millisecond
-	// shareAgain is how often a list that has not changed is sent, for a host that has lost it.
-	shareAgain = 30 * time.Second
+	// connectionsInterval is how often the guest's TCP segments are read and tickle ACKs are sent. Linux answers at
+	// most one tickle per connection every 500 ms.
+	connectionsInterval = 600 * time.Millisecond
+	// resendInterval is how often an unchanged list is sent again, in case a host has lost it.
+	resendInterval = 30 * time.Second
 )
 
-// connections follows the TCP connections of a guest that runs here, and tickles them when it has booted. The hosts that may have to
-// boot it know them, too.
+// connections tracks the TCP connections of a guest that runs on this host, and sends tickle ACKs for them after the
+// guest has rebooted. It shares the list with the hosts that may have to boot the guest.
 type connections struct {
 	*guest
 	table *tickle.Table
 
-	ports      map[string]*tickle.Port // by the address of the card; nil: they are not open
-	generation uint64                  // in which they were opened
+	ports      map[string]*tickle.Port // by MAC address; nil if they are not open
+	generation uint64                  // the generation in which the ports were opened
 
-	shared     []apiv1.Connection // sorted by address
+	shared     []apiv1.Connection // the list that was sent last, sorted by address
 	sharedWith []string
 	sharedAt   time.Time
 }
@@ -39,18 +39,18 @@ type connections struct {
 func (g *guest) watchConnections(ctx context.Context, uuid string) {
 	c := &connections{guest: g, table: tickle.NewTable(g.node.Connections(uuid), time.Now())}
 	defer c.closePorts()
-	for wait.Sleep(ctx, connectionsEvery) == nil {
+	for wait.Sleep(ctx, connectionsInterval) == nil {
 		o, runs := c.runsHere()
 		if !runs {
 			continue
 		}
 		c.read(ctx, o)
-		if c.booted.Swap(false) { // after the read, which has segments from before the boot
+		if c.booted.Swap(false) { // This follows the read, which may contain segments from before the boot.
 			c.table.Booted(time.Now())
 		}
 		for _, due := range c.table.Due(time.Now()) {
 			if port := c.ports[due.MAC]; port != nil && c.node.Leased(c.node.Cluster.State()) {
-				_ = port.Tickle(due) // the client notices later without it
+				_ = port.Tickle(due) // Without the tickle, the client just notices the reboot later.
 			}
 		}
 		c.share(ctx, o)
@@ -58,7 +58,7 @@ func (g *guest) watchConnections(ctx context.Context, uuid string) {
 }
 
 func (c *connections) read(ctx context.Context, o core.Protection) {
-	if c.ports == nil || c.generation != o.Generation { // it may have other cards
+	if c.ports == nil || c.generation != o.Generation { // The guest's interfaces may have changed.
 		c.openPorts(ctx, o)
 	}
 	now := time.Now()
@@ -99,22 +99,25 @@ func (c *connections) closePorts() {
 	c.ports = nil
 }
 
-// share sends the list when it has changed. A long one is sent less often.
+// share sends the list to the other hosts if it has changed. The longer the list, the less often it is sent.
 func (c *connections) share(ctx context.Context, o core.Protection) {
 	s, list := c.node.Cluster.State(), c.table.List(time.Now())
 	with := []string{o.Backup}
-	if o.OnLoss == core.OnLossRestart && !o.Disks { // any host may boot it
+	if o.OnLoss == core.OnLossRestart && !o.Disks { // Any host may boot the guest.
 		with = s.Hosts()
 	}
 	with = slices.DeleteFunc(with, func(host string) bool { return host == "" || host == o.Primary })
-	sorted := slices.SortedFunc(slices.Values(list), func(a, b apiv1.Connection) int { return cmp.Or(a.Peer.Compare(b.Peer), a.Guest.Compare(b.Guest)) })
+	sorted := slices.SortedFunc(slices.Values(list), func(a, b apiv1.Connection) int {
+		return cmp.Or(a.Peer.Compare(b.Peer), a.Guest.Compare(b.Guest))
+	})
 	same := slices.Equal(sorted, c.shared) && slices.Equal(with, c.sharedWith)
-	if age := time.Since(c.sharedAt); same && age < shareAgain || age < time.Duration(len(list))*time.Millisecond {
+	age := time.Since(c.sharedAt)
+	if same && age < resendInterval || age < time.Duration(len(list))*time.Millisecond {
 		return
 	}
 	c.shared, c.sharedWith, c.sharedAt = sorted, with, time.Now()
 	c.node.PutConnections(o.UUID, list)
-	ctx, cancel := context.WithTimeout(ctx, connectionsEvery)
+	ctx, cancel := context.WithTimeout(ctx, connectionsInterval)
 	defer cancel()
 	hosts.Ask(with, func(host string) (struct{}, error) {
 		return struct{}{}, c.node.Host(s.Nodes[host]).NoteConnections(ctx, c.domain, list)

@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// degradation reports what a protected guest lacks, and when that is over. It is a protocol.Part, so it looks after each commit.
+// degradation tells the cluster when a protected guest becomes degraded, and when it recovers. It is a protocol.Part,
+// and checks for changes after each commit.
 type degradation struct {
 	protocol.NoPart
 	*guest
@@ -23,11 +24,11 @@ type degradation struct {
 	unbootable cause       // see watchStart
 	outdated   cause       // see tellChanges
 
-	reported  shortcomings // the cluster knows these
-	reporting atomic.Bool  // one report at a time, or an old one could arrive last
+	reported  problems    // what the cluster was last told
+	reporting atomic.Bool // a report is in flight; a second one could overtake it
 }
 
-// cause is a text for people that several goroutines use; empty: all is well.
+// cause is the description of a problem, or "" if there is none. It is safe for concurrent use.
 type cause struct{ text atomic.Pointer[string] }
 
 func (c *cause) set(text string) { c.text.Store(&text) }
@@ -39,25 +40,29 @@ func (c *cause) get() string {
 	return ""
 }
 
-// shortcomings are compared to see whether there is news. The loss of input has no text here, because its figures change all the time.
-type shortcomings struct {
+// problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
+// counters that change constantly.
+type problems struct {
 	diskFull, unreachable, unbootable, outdated, throttled string
 	losesInput                                             bool
 }
 
-// Ready forgets what was reported: the cluster has cleared it with the last session.
+// Ready forgets the last report, because the cluster clears it at the end of a session.
 func (d *degradation) Ready(core.Protection) error {
-	d.reported = shortcomings{}
+	d.reported = problems{}
 	d.throttled.Store(false)
 	return nil
 }
 
-// Committed reports a change.
+// Committed reports any change to the cluster.
 func (d *degradation) Committed(e *protocol.Epoch) error {
 	o, loss := e.Order, d.input.loss.problem
-	now := shortcomings{unreachable: d.network.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(), losesInput: loss != ""}
+	now := problems{
+		unreachable: d.network.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
+		losesInput: loss != "",
+	}
 	if d.diskFull.Load() {
-		now.diskFull = noRoom
+		now.diskFull = diskFullCause
 	}
 	if d.throttled.Load() {
 		now.throttled = throttledCause
@@ -65,18 +70,22 @@ func (d *degradation) Committed(e *protocol.Epoch) error {
 	if o.Phase != core.Protected || o.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return nil
 	}
-	c := core.Command{Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.over(o.Backup)}
-	if d.reported = now; now != (shortcomings{}) {
+	c := core.Command{
+		Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.resolved(o.Backup),
+	}
+	d.reported = now
+	if now != (problems{}) {
 		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, now.throttled, loss}
-		c.Kind, c.Cause = core.Degraded, strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
+		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
+		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
 		d.log.Warn("the guest's protection is degraded", "cause", c.Cause)
 	}
 	d.report.tellThen(c, func() { d.reporting.Store(false) })
 	return nil
 }
 
-// over is the text for the end of the worst of them.
-func (s shortcomings) over(backup string) string {
+// resolved returns the message that announces the end of the most serious problem.
+func (s problems) resolved(backup string) string {
 	switch {
 	case s.diskFull != "":
 		return "the guest's disk has free space again"

@@ -12,18 +12,18 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// fate is what has happened to the guest since it was started here, as far as it tells how the guest's run ended.
+// fate records the events since the guest's start that help to tell why it stopped.
 type fate struct {
-	end     domain.End // of the last run, by libvirt's events; EndNone: there was no such event
-	reason  string     // of an end by request, in libvirt's words
+	end     domain.End // how the last run ended, according to libvirt's events
+	reason  string     // libvirt's reason for a requested stop
 	panic   time.Time  // when the guest's kernel last panicked
 	reset   time.Time  // when the guest was last reset
-	leaving time.Time  // when hamgr last asked it to shut down, to boot it elsewhere
+	leaving time.Time  // when hamgr last asked the guest to shut down for a move
 }
 
-// fateLog keeps the fate for several goroutines.
+// fateLog holds a fate, and is safe for concurrent use.
 type fateLog struct {
-	panics chan struct{} // to a session that waits on it: the guest's kernel has just panicked
+	panics chan struct{} // notifies a waiting session that the guest's kernel has panicked
 
 	mu   sync.Mutex // guards fate
 	fate fate
@@ -41,7 +41,7 @@ func (l *fateLog) note(change func(*fate)) {
 	change(&l.fate)
 }
 
-// record notes an event of libvirt, and returns it with what the earlier ones add to it.
+// record stores a libvirt event. It returns the event, with details from earlier events added.
 func (l *fateLog) record(e domain.Event) domain.Event {
 	switch {
 	case e.Kind == domain.Panicked:
@@ -62,21 +62,22 @@ func (l *fateLog) record(e domain.Event) domain.Event {
 
 func (l *fateLog) shutdownRequested() { l.note(func(f *fate) { f.leaving = time.Now() }) }
 
-// meant returns Left for a shutdown that hamgr requested.
+// meant turns Ended into Left if hamgr requested the shutdown.
 func (f fate) meant(g protocol.Guest) protocol.Guest {
-	if g == protocol.Ended && time.Since(f.leaving) < leavesFor {
+	if g == protocol.Ended && time.Since(f.leaving) < shutdownRequestValidity {
 		return protocol.Left
 	}
 	return g
 }
 
-// left reports whether the guest has shut down at hamgr's request. After such a request it waits a moment for QEMU to exit.
+// left reports whether the guest has shut down at hamgr's request. If there was such a request, it waits briefly for
+// QEMU to exit.
 func (g *guest) left(qemu *detector.Process) bool {
 	return g.fate.known().meant(protocol.Ended) == protocol.Left && exitsWithin(g.lifetime, qemu, exitTimeout)
 }
 
-// howEnded is libvirt's account of a run, unless QEMU's exit status knows better: libvirt calls an
-// end a crash when it has missed QEMU's last message, as QEMU may reset the monitor when it exits.
+// howEnded converts libvirt's verdict, but trusts a successful exit status over it. QEMU may reset the monitor
+// connection when it exits, and libvirt reports a crash if it has missed QEMU's last message.
 func howEnded(e domain.End, qemu *detector.Process) protocol.Guest {
 	switch {
 	case e == domain.EndByRequest, e == domain.EndCrash && qemu != nil && qemu.Orderly():
@@ -97,15 +98,16 @@ func (f fate) lastEnd() domain.End {
 	return domain.EndCrash
 }
 
-// endings are in words for people, by libvirt's.
-var endings = map[string]string{
+// endCauses maps libvirt's reasons to messages for users.
+var endCauses = map[string]string{
 	string(domain.SavedAway): "the guest was saved",
 	string(domain.MovedAway): "the guest was migrated to another host outside hamgr; protect it again there",
 }
 
-// explain says how a guest ended, as far as libvirt has said so. One that libvirt has migrated is not off, and its protection ends.
+// explain adds libvirt's reason to a ShutDown command. If the guest was migrated outside hamgr, it is not off, so the
+// command becomes Unprotect.
 func (f fate) explain(c core.Command) core.Command {
-	if text := endings[f.reason]; c.Kind == core.ShutDown && text != "" {
+	if text := endCauses[f.reason]; c.Kind == core.ShutDown && text != "" {
 		c.Cause = text
 		if f.reason == string(domain.MovedAway) {
 			c.Kind = core.Unprotect
@@ -115,31 +117,33 @@ func (f fate) explain(c core.Command) core.Command {
 }
 
 const (
-	// actsWithin is how soon libvirt does what on_crash says.
-	actsWithin = 500 * time.Millisecond
-	// letsRunWithin is how soon libvirt lets a guest run that it has reset.
-	letsRunWithin = 100 * time.Millisecond
-	// killsWithin is how soon it has ended a guest whose kernel has panicked, or that QEMU did not let run after a reset.
-	killsWithin = 3 * time.Second
+	// onCrashDelay is the longest time that libvirt takes to apply the guest's on_crash action.
+	onCrashDelay = 500 * time.Millisecond
+	// resumeAfterResetDelay is the longest time that libvirt takes to resume a guest that it has reset.
+	resumeAfterResetDelay = 100 * time.Millisecond
+	// destroyDelay is the longest time that libvirt takes to terminate a guest that has panicked, or that QEMU refused
+	// to resume after a reset.
+	destroyDelay = 3 * time.Second
 )
 
-// panicked says that the guest's kernel gave up. It is forgotten when the guest boots again: not at once, as a kernel may reset the guest by
-// itself while libvirt ends it.
+// panicked reports whether the guest's kernel has panicked. A reset clears that only after a delay, because the kernel
+// may reset the guest while libvirt is terminating it.
 func (f fate) panicked() bool {
-	return !f.panic.IsZero() && (f.panic.After(f.reset) || time.Since(f.reset) < killsWithin)
+	return !f.panic.IsZero() && (f.panic.After(f.reset) || time.Since(f.reset) < destroyDelay)
 }
 
-// reboots says that libvirt may be about to let the guest boot again, after a panic or virsh reboot. QEMU refuses that in the middle of a
-// checkpoint, and libvirt then ends the guest. wasRebooting says that this has happened.
+// reboots reports whether libvirt may be about to restart the guest, after a panic or virsh reboot. QEMU refuses that
+// during a checkpoint, and libvirt then terminates the guest.
 func (f fate) reboots() bool {
-	return time.Since(f.panic) < actsWithin || time.Since(f.reset) < letsRunWithin
+	return time.Since(f.panic) < onCrashDelay || time.Since(f.reset) < resumeAfterResetDelay
 }
 
+// wasRebooting reports whether libvirt has terminated the guest because such a restart failed.
 func (f fate) wasRebooting() bool {
-	return time.Since(f.reset) < killsWithin && (f.reason == string(domain.ShutDown) || f.reason == "shut down")
+	return time.Since(f.reset) < destroyDelay && (f.reason == string(domain.ShutDown) || f.reason == "shut down")
 }
 
-// exitsWithin waits for a process's end. libvirt takes its time over a QEMU that is gone.
+// exitsWithin reports whether QEMU exits within the limit. This is faster than waiting for libvirt to notice.
 func exitsWithin(ctx context.Context, qemu *detector.Process, limit time.Duration) bool {
 	if qemu == nil {
 		return false

@@ -8,8 +8,8 @@ import (
 )
 
 // A guest that changes its memory faster than the link can carry it makes each checkpoint larger than the one before.
-// Flow control breaks that cycle: after a checkpoint that will take long to send, the guest stays paused until the commit,
-// and then runs for a slice of time that is short enough to keep the next checkpoint small.
+// Flow control breaks that cycle: after a checkpoint that will take long to send, the guest stays paused until the
+// commit, and then runs for a slice of time that is short enough to keep the next checkpoint small.
 
 const (
 	// transferTarget is the transfer time that flow control aims at. Output waits for about that long.
@@ -18,7 +18,8 @@ const (
 	throttleAbove = 300 * time.Millisecond
 	// minSlice is the shortest time for which a throttled guest runs.
 	minSlice = 2 * time.Millisecond
-	// largeCheckpoint is the size below which the time of a commit says more about latency than about bandwidth, in bytes.
+	// largeCheckpoint is the size below which the time of a commit says more about latency than about bandwidth, in
+	// bytes.
 	largeCheckpoint = 1 << 20
 	// assumedRate is the rate until one has been measured: 1 Gbit/s, in bytes per second.
 	assumedRate = 110 << 20
@@ -28,8 +29,8 @@ const (
 
 // flowControl decides when a guest is throttled. The goroutine of the stream uses it.
 type flowControl struct {
-	rate  float64       // bytes of pages per second, before encoding; 0: not measured yet
-	slice time.Duration // for which the guest may run in this epoch; 0: it is not throttled
+	rate  float64       // bytes of pages per second, before encoding; 0 until measured
+	slice time.Duration // how long the guest may run in this epoch; 0 if it is not throttled
 	since time.Time     // when the present period of throttling began
 	last  time.Time     // when the guest was last throttled
 }
@@ -43,8 +44,8 @@ func (f *flowControl) transferTime(bytes int) time.Duration {
 	return time.Duration(float64(bytes) / rate * float64(time.Second))
 }
 
-// holds reports whether the guest must stay paused until a checkpoint of this size is committed. ran is how long the guest
-// ran to produce it.
+// holds reports whether the guest must stay paused until a checkpoint of this size is committed. ran is how long the
+// guest ran to produce it.
 func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	transfer := f.transferTime(bytes)
 	if bytes < largeCheckpoint {
@@ -83,12 +84,12 @@ func (f *flowControl) lasting(now time.Time) bool {
 }
 
 // throttledCause is the text for status and the alarm.
-const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host can " +
-	"carry; use a faster link, or reduce its load"
+const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host " +
+	"can carry; use a faster link, or reduce its load"
 
-// untilStalled returns a context that ends when sent has not grown for the given time. So a large checkpoint may take as
-// long as the link needs, while a backup host that has stopped reading is noticed as early as with a small one. A checkpoint
-// is no larger than the guest's memory, which bounds the whole wait.
+// untilStalled returns a context that ends when sent has not grown for the given time. So a large checkpoint may take
+// as long as the link needs, while a backup host that has stopped reading is noticed as early as with a small one. A
+// checkpoint is no larger than the guest's memory, which bounds the whole wait.
 func untilStalled(ctx context.Context, limit time.Duration, sent func() uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	const checks = 4

@@ -10,51 +10,60 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// QEMU pauses a guest whose image cannot grow, before the guest notices. Its backup has disks of its own, on which it can continue with its memory. In mode
-// restart the guest would lose that. So it waits some time for room here, and is let run again as soon as there is some.
+// QEMU pauses a guest whose disk image cannot grow, before the guest sees an error. The backup host has its own disks,
+// so the guest can fail over and continue there. In restart mode, a failover would lose the guest's memory, so the
+// guest first waits on this host, and resumes as soon as there is free space.
 
-// errDisk ends a session. QEMU must not take a checkpoint of such a guest: it would end (migration/colo.c, system/runstate.c).
+// errDisk ends a session. QEMU would abort if it took a checkpoint of such a guest (migration/colo.c,
+// system/runstate.c).
 var errDisk = fmt.Errorf("%w: the storage of one of its disks on this host is full", protocol.ErrHung)
 
 const (
-	// diskEvery is how often it is looked for a full disk while no epoch ends: the first copy may take long.
-	diskEvery = 500 * time.Millisecond
-	// roomPatience is how long a guest in mode restart waits for room, before it is booted on its backup. Somebody who gets the alarm can make some in that time.
-	roomPatience = 3 * time.Minute
-	// roomSince is for how long a guest must have run until it counts as one that has room: each attempt lets it run for a moment.
-	roomSince = 5 * time.Second
+	// diskCheckInterval is how often the guest's state is checked. A check at the end of each epoch is not enough,
+	// because the initial sync can take a long time.
+	diskCheckInterval = 500 * time.Millisecond
+	// diskFullTimeout is how long a guest in restart mode waits for free space before it is booted on its backup host.
+	// It gives the operator time to react to the alarm.
+	diskFullTimeout = 3 * time.Minute
+	// diskFullClearedAfter is how long a guest must run before the problem counts as solved. Each attempt to resume
+	// lets the guest run briefly, even if the disk is still full.
+	diskFullClearedAfter = 5 * time.Second
 )
 
-// noRoom is what people are told of a guest that waits.
-const noRoom = "it is paused because the storage of one of its disks on this host is full; it resumes when you free some space"
+// diskFullCause is the text for the status and the alarm.
+const diskFullCause = "it is paused because the storage of one of its disks on this host is full; " +
+	"it resumes when you free some space"
 
-// fullDisk follows a guest in mode restart whose disk is full.
+// fullDisk records when a guest's disk was first and last seen full.
 type fullDisk struct{ first, last time.Time }
 
-// waits says whether the guest waits for room, and whether it has done so for too long.
+// waits records an observation. It reports whether the guest is waiting for free space, and whether it has waited for
+// too long.
 func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 	if full {
-		if f.last = now; f.first.IsZero() {
+		f.last = now
+		if f.first.IsZero() {
 			f.first = now
 		}
-	} else if now.Sub(f.last) > roomSince {
+	} else if now.Sub(f.last) > diskFullClearedAfter {
 		*f = fullDisk{}
 	}
-	return !f.first.IsZero(), full && now.Sub(f.first) > roomPatience
+	return !f.first.IsZero(), full && now.Sub(f.first) > diskFullTimeout
 }
 
-// endWithDisk ends a session when the guest's disk is full, and in mode restart when it stays full.
+// endWithDisk ends the session when the guest's disk is full. In restart mode, it does so only if the disk stays full.
 func (s *stream) endWithDisk() {
 	defer s.degraded.diskFull.Store(false)
-	for f := (fullDisk{}); wait.Sleep(s.ctx, diskEvery) == nil; {
+	for f := (fullDisk{}); wait.Sleep(s.ctx, diskCheckInterval) == nil; {
 		full := domain.PauseReason(s.initial.Domain) == domain.ByDisk
 		waits, tooLong := f.waits(time.Now(), full)
 		if tooLong || full && s.initial.Mode != core.ModeRestart {
 			s.end(errDisk)
 			return
 		}
-		if s.degraded.diskFull.Store(waits); full {
-			_ = s.node.Libvirt.Resume(s.ctx, s.initial.Domain) // it is paused again if there is no room yet
+		s.degraded.diskFull.Store(waits)
+		if full {
+			_ = s.node.Libvirt.Resume(s.ctx, s.initial.Domain) // QEMU pauses it again if the disk is still full.
 		}
 	}
 }

@@ -20,8 +20,8 @@ func TestWaitsForRoom(t *testing.T) {
 		{3 * time.Second, true, true, false},
 		{9 * time.Second, false, false, false}, // there is room
 		{time.Minute, true, true, false},
-		{time.Minute + roomPatience/2, true, true, false},
-		{time.Minute + roomPatience + time.Second, true, true, true},
+		{time.Minute + diskFullTimeout/2, true, true, false},
+		{time.Minute + diskFullTimeout + time.Second, true, true, true},
 	} {
 		if waits, tooLong := f.waits(start.Add(c.after), c.full); waits != c.waits || tooLong != c.tooLong {
 			t.Errorf("after %s: waits %v, too long %v", c.after, waits, tooLong)

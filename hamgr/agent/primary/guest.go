@@ -3,6 +3,7 @@ package primary
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"sync/atomic"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -10,21 +11,22 @@ import (
 	"github.com/hamgr/hamgr/hamgr/trace"
 )
 
-// guest is what every part of a job knows: which guest it serves, and on which host. It is safe for concurrent use.
+// guest is the state that all parts of a job share. It is safe for concurrent use.
 type guest struct {
 	orders
 	domain   string
 	log      *slog.Logger
 	stats    *stats
 	fate     *fateLog
-	booted   atomic.Bool     // since its connections were last looked at
-	lifetime context.Context // of the job, from Start on; package protocol has no contexts
+	booted   atomic.Bool     // the guest has booted since its connections were last checked
+	lifetime context.Context // the job's context, set by Start; package protocol passes no contexts
 }
 
 func newGuest(n *node.Node, known core.State, o core.Protection) *guest {
 	return &guest{
 		orders: orders{node: n, known: known, order: &o, changed: make(chan struct{})},
-		domain: o.Domain, log: n.Log.With("domain", o.Domain, "side", "primary"), stats: newStats(), fate: &fateLog{panics: make(chan struct{})},
+		domain: o.Domain, log: n.Log.With("domain", o.Domain, "side", "primary"),
+		stats: newStats(), fate: &fateLog{panics: make(chan struct{})},
 	}
 }
 
@@ -36,10 +38,17 @@ func (g *guest) trace(k trace.Kind) {
 	g.node.Trace.Write(e)
 }
 
-// runsHere returns the guest's protection as the cluster has it now, and whether the guest runs on this host.
+// runsHere returns the guest's protection from the latest cluster state, and whether the guest runs on this host.
 func (g *guest) runsHere() (o core.Protection, runs bool) {
 	o = g.node.Cluster.State().Protections[g.domain]
 	return o, runsOn(g.node.Name, o)
+}
+
+// otherHosts returns all nodes except this one and the witnesses.
+func (g *guest) otherHosts() map[string]core.Node {
+	nodes := maps.Clone(g.node.Cluster.State().Nodes)
+	maps.DeleteFunc(nodes, func(name string, n core.Node) bool { return name == g.node.Name || n.Witness })
+	return nodes
 }
 
 func runsOn(host string, o core.Protection) bool {
@@ -47,7 +56,7 @@ func runsOn(host string, o core.Protection) bool {
 	return o.Primary == host && running && !o.Suspended
 }
 
-// endWith returns a context that also ends when one of the channels is ready. A nil channel never is.
+// endWith returns a context that is also cancelled when one of the channels is ready. It ignores nil channels.
 func endWith(ctx context.Context, events ...<-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancel(ctx)
 	for _, c := range events {

@@ -10,68 +10,76 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// A guest's clock stops with the guest, at each checkpoint. The guest gets that time back through its agent, in steps
-// forward. They are not as small as they could be: at each, systemd-timesyncd in the guest asks its time server, which SNTP
-// allows once in 15 s.
+// A guest's clock stops during each checkpoint. hamgr makes up for the lost time by stepping the clock forward through
+// the guest agent.
 const (
-	clockTick  = 2 * time.Second
-	clockEvery = 16 * time.Second
-	// clockLeast is what is worth a step.
-	clockLeast = 100 * time.Millisecond
-	// clockSlack is what may be missing beside the pauses that were measured: clocks drift, and are not read at one moment.
+	// clockTick is how often the need for a step is checked.
+	clockTick = 2 * time.Second
+	// minStepInterval is the minimum time between steps. Each step makes systemd-timesyncd in the guest query its
+	// server, and SNTP allows one query every 15 s.
+	minStepInterval = 16 * time.Second
+	// minClockStep is the smallest lag that is worth a step.
+	minClockStep = 100 * time.Millisecond
+	// clockSlack is the lag that is tolerated beyond the measured pauses. Clocks drift, and are not read
+	// simultaneously.
 	clockSlack = 150 * time.Millisecond
-	// startSlack is for the beginning of a session, where nobody measures for how long the guest is paused.
+	// startSlack is the additional tolerance after the start of a session, whose pause is not measured.
 	startSlack = time.Second
-	// An agent that does not answer is asked again after clockRetry, and then ever more seldom.
-	clockRetry     = clockTick
-	clockRetryMost = 2 * time.Minute
-	// oweFor is how soon its agent must answer for a restored guest to get back what its failover has taken: later, others may
-	// have seen to that.
-	oweFor = 20 * time.Second
+	// clockRetry and maxClockRetry bound the backoff for a guest agent that does not respond.
+	clockRetry    = clockTick
+	maxClockRetry = 2 * time.Minute
+	// failoverCorrectionWindow is how soon after a failover the agent must respond for the downtime to be corrected.
+	// After that, something else may have corrected it already.
+	failoverCorrectionWindow = 20 * time.Second
 )
 
-// guestClock keeps the clock of a guest that runs here. It belongs to the guest's primary and ends with it. No checkpoint waits
-// for it. It keeps the distance to this host's clock, as a guest may live in another time. Who else sets the guest's clock, sets
-// that distance: a program in the guest, or its user.
+// guestClock corrects the clock of a guest that runs on this host. It lives as long as the job, and never delays a
+// checkpoint.
+//
+// It maintains the offset between the guest's clock and the host's, because a guest may deliberately use a different
+// time. If the guest or its user sets the clock, the new offset is adopted.
 type guestClock struct {
 	log    *slog.Logger
-	runs   func() bool                                 // the guest, here
-	paused func() (all time.Duration, sessions uint64) // for checkpoints
+	runs   func() bool                                 // whether the guest runs here
+	paused func() (all time.Duration, sessions uint64) // total checkpoint pauses
 	read   func(context.Context) (domain.Ahead, error)
 	set    func(ctx context.Context, ahead time.Duration) error
 
 	began    time.Time
-	counted  time.Duration // of paused
+	counted  time.Duration // the part of paused that has been added to pending
 	sessions uint64
-	pause    time.Duration // before the agent is asked again; 0: it has answered
-	again    time.Time
+	pause    time.Duration // the current backoff; 0 if the agent has responded
+	again    time.Time     // the time of the next attempt
 
-	mu       sync.Mutex // guards what follows
-	known    bool
-	ahead    time.Duration // of this host's clock; so the guest's is to be
-	stood    time.Duration // for so long the guest has been paused since the clocks were compared
-	slack    time.Duration // that may be missing beside that
+	mu       sync.Mutex    // guards what follows
+	known    bool          // ahead has been measured
+	ahead    time.Duration // how far the guest's clock should be ahead of the host's
+	pending  time.Duration // total pauses since the last comparison
+	slack    time.Duration // additional tolerance for the next comparison
 	compared time.Time
-	problem  string // why the clock is not kept; empty: it is, or nobody has tried yet
+	problem  string // why the last correction failed, if it did
 }
 
 func (g *guest) newClock() *guestClock {
 	host := g.node.Libvirt
 	return &guestClock{
 		log: g.log, paused: g.stats.paused,
-		runs: func() bool { _, runs := g.runsHere(); return runs },
+		runs: func() bool {
+			_, runs := g.runsHere()
+			return runs
+		},
 		read: func(ctx context.Context) (domain.Ahead, error) { return host.GuestClock(ctx, g.domain) },
 		set:  func(ctx context.Context, ahead time.Duration) error { return host.SetGuestClock(ctx, g.domain, ahead) },
 	}
 }
 
-// Stood notes for how long a guest was paused that was restored here: since its last checkpoint.
-func (j *Job) Stood(d time.Duration) { j.clock.owe(d) }
+// Stood records the downtime of a guest that was restored on this host, counted from its last checkpoint.
+func (j *Job) Stood(d time.Duration) { j.clock.addPause(d) }
 
-func (c *guestClock) owe(d time.Duration) {
+func (c *guestClock) addPause(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stood += d
+	c.pending += d
 }
 
 func (c *guestClock) run(ctx context.Context) {
@@ -83,6 +91,7 @@ func (c *guestClock) run(ctx context.Context) {
 	}
 }
 
+// round compares the clocks if that is due, and steps the guest's clock if it lags.
 func (c *guestClock) round(ctx context.Context) {
 	now := time.Now()
 	if !c.due(now) || now.Before(c.again) {
@@ -90,9 +99,9 @@ func (c *guestClock) round(ctx context.Context) {
 	}
 	is, err := c.read(ctx)
 	if err == nil {
-		if behind, ahead := c.compare(is); behind >= clockLeast/2 {
+		if behind, ahead := c.compare(is); behind >= minClockStep/2 {
 			if err = c.set(ctx, ahead); err != nil {
-				c.owe(behind)
+				c.addPause(behind)
 			}
 		}
 	}
@@ -105,52 +114,53 @@ func (c *guestClock) round(ctx context.Context) {
 	if c.problem == "" && ctx.Err() == nil {
 		c.log.Info("could not correct the guest's clock", "err", err)
 	}
-	c.pause = min(max(clockRetry, 2*c.pause), clockRetryMost)
+	c.pause = min(max(clockRetry, 2*c.pause), maxClockRetry)
 	c.again, c.problem = time.Now().Add(c.pause), err.Error()
 }
 
-// due counts for how long the guest has been paused, and says that the clocks are to be compared.
+// due adds up the recent pauses, and reports whether the clocks should be compared.
 func (c *guestClock) due(now time.Time) bool {
 	paused, sessions := c.paused()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.stood += paused - c.counted; !c.known && now.Sub(c.began) > oweFor {
-		c.stood = 0
+	c.pending += paused - c.counted
+	if !c.known && now.Sub(c.began) > failoverCorrectionWindow {
+		c.pending = 0
 	}
 	if sessions != c.sessions {
 		c.slack = startSlack
 	}
 	c.counted, c.sessions = paused, sessions
-	return !c.known || c.stood >= clockLeast && now.Sub(c.compared) >= clockEvery
+	return !c.known || c.pending >= minClockStep && now.Sub(c.compared) >= minStepInterval
 }
 
-// compare returns by how much the guest's clock is behind because the guest has been paused, and how it is to be set.
+// compare returns how far the guest's clock lags because of pauses, and the offset that it should have.
 func (c *guestClock) compare(is domain.Ahead) (behind, ahead time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.known {
-		c.known, c.ahead = true, is.From+c.stood
+		c.known, c.ahead = true, is.From+c.pending
 	}
 	behind = max(0, c.ahead-is.To)
-	stood, most := c.stood, c.stood+c.stood/4+c.slack+clockSlack
-	c.stood, c.slack, c.compared = 0, 0, time.Now()
+	pending, most := c.pending, c.pending+c.pending/4+c.slack+clockSlack
+	c.pending, c.slack, c.compared = 0, 0, time.Now()
 	switch {
-	case is.From > c.ahead, behind > most: // somebody else has set it
+	case is.From > c.ahead, behind > most: // Something else has set the clock.
 		c.ahead = is.From
 		return 0, c.ahead
-	case behind < stood/2: // something else makes up for the pauses: chrony, or a processor's counter that goes on
-		c.stood = behind
+	case behind < pending/2: // chrony, or a CPU counter that keeps running, makes up for the pauses.
+		c.pending = behind
 		return 0, c.ahead
 	}
 	return behind, c.ahead
 }
 
-// describe adds to x what people want to know of the clock.
+// describe adds the state of the clock to the guest's statistics.
 func (c *guestClock) describe(x *Stats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.ClockKept, x.ClockProblem = c.known && c.problem == "", c.problem
 	if x.ClockKept {
-		x.ClockBehind = float64(c.stood.Microseconds()) / 1000
+		x.ClockBehind = float64(c.pending.Microseconds()) / 1000
 	}
 }

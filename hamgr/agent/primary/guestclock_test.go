@@ -14,19 +14,19 @@ import (
 
 // dial is a guest's clock that loses a share of its time to checkpoints. Its agent takes 2 ms to answer.
 type dial struct {
-	ahead time.Duration // of the host's clock, but for the pauses
-	stood time.Duration
-	share float64
-	sets  []time.Duration // by how much the guest's clock was moved
-	err   error
+	ahead   time.Duration // of the host's clock, but for the pauses
+	pending time.Duration
+	share   float64
+	sets    []time.Duration // by how much the guest's clock was moved
+	err     error
 }
 
 func (d *dial) pass(t time.Duration) {
 	time.Sleep(t)
-	d.stood += time.Duration(d.share * float64(t))
+	d.pending += time.Duration(d.share * float64(t))
 }
 
-func (d *dial) now() time.Duration { return d.ahead - d.stood }
+func (d *dial) now() time.Duration { return d.ahead - d.pending }
 
 func (d *dial) read(context.Context) (domain.Ahead, error) {
 	return domain.Ahead{From: d.now() - time.Millisecond, To: d.now() + time.Millisecond}, d.err
@@ -35,7 +35,7 @@ func (d *dial) read(context.Context) (domain.Ahead, error) {
 func (d *dial) set(_ context.Context, ahead time.Duration) error {
 	if d.err == nil {
 		d.sets = append(d.sets, ahead-time.Millisecond-d.now())
-		d.ahead = ahead - time.Millisecond + d.stood
+		d.ahead = ahead - time.Millisecond + d.pending
 	}
 	return d.err
 }
@@ -43,7 +43,7 @@ func (d *dial) set(_ context.Context, ahead time.Duration) error {
 // keeper looks after the clock of d.
 func (d *dial) keeper() *guestClock {
 	return &guestClock{log: slog.New(slog.NewTextHandler(io.Discard, nil)), began: time.Now(), read: d.read, set: d.set,
-		paused: func() (time.Duration, uint64) { return d.stood, 1 }}
+		paused: func() (time.Duration, uint64) { return d.pending, 1 }}
 }
 
 // run lets time go by.
@@ -57,7 +57,7 @@ func (c *guestClock) goOn(t *testing.T, d *dial, during time.Duration) {
 // wantNear: a guest's clock is where it is to be, but for what it loses between two steps.
 func wantNear(t *testing.T, d *dial, want time.Duration) {
 	t.Helper()
-	most := time.Duration(d.share*float64(clockEvery+2*clockTick)) + clockLeast + 10*time.Millisecond
+	most := time.Duration(d.share*float64(minStepInterval+2*clockTick)) + minClockStep + 10*time.Millisecond
 	if got := d.now(); got > want+5*time.Millisecond || got < want-most {
 		t.Errorf("the clock is %v ahead, and is to be %v", got, want)
 	}
@@ -75,7 +75,7 @@ func TestGuestClock(t *testing.T) {
 					c.goOn(t, d, time.Minute)
 					wantNear(t, d, want)
 				}
-				if len(d.sets) < 50 || len(d.sets) > int(time.Hour/clockEvery) {
+				if len(d.sets) < 50 || len(d.sets) > int(time.Hour/minStepInterval) {
 					t.Errorf("%d steps", len(d.sets))
 				}
 				for _, by := range d.sets {
@@ -114,7 +114,7 @@ func TestGuestClockOfOthers(t *testing.T) {
 		c := d.keeper()
 		for range 300 {
 			d.pass(clockTick)
-			d.ahead = d.stood
+			d.ahead = d.pending
 			c.round(t.Context())
 		}
 		if len(d.sets) > 1 { // one before that is known
@@ -129,7 +129,7 @@ func TestGuestClockAfterFailover(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			d := &dial{ahead: -700 * time.Millisecond, err: domain.ErrNoAgent}
 			c := d.keeper()
-			c.owe(700 * time.Millisecond)
+			c.addPause(700 * time.Millisecond)
 			c.goOn(t, d, after)
 			d.err = nil
 			c.goOn(t, d, 2*time.Minute)
@@ -154,7 +154,7 @@ func TestGuestClockWithoutAgent(t *testing.T) {
 		d.err = nil
 		was := d.now()
 		c.goOn(t, d, time.Hour)
-		if lost := was - d.now(); lost > time.Duration(d.share*float64(clockRetryMost+time.Minute)) {
+		if lost := was - d.now(); lost > time.Duration(d.share*float64(maxClockRetry+time.Minute)) {
 			t.Errorf("%v lost with an agent", lost)
 		}
 		if c.describe(&x); !x.ClockKept || x.ClockProblem != "" {

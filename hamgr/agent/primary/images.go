@@ -17,14 +17,15 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// QEMU's dirty bitmaps end with QEMU. After a start, the replica lacks only what is written from then on, provided that the images are
-// as they were at the shutdown. Their size and time of change show that. Any other resync compares checksums.
+// QEMU's dirty bitmaps do not survive a shutdown. However, if the images have not changed while the guest was off, the
+// replica lacks only the writes since the next start. This file detects such changes from the images' sizes and
+// timestamps. If in doubt, the resync compares checksums.
 
-// image is a guest's disk as its file system describes it.
+// image is the file metadata of one of a guest's disks.
 type image struct {
 	Target  string `json:"target"`
 	Path    string `json:"path"`
-	Inode   uint64 `json:"inode"` // 0: it is no regular file, so writes leave no trace
+	Inode   uint64 `json:"inode"` // 0 if it is not a regular file, whose changes cannot be detected
 	Size    int64  `json:"size"`
 	Written int64  `json:"written_ns"`
 }
@@ -46,26 +47,27 @@ func imageAt(target, path string) image {
 	return image{target, path, st.Ino, st.Size, st.Mtim.Nano()}
 }
 
-// imagesNote is a file for each guest that was shut down here.
+// imagesNote is stored for each guest that has shut down on this host.
 type imagesNote struct {
-	Session string  `json:"session"` // which has brought the last writes to the backup
+	Session string  `json:"session"` // the session that sent the last writes to the backup host
 	Images  []image `json:"images"`
-	Certain bool    `json:"certain"` // only the guest had written to them
+	Certain bool    `json:"certain"` // nothing but the guest has written to the images
 
-	// Ctimes are those of the images when the guest was first seen off. libvirt changes them at each start and shutdown.
+	// Ctimes are the images' ctimes when the guest was first seen to be off. They cannot be recorded earlier, because
+	// libvirt changes them at each start and shutdown.
 	Ctimes []int64 `json:"ctimes_ns,omitempty"`
 }
 
-// imagesNotes keeps WatchImages from storing a note again that TrackWrites has just removed.
-var imagesNotes sync.Mutex
+// imagesNoteMu keeps WatchImages from storing a note again that TrackWrites has just removed.
+var imagesNoteMu sync.Mutex
 
 func imagesRecord(n *node.Node, uuid string) durable.Record[imagesNote] {
 	return durable.Record[imagesNote](n.NoteOf("images", uuid))
 }
 
 func (note imagesNote) save(n *node.Node, uuid string) error {
-	imagesNotes.Lock()
-	defer imagesNotes.Unlock()
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
 	return imagesRecord(n, uuid).Store(note)
 }
 
@@ -78,8 +80,8 @@ func ImagesChanged(n *node.Node, o core.Protection) bool {
 // WatchImages notices when an image of a guest that is off was changed and its modification time restored, as rsync and
 // cp -p do. The next resync then compares checksums. isOff must ask libvirt afresh.
 func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
-	imagesNotes.Lock()
-	defer imagesNotes.Unlock()
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
 	record := imagesRecord(n, o.UUID)
 	note, _, _ := record.Load() // an unreadable note is not used for a resync either
 	if !note.Certain {
@@ -103,8 +105,8 @@ func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
 
 // takeImagesNote returns the note of a guest's shutdown and durably removes it, so that it is used only once.
 func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
-	imagesNotes.Lock()
-	defer imagesNotes.Unlock()
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
 	record := imagesRecord(n, uuid)
 	note, found, _ := record.Load() // without the note the resync compares checksums
 	return note, record.Remove() == nil && found
@@ -123,14 +125,12 @@ func DisksRedefined(n *node.Node, o core.Protection, info domain.Info) bool {
 	})
 }
 
-// TrackWrites begins a dirty bitmap for a guest that has just been started. The next session takes it for all writes since the
-// shutdown if nothing had been written when it began. Only the first call after a shutdown does something.
+// TrackWrites creates a dirty bitmap for a guest that has just started. If the images are still unchanged at that
+// point, the next session uses the bitmap as the list of all writes since the shutdown. Only the first call after a
+// shutdown has an effect.
 func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 	note, ok := takeImagesNote(n, o.UUID)
-	if !ok {
-		return
-	}
-	if !note.Certain || slices.ContainsFunc(note.Images, func(i image) bool { return i.Inode == 0 }) {
+	if !ok || !note.Certain || slices.ContainsFunc(note.Images, func(i image) bool { return i.Inode == 0 }) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
@@ -139,7 +139,7 @@ func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 	if err == nil {
 		err = mirror.Mark(ctx, n.Libvirt.Monitor(o.Domain), mirrored(disks, 0), func() string {
 			if !slices.Equal(imagesOf(disks), note.Images) {
-				return "changed" // no moment, so no session uses it
+				return "changed" // No session uses a bitmap with this name.
 			}
 			return nameOf(wire.Moment{Session: note.Session, Epoch: 1})
 		})
@@ -149,7 +149,7 @@ func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 	}
 }
 
-// volumesOf are those that a session of the guest replicates.
+// volumesOf returns the volumes that a session of the guest replicates.
 func volumesOf(ctx context.Context, host *domain.Host, o core.Protection) ([]domain.Disk, error) {
 	info, err := host.Inspect(ctx, o.Domain)
 	if err != nil {

@@ -195,7 +195,7 @@ func TestLease(t *testing.T) {
 	if j.lease() != until {
 		t.Error("no lease for a guest of this host")
 	}
-	if j.keepPromise(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.lease().IsZero() {
+	if j.fenceIfPromised(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.lease().IsZero() {
 		t.Error("a lease for a guest that has ended")
 	}
 	o.Phase, o.Generation = core.Solo, 4

@@ -103,7 +103,7 @@ func TestWasRebooting(t *testing.T) {
 		if !j.fate.known().reboots() || !ends(domain.ShutDown) || ends(domain.Destroyed) {
 			t.Error("a moment after a reset")
 		}
-		if time.Sleep(killsWithin); j.fate.known().reboots() || ends(domain.ShutDown) {
+		if time.Sleep(destroyDelay); j.fate.known().reboots() || ends(domain.ShutDown) {
 			t.Error("long after a reset")
 		}
 	})

@@ -17,46 +17,47 @@ import (
 	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
-// A guest whose memory is not copied all the time moves with it all the same, if QEMU can send it: while it runs, its QEMU sends it to one that
-// waits at the backup. When little is left the guest is paused. Its last writes are committed, the mirrors of its disks end, and the rest is
-// sent. Then the cluster decides whose the guest is. If anything fails before that, the guest goes on here.
+// A guest in restart mode is moved by live migration, if QEMU supports that for its devices. While the guest runs, its
+// memory is sent to a QEMU on the backup host. When little is left, the guest is paused, its last writes are committed,
+// the disk mirrors are stopped, and the remaining memory is sent. The cluster then transfers the ownership. If anything
+// fails before that, the guest continues on this host.
 
 const (
-	// expectTimeout bounds the wait for the backup's QEMU.
+	// expectTimeout bounds the wait for the backup host to start its QEMU.
 	expectTimeout = node.MergeMost + 30*time.Second
-	// downtime is for how long a guest with KVM may be paused while the rest of its memory is sent.
+	// downtime is how long a KVM guest may be paused while its remaining memory is sent.
 	downtime = 300 * time.Millisecond
-	// switchTimeout bounds the time from its last commit until the backup has all of it.
+	// switchTimeout bounds the time from the last commit until the migration is complete.
 	switchTimeout = 10 * time.Second
 )
 
-// move is one attempt to move the guest with its memory.
+// move is one attempt to move the guest.
 type move struct {
 	source *migration.Source
-	begun  bool                   // QEMU was told to send it
-	since  time.Time              // when the guest was seen to be paused
-	stands chan struct{}          // closed then; QEMU waits before the last step
-	over   chan struct{}          // closed when nothing of the attempt is under way but that
-	boots  atomic.Pointer[string] // why it is shut down instead; nil: it is not
+	begun  bool                   // QEMU has been told to migrate
+	since  time.Time              // when the guest was paused
+	stands chan struct{}          // closed when the guest is paused and QEMU waits for the switchover
+	over   chan struct{}          // closed when leave returns
+	boots  atomic.Pointer[string] // why the guest is rebooted instead of migrated, if it is
 }
 
 func newMove() *move { return &move{stands: make(chan struct{}), over: make(chan struct{})} }
 
 func (m *move) standsStill() bool { return m != nil && isClosed(m.stands) }
 
-// bootsError is why a guest can move only by being shut down, and booted on the backup.
-type bootsError struct{ why string }
+// needsRebootError means that the guest can only be moved by shutting it down and booting it on the backup host.
+type needsRebootError struct{ why string }
 
-func (e bootsError) Error() string { return e.why }
+func (e needsRebootError) Error() string { return e.why }
 
-// send returns when the guest is paused and its epoch is to end for the last time here.
+// send starts the live migration. It returns when the guest is paused for the switchover.
 func (s *writes) send(m *move) error {
 	name := s.initial.Domain
 	if why := domain.PauseReason(name); why != "" && why != domain.ByUser {
 		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
 	}
 	if why := s.info.Stays(); why != "" {
-		return bootsError{why}
+		return needsRebootError{why}
 	}
 	client := s.node.Libvirt.Monitor(name)
 	blocked, err := migration.Blocked(s.ctx, client)
@@ -64,25 +65,26 @@ func (s *writes) send(m *move) error {
 		return err
 	}
 	if len(blocked) > 0 {
-		return bootsError{"QEMU cannot migrate it live: " + strings.Join(blocked, "; ")}
+		return needsRebootError{"QEMU cannot migrate it live: " + strings.Join(blocked, "; ")}
 	}
 	conn, err := s.expect()
 	if err != nil {
 		return err
 	}
 	m.begun = true
-	source, ours, err := migration.Start(s.ctx, client, migration.Options{Bandwidth: s.node.SyncBandwidth, Downtime: downtime})
+	options := migration.Options{Bandwidth: s.node.SyncBandwidth, Downtime: downtime}
+	source, ours, err := migration.Start(s.ctx, client, options)
 	if err != nil {
 		conn.Close()
-		if refused := (*qmp.CommandError)(nil); errors.As(err, &refused) && refused.Command == "migrate" {
-			return bootsError{refused.Error()}
+		if refused, ok := errors.AsType[*qmp.CommandError](err); ok && refused.Command == "migrate" {
+			return needsRebootError{refused.Error()}
 		}
 		return err
 	}
 	s.watches.Go(func() {
-		defer conn.Close()
-		defer ours.Close()
-		defer context.AfterFunc(s.ctx, func() { conn.Close(); ours.Close() })()
+		closeBoth := func() { _ = errors.Join(conn.Close(), ours.Close()) }
+		defer closeBoth()
+		defer context.AfterFunc(s.ctx, closeBoth)()
 		node.Relay(conn, ours)
 	})
 	m.source = source
@@ -94,7 +96,7 @@ func (s *writes) send(m *move) error {
 	return nil
 }
 
-// expect has the backup start a QEMU for the guest.
+// expect asks the backup host to start a QEMU for the guest, and returns the connection for the migration stream.
 func (s *writes) expect() (conn transport.Conn, err error) {
 	n, o := s.node, s.initial
 	on, err := n.Libvirt.RunsOn(s.ctx, s.info)
@@ -103,7 +105,7 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	}
 	c, err := n.Endpoint.Dial(s.ctx, transport.Move, n.Cluster.State().Nodes[o.Backup].Addr)
 	if errors.Is(err, transport.ErrNoService) {
-		return conn, bootsError{"hamgr on " + o.Backup + " is too old to accept a live migration"}
+		return conn, needsRebootError{"hamgr on " + o.Backup + " is too old to accept a live migration"}
 	}
 	if err != nil {
 		return conn, err
@@ -119,7 +121,7 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	case err != nil:
 		err = fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
 	case answer.Boots:
-		err = bootsError{answer.Refused}
+		err = needsRebootError{answer.Refused}
 	case answer.Refused != "":
 		err = errors.New(answer.Refused)
 	}
@@ -129,7 +131,7 @@ func (s *writes) expect() (conn transport.Conn, err error) {
 	return c.(transport.Conn), c.SetDeadline(time.Time{})
 }
 
-// switchOver is for a guest that is paused and whose last writes are committed. It returns when the backup has all of it.
+// switchOver completes the migration. The guest must be paused, and its last writes must be committed.
 func (s *writes) switchOver() error {
 	ctx, cancel := context.WithTimeout(s.ctx, switchTimeout)
 	defer cancel()
@@ -144,22 +146,23 @@ func (s *writes) switchOver() error {
 	}
 	s.switching.Store(true)
 	d.marks.stop()
-	if err := d.stopMirrors(ctx, d.client()); err != nil { // QEMU keeps its images otherwise
+	if err := d.stopMirrors(ctx, d.client()); err != nil { // Otherwise, QEMU keeps its images locked.
 		return err
 	}
 	mirrored := time.Now()
 	err = s.move.source.Switch(ctx)
-	s.log.Info("paused the guest to complete the move", "until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
+	s.log.Info("paused the guest to complete the move",
+		"until_committed", committed.Sub(s.move.since), "until_not_mirrored", mirrored.Sub(committed),
 		"until_there", time.Since(mirrored), "err", err)
 	return err
 }
 
 var errNotTaken = errors.New("the managers did not transfer the guest to its backup host, so it keeps running here")
 
-// Resume is for a guest that was not handed over. Its disks are not mirrored any more, so the session is over.
+// Resume is called if the handover has failed. It ends the session, because the disks are no longer mirrored.
 func (s *writes) Resume() error { return errNotTaken }
 
-// stay has a guest go on here that was on its way. The session is over.
+// stay cancels an unfinished move at the end of a session, so that the guest continues on this host.
 func (s *writes) stay() {
 	if s.move == nil {
 		return
@@ -167,6 +170,6 @@ func (s *writes) stay() {
 	<-s.move.over
 	if m := s.machine; s.move.begun {
 		m.mayBeInCOLO = true
-		_ = m.freeOnce(context.WithoutCancel(s.lifetime)) // freeQEMU goes on if it fails
+		_ = m.freeOnce(context.WithoutCancel(s.lifetime)) // If this fails, freeQEMU retries.
 	}
 }

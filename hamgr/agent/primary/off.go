@@ -16,22 +16,24 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A guest that shuts down writes after its last checkpoint. These writes must not reach a replica from which it could still be restored
-// (invariant I4). So they are kept until the cluster has agreed that the guest is off, and go to the backup in a session of their own.
+// A guest that shuts down writes to its disks after its last checkpoint. Those writes must not reach a replica that
+// could still be restored (invariant I4). So they are kept until the cluster has agreed that the guest is off, and are
+// then sent in a separate session.
 
-// lastWritesTimeout bounds that session, in which the backup flushes its disks.
+// lastWritesTimeout bounds that session, during which the backup host flushes its disks.
 const lastWritesTimeout = 30 * time.Second
 
-// lastWrites are what a replica lacks when its guest's QEMU has ended.
+// lastWrites holds the writes that the replica lacks after the guest's QEMU has exited.
 type lastWrites struct {
-	of      *session
+	of      *session    // the session during which QEMU exited
 	since   wire.Moment // the last commit
 	writes  []wire.DiskWrite
-	images  []image // the guest's files afterwards
-	certain bool    // nobody else had written to them then
+	images  []image // the guest's image files after the exit
+	certain bool    // nothing else had written to the images at that time
 }
 
-// exits reports whether QEMU has ended while its mirrors were served. A QEMU that has closed them is given a moment.
+// exits reports whether QEMU has exited during this session. If QEMU has closed all mirrors, it waits briefly for the
+// exit.
 func (d *disks) exits() bool {
 	qemu := d.session.qemu
 	if qemu == nil || d.atExit == nil {
@@ -41,8 +43,8 @@ func (d *disks) exits() bool {
 	return qemu.HasEnded() || closed && exitsWithin(d.lifetime, qemu, exitTimeout)
 }
 
-// watchExit looks at the guest's images as soon as QEMU has ended. It sends them if libvirt had not reported that end yet, because
-// tools wait for the report before they change an image.
+// watchExit reads the metadata of the guest's images as soon as QEMU has exited. It delivers the result only if libvirt
+// has not reported the exit yet, because tools wait for that report before they change an image.
 func (d *disks) watchExit() <-chan []image {
 	s, found := d.session, make(chan []image, 1)
 	go func() {
@@ -61,7 +63,7 @@ func (d *disks) watchExit() <-chan []image {
 	return found
 }
 
-// keepLastWrites is called when no mirror is served any more.
+// keepLastWrites saves the uncommitted writes. It must be called after the mirrors have stopped.
 func (d *disks) keepLastWrites() {
 	epoch, writes, ok := d.queue.uncommitted()
 	if !ok {
@@ -70,7 +72,7 @@ func (d *disks) keepLastWrites() {
 	d.last = &lastWrites{of: d.session, since: wire.Moment{Session: d.marks.session, Epoch: epoch}, writes: writes}
 	select {
 	case d.last.images, d.last.certain = <-d.atExit:
-	case <-time.After(closeDelay * 10): // storage that hangs must not delay a failover
+	case <-time.After(closeDelay * 10): // Hung storage must not delay a failover.
 	}
 }
 
@@ -95,16 +97,22 @@ func (j *Job) sendLastWrites() {
 		return
 	}
 	j.log.Info("the backup host has the guest's last writes", "writes", len(last.writes))
-	if info, err := j.node.Libvirt.Inspect(ctx, j.domain); err == nil && info.IsOff() { // else it writes again
-		_ = j.node.Tell(ctx, core.Command{Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation, Spare: &core.Spare{Node: o.Keeper, Complete: true}})
+	// If the guest has been started in the meantime, the replica is already incomplete again.
+	if info, err := j.node.Libvirt.Inspect(ctx, j.domain); err == nil && info.IsOff() {
+		_ = j.node.Tell(ctx, core.Command{
+			Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation,
+			Spare: &core.Spare{Node: o.Keeper, Complete: true},
+		})
 	}
 }
 
+// send commits the writes on the backup host, as the only epoch of a new session.
 func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, session string) error {
 	state := n.Cluster.State()
 	hello := wire.Hello{
-		Domain: o.Domain, UUID: o.UUID, Primary: o.Primary, Generation: o.Generation, RaftIndex: state.Index, DomainXML: l.definition(ctx, n),
-		MemoryBytes: l.of.info.MemoryBytes, Disks: node.WireDisks(l.of.volumes), Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
+		Domain: o.Domain, UUID: o.UUID, Primary: o.Primary, Generation: o.Generation, RaftIndex: state.Index,
+		DomainXML: l.definition(ctx, n), MemoryBytes: l.of.info.MemoryBytes, Disks: node.WireDisks(l.of.volumes),
+		Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
 	}
 	var err error
 	if hello.Firmware, err = domain.ReadFirmware(l.of.info.Domain); err != nil {
@@ -132,7 +140,8 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 	return err
 }
 
-// definition is the one that the guest's next start would take, unless that has other disks than the replica.
+// definition returns the XML for the guest's next start. If that has different disks than the replica, it returns the
+// XML of the last run instead.
 func (l *lastWrites) definition(ctx context.Context, n *node.Node) string {
 	targets := func(i domain.Info) (list []string) {
 		for _, disk := range guestxml.WritableDisks(i.Domain) {
@@ -141,7 +150,8 @@ func (l *lastWrites) definition(ctx context.Context, n *node.Node) string {
 		return list
 	}
 	was := l.of.info
-	if now, err := n.Libvirt.Inspect(ctx, was.Name); err == nil && now.UUID == was.UUID && slices.Equal(targets(now), targets(was)) {
+	now, err := n.Libvirt.Inspect(ctx, was.Name)
+	if err == nil && now.UUID == was.UUID && slices.Equal(targets(now), targets(was)) {
 		return now.XML
 	}
 	return was.XML

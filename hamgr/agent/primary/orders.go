@@ -13,16 +13,17 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// orders holds what the cluster wants of one guest on this host, and derives the guest's lease from it.
+// orders holds the cluster's current policy (the order) for one guest on this host, and derives the guest's lease from
+// it.
 type orders struct {
 	node    *node.Node
 	started atomic.Uint64 // the generation under which the lost guest was last booted here
 
 	orderMu  sync.Mutex // guards what follows
-	known    core.State // the state that order is part of
+	known    core.State // the cluster state that order came from
 	order    *core.Protection
 	gone     protocol.Duty // what to do once order is nil
-	silenced uint64        // the generation under which this host has promised that the guest sends nothing
+	silenced uint64        // the generation for which this host has given up the lease
 	changed  chan struct{} // closed at each change of order
 }
 
@@ -43,6 +44,7 @@ func (r *orders) Gone() protocol.Duty {
 	return r.gone
 }
 
+// endOrder records that the protection has been removed.
 func (r *orders) endOrder(known core.State, e core.Ended, remembered bool) {
 	r.orderMu.Lock()
 	if r.order != nil {
@@ -52,7 +54,7 @@ func (r *orders) endOrder(known core.State, e core.Ended, remembered bool) {
 	r.setOrder(known, nil)
 }
 
-// setOrder ignores an older generation, and wakes nobody for an order that asks the same.
+// setOrder stores a new order. It ignores older generations, and signals a change only if the primary has to react.
 func (r *orders) setOrder(known core.State, o *core.Protection) {
 	r.orderMu.Lock()
 	defer r.orderMu.Unlock()
@@ -68,7 +70,7 @@ func (r *orders) setOrder(known core.State, o *core.Protection) {
 	r.changed = make(chan struct{})
 }
 
-// sameOrder reports whether two orders ask the same of a primary.
+// sameOrder reports whether two orders are equivalent for a primary.
 func sameOrder(a, b *core.Protection) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -86,29 +88,26 @@ func (r *orders) giveUpLease(generation uint64) {
 	r.silenced = generation
 }
 
-// lease returns until when the guest may send output that is not buffered. It is asked for the state that the order came with: a
-// decision that has not reached this job does not count as known. A guest of another host has none, nor has a stale copy.
+// lease returns the time until which the guest may send unbuffered output. It uses the state that the order came from,
+// because the job has not acted on any later decision yet. Stale copies and guests of other hosts have no lease.
 func (r *orders) lease() time.Time {
 	r.orderMu.Lock()
 	defer r.orderMu.Unlock()
 	o := r.order
-	if r.node.Lease == nil || !protocol.MayExtend(r.node.Name, o) || !protocol.MayKeep(*o, r.started.Load()) || r.silenced == o.Generation {
+	owned := protocol.MayExtend(r.node.Name, o) && protocol.MayKeep(*o, r.started.Load())
+	if r.node.Lease == nil || !owned || r.silenced == o.Generation {
 		return time.Time{}
 	}
 	return r.node.Lease(r.known)
 }
 
-// isOurs waits, for a limited time, until the managers confirm that this host owns the guest. They do so with a lease, in answer to
-// a heartbeat. That heartbeat must be from after the call, and the lease must not have expired: the answer may have been delayed.
+// isOurs waits a limited time for the managers to confirm that this host owns the guest. The confirmation is a lease in
+// reply to a heartbeat that was sent after the call. The reply may have been delayed, so the lease must also still be
+// valid.
 func (r *orders) isOurs(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, r.node.Patience*4)
-	defer cancel()
-	for newest := time.Now().Add(lease.Length(r.node.Patience)); ; {
-		if until := r.lease(); !until.Before(newest) && time.Now().Before(until) {
-			return true
-		}
-		if wait.Sleep(ctx, closeDelay) != nil {
-			return false
-		}
-	}
+	newest := time.Now().Add(lease.Length(r.node.Patience))
+	return wait.Within(ctx, 4*r.node.Patience, closeDelay, func() bool {
+		until := r.lease()
+		return !until.Before(newest) && time.Now().Before(until)
+	})
 }

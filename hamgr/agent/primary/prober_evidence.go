@@ -146,8 +146,7 @@ func (j *Job) reachedElsewhere(ctx context.Context, o core.Protection) bool {
 	if o.Probe.Agent || o.OwnNetworks != "" || working.target.IsLoopback() {
 		return false
 	}
-	nodes := maps.Clone(j.node.Cluster.State().Nodes)
-	maps.DeleteFunc(nodes, func(name string, n core.Node) bool { return name == j.node.Name || n.Witness })
+	nodes := j.otherHosts()
 	ctx, cancel := context.WithTimeout(ctx, o.Probe.Timeout+margin)
 	defer cancel()
 	answers := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) (struct{}, error) {
@@ -169,7 +168,7 @@ type outputWatch struct {
 // stalledAfter is how long a commit must be overdue.
 const stalledAfter = 10 * time.Second
 
-// stalled takes the current number of committed epochs.
+// stalled reports whether a commit is overdue, given the current number of committed epochs.
 func (w *outputWatch) stalled(o core.Protection, epochs uint64) bool {
 	buffered := o.Phase == core.Protected && o.Mode == core.Buffer && !o.Probe.Agent
 	if epochs != w.epochs || !buffered || w.changed.IsZero() {

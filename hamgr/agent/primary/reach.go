@@ -2,38 +2,43 @@ package primary
 
 import (
 	"context"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
-	// reachEvery is the time between two looks at the guest's way to the network.
-	reachEvery = 5 * time.Second
-	// hearEvery is the time between two questions to the other hosts, while nobody has sent the guest anything.
-	hearEvery = 30 * time.Second
-	// hearTimeout bounds their answers.
-	hearTimeout = 20 * time.Second
+	// reachInterval is how often the guest's connection to the network is checked.
+	reachInterval = 5 * time.Second
+	// broadcastTestInterval is how often the other hosts are asked to listen for test packets, as long as the guest has
+	// received nothing.
+	broadcastTestInterval = 30 * time.Second
+	// broadcastTestTimeout bounds the wait for their replies.
+	broadcastTestTimeout = 20 * time.Second
 )
 
-// watchReach looks whether anybody can reach the guest at all, for as long as it runs here. Nothing is repaired: somebody may want it so. What is so
-// for a moment only, as when a host's network is restarted, is no news. It begins late, as a restored guest is first given what was sent to it before.
+// watchReach checks that the guest is connected to its network, for as long as it runs on this host. It repairs
+// nothing, because a disconnection may be intentional.
+//
+// A problem is reported only if two consecutive checks find it, so a restart of the host's network raises no alarm. The
+// first check is delayed, because a restored guest first receives its replayed packets.
 func (n *network) watchReach(ctx context.Context) {
 	var w reachWatch
 	defer w.close()
-	for last := ""; wait.Sleep(ctx, reachEvery) == nil; {
+	for last := ""; wait.Sleep(ctx, reachInterval) == nil; {
 		o := n.Order()
 		if o == nil || !runsOn(n.node.Name, *o) {
 			w.close()
 			n.reach.set("")
 			continue
 		}
-		now, err := n.look(ctx, &w, o.Generation)
+		now, err := n.checkReach(ctx, &w, o.Generation)
 		switch {
 		case err != nil:
 			n.log.Debug("could not check whether the guest is reachable", "err", err)
@@ -44,13 +49,13 @@ func (n *network) watchReach(ctx context.Context) {
 	}
 }
 
-// reachWatch is what watchReach knows of a guest.
+// reachWatch is the state of watchReach.
 type reachWatch struct {
-	hostnet.Reach           // without a guest: nothing is known
-	generation    uint64    // for which libvirt has named its interfaces
-	heard         bool      // somebody has received something of the guest's network, or sent the guest something
-	unheard       string    // why not
-	asked         time.Time // the other hosts
+	hostnet.Reach        // its Guest is empty until the first check
+	generation    uint64 // the generation in which the interfaces were listed
+	confirmed     bool   // another host has received a test packet, or the guest has received traffic
+	problem       string // why the last broadcast test failed
+	lastTest      time.Time
 }
 
 func (w *reachWatch) close() {
@@ -58,7 +63,8 @@ func (w *reachWatch) close() {
 	*w = reachWatch{}
 }
 
-func (n *network) look(ctx context.Context, w *reachWatch, generation uint64) (string, error) {
+// checkReach returns the reason why the guest is unreachable, or "" if none is known.
+func (n *network) checkReach(ctx context.Context, w *reachWatch, generation uint64) (string, error) {
 	if w.Guest == "" || w.generation != generation {
 		ask, cancel := context.WithTimeout(ctx, devicesTimeout)
 		defer cancel()
@@ -68,7 +74,7 @@ func (n *network) look(ctx context.Context, w *reachWatch, generation uint64) (s
 		}
 		if w.Guest == "" || !slices.Equal(w.NICs, info.NICs) {
 			w.close()
-			w.Reach, w.asked = hostnet.Reach{Guest: n.domain, NICs: info.NICs}, time.Now()
+			w.Reach, w.lastTest = hostnet.Reach{Guest: n.domain, NICs: info.NICs}, time.Now()
 		}
 		w.generation = generation
 	}
@@ -77,50 +83,37 @@ func (n *network) look(ctx context.Context, w *reachWatch, generation uint64) (s
 	case err != nil || now != "":
 		return now, err
 	case w.Proven():
-		w.heard, w.unheard = true, ""
-	case !w.heard && time.Since(w.asked) >= hearEvery:
-		w.heard, w.unheard = n.askOthers(ctx, w.NICs)
-		w.asked = time.Now()
+		w.confirmed, w.problem = true, ""
+	case !w.confirmed && time.Since(w.lastTest) >= broadcastTestInterval:
+		w.confirmed, w.problem = n.testBroadcasts(ctx, w.NICs)
+		w.lastTest = time.Now()
 	}
-	return w.unheard, nil
+	return w.problem, nil
 }
 
-// askOthers has the guest's bridges call, and asks the other hosts whether they hear them. These are neighbours that are known to be there. unheard is
-// why none does. Who has no such bridge, or does not answer, does not count.
-func (n *network) askOthers(ctx context.Context, nics []domain.NIC) (heard bool, unheard string) {
-	ctx, cancel := context.WithTimeout(ctx, hearTimeout)
+// testBroadcasts sends test packets on the guest's bridges, and asks the other hosts whether they receive them. If none
+// does, it describes the problem. Hosts that lack such a bridge or do not respond are ignored.
+func (n *network) testBroadcasts(ctx context.Context, nics []domain.NIC) (confirmed bool, problem string) {
+	ctx, cancel := context.WithTimeout(ctx, broadcastTestTimeout)
 	defer cancel()
 	bridges, err := hostnet.Call(nics)
 	if err != nil || len(bridges) == 0 {
 		return false, ""
 	}
 	q := apiv1.BridgeCheck{Host: n.node.Name, Bridges: bridges, Hear: true}
-	var wg sync.WaitGroup
-	var mu sync.Mutex // guards heard and deaf
-	var deaf []string
-	for name, other := range n.node.Cluster.State().Nodes {
-		if name == q.Host || other.Witness {
-			continue
-		}
-		wg.Go(func() {
-			why, err := n.node.Host(other).CompareBridges(ctx, q)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil && len(why) == 0 {
-				heard = true
-			} else if err == nil {
-				deaf = append(deaf, name)
-			}
-		})
+	nodes := n.otherHosts()
+	problems := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) ([]string, error) {
+		return n.node.Host(nodes[name]).CompareBridges(ctx, q)
+	})
+	unreached := slices.Sorted(maps.Keys(problems))
+	confirmed = slices.ContainsFunc(unreached, func(name string) bool { return len(problems[name]) == 0 })
+	if confirmed || len(unreached) == 0 {
+		return confirmed, ""
 	}
-	wg.Wait()
-	if heard || len(deaf) == 0 {
-		return heard, ""
-	}
-	return false, hostnet.Unheard(bridges, deaf)
+	return false, hostnet.Unheard(bridges, unreached)
 }
 
-// unreachable is why nobody can reach the guest; empty: as far as this host knows, it can be reached.
+// unreachable returns the reported reason why the guest is unreachable, or "" if there is none.
 func (n *network) unreachable() string {
 	if why := n.reach.get(); why != "" {
 		return "on " + n.node.Name + ", " + why

@@ -36,11 +36,11 @@ func TestAskOthers(t *testing.T) {
 	nodes := map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}, "w": {Name: "w", Witness: true}}
 	j := newJob(t, &fakeCluster{state: core.State{Nodes: nodes}}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}})
 	for _, c := range []struct {
-		what  string
-		h2    []string
-		h3    error
-		heard bool
-		want  string
+		what      string
+		h2        []string
+		h3        error
+		confirmed bool
+		want      string
 	}{
 		{"h2 hears it", nil, errors.New("it has no such bridge"), true, ""},
 		{"h2 does not", []string{"br0"}, errors.New("it has no such bridge"), false, "probes from br0 do not arrive at h2: its bridge br0 has no uplink"},
@@ -60,9 +60,9 @@ func TestAskOthers(t *testing.T) {
 				return c.h2, nil
 			}}
 		}
-		heard, why := j.network.askOthers(t.Context(), []domain.NIC{{Tap: "vnet0", Bridge: "br0"}})
-		if heard != c.heard || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
-			t.Errorf("%s: %v, %q", c.what, heard, why)
+		confirmed, why := j.network.testBroadcasts(t.Context(), []domain.NIC{{Tap: "vnet0", Bridge: "br0"}})
+		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
+			t.Errorf("%s: %v, %q", c.what, confirmed, why)
 		}
 	}
 }

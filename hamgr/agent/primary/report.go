@@ -14,22 +14,24 @@ import (
 // reporter sends a primary's commands to the cluster.
 type reporter struct {
 	of      *guest
-	silence func(generation uint64) // closes the gate for the rest of that generation
+	silence func(generation uint64) // blocks the guest's output for the rest of that generation
 
 	mu      sync.Mutex // guards closed
 	closed  bool
 	senders sync.WaitGroup
 }
 
-// keepPromise closes the gate before a command promises that the guest sends nothing: another host may run it from then on.
-func (r *reporter) keepPromise(c core.Command) {
+// fenceIfPromised blocks the guest's output if the command promises that the guest sends nothing. It must precede the
+// command, because another host may run the guest once the command is accepted.
+func (r *reporter) fenceIfPromised(c core.Command) {
 	if c.CannotEmit || c.Stopped {
 		r.silence(c.Generation)
 	}
 }
 
-// worded returns the command with what libvirt has said of the guest's end, in a form that all nodes understand.
-func (r *reporter) worded(c core.Command) core.Command {
+// withShutdownCause adds libvirt's reason to a ShutDown command, and converts the command to a form that all nodes
+// understand.
+func (r *reporter) withShutdownCause(c core.Command) core.Command {
 	if c.Kind != core.ShutDown {
 		return c
 	}
@@ -38,13 +40,13 @@ func (r *reporter) worded(c core.Command) core.Command {
 
 func (r *reporter) Propose(c core.Command) error {
 	g := r.of
-	r.keepPromise(c)
+	r.fenceIfPromised(c)
 	if c.Stopped {
 		if err := g.node.Changes.Copied(*g.Order()); err != nil {
 			g.log.Warn("without the cluster, this host might start a guest that is running elsewhere", "err", err)
 		}
 	}
-	err := g.node.Propose(g.lifetime, r.worded(c))
+	err := g.node.Propose(g.lifetime, r.withShutdownCause(c))
 	if err != nil && !core.Refused(err) {
 		g.log.Warn("the managers did not respond; retrying", "command", c.Kind, "err", err)
 	}
@@ -55,6 +57,7 @@ func (r *reporter) Pause() bool { return wait.Sleep(r.of.lifetime, node.Pause) =
 
 func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, func() {}) }
 
+// tellThen proposes a command in the background until the managers respond, and then calls answered.
 func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	a := &answer{}
 	r.mu.Lock()
@@ -64,15 +67,15 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	}
 	r.senders.Go(func() {
 		defer answered()
-		r.keepPromise(c)
-		if err := r.of.node.Tell(r.of.lifetime, r.worded(c)); core.Refused(err) {
+		r.fenceIfPromised(c)
+		if err := r.of.node.Tell(r.of.lifetime, r.withShutdownCause(c)); core.Refused(err) {
 			a.refused.Store(&err)
 		}
 	})
 	return a
 }
 
-// stopReporting takes no more commands, ends the job's lifetime, and waits for those under way.
+// stopReporting rejects further commands, cancels the job's context, and waits for the commands in flight.
 func (r *reporter) stopReporting(end context.CancelFunc) {
 	r.mu.Lock()
 	r.closed = true
@@ -81,7 +84,7 @@ func (r *reporter) stopReporting(end context.CancelFunc) {
 	r.senders.Wait()
 }
 
-// answer is that of the managers to a command.
+// answer is the managers' response to a command. It implements protocol.Answer.
 type answer struct{ refused atomic.Pointer[error] }
 
 func (a *answer) Refused() error {

@@ -15,28 +15,29 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// session is the replication to one backup, under one generation. The stream makes it and hands it to the parts. It is complete
-// when their Ready is called.
+// session is the replication to one backup host during one generation. The stream creates it and shares it with the
+// parts. All fields are set by the time their Ready methods are called.
 type session struct {
 	ctx context.Context // its cause says why the session ended
 	end context.CancelCauseFunc
 
-	initial core.Protection // the order at the beginning; phase, mode and core.Options may change
+	initial core.Protection // the order at the start; its phase, mode and options may change later
 	info    domain.Info
-	qemu    *detector.Process // nil: the process is not known
-	volumes []domain.Disk     // the guest's writable disks; in mode restart also its NVRAM and TPM state
-	memory  uint64            // bytes of memory in the first copy
+	qemu    *detector.Process // nil if the process is unknown
+	volumes []domain.Disk     // the guest's writable disks, and in restart mode its NVRAM and TPM state
+	memory  uint64            // bytes of memory in the initial sync
 
 	conn     net.Conn
 	sender   *wire.Sender
 	accepted wire.Accepted
 
-	// confirm returns until when committed output may be released. expired: the last deadline has passed before all output was sent.
+	// confirm returns the time until which committed output may be released. expired means that the previous deadline
+	// passed before all output was sent.
 	confirm func(ctx context.Context, expired bool) (until time.Time, err error)
 }
 
-// rootCause returns the reason for which the session has ended, if it has, instead of the error that followed from that. A stream that
-// broke off because QEMU exits is reported as the end of QEMU.
+// rootCause returns the reason why the session ended, if it has, instead of the error that resulted from it. If the
+// stream broke off because QEMU is exiting, it returns protocol.ErrDied.
 func (s *session) rootCause(err error) error {
 	if err == nil {
 		return nil
@@ -50,7 +51,7 @@ func (s *session) rootCause(err error) error {
 	return err
 }
 
-// exited is closed when QEMU has ended; nil if its process is not known.
+// exited returns a channel that is closed when QEMU exits, or nil if the process is unknown.
 func (s *session) exited() <-chan struct{} {
 	if s.qemu == nil {
 		return nil

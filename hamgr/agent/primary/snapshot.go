@@ -20,8 +20,8 @@ import (
 // meantime thaws it.
 
 const (
-	// thawEvery is how often a job checks whether the cluster considers its guest frozen.
-	thawEvery = 250 * time.Millisecond
+	// thawCheckInterval is how often a job checks whether the cluster considers its guest frozen.
+	thawCheckInterval = 250 * time.Millisecond
 	// thawTries is the number of failed thaws after which the failure is reported and the attempts slow down.
 	thawTries = 10
 	// thawRetry is the time between two attempts after that. Each one runs the guest's thaw hook.
@@ -162,7 +162,7 @@ func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
 	return err
 }
 
-// end thaws the guest. If it was frozen, broken says why the freeze may not have lasted.
+// end thaws the guest. If the guest was frozen, broken is the reason why the freeze may not have lasted.
 func (f *freeze) end(ctx context.Context, wasFrozen bool) (warning string, broken error) {
 	if !f.attempted {
 		if wasFrozen { // by somebody else
@@ -172,39 +172,40 @@ func (f *freeze) end(ctx context.Context, wasFrozen bool) (warning string, broke
 		}
 		return "", nil
 	}
-	n, thawed, complaint := thaw(ctx, f.agent, f.guest)
+	n, thawed, agentErr := thaw(ctx, f.agent, f.guest)
 	if thawed {
 		f.thawed()
 	} else {
-		warning = fmt.Sprintf("the guest may still be frozen, and hamgr keeps trying to thaw it: %v", complaint)
+		warning = fmt.Sprintf("the guest may still be frozen, and hamgr keeps trying to thaw it: %v", agentErr)
 	}
 	switch {
 	case !wasFrozen:
-	case complaint == nil && n == 0:
+	case agentErr == nil && n == 0:
 		broken = errors.New("another program thawed it too early")
-	case complaint != nil && (f.windows || strings.Contains(complaint.Error(), "couldn't hold writes")):
-		broken = fmt.Errorf("VSS did not confirm that the freeze lasted: %w", complaint)
-	case complaint != nil && thawed:
-		warning = fmt.Sprintf("the guest is thawed, but its agent reported an error: %v", complaint)
+	case agentErr != nil && (f.windows || strings.Contains(agentErr.Error(), "couldn't hold writes")):
+		broken = fmt.Errorf("VSS did not confirm that the freeze lasted: %w", agentErr)
+	case agentErr != nil && thawed:
+		warning = fmt.Sprintf("the guest is thawed, but its agent reported an error: %v", agentErr)
 	}
 	return warning, broken
 }
 
-// thaw returns whether the guest is known to be thawed, and the agent's answer. An agent also reports an error if
-// only its hook fails or if thawing is disabled, so after an error it is asked for the real state.
-func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed bool, complaint error) {
-	if n, complaint = agent.Thaw(ctx, guest, apiv1.ThawTimeout); complaint == nil {
+// thaw returns the agent's reply, and whether the guest is known to be thawed. An agent also reports an error if only
+// its hook fails or if thawing is disabled, so after an error it is asked for the real state.
+func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed bool, agentErr error) {
+	n, agentErr = agent.Thaw(ctx, guest, apiv1.ThawTimeout)
+	if agentErr == nil {
 		return n, true, nil
 	}
 	frozen, err := agent.Frozen(ctx, guest)
-	return n, err == nil && !frozen, complaint
+	return n, err == nil && !frozen, agentErr
 }
 
-// thawLeftovers ends the freeze that the cluster has recorded.
+// thawLeftovers thaws the guest whenever the cluster records it as frozen and no snapshot is in progress.
 func (j *Job) thawLeftovers(ctx context.Context) {
-	for failures, pause := 0, thawEvery; wait.Sleep(ctx, pause) == nil; {
+	for failures, pause := 0, thawCheckInterval; wait.Sleep(ctx, pause) == nil; {
 		if o, runs := j.runsHere(); !runs || !o.Frozen {
-			failures, pause = 0, thawEvery
+			failures, pause = 0, thawCheckInterval
 			continue
 		}
 		if !j.freezer.TryLock() {
@@ -214,11 +215,16 @@ func (j *Job) thawLeftovers(ctx context.Context) {
 		err := j.finishThaw(ctx, o)
 		j.freezer.Unlock()
 		if err == nil {
-			failures, pause = 0, thawEvery
-		} else if failures++; failures == thawTries {
+			failures, pause = 0, thawCheckInterval
+			continue
+		}
+		failures++
+		if failures == thawTries {
 			pause = thawRetry
 			cause := "its file systems may still be frozen after a backup: " + err.Error()
-			_ = j.node.Propose(ctx, core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause})
+			_ = j.node.Propose(ctx, core.Command{
+				Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: cause,
+			})
 		}
 	}
 }
@@ -226,14 +232,15 @@ func (j *Job) thawLeftovers(ctx context.Context) {
 // finishThaw thaws the guest if necessary, and tells the cluster once the replica is thawed too.
 func (j *Job) finishThaw(ctx context.Context, o core.Protection) error {
 	if !j.freezer.thawed {
-		if _, thawed, complaint := thaw(ctx, j.node.Libvirt, j.domain); !thawed {
-			return complaint
+		if _, thawed, agentErr := thaw(ctx, j.node.Libvirt, j.domain); !thawed {
+			return agentErr
 		}
 		j.noteThawed()
 	}
 	// The epoch in progress at the thaw may have ended before it, and is counted when the next one begins.
 	if j.stats.epochs() > j.freezer.epochs+2 || o.Phase == core.Solo || o.Mode == core.ModeRestart {
-		_ = j.node.Propose(ctx, core.Command{Kind: core.Thawed, Domain: o.Domain, Generation: o.Generation}) // repeated
+		// If the proposal fails, the next call repeats it.
+		_ = j.node.Propose(ctx, core.Command{Kind: core.Thawed, Domain: o.Domain, Generation: o.Generation})
 	}
 	return nil
 }

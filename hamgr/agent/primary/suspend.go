@@ -44,7 +44,7 @@ const errAsleep = takenOver("it is in sleep mode, and was taken over from its la
 
 // awaitReboot returns when libvirt has let a guest run that it reboots. It may have failed to.
 func (s *stream) awaitReboot() error {
-	for end := time.Now().Add(killsWithin); s.fate.known().reboots() && time.Now().Before(end); {
+	for end := time.Now().Add(destroyDelay); s.fate.known().reboots() && time.Now().Before(end); {
 		if err := wait.Sleep(s.ctx, userEvery); err != nil {
 			return err
 		}

@@ -86,7 +86,8 @@ func (s *stream) newMemoryPacer() *memoryPacer {
 		s.stats.note(func(now *Stats) { now.SyncThrottle = percent })
 		if percent > 0 && !logged {
 			logged = true
-			s.log.Warn("throttling the guest until its initial sync is complete; it changes memory faster than the sync can send")
+			s.log.Warn("throttling the guest until its initial sync is complete; " +
+				"it changes memory faster than the sync can send")
 		}
 	}
 	p.running(0)

@@ -6,30 +6,33 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Definition is what a host does about the definition that its libvirt has of a guest.
+// Definition is the action that a host takes on its libvirt definition of a guest.
 type Definition int
 
-// What it can be.
+// The actions.
 const (
-	LeaveIt  Definition = iota
-	NoteIt              // the guest is protected and runs here: note whether the definition says what it is
-	ItsUsers            // the guest stays here without hamgr: so does its definition
-	RemoveIt            // the guest is elsewhere, and is protected there
-	AskOwner            // the guest has stayed elsewhere: remove it if the owner answers
+	LeaveIt  Definition = iota // do nothing
+	NoteIt                     // the guest is protected and runs here; record the state of its definition
+	ItsUsers                   // the guest stays here unprotected, so the definition now belongs to the user
+	RemoveIt                   // the guest is protected on other hosts
+	AskOwner                   // the guest is unprotected on another host; remove it if that host responds
 )
 
-// DefinitionOf goes by the UUID, as a guest that is off can get another name. made: hamgr has made the definition. owner is the node that has the
-// guest.
+// DefinitionOf decides what a node does with its definition of a guest, and returns the node that owns the guest. It
+// identifies the guest by UUID, because a guest can be renamed while it is off. made is true if hamgr created the
+// definition.
 //
-// While a guest is protected, what its user has defined stays: the disks that it names save a copy of all (a host that had the guest before), and
-// two failures at once would leave nothing else. Where a guest was lost, or has a second copy, nobody knows which definition is needed.
+// A user's definition is kept while the guest is protected. The disks that it names spare a full sync to a former
+// primary, and may be all that is left after a double failure. Definitions are also kept if the guest was lost or has a
+// second copy, because nobody knows which one will be needed.
 func DefinitionOf(node, uuid string, made bool, s core.State) (do Definition, owner string) {
 	for _, p := range s.Protections {
+		involved := append([]string{p.Primary, p.Backup, p.Former, p.Newest}, p.Diverged...)
 		switch {
 		case p.UUID != uuid:
 		case p.Primary == node && (p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected):
 			return NoteIt, node
-		case made && p.Phase == core.Protected && !slices.Contains(append([]string{p.Primary, p.Backup, p.Former, p.Newest}, p.Diverged...), node):
+		case made && p.Phase == core.Protected && !slices.Contains(involved, node):
 			return RemoveIt, p.Primary
 		default:
 			return LeaveIt, p.Primary

@@ -1,4 +1,4 @@
-// Package migrate has QEMU migrate its guest into a file, and asks how far it is: what COLO has in common with an ordinary migration.
+// Package migrate wraps the QMP commands that COLO and live migration have in common.
 package migrate
 
 import (
@@ -10,24 +10,25 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 )
 
-// Capability is a way in which QEMU can migrate.
+// Capability is one of QEMU's optional migration features, and whether it is enabled.
 type Capability struct {
 	Name  string `json:"capability"`
 	State bool   `json:"state"`
 }
 
-// Capabilities are all that QEMU knows.
+// Capabilities returns all capabilities that QEMU supports.
 func Capabilities(ctx context.Context, c *qmp.Client) (now []Capability, err error) {
 	err = c.Execute(ctx, "query-migrate-capabilities", nil, &now)
 	return now, err
 }
 
-// Set switches capabilities.
+// Set enables or disables the given capabilities.
 func Set(ctx context.Context, c *qmp.Client, caps []Capability) error {
 	return c.Execute(ctx, "migrate-set-capabilities", map[string]any{"capabilities": caps}, nil)
 }
 
-// Into begins a migration. Should QEMU have kept the file after an error, the next one of this name closes it.
+// Into passes a file to QEMU under the given name, and starts a migration into it. If QEMU keeps the file after an
+// error, it closes the file when the name is used again.
 func Into(ctx context.Context, c *qmp.Client, name string, f *os.File) error {
 	if err := c.PassFile(ctx, name, f); err != nil {
 		return err
@@ -35,9 +36,9 @@ func Into(ctx context.Context, c *qmp.Client, name string, f *os.File) error {
 	return c.Execute(ctx, "migrate", map[string]string{"uri": "fd:" + name}, nil)
 }
 
-// Info is QEMU's account of its migration (qapi MigrationInfo).
+// Info is the state of QEMU's migration (MigrationInfo in the QAPI schema).
 type Info struct {
-	Status  string   `json:"status"` // "" before any
+	Status  string   `json:"status"` // empty before the first migration
 	Reason  string   `json:"error-desc"`
 	Blocked []string `json:"blocked-reasons"` // since QEMU 6.0
 	RAM     RAM      `json:"ram"`
@@ -45,26 +46,28 @@ type Info struct {
 	Throttle int `json:"cpu-throttle-percentage"`
 }
 
-// RAM is how far the guest's memory is.
+// RAM is the progress of a migration's memory transfer.
 type RAM struct {
-	Passes    int    `json:"dirty-sync-count"` // how often QEMU has taken stock of what its guest wrote: at the beginning of every pass; 0: no copy is under way
-	Remaining uint64 `json:"remaining"`        // of what it knew then, bytes that are to be sent
-	Sent      uint64 `json:"transferred"`      // bytes since the beginning
-	Total     uint64 `json:"total"`            // size of the guest's memory, in bytes
+	// Passes counts how often QEMU has synchronised its dirty bitmap, which it does at the start of each pass. It is 0
+	// if no migration is running.
+	Passes    int    `json:"dirty-sync-count"`
+	Remaining uint64 `json:"remaining"`   // dirty bytes as of the last synchronisation that are still unsent
+	Sent      uint64 `json:"transferred"` // bytes since the start
+	Total     uint64 `json:"total"`       // size of the guest's memory, in bytes
 }
 
-// Look asks for it.
+// Look returns the state of the current or last migration.
 func Look(ctx context.Context, c *qmp.Client) (i Info, err error) {
 	err = c.Execute(ctx, "query-migrate", nil, &i)
 	return i, err
 }
 
-// Over says that no migration is under way.
+// Over reports whether no migration is running.
 func (i Info) Over() bool {
 	return slices.Contains([]string{"", "none", "completed", "failed", "cancelled"}, i.Status)
 }
 
-// RunState is what the guest does (qapi RunState).
+// RunState returns the guest's run state, such as "running" (RunState in the QAPI schema).
 func RunState(ctx context.Context, c *qmp.Client) (string, error) {
 	var run struct {
 		Status string `json:"status"`
@@ -73,7 +76,7 @@ func RunState(ctx context.Context, c *qmp.Client) (string, error) {
 	return run.Status, err
 }
 
-// HasKVM says that the guest's processors are the host's, and not emulated.
+// HasKVM reports whether the guest runs with KVM instead of being emulated.
 func HasKVM(ctx context.Context, c *qmp.Client) (bool, error) {
 	var accelerators struct {
 		Enabled string `json:"enabled"`
