@@ -33,11 +33,11 @@ const (
 type Process struct {
 	PID int
 
-	stop      context.CancelFunc
-	ended     chan struct{}
-	done      chan struct{} // closed when the watch is over; status and hasStatus are final from then on
-	status    unix.WaitStatus
-	hasStatus bool
+	stop   context.CancelFunc
+	ended  chan struct{}
+	known  chan struct{} // closed when the watch is over; status and said are final from then on
+	status unix.WaitStatus
+	said   bool // the kernel has reported the status
 }
 
 // WatchProcess watches a process until it exits or Close is called. If the process does not exist, the error wraps
@@ -48,34 +48,34 @@ func WatchProcess(pid int) (_ *Process, err error) {
 		return nil, fmt.Errorf("detector: watch process %d: %w", pid, err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	p := &Process{PID: pid, stop: stop, ended: make(chan struct{}), done: make(chan struct{})}
+	p := &Process{PID: pid, stop: stop, ended: make(chan struct{}), known: make(chan struct{})}
 	go p.watch(ctx, fd)
 	return p, nil
 }
 
 // watch returns when the process has exited or ctx is cancelled. It closes the pidfd.
 func (p *Process) watch(ctx context.Context, fd int) {
-	defer close(p.done)
+	defer close(p.known)
 	pidfd := os.NewFile(uintptr(fd), "pidfd")
 	defer pidfd.Close()
 
 	var killWatch sync.WaitGroup
 	killWatch.Go(func() {
 		defer p.stop()
-		p.status, p.hasStatus = p.awaitKill(ctx, fd)
+		p.status, p.said = p.awaitKill(ctx, fd)
 	})
 	exited := awaitReadable(ctx, pidfd)
 	p.stop()
 	killWatch.Wait()
 	switch {
-	case p.hasStatus:
+	case p.said:
 		close(p.ended)
 	case exited:
 		zombie, ok := p.thread("stat") // Read it before the parent reaps the process.
-		p.status, p.hasStatus = zombie.status, ok && zombie.state == 'Z' && unreaped(fd)
+		p.status, p.said = zombie.status, ok && zombie.state == 'Z' && present(fd)
 		close(p.ended)
-		if !p.hasStatus {
-			p.status, p.hasStatus = exitStatus(fd)
+		if !p.said {
+			p.status, p.said = exitStatus(fd)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (p *Process) Close() { p.stop() }
 // Ended is closed when the process has exited, or has been killed and can no longer run any of its own code.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// HasEnded reports whether Ended is closed.
+// HasEnded says that Ended is closed.
 func (p *Process) HasEnded() bool {
 	select {
 	case <-p.ended:
@@ -108,31 +108,32 @@ func (p *Process) HasEnded() bool {
 	}
 }
 
-// Killed reports whether the process was terminated by a signal other than a request to quit. It returns false if the
-// process is running or its exit status is unknown. It blocks for at most reapLimit.
+// Killed says that the process has ended by a signal that none can turn into an orderly
+// end of its own. false: it lives, ended otherwise, or the kernel does not tell. It waits
+// for at most reapLimit.
 func (p *Process) Killed() bool {
 	if !p.HasEnded() {
 		return false
 	}
-	<-p.done
-	if !p.hasStatus || !p.status.Signaled() {
+	<-p.known
+	if !p.said || !p.status.Signaled() {
 		return false
 	}
 	switch p.status.Signal() {
-	case unix.SIGTERM, unix.SIGINT, unix.SIGHUP: // The request arrived before the process had a signal handler.
+	case unix.SIGTERM, unix.SIGINT, unix.SIGHUP: // somebody asked, before it could listen
 		return false
 	}
 	return true
 }
 
-// Orderly reports whether the process exited with status 0. It returns false if the process is running or its exit
-// status is unknown. It blocks for at most reapLimit.
+// Orderly says that the process has ended by itself and called that a success. false: it
+// lives, ended otherwise, or the kernel does not tell. It waits for at most reapLimit.
 func (p *Process) Orderly() bool {
 	if !p.HasEnded() {
 		return false
 	}
-	<-p.done
-	return p.hasStatus && p.status.Exited() && p.status.ExitStatus() == 0
+	<-p.known
+	return p.said && p.status.Exited() && p.status.ExitStatus() == 0
 }
 
 // awaitReadable waits in the runtime's poller until a pidfd is readable. It returns false if ctx is cancelled first.
@@ -154,11 +155,12 @@ func readable(fd uintptr) bool {
 	}
 }
 
-// unreaped reports whether the process still owns its PID, in which case /proc describes this process.
-func unreaped(fd int) bool { return unix.PidfdSendSignal(fd, 0, nil, 0) == nil }
+// present says that nobody has waited for the process yet, so that what /proc says under its
+// number is said of it.
+func present(fd int) bool { return unix.PidfdSendSignal(fd, 0, nil, 0) == nil }
 
-// exitStatus waits for the parent to reap the process, and reads the exit status from the pidfd. This requires
-// Linux 6.15 or later (PIDFD_INFO_EXIT).
+// exitStatus asks for what a pidfd keeps of a process that was waited for: Linux 6.15 and
+// later (PIDFD_INFO_EXIT in include/uapi/linux/pidfd.h). It waits for the parent.
 func exitStatus(fd int) (unix.WaitStatus, bool) {
 	for end := time.Now().Add(reapLimit); time.Now().Before(end); time.Sleep(reapPoll) {
 		info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_EXIT}
@@ -172,7 +174,7 @@ func exitStatus(fd int) (unix.WaitStatus, bool) {
 	return 0, false
 }
 
-// thread holds the fields of proc_pid_stat(5) that describe a thread's exit.
+// thread is what proc_pid_stat(5) says of a thread's end.
 type thread struct {
 	state  byte
 	flags  uint64
@@ -182,7 +184,7 @@ type thread struct {
 const (
 	pfExiting = 0x4 // PF_EXITING (include/linux/sched.h)
 
-	statState  = 3 // field numbers, as in proc_pid_stat(5)
+	statState  = 3 // fields, by their numbers in the manual
 	statFlags  = 9
 	statStatus = 52
 )
@@ -201,7 +203,7 @@ func parseThread(stat []byte) (t thread, ok bool) {
 	return thread{fields[0][0], flags, unix.WaitStatus(status)}, err == nil
 }
 
-// thread reads a stat file below the process's /proc directory. A thread that no longer exists counts as exiting.
+// thread reads a file below the process's directory. A thread that is gone is in its exit.
 func (p *Process) thread(file string) (thread, bool) {
 	b, err := os.ReadFile(p.proc(file))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
@@ -212,7 +214,7 @@ func (p *Process) thread(file string) (thread, bool) {
 
 func (p *Process) proc(file string) string { return filepath.Join("/proc", strconv.Itoa(p.PID), file) }
 
-// dying reports whether a signal has made every thread of the process exit, and returns the exit status.
+// dying says that a signal has put every thread of the process into its exit.
 func (p *Process) dying(fd int) (unix.WaitStatus, bool) {
 	t, ok := p.thread("stat")
 	if !ok || t.flags&pfExiting == 0 || !t.status.Signaled() {
@@ -227,5 +229,5 @@ func (p *Process) dying(fd int) (unix.WaitStatus, bool) {
 			return 0, false
 		}
 	}
-	return t.status, unreaped(fd)
+	return t.status, present(fd)
 }

@@ -63,8 +63,8 @@ func TestProcess(t *testing.T) {
 				}
 				if got := p.Killed(); got != c.killed {
 					// Linux before 6.15 keeps nothing of a process that was waited for.
-					if p.hasStatus || !waited {
-						t.Errorf("killed: %t (status %#x, said %t)", got, p.status, p.hasStatus)
+					if p.said || !waited {
+						t.Errorf("killed: %t (status %#x, said %t)", got, p.status, p.said)
 					}
 				}
 				_ = cmd.Wait()
@@ -109,7 +109,7 @@ func TestWatchProcessUntilClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Close()
-	check.Receive(t, p.done, "the watch ends")
+	check.Receive(t, p.known, "the watch ends")
 	if pidfds(t) > before {
 		t.Fatal("the pidfd is still open")
 	}
