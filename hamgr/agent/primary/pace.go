@@ -8,18 +8,18 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// pace is when the epochs of a session end, and what their checkpoints take.
+// pace holds the timing of a session's epochs.
 type pace struct {
-	clock    protocol.Clock // when the epoch under way is to end
+	clock    protocol.Clock // decides when the current epoch ends
 	vcpus    vcpus
-	resumed  time.Time     // when the guest began to run in this epoch
-	sent     time.Time     // when the guest was seen to have sent something in this epoch; zero: not
-	asked    time.Time     // when QEMU was to stop the guest last; zero: not yet
-	captured time.Time     // when this process had all of that checkpoint
-	took     time.Duration // from then on until it was committed
+	resumed  time.Time     // when the guest started running in this epoch
+	sent     time.Time     // when its first output in this epoch was noticed; zero if there is none
+	asked    time.Time     // when QEMU was last asked for a checkpoint; zero before the first
+	captured time.Time     // when that checkpoint had been read from QEMU
+	took     time.Duration // from captured until the commit
 }
 
-// begin begins an epoch: the guest has run since a time.
+// begin starts an epoch in which the guest has been running since the given time, and accounts for the pause before it.
 func (s *stream) begin(since time.Time) {
 	s.resumed = since
 	if s.asked.IsZero() {
@@ -31,19 +31,21 @@ func (s *stream) begin(since time.Time) {
 	s.stats.epoch(paused, s.took, s.clock.Idle, s.checkpoint)
 }
 
-// ran is how long the guest ran in the epoch that is being captured or committed.
+// ran returns how long the guest ran in the epoch that is being captured or committed.
 func (p *pace) ran() time.Duration { return p.asked.Sub(p.resumed) }
 
-// awaitEnd returns when the epoch is to end.
+// awaitEnd waits until the next checkpoint is due. Without output, that is at the clock's regular end. With output, it
+// is as soon as the pause budget allows or the guest is idle. A change of the protection policy or a full disk queue
+// ends the epoch immediately.
 func (s *stream) awaitEnd() error {
 	s.clock.Idle = false
-	order, changed := s.current()
-	if order != s.seen {
-		return nil // the parts see a new order at the end of an epoch
+	policy, changed := s.current()
+	if policy != s.seen {
+		return nil
 	}
-	ctx, end := endWith(s.ctx, changed, s.disks.queue.full)
-	defer end()
-	if s.flow.slice > 0 {
+	ctx, cancel := endWith(s.ctx, changed, s.disks.queue.full)
+	defer cancel()
+	if s.flow.slice > 0 { // The guest is throttled, and may run only for its time slice.
 		_ = wait.Sleep(ctx, time.Until(s.resumed.Add(s.flow.slice)))
 		return s.ctx.Err()
 	}
@@ -59,25 +61,20 @@ func (s *stream) awaitEnd() error {
 	}
 	s.clock.Idle = !s.sent.IsZero() && s.awaitIdle(ctx)
 	if !s.clock.Idle {
-		_ = wait.Sleep(ctx, time.Until(s.clock.End())) // a new order or a full disk queue ends the epoch early
+		_ = wait.Sleep(ctx, time.Until(s.clock.End()))
 	}
 	return s.ctx.Err()
 }
 
-const (
-	// idleFirst is the time between the first two looks whether the guest has something to do. They become rarer.
-	idleFirst = 100 * time.Microsecond
-	idleMost  = 2 * time.Millisecond
-)
-
-// awaitIdle reports whether the guest becomes idle before the regular end of the epoch. A pause costs it nothing then.
+// awaitIdle reports whether all vCPUs become idle before the epoch ends. A pause then costs the guest nothing.
 func (s *stream) awaitIdle(ctx context.Context) bool {
-	for every := idleFirst; !s.vcpus.idle(); every = min(2*every, idleMost) {
+	interval := wait.Backoff{Min: 100 * time.Microsecond, Max: 2 * time.Millisecond}
+	for !s.vcpus.idle() {
 		left := time.Until(s.clock.End())
 		if left <= 0 || ctx.Err() != nil {
 			return false
 		}
-		wait.Precisely(min(every, left))
+		wait.Precisely(min(interval.Next(), left))
 	}
 	return true
 }
