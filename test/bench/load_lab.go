@@ -185,7 +185,7 @@ func (l *loadLab) move(ctx context.Context) error {
 	if text, err := l.Protect(ctx, "h1", "debian", "--backup", "h2"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	const written = `awk '/^wchar/ {print $2}' /proc/$(pgrep -of 'hamgr serve')/io`
+	const written = `awk '/^wchar/ {print $2}' /proc/$(pgrep -of '^[^ ]*hamgr serve')/io`
 	before, err := l.counter(ctx, "h1", written)
 	if err != nil {
 		return err

@@ -23,8 +23,7 @@ type Clock struct {
 	saved time.Duration // for which it may stand still, when the epoch began
 	pause time.Duration // for which it stands still for a short epoch
 
-	// IdleShare is the share of the guest's processors that had nothing to do when it was stopped last. A pause takes
-	// nothing from those, so the budget is charged only for the others.
+	// IdleShare is the share of its vCPUs' time that the guest has recently left unused. It makes pauses cheaper.
 	IdleShare float64
 
 	Idle   bool // the guest had nothing to do when it was stopped last
@@ -54,17 +53,19 @@ func (c *Clock) Output(now time.Time) {
 	}
 }
 
-// mostPaused is the share of the time for which a guest may be paused however many of its processors are idle, unless its
-// budget is larger. Without it, a single busy thread in a large guest could be starved.
+// mostPaused is the share of the time for which a guest with idle vCPUs may be paused, unless its budget is larger.
+// Without this limit, a single busy thread in a large guest could be starved.
 const mostPaused = 0.5
 
-// cost is what a pause takes from the budget. It is charged by the square of the vCPUs' load: a fully busy guest keeps
-// to its budget, and one that is half busy may be paused four times as long. A linear charge leaves a guest with one
-// busy vCPU of two too few checkpoints for 20 requests per second.
+// cost is what a pause takes from the budget. A fully busy guest is charged the whole pause. The charge falls with the
+// load of its vCPUs, so that the guest may be paused for mostPaused when they are half idle. A charge in proportion to
+// the load would leave a guest with one busy vCPU of two too few checkpoints for 20 requests per second.
 func (c *Clock) cost(pause time.Duration) time.Duration {
-	load := 1 - c.IdleShare
-	share := max(load*load, min(c.Budget/mostPaused, 1))
-	return time.Duration(float64(pause) * share)
+	if c.Budget == 0 {
+		return pause
+	}
+	allowed := c.Budget + max(mostPaused-c.Budget, 0)*min(2*c.IdleShare, 1)
+	return time.Duration(float64(pause) * c.Budget / allowed)
 }
 
 func later(a, b time.Time) time.Time {

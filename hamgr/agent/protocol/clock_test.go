@@ -162,7 +162,7 @@ func TestNextEnd(t *testing.T) {
 // TestPartlyBusyGuest checks how long a guest that sends all the time is paused, depending on the load of its vCPUs.
 func TestPartlyBusyGuest(t *testing.T) {
 	const pause, epochs = 5 * time.Millisecond, 2000
-	for _, c := range []struct{ idleShare, want float64 }{{0, 0.1}, {0.25, 0.178}, {0.5, 0.4}, {15.0 / 16, 0.5}} {
+	for _, c := range []struct{ idleShare, want float64 }{{0, 0.1}, {0.25, 0.3}, {0.5, 0.5}, {15.0 / 16, 0.5}} {
 		g := newGuest(pause)
 		g.IdleShare = c.idleShare
 		began := g.now
