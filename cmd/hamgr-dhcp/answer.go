@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -12,54 +13,59 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// Server is a DHCP server: its tables, which both hosts have, and its configuration.
+// Server is a DHCP server. Its lease tables are replicated to the backup host.
 type Server struct {
 	Leases
 	config *Config
 }
 
-// request is a message of a client.
+// request is a client's message, with what the server has derived from it.
 type request struct {
 	*dhcpv4.DHCPv4
 	client client
 	subnet *Subnet
-	unused netip.Addr // nobody has answered from there
+	probed netip.Addr // the last address that was probed for this request, which is not probed again
 }
 
-// verdict is what comes of a request.
+// verdict is the server's decision about a request.
 type verdict struct {
-	say  dhcpv4.MessageType // none: the server is silent
-	addr netip.Addr         // that the client gets
-	try  netip.Addr         // may be in use: ask there, and decide again
-	sure bool               // it is in use
-	why  string             // for the log
+	reply    dhcpv4.MessageType // MessageTypeNone if the server does not reply
+	addr     netip.Addr         // the address to offer or lease
+	probe    netip.Addr         // if valid, the caller must check whether this address is in use, and decide again
+	conflict bool               // the address in probe counts as in use, so no ping is needed
+	reason   string             // for the log, and for the message of a NAK
 }
 
-// read understands a message. at is an address in the client's network, for messages that do not say where they come from.
-func (s *Server) read(m *dhcpv4.DHCPv4, at netip.Addr) (*request, error) {
+// parseRequest validates a message and identifies its client and subnet. The subnet is that of the relay, or, if the
+// message was not relayed, the one that contains at.
+func (s *Server) parseRequest(m *dhcpv4.DHCPv4, at netip.Addr) (*request, error) {
 	if relay := addr(m.GatewayIPAddr); !relay.IsUnspecified() {
 		at = relay
 	}
 	r := &request{DHCPv4: m, subnet: s.config.subnetOf(at)}
 	switch {
 	case m.OpCode != dhcpv4.OpcodeBootRequest || m.MessageType() == dhcpv4.MessageTypeNone:
-		return nil, fmt.Errorf("not a DHCP request")
+		return nil, errors.New("not a DHCP request")
 	case r.subnet == nil:
 		return nil, fmt.Errorf("no configured subnet contains %s, the network of client %s", at, m.ClientHWAddr)
 	}
-	r.client = client{id: byMAC(byte(m.HWType), string(m.ClientHWAddr)), mac: m.ClientHWAddr.String(), host: strings.Map(printable, m.HostName())}
+	r.client = client{
+		id:   idFromMAC(byte(m.HWType), string(m.ClientHWAddr)),
+		mac:  m.ClientHWAddr.String(),
+		host: strings.Map(printable, m.HostName()),
+	}
 	r.client.reserved = r.subnet.reserved[r.client.id].IsValid()
 	if id := m.GetOneOption(dhcpv4.OptionClientIdentifier); len(id) > 1 && !r.client.reserved {
 		r.client.id = string(id)
 	}
-	r.client.own = r.client.id + r.client.mac
+	r.client.cloneID = r.client.id + r.client.mac
 	if len(r.client.id) < 2 {
-		return nil, fmt.Errorf("the request does not identify its client")
+		return nil, errors.New("the request does not identify its client")
 	}
 	return r, nil
 }
 
-// printable drops what would confuse a terminal.
+// printable is a mapping for strings.Map that drops characters that could confuse a terminal.
 func printable(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r
@@ -67,115 +73,129 @@ func printable(r rune) rune {
 	return -1
 }
 
-// byMAC is the identifier of a client that has named no other. Many send just that (RFC 2132, 9.14).
-func byMAC(kind byte, mac string) string { return string([]byte{kind}) + mac }
+// idFromMAC returns the identifier of a client that does not send one. Many clients send this same value (RFC 2132,
+// section 9.14).
+func idFromMAC(hardwareType byte, mac string) string { return string([]byte{hardwareType}) + mac }
 
-// decide is the turn of a request (RFC 2131, 4.3).
+// decide handles a request within one transaction (RFC 2131, section 4.3).
 func (s *Server) decide(t vnf.Turn, r *request) verdict {
-	if _, clone := s.clients.Get(t, place{r.client.own, r.subnet.Net.Value.Addr()}); clone {
-		r.client.id = r.client.own
+	if _, clone := s.clients.Get(t, clientKey{r.client.cloneID, r.subnet.Net.Value.Addr()}); clone {
+		r.client.id = r.client.cloneID
 	}
-	switch a := addr(r.ClientIPAddr); r.MessageType() {
+	switch r.MessageType() {
 	case dhcpv4.MessageTypeDiscover:
 		return s.offer(t, r)
 	case dhcpv4.MessageTypeRequest:
 		return s.lease(t, r)
 	case dhcpv4.MessageTypeInform:
-		return verdict{say: dhcpv4.MessageTypeAck}
+		return verdict{reply: dhcpv4.MessageTypeAck}
 	case dhcpv4.MessageTypeRelease:
-		if s.has(t, a, r.client) {
-			s.end(t, a)
+		if a := addr(r.ClientIPAddr); s.holds(t, a, r.client) {
+			s.release(t, a)
 		}
 	case dhcpv4.MessageTypeDecline:
-		if a = addr(r.RequestedIPAddress()); s.has(t, a, r.client) {
-			s.keep(t, r.subnet, a, client{}, false, inUse)
-			return verdict{why: fmt.Sprintf("%s reported that %s is in use; not leasing it for %v", r.client.mac, a, inUse)}
+		if a := addr(r.RequestedIPAddress()); s.holds(t, a, r.client) {
+			s.assign(t, r.subnet, a, client{}, false, conflictTime)
+			const format = "%s reported that %s is in use; not leasing it for %v"
+			return verdict{reason: fmt.Sprintf(format, r.client.mac, a, conflictTime)}
 		}
 	}
 	return verdict{}
 }
 
+// offer handles a DHCPDISCOVER.
 func (s *Server) offer(t vnf.Turn, r *request) verdict {
 	a, ok := s.find(t, r.subnet, r.client, addr(r.RequestedIPAddress()))
-	other, since := s.other(t, r.subnet, a, r.client)
+	other, since := s.otherHolder(t, r.subnet, a, r.client)
 	switch {
 	case !ok:
-		return verdict{why: fmt.Sprintf("no address for %s: subnet %s is exhausted", r.client.mac, r.subnet.Net.Value)}
-	case other != "" && since < settling:
-		return verdict{try: a, sure: true}
-	case (other != "" || !s.has(t, a, r.client)) && a != r.unused && s.config.Probe > 0:
-		return verdict{try: a}
+		const format = "no address for %s: subnet %s is exhausted"
+		return verdict{reason: fmt.Sprintf(format, r.client.mac, r.subnet.Net.Value)}
+	case other != "" && since < settleTime:
+		return verdict{probe: a, conflict: true}
+	case (other != "" || !s.holds(t, a, r.client)) && s.needsProbe(r, a):
+		return verdict{probe: a}
 	}
-	s.keep(t, r.subnet, a, r.client, false, offered)
-	v := verdict{say: dhcpv4.MessageTypeOffer, addr: a}
+	s.assign(t, r.subnet, a, r.client, false, offerTime)
+	v := verdict{reply: dhcpv4.MessageTypeOffer, addr: a}
 	if other != "" {
-		v.why = fmt.Sprintf("leasing to %s the address %s, which %s held under the same client identifier", r.client.mac, a, other)
+		v.reason = fmt.Sprintf("leasing to %s the address %s, which %s held under the same client identifier",
+			r.client.mac, a, other)
 	}
 	return v
 }
 
-// taken notes that somebody uses an address that the client was about to get. If that is a machine with the same client
-// identifier, one is a clone of the other, and each gets an address of its own.
-func (s *Server) taken(t vnf.Turn, r *request, a netip.Addr) (why string) {
-	if other, _ := s.other(t, r.subnet, a, r.client); other != "" {
-		r.client.id = r.client.own
-		return fmt.Sprintf("%s and %s have the same client identifier and may be clones: %s stays with %[2]s", r.client.mac, other, a)
-	}
-	s.keep(t, r.subnet, a, client{}, false, inUse)
-	return fmt.Sprintf("%s is in use without a lease; not leasing it for %v", a, inUse)
+// needsProbe reports whether probing is enabled, and a has not been probed for this request yet.
+func (s *Server) needsProbe(r *request, a netip.Addr) bool {
+	return s.config.Probe > 0 && a != r.probed
 }
 
+// recordConflict records that the address that the client was about to receive is in use, and returns a line for the
+// log. If its user has the same client identifier, the two machines are clones, and each gets an address of its own.
+func (s *Server) recordConflict(t vnf.Turn, r *request, a netip.Addr) string {
+	if other, _ := s.otherHolder(t, r.subnet, a, r.client); other != "" {
+		r.client.id = r.client.cloneID
+		return fmt.Sprintf("%s and %s have the same client identifier and may be clones: %s stays with %[2]s",
+			r.client.mac, other, a)
+	}
+	s.assign(t, r.subnet, a, client{}, false, conflictTime)
+	return fmt.Sprintf("%s is in use without a lease; not leasing it for %v", a, conflictTime)
+}
+
+// lease handles a DHCPREQUEST.
 func (s *Server) lease(t vnf.Turn, r *request) verdict {
 	a, chosen := addr(r.RequestedIPAddress()), addr(r.ServerIdentifier())
-	known := s.has(t, a, r.client)
-	other, since := s.other(t, r.subnet, a, r.client)
+	known := s.holds(t, a, r.client)
+	other, since := s.otherHolder(t, r.subnet, a, r.client)
 	switch {
 	case !chosen.IsUnspecified() && chosen != s.config.Address.Value.Addr():
-		if lease, _ := s.addresses.Get(t, a); known && !lease.Told { // the client has chosen another server's offer
-			s.end(t, a)
+		// The client has chosen another server, so this server's offer is withdrawn.
+		if lease, _ := s.addresses.Get(t, a); known && !lease.Told {
+			s.release(t, a)
 		}
 		return verdict{}
-	case other != "" && since < settling:
-		return verdict{try: a, sure: true}
-	case other != "" && chosen.IsUnspecified() && a != r.unused && s.config.Probe > 0:
-		return verdict{try: a}
-	case a.IsUnspecified(): // it renews its lease
+	case other != "" && since < settleTime:
+		return verdict{probe: a, conflict: true}
+	case other != "" && chosen.IsUnspecified() && s.needsProbe(r, a):
+		return verdict{probe: a}
+	case a.IsUnspecified(): // the client is renewing its lease
 		a = addr(r.ClientIPAddr)
 	case chosen.IsUnspecified() && !known && r.subnet.Net.Value.Contains(a):
-		// It has started again. If it is not known here, another server may have its lease.
-		if other, ok := s.clients.Get(t, place{r.client.id, r.subnet.Net.Value.Addr()}); ok {
-			return verdict{say: dhcpv4.MessageTypeNak, why: fmt.Sprintf("%s has a lease for %s, not for %s", r.client.mac, other, a)}
+		// The client has rebooted. If this server does not know it, it stays silent, as another may have the lease.
+		if leased, ok := s.clients.Get(t, clientKey{r.client.id, r.subnet.Net.Value.Addr()}); ok {
+			reason := fmt.Sprintf("%s has a lease for %s, not for %s", r.client.mac, leased, a)
+			return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
 		}
-		if r.client.id != r.client.own {
+		if r.client.id != r.client.cloneID {
 			return verdict{}
 		}
 	}
-	why, reserved := fmt.Sprintf("%s cannot have %s", r.client.mac, a), r.subnet.reserved[r.client.id]
-	if r.client.reserved && a != reserved && s.free(t, reserved, r.client) {
-		if reserved != r.unused && s.config.Probe > 0 {
-			return verdict{try: reserved}
+	reason, reserved := fmt.Sprintf("%s cannot have %s", r.client.mac, a), r.subnet.reserved[r.client.id]
+	if r.client.reserved && a != reserved && s.available(t, reserved, r.client) {
+		if s.needsProbe(r, reserved) {
+			return verdict{probe: reserved}
 		}
-		why += fmt.Sprintf(": %s is reserved for it", reserved)
-	} else if r.subnet.gives(a, r.client.id) && s.free(t, a, r.client) {
-		s.keep(t, r.subnet, a, r.client, true, r.subnet.Lease.Value)
-		return verdict{say: dhcpv4.MessageTypeAck, addr: a}
+		reason += fmt.Sprintf(": %s is reserved for it", reserved)
+	} else if r.subnet.mayLease(a, r.client.id) && s.available(t, a, r.client) {
+		s.assign(t, r.subnet, a, r.client, true, r.subnet.Lease.Value)
+		return verdict{reply: dhcpv4.MessageTypeAck, addr: a}
 	}
-	if s.has(t, a, r.client) {
-		s.end(t, a)
+	if s.holds(t, a, r.client) {
+		s.release(t, a)
 	}
-	return verdict{say: dhcpv4.MessageTypeNak, why: why}
+	return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
 }
 
-// message is the verdict for the client.
-func (s *Server) message(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
-	m, err := dhcpv4.NewReplyFromRequest(r.DHCPv4, dhcpv4.WithMessageType(v.say),
+// buildReply returns the DHCP message for a verdict.
+func (s *Server) buildReply(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
+	m, err := dhcpv4.NewReplyFromRequest(r.DHCPv4, dhcpv4.WithMessageType(v.reply),
 		dhcpv4.WithOption(dhcpv4.OptServerIdentifier(s.config.Address.Value.Addr().AsSlice())))
 	switch {
 	case err != nil:
 		return nil, err
-	case v.say == dhcpv4.MessageTypeNak:
-		m.SetBroadcast() // relays, too, cannot reach the client at its address
-		m.UpdateOption(dhcpv4.OptMessage(v.why))
+	case v.reply == dhcpv4.MessageTypeNak:
+		m.SetBroadcast() // even a relay cannot reach the client at the refused address
+		m.UpdateOption(dhcpv4.OptMessage(v.reason))
 		return m, nil
 	case v.addr.IsValid():
 		m.YourIPAddr = v.addr.AsSlice()
@@ -200,7 +220,7 @@ func (s *Server) message(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
 	return m, nil
 }
 
-// addr is 0.0.0.0 if there is none.
+// addr converts an IPv4 address. It returns 0.0.0.0 if ip is missing or is not IPv4.
 func addr(ip net.IP) netip.Addr {
 	a, _ := netip.AddrFromSlice(ip.To4())
 	if !a.IsValid() {

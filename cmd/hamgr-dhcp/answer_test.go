@@ -206,7 +206,7 @@ func TestFull(t *testing.T) {
 		join(3)
 		s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
 		s.want(message(machine(0x99), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeOffer, "10.0.0.55")
-		time.Sleep(time.Hour - time.Minute + rest) // the first lease is over, and its address has rested
+		time.Sleep(time.Hour - time.Minute + reuseDelay) // the first lease is over, and its address has rested
 		s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
 		time.Sleep(2 * time.Second)
 		offer := s.want(message(machine(4), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeOffer, "")
@@ -237,7 +237,7 @@ func TestRefuse(t *testing.T) {
 		}
 		offer := s.say(message(machine(4), dhcpv4.MessageTypeDiscover))
 		s.want(wants(4, offer.YourIPAddr, other), dhcpv4.MessageTypeNone, "")
-		time.Sleep(rest + 2*time.Second)
+		time.Sleep(reuseDelay + 2*time.Second)
 		s.want(wants(5, offer.YourIPAddr, ours), dhcpv4.MessageTypeAck, offer.YourIPAddr.String())
 	})
 }
@@ -255,7 +255,7 @@ func TestDecline(t *testing.T) {
 			s.want(message(machine(1), dhcpv4.MessageTypeDecline, dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(ack.YourIPAddr))), dhcpv4.MessageTypeNone, "")
 		}
 		s.want(message(machine(1), dhcpv4.MessageTypeDiscover), dhcpv4.MessageTypeNone, "")
-		time.Sleep(inUse + rest + time.Second)
+		time.Sleep(conflictTime + reuseDelay + time.Second)
 		s.join(machine(1))
 	})
 }
@@ -268,15 +268,15 @@ func TestClones(t *testing.T) {
 		up := map[string]bool{}
 		ask := func(m *dhcpv4.DHCPv4) (v verdict) { // as answer does, but nobody is asked on the network
 			t.Helper()
-			r, err := s.read(m, s.config.Address.Value.Addr())
+			r, err := s.parseRequest(m, s.config.Address.Value.Addr())
 			must(t, err)
 			for range 4 {
 				err := s.f.Do(func(t vnf.Turn) {
-					if v = s.decide(t, r); !v.try.IsValid() {
+					if v = s.decide(t, r); !v.probe.IsValid() {
 						return
 					}
-					if r.unused = v.try; v.sure || up[v.try.String()] {
-						s.taken(t, r, v.try)
+					if r.probed = v.probe; v.conflict || up[v.probe.String()] {
+						s.recordConflict(t, r, v.probe)
 					}
 				})
 				must(t, err)
@@ -287,7 +287,7 @@ func TestClones(t *testing.T) {
 			t.Helper()
 			offer := ask(message(machine(n), dhcpv4.MessageTypeDiscover, id))
 			ack := ask(message(machine(n), dhcpv4.MessageTypeRequest, id, dhcpv4.WithOption(dhcpv4.OptServerIdentifier(net.IPv4(10, 0, 0, 53))), dhcpv4.WithOption(dhcpv4.OptRequestedIPAddress(offer.addr.AsSlice()))))
-			if ack.say != dhcpv4.MessageTypeAck || up[ack.addr.String()] {
+			if ack.reply != dhcpv4.MessageTypeAck || up[ack.addr.String()] {
 				t.Fatalf("machine %d gets %v", n, ack)
 			}
 			up[ack.addr.String()] = true
@@ -303,17 +303,17 @@ func TestClones(t *testing.T) {
 		if one == two {
 			t.Fatalf("two clones that start at once have %s", one)
 		}
-		time.Sleep(2 * settling)
-		if v := reboot(3, one); v.say != dhcpv4.MessageTypeNak {
+		time.Sleep(2 * settleTime)
+		if v := reboot(3, one); v.reply != dhcpv4.MessageTypeNak {
 			t.Errorf("a clone with the disk of the first, and its lease: %v", v)
 		}
 		start(3)
 		for n, a := range map[byte]string{1: one, 2: two} {
-			if v := reboot(n, a); v.say != dhcpv4.MessageTypeAck {
+			if v := reboot(n, a); v.reply != dhcpv4.MessageTypeAck {
 				t.Errorf("machine %d starts again: %v", n, v)
 			}
 		}
-		time.Sleep(2 * settling)
+		time.Sleep(2 * settleTime)
 		delete(up, one)
 		if a := start(4); a != one {
 			t.Errorf("a machine with a new network card had %s, and gets %s", one, a)
@@ -327,7 +327,7 @@ func TestReserved(t *testing.T) {
 	for _, more := range [][]dhcpv4.Modifier{nil, {id}} {
 		inSite(t, someConfig, func(s *site) {
 			ack, other := s.join(machine(1), more...), s.join(machine(2))
-			mine, wanted, client := ack.YourIPAddr.String(), addr(other.YourIPAddr), byMAC(1, string(machine(1)))
+			mine, wanted, client := ack.YourIPAddr.String(), addr(other.YourIPAddr), idFromMAC(1, string(machine(1)))
 			n := s.config.Subnets[0]
 			n.reserved[client] = wanted
 			n.pool = slices.DeleteFunc(n.pool, func(a netip.Addr) bool { return a == wanted })
@@ -335,7 +335,7 @@ func TestReserved(t *testing.T) {
 			s.want(renew, dhcpv4.MessageTypeAck, mine)
 			s.want(renewal(other), dhcpv4.MessageTypeNak, "")
 			s.want(renew, dhcpv4.MessageTypeAck, mine)
-			time.Sleep(rest + time.Second)
+			time.Sleep(reuseDelay + time.Second)
 			s.want(renew, dhcpv4.MessageTypeNak, "")
 			if got := s.join(machine(1), more...).YourIPAddr.String(); got != wanted.String() {
 				t.Errorf("%s is reserved, and it gets %s", wanted, got)

@@ -17,20 +17,20 @@ import (
 
 const defaultConfig = "/etc/hamgr/dhcp.yaml"
 
-// Config is the file that both hosts have.
+// Config is the configuration file, which must be the same on both hosts.
 type Config struct {
-	Name    string                      `yaml:"name"`    // by which hamgr knows the server
-	Address yamlfile.Line[netip.Prefix] `yaml:"address"` // of the service
-	Device  string                      `yaml:"device"`  // on which clients and relays are heard
-	Port    uint16                      `yaml:"port"`    // TCP, between the hosts
-	Hamgr   string                      `yaml:"hamgr"`   // its socket on this host
-	Socket  string                      `yaml:"socket"`  // for hamgr-dhcp leases
-	Probe   time.Duration               `yaml:"probe"`   // for how long somebody may say that an address is in use
+	Name    string                      `yaml:"name"`    // the name that is passed to hamgr protect
+	Address yamlfile.Line[netip.Prefix] `yaml:"address"` // the service address, which follows the active host
+	Device  string                      `yaml:"device"`  // the interface that faces the clients and relays
+	Port    uint16                      `yaml:"port"`    // the TCP port for replication between the hosts
+	Hamgr   string                      `yaml:"hamgr"`   // the socket of the local hamgr daemon
+	Socket  string                      `yaml:"socket"`  // the socket that hamgr-dhcp leases connects to
+	Probe   time.Duration               `yaml:"probe"`   // how long to wait for a ping reply before offering an address
 	Terms   `yaml:",inline"`
 	Subnets []*Subnet `yaml:"subnets"`
 }
 
-// Terms are what clients are told beside their address. Those of a subnet come before those of the file.
+// Terms are the options that clients receive with their address. A subnet's terms override the global ones.
 type Terms struct {
 	Lease  yamlfile.Line[time.Duration] `yaml:"lease"`
 	DNS    []yamlfile.Line[netip.Addr]  `yaml:"dns"`
@@ -45,8 +45,8 @@ type Subnet struct {
 	Reservations []Reservation               `yaml:"reservations"`
 	Terms        `yaml:",inline"`
 
-	pool     []netip.Addr // what anybody can get, in order
-	reserved map[string]netip.Addr
+	pool     []netip.Addr          // the addresses that any client can lease, sorted
+	reserved map[string]netip.Addr // reserved addresses, by client identifier
 }
 
 // Reservation keeps an address for one client.
@@ -55,21 +55,21 @@ type Reservation struct {
 	Address yamlfile.Line[netip.Addr] `yaml:"address"`
 }
 
-// addresses are the first and the last one of a range.
+// addresses holds the first and the last address of a range.
 type addresses [2]netip.Addr
 
-func (a *addresses) UnmarshalText(text []byte) (err error) {
-	first, last, ok := strings.Cut(string(text), "-")
-	if a[0], err = netip.ParseAddr(strings.TrimSpace(first)); ok && err == nil {
-		a[1], err = netip.ParseAddr(strings.TrimSpace(last))
-	}
-	if !ok || err != nil {
+func (a *addresses) UnmarshalText(text []byte) error {
+	first, last, _ := strings.Cut(string(text), "-")
+	var firstErr, lastErr error
+	a[0], firstErr = netip.ParseAddr(strings.TrimSpace(first))
+	a[1], lastErr = netip.ParseAddr(strings.TrimSpace(last))
+	if firstErr != nil || lastErr != nil {
 		return fmt.Errorf("%q is not a range such as 10.0.0.100-10.0.0.199", text)
 	}
 	return nil
 }
 
-// mac has the octets of a hardware address.
+// mac is a hardware address, as raw bytes.
 type mac string
 
 func (m *mac) UnmarshalText(text []byte) error {
@@ -78,11 +78,17 @@ func (m *mac) UnmarshalText(text []byte) error {
 	return err
 }
 
-// largestSubnet keeps the search for a free address short.
-const largestSubnet = 1 << 16
+// maxPoolSize limits the addresses in a subnet's ranges, which keeps the search for a free one short.
+const maxPoolSize = 1 << 16
 
 func loadConfig(path string) (*Config, error) {
-	c := &Config{Name: "dhcp", Port: vnf.DefaultPort, Hamgr: vnf.DefaultSocket, Socket: "/run/hamgr-dhcp/leases.sock", Probe: 500 * time.Millisecond}
+	c := &Config{
+		Name:   "dhcp",
+		Port:   vnf.DefaultPort,
+		Hamgr:  vnf.DefaultSocket,
+		Socket: "/run/hamgr-dhcp/leases.sock",
+		Probe:  500 * time.Millisecond,
+	}
 	c.Lease.Value = 12 * time.Hour
 	if err := yamlfile.Load(path, c, c.prepare); err != nil {
 		return nil, err
@@ -90,13 +96,14 @@ func loadConfig(path string) (*Config, error) {
 	return c, nil
 }
 
-// prepare says what is wrong first, or completes the subnets.
+// prepare validates the configuration, and fills in each subnet's defaults, reservations and pool.
 func (c *Config) prepare() error {
 	switch {
 	case c.Name == "":
 		return errors.New("name: empty; set the name that you will pass to hamgr protect")
 	case !c.Address.Value.Addr().Is4():
-		return errors.New("address: missing; set the server's IPv4 address with its prefix length, such as 10.0.0.53/24")
+		return errors.New("address: missing; set the server's IPv4 address with its prefix length, " +
+			"such as 10.0.0.53/24")
 	case c.Device == "":
 		return errors.New("device: missing; set the network interface that faces the clients, such as br0")
 	case !filepath.IsAbs(c.Socket):
@@ -129,6 +136,7 @@ func (c *Config) prepare() error {
 	return nil
 }
 
+// prepare validates the subnet, and computes its reservations and pool. The server's own address is never leased.
 func (n *Subnet) prepare(server netip.Addr) error {
 	network := n.Net.Value
 	if network != network.Masked() {
@@ -154,24 +162,26 @@ func (n *Subnet) prepare(server netip.Addr) error {
 	}
 	n.reserved = map[string]netip.Addr{}
 	for _, r := range n.Reservations {
-		client := byMAC(1, string(r.MAC.Value))
+		client := idFromMAC(1, string(r.MAC.Value))
 		switch _, twice := n.reserved[client]; {
 		case r.MAC.Value == "":
 			return r.Address.Errorf("a reservation needs a mac, such as 52:54:00:12:34:56")
 		case !network.Contains(r.Address.Value):
 			return r.MAC.Errorf("the reservation's address must be in %s", network)
 		case taken[r.Address.Value]:
-			return r.Address.Errorf("%s is not available: it is reserved twice, or is the address of the server, the router or the network", r.Address.Value)
+			return r.Address.Errorf("%s is not available: it is reserved twice, or is the address of the server, "+
+				"the router or the network", r.Address.Value)
 		case twice:
 			return r.MAC.Errorf("%s has two reservations in %s", net.HardwareAddr(r.MAC.Value), network)
 		}
 		taken[r.Address.Value] = true
 		n.reserved[client] = r.Address.Value
 	}
-	return n.fill(taken)
+	return n.fillPool(taken)
 }
 
-func (n *Subnet) fill(taken map[netip.Addr]bool) error {
+// fillPool adds the addresses of all ranges to the pool, except those that are taken.
+func (n *Subnet) fillPool(taken map[netip.Addr]bool) error {
 	for _, r := range n.Ranges {
 		first, last := r.Value[0], r.Value[1]
 		if !n.Net.Value.Contains(first) || !n.Net.Value.Contains(last) || last.Less(first) {
@@ -181,15 +191,18 @@ func (n *Subnet) fill(taken map[netip.Addr]bool) error {
 			if taken[a] {
 				continue
 			}
-			if n.pool = append(n.pool, a); len(n.pool) > largestSubnet {
-				return r.Errorf("the ranges of a subnet can contain at most %d addresses; %s has more", largestSubnet, n.Net.Value)
+			n.pool = append(n.pool, a)
+			if len(n.pool) > maxPoolSize {
+				return r.Errorf("the ranges of a subnet can contain at most %d addresses; %s has more",
+					maxPoolSize, n.Net.Value)
 			}
 		}
 	}
 	slices.SortFunc(n.pool, netip.Addr.Compare)
 	n.pool = slices.Compact(n.pool)
 	if len(n.pool)+len(n.reserved) == 0 {
-		return n.Net.Errorf("%s has no addresses to lease: add ranges, such as [10.0.0.100-10.0.0.199], or reservations", n.Net.Value)
+		return n.Net.Errorf("%s has no addresses to lease: add ranges, such as [10.0.0.100-10.0.0.199], "+
+			"or reservations", n.Net.Value)
 	}
 	return nil
 }
@@ -202,8 +215,8 @@ func broadcast(p netip.Prefix) netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// gives says that the subnet has the address for this client.
-func (n *Subnet) gives(a netip.Addr, client string) bool {
+// mayLease reports whether the address is in the pool, or is reserved for this client.
+func (n *Subnet) mayLease(a netip.Addr, client string) bool {
 	if reserved, ok := n.reserved[client]; ok && a == reserved {
 		return true
 	}
@@ -211,7 +224,7 @@ func (n *Subnet) gives(a netip.Addr, client string) bool {
 	return found
 }
 
-// subnetOf is nil if there is none.
+// subnetOf returns the subnet that contains a, or nil.
 func (c *Config) subnetOf(a netip.Addr) *Subnet {
 	for _, n := range c.Subnets {
 		if n.Net.Value.Contains(a) {

@@ -8,57 +8,60 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// Leases says who has which address. An entry stays after its end, until another client needs the address: so clients get the same again.
+// Leases holds the replicated lease tables. An expired lease stays in them until another client needs the address, so
+// that a returning client receives the same address again.
 type Leases struct {
 	addresses vnf.Table[netip.Addr, Lease]
-	clients   vnf.Table[place, netip.Addr]
+	clients   vnf.Table[clientKey, netip.Addr] // each client's most recent address
 }
 
-// place is a client in one of the subnets.
-type place struct {
+// clientKey identifies a client within one subnet.
+type clientKey struct {
 	Client string
 	Net    netip.Addr
 }
 
-// Lease is the use of an address.
+// Lease records that an address is offered, leased, or in use by an unknown machine.
 type Lease struct {
-	Client string // its identifier; empty while somebody unknown uses the address
+	Client string // the client identifier; empty if an unknown machine uses the address
 	MAC    string
 	Host   string
-	Told   bool  // the client may use the address; otherwise it is an offer
-	Until  int64 // in seconds since 1970
+	Told   bool  // the lease was acknowledged; otherwise it is only an offer
+	Until  int64 // the expiry, in Unix time
 }
 
 const (
-	offered = 30 * time.Second // for how long an offer is kept
-	inUse   = time.Hour        // for how long an address is left alone that somebody unknown uses
-
-	// rest is the time between the end of a lease and its address's next client. The clocks of two hosts may differ by that.
-	rest = time.Minute
-
-	// settling is how long a client may take until it answers from a new address.
-	settling = 30 * time.Second
+	// offerTime is how long an offered address is kept for the client.
+	offerTime = 30 * time.Second
+	// conflictTime is how long an address is not leased after an unknown machine was found to use it.
+	conflictTime = time.Hour
+	// reuseDelay is the time from the expiry of a lease until another client can have the address. It allows for
+	// clock skew between the two hosts.
+	reuseDelay = time.Minute
+	// settleTime is how long a client may take to start answering pings at a new address.
+	settleTime = 30 * time.Second
 )
 
-// client is who asks.
+// client is the sender of a request.
 type client struct {
 	id, mac, host string
-	own           string // its identifier once another machine has proved to have the same id
-	reserved      bool   // it has a reservation, and is known by its MAC
+	cloneID       string // replaces id once another machine has turned out to use the same id
+	reserved      bool   // the client has a reservation, and is identified by its MAC address
 }
 
-// of says that the client has the lease, or had it last.
-func (l Lease) of(c client) bool { return l.Client == c.id || c.reserved && l.MAC == c.mac }
+// belongsTo reports whether c holds the lease, or was the last to hold it.
+func (l Lease) belongsTo(c client) bool { return l.Client == c.id || c.reserved && l.MAC == c.mac }
 
-// has says that a client has the address, or had it last.
-func (l *Leases) has(t vnf.Turn, a netip.Addr, c client) bool {
+// holds reports whether c holds the address, or was the last to hold it.
+func (l *Leases) holds(t vnf.Turn, a netip.Addr, c client) bool {
 	lease, ok := l.addresses.Get(t, a)
-	return ok && lease.of(c)
+	return ok && lease.belongsTo(c)
 }
 
-// other is the MAC of another machine that has the address by the client's identifier, and how long ago it got or renewed that.
-// Either it is the same machine with another network card, or one of them is a clone.
-func (l *Leases) other(t vnf.Turn, n *Subnet, a netip.Addr, c client) (mac string, since time.Duration) {
+// otherHolder checks whether the address is held under c's identifier, but with a different MAC address. If so, it
+// returns that MAC address and the time since the lease was granted or renewed. Either the machine has a new network
+// card, or one of the two is a clone.
+func (l *Leases) otherHolder(t vnf.Turn, n *Subnet, a netip.Addr, c client) (mac string, since time.Duration) {
 	lease, ok := l.addresses.Get(t, a)
 	left := time.Unix(lease.Until, 0).Sub(t.Now())
 	if !ok || lease.Client != c.id || lease.MAC == c.mac || left <= 0 {
@@ -70,18 +73,18 @@ func (l *Leases) other(t vnf.Turn, n *Subnet, a netip.Addr, c client) (mac strin
 	return lease.MAC, n.Lease.Value - left
 }
 
-// free says that a client can get the address.
-func (l *Leases) free(t vnf.Turn, a netip.Addr, c client) bool {
+// available reports whether the address can be given to c.
+func (l *Leases) available(t vnf.Turn, a netip.Addr, c client) bool {
 	lease, ok := l.addresses.Get(t, a)
-	return !ok || lease.of(c) || time.Unix(lease.Until, 0).Add(rest).Before(t.Now())
+	return !ok || lease.belongsTo(c) || time.Unix(lease.Until, 0).Add(reuseDelay).Before(t.Now())
 }
 
-// find chooses an address: the reserved one, the one from last time, the one that the client asks for, one that nobody had yet, or the one
-// whose lease ended first.
+// find chooses an address for c. In order of preference, that is its reserved address, its previous address, the one
+// that it asks for, one that was never leased, or the one whose lease expired first.
 func (l *Leases) find(t vnf.Turn, n *Subnet, c client, wanted netip.Addr) (found netip.Addr, ok bool) {
-	last, _ := l.clients.Get(t, place{c.id, n.Net.Value.Addr()})
+	last, _ := l.clients.Get(t, clientKey{c.id, n.Net.Value.Addr()})
 	for _, a := range []netip.Addr{n.reserved[c.id], last, wanted} {
-		if a.IsValid() && n.gives(a, c.id) && l.free(t, a, c) {
+		if a.IsValid() && n.mayLease(a, c.id) && l.available(t, a, c) {
 			return a, true
 		}
 	}
@@ -94,32 +97,33 @@ func (l *Leases) find(t vnf.Turn, n *Subnet, c client, wanted netip.Addr) (found
 		if !used {
 			return a, true
 		}
-		if l.free(t, a, c) && (!ok || lease.Until < ended) {
+		if l.available(t, a, c) && (!ok || lease.Until < ended) {
 			found, ok, ended = a, true, lease.Until
 		}
 	}
 	return found, ok
 }
 
-// keep notes that the address is the client's for some time. An offer does not shorten a lease.
-func (l *Leases) keep(t vnf.Turn, n *Subnet, a netip.Addr, c client, told bool, d time.Duration) {
+// assign gives the address to c for the duration d, as a lease if acked is set and otherwise as an offer. An offer
+// does not shorten an existing lease.
+func (l *Leases) assign(t vnf.Turn, n *Subnet, a netip.Addr, c client, acked bool, d time.Duration) {
 	until := t.Now().Add(d).Unix()
 	old, ok := l.addresses.Get(t, a)
-	if ok && old.Client == c.id && !told && old.Until > until {
+	if ok && old.Client == c.id && !acked && old.Until > until {
 		return
 	}
-	before := place{old.Client, n.Net.Value.Addr()}
+	before := clientKey{old.Client, n.Net.Value.Addr()}
 	if last, _ := l.clients.Get(t, before); last == a && old.Client != c.id {
 		l.clients.Delete(t, before)
 	}
-	l.addresses.Put(t, a, Lease{c.id, c.mac, c.host, told, until})
+	l.addresses.Put(t, a, Lease{c.id, c.mac, c.host, acked, until})
 	if c.id != "" {
-		l.clients.Put(t, place{c.id, n.Net.Value.Addr()}, a)
+		l.clients.Put(t, clientKey{c.id, n.Net.Value.Addr()}, a)
 	}
 }
 
-// end ends what a client has. It gets the address again if it comes back early.
-func (l *Leases) end(t vnf.Turn, a netip.Addr) {
+// release ends the lease of an address now. Its client receives the address again unless another has taken it.
+func (l *Leases) release(t vnf.Turn, a netip.Addr) {
 	lease, _ := l.addresses.Get(t, a)
 	lease.Told, lease.Until = false, t.Now().Unix()
 	l.addresses.Put(t, a, lease)

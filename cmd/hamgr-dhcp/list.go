@@ -16,30 +16,31 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// Row is an address that nobody else can get.
+// Row is one line of hamgr-dhcp leases: an address that is not available to other clients.
 type Row struct {
 	Address netip.Addr `json:"address"`
-	State   string     `json:"state"` // leased, or in use by somebody who has no lease
-	MAC     string     `json:"mac"`   // of the client; of one that has declined the address
+	State   string     `json:"state"` // "leased", or "in use" by a machine without a lease
+	MAC     string     `json:"mac"`
 	Host    string     `json:"host"`
 	Until   time.Time  `json:"until"`
 }
 
-// list is what hamgr-dhcp leases gets.
-type list struct {
+// listResponse is the server's reply to hamgr-dhcp leases.
+type listResponse struct {
 	Error  string
 	Leases []Row
 }
 
-// tell answers those who ask at the unix socket for the leases.
-func (s *Server) tell(f *vnf.Function, ln net.Listener) error {
+// serveLists sends the current leases to each connection on the Unix socket, until the listener fails.
+func (s *Server) serveLists(f *vnf.Function, ln net.Listener) error {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
 			return err
 		}
-		var l list
-		if err := f.Do(func(t vnf.Turn) { l.Leases = s.list(t) }); errors.Is(err, vnf.ErrNotServing) {
+		var l listResponse
+		err = f.Do(func(t vnf.Turn) { l.Leases = s.list(t) })
+		if errors.Is(err, vnf.ErrNotServing) {
 			l.Error = s.config.Name + " is not active on this host; hamgr status shows where it runs"
 		} else if err != nil {
 			l.Error = err.Error()
@@ -50,8 +51,9 @@ func (s *Server) tell(f *vnf.Function, ln net.Listener) error {
 	}
 }
 
+// list returns the addresses that are leased or in use, sorted.
 func (s *Server) list(t vnf.Turn) []Row {
-	rows := []Row{} // in JSON, none is a list, too
+	rows := []Row{} // not nil, so that JSON output is [] and not null
 	for a, l := range s.addresses.All(t) {
 		row := Row{Address: a, State: "leased", MAC: l.MAC, Host: l.Host, Until: time.Unix(l.Until, 0)}
 		if l.Client == "" {
@@ -65,8 +67,9 @@ func (s *Server) list(t vnf.Turn) []Row {
 	return rows
 }
 
+// listenForLists listens on a Unix socket that only its owner can use. It replaces the socket of a killed process.
 func listenForLists(path string) (net.Listener, error) {
-	if old, err := os.Lstat(path); err == nil { // of a process that was killed
+	if old, err := os.Lstat(path); err == nil {
 		if old.Mode()&os.ModeSocket == 0 {
 			return nil, fmt.Errorf("socket: %s exists and is not a socket", path)
 		}
@@ -84,14 +87,15 @@ func listenForLists(path string) (net.Listener, error) {
 	return ln, nil
 }
 
-func askForList(path string) ([]Row, error) {
+// fetchList asks the local server for its leases.
+func fetchList(path string) ([]Row, error) {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
 		return nil, fmt.Errorf("hamgr-dhcp is not running on this host, or you are not root: %w", err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(time.Minute)) // while a backup is missing, the answer waits
-	var l list
+	_ = c.SetDeadline(time.Now().Add(time.Minute)) // the reply is delayed while the backup host is unreachable
+	var l listResponse
 	if err := json.NewDecoder(c).Decode(&l); err != nil {
 		return nil, fmt.Errorf("no response on %s: %w", path, err)
 	}
@@ -105,7 +109,8 @@ func printRows(w io.Writer, rows []Row) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "ADDRESS\tCLIENT\tHOST\tSTATE\tUNTIL")
 	for _, r := range rows {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", r.Address, cmp.Or(r.MAC, "-"), cmp.Or(r.Host, "-"), r.State, r.Until.Local().Format("2006-01-02 15:04:05 MST"))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", r.Address, cmp.Or(r.MAC, "-"), cmp.Or(r.Host, "-"), r.State,
+			r.Until.Local().Format("2006-01-02 15:04:05 MST"))
 	}
 	t.Flush()
 }

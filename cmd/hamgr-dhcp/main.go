@@ -1,6 +1,8 @@
-// Command hamgr-dhcp is a DHCP server whose leases outlive its host. It runs on two hosts, and hamgr says which of them serves.
+// Command hamgr-dhcp is a DHCP server whose leases survive a host failure. It runs on two hosts, and hamgr decides
+// which of them is active.
 //
-// A request is one turn of package vnf, and has a goroutine of its own. Its answer leaves when the other host has the lease.
+// Each request is handled in its own goroutine, as a transaction (vnf.Turn). The reply is sent only after the backup
+// host has the lease.
 package main
 
 import (
@@ -18,14 +20,8 @@ import (
 var release = "development"
 
 func main() {
-	var c *Config
-	path := defaultConfig
-	load := func() (err error) {
-		c, err = loadConfig(path)
-		return err
-	}
-	root := program.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, &path, load,
-		func(ctx context.Context) error { return run(ctx, c, program.Join(c.Name)) })
+	root := program.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, defaultConfig,
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.Join(c.Name)) })
 
 	format := "table"
 	leases := &cobra.Command{Use: "leases", Short: "List the leases", Args: cobra.NoArgs}
@@ -34,10 +30,11 @@ func main() {
 		if format != "table" && format != "json" {
 			return fmt.Errorf("unknown output %q: use -o table or -o json", format)
 		}
-		if err := load(); err != nil {
+		c, err := loadConfig(program.ConfigPath(cmd))
+		if err != nil {
 			return err
 		}
-		rows, err := askForList(c.Socket)
+		rows, err := fetchList(c.Socket)
 		if err != nil {
 			return err
 		}
@@ -53,7 +50,7 @@ func main() {
 	program.Main(root)
 }
 
-// run serves until the context ends, or something fails.
+// run serves DHCP requests and lease listings until ctx ends or either of them fails.
 func run(ctx context.Context, c *Config, start program.Start) error {
 	socket, err := listen(c.Device)
 	if err != nil {
@@ -71,8 +68,8 @@ func run(ctx context.Context, c *Config, start program.Start) error {
 	}
 	defer f.Close()
 	failed := make(chan error, 2)
-	go func() { failed <- s.follow(ctx, f, socket) }()
-	go func() { failed <- s.tell(f, lists) }()
+	go func() { failed <- s.serveDevice(ctx, f, socket) }()
+	go func() { failed <- s.serveLists(f, lists) }()
 	select {
 	case err := <-failed:
 		return err

@@ -20,15 +20,18 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// atOnce is how many requests are handled at a time. Clients whose request is dropped ask again.
-const atOnce = 512
+// maxConcurrentRequests limits the requests that are handled at a time. Clients retry if their request is dropped.
+const maxConcurrentRequests = 512
 
-// listen opens the socket for requests. It hears broadcasts, too, which one at the service's address would not.
+// listen opens the socket for requests. It is bound to the device and not to the service address, so that it also
+// receives broadcasts.
 func listen(device string) (*ipv4.PacketConn, error) {
 	c := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		return set(c, func(fd int) error {
-			// A host may answer from the service's address a moment before it has that.
-			return errors.Join(unix.BindToDevice(fd, device), unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_TRANSPARENT, 1))
+			// IP_TRANSPARENT lets a host reply from the service address just before the address is assigned to it.
+			return errors.Join(
+				unix.BindToDevice(fd, device),
+				unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_TRANSPARENT, 1))
 		})
 	}}
 	socket, err := c.ListenPacket(context.Background(), "udp4", fmt.Sprintf(":%d", dhcpv4.ServerPort))
@@ -40,7 +43,8 @@ func listen(device string) (*ipv4.PacketConn, error) {
 	case err != nil:
 		return nil, err
 	}
-	// The dnsmasq of a network of libvirt takes the port for all devices first, and then for its own one.
+	// libvirt's dnsmasq binds the port on all devices before it restricts itself to its own, so it needs SO_REUSEADDR
+	// here. The option is set after the bind, so that the bind still detects another server.
 	raw, err := socket.(*net.UDPConn).SyscallConn()
 	if err == nil {
 		err = set(raw, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
@@ -49,20 +53,22 @@ func listen(device string) (*ipv4.PacketConn, error) {
 	return p, errors.Join(err, p.SetControlMessage(ipv4.FlagDst, true))
 }
 
+// set runs option on the socket's file descriptor.
 func set(c syscall.RawConn, option func(fd int) error) error {
-	var refused error
-	err := c.Control(func(fd uintptr) { refused = option(int(fd)) })
-	return errors.Join(err, refused)
+	var optionErr error
+	err := c.Control(func(fd uintptr) { optionErr = option(int(fd)) })
+	return errors.Join(err, optionErr)
 }
 
-// follow serves until the context ends. A restart of the host's network may make the device anew, and a socket stays with the old one.
-func (s *Server) follow(ctx context.Context, f *vnf.Function, socket *ipv4.PacketConn) error {
+// serveDevice serves requests until ctx ends. A socket stays bound to a deleted device, so serveDevice opens a new one
+// when the device is recreated, for example by a restart of the host's network.
+func (s *Server) serveDevice(ctx context.Context, f *vnf.Function, socket *ipv4.PacketConn) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		number, served := numberOf(s.config.Device), make(chan error, 1)
+		index, served := deviceIndex(s.config.Device), make(chan error, 1)
 		go func() { served <- s.serve(f, socket) }()
-		for now := number; now == number || now == 0; now = numberOf(s.config.Device) {
+		for now := index; now == index || now == 0; now = deviceIndex(s.config.Device) {
 			select {
 			case err := <-served:
 				return err
@@ -81,8 +87,8 @@ func (s *Server) follow(ctx context.Context, f *vnf.Function, socket *ipv4.Packe
 	}
 }
 
-// numberOf is 0 while there is no such device.
-func numberOf(device string) int {
+// deviceIndex returns the interface index of a device, or 0 if it cannot be found.
+func deviceIndex(device string) int {
 	h, err := rtnl.Open()
 	if err != nil {
 		return 0
@@ -95,24 +101,24 @@ func numberOf(device string) int {
 	return link.Attrs().Index
 }
 
-// serve answers requests until the socket is closed. Where the function does not serve, it answers none.
+// serve handles requests until the socket is closed. On the backup host, requests are ignored.
 func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
-	places := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrentRequests)
 	for {
 		b := make([]byte, 1500)
-		n, about, from, err := socket.ReadFrom(b)
+		n, control, from, err := socket.ReadFrom(b)
 		if err != nil {
 			return err
 		}
-		places <- struct{}{}
+		slots <- struct{}{}
 		go func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			m, err := dhcpv4.FromBytes(b[:n])
 			if err != nil {
-				return // port 67 hears all kinds of things
+				return // not a DHCP message
 			}
 			at := s.config.Address.Value.Addr()
-			if about != nil && about.Dst.Equal(at.AsSlice()) && !addr(m.ClientIPAddr).IsUnspecified() {
+			if control != nil && control.Dst.Equal(at.AsSlice()) && !addr(m.ClientIPAddr).IsUnspecified() {
 				at = addr(m.ClientIPAddr) // the client renews its lease, perhaps from behind a router
 			}
 			answer, err := s.answer(f.Do, m, at)
@@ -126,59 +132,66 @@ func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
 	}
 }
 
-// answer returns what to send to a client, if anything. The backup knows it by then.
+// answer returns the reply to a message, or nil if there is none. When it returns, the backup host has the changes.
+// do runs a transaction, and at is passed to parseRequest.
 func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, at netip.Addr) (*dhcpv4.DHCPv4, error) {
-	r, err := s.read(m, at)
+	r, err := s.parseRequest(m, at)
 	if err != nil {
 		return nil, err
 	}
 	var v verdict
-	for range 4 { // addresses that others use without a lease are few
+	for range 4 { // few addresses are in use without a lease, so a few attempts suffice
 		if err := do(func(t vnf.Turn) { v = s.decide(t, r) }); err != nil {
 			return nil, err
 		}
-		if !v.try.IsValid() {
+		if !v.probe.IsValid() {
 			break
 		}
-		if r.unused = v.try; v.sure || s.inUse(v.try) {
-			if err := do(func(t vnf.Turn) { v.why = s.taken(t, r, v.try) }); err != nil {
+		r.probed = v.probe
+		if v.conflict || s.answersPing(v.probe) {
+			if err := do(func(t vnf.Turn) { v.reason = s.recordConflict(t, r, v.probe) }); err != nil {
 				return nil, err
 			}
-			log.Print(v.why)
+			log.Print(v.reason)
 		}
 	}
-	if v.why != "" {
-		log.Print(v.why)
+	if v.reason != "" {
+		log.Print(v.reason)
 	}
-	if v.say == dhcpv4.MessageTypeNone {
+	if v.reply == dhcpv4.MessageTypeNone {
 		return nil, nil
 	}
-	return s.message(r, v)
+	return s.buildReply(r, v)
 }
 
-// send finds the way to the client (RFC 2131, 4.1). One without an address is reached by a broadcast, and so is one that may not keep its
-// address, unless a router is between.
+// send delivers a reply (RFC 2131, section 4.1): through the relay if there is one, or else to the client's address.
+// It is broadcast if the client has no address, or if it is a NAK for a client on the local network.
 func (s *Server) send(socket *ipv4.PacketConn, m *dhcpv4.DHCPv4, client netip.Addr) error {
 	to := &net.UDPAddr{IP: net.IPv4bcast, Port: dhcpv4.ClientPort}
 	relay := addr(m.GatewayIPAddr)
+	localNak := m.MessageType() == dhcpv4.MessageTypeNak && s.config.Address.Value.Contains(client)
 	switch {
 	case !relay.IsUnspecified():
 		to = &net.UDPAddr{IP: relay.AsSlice(), Port: dhcpv4.ServerPort}
-	case !client.IsUnspecified() && (m.MessageType() != dhcpv4.MessageTypeNak || !s.config.Address.Value.Contains(client)):
+	case !client.IsUnspecified() && !localNak:
 		to.IP = client.AsSlice()
 	}
 	_, err := socket.WriteTo(m.ToBytes(), &ipv4.ControlMessage{Src: s.config.Address.Value.Addr().AsSlice()}, to)
 	return err
 }
 
-// inUse says that somebody answers from an address: a host that was configured by hand, or one that another server knows.
-func (s *Server) inUse(a netip.Addr) bool {
+// answersPing reports whether a machine responds at the address. It may have been configured manually, or have a
+// lease from another server.
+func (s *Server) answersPing(a netip.Addr) bool {
 	c, err := icmp.ListenPacket("ip4:icmp", s.config.Address.Value.Addr().String())
 	if err != nil {
-		return false // the client may still find out, and decline
+		return false // the client can still detect a conflict, and decline the address
 	}
 	defer c.Close()
-	echo := icmp.Message{Type: ipv4.ICMPTypeEcho, Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: []byte("hamgr-dhcp")}}
+	echo := icmp.Message{
+		Type: ipv4.ICMPTypeEcho,
+		Body: &icmp.Echo{ID: os.Getpid() & 0xffff, Data: []byte("hamgr-dhcp")},
+	}
 	b, err := echo.Marshal(nil)
 	if err != nil {
 		return false

@@ -12,17 +12,17 @@ import (
 
 const defaultConfig = "/etc/hamgr/nat.yaml"
 
-// Config is the file that both hosts have.
+// Config is the configuration file, which must be the same on both hosts.
 type Config struct {
-	Name    string                        `yaml:"name"`    // by which hamgr knows the NAT
-	Address yamlfile.Line[netip.Prefix]   `yaml:"address"` // to which others route their packets
-	Device  string                        `yaml:"device"`  // which gets that address
-	Outside yamlfile.Line[netip.Addr]     `yaml:"outside"` // that packets have outside
-	Inside  []yamlfile.Line[netip.Prefix] `yaml:"inside"`  // networks whose packets are translated
-	Mode    vnf.Mode                      `yaml:"mode"`    // what travels to the other host
-	Port    uint16                        `yaml:"port"`    // TCP, between the hosts
-	Hamgr   string                        `yaml:"hamgr"`   // its socket on this host
-	TUN     string                        `yaml:"tun"`     // the interface that the program makes
+	Name    string                        `yaml:"name"`    // the name that is passed to hamgr protect
+	Address yamlfile.Line[netip.Prefix]   `yaml:"address"` // the gateway address, which follows the active host
+	Device  string                        `yaml:"device"`  // the interface that receives the gateway address
+	Outside yamlfile.Line[netip.Addr]     `yaml:"outside"` // the source address of translated packets
+	Inside  []yamlfile.Line[netip.Prefix] `yaml:"inside"`  // the networks whose packets are translated
+	Mode    vnf.Mode                      `yaml:"mode"`    // how the state is replicated
+	Port    uint16                        `yaml:"port"`    // the TCP port for replication between the hosts
+	Hamgr   string                        `yaml:"hamgr"`   // the socket of the local hamgr daemon
+	TUN     string                        `yaml:"tun"`     // the name of the TUN interface to create
 }
 
 func loadConfig(path string) (*Config, error) {
@@ -39,7 +39,8 @@ func (c *Config) check() error {
 	case c.Name == "":
 		return errors.New("name: empty; set the name that you will pass to hamgr protect")
 	case !c.Address.Value.Addr().Is4():
-		return errors.New("address: missing; set the IPv4 gateway address with its prefix length, such as 192.0.2.10/24")
+		return errors.New("address: missing; set the IPv4 gateway address with its prefix length, " +
+			"such as 192.0.2.10/24")
 	case c.Device == "":
 		return errors.New("device: missing; set the network interface for the address, such as br0")
 	case !outside.Is4():
@@ -58,7 +59,8 @@ func (c *Config) check() error {
 			return n.Errorf("%s is not an IPv4 network", n.Value)
 		}
 	}
-	if i := slices.IndexFunc(c.Inside, func(n yamlfile.Line[netip.Prefix]) bool { return n.Value.Contains(outside) }); i >= 0 {
+	i := slices.IndexFunc(c.Inside, func(n yamlfile.Line[netip.Prefix]) bool { return n.Value.Contains(outside) })
+	if i >= 0 {
 		return c.Outside.Errorf("%s is within %s, which is an inside network", outside, c.Inside[i].Value)
 	}
 	return nil

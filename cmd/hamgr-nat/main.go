@@ -1,8 +1,9 @@
-// Command hamgr-nat translates addresses, and keeps its mappings on two hosts. It shows how a network function is written with package vnf.
+// Command hamgr-nat is a NAT gateway whose mappings are replicated to a second host. It is also the example of how to
+// write a network function with package vnf. A packet takes this path:
 //
-//	inside -> routes -> TUN device -> NAT.Packet -> the other host has the mapping -> TUN device -> routes -> outside
+//	inside -> routes -> TUN device -> NAT.Packet -> wait for replication -> TUN device -> routes -> outside
 //
-// One goroutine reads packets, and another frees the ports of silent flows.
+// One goroutine reads packets, and another frees the ports of idle flows.
 package main
 
 import (
@@ -19,39 +20,35 @@ import (
 var release = "development"
 
 func main() {
-	var c *Config
-	path := defaultConfig
-	load := func() (err error) {
-		c, err = loadConfig(path)
-		return err
-	}
-	program.Main(program.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, &path, load,
-		func(ctx context.Context) error { return run(ctx, c, program.Join(c.Name)) }))
+	program.Main(program.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, defaultConfig,
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.Join(c.Name)) }))
 }
 
-// run serves until the context ends, or something fails.
+// run translates packets until ctx ends or the TUN device fails.
 func run(ctx context.Context, c *Config, start program.Start) error {
 	device, err := openTUN(c.TUN)
 	if err != nil {
 		return err
 	}
 	defer device.Close()
-	defer unroute(c)
-	if err := route(c); err != nil {
+	defer removeRoutes(c)
+	if err := addRoutes(c); err != nil {
 		return err
 	}
 	n := &nat.NAT{Outside: c.Outside.Value.As4()}
 	for _, net := range c.Inside {
 		n.Inside = append(n.Inside, net.Value)
 	}
-	f, err := start(n, vnf.Config{Mode: c.Mode, Out: device, Address: c.Address.Value, Device: c.Device, Port: c.Port, Socket: c.Hamgr})
+	f, err := start(n, vnf.Config{
+		Mode: c.Mode, Out: device, Address: c.Address.Value, Device: c.Device, Port: c.Port, Socket: c.Hamgr,
+	})
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	go expire(ctx, n, f)
 	failed := make(chan error, 1)
-	go func() { failed <- read(device, f) }()
+	go func() { failed <- readPackets(device, f) }()
 	select {
 	case err := <-failed:
 		return err
@@ -60,19 +57,20 @@ func run(ctx context.Context, c *Config, start program.Start) error {
 	}
 }
 
-// expire frees the ports of silent flows, until the function is closed.
+// expire periodically frees the ports of idle flows, until ctx ends.
 func expire(ctx context.Context, n *nat.NAT, f *vnf.Function) {
 	for tick := time.NewTicker(10 * time.Second); ; {
 		select {
 		case <-tick.C:
-			_ = f.Do(n.Expire) // only the host that serves can do it
+			_ = f.Do(n.Expire) // fails on the backup host, which receives the deletions from the active one
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func read(device *os.File, f *vnf.Function) error {
+// readPackets passes each packet from the TUN device to the function.
+func readPackets(device *os.File, f *vnf.Function) error {
 	for b := make([]byte, 1<<16); ; {
 		n, err := device.Read(b)
 		if err != nil {

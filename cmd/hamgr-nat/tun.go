@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// table has the routes for packets from inside, and priority is that of the rules that lead there. Both are free on most hosts.
+// Policy rules send packets from the inside networks to a separate routing table. Most hosts use neither number.
 const (
-	table    = 7401
-	priority = 7401
+	routeTable   = 7401
+	rulePriority = 7401
 )
 
-// openTUN makes a device that gives and takes one IP packet at a time. It ends with the file.
+// openTUN creates a TUN device, which transfers one IP packet per read or write. Closing the file deletes the device.
 func openTUN(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -36,9 +36,10 @@ func openTUN(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// route has the kernel give the device what comes from inside, and what comes to the address outside.
-func route(c *Config) error {
-	if forwards, err := os.ReadFile("/proc/sys/net/ipv4/ip_forward"); err != nil || strings.TrimSpace(string(forwards)) != "1" {
+// addRoutes routes packets from the inside networks, and packets for the outside address, to the TUN device.
+func addRoutes(c *Config) error {
+	forwarding, err := os.ReadFile("/proc/sys/net/ipv4/ip_forward")
+	if err != nil || strings.TrimSpace(string(forwarding)) != "1" {
 		return errors.New("IP forwarding is disabled on this host; enable it with sysctl -w net.ipv4.ip_forward=1")
 	}
 	link, err := netlink.LinkByName(c.TUN)
@@ -48,13 +49,13 @@ func route(c *Config) error {
 	if err != nil {
 		return fmt.Errorf("tun: %s: %w", c.TUN, err)
 	}
-	at := link.Attrs().Index
+	index := link.Attrs().Index
 	routes := []netlink.Route{
-		{LinkIndex: at, Dst: network(netip.PrefixFrom(c.Outside.Value, 32))},
-		{LinkIndex: at, Dst: network(netip.MustParsePrefix("0.0.0.0/0")), Table: table},
+		{LinkIndex: index, Dst: ipNet(netip.PrefixFrom(c.Outside.Value, 32))},
+		{LinkIndex: index, Dst: ipNet(netip.MustParsePrefix("0.0.0.0/0")), Table: routeTable},
 	}
-	for _, n := range c.Inside { // between themselves, nothing is translated
-		routes = append(routes, netlink.Route{Dst: network(n.Value), Table: table, Type: unix.RTN_THROW})
+	for _, n := range c.Inside { // traffic between inside networks is not translated
+		routes = append(routes, netlink.Route{Dst: ipNet(n.Value), Table: routeTable, Type: unix.RTN_THROW})
 	}
 	for _, r := range routes {
 		if err := netlink.RouteReplace(&r); err != nil {
@@ -62,32 +63,33 @@ func route(c *Config) error {
 		}
 	}
 	for _, r := range rules(c) {
-		if err := netlink.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) { // after a kill it is still there
+		if err := netlink.RuleAdd(r); err != nil && !errors.Is(err, unix.EEXIST) { // a killed process leaves its rules
 			return fmt.Errorf("add the rule for packets from %s: %w", r.Src, err)
 		}
 	}
 	return nil
 }
 
-// unroute removes what does not end with the device.
-func unroute(c *Config) {
+// removeRoutes removes the rules and routes that the kernel does not delete with the TUN device.
+func removeRoutes(c *Config) {
 	for _, r := range rules(c) {
 		_ = netlink.RuleDel(r)
 	}
 	for _, n := range c.Inside {
-		_ = netlink.RouteDel(&netlink.Route{Dst: network(n.Value), Table: table, Type: unix.RTN_THROW})
+		_ = netlink.RouteDel(&netlink.Route{Dst: ipNet(n.Value), Table: routeTable, Type: unix.RTN_THROW})
 	}
 }
 
+// rules returns one policy rule for each inside network.
 func rules(c *Config) (all []*netlink.Rule) {
 	for _, n := range c.Inside {
 		r := netlink.NewRule()
-		r.Src, r.Table, r.Priority = network(n.Value), table, priority
+		r.Src, r.Table, r.Priority = ipNet(n.Value), routeTable, rulePriority
 		all = append(all, r)
 	}
 	return all
 }
 
-func network(p netip.Prefix) *net.IPNet {
+func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }

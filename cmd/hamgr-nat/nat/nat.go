@@ -1,4 +1,4 @@
-// Package nat translates addresses, and keeps its mappings on two hosts with package vnf.
+// Package nat implements source NAT for IPv4. Package vnf replicates its mappings to a second host.
 package nat
 
 import (
@@ -9,39 +9,39 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// NAT has hosts inside share one address outside. Both hosts have its tables.
+// NAT lets the hosts of the inside networks share one outside address. Its tables are replicated.
 type NAT struct {
-	Outside  [4]byte                       // the address that packets have outside
-	Inside   []netip.Prefix                // whose packets are translated
-	mappings vnf.Table[Endpoint, Mapping]  // by who has it inside
-	owners   vnf.Table[Endpoint, Endpoint] // by the port outside
+	Outside  [4]byte                       // the source address of translated packets
+	Inside   []netip.Prefix                // the networks whose packets are translated
+	mappings vnf.Table[Endpoint, Mapping]  // by inside endpoint
+	owners   vnf.Table[Endpoint, Endpoint] // the inside endpoint for each outside endpoint
 }
 
-// Mapping is the port outside of an end of flows inside.
+// Mapping is the outside port that is assigned to an inside endpoint.
 type Mapping struct {
 	Port  uint16
-	Ended bool  // TCP: one side has closed the connection
-	Until int64 // in seconds since 1970
+	Ended bool  // one side has closed the TCP connection
+	Until int64 // the expiry, in Unix time
 }
 
-// For how long a mapping is kept after a packet from inside (RFC 4787, 5382 and 5508).
+// How long a mapping lasts after the last packet from inside (RFC 4787, 5382 and 5508).
 const (
 	keepUDP   = 5 * time.Minute
 	keepTCP   = 2*time.Hour + 4*time.Minute
 	keepEnded = 4 * time.Minute
 	keepEcho  = time.Minute
 
-	// exactly is how well the end is known. So most packets change nothing.
-	exactly = 15 * time.Second
+	// expiryPrecision is how far the stored expiry may lag behind. Most packets therefore change no replicated state.
+	expiryPrecision = 15 * time.Second
 )
 
 const (
-	firstPort = 1024
-	ports     = 1<<16 - firstPort
-	tries     = 1000 // to find a free one
+	firstPort    = 1024
+	portCount    = 1<<16 - firstPort
+	maxPortTries = 1000
 )
 
-// Packet translates one packet, of either direction.
+// Packet translates one packet in either direction. It drops packets that it cannot translate.
 func (n *NAT) Packet(t vnf.Turn, b []byte) {
 	p := Packet(b)
 	if !p.OK() {
@@ -57,22 +57,24 @@ func (n *NAT) Packet(t vnf.Turn, b []byte) {
 			t.Send(p)
 			return
 		}
-		if p[9] == icmp { // it has one identifier for both ends
+		if p.proto() == icmp { // an echo has one identifier for both ends, so it cannot be translated twice
 			return
 		}
-		// Both are inside: the answer has to come back by the NAT (RFC 4787, REQ-9).
+		// Both ends are inside (hairpinning). The source is translated too, so that the reply also passes through the
+		// NAT (RFC 4787, REQ-9).
 	}
 	inside := p.End(Source)
 	m, ok := n.mappings.Get(t, inside)
 	if !ok {
-		if m.Port, ok = n.freePort(t, inside.Proto); !ok {
+		m.Port, ok = n.freePort(t, inside.Proto)
+		if !ok {
 			return
 		}
 		n.owners.Put(t, Endpoint{n.Outside, m.Port, inside.Proto}, inside)
 	}
 	before := m
-	m.keep(t.Now(), p)
-	if m.Ended != before.Ended || m.Until-before.Until > int64(exactly/time.Second) {
+	m.refresh(t.Now(), p)
+	if m.Ended != before.Ended || m.Until-before.Until > int64(expiryPrecision/time.Second) {
 		n.mappings.Put(t, inside, m)
 	}
 	p.SetEnd(Source, Endpoint{n.Outside, m.Port, inside.Proto})
@@ -84,27 +86,29 @@ func (n *NAT) isInside(addr []byte) bool {
 	return slices.ContainsFunc(n.Inside, func(net netip.Prefix) bool { return net.Contains(a) })
 }
 
-// keep says until when the mapping is needed after a packet.
-func (m *Mapping) keep(now time.Time, p Packet) {
+// refresh extends the mapping after a packet from inside.
+func (m *Mapping) refresh(now time.Time, p Packet) {
 	d := keepUDP
-	switch p[9] {
+	switch p.proto() {
 	case icmp:
 		d = keepEcho
 	case tcp:
 		const fin, syn, rst = 1, 2, 4
-		flags := p[p.header()+13]
+		flags := p[p.headerLen()+13]
 		m.Ended = flags&(fin|rst) != 0 || m.Ended && flags&syn == 0
-		if d = keepTCP; m.Ended {
+		d = keepTCP
+		if m.Ended {
 			d = keepEnded
 		}
 	}
 	m.Until = now.Add(d).Unix()
 }
 
+// freePort searches for an unused outside port, starting at a random one.
 func (n *NAT) freePort(t vnf.Turn, proto uint8) (uint16, bool) {
 	first := t.Rand()
-	for i := range uint64(tries) {
-		port := uint16(firstPort + (first+i)%ports)
+	for i := range uint64(maxPortTries) {
+		port := uint16(firstPort + (first+i)%portCount)
 		if _, taken := n.owners.Get(t, Endpoint{n.Outside, port, proto}); !taken {
 			return port, true
 		}
@@ -112,7 +116,7 @@ func (n *NAT) freePort(t vnf.Turn, proto uint8) (uint16, bool) {
 	return 0, false
 }
 
-// Expire frees the ports of flows that are silent. It is for a turn of its own.
+// Expire frees the ports of idle flows. Call it in a transaction of its own.
 func (n *NAT) Expire(t vnf.Turn) {
 	for inside, m := range n.mappings.All(t) {
 		if m.Until < t.Now().Unix() {

@@ -182,7 +182,7 @@ func TestFull(t *testing.T) {
 				got[port] = true
 			}
 		}
-		if len(got) < ports*9/10 || dropped == 0 {
+		if len(got) < portCount*9/10 || dropped == 0 {
 			t.Errorf("%d ports are in use, and %d packets were dropped", len(got), dropped)
 		}
 	})

@@ -2,87 +2,98 @@ package nat
 
 import "encoding/binary"
 
-// Protocols of IP.
+// IP protocol numbers.
 const (
 	icmp = 1
 	tcp  = 6
 	udp  = 17
 )
 
-// Which end of a packet.
+// The two ends of a packet, for End and SetEnd.
 const (
 	Source      = 0
 	Destination = 1
 )
 
-// Endpoint is one end of a flow. ICMP's echos have an identifier in place of a port.
+// Endpoint is one end of a flow. For an ICMP echo, Port is the identifier.
 type Endpoint struct {
 	Addr  [4]byte
 	Port  uint16
 	Proto uint8
 }
 
-// Packet is one of IPv4 that a NAT translates.
+// Packet is an IPv4 packet. Its other methods may be called only if OK returns true.
 type Packet []byte
 
-// headers are the shortest ones that have a port and a checksum.
-var headers = map[uint8]int{icmp: 8, tcp: 20, udp: 8}
+// minHeaderLen is the length of the shortest header of each supported protocol.
+var minHeaderLen = map[uint8]int{icmp: 8, tcp: 20, udp: 8}
 
-// checksums are where the protocols' headers have them.
-var checksums = map[uint8]int{icmp: 2, tcp: 16, udp: 6}
+// checksumOffset is the position of the checksum in each protocol's header.
+var checksumOffset = map[uint8]int{icmp: 2, tcp: 16, udp: 6}
 
-// OK is false for parts of packets, too: only the first part has a port.
+// OK reports whether the packet is TCP, UDP, or an ICMP echo request or reply. It rejects fragments, because only the
+// first one contains the ports.
 func (p Packet) OK() bool {
-	if len(p) < 20 || p[0]>>4 != 4 || p.header() < 20 || p[6]&0x3f|p[7] != 0 {
+	if len(p) < 20 || p[0]>>4 != 4 || p.headerLen() < 20 || p.isFragment() {
 		return false
 	}
-	least, known := headers[p[9]]
-	return known && len(p) >= p.header()+least && (p[9] != icmp || p[p.header()]&^8 == 0) // echo, and its answer
+	least, known := minHeaderLen[p.proto()]
+	return known && len(p) >= p.headerLen()+least && (p.proto() != icmp || p.isEcho())
 }
 
-func (p Packet) header() int { return int(p[0]&15) * 4 }
+func (p Packet) headerLen() int { return int(p[0]&15) * 4 }
+
+func (p Packet) proto() uint8 { return p[9] }
+
+// isFragment checks the more-fragments flag and the fragment offset.
+func (p Packet) isFragment() bool { return p[6]&0x3f|p[7] != 0 }
+
+// isEcho reports whether the ICMP type is 8 (echo request) or 0 (echo reply).
+func (p Packet) isEcho() bool { return p[p.headerLen()]&^8 == 0 }
 
 func (p Packet) addr(which int) []byte { return p[12+4*which:][:4] }
 
 func (p Packet) port(which int) []byte {
-	if p[9] == icmp {
-		return p[p.header()+4:][:2]
+	if p.proto() == icmp {
+		return p[p.headerLen()+4:][:2]
 	}
-	return p[p.header()+2*which:][:2]
+	return p[p.headerLen()+2*which:][:2]
 }
 
-// End is one end of its flow.
+// End returns the packet's Source or Destination.
 func (p Packet) End(which int) Endpoint {
-	return Endpoint{[4]byte(p.addr(which)), binary.BigEndian.Uint16(p.port(which)), p[9]}
+	return Endpoint{[4]byte(p.addr(which)), binary.BigEndian.Uint16(p.port(which)), p.proto()}
 }
 
-// SetEnd changes it, and corrects the checksums.
+// SetEnd rewrites the packet's Source or Destination, and updates the checksums.
 func (p Packet) SetEnd(which int, e Endpoint) {
-	addr, port, sum := p.addr(which), p.port(which), p[p.header()+checksums[p[9]]:]
-	old, now := sumOf(addr), sumOf(e.Addr[:])
-	fix(p[10:], old, now)
-	if p[9] == icmp { // its checksum does not cover addresses
-		old, now = 0, 0
+	addr, port, checksum := p.addr(which), p.port(which), p[p.headerLen()+checksumOffset[p.proto()]:]
+	oldSum, newSum := wordSum(addr), wordSum(e.Addr[:])
+	updateChecksum(p[10:], oldSum, newSum)
+	if p.proto() == icmp { // the ICMP checksum does not cover the addresses
+		oldSum, newSum = 0, 0
 	}
-	if p[9] != udp || binary.BigEndian.Uint16(sum) != 0 { // UDP may have none
-		fix(sum, old+sumOf(port), now+uint32(e.Port))
+	if p.proto() != udp || binary.BigEndian.Uint16(checksum) != 0 { // in UDP, zero means no checksum
+		updateChecksum(checksum, oldSum+wordSum(port), newSum+uint32(e.Port))
 	}
 	copy(addr, e.Addr[:])
 	binary.BigEndian.PutUint16(port, e.Port)
 }
 
-func sumOf(b []byte) (sum uint32) {
+// wordSum adds up b as 16-bit words.
+func wordSum(b []byte) (sum uint32) {
 	for ; len(b) > 1; b = b[2:] {
 		sum += uint32(binary.BigEndian.Uint16(b))
 	}
 	return sum
 }
 
-// fix corrects a checksum after a part of what it covers has changed (RFC 1624).
-func fix(at []byte, old, now uint32) {
-	sum := uint32(^binary.BigEndian.Uint16(at)) + now + 3*0xffff - old
+// updateChecksum adjusts the checksum in field after up to three words that add up to oldSum were replaced with words
+// that add up to newSum (RFC 1624).
+func updateChecksum(field []byte, oldSum, newSum uint32) {
+	sum := uint32(^binary.BigEndian.Uint16(field)) + newSum + 3*0xffff - oldSum
 	for sum > 0xffff {
 		sum = sum&0xffff + sum>>16
 	}
-	binary.BigEndian.PutUint16(at, ^uint16(sum))
+	binary.BigEndian.PutUint16(field, ^uint16(sum))
 }

@@ -1,4 +1,4 @@
-// Package program is what hamgr-dhcp and hamgr-nat have in common: network functions whose state hamgr keeps on two hosts.
+// Package program contains the command line that the network functions hamgr-dhcp and hamgr-nat share.
 package program
 
 import (
@@ -15,48 +15,60 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
-// New makes a program's command. load reads the file at path, which --config can change, and serve runs the function with it.
-func New(name, short, release string, path *string, load func() error, serve func(context.Context) error) *cobra.Command {
+// New returns a program's root command, with the subcommands serve and check. load reads the configuration file,
+// which is at path unless --config is given. serve runs the network function until its context ends.
+func New[Config any](
+	name, short, release, path string,
+	load func(path string) (Config, error),
+	serve func(context.Context, Config) error,
+) *cobra.Command {
 	root := &cobra.Command{Use: name, Short: short, Version: release, SilenceUsage: true, SilenceErrors: true}
-	root.PersistentFlags().StringVar(path, "config", *path, "configuration file; use the same one on all hosts")
-	root.AddCommand(
-		&cobra.Command{Use: "serve", Short: "Run the service on this host", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := load(); err != nil {
+	root.PersistentFlags().StringVar(&path, "config", path, "configuration file; use the same one on all hosts")
+	root.AddCommand(&cobra.Command{
+		Use:   "serve",
+		Short: "Run the service on this host",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			config, err := load(path)
+			if err != nil {
 				return err
 			}
-			return serve(cmd.Context())
-		}},
-		&cobra.Command{Use: "check", Short: "Validate the configuration file", Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := load(); err != nil {
+			return serve(cmd.Context(), config)
+		},
+	}, &cobra.Command{
+		Use:   "check",
+		Short: "Validate the configuration file",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if _, err := load(path); err != nil {
 				return err
 			}
-			fmt.Fprintln(cmd.OutOrStdout(), *path, "is right")
+			fmt.Fprintln(cmd.OutOrStdout(), path, "is right")
 			return nil
-		}})
+		},
+	})
 	return root
 }
 
-// Main runs a program's command, and ends the process. An error is one line.
+// ConfigPath returns the path of the configuration file, for subcommands that a program adds itself.
+func ConfigPath(cmd *cobra.Command) string { return cmd.Flag("config").Value.String() }
+
+// Main runs the root command until it returns or is interrupted. On an error, it prints one line and exits with 1.
 func Main(root *cobra.Command) {
-	log.SetFlags(0) // systemd's journal has the time
+	log.SetFlags(0) // systemd's journal adds timestamps
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, root)
+	err := root.ExecuteContext(ctx)
 	stop()
-	os.Exit(code)
-}
-
-func run(ctx context.Context, root *cobra.Command) int {
-	if err := root.ExecuteContext(ctx); err != nil {
+	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %s\n", root.Name(), strings.ReplaceAll(err.Error(), "\n", "; "))
-		return 1
+		os.Exit(1)
 	}
-	return 0
 }
 
-// Start makes a function of its state.
+// Start creates a network function that replicates the tables in state. Tests supply one that needs no hamgr daemon.
 type Start = func(state any, c vnf.Config) (*vnf.Function, error)
 
-// Join has hamgr on this host look after a function of that name.
+// Join returns a Start that registers the function with the local hamgr daemon under the given name.
 func Join(name string) Start {
 	return func(state any, c vnf.Config) (*vnf.Function, error) { return vnf.Join(name, state, c) }
 }
