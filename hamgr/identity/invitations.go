@@ -42,7 +42,9 @@ func Tokens(dir string) ([]TokenInfo, error) {
 		}
 		list = append(list, info)
 	}
-	slices.SortFunc(list, func(a, b TokenInfo) int { return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(list, func(a, b TokenInfo) int {
+		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.ID, b.ID))
+	})
 	return list, err
 }
 

@@ -5,5 +5,5 @@ import (
 	"os"
 )
 
-// lock is for managers, and these run Linux.
+// lock is not supported on Windows. Only managers need it, and they run on Linux.
 func lock(*os.File) error { return errors.ErrUnsupported }

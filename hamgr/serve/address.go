@@ -4,47 +4,45 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"gopkg.in/yaml.v3"
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/address"
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
-	// addressGrace is for how long a host that starts may take to get its address. Then hamgr keeps the one that it had.
+	// addressGrace is how long a booting host may take to get its address, before hamgr adds the address itself.
 	addressGrace = 15 * time.Second
-	// addressLimit bounds the wait at a start. systemd starts hamgr again then.
-	addressLimit = time.Minute
-	addressEvery = time.Second
+	// addressTimeout limits the wait for the address at startup. The daemon then exits, and systemd restarts it.
+	addressTimeout = time.Minute
+	// addressInterval is the time between two checks of the address.
+	addressInterval = time.Second
 	// clonePause keeps systemd from restarting a refused clone in a tight loop.
 	clonePause = 5 * time.Second
-	// renewEvery is much less than a kept address lasts.
-	renewEvery = 10 * time.Second
+	// renewInterval is the time between two renewals of a kept address. It is well below the address's lifetime.
+	renewInterval = 10 * time.Second
 
-	keptAdvice = "; hamgr keeps it for cluster traffic. To switch to the new address, run hamgr node set-address on that host"
+	keptAdvice = "; hamgr keeps it for cluster traffic. " +
+		"To switch to the new address, run hamgr node set-address on that host"
 )
 
-// atCertificate has this node use the address in its certificate, at which the others reach it, whatever its settings say. problem is for people;
-// empty: they say the same.
-func atCertificate(cfg *config.Config, who *identity.Identity) (problem string) {
+// useCertificateAddress replaces the configured address with the one in the node's certificate, which is where the
+// other nodes expect it. If the two differ, it returns a warning for the user.
+func useCertificateAddress(cfg *config.Config, who *identity.Identity) (problem string) {
 	if who.CheckAddr(cfg.Addr) == nil || who.Addr() == "" {
 		return ""
 	}
-	problem = fmt.Sprintf("its settings contain the address %s, but hamgr uses %s, at which the cluster knows it; remove addr from the settings and use hamgr node set-address", cfg.Addr, who.Addr())
+	problem = fmt.Sprintf("its settings contain the address %s, but hamgr uses %s, at which the cluster knows it; "+
+		"remove addr from the settings and use hamgr node set-address", cfg.Addr, who.Addr())
 	cfg.Addr = who.Addr()
 	if cfg.Managers[cfg.Node] != "" {
 		cfg.Managers = maps.Clone(cfg.Managers)
@@ -53,37 +51,34 @@ func atCertificate(cfg *config.Config, who *identity.Identity) (problem string) 
 	return problem
 }
 
-// ownAddress has this node reachable at its address, also when its host has lost that (package address).
-type ownAddress struct {
+// addressKeeper keeps this node reachable at its cluster address. If the host loses the address, for example to a new
+// DHCP lease, the keeper adds it back to the same interface for cluster traffic (see package address).
+type addressKeeper struct {
 	addr  netip.Addr
-	file  string // where the host had it last
-	place address.Place
+	file  string        // stores place across restarts
+	place address.Place // where the host last had the address
 	log   *slog.Logger
 	guard cloneGuard
 
-	kept    bool      // by this process or an earlier one; false: the host has the address itself
-	renewed time.Time // by this process
+	kept    bool      // the host has lost the address, and this process or an earlier one has added it back
+	renewed time.Time // when this process last renewed the kept address
 
-	beside map[netip.Addr]bool // nodes of another network that are on the same wire
-	looked time.Time           // for these
+	onLinkPeers map[netip.Addr]bool // nodes that are on the same link, but have an address in another subnet
+	lastSearch  time.Time           // when routeToPeers last searched for such nodes
 }
 
-func newOwnAddress(cfg config.Config, log *slog.Logger) *ownAddress {
-	a := &ownAddress{file: filepath.Join(cfg.DataDir, "address.yaml"), log: log, beside: map[netip.Addr]bool{}}
+func newAddressKeeper(cfg config.Config, log *slog.Logger) *addressKeeper {
+	a := &addressKeeper{file: filepath.Join(cfg.DataDir, "address.yaml"), log: log, onLinkPeers: map[netip.Addr]bool{}}
 	a.guard = cloneGuard{node: cfg.Node, dataDir: cfg.DataDir, witness: cfg.Witness}
-	a.addr, _ = netip.ParseAddr(cfg.Addr) // it was validated
-	text, err := os.ReadFile(a.file)
-	if err == nil {
-		err = yaml.Unmarshal(text, &a.place)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	a.addr, _ = netip.ParseAddr(cfg.Addr) // the configuration has been validated
+	if err := readYAML(a.file, &a.place); err != nil {
 		log.Warn("failed to read the last known interface of this host's address", "err", err)
 	}
 	return a
 }
 
 // admitMachine refuses a clone of this node, and otherwise records the machine for the next start.
-func (a *ownAddress) admitMachine(ctx context.Context, hasAddress bool) error {
+func (a *addressKeeper) admitMachine(ctx context.Context, hasAddress bool) error {
 	a.guard.now = thisMachine()
 	was, err := a.guard.recorded()
 	if err != nil {
@@ -102,8 +97,9 @@ func (a *ownAddress) admitMachine(ctx context.Context, hasAddress bool) error {
 	return nil
 }
 
-// await returns when the address can be used. It returns ErrClone before a clone could claim the address.
-func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
+// await waits until the node's address is usable, and adds it after addressGrace if the host has lost it. It returns
+// ErrClone before a clone could claim the address.
+func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 	for began := time.Now(); ; {
 		err := transport.Usable(a.addr)
 		if err == nil {
@@ -116,27 +112,30 @@ func (a *ownAddress) await(ctx context.Context, peers []netip.Addr) error {
 			}
 		}
 		if a.place.Interface != "" && overdue {
-			if _, keep := a.look(ctx, peers); keep != nil {
-				err = keep
-			} else if err = transport.Usable(a.addr); err == nil {
+			_, err = a.ensure(ctx, peers)
+			if err == nil {
+				err = transport.Usable(a.addr)
+			}
+			if err == nil {
 				return nil
 			}
 		}
-		if a.place.Interface == "" || time.Since(began) > addressLimit {
-			return fmt.Errorf("this host does not have its address %s: %w; if the address has changed permanently, run hamgr node set-address", a.addr, err)
+		if a.place.Interface == "" || time.Since(began) > addressTimeout {
+			return fmt.Errorf("this host does not have its address %s: %w; "+
+				"if the address has changed permanently, run hamgr node set-address", a.addr, err)
 		}
-		if err := wait.For(ctx, addressEvery); err != nil {
+		if err := wait.For(ctx, addressInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// awaitSecond says why a node has to do without its second address; empty: the host has it, or gets it soon.
+// awaitSecond waits up to addressGrace for the node's second address, if one is configured. If the host does not get
+// it, the result is a warning for the user.
 func awaitSecond(ctx context.Context, second string) (problem string) {
 	addr, err := netip.ParseAddr(second)
-	for began := time.Now(); err == nil; err = wait.For(ctx, addressEvery) {
-		unusable := transport.Usable(addr)
-		if unusable == nil {
+	for began := time.Now(); err == nil; err = wait.For(ctx, addressInterval) {
+		if transport.Usable(addr) == nil {
 			return ""
 		}
 		if time.Since(began) > addressGrace {
@@ -146,18 +145,18 @@ func awaitSecond(ctx context.Context, second string) (problem string) {
 	return ""
 }
 
-// resume takes over an address that an earlier process has kept, and returns the problem that look will find. It does not probe, so
-// the node can register with that problem at once.
-func (a *ownAddress) resume() (problem string) {
+// resume takes over an address that an earlier process has kept, and returns the problem that ensure will report. It
+// sends no probes, so the node can register with that problem immediately.
+func (a *addressKeeper) resume() (problem string) {
 	if _, has, err := address.Find(a.addr); err != nil || has || a.place.Interface == "" {
 		return ""
 	}
 	a.kept = true
-	return a.gone() + keptAdvice
+	return a.describeLoss() + keptAdvice
 }
 
-// look keeps the address if the host has lost it. problem is for people; empty: the host has it.
-func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem string, err error) {
+// ensure checks the address once. If the host has lost it, ensure keeps it and returns a warning for the user.
+func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem string, err error) {
 	place, has, err := address.Find(a.addr)
 	switch {
 	case err != nil:
@@ -169,27 +168,28 @@ func (a *ownAddress) look(ctx context.Context, peers []netip.Addr) (problem stri
 		}
 		a.kept, a.renewed = false, time.Time{}
 		if place != a.place {
-			err = errors.Join(err, a.note(place))
+			err = errors.Join(err, a.savePlace(place))
 		}
 		return "", err
-	case a.place.Interface == "": // one that no interface has, such as 127.0.0.2
+	case a.place.Interface == "": // no interface ever had the address, as with 127.0.0.2
 		return "", nil
 	}
-	problem = a.gone()
-	if time.Since(a.renewed) >= renewEvery {
+	problem = a.describeLoss()
+	if time.Since(a.renewed) >= renewInterval {
 		if err := a.place.Keep(ctx, a.addr, peers); err != nil {
 			return problem + fmt.Sprintf("; hamgr cannot keep it: %v", err), err
 		}
 		if a.renewed.IsZero() {
-			a.log.Warn("this host has lost its address; hamgr keeps it for cluster traffic", "addr", a.addr, "interface", a.place.Interface)
+			a.log.Warn("this host has lost its address; hamgr keeps it for cluster traffic",
+				"addr", a.addr, "interface", a.place.Interface)
 		}
 		a.kept, a.renewed = true, time.Now()
 	}
 	return problem + keptAdvice, nil
 }
 
-// gone says that the host has lost the address, for people.
-func (a *ownAddress) gone() string {
+// describeLoss tells the user which address the host has lost, and which it has instead.
+func (a *addressKeeper) describeLoss() string {
 	text := fmt.Sprintf("its address %s is gone from %s", a.addr, a.place.Interface)
 	if now := a.place.Others(); now != "" {
 		text += ", which has " + now
@@ -197,53 +197,55 @@ func (a *ownAddress) gone() string {
 	return text
 }
 
-func (a *ownAddress) note(place address.Place) error {
-	text, err := yaml.Marshal(place)
-	if err == nil {
-		err = durable.Replace(a.file, text)
-	}
+// savePlace records where the host has the address.
+func (a *addressKeeper) savePlace(place address.Place) error {
+	err := writeYAML(a.file, place)
 	if err == nil {
 		a.place = place
 	}
 	return err
 }
 
-// reach finds silent nodes that have an address of another network. It looks for them now and then.
-func (a *ownAddress) reach(ctx context.Context, silent []netip.Addr) {
-	if a.kept || time.Since(a.looked) < renewEvery {
+// routeToPeers adds direct routes to unreachable nodes that are on the same link but in another subnet, and renews the
+// routes that it added before. It does so at most once per renewInterval.
+func (a *addressKeeper) routeToPeers(ctx context.Context, unreachable []netip.Addr) {
+	if a.kept || time.Since(a.lastSearch) < renewInterval {
 		return
 	}
-	a.looked = time.Now()
-	for _, peer := range slices.AppendSeq(silent, maps.Keys(a.beside)) {
+	a.lastSearch = time.Now()
+	for _, peer := range slices.AppendSeq(unreachable, maps.Keys(a.onLinkPeers)) {
 		ok, err := a.place.Reach(ctx, a.addr, peer)
 		if err != nil && ctx.Err() == nil {
 			a.log.Warn("failed to set up a route to another node", "addr", peer, "err", err)
 		}
-		if delete(a.beside, peer); ok {
-			a.beside[peer] = true
+		delete(a.onLinkPeers, peer)
+		if ok {
+			a.onLinkPeers[peer] = true
 		}
 	}
 }
 
-// follow looks again and again until ctx ends, and reports what is wrong each time.
-func (a *ownAddress) follow(ctx context.Context, nodes func() (all, silent []netip.Addr), report func(problem string)) {
-	for said := ""; ; {
-		all, silent := nodes()
-		problem, err := a.look(ctx, all)
-		if err != nil && problem != said && ctx.Err() == nil {
+// run maintains the address and the routes until ctx ends. After each check it reports the current problem, or "".
+func (a *addressKeeper) run(
+	ctx context.Context, nodes func() (all, unreachable []netip.Addr), report func(problem string),
+) {
+	for previous := ""; ; {
+		all, unreachable := nodes()
+		problem, err := a.ensure(ctx, all)
+		if err != nil && problem != previous && ctx.Err() == nil {
 			a.log.Warn("the address of this host needs attention", "addr", a.addr, "err", err)
 		}
-		said = problem
+		previous = problem
 		report(problem)
-		a.reach(ctx, silent)
-		if wait.For(ctx, addressEvery) != nil {
+		a.routeToPeers(ctx, unreachable)
+		if wait.For(ctx, addressInterval) != nil {
 			return
 		}
 	}
 }
 
-// addresses are those of the nodes, and of these the ones that this node does not hear.
-func (n *Node) addresses() (all, silent []netip.Addr) {
+// addresses returns the addresses of all nodes, and of those from which this node receives no heartbeats.
+func (n *Node) addresses() (all, unreachable []netip.Addr) {
 	k, quiet := n.known(), map[string]string{}
 	for _, nodes := range []map[string]string{k.Managers, k.Others} {
 		for name, addr := range nodes {
@@ -255,10 +257,10 @@ func (n *Node) addresses() (all, silent []netip.Addr) {
 	return addresses(k.Managers, k.Others), addresses(quiet)
 }
 
-// OtherAddresses are those that this host has now where it had its address last, for people.
-func OtherAddresses(cfg config.Config) string { return newOwnAddress(cfg, Log(cfg)).place.Others() }
+// OtherAddresses lists, for the user, the current addresses of the interface that last had the node's address.
+func OtherAddresses(cfg config.Config) string { return newAddressKeeper(cfg, Log(cfg)).place.Others() }
 
-// addresses are those of other nodes, as far as they are addresses.
+// addresses parses the values of maps from node names to addresses, and skips those that are not IP addresses.
 func addresses(all ...map[string]string) (list []netip.Addr) {
 	for _, nodes := range all {
 		for _, text := range nodes {

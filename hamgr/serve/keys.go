@@ -110,7 +110,8 @@ func (n *Node) fetchHostKey(ctx context.Context, s core.State) error {
 		return nil
 	}
 	for _, addr := range n.otherHosts(s) {
-		if key, err := client.Get[apiv1.Octets](ctx, client.NewPeerClient(n.Endpoint, addr), "/v1/agent/host-key"); err == nil {
+		key, err := client.Get[apiv1.Octets](ctx, client.NewPeerClient(n.Endpoint, addr), "/v1/agent/host-key")
+		if err == nil {
 			return n.Endpoint.Identity.SaveHostKey(key)
 		}
 	}

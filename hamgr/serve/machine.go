@@ -20,15 +20,15 @@ import (
 // original, and must not be started here.
 var ErrClone = errors.New("this machine appears to be a clone")
 
-// machine describes what a copy of the system disk does not take with it. /etc/machine-id is of no use, because it
-// is copied too.
+// machine identifies a machine by properties that a copy of its system disk does not share. /etc/machine-id is of no
+// use, because it is copied too.
 type machine struct {
 	Hostname string   `yaml:"hostname"`
 	UUID     string   `yaml:"product_uuid,omitempty"` // from the firmware
 	MACs     []string `yaml:"macs,omitempty"`
 }
 
-// thisMachine leaves out what it cannot read. A missing value never counts as a difference.
+// thisMachine describes the local machine. It omits what it cannot read; a missing value never counts as a difference.
 func thisMachine() machine {
 	var m machine
 	m.Hostname, _ = os.Hostname()
@@ -39,7 +39,8 @@ func thisMachine() machine {
 	if err != nil {
 		return m
 	}
-	// Bridges and bonds derive their addresses from /etc/machine-id. A container has only a veth.
+	// Prefer physical cards, because bridges and bonds derive their addresses from /etc/machine-id. A container has
+	// only a veth.
 	byType := map[string][]string{}
 	for _, link := range links {
 		mac := link.Attrs().PermHWAddr
@@ -50,7 +51,8 @@ func thisMachine() machine {
 			byType[link.Type()] = append(byType[link.Type()], mac.String())
 		}
 	}
-	if m.MACs = byType["device"]; len(m.MACs) == 0 {
+	m.MACs = byType["device"]
+	if len(m.MACs) == 0 {
 		m.MACs = byType["veth"]
 	}
 	slices.Sort(m.MACs)
@@ -63,7 +65,7 @@ func (m machine) otherHardware(was machine) bool {
 		if m.UUID != was.UUID {
 			return true
 		}
-		if m.Hostname == was.Hostname { // only the network cards may be new
+		if m.Hostname == was.Hostname { // the same machine, at most with new network cards
 			return false
 		}
 	}
@@ -84,14 +86,7 @@ func (g cloneGuard) file() string { return filepath.Join(g.dataDir, "machine.yam
 
 // recorded returns the zero machine if there is no record, as after an upgrade from an older release.
 func (g cloneGuard) recorded() (was machine, err error) {
-	text, err := os.ReadFile(g.file())
-	if errors.Is(err, fs.ErrNotExist) {
-		return was, nil
-	}
-	if err == nil {
-		err = yaml.Unmarshal(text, &was)
-	}
-	if err != nil {
+	if err := readYAML(g.file(), &was); err != nil {
 		return machine{}, fmt.Errorf("read %s: %w", g.file(), err)
 	}
 	return was, nil
@@ -115,17 +110,34 @@ func (g cloneGuard) check(was machine, hasAddress bool) error {
 		ErrClone, g.node, difference, g.dataDir, g.file())
 }
 
-// record notes this machine as the node's own.
+// record stores the description of this machine, unless it equals the recorded one.
 func (g cloneGuard) record(was machine) error {
 	if g.now.Hostname == was.Hostname && g.now.UUID == was.UUID && slices.Equal(g.now.MACs, was.MACs) {
 		return nil
 	}
-	text, err := yaml.Marshal(g.now)
-	if err == nil {
-		err = durable.Replace(g.file(), text)
-	}
-	if err != nil {
+	if err := writeYAML(g.file(), g.now); err != nil {
 		return fmt.Errorf("write %s: %w", g.file(), err)
 	}
 	return nil
+}
+
+// readYAML decodes a file into v. A missing file is not an error, and leaves v unchanged.
+func readYAML(path string, v any) error {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return yaml.Unmarshal(text, v)
+}
+
+// writeYAML atomically replaces a file with the encoding of v.
+func writeYAML(path string, v any) error {
+	text, err := yaml.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return durable.Replace(path, text)
 }

@@ -53,11 +53,11 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	if who.Name != cfg.Node {
 		return fmt.Errorf("this node is named %s, but the certificate in %s belongs to %s; correct the name, or join again", cfg.Node, cfg.Identity, who.Name)
 	}
-	otherAddress := atCertificate(&cfg, who)
+	otherAddress := useCertificateAddress(&cfg, who)
 	if otherAddress != "" {
 		log.Warn(otherAddress)
 	}
-	own := newOwnAddress(cfg, log)
+	own := newAddressKeeper(cfg, log)
 	if err := own.await(ctx, addresses(cfg.Managers, cfg.Others)); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.report("second_addr", onePath)
 	endpoint.SetStanding(n.cluster.Standing)
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.cluster.LastKnown, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
-	defer n.watch()()
+	defer n.startWatchdog()()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -107,7 +107,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		return err
 	}
 	part("address", func(ctx context.Context) error {
-		own.follow(ctx, n.addresses, func(problem string) { n.report("address", problem) })
+		own.run(ctx, n.addresses, func(problem string) { n.report("address", problem) })
 		return nil
 	})
 	if !n.witness {

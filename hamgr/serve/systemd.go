@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"regexp"
+	"sync"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -16,27 +17,27 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Log is the log of a node's process.
+// Log returns the logger of a node's process.
 func Log(cfg config.Config) *slog.Logger {
 	return slog.New(slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: cfg.Level()})).With("node", cfg.Node)
 }
 
-// logOutput is where this process writes its log: the standard error.
+// logOutput returns standard error, with priority prefixes if it is connected to systemd's journal.
 func logOutput() io.Writer {
 	if toJournal, err := journal.StderrIsJournalStream(); err == nil && toJournal {
-		return priorities{os.Stderr}
+		return priorityWriter{os.Stderr}
 	}
 	return os.Stderr
 }
 
-// priorities writes lines with their priority before them, for journalctl -p: see sd-daemon(3).
-type priorities struct{ to io.Writer }
+// priorityWriter prefixes each log line with its syslog priority, so that journalctl -p works (see sd-daemon(3)).
+type priorityWriter struct{ to io.Writer }
 
-// lineLevel finds the level after the time, as slog writes it.
+// lineLevel matches the level, which slog writes after the time.
 var lineLevel = regexp.MustCompile(`^\S+ level=(ERROR|WARN|DEBUG)`)
 
-// Write takes one line.
-func (p priorities) Write(line []byte) (int, error) {
+// Write expects exactly one line per call, as slog provides.
+func (p priorityWriter) Write(line []byte) (int, error) {
 	priority := "<6>"
 	if m := lineLevel.FindSubmatch(line); m != nil {
 		priority = map[string]string{"ERROR": "<3>", "WARN": "<4>", "DEBUG": "<7>"}[string(m[1])]
@@ -45,34 +46,38 @@ func (p priorities) Write(line []byte) (int, error) {
 	return max(0, n-len(priority)), err
 }
 
-// logEvent keeps an event longer than the cluster remembers it. What inspectors are told as bad news is a warning.
+// logEvent writes an event to the log, which outlasts the cluster's own history. Events that raise an alarm with the
+// status "down" are logged as warnings.
 func logEvent(log *slog.Logger, e core.Event) {
 	level := slog.LevelInfo
 	if a, ok := alarm.From(e); ok && a.Details["status"] == "down" {
 		level = slog.LevelWarn
 	}
-	log.Log(context.Background(), level, "event", "what", e.Kind, "domain", e.Domain, "host", e.Node, "target", e.Target, "generation", e.Generation, "cause", e.Cause)
+	log.Log(context.Background(), level, "event", "what", e.Kind, "domain", e.Domain, "host", e.Node,
+		"target", e.Target, "generation", e.Generation, "cause", e.Cause)
 }
 
-// watch begins the watchdog. It goes on until stop is called, at the very end: a guest may still be restored while the
-// rest of hamgr ends.
-func (n *Node) watch() (stop func()) {
+// startWatchdog runs the watchdog until stop is called. Call stop last, because a guest may still be restored while the
+// rest of the daemon shuts down.
+func (n *Node) startWatchdog() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	over := make(chan struct{})
-	go func() {
-		defer close(over)
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		watchdog(ctx, n.Log, func() {
 			if check, ok := n.check.Load().(func()); ok {
 				check()
 			}
 		})
-	}()
-	return func() { cancel(); <-over }
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
-// watchdog tells systemd that hamgr goes on, for as long as check returns (WatchdogSec, sd_watchdog_enabled(3)). If it
-// does not, systemd ends hamgr and starts it again: the writes of a guest to its disks wait for a hamgr that hangs, and
-// not for one that is gone.
+// watchdog notifies systemd periodically, as long as check returns (WatchdogSec, sd_watchdog_enabled(3)). If check
+// hangs, systemd kills and restarts the daemon. This matters because a guest's disk writes wait for a hung daemon, but
+// not for a dead one.
 func watchdog(ctx context.Context, log *slog.Logger, check func()) {
 	limit, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {

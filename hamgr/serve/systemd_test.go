@@ -21,7 +21,7 @@ import (
 // TestPriorities: journalctl -p warning finds what somebody has to look at, whichever logger has written it.
 func TestPriorities(t *testing.T) {
 	var out bytes.Buffer
-	log := slog.New(slog.NewTextHandler(priorities{&out}, nil)).With("node", "h1")
+	log := slog.New(slog.NewTextHandler(priorityWriter{&out}, nil)).With("node", "h1")
 	log.Info("the level=WARN of another")
 	log.Error("broken")
 	logEvent(log, core.Event{Kind: core.Synced, Domain: "web1"})

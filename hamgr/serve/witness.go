@@ -24,40 +24,41 @@ import (
 )
 
 const (
-	// voteAgain is the time between two looks whether the witness is to vote.
-	voteAgain = time.Second
-	// voteTimeout bounds one change of the managers.
+	// voteInterval is the time between two attempts to make the witness a manager.
+	voteInterval = time.Second
+	// voteTimeout limits one change of the managers.
 	voteTimeout = 10 * time.Second
 )
 
-// Witness is the Role of a node that is no host: it only decides with the others.
+// Witness is the Role of a node that votes but runs no guests.
 type Witness struct{}
 
-// Register is Role's.
+// Register implements Role.
 func (Witness) Register(c *cluster.Config) { c.Witness = true }
 
-// Watch is Role's. Also hosts that know nothing of witnesses see that there is no room for replicas.
+// Watch implements Role. It reports no free memory, so that even older hosts, which do not know about witnesses, place
+// no replica here.
 func (Witness) Watch(d *detector.Config, _ Parts) { d.MemoryFree = func() uint64 { return 0 } }
 
-// Start is Role's.
+// Start implements Role.
 func (Witness) Start(n *Node, part Parts) (api.Agent, error) {
 	part("witness", func(ctx context.Context) error {
 		if err := n.Join(ctx); err != nil {
 			return err
 		}
-		n.vote(ctx)
+		n.obtainVote(ctx)
 		return nil
 	})
 	return newNoGuests(n.Config, n.Network), nil
 }
 
-// votedFile is beside the cluster's log, and goes with it: it says that this witness has had its vote.
+// votedFile records that this witness has been a manager. It is in the Raft directory, and is deleted with the log.
 const votedFile = "voted"
 
-// vote gets this witness its vote, once. If somebody takes that away, it stays away.
-func (n *Node) vote(ctx context.Context) {
+// obtainVote makes this witness a manager. It does so only once, so that an operator can take the vote away again.
+func (n *Node) obtainVote(ctx context.Context) {
 	voted := filepath.Join(RaftDir(n.Config.DataDir), votedFile)
-	for said := ""; ; {
+	for lastError := ""; ; {
 		if _, err := os.Stat(voted); err == nil {
 			return
 		}
@@ -68,18 +69,19 @@ func (n *Node) vote(ctx context.Context) {
 		} else if next := nextManager(s, n.Config.Node); next != "" {
 			err = n.addManager(ctx, next)
 		}
-		if err != nil && err.Error() != said && ctx.Err() == nil {
-			said = err.Error()
+		if err != nil && err.Error() != lastError && ctx.Err() == nil {
+			lastError = err.Error()
 			n.Log.Warn("this witness does not have a vote yet", "err", err)
 		}
-		if wait.For(ctx, voteAgain) != nil {
+		if wait.For(ctx, voteInterval) != nil {
 			return
 		}
 	}
 }
 
-// nextManager is who is to be a manager next, so that a witness is of use: an odd number of them decides, and one alone is no better with
-// one more. So a second host comes before the witness, and a witness that would make the number even waits until one of the others has gone.
+// nextManager returns the node that should become a manager next, or "" if the witness has to wait. The witness is
+// useful only as the vote that makes the number of managers odd. With a single manager, a second host is therefore
+// added first. With three or five, the witness waits until one of them is removed.
 func nextManager(s core.State, witness string) string {
 	switch n := len(s.Managers); {
 	case n == 1:
@@ -101,25 +103,27 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()
-	at := client.NewPeerClient(n.Endpoint, leader)
-	at.User = "witness " + n.Config.Node
-	if err := at.Do(ctx, http.MethodPost, "/v1/managers/"+url.PathEscape(name)+"?unasked", nil, nil); err != nil {
+	leaderClient := client.NewPeerClient(n.Endpoint, leader)
+	leaderClient.User = "witness " + n.Config.Node
+	path := "/v1/managers/" + url.PathEscape(name) + "?unasked"
+	if err := leaderClient.Do(ctx, http.MethodPost, path, nil, nil); err != nil {
 		return fmt.Errorf("make %s a manager: %w", name, err)
 	}
 	return nil
 }
 
-// noGuests is the api.Agent of a witness.
+// noGuests is the api.Agent of a witness. It answers the requests that apply to every node, and rejects the others.
 type noGuests struct {
 	hosts.Host
 	network hosts.Network
 	cfg     config.Config
 }
 
-// newNoGuests has all questions about guests fail before anybody is asked.
+// newNoGuests embeds a client that cannot load its identity, so each request about a guest fails without being sent.
 func newNoGuests(cfg config.Config, network hosts.Network) noGuests {
 	refuse := func() (*identity.Identity, error) {
-		return nil, apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list", "%s is a witness, and has no guests", cfg.Node)
+		return nil, apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list",
+			"%s is a witness, and has no guests", cfg.Node)
 	}
 	return noGuests{hosts.Over(client.NewClient("https://witness", refuse)), network, cfg}
 }
@@ -135,29 +139,31 @@ func (w noGuests) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 func (noGuests) ServeFunction(_ string, conn io.ReadWriteCloser) error { return conn.Close() }
 
 const (
-	// diskTries writes are measured, and the slowest counts.
-	diskTries = 5
-	// A vote is on the voter's disk before it counts, which takes about three such writes. With slowDisk it may come too late for an
-	// election, and with uselessDisk all do.
+	// diskTestWrites is the number of writes that Check times. The slowest one counts.
+	diskTestWrites = 5
+	// A node must store its vote before it answers, which takes about three such writes. If a write takes longer than
+	// slowDisk, votes may be too late for an election. If it takes longer than uselessDisk, they always are.
 	slowDisk    = 100 * time.Millisecond
 	uselessDisk = 400 * time.Millisecond
 )
 
-// Check measures what a witness needs: a disk that keeps the log.
+// Check tests the only requirement of a witness: a disk that is fast enough for the Raft log.
 func (w noGuests) Check(context.Context) []apiv1.CheckResult {
-	r := apiv1.CheckResult{Name: "disk", OK: true}
+	r := apiv1.CheckResult{Name: "disk"}
 	file := filepath.Join(w.cfg.DataDir, "check")
 	defer os.Remove(file)
 	var slowest time.Duration
-	for range diskTries {
+	for range diskTestWrites {
 		began := time.Now()
 		if err := durable.Replace(file, []byte("hamgr check")); err != nil {
-			return []apiv1.CheckResult{{Name: "disk", Detail: err.Error(), Advice: "free some space there, or set data_dir to another disk" + config.InFile}}
+			r.Detail, r.Advice = err.Error(), "free some space there, or set data_dir to another disk"+config.InFile
+			return []apiv1.CheckResult{r}
 		}
 		slowest = max(slowest, time.Since(began))
 	}
 	r.Detail = fmt.Sprintf("the slowest test write in %s took %d ms", w.cfg.DataDir, slowest.Milliseconds())
-	if r.OK = slowest <= uselessDisk; slowest > slowDisk {
+	r.OK = slowest <= uselessDisk
+	if slowest > slowDisk {
 		r.Advice = "leader elections may be slow: set data_dir to a faster disk, or election_timeout to 2s on all nodes"
 	}
 	return []apiv1.CheckResult{r}

@@ -1,9 +1,11 @@
-// Package switches has hardware switches send the new flows of a scale group straight to the host of the member that serves them. Without a
-// switch they come to the host of the member that is heard, which sends them on (package steer).
+// Package switches programs network switches to send a scale group's new flows directly to the host of the member
+// that serves them. Without a switch, all frames go to the front member, the one that answers ARP for the group
+// (Heard in the code), and its host forwards them (package steer).
 //
-//	switches.go     the kinds of switches, and what each has to do
-//	rules.go        the rules of a group, from its slots
-//	openvswitch.go  Open vSwitch, through ovs-ofctl
+//	switches.go     the Switch interface and its configuration
+//	rules.go        computes a group's rules from its slots
+//	openvswitch.go  the driver for Open vSwitch, which uses ovs-ofctl
 //
-// A switch knows no flows, and sends old ones to the wrong member, too. The taps correct that. There are no goroutines here.
+// A switch does not track flows, so after the slots change it sends existing flows to the wrong member. The filters on
+// the members' taps correct that. This package starts no goroutines.
 package switches

@@ -8,38 +8,40 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Rules are those of one scale group. They are for TCP and UDP, over IPv4 and IPv6, and not for fragments, which lack ports.
+// Rules are the switch rules of one scale group. They match TCP and UDP over IPv4 and IPv6, except fragments, which
+// have no ports.
 type Rules struct {
 	Rules []Rule
-	// Own are addresses that only the member has that is heard. What is sent to them stays its own.
+	// Own lists the addresses that belong to the front member alone. Packets for them are not redirected.
 	Own []netip.Addr
 }
 
-// SentOn begins the source address of frames that stay as they are: another member's host has sent them on, and knows better (package steer,
-// which is for Linux alone).
+// SentOn is the prefix of the source MAC address of frames that a member's host has already forwarded. The switch does
+// not redirect these, because the host knows the flow. It repeats a value of package steer, which builds only on Linux.
 var SentOn = [4]byte{0x02, 'h', 'a', 's'}
 
-// Rule gives frames that are for the member that is heard to another one.
+// Rule redirects matching frames from the front member to another member.
 type Rule struct {
-	Heard, Member string // MACs: the destination that a frame has, and the one that it gets
-	// These bits decide. Those of the address are its last ones.
+	Heard, Member string // the frame's destination MAC address, and its replacement
+	// A frame matches if all three patterns match. SourceAddress applies to the last 16 bits of the address.
 	SourcePort, TargetPort, SourceAddress Bits
 }
 
-// Bits fit a number that has this value where the mask has ones.
+// Bits is a pattern that matches the numbers n for which n&Mask == Value.
 type Bits struct{ Value, Mask uint16 }
 
-// Group is what its rules are made from.
+// Group describes a scale group, as far as its rules depend on it. Members are identified by their index.
 type Group struct {
-	Slots []int      // the member that gets new flows, by slot
-	Heard int        // the member that all frames are for
-	MACs  [][]string // for each network that is divided, those of the members
-	Own   []netip.Addr
-	// ByClient: the slot is that of the client's address, and not of the ports.
+	Slots []int        // for each slot, the member that receives its new flows
+	Heard int          // the front member, to which clients address all frames
+	MACs  [][]string   // the members' MAC addresses, for each load-balanced network
+	Own   []netip.Addr // see Rules.Own
+	// ByClient means that a flow's slot is derived from the client's address instead of the ports.
 	ByClient bool
 }
 
-// Rules are as few as blocks of slots allow: half of the slots takes two, a quarter four; by the client's address it is one each.
+// Rules returns the fewest rules that blocks of slots allow. A block is the set of slots that one Bits pattern matches.
+// A block of half the slots needs two rules, and a quarter needs four. With ByClient, each block needs one rule.
 func (g Group) Rules() Rules {
 	out := Rules{}
 	for _, member := range slices.Compact(slices.Sorted(slices.Values(g.Slots))) {
@@ -58,7 +60,7 @@ func (g Group) Rules() Rules {
 	return out
 }
 
-// blocks are the cheapest ones that have all slots of a member, and no other. They may overlap.
+// blocks returns the blocks that cover exactly a member's slots with the fewest rules. The blocks may overlap.
 func (g Group) blocks(member int) []Bits {
 	var owned uint16
 	for slot, owner := range g.Slots {
@@ -66,28 +68,31 @@ func (g Group) blocks(member int) []Bits {
 			owned |= 1 << slot
 		}
 	}
+	// cover finds the best blocks for a set of slots, by trying each block that contains the first of them. Its
+	// results are cached in known.
 	known := map[uint16][]Bits{0: nil}
-	var cover func(left uint16) []Bits
-	cover = func(left uint16) (best []Bits) {
-		if b, ok := known[left]; ok {
+	var cover func(uncovered uint16) []Bits
+	cover = func(uncovered uint16) (best []Bits) {
+		if b, ok := known[uncovered]; ok {
 			return b
 		}
-		first := uint16(bits.TrailingZeros16(left))
+		first := uint16(bits.TrailingZeros16(uncovered))
 		for mask := range uint16(core.ScaleSlots) {
 			block := Bits{first & mask, mask}
-			if has := block.slots(); has&^owned == 0 {
-				list := append(slices.Clone(cover(left&^has)), block)
+			if covered := block.slots(); covered&^owned == 0 {
+				list := append(slices.Clone(cover(uncovered&^covered)), block)
 				if best == nil || g.cost(list) < g.cost(best) {
 					best = list
 				}
 			}
 		}
-		known[left] = best
+		known[uncovered] = best
 		return best
 	}
 	return cover(owned)
 }
 
+// slots returns the slots that b matches, as a bit set.
 func (b Bits) slots() (set uint16) {
 	for slot := range uint16(core.ScaleSlots) {
 		if slot&b.Mask == b.Value {
@@ -97,6 +102,7 @@ func (b Bits) slots() (set uint16) {
 	return set
 }
 
+// cost returns the number of rules that the blocks need.
 func (g Group) cost(blocks []Bits) (rules int) {
 	for _, b := range blocks {
 		rules += len(g.rules(b, Rule{}))
@@ -104,7 +110,8 @@ func (g Group) cost(blocks []Bits) (rules int) {
 	return rules
 }
 
-// rules are those of a block. A slot is bits 1 to 4 of one port XOR those of the other, so there is a rule for each value of one port's.
+// rules returns the copies of r that match block b. A flow's slot is bits 1 to 4 of the XOR of its two ports. A switch
+// cannot compute that, so there is one rule for each value of the source port's masked bits.
 func (g Group) rules(b Bits, r Rule) (out []Rule) {
 	if g.ByClient {
 		r.SourceAddress = b

@@ -10,21 +10,22 @@ import (
 	"time"
 )
 
-// Switch is one that can mask bits of a packet's ports. Any goroutine may use it. Each call ends with its context, or after some seconds.
+// Switch is a network switch that can match a packet's ports with a bit mask. It is safe for concurrent use. Each call
+// returns when its context ends, or after a timeout of a few seconds.
 type Switch interface {
-	// Check says why the switch could not hold these rules beside what it has. It changes nothing.
+	// Check returns an error if the switch cannot hold these rules in addition to its current ones. It changes nothing.
 	Check(ctx context.Context, r Rules) error
-	// Replace has these rules instead of all that the group had, at one moment. They end after Lifetime: hamgr renews them, and what nobody
-	// renews must not lead to a member that is gone. No other rule of the switch changes.
+	// Replace atomically replaces the group's rules, and leaves all other rules alone. The new rules expire after
+	// Lifetime unless they are renewed, so that abandoned rules cannot send traffic to a member that no longer exists.
 	Replace(ctx context.Context, group string, r Rules) error
-	// Rules are those that the switch has of a group, in any order.
+	// Rules returns the group's installed rules, in any order.
 	Rules(ctx context.Context, group string) (Rules, error)
 }
 
-// Lifetime is how long rules last that are not renewed.
+// Lifetime is how long rules last unless they are renewed.
 const Lifetime = time.Minute
 
-// Config is a switch, as hamgr.yaml describes it.
+// Config describes a switch in hamgr.yaml.
 type Config struct {
 	// The type of switch. Only openvswitch is supported.
 	Kind string `yaml:"kind"`
@@ -38,32 +39,33 @@ type Config struct {
 	CA string `yaml:"ca,omitempty"`
 }
 
-// kinds are all that there are. Each checks what it is given, and connects to nothing.
-var kinds = map[string]func(Config) (Switch, error){"openvswitch": newOpenVSwitch}
+// drivers contains the constructor for each kind of switch.
+var drivers = map[string]func(Config) (Switch, error){"openvswitch": newOpenVSwitch}
 
-// Open makes a Switch, or says what is wrong with its description. The switch is not asked.
+// Open validates the configuration and returns the Switch. It does not contact the switch.
 func (c Config) Open() (Switch, error) {
-	newSwitch, ok := kinds[c.Kind]
+	newSwitch, ok := drivers[c.Kind]
 	if !ok {
-		return nil, fmt.Errorf("unknown switch kind %q; use %s", c.Kind, strings.Join(slices.Sorted(maps.Keys(kinds)), ", "))
+		return nil, fmt.Errorf("unknown switch kind %q; use %s",
+			c.Kind, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
 	}
 	return newSwitch(c)
 }
 
-// All are the switches between clients and members. Each gets the same rules.
+// All combines the switches between the clients and the members. Each of them receives the same rules.
 type All []Switch
 
-// Check says which of them could not hold the rules.
+// Check returns the errors of all switches that cannot hold the rules.
 func (a All) Check(ctx context.Context, r Rules) error {
 	return a.each(func(s Switch) error { return s.Check(ctx, r) })
 }
 
-// Replace tries all, also after an error.
+// Replace replaces the rules on every switch, even if some of them fail.
 func (a All) Replace(ctx context.Context, group string, r Rules) error {
 	return a.each(func(s Switch) error { return s.Replace(ctx, group, r) })
 }
 
-// Rules are those that any of them has.
+// Rules returns the group's rules from all switches.
 func (a All) Rules(ctx context.Context, group string) (all Rules, err error) {
 	err = a.each(func(s Switch) error {
 		r, err := s.Rules(ctx, group)
@@ -73,6 +75,7 @@ func (a All) Rules(ctx context.Context, group string) (all Rules, err error) {
 	return all, err
 }
 
+// each calls do for every switch, and joins the errors.
 func (a All) each(do func(Switch) error) error {
 	var errs []error
 	for _, s := range a {

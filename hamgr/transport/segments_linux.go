@@ -7,14 +7,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// segmentMost fits the smallest packet that every network carries: 1280 octets of IPv6 (RFC 8200, section 5).
-const segmentMost = 1280 - 40 - 20
+// maxSegmentSize is the TCP payload of the largest packet that every network carries: the minimum IPv6 MTU of 1280
+// bytes (RFC 8200, section 5), less the IPv6 and TCP headers.
+const maxSegmentSize = 1280 - 40 - 20
 
-// smallSegments has both ends of a connection send small packets (TCP_MAXSEG in tcp(7)). So nodes can talk to each other, and say what is wrong, while a switch drops
-// packets of the hosts' MTU. TCP does not notice that by itself.
+// smallSegments is a net.Dialer.Control function that makes both ends of the connection send small packets (TCP_MAXSEG
+// in tcp(7)). TCP does not detect a switch that silently drops packets of the hosts' MTU. With small packets, the nodes
+// can still communicate and report that problem.
 func smallSegments(_, _ string, c syscall.RawConn) (err error) {
-	refused := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG, segmentMost)
+	controlErr := c.Control(func(fd uintptr) {
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG, maxSegmentSize)
 	})
-	return errors.Join(refused, err)
+	return errors.Join(controlErr, err)
 }

@@ -4,5 +4,5 @@ package transport
 
 import "syscall"
 
-// smallSegments is for nodes, which run Linux.
+// smallSegments does nothing on this platform. Only nodes need it, and they run on Linux.
 func smallSegments(_, _ string, _ syscall.RawConn) error { return nil }

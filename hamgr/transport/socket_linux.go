@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// viewers is the group of those who may look, but order nothing.
-const viewers = "hamgr"
+// readOnlyGroup is the Unix group whose members have read-only access to the API.
+const readOnlyGroup = "hamgr"
 
-// ListenSocket accepts connections at a unix socket that only root can use, and the members of the group hamgr if there is one:
-// see UserOf. It replaces what an earlier process has left there.
+// ListenSocket listens on a Unix socket, replacing one that an earlier process has left behind. Only root and the
+// members of the group hamgr, if it exists, can connect. UserOf tells them apart.
 func ListenSocket(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -42,13 +42,14 @@ func ListenSocket(path string) (net.Listener, error) {
 	return l, nil
 }
 
+// restrict limits access to the socket to root and readOnlyGroup.
 func restrict(path string) error {
 	if err := os.Chmod(path, 0o600); err != nil {
 		return err
 	}
-	group, err := user.LookupGroup(viewers)
+	group, err := user.LookupGroup(readOnlyGroup)
 	if err != nil {
-		return nil // there is none
+		return nil // the group is optional
 	}
 	id, err := strconv.Atoi(group.Gid)
 	if err != nil {
@@ -57,13 +58,14 @@ func restrict(path string) error {
 	return errors.Join(os.Chown(path, 0, id), os.Chmod(path, 0o660))
 }
 
-// UserOf is the id of the user at the other end of a unix socket's connection (unix(7), SO_PEERCRED). local: it is one.
+// UserOf returns the ID of the user at the other end of a connection (SO_PEERCRED in unix(7)). local is false if the
+// connection is not a Unix socket.
 func UserOf(conn net.Conn) (id uint32, local bool) {
 	c, ok := conn.(*net.UnixConn)
 	if !ok {
 		return 0, false
 	}
-	id = math.MaxUint32 // nobody, should the kernel not tell
+	id = math.MaxUint32 // an unprivileged ID, in case the credentials cannot be read
 	if raw, err := c.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
@@ -74,14 +76,14 @@ func UserOf(conn net.Conn) (id uint32, local bool) {
 	return id, true
 }
 
-// ClosedByPeer says that the other end has closed the connection, or reset it, as far as the
-// kernel of this host knows. It reads nothing, and data that was not read yet does not matter.
+// ClosedByPeer reports whether the local kernel knows that the peer has closed or reset the connection. It reads
+// nothing, and unread data does not affect the result.
 //
-// A primary asks this before it releases output on the word of an old commit: its backup closes
-// the connection when it takes over the guest. So where the kernel cannot be asked, the answer
-// is yes: no output is released, and the managers decide.
+// A backup host closes its connection when it takes over the guest, so a primary calls this before it releases output
+// for an old commit. If the state cannot be determined, the result is true: no output is released, and the managers
+// decide.
 func ClosedByPeer(conn net.Conn) bool {
-	socket, ok := below(conn).(syscall.Conn)
+	socket, ok := innermostConn(conn).(syscall.Conn)
 	if !ok {
 		return true
 	}
@@ -98,16 +100,16 @@ func ClosedByPeer(conn net.Conn) bool {
 		}
 		closed = err != nil || n > 0
 	})
-	return closed || err != nil // err: it was closed on this side
+	return closed || err != nil // err means that the connection was closed locally
 }
 
-// below is the connection that carries conn, as TCP carries TLS; conn itself if none does.
-func below(conn net.Conn) net.Conn {
+// innermostConn unwraps conn, for example from TLS to TCP. It returns conn itself if that is not a wrapper.
+func innermostConn(conn net.Conn) net.Conn {
 	for {
-		over, ok := conn.(interface{ NetConn() net.Conn }) // tls.Conn has it
+		wrapper, ok := conn.(interface{ NetConn() net.Conn }) // implemented by tls.Conn
 		if !ok {
 			return conn
 		}
-		conn = over.NetConn()
+		conn = wrapper.NetConn()
 	}
 }

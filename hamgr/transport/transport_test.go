@@ -66,7 +66,7 @@ func TestSmallSegments(t *testing.T) {
 		}
 		defer here.Close()
 		for _, end := range []net.Conn{here, there} {
-			raw, err := below(end).(syscall.Conn).SyscallConn()
+			raw, err := innermostConn(end).(syscall.Conn).SyscallConn()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +74,7 @@ func TestSmallSegments(t *testing.T) {
 			if raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); err != nil {
 				t.Fatal(err)
 			}
-			if small != (info.Snd_mss <= segmentMost) {
+			if small != (info.Snd_mss <= maxSegmentSize) {
 				t.Errorf("%s sends segments of %d octets", s, info.Snd_mss)
 			}
 		}
@@ -161,7 +161,7 @@ func TestUnmet(t *testing.T) {
 
 // closedSoon waits until the kernel says that the other end has closed.
 func closedSoon(conn net.Conn) bool {
-	raw, err := below(conn).(syscall.Conn).SyscallConn()
+	raw, err := innermostConn(conn).(syscall.Conn).SyscallConn()
 	if err != nil {
 		return false
 	}
@@ -359,7 +359,7 @@ func TestClosedByPeer(t *testing.T) {
 		for what, end := range map[string]func(net.Conn){
 			"closed":            func(c net.Conn) { c.Close() },
 			"closed after data": func(c net.Conn) { c.Write([]byte("bye")); c.Close() },
-			"reset":             func(c net.Conn) { below(c).(*net.TCPConn).SetLinger(0); below(c).Close() },
+			"reset":             func(c net.Conn) { innermostConn(c).(*net.TCPConn).SetLinger(0); innermostConn(c).Close() },
 		} {
 			t.Run(name+" "+what, func(t *testing.T) {
 				here, there := connect(t)

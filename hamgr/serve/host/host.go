@@ -1,4 +1,4 @@
-// Package host is the part of a node that is for guests: libvirt, the agent, and how much memory is free for replicas.
+// Package host adds to a node what only hosts have: libvirt, the agent, and the measurement of free memory.
 package host
 
 import (
@@ -26,24 +26,25 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// libvirtWait bounds the wait for libvirt at the start.
-const libvirtWait = 2 * time.Minute
+// libvirtTimeout limits the wait for libvirt at startup.
+const libvirtTimeout = 2 * time.Minute
 
-// joinWait is for how long guests wait for the cluster when hamgr starts. All hosts may have had no power, and each takes its time.
-const joinWait = 30 * time.Second
+// joinTimeout is how long guests wait for the cluster when the daemon starts. It allows for a power failure of all
+// hosts, after which they boot at different speeds.
+const joinTimeout = 30 * time.Second
 
-// Run is serve.Run for a host.
+// Run runs the daemon of a host until ctx ends.
 func Run(ctx context.Context, cfg config.Config, version string) error {
 	log := serve.Log(cfg)
-	moments, err := trace.Open(cfg.Trace, cfg.Node, log)
+	traceLog, err := trace.Open(cfg.Trace, cfg.Node, log)
 	if err != nil {
 		return err
 	}
-	defer moments.Close()
-	return serve.Run(ctx, cfg, version, &host{cfg: cfg, log: log, trace: moments})
+	defer traceLog.Close()
+	return serve.Run(ctx, cfg, version, &host{cfg: cfg, log: log, trace: traceLog})
 }
 
-// host is a serve.Role.
+// host implements serve.Role.
 type host struct {
 	cfg        config.Config
 	log        *slog.Logger
@@ -56,7 +57,7 @@ type host struct {
 func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, h.log) }
 
 func (h *host) Watch(d *detector.Config, part serve.Parts) {
-	h.memoryFree.Store(math.MaxUint64) // until it is measured
+	h.memoryFree.Store(math.MaxUint64) // unlimited until the first measurement
 	d.MemoryFree, d.Control = h.memoryFree.Load, input.TakeESP
 	h.hugePages.Store(&detector.HugePages{})
 	d.HugePagesFree = func() detector.HugePages { return *h.hugePages.Load() }
@@ -65,34 +66,39 @@ func (h *host) Watch(d *detector.Config, part serve.Parts) {
 }
 
 func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
-	var between switches.All
+	var allSwitches switches.All
 	for _, c := range h.cfg.Switches {
-		one, err := c.Open()
+		s, err := c.Open()
 		if err != nil {
 			return nil, err
 		}
-		between = append(between, one)
+		allSwitches = append(allSwitches, s)
 	}
 	here := node.New(node.Config{
-		Name: h.cfg.Node, Endpoint: n.Endpoint, MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir, Log: h.log, Trace: h.trace,
-		Host: n.Host, Switches: between, Releases: h.releases,
+		Name: h.cfg.Node, Port: uint16(h.cfg.Port), Endpoint: n.Endpoint, Host: n.Host, Lease: n.Lease,
+		MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir,
+		Log: h.log, Trace: h.trace, Switches: allSwitches, Releases: h.releases,
 		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20, DeltaCache: h.cfg.DeltaCacheMiB << 20,
-		Lease: n.Lease, SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout, Port: uint16(h.cfg.Port), EncryptInput: h.cfg.EncryptInput,
+		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
+		EncryptInput: h.cfg.EncryptInput,
 	}, n)
 	a, scaled := agent.New(here), members.New(here)
 	functions := programs.New(here, a)
 	a.Restores = scaled.Restoring
 	part("agent", func(ctx context.Context) error {
-		wait, cancel := context.WithTimeout(ctx, libvirtWait)
+		connecting, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()
-		libvirt, err := domain.Open(wait, h.cfg.LibvirtURI)
+		libvirt, err := domain.Open(connecting, h.cfg.LibvirtURI)
 		if err != nil {
 			return err
 		}
 		libvirt.Images, libvirt.Log = domain.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
 		a.Connect(libvirt)
 		agent.Rescue(ctx, libvirt, h.log)
-		part("timelines", func(ctx context.Context) error { agent.WatchTimelines(ctx, here, libvirt); return nil })
+		part("timelines", func(ctx context.Context) error {
+			agent.WatchTimelines(ctx, here, libvirt)
+			return nil
+		})
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
 		}
@@ -101,29 +107,31 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 	})
 	n.Check(a.Responds)
 	return struct {
-		*programs.Functions // and by them the agent
+		*programs.Functions // passes requests about guests on to the agent
 		*members.Members
 		hosts.Network
 	}{functions, scaled, n.Network}, nil
 }
 
-// join returns once the cluster knows this host. Its guests do not wait for that for long, as far as they surely run nowhere else.
+// join waits until this host has registered with the cluster. After joinTimeout, it releases the guests that cannot be
+// running on another host, and then continues to wait.
 func (h *host) join(ctx context.Context, n *serve.Node, libvirt *domain.Host) error {
-	soon, cancel := context.WithTimeout(ctx, joinWait)
+	limited, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	err := n.Join(soon)
-	if err == nil || soon.Err() == nil || ctx.Err() != nil {
+	err := n.Join(limited)
+	if err == nil || limited.Err() == nil || ctx.Err() != nil {
 		return err
 	}
 	if waiting := agent.ReleaseSure(ctx, libvirt, h.cfg.DataDir, h.log); len(waiting) > 0 {
-		h.log.Warn("this host cannot reach the cluster, and its protected guests are waiting; "+agent.ReleaseAdvice(waiting), "err", err)
+		const problem = "this host cannot reach the cluster, and its protected guests are waiting; "
+		h.log.Warn(problem+agent.ReleaseAdvice(waiting), "err", err)
 	}
 	return n.Join(ctx)
 }
 
-// watchMemory measures once a second how much memory this host can give to replicas. Heartbeats
-// take the figure from there, as they must not wait. Where it cannot be measured the host counts as
-// free: its agent checks again before it takes a replica.
+// watchMemory measures once a second how much memory is available for replicas. Heartbeats read the stored value,
+// because they must not block. If the measurement fails, the memory counts as unlimited: the agent checks again before
+// it accepts a replica.
 func (h *host) watchMemory(ctx context.Context) error {
 	for {
 		free, err := node.FreeMemory()
