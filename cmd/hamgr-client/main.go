@@ -1,4 +1,4 @@
-// Command hamgr-client has hamgr's commands for machines that are no hosts: laptops, and those that run scripts.
+// Command hamgr-client manages a cluster from a machine that is not part of it, such as a laptop or a CI runner.
 package main
 
 import (

@@ -37,12 +37,12 @@ func (s *inPackets) Packet(t vnf.Turn, p []byte) {
 	if err != nil {
 		return
 	}
-	r, err := s.read(m, s.config.Address.Value.Addr())
+	r, err := s.parseRequest(m, s.config.Address.Value.Addr())
 	if err != nil {
 		return
 	}
-	if v := s.decide(t, r); v.say != dhcpv4.MessageTypeNone {
-		if answer, err := s.message(r, v); err == nil {
+	if v := s.decide(t, r); v.reply != dhcpv4.MessageTypeNone {
+		if answer, err := s.buildReply(r, v); err == nil {
 			t.Send(answer.ToBytes())
 		}
 	}

@@ -1,4 +1,5 @@
-// Command hamgr-witness is hamgr for machines without guests, which decide with the hosts. Its package installs it as hamgr.
+// Command hamgr-witness is the daemon for a witness, a node that votes but runs no guests. Its package installs it
+// under the name hamgr.
 package main
 
 import (

@@ -23,14 +23,14 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// setAddress is a part of hamgr node.
+// setAddress returns the command hamgr node set-address.
 func (a *app) setAddress() *cobra.Command {
 	var l member.Local
 	var token string
 	c := &cobra.Command{
 		Use: "set-address [address]", Short: "Change this host's address in the cluster", Args: cobra.MaximumNArgs(1),
-		Long: `Change this host's address in the cluster, after it was renumbered or moved to another network. hamgr obtains
-a new certificate and restarts. The guests keep running.
+		Long: `Change this host's address in the cluster, after it was renumbered or moved to another network. hamgr
+obtains a new certificate and restarts. The guests keep running.
 
 If you omit the address, hamgr uses the current address of the interface that had the old one.
 
@@ -38,7 +38,9 @@ If all hosts were renumbered, run the command on one host at a time. Until then,
 for its own traffic.
 
 A host that is not a manager needs --token. To get a token, run hamgr token create with this host's name on a manager.`,
-		Example: "  hamgr node set-address\n  hamgr node set-address 192.168.7.1\n  hamgr node set-address --token 10.0.0.1:7400/h4/3b7c.../WX5T...",
+		Example: `  hamgr node set-address
+  hamgr node set-address 192.168.7.1
+  hamgr node set-address --token 10.0.0.1:7400/h4/3b7c.../WX5T...`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()
 			if err != nil {
@@ -48,54 +50,20 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				return apiv1.Failure(apiv1.CodeConflict, "remove addr from the configuration file and try again",
 					"%saddr overrides the address stored by the cluster", at)
 			}
-			old := cfg.Addr
-			others := serve.OtherAddresses(cfg)
-			switch cfg.Addr = cmp.Or(strings.Join(args, ""), others); {
-			case cfg.Addr == "" || cfg.Addr == old:
-				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress,
-					"found no address other than %s on this host's interface", old)
-			case len(args) == 0 && strings.Contains(others, ","):
-				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress, "this host has several addresses: %s", others)
-			}
-			addr, err := netip.ParseAddr(cfg.Addr)
-			if err == nil {
-				err = transport.Usable(addr)
-			}
-			if err != nil || addr.IsUnspecified() {
-				return apiv1.Failure(apiv1.CodeBadRequest, specifyAddress, "%s is not a usable address of this host: %v", cfg.Addr, err)
-			}
-			if token == "" {
-				if err := awaitKept(cmd.Context(), old); err != nil {
-					return apiv1.Failure(apiv1.CodeUnreachable, elsewhere(cfg.Node),
-						"the local daemon is not running or could not keep the old address %s: %v", old, err)
-				}
-				t, err := identity.Invite(cfg.Identity, net.JoinHostPort(old, fmt.Sprint(cfg.Port)), cfg.Node, time.Minute)
-				if err != nil {
-					return apiv1.Failure(apiv1.CodeRefused, elsewhere(cfg.Node), "%v", err)
-				}
-				token = t.String()
-			}
-			t, err := identity.ParseToken(token)
-			if err == nil && t.Node != cfg.Node {
-				err = fmt.Errorf("the token is for %s, but this host is %s", t.Node, cfg.Node)
-			}
+			addr, err := newAddress(cfg, args)
 			if err != nil {
-				return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
-			}
-			if t.ID, err = config.NodeID(cfg.DataDir); err != nil {
 				return err
 			}
-			err = identity.Join(cmd.Context(), cfg.Identity, t, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
-				var known config.Known
-				if err := json.Unmarshal(text, &known); err != nil {
+			if token == "" {
+				if token, err = inviteSelf(cmd.Context(), cfg); err != nil {
 					return err
 				}
-				return config.Readdress(cfg.Identity, known, addr.String())
-			})
-			if err != nil {
-				return apiv1.Failure(apiv1.CodeUnreachable, elsewhere(cfg.Node), "%v", err)
 			}
-			if text, err := exec.CommandContext(cmd.Context(), "systemctl", "restart", "hamgr").CombinedOutput(); err != nil {
+			if err := readdress(cmd.Context(), cfg, token, addr); err != nil {
+				return err
+			}
+			text, err := exec.CommandContext(cmd.Context(), "systemctl", "restart", "hamgr").CombinedOutput()
+			if err != nil {
 				return apiv1.Failure(apiv1.CodeFailed, "restart hamgr to start using the new address",
 					"the address of %s was changed, but hamgr could not be restarted: %s", cfg.Node, text)
 			}
@@ -111,27 +79,84 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 	return c
 }
 
-const specifyAddress = "specify the new address, such as hamgr node set-address 10.0.0.1"
+// newAddress returns the address in args, or otherwise the current address of the interface that had the old one.
+func newAddress(cfg config.Config, args []string) (addr netip.Addr, err error) {
+	const advice = "specify the new address, such as hamgr node set-address 10.0.0.1"
+	others := serve.OtherAddresses(cfg)
+	text := cmp.Or(strings.Join(args, ""), others)
+	switch {
+	case text == "" || text == cfg.Addr:
+		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice,
+			"found no address other than %s on this host's interface", cfg.Addr)
+	case len(args) == 0 && strings.Contains(others, ","):
+		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice, "this host has several addresses: %s", others)
+	}
+	addr, err = netip.ParseAddr(text)
+	if err == nil {
+		err = transport.Usable(addr)
+	}
+	if err != nil || addr.IsUnspecified() {
+		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice,
+			"%s is not a usable address of this host: %v", text, err)
+	}
+	return addr, nil
+}
 
-// elsewhere is what helps a host that cannot invite itself.
-func elsewhere(node string) string {
+// inviteSelf creates a token with which a manager obtains a new certificate from its own daemon, at its old address.
+func inviteSelf(ctx context.Context, cfg config.Config) (string, error) {
+	if err := awaitKept(ctx, cfg.Addr); err != nil {
+		return "", apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node),
+			"the local daemon is not running or could not keep the old address %s: %v", cfg.Addr, err)
+	}
+	t, err := identity.Invite(cfg.Identity, net.JoinHostPort(cfg.Addr, fmt.Sprint(cfg.Port)), cfg.Node, time.Minute)
+	if err != nil {
+		return "", apiv1.Failure(apiv1.CodeRefused, tokenAdvice(cfg.Node), "%v", err)
+	}
+	return t.String(), nil
+}
+
+// readdress redeems a token for a certificate with the new address, and stores that address in the node's settings.
+func readdress(ctx context.Context, cfg config.Config, token string, addr netip.Addr) error {
+	t, err := identity.ParseToken(token)
+	if err == nil && t.Node != cfg.Node {
+		err = fmt.Errorf("the token is for %s, but this host is %s", t.Node, cfg.Node)
+	}
+	if err != nil {
+		return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
+	}
+	if t.ID, err = config.NodeID(cfg.DataDir); err != nil {
+		return err
+	}
+	err = identity.Join(ctx, cfg.Identity, t, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
+		var known config.Known
+		if err := json.Unmarshal(text, &known); err != nil {
+			return err
+		}
+		return config.Readdress(cfg.Identity, known, addr.String())
+	})
+	if err != nil {
+		return apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node), "%v", err)
+	}
+	return nil
+}
+
+// tokenAdvice is the advice for a host that cannot create its own token.
+func tokenAdvice(node string) string {
 	return "run hamgr token create " + node + " on another manager, and pass the token with --token"
 }
 
-// keptLimit is for how long this host's hamgr may take to keep an address that the host has lost a moment ago.
-const keptLimit = 20 * time.Second
+// keepTimeout is how long the local daemon may take to add back an address that the host has just lost.
+const keepTimeout = 20 * time.Second
 
-// awaitKept returns when this host has its old address, at which its own hamgr answers.
+// awaitKept waits until the old address is usable on this host, so that the local daemon can be reached there.
 func awaitKept(ctx context.Context, old string) error {
 	addr, err := netip.ParseAddr(old)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, keptLimit)
-	defer cancel()
-	for {
-		if err = transport.Usable(addr); err == nil || wait.For(ctx, 200*time.Millisecond) != nil {
-			return err
-		}
-	}
+	wait.Within(ctx, keepTimeout, 200*time.Millisecond, func() bool {
+		err = transport.Usable(addr)
+		return err == nil
+	})
+	return err
 }

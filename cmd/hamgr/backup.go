@@ -107,8 +107,7 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	for _, other := range []string{"since", "freeze", "nbd"} {
 		c.MarkFlagsMutuallyExclusive("restore", other)
 	}
-	modes := []string{apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff}
-	_ = c.RegisterFlagCompletionFunc("freeze", cobra.FixedCompletions(modes, cobra.ShellCompDirectiveNoFileComp))
+	command.CompleteFlag(c, "freeze", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff)
 }
 
 // subcommand completes a subcommand of hamgr backup. With only one argument, it backs up the guest that has the
@@ -248,13 +247,13 @@ func (j *backupJob) noBackups() error {
 		"there is no backup of %s in %s", j.guest, shell.Arg(j.dir))
 }
 
-// bar starts a progress bar.
-func (j *backupJob) bar(format string, args ...any) *command.Progress {
+// progress starts a progress bar whose text begins with the guest's name.
+func (j *backupJob) progress(format string, args ...any) *command.Progress {
 	return j.Progress(printable(j.guest + ": " + fmt.Sprintf(format, args...)))
 }
 
-// briefly returns a context for a last request that must be made even if the command was interrupted.
-func briefly(ctx context.Context) (context.Context, context.CancelFunc) {
+// cleanupContext returns a context for a last request that must be made even if the command was interrupted.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	const limit = 10 * time.Second
 	return context.WithTimeout(context.WithoutCancel(ctx), limit)
 }

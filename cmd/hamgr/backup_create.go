@@ -102,7 +102,7 @@ func (j *backupJob) report(cmd *cobra.Command, failure error) {
 	if cmd.Flags().Changed("overdue-after") {
 		r.OverdueAfterS = new(int64(j.overdueAfter.Seconds()))
 	}
-	ctx, cancel := briefly(cmd.Context())
+	ctx, cancel := cleanupContext(cmd.Context())
 	defer cancel()
 	if err := j.Client().ReportBackup(ctx, j.guest, r); err != nil && failure == nil {
 		j.warn("the cluster has not recorded this backup, so its backup alarm may be wrong: %v", err)
@@ -113,8 +113,8 @@ func (j *backupJob) report(cmd *cobra.Command, failure error) {
 func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	began := time.Now()
 	_, err = os.Stat(j.dir)
-	creates := errors.Is(err, fs.ErrNotExist)
-	if !creates {
+	newDir := errors.Is(err, fs.ErrNotExist)
+	if !newDir {
 		if _, err := archive.Prepare(j.dir); err != nil { // fails before the guest is frozen
 			return r, j.notBackedUp(err)
 		}
@@ -132,13 +132,14 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	}
 	defer end()
 	if parent != nil && parent.UUID != from.UUID {
-		if err := j.withoutParent(fmt.Errorf("%s belongs to an earlier guest with this name", parent.Name())); err != nil {
+		reason := fmt.Errorf("%s belongs to an earlier guest with this name", parent.Name())
+		if err := j.withoutParent(reason); err != nil {
 			return r, err
 		}
 		parent = nil
 	}
 	r = backupResult{Node: from.Node, FrozenMS: from.FrozenMS, NotFrozen: from.NotFrozen, Warnings: from.Warnings}
-	if creates {
+	if newDir {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s did not exist and is being created; "+
 			"if it should be on a network share or another disk, check that this is mounted", j.dir))
 	}
@@ -159,6 +160,7 @@ func (j *backupJob) notBackedUp(err error) error {
 	return fmt.Errorf("%s was not backed up, and earlier backups are unchanged: %w", j.guest, err)
 }
 
+// write stores the snapshot as a backup, or serves it to the program given with --nbd.
 func (j *backupJob) write(ctx context.Context, from archive.Source, parent *archive.Chain) (archive.Backup, error) {
 	var has guestxml.Contents
 	for _, d := range from.Disks {
@@ -172,7 +174,7 @@ func (j *backupJob) write(ctx context.Context, from archive.Source, parent *arch
 		return archive.Backup{}, err
 	}
 	from.XML = xml
-	bar := j.bar("reading its replica on %s", from.Node)
+	bar := j.progress("reading its replica on %s", from.Node)
 	defer bar.End()
 	o := archive.Options{Since: parent, Missing: missing, Define: domain.WithImages, Progress: bar.Set}
 	if j.socket == "" {
@@ -197,7 +199,8 @@ func (r backupResult) describe(w io.Writer) {
 	case apiv1.Frozen:
 		fmt.Fprintf(w, "Its file systems were frozen for %.0f ms.\n", r.FrozenMS)
 	case apiv1.CrashConsistent:
-		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is crash-consistent.\n", printable(r.NotFrozen))
+		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is crash-consistent.\n",
+			printable(r.NotFrozen))
 	}
 	if r.Consistency == apiv1.Frozen && r.windows {
 		fmt.Fprintln(w, "Windows treats the freeze as a full VSS backup, which breaks the differential backups of "+
@@ -261,7 +264,7 @@ func (j *backupJob) checkParent(ctx context.Context, chain *archive.Chain) error
 	if err := chain.CanExtend(j.dir, cmp.Or(j.maxChain, archive.MaxChain)); err != nil {
 		return err
 	}
-	bar := j.bar("checking %s", chain.Name())
+	bar := j.progress("checking %s", chain.Name())
 	defer bar.End()
 	return chain.Scrub(ctx, j.verifyChain, bar.Set)
 }
@@ -269,7 +272,8 @@ func (j *backupJob) checkParent(ctx context.Context, chain *archive.Chain) error
 // withoutParent announces a full backup if --since is "last", and otherwise returns the reason as an error.
 func (j *backupJob) withoutParent(reason error) error {
 	if !j.sinceLast() {
-		return apiv1.Failure(apiv1.CodeRefused, "omit --since to make a full backup", "--since %s: %v", j.since, reason)
+		return apiv1.Failure(apiv1.CodeRefused, "omit --since to make a full backup",
+			"--since %s: %v", j.since, reason)
 	}
 	fmt.Fprintf(j.ErrOut, "%s: this is a full backup: %s\n", j.guest, printable(reason.Error()))
 	return nil
@@ -286,14 +290,14 @@ func (j *backupJob) snapshot(ctx context.Context) (from archive.Source, end func
 	reading, stop := context.WithCancel(ctx)
 	read := func(q apiv1.SnapshotRead) ([]byte, error) { return api.ReadSnapshot(reading, s.Node, s.ID, q) }
 	go func() {
-		for wait.For(reading, apiv1.SnapshotLease/4) == nil {
+		for wait.Sleep(reading, apiv1.SnapshotLease/4) == nil {
 			_, _ = read(apiv1.SnapshotRead{}) // the next read reports the error
 		}
 	}()
 	return archive.Source{Snapshot: s, Read: read}, func() {
 		stop()
-		ending, cancel := briefly(ctx)
+		ending, cancel := cleanupContext(ctx)
 		defer cancel()
-		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, apiv1.SnapshotRead{End: true}) // or the lease expires
+		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, apiv1.SnapshotRead{End: true}) // the lease is the fallback
 	}, nil
 }

@@ -45,9 +45,10 @@ func pruneCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "prune <guest> <directory>",
 		Short: "Remove old backups according to a retention policy",
-		Long: `Remove the backups of a guest that none of the --keep flags selects. A backup stays as long as a remaining
-backup depends on it or another command is reading it. Days, weeks and months count only if they have a backup. Damaged
-backups do not take the place of good ones. Nothing is removed while the manifest of a backup is unreadable.`,
+		Long: `Remove the backups of a guest that none of the --keep flags selects. A backup stays as long as a
+remaining backup depends on it or another command is reading it. Days, weeks and months count only if they have a
+backup. Damaged backups do not take the place of good ones. Nothing is removed while the manifest of a backup is
+unreadable.`,
 		Example: `  hamgr backup prune web1 /srv/backups --keep-daily 7 --keep-weekly 4 --dry-run
   hamgr backup prune web1 /srv/backups --keep-last 3`,
 	}
@@ -115,7 +116,7 @@ func (j *backupJob) runList(cmd *cobra.Command) error {
 func (j *backupJob) runVerify(cmd *cobra.Command) error {
 	var verifier archive.Verifier
 	all, err := j.checkAll(func(b archive.Backup) error {
-		bar := j.bar("verifying %s", b.Name())
+		bar := j.progress("verifying %s", b.Name())
 		defer bar.End()
 		verifier.Progress = bar.Set
 		return verifier.Verify(cmd.Context(), b)
@@ -220,7 +221,8 @@ func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {
 		if v.Removed || dryRun && len(v.Keep) == 0 {
 			action, count, bytes = "remove", count+1, bytes+v.Stored()
 		}
-		rows = append(rows, []string{printable(v.Name()), kindOf(v.Backup), action, printable(strings.Join(v.Keep, ", "))})
+		reasons := printable(strings.Join(v.Keep, ", "))
+		rows = append(rows, []string{printable(v.Name()), kindOf(v.Backup), action, reasons})
 	}
 	command.Table(w, "BACKUP\tTYPE\tACTION\tREASON", rows)
 	verb := "Removed"

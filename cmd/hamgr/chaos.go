@@ -28,18 +28,22 @@ func (a *app) chaos() *cobra.Command {
 	c := &cobra.Command{
 		Use: "chaos <guest>...", GroupID: "Cluster", Short: "Test failover by injecting host failures",
 		Args: cobra.MinimumNArgs(1),
-		Long: `Inject failures into the hosts of protected guests, one at a time, while a client continuously sends requests
-to the guests and records lost requests and connections. Without --yes, the command only shows its plan.
+		Long: `Inject failures into the hosts of protected guests, one at a time, while a client continuously sends
+requests to the guests and records lost requests and connections. Without --yes, the command only shows its plan.
 
 Only the guests that you name are put at risk. Failures that affect a whole host are skipped if the host has any other
 guest or replica. hamgr waits for the cluster to become healthy before each failure. Each host reverts its injected
 failure automatically, even if this command is interrupted.
 
 Run the command as root on a cluster host that can reach the guests' network.`,
-		Example: "  hamgr chaos web1\n  hamgr chaos web1 --yes --for 10m\n  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432", ValidArgsFunction: a.CompleteDomains,
+		Example: `  hamgr chaos web1
+  hamgr chaos web1 --yes --for 10m
+  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432`,
+		ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if url := cmd.Flag("url").Value.String(); url != "" {
-				return apiv1.Failure(apiv1.CodeBadRequest, "run it on a host of the cluster, without --url and $HAMGR_URL",
+				return apiv1.Failure(apiv1.CodeBadRequest,
+					"run it on a host of the cluster, without --url and $HAMGR_URL",
 					"chaos testing cannot be run through the remote host %s", url)
 			}
 			s, err := a.Client().Status(cmd.Context())
@@ -57,7 +61,8 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			if yes {
 				cluster.Campaign = cryptorand.Text()
 			}
-			campaign := chaos.Campaign{Options: o, Cluster: cluster, Say: func(text string) { fmt.Fprintln(a.ErrOut, text) }}
+			say := func(text string) { fmt.Fprintln(a.ErrOut, text) }
+			campaign := chaos.Campaign{Options: o, Cluster: cluster, Say: say}
 			if !yes {
 				plan, err := campaign.DryRun(cmd.Context())
 				if err != nil {
@@ -66,23 +71,24 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return a.Print(plan, func(w io.Writer) {
 					plan.Write(w, o)
 					fmt.Fprint(w, "\nThis was a dry run. To run the test, add --yes")
-					if findable(o) != nil {
+					if checkProbes(o) != nil {
 						fmt.Fprint(w, " and --probe with the address of the guest's service")
 					}
 					fmt.Fprintln(w, ".")
 				})
 			}
-			if err := findable(o); err != nil {
+			if err := checkProbes(o); err != nil {
 				return err
 			}
 			var page *os.File
-			if file != "" { // a place where nothing can be written is told before anything fails
+			if file != "" { // created first, so that a bad path is reported before any failure is injected
 				if page, err = os.Create(file); err != nil {
 					return apiv1.Failure(apiv1.CodeBadRequest, "", "cannot write the report: %v", err)
 				}
 				defer page.Close()
 			}
-			context.AfterFunc(cmd.Context(), func() { signal.Reset(os.Interrupt) }) // the second one ends it at once
+			// After the first interrupt, the campaign cleans up. A second interrupt terminates the command immediately.
+			context.AfterFunc(cmd.Context(), func() { signal.Reset(os.Interrupt) })
 			report, err := campaign.Run(cmd.Context())
 			if err != nil {
 				return err
@@ -114,12 +120,12 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 		"include power failures: reset hosts immediately, or run a command such as --power='my-pdu cycle {}'")
 	f.Lookup("power").NoOptDefVal = chaos.Sysrq
 	f.StringSliceVar(&o.Only, "only", nil, "comma-separated failures to inject: "+strings.Join(chaos.Names(), ", "))
-	_ = c.RegisterFlagCompletionFunc("only", cobra.FixedCompletions(chaos.Names(), cobra.ShellCompDirectiveNoFileComp))
+	command.CompleteFlag(c, "only", chaos.Names()...)
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed, to repeat a sequence of failures (default: random)")
 	return c
 }
 
-// probesOf says where each guest is asked.
+// probesOf returns the service URL to test for each guest: the one given with --probe, or else its health probe.
 func probesOf(s apiv1.Status, guests, given []string) (map[string]string, error) {
 	probes := map[string]string{}
 	for _, name := range guests {
@@ -143,8 +149,8 @@ func probesOf(s apiv1.Status, guests, given []string) (map[string]string, error)
 	return probes, nil
 }
 
-// findable is an error if it is not known where clients find each guest.
-func findable(o chaos.Options) error {
+// checkProbes returns an error unless every guest has a service URL.
+func checkProbes(o chaos.Options) error {
 	for _, name := range o.Guests {
 		if o.Probes[name] == "" {
 			return apiv1.Failure(apiv1.CodeBadRequest, "add --probe http://10.0.0.5/ or --probe tcp://10.0.0.5:5432",

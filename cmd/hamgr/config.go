@@ -18,8 +18,9 @@ func (a *app) config() *cobra.Command {
 	var path string
 	show := &cobra.Command{
 		Use: "show", Short: "Print this host's effective configuration", Args: cobra.NoArgs,
-		Long: `Print this host's effective configuration: the defaults, combined with the settings received from the cluster
-and with the configuration file. The daemon reads the file only at startup, so it may still be using older settings.
+		Long: `Print this host's effective configuration: the defaults, combined with the settings received from the
+cluster and with the configuration file. The daemon reads the file only at startup, so it may still be using older
+settings.
 
 URLs are shown without their credentials, path and query, because these often contain secrets.`,
 		Example:     "  hamgr config show\n  hamgr config show -o json",

@@ -22,7 +22,8 @@ const (
 // preflight checks this host's requirements without a running daemon.
 func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	if os.Geteuid() != 0 {
-		return nil, apiv1.Failure(apiv1.CodeForbidden, "use sudo", "permission denied: checking this host requires root")
+		return nil, apiv1.Failure(apiv1.CodeForbidden, "use sudo",
+			"permission denied: checking this host requires root")
 	}
 	cfg, err := config.Load(config.DefaultPath, "")
 	if err != nil {
@@ -39,6 +40,7 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	ctx, cancel = context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	return agent.Preflight(ctx, node.Config{
-		Name: cfg.Node, MemoryDir: cfg.MemoryDir, DiskDir: cfg.DiskDir, EncryptInput: cfg.EncryptInput, Log: slog.Default(),
+		Name: cfg.Node, MemoryDir: cfg.MemoryDir, DiskDir: cfg.DiskDir, EncryptInput: cfg.EncryptInput,
+		Log: slog.Default(),
 	}, libvirt), nil
 }

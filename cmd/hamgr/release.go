@@ -24,21 +24,22 @@ import (
 )
 
 const (
-	// leaderLimit is for how long the managers may take to elect a leader, before this host counts as one without a cluster.
-	leaderLimit = 10 * time.Second
-	// settleLimit is for how long this host's hamgr may take to let a guest go.
-	settleLimit = 20 * time.Second
-	// leaveLimit is for the others to take this host's vote. They may be leaving, too.
-	leaveLimit = 15 * time.Second
-	// releaseLimit is for all of it.
-	releaseLimit = 2 * time.Minute
+	// leaderTimeout is how long the command waits for a leader before it proceeds without the cluster.
+	leaderTimeout = 10 * time.Second
+	// networkTimeout is how long the local daemon may take to restore the network of an unprotected guest.
+	networkTimeout = 20 * time.Second
+	// leaveTimeout is how long the other managers may take to remove this host's vote. They may be leaving too.
+	leaveTimeout = 15 * time.Second
+	// releaseTimeout limits the whole command.
+	releaseTimeout = 2 * time.Minute
 )
 
 func (a *app) release() *cobra.Command {
 	var l member.Local
 	var all, leave bool
 	c := &cobra.Command{
-		Use: "release [guest...]", GroupID: "Guests", Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
+		Use: "release [guest...]", GroupID: "Guests",
+		Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
 		Long: `Undo hamgr's changes to guests on this host. Their network access and autostart setting are restored.
 If the cluster has no leader, protection resumes when this host reaches the cluster again. Otherwise it ends.
 
@@ -46,37 +47,44 @@ If the cluster has a leader, it ensures that the guest runs only on this host. W
 replica may already be running on another host. Two copies would use the same address and corrupt the guest's data.
 Check that it is not running anywhere else, then pass --yes to release it, and to start it if it is off. This needs
 only libvirt: no cluster, configuration or network address.`,
-		Example: "  hamgr release web1\n  hamgr release web1 --yes\n  hamgr release --all", ValidArgsFunction: a.CompleteDomains,
+		Example: `  hamgr release web1
+  hamgr release web1 --yes
+  hamgr release --all`,
+		ValidArgsFunction: a.CompleteDomains,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if all == (len(names) > 0) {
-				return apiv1.Failure(apiv1.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all", "specify the guests, or pass --all")
+				return apiv1.Failure(apiv1.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all",
+					"specify the guests, or pass --all")
 			}
 			if !a.Local() {
-				return apiv1.Failure(apiv1.CodeBadRequest, "run it on the guest's host, without --url", "this command works only on the local host")
+				return apiv1.Failure(apiv1.CodeBadRequest, "run it on the guest's host, without --url",
+					"this command works only on the local host")
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), releaseLimit)
+			ctx, cancel := context.WithTimeout(cmd.Context(), releaseTimeout)
 			defer cancel()
 			r := &releaser{app: a, cmd: cmd, names: names}
-			r.cfg, _ = l.Configuration() // it may be what is broken: then the defaults count
+			r.cfg, _ = l.Configuration() // a broken configuration may be the problem, so fall back to the defaults
 			var err error
 			if r.host, err = domain.Open(ctx, r.cfg.LibvirtURI); err != nil {
 				return err
 			}
 			defer r.host.Close()
-			switch s, answers := a.led(ctx); {
+			// When the package is removed, its script calls this command with --leave, stops the daemon, and calls the
+			// command again without --leave.
+			switch s, daemonRuns := a.awaitLeader(ctx); {
 			case s.Leader != "":
 				err = r.unprotect(ctx, s)
 				if leave {
 					r.warnAboutCopies(s)
 					err = errors.Join(err, r.leave(ctx, s))
-					if len(r.done) == 0 { // it is said by the second call
+					if len(r.done) == 0 { // the second call prints the result
 						return err
 					}
 				}
-			case leave: // hamgr is stopped next, and this is called again
+			case leave: // the second call releases the guests
 				return nil
 			default:
-				err = r.takeBack(ctx, answers)
+				err = r.releaseOffline(ctx, daemonRuns)
 			}
 			return errors.Join(a.Print(r.done, r.print), err)
 		},
@@ -90,19 +98,18 @@ only libvirt: no cluster, configuration or network address.`,
 	return command.Confirmed(c)
 }
 
-// led is what the cluster says once a manager leads it; answers says that a hamgr runs on this host.
-func (a *app) led(ctx context.Context) (s apiv1.Status, answers bool) {
-	ctx, cancel := context.WithTimeout(ctx, leaderLimit)
+// awaitLeader returns the cluster's status once there is a leader, or the last status after leaderTimeout. It returns
+// immediately if the local daemon is not running.
+func (a *app) awaitLeader(ctx context.Context) (s apiv1.Status, daemonRuns bool) {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	for {
-		now, err := a.Client().Status(ctx)
-		if answers = answers || err == nil; err == nil {
-			s = now
+	_ = wait.Until(ctx, 200*time.Millisecond, func() bool {
+		if now, err := a.Client().Status(ctx); err == nil {
+			s, daemonRuns = now, true
 		}
-		if s.Leader != "" || !answers || wait.For(ctx, 200*time.Millisecond) != nil {
-			return s, answers
-		}
-	}
+		return s.Leader != "" || !daemonRuns
+	})
+	return s, daemonRuns
 }
 
 // releaser carries out one hamgr release.
@@ -111,7 +118,7 @@ type releaser struct {
 	cmd   *cobra.Command
 	cfg   config.Config
 	host  *domain.Host
-	names []string // empty: all
+	names []string // the guests to release; empty with --all
 	done  []releasedGuest
 }
 
@@ -133,7 +140,7 @@ func (r *releaser) print(w io.Writer) {
 	}
 }
 
-// unprotect has the cluster end the protections of this host's guests.
+// unprotect asks the cluster to unprotect this host's guests, and waits until their network is restored.
 func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 	names, errs := r.names, []error(nil)
 	if len(names) == 0 {
@@ -141,9 +148,9 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 		if err != nil {
 			return err
 		}
-		for _, name := range held { // its protection may have ended a moment ago
+		for _, name := range held { // a guest may still be held just after its protection has ended
 			if _, err := s.Guest(name); err != nil {
-				errs = append(errs, r.awaitFree(ctx, name))
+				errs = append(errs, r.awaitNetwork(ctx, name))
 			}
 		}
 		for _, p := range s.Protections {
@@ -157,16 +164,19 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 		switch {
 		case err != nil:
 		case p.Primary != s.Node:
-			err = apiv1.Failure(apiv1.CodeConflict, "run this command on that host, or run hamgr unprotect "+shell.Arg(name), "%s runs on %s", name, p.Primary)
+			err = apiv1.Failure(apiv1.CodeConflict,
+				"run this command on that host, or run hamgr unprotect "+shell.Arg(name),
+				"%s runs on %s", name, p.Primary)
 		case p.Phase == core.Lost:
-			err = apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it", "%s is not running", name)
+			err = apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
+				"%s is not running", name)
 		default:
 			err = r.app.Client().Do(ctx, http.MethodDelete, "/v1/protections/"+url.PathEscape(name), nil, nil)
 		}
 		if err == nil {
-			err = r.awaitFree(ctx, name)
+			err = r.awaitNetwork(ctx, name)
 		}
-		if err == nil && p.Autostart { // hamgr does so as well, a moment later
+		if err == nil && p.Autostart { // the daemon would also do this, but only a moment later
 			err = r.host.SetAutostart(ctx, name, true)
 		}
 		if err == nil {
@@ -180,7 +190,9 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 // warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
 func (r *releaser) warnAboutCopies(s apiv1.Status) {
 	for _, p := range s.Protections {
-		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Primary && n.State == "alive" })
+		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
+			return n.Name == p.Primary && n.State == "alive"
+		})
 		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
 			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+
 				"them until hamgr runs here again.\n", what, r.cfg.DiskDir)
@@ -188,37 +200,39 @@ func (r *releaser) warnAboutCopies(s apiv1.Status) {
 	}
 }
 
-// awaitFree returns when this host's hamgr stands before the guest's network no more.
-func (r *releaser) awaitFree(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, settleLimit)
+// awaitNetwork waits until the local daemon has removed its filters from the guest's network interfaces.
+func (r *releaser) awaitNetwork(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
 	defer cancel()
-	for {
+	err := wait.Until(ctx, 100*time.Millisecond, func() bool {
 		held, err := agent.Held(ctx, r.host)
-		if err == nil && !slices.Contains(held, name) {
-			return nil
-		}
-		if wait.For(ctx, 100*time.Millisecond) != nil {
-			return apiv1.Failure(apiv1.CodeFailed, "see its log: journalctl -u hamgr", "hamgr has not restored the network of %s yet", name)
-		}
+		return err == nil && !slices.Contains(held, name)
+	})
+	if err != nil {
+		return apiv1.Failure(apiv1.CodeFailed, "see its log: journalctl -u hamgr",
+			"hamgr has not restored the network of %s yet", name)
 	}
+	return nil
 }
 
-// leave gives up this host's vote, so that the others can decide without it. A cluster that chooses its managers goes on to do so: for it, this
-// host is one that is about to stop, and not one that somebody has chosen to have no vote.
+// leave gives up this host's vote, so that the other managers keep their quorum without it. The host is first marked
+// as shutting down. The removal then does not count as a manual choice, which would turn off automatic selection.
 func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
 	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
 	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	at := r.app.Client()
-	err := at.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(s.Node)+"/drain", apiv1.DrainRequest{UntilRestart: true}, nil)
+	c := r.app.Client()
+	path := "/v1/nodes/" + url.PathEscape(s.Node) + "/drain"
+	err := c.Do(ctx, http.MethodPost, path, apiv1.DrainRequest{UntilRestart: true}, nil)
 	if err == nil {
-		err = at.Do(ctx, http.MethodDelete, "/v1/managers/"+url.PathEscape(s.Node), nil, nil)
+		err = c.Do(ctx, http.MethodDelete, "/v1/managers/"+url.PathEscape(s.Node), nil, nil)
 	}
 	if err == nil {
-		fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: hamgr node remove %s\n", s.Node, s.Node)
+		fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
+			"hamgr node remove %[1]s\n", s.Node)
 	}
 	return err
 }

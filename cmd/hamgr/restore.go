@@ -44,8 +44,8 @@ everything succeeds, so an interrupted restore can be repeated. The current imag
 are, and hamgr saves a copy of the current definition and TPM state.
 
 The definition in a backup is not trusted. If it gives the guest access to files or devices of this host that the
-current definition does not, the command lists them and asks for confirmation. Devices, and files that not every user can
-read, require --trust-definition.`,
+current definition does not, the command lists them and asks for confirmation. Devices, and files that not every user
+can read, require --trust-definition.`,
 		Example: fmt.Sprintf(`  %[1]s web1 /srv/backups
   %[1]s web1 /srv/backups/web1-20261226T013045Z --disks /srv/images`, path),
 	}
@@ -108,7 +108,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		return fmt.Errorf("%s was not restored: %w", j.guest, err)
 	}
 	// Without this, hamgr protect would ask whether the guest is meant to run from older disks.
-	asking, cancel := briefly(ctx)
+	asking, cancel := cleanupContext(ctx)
 	defer cancel()
 	_, _ = j.Client().DisksHere(asking, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	for _, warning := range r.Warnings {
@@ -156,7 +156,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	return r, err
 }
 
-// toRestore returns the backup that the directory is, or the newest one that it contains.
+// toRestore returns the directory itself if it is a backup, and otherwise the newest backup in it.
 func (j *backupJob) toRestore() (archive.Backup, error) {
 	if b, single, err := j.singleBackup(); single {
 		return b, err
@@ -186,7 +186,8 @@ func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBa
 	for _, d := range b.Disks {
 		from.Targets = append(from.Targets, d.Target)
 	}
-	if r.Missing = b.Missing; b.Legacy() {
+	r.Missing = b.Missing
+	if b.Legacy() {
 		f := from.Firmware
 		has := guestxml.Contents{Disks: from.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
 		_, r.Missing, err = guestxml.ForBackup(from.XML, "", false, has)
@@ -268,7 +269,7 @@ func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *domain.
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		j.warn("%s did not exist and is being created", dir)
 	}
-	bar := j.bar("restoring %s", c.Name())
+	bar := j.progress("restoring %s", c.Name())
 	r.Images, err = c.Extract(ctx, dir, bar.Set)
 	bar.End()
 	if err != nil {

@@ -40,7 +40,7 @@ func (a *app) serve() *cobra.Command {
 				}
 				return host.Run(cmd.Context(), cfg, a.Version())
 			})
-			return unable(cmd.Context(), cfg, err)
+			return rescueGuests(cmd.Context(), cfg, err)
 		},
 	}
 	f := c.Flags()

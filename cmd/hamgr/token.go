@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// tokenLasts is the default of hamgr token create --ttl, and maxTokenTTL is its limit.
-	tokenLasts  = time.Hour
-	maxTokenTTL = 365 * 24 * time.Hour
+	// defaultTokenTTL is the default of hamgr token create --ttl, and maxTokenTTL is its limit.
+	defaultTokenTTL = time.Hour
+	maxTokenTTL     = 365 * 24 * time.Hour
 	// dateLayout shows when a token or a certificate expires.
 	dateLayout = "2006-01-02 15:04"
 )
@@ -28,7 +28,8 @@ const (
 func (a *app) token() *cobra.Command {
 	return command.Group(&cobra.Command{
 		Use: "token", GroupID: "Hosts", Short: "Manage the tokens with which nodes join the cluster",
-		Long: `Manage join tokens. A host that joins has full control of the cluster, so treat a token like a root password.
+		Long: `Manage join tokens. A host that joins has full control of the cluster, so treat a token like a root
+password.
 
 Each manager stores the tokens that were created on it. They become invalid when the host stops being a manager.`,
 	}, a.createToken(), a.listTokens(), a.revokeTokens())
@@ -78,7 +79,8 @@ func (a *app) createToken() *cobra.Command {
 			if err != nil {
 				return noAuthority(cfg, err)
 			}
-			return a.Print(map[string]string{"id": t.PublicID(), "node": t.Node, "token": t.String()}, func(w io.Writer) {
+			result := map[string]string{"id": t.PublicID(), "node": t.Node, "token": t.String()}
+			return a.Print(result, func(w io.Writer) {
 				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", who, ttl, t)
 			})
 		},
@@ -86,7 +88,7 @@ func (a *app) createToken() *cobra.Command {
 	l.Add(c)
 	c.Flags().IntVar(&hosts, "hosts", 0, "create one token for this many hosts, each of which joins under its own name")
 	c.Flags().BoolVar(&witness, "witness", false, "only allow joining as a witness")
-	c.Flags().DurationVar(&ttl, "ttl", tokenLasts, "how long the token is valid")
+	c.Flags().DurationVar(&ttl, "ttl", defaultTokenTTL, "how long the token is valid")
 	command.Older(c, "lasts", "ttl")
 	return c
 }
@@ -121,8 +123,8 @@ func (a *app) listTokens() *cobra.Command {
 					if t.Witness {
 						role = "witness"
 					}
-					expires := t.Expires.Local().Format(dateLayout)
-					rows = append(rows, []string{t.ID, cmp.Or(t.Node, "(any)"), role, strconv.Itoa(t.Remaining), expires})
+					node, expires := cmp.Or(t.Node, "(any)"), t.Expires.Local().Format(dateLayout)
+					rows = append(rows, []string{t.ID, node, role, strconv.Itoa(t.Remaining), expires})
 				}
 				command.Table(w, "ID\tNODE\tROLE\tUSES LEFT\tEXPIRES", rows)
 			})
@@ -137,8 +139,8 @@ func (a *app) revokeTokens() *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "revoke [<token>...]", Short: "Revoke join tokens that were created on this host",
-		Long: `Revoke join tokens. Name each one by its ID from hamgr token list, by the node that it invites, or by the token
-itself. Nodes that have already joined are not affected.`,
+		Long: `Revoke join tokens. Name each one by its ID from hamgr token list, by the node that it invites, or by the
+token itself. Nodes that have already joined are not affected.`,
 		Example: "  hamgr token revoke 3f9c2a71b0de\n  hamgr token revoke h4\n  hamgr token revoke --all",
 		Args: func(_ *cobra.Command, args []string) error {
 			if all == (len(args) > 0) {
@@ -156,7 +158,8 @@ itself. Nodes that have already joined are not affected.`,
 				err = identity.RevokeTokens(cfg.Identity, ids...)
 			}
 			if errors.Is(err, identity.ErrUnknownToken) {
-				return apiv1.Failure(apiv1.CodeNotFound, "run hamgr token list on the manager that created it", "%v", err)
+				return apiv1.Failure(apiv1.CodeNotFound, "run hamgr token list on the manager that created it",
+					"%v", err)
 			}
 			if err != nil {
 				return err

@@ -85,7 +85,7 @@ func (a *addressKeeper) admitMachine(ctx context.Context, hasAddress bool) error
 		a.log.Warn("cannot check whether this machine is a clone", "err", err)
 	}
 	if err := a.guard.check(was, hasAddress); err != nil {
-		_ = wait.For(ctx, clonePause) // the refusal stands if ctx ends first
+		_ = wait.Sleep(ctx, clonePause) // the refusal stands if ctx ends first
 		return err
 	}
 	if !hasAddress {
@@ -124,7 +124,7 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 			return fmt.Errorf("this host does not have its address %s: %w; "+
 				"if the address has changed permanently, run hamgr node set-address", a.addr, err)
 		}
-		if err := wait.For(ctx, addressInterval); err != nil {
+		if err := wait.Sleep(ctx, addressInterval); err != nil {
 			return err
 		}
 	}
@@ -134,7 +134,7 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 // it, the result is a warning for the user.
 func awaitSecond(ctx context.Context, second string) (problem string) {
 	addr, err := netip.ParseAddr(second)
-	for began := time.Now(); err == nil; err = wait.For(ctx, addressInterval) {
+	for began := time.Now(); err == nil; err = wait.Sleep(ctx, addressInterval) {
 		if transport.Usable(addr) == nil {
 			return ""
 		}
@@ -238,7 +238,7 @@ func (a *addressKeeper) run(
 		previous = problem
 		report(problem)
 		a.routeToPeers(ctx, unreachable)
-		if wait.For(ctx, addressInterval) != nil {
+		if wait.Sleep(ctx, addressInterval) != nil {
 			return
 		}
 	}

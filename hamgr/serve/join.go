@@ -106,7 +106,7 @@ func (n *Node) admit(ctx context.Context, node, id, certificate string) error {
 	for {
 		err := n.Propose(ctx, c)
 		// The first host of a cluster may have begun a moment ago, and its token is good for one attempt.
-		if !errors.Is(err, cluster.ErrNotLeader) || wait.For(ctx, admitAgain) != nil {
+		if !errors.Is(err, cluster.ErrNotLeader) || wait.Sleep(ctx, admitAgain) != nil {
 			return err
 		}
 	}

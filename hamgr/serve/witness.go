@@ -73,7 +73,7 @@ func (n *Node) obtainVote(ctx context.Context) {
 			lastError = err.Error()
 			n.Log.Warn("this witness does not have a vote yet", "err", err)
 		}
-		if wait.For(ctx, voteInterval) != nil {
+		if wait.Sleep(ctx, voteInterval) != nil {
 			return
 		}
 	}

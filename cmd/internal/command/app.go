@@ -1,4 +1,6 @@
-// Package command has the commands that people may give from any machine, over the API. A program adds those of its own.
+// Package command contains the commands that use only the HTTP API, and so work on any machine. Each program adds its
+// own commands to App.Root. The package also provides what all commands share: output formats, error reporting,
+// confirmation prompts and shell completion.
 package command
 
 import (
@@ -17,36 +19,55 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
-// App is what the commands of a program share.
+// App holds the state that the commands of a program share.
 type App struct {
-	Elsewhere   bool   // the program is hamgr-client, for machines that are no hosts: nothing is asked here
-	Release     string // of the program; empty: Version finds out
+	// Elsewhere is set by hamgr-client, which runs outside the cluster and has no local daemon to connect to.
+	Elsewhere bool
+	// Release is the program's version. If it is empty, Version uses the build information.
+	Release     string
 	Out, ErrOut io.Writer
-	Socket      string // as it was given
-	Unled       func() // says what helps while no manager leads; nil: nothing
+	// Socket is the value of --socket.
+	Socket string
+	// Unled, if not nil, prints advice when hamgr status finds that the cluster has no leader.
+	Unled func()
 
 	// Preflight checks this host when its daemon is not running. It is nil in programs that cannot host guests.
 	Preflight func(context.Context) ([]apiv1.CheckResult, error)
 
-	hosts   *client.Hosts        // of the cluster at url
-	onStale func(warning string) // nil: the command reports stale answers itself
-	running *cobra.Command       // set once the command line has been parsed
-	url     string
-	as      string // the file of a user
-	format  string
-	wide    bool // tables have all columns, which scripts count
-	started bool // the command line was understood
+	hosts   *client.Hosts        // the hosts of the cluster at --url
+	onStale func(warning string) // nil if the command reports stale answers itself
+	running *cobra.Command       // nil until the command line has been parsed; errors until then are usage errors
+	url     string               // the value of --url
+	as      string               // the value of --as, a client certificate file
+	format  string               // the value of --output
+	wide    bool                 // tables include all columns, as scripts expect
 }
 
-// Run runs root, which is a.Root with the program's own commands. Exit codes: 0 done, 1 failed or refused, 2 usage, 3 not found,
-// 4 conflict, 5 unreachable.
+// Exit codes that callers distinguish. The constant exitCodes lists all of them.
+const (
+	exitNotFound    = 3
+	exitUnreachable = 5
+)
+
+// exitCode returns the exit code for an error from the API, and 1 for any other value.
+func exitCode(err error) int {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok {
+		return e.ExitCode()
+	}
+	return 1
+}
+
+// Run executes a command line, prints any error, and returns the exit code. root is the result of Root, with the
+// program's own commands added.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
-	own := len(args) // what follows "--" is another program's
+	// Earlier releases accepted "--wait 30m". Its value is now optional, which pflag supports only as "--wait=30m".
+	// Arguments after "--" belong to another program.
+	own := len(args)
 	if i := slices.Index(args, "--"); i >= 0 {
 		own = i
 	}
 	for i := own - 1; i > 0; i-- {
-		if _, err := time.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" { // it had a time once: hamgr status --wait 30m
+		if _, err := time.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])
 		}
 	}
@@ -62,7 +83,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	return a.fail(plainUsageError(c, err), c.CommandPath())
 }
 
-// exitStatus is that of a command which was run for its user, or why it was not run.
+// exitStatus is an error that sets a specific exit code. If the embedded error is nil, nothing is printed.
 type exitStatus struct {
 	status int
 	error
@@ -75,7 +96,7 @@ func (e *exitStatus) Error() string {
 	return e.error.Error()
 }
 
-// fail prints an error of a command on one line, and what to do about it on another.
+// fail prints an error on one line and its advice on the next, and returns the exit code.
 func (a *App) fail(err error, command string) int {
 	if ended, ok := errors.AsType[*exitStatus](err); ok {
 		if ended.error != nil {
@@ -86,24 +107,24 @@ func (a *App) fail(err error, command string) int {
 	err = a.explainNotRunning(a.explainNotFound(err))
 	e, coded := errors.AsType[*apiv1.Error](err)
 	switch {
-	case errors.Is(err, errNotWell):
+	case errors.Is(err, errUnhealthy):
 		return 1
 	case errors.Is(err, context.Canceled):
 		fmt.Fprintln(a.ErrOut, a.name()+": interrupted")
 		return 1
 	default:
-		fmt.Fprintln(a.ErrOut, a.name()+":", a.named(ours(oneLine(err.Error()))))
+		fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
 	}
 	switch {
 	case coded && e.Advice != "":
-		fmt.Fprintln(a.ErrOut, "  "+a.named(ours(e.Advice)))
-	case !a.started:
+		fmt.Fprintln(a.ErrOut, "  "+a.withProgramName(localizeTimes(e.Advice)))
+	case a.running == nil:
 		fmt.Fprintf(a.ErrOut, "  run '%s --help' for usage\n", command)
 	}
 	switch {
 	case coded:
 		return e.ExitCode()
-	case a.started:
+	case a.running != nil:
 		return 1
 	}
 	return 2
@@ -118,7 +139,7 @@ func oneLine(text string) string {
 	return strings.Join(lines, "; ")
 }
 
-// Root is the program's command, with those of this package.
+// Root returns the program's root command, with the global flags and the commands of this package.
 func (a *App) Root() *cobra.Command {
 	c := &cobra.Command{
 		Use: a.name(), Short: "Fault tolerance and high availability for KVM guests",
@@ -126,7 +147,7 @@ func (a *App) Root() *cobra.Command {
 		Example:      "  hamgr check\n  hamgr protect web1\n  hamgr status --watch",
 		SilenceUsage: true, SilenceErrors: true, Version: a.Version(),
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.started, a.running = true, cmd
+			a.running = cmd
 			a.warnOnceIfStale()
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
 			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
@@ -135,7 +156,8 @@ func (a *App) Root() *cobra.Command {
 					"unknown output format %q", a.format)
 			}
 			if a.as != "" && a.url == "" && !a.Elsewhere {
-				return apiv1.Failure(apiv1.CodeBadRequest, "add the address of a host, such as --url https://10.0.0.1:7400",
+				return apiv1.Failure(apiv1.CodeBadRequest,
+					"add the address of a host, such as --url https://10.0.0.1:7400",
 					"the client certificate %s can only be used with --url", a.as)
 			}
 			return nil
@@ -146,12 +168,16 @@ func (a *App) Root() *cobra.Command {
 		"connect to remote hosts, such as 10.0.0.1 or https://h1:7400,https://h2:7400 (or $HAMGR_URL)")
 	f.StringVar(&a.as, "as", os.Getenv("HAMGR_AS"), "client certificate file from hamgr user create (or $HAMGR_AS)")
 	f.StringVarP(&a.format, "output", "o", "table", "output format: table, wide (all columns) or json")
-	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	help(c, a.Out)
-	c.AddCommand(a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(), a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(), a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(), a.version())
+	CompleteFlag(c, "output", "table", "wide", "json")
+	setUpHelp(c, a.Out)
+	c.AddCommand(
+		a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(),
+		a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(),
+		a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(),
+		a.version())
 	if a.Elsewhere {
 		c.Long = aboutElsewhere + exitCodes
-		a.rename(c)
+		a.adaptHelp(c)
 	} else {
 		f.StringVar(&a.Socket, "socket", "",
 			"Unix socket of the local daemon (default: as configured, /run/hamgr/hamgr.sock)")
@@ -159,7 +185,7 @@ func (a *App) Root() *cobra.Command {
 	return c
 }
 
-// writesYAML is the annotation of a command that has -o yaml.
+// writesYAML is the annotation that marks a command as supporting -o yaml.
 const writesYAML = "yaml"
 
 const (

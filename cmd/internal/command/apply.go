@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -16,22 +15,23 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// applied is what hamgr apply has done, or would do.
-type applied struct {
+// applyResult is the JSON output of hamgr apply.
+type applyResult struct {
 	Steps  []guestfile.Step `json:"steps"`
-	Others []string         `json:"others,omitempty"` // protected guests that the file lacks
+	Others []string         `json:"others,omitempty"` // protected guests that are not in the file
 	DryRun bool             `json:"dry_run,omitempty"`
 }
 
 func (a *App) apply() *cobra.Command {
-	var out applied
+	var out applyResult
 	var prune bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "apply <file>", GroupID: "Guests", Short: "Protect guests as described in a YAML file", Args: cobra.ExactArgs(1),
-		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys are the
-flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass - to read
-from standard input.
+		Use: "apply <file>", GroupID: "Guests", Short: "Protect guests as described in a YAML file",
+		Args: cobra.ExactArgs(1),
+		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys
+are the flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass -
+to read from standard input.
 
 The whole plan is checked against the hosts first. If any step would fail, nothing is changed. With --prune, guests are
 unprotected last, and only if all other steps have succeeded.
@@ -42,10 +42,10 @@ unprotected last, and only if all other steps have succeeded.
     mail:`,
 		Example: "  hamgr status -o yaml > guests.yaml\n  hamgr apply guests.yaml --dry-run\n  hamgr apply guests.yaml",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if out.Steps, out.Others, err = a.plan(cmd, args[0], prune); err != nil {
+			if out.Steps, out.Others, err = a.planApply(cmd, args[0], prune); err != nil {
 				return err
 			}
-			a.tell(func(w io.Writer) { showSteps(w, out) })
+			a.printText(func(w io.Writer) { showSteps(w, out) })
 			if err := a.checkPlan(cmd.Context(), out.Steps); err != nil {
 				return err
 			}
@@ -54,33 +54,21 @@ unprotected last, and only if all other steps have succeeded.
 				if err := Confirm(cmd, "This changes the protection of %d guests.", len(out.Steps)); err != nil {
 					return err
 				}
-				status = a.takeSteps(cmd, out.Steps, limit)
+				status = a.runSteps(cmd, out.Steps, limit)
 			}
 			return a.finish(out, status)
 		},
 	}
-	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "check the plan and show the differences, without changing anything")
+	c.Flags().BoolVar(&out.DryRun, "dry-run", false,
+		"check the plan and show the differences, without changing anything")
 	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
-	c.Flags().DurationVar(&limit, "timeout", copyLimit, "how long to wait for each initial sync, which continues in the background afterwards")
+	c.Flags().DurationVar(&limit, "timeout", syncTimeout,
+		"how long to wait for each initial sync, which continues in the background afterwards")
 	return Confirmed(c)
 }
 
-// tell shows something to people before the result, and nothing with -o json.
-func (a *App) tell(table func(io.Writer)) {
-	if a.format != "json" {
-		_ = a.Print(nil, table) // the result fails alike
-	}
-}
-
-// finish ends a command that has told people each step, and each error.
-func (a *App) finish(result any, status int) error {
-	if err := a.Print(result, func(io.Writer) {}); err != nil || status == 0 {
-		return err
-	}
-	return &exitStatus{status, nil}
-}
-
-func (a *App) plan(cmd *cobra.Command, path string, prune bool) (steps []guestfile.Step, others []string, err error) {
+// planApply reads the file at path, or standard input for "-", and compares it with the cluster's protections.
+func (a *App) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfile.Step, []string, error) {
 	from := cmd.InOrStdin()
 	if path != "-" {
 		f, err := os.Open(path)
@@ -94,25 +82,26 @@ func (a *App) plan(cmd *cobra.Command, path string, prune bool) (steps []guestfi
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
 	}
-	s, err := a.Client().Status(cmd.Context())
-	if err = cmp.Or(err, s.Known()); err != nil {
+	s, err := a.loadedStatus(cmd.Context())
+	if err != nil {
 		return nil, nil, err
 	}
-	if steps, others, err = file.Plan(s, prune); err != nil {
+	steps, others, err := file.Plan(s, prune)
+	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
 	}
 	return steps, others, nil
 }
 
-func showSteps(w io.Writer, plan applied) {
+func showSteps(w io.Writer, plan applyResult) {
 	signs := map[guestfile.Action]string{guestfile.Protect: "+", guestfile.Change: "~", guestfile.Unprotect: "-"}
 	for _, step := range plan.Steps {
 		fmt.Fprintln(w, signs[step.Action], step.Action, step.Guest)
 		for _, d := range step.Differences {
 			if step.Action == guestfile.Protect {
-				fmt.Fprintf(w, "    %s: %s\n", d.Key, shown(d.To))
+				fmt.Fprintf(w, "    %s: %s\n", d.Key, optionValue(d.To))
 			} else {
-				fmt.Fprintf(w, "    %s: %s -> %s\n", d.Key, shown(d.From), shown(d.To))
+				fmt.Fprintf(w, "    %s: %s -> %s\n", d.Key, optionValue(d.From), optionValue(d.To))
 			}
 		}
 	}
@@ -120,26 +109,29 @@ func showSteps(w io.Writer, plan applied) {
 		fmt.Fprintln(w, "nothing differs")
 	}
 	if len(plan.Others) > 0 {
-		fmt.Fprintf(w, "Protected but not in the file: %s. Use --prune to unprotect them.\n", strings.Join(plan.Others, ", "))
+		fmt.Fprintf(w, "Protected but not in the file: %s. Use --prune to unprotect them.\n",
+			strings.Join(plan.Others, ", "))
 	}
 }
 
-// shown returns the value of an option for a terminal or a CI log.
-func shown(value string) string { return cmp.Or(core.CleanText(value), "(default)") }
+// optionValue formats the value of an option for a terminal or a CI log.
+func optionValue(value string) string { return cmp.Or(core.CleanText(value), "(default)") }
 
-// takeSteps goes on after a failure, and returns the exit code of the first one. It unprotects no guest after a
-// failure, because the failed step may have been meant to replace that guest.
-func (a *App) takeSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
-	one := *a
-	if a.format == "json" {
-		one.Out = io.Discard
+// runSteps carries out a plan. It continues after a failure, and returns the exit code of the first one. It unprotects
+// no guest after a failure, because the failed step may have been meant to replace that guest.
+func (a *App) runSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
+	stepApp := *a
+	if a.JSON() { // only the final result is printed
+		stepApp.Out = io.Discard
 	}
 	var incomplete bool // a guest could not be protected or changed
 	for i, step := range steps {
 		if incomplete && step.Action == guestfile.Unprotect {
 			steps[i].Skipped = true
-			a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s stays protected, because an earlier step failed\n", step.Guest) })
-		} else if err := one.takeStep(cmd, step, limit); err != nil {
+			a.printText(func(w io.Writer) {
+				fmt.Fprintf(w, "%s stays protected, because an earlier step failed\n", step.Guest)
+			})
+		} else if err := stepApp.runStep(cmd, step, limit); err != nil {
 			steps[i].Failed, status = err.Error(), cmp.Or(status, a.fail(err, cmd.CommandPath()))
 			incomplete = incomplete || step.Action != guestfile.Unprotect
 		}
@@ -150,31 +142,32 @@ func (a *App) takeSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.D
 	return status
 }
 
-func (a *App) takeStep(cmd *cobra.Command, step guestfile.Step, limit time.Duration) (err error) {
+func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Duration) (err error) {
 	ctx, done := cmd.Context(), step.Guest+" is no longer protected"
 	switch step.Action {
 	case guestfile.Protect:
-		return a.protectOne(cmd, step.ProtectRequest(), true, limit)
+		return a.protectOne(cmd, step.ProtectRequest(), waitOptions{wait: true, timeout: limit})
 	case guestfile.Unprotect:
-		err = a.Client().Do(ctx, http.MethodDelete, protectionPath(step.Guest), nil, nil)
+		err = a.deleteProtection(ctx, step.Guest)
 	default:
 		var p core.Protection
 		q := step.ChangeRequest()
-		if err = a.Client().Do(ctx, http.MethodPatch, protectionPath(step.Guest), q, &p); err == nil && q.Mode != "" {
-			_, err = a.waitForMode(ctx, p, q.Mode, changeLimit)
+		p, err = a.changeProtection(ctx, step.Guest, q)
+		if err == nil && q.Mode != "" {
+			_, err = a.waitForMode(ctx, p, q.Mode, modeTimeout)
 		}
 		done = step.Guest + ": options updated"
 	}
 	if err == nil {
-		a.tell(func(w io.Writer) { fmt.Fprintln(w, done) })
+		a.printText(func(w io.Writer) { fmt.Fprintln(w, done) })
 	}
 	return err
 }
 
-// showFile is hamgr status -o yaml.
+// showFile implements hamgr status -o yaml.
 func (a *App) showFile(cmd *cobra.Command, guests []string) error {
-	s, err := a.Client().Status(cmd.Context())
-	if err = cmp.Or(err, s.Known()); err != nil {
+	s, err := a.loadedStatus(cmd.Context())
+	if err != nil {
 		return err
 	}
 	var selected []apiv1.ProtectionStatus

@@ -31,7 +31,8 @@ func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 			return ctx.Err()
 		case err != nil:
 			e := apiv1.AsError(err)
-			problems = append(problems, apiv1.Failure(e.Code, e.Advice, "cannot %s %s: %s", step.Action, step.Guest, e.Message))
+			problems = append(problems,
+				apiv1.Failure(e.Code, e.Advice, "cannot %s %s: %s", step.Action, step.Guest, e.Message))
 			if len(problems) == maxPlanProblems || e.Code == apiv1.CodeUnreachable {
 				return planError(problems)
 			}
@@ -42,10 +43,11 @@ func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
 	return planError(problems)
 }
 
-// checkGuestsExist is the check that is left with an older leader, or with read-only access.
+// checkGuestsExist is the fallback of checkPlan if the leader is too old, or the user has read-only access.
 func (a *App) checkGuestsExist(ctx context.Context, steps []guestfile.Step) error {
-	fmt.Fprintln(a.ErrOut, "warning: only the guests' names were checked; a full check needs an upgraded leader and an operator's access")
-	guests, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
+	fmt.Fprintln(a.ErrOut, "warning: only the guests' names were checked; "+
+		"a full check needs an upgraded leader and an operator's access")
+	guests, err := a.allGuests(ctx)
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// balanced is what hamgr balance has done, or would do.
-type balanced struct {
+// balanceResult is the JSON output of hamgr balance.
+type balanceResult struct {
 	Moves  []core.Homecoming `json:"moves"`
 	Moved  []string          `json:"moved"`
 	Failed []failedMove      `json:"failed,omitempty"`
@@ -29,7 +29,7 @@ type failedMove struct {
 }
 
 func (a *App) balance() *cobra.Command {
-	out := balanced{Moved: []string{}}
+	out := balanceResult{Moved: []string{}}
 	var limit time.Duration
 	c := &cobra.Command{
 		Use: "balance [<guest> ...]", GroupID: "Guests", Short: "Move guests back to their preferred hosts",
@@ -41,17 +41,21 @@ end. It stops early only if a guest is left without a replica.
 
 The preferred host is set with hamgr protect --prefer. By default it is the host on which the guest was protected,
 or the target of its last hamgr move. Drains, reboots and failovers do not change it.`,
-		Example: "  hamgr balance --dry-run\n  hamgr balance\n  hamgr balance web1", ValidArgsFunction: a.completeDomains,
+		Example: `  hamgr balance --dry-run
+  hamgr balance
+  hamgr balance web1`,
+		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if out.Moves, err = a.planBalance(cmd.Context(), args); err != nil {
 				return err
 			}
-			a.tell(func(w io.Writer) { showMoves(w, out.Moves) })
+			a.printText(func(w io.Writer) { showMoves(w, out.Moves) })
 			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(h core.Homecoming) bool { return h.Stays != "" })
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
-			if err := Confirm(cmd, "Each guest is unprotected while its replica is copied to its preferred host."); err != nil {
+			err = Confirm(cmd, "Each guest is unprotected while its replica is copied to its preferred host.")
+			if err != nil {
 				return err
 			}
 			status := a.runBalance(cmd, moves, limit, &out)
@@ -59,18 +63,19 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 		},
 	}
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
-	c.Flags().DurationVar(&limit, "timeout", 2*copyLimit, "how long to wait for each guest")
+	c.Flags().DurationVar(&limit, "timeout", 2*syncTimeout, "how long to wait for each guest")
 	return Confirmed(c)
 }
 
 // runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
 // move, unless that guest is left without a replica: the next move would put a second guest at risk.
-func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time.Duration, out *balanced) (status int) {
+func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time.Duration, out *balanceResult) int {
+	status := 0
 	for _, h := range moves {
 		protected, err := a.tryMove(cmd.Context(), h, limit, len(out.Failed) > 0)
 		if err == nil {
 			out.Moved = append(out.Moved, h.Domain)
-			a.tell(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
+			a.printText(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
 			continue
 		}
 		out.Failed = append(out.Failed, failedMove{h.Domain, apiv1.AsError(err).Message})
@@ -92,7 +97,7 @@ func (a *App) tryMove(ctx context.Context, h core.Homecoming, limit time.Duratio
 		err = a.recheckMove(ctx, h)
 	}
 	if err == nil {
-		err = a.bringHome(ctx, h)
+		err = a.moveToPreferred(ctx, h)
 	}
 	return err == nil || a.awaitProtected(ctx, h.Domain) == nil, err
 }
@@ -114,34 +119,38 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 	}
 	var rows [][]string
 	for _, h := range moves {
-		plan := map[bool]string{false: "moves", true: "moves, or is rebooted there if QEMU cannot migrate it"}[h.Reboots]
+		plan := "moves"
 		if h.Stays != "" {
 			plan = "stays: " + h.Stays
+		} else if h.Reboots {
+			plan = "moves, or is rebooted there if QEMU cannot migrate it"
 		}
 		rows = append(rows, []string{h.Domain, h.From, h.To, plan})
 	}
 	Table(w, "GUEST\tHOST\tPREFERRED\tPLAN", rows)
 }
 
-// bringHome returns when the guest runs there and has a replica again.
-func (a *App) bringHome(ctx context.Context, h core.Homecoming) error {
+// moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
+func (a *App) moveToPreferred(ctx context.Context, h core.Homecoming) error {
 	var p core.Protection
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", apiv1.FailoverRequest{To: h.To}, &p); err != nil {
+	q := apiv1.FailoverRequest{To: h.To}
+	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", q, &p); err != nil {
 		return err
 	}
-	if _, err := a.waitUntilThere(ctx, p); err != nil {
+	if _, err := a.waitUntilRunning(ctx, p); err != nil {
 		return err
 	}
 	err := a.awaitProtected(ctx, h.Domain)
 	if ctx.Err() != nil {
-		return apiv1.Failure(apiv1.CodeFailed, "see hamgr status", "%s runs on %s, and has no new replica yet", h.Domain, h.To)
+		return apiv1.Failure(apiv1.CodeFailed, "see hamgr status",
+			"%s runs on %s, and has no new replica yet", h.Domain, h.To)
 	}
 	return err
 }
 
 // awaitProtected waits until a guest has a replica and is not moving.
 func (a *App) awaitProtected(ctx context.Context, guest string) error {
-	for q := a.guest(guest); ; {
+	for q := a.watchGuest(guest); ; {
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:

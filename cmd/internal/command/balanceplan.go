@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,12 +13,13 @@ import (
 // planBalance returns the moves of the named guests, or of all guests. It checks the whole plan against the hosts, and
 // gives each move that cannot work a reason in Stays.
 func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecoming, error) {
-	s, err := a.Client().Status(ctx)
-	if err = cmp.Or(err, s.Known()); err != nil {
+	s, err := a.loadedStatus(ctx)
+	if err != nil {
 		return nil, err
 	}
 	if s.Stale != nil {
-		return nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader", "%s", s.Stale.Reason)
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader",
+			"%s", s.Stale.Reason)
 	}
 	for _, name := range names {
 		if _, err := s.Guest(name); err != nil {
@@ -29,7 +29,7 @@ func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecomin
 	p := balancePlan{status: s, guests: map[string]core.Protection{}, refused: map[string]string{}}
 	for _, g := range s.Protections {
 		if len(names) > 0 && !slices.Contains(names, g.Domain) {
-			g.Prefer, g.Home = "", ""
+			g.Prefer, g.Home = "", "" // without a preferred host, the guest does not move
 		}
 		p.guests[g.Domain] = g.Protection
 	}
@@ -47,7 +47,7 @@ func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecomin
 			}
 		}
 	}
-	for { // each round refuses one more guest
+	for { // each round removes one more guest from the plan
 		moves := p.moves()
 		guest, why := p.firstWithoutMemory(moves)
 		if guest == "" {
@@ -77,8 +77,9 @@ func (p balancePlan) moves() []core.Homecoming {
 	return core.BalanceExcept(guests, usable, p.refused)
 }
 
-// firstWithoutMemory plays the moves in order, and returns the first guest that does not fit on its preferred host.
-// Each host was only asked about one guest at a time. The new replicas are left out, because the leader places them.
+// firstWithoutMemory simulates the moves in order, and returns the first guest that does not fit on its preferred host.
+// This is needed because each host was asked about only one guest at a time. The new replicas are not counted, because
+// the leader chooses where they go.
 func (p balancePlan) firstWithoutMemory(moves []core.Homecoming) (guest, why string) {
 	free := map[string]uint64{}
 	for _, n := range p.status.Nodes {

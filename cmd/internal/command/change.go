@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,26 +13,31 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// changeLimit is for how long a command waits until the guest's host has changed the mode.
-const changeLimit = 10 * time.Second
+// modeTimeout is how long a command waits for the guest's host to change the mode.
+const modeTimeout = 10 * time.Second
 
-// change is protect for a guest that is protected already: what is given changes, and the rest stays. protected is the error that says so.
-// It may also say that the guest is protected under another name.
-func (a *App) change(cmd *cobra.Command, q apiv1.ProtectRequest, wait bool, limit time.Duration, protected error) error {
-	given := cmd.Flags().Changed
+// changeProtected handles hamgr protect for a guest that is already protected. The options that were given change, and
+// the others stay. alreadyProtected is the API's error, which may say that the guest is protected under another name.
+func (a *App) changeProtected(
+	cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error,
+) error {
 	for _, flag := range []string{"backup", "input", "copy-shared"} {
-		if given(flag) {
+		if cmd.Flags().Changed(flag) {
 			return apiv1.Failure(apiv1.CodeConflict,
 				"omit the flag to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
-				"%v, so --%s cannot be changed", protected, flag)
+				"%v, so --%s cannot be changed", alreadyProtected, flag)
 		}
 	}
-	return a.changeOptions(cmd, q, wait, limit, protected)
+	return a.changeOptions(cmd, q, o, alreadyProtected)
 }
 
-func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, wait bool, limit time.Duration, protected error) error {
+// changeOptions applies the options that were given on the command line. If there are none, it ends the guest's solo
+// period, or returns alreadyProtected if the guest is not in one.
+func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error) error {
 	given := cmd.Flags().Changed
-	c := apiv1.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	c := apiv1.ChangeRequest{
+		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
+	}
 	if given("after") {
 		c.After = new(append([]string{}, q.After...))
 	}
@@ -54,25 +58,23 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, wait boo
 	}
 	if c == (apiv1.ChangeRequest{}) {
 		if now, err := a.find(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
-			return protected
+			return alreadyProtected
 		}
-		p, err := a.endSolo(cmd.Context(), q.Domain, wait, limit)
+		p, err := a.endSolo(cmd.Context(), q.Domain, o)
 		if err != nil {
 			return err
 		}
-		return a.Print(p, func(w io.Writer) { fmt.Fprint(w, replicaOf(p)) })
+		return a.Print(p, func(w io.Writer) { fmt.Fprint(w, describeReplica(p)) })
 	}
-	var p core.Protection
-	if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(q.Domain), c, &p); exitCode(err) == 3 {
-		return protected
-	} else if err != nil {
+	p, err := a.changeProtection(cmd.Context(), q.Domain, c)
+	if exitCode(err) == exitNotFound {
+		return alreadyProtected
+	}
+	if err == nil && o.wait && c.Mode != "" {
+		p, err = a.waitForMode(cmd.Context(), p, c.Mode, modeTimeout)
+	}
+	if err != nil {
 		return err
-	}
-	if wait && c.Mode != "" {
-		var err error
-		if p, err = a.waitForMode(cmd.Context(), p, c.Mode, changeLimit); err != nil {
-			return err
-		}
 	}
 	return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s: options updated\n", p.Domain) })
 }
@@ -101,30 +103,32 @@ func (a *App) mode() *cobra.Command {
 			if len(args) == 1 {
 				return modes, cobra.ShellCompDirectiveNoFileComp
 			}
-			return a.completeDomains(cmd, args, prefix)
+			return a.completeOneProtected(cmd, args, prefix)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			want := core.Mode(args[1])
-			var p core.Protection
-			if err := a.Client().Do(cmd.Context(), http.MethodPatch, protectionPath(args[0]), apiv1.ChangeRequest{Mode: want}, &p); err != nil {
+			p, err := a.changeProtection(cmd.Context(), args[0], apiv1.ChangeRequest{Mode: want})
+			if err != nil {
 				return err
 			}
-			p, err := a.waitForMode(cmd.Context(), p, want, limit)
+			p, err = a.waitForMode(cmd.Context(), p, want, limit)
 			if err != nil {
 				return err
 			}
 			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is now in %s mode\n", p.Domain, p.Mode) })
 		},
 	}
-	c.Flags().DurationVar(&limit, "timeout", changeLimit, "how long to wait for the new mode to take effect")
+	c.Flags().DurationVar(&limit, "timeout", modeTimeout, "how long to wait for the new mode to take effect")
 	return c
 }
 
-// waitForMode waits until the primary has put the mode in force.
-func (a *App) waitForMode(ctx context.Context, p core.Protection, want core.Mode, limit time.Duration) (core.Protection, error) {
+// waitForMode waits until the primary has switched the guest to the wanted mode.
+func (a *App) waitForMode(
+	ctx context.Context, p core.Protection, want core.Mode, limit time.Duration,
+) (core.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for q := a.guest(p.Domain); p.Mode != want || p.WantedMode != ""; {
+	for q := a.watchGuest(p.Domain); p.Mode != want || p.WantedMode != ""; {
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:

@@ -22,8 +22,8 @@ func (a *App) check() *cobra.Command {
 	return &cobra.Command{
 		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
-		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In a
-cluster, it also checks the managers and the network between the hosts.
+		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
+a cluster, it also checks the managers and the network between the hosts.
 
 With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
 guest must be running, on any host of the cluster.`,
@@ -38,7 +38,7 @@ guest must be running, on any host of the cluster.`,
 			if err != nil {
 				return err
 			}
-			if err := a.Print(results, func(w io.Writer) { checks(w, results) }); err != nil {
+			if err := a.Print(results, func(w io.Writer) { showChecks(w, results) }); err != nil {
 				return err
 			}
 			bad := slices.DeleteFunc(slices.Clone(results), func(r apiv1.CheckResult) bool { return r.OK })
@@ -93,7 +93,7 @@ func (a *App) explainNotRunning(err error) error {
 	return err
 }
 
-func checks(w io.Writer, results []apiv1.CheckResult) {
+func showChecks(w io.Writer, results []apiv1.CheckResult) {
 	var rows [][]string
 	for _, r := range results {
 		result := "ok"

@@ -351,13 +351,13 @@ func TestEvents(t *testing.T) {
 	later := e
 	later.Index, later.Kind = 4, core.Restored
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}}
-	row := fmt.Sprintf("%-28s  web1          failover             2  h1 -> h2: no heartbeat\n", e.Time.Format(exactly))
+	row := fmt.Sprintf("%-28s  web1          failover             2  h1 -> h2: no heartbeat\n", e.Time.Format(preciseTimeLayout))
 	n.Want(t, 0, row, "", "events")
 	n.Want(t, 0, row, "", "events", "web1")
 	if _, out, _ := n.Hamgr(t, "events", "web2"); strings.Contains(out, "web1") {
 		t.Error(out)
 	}
-	if text := describe(core.Event{Kind: core.GoSolo, Node: "h2", Target: "h1", Cause: "h2 is silent"}); text != "h1 without h2: h2 is silent" {
+	if text := describeEvent(core.Event{Kind: core.GoSolo, Node: "h2", Target: "h1", Cause: "h2 is silent"}); text != "h1 without h2: h2 is silent" {
 		t.Errorf("a guest that stays seems to move: %s", text)
 	}
 	n.Answers["GET /v1/events"] = []any{[]core.Event{e}, []core.Event{}, []core.Event{later}, apiv1.Failure(apiv1.CodeUnreachable, "", "gone")}
@@ -405,7 +405,7 @@ func TestSocket(t *testing.T) {
 func TestOlderNodes(t *testing.T) {
 	nodes := []apiv1.NodeStatus{{Node: core.Node{Version: "1.0", RunID: "a"}}, {Node: core.Node{Version: "1.2", RunID: "b/2"}}, {Node: core.Node{Version: "1.3", RunID: "c/2"}}}
 	for i, want := range []string{"1.0 (older)", "1.2", "1.3"} {
-		if got := release(nodes[i], nodes); got != want {
+		if got := versionCell(nodes[i], nodes); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -41,12 +41,13 @@ func (a *App) Client() *client.Client {
 		c = a.remoteClient()
 	case a.Elsewhere:
 		c = failingClient(apiv1.Failure(apiv1.CodeBadRequest,
-			"set HAMGR_URL to any host, such as https://10.0.0.1:7400, and HAMGR_AS to a certificate from hamgr user create",
+			"set HAMGR_URL to any host, such as https://10.0.0.1:7400, "+
+				"and HAMGR_AS to a certificate from hamgr user create",
 			"the address of the cluster is not set"))
 	default:
 		c = client.NewSocketClient(cmp.Or(a.Socket, socketIn(configPath)))
 	}
-	c.User, c.OnStale = person(), a.onStale
+	c.User, c.OnStale = invokingUser(), a.onStale
 	return c
 }
 
@@ -92,7 +93,8 @@ func parseURLs(list string) (urls []string, err error) {
 		}
 		u, err := url.Parse(text)
 		if err != nil || u.Hostname() == "" || u.Scheme != "https" && u.Scheme != "http" {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 10.0.0.1 or https://10.0.0.1:7400",
+			return nil, apiv1.Failure(apiv1.CodeBadRequest,
+				"use an address such as 10.0.0.1 or https://10.0.0.1:7400",
 				"invalid --url %q", given)
 		}
 		if u.Scheme == "https" && u.Port() == "" {
@@ -226,8 +228,8 @@ func socketIn(path string) string {
 	return cfg.Socket
 }
 
-// person returns the name of the user who typed the command, even under sudo.
-func person() string {
+// invokingUser returns the name of the user who typed the command, even under sudo.
+func invokingUser() string {
 	if name := os.Getenv("SUDO_USER"); name != "" {
 		return name
 	}

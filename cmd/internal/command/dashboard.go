@@ -37,40 +37,41 @@ current one fails.
 The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			a.onStale = nil // The page shows it.
+			a.onStale = nil // The dashboard shows this warning itself.
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
-			others := apiv1.Failure(apiv1.CodeBadRequest,
+			notLoopback := apiv1.Failure(apiv1.CodeBadRequest,
 				"forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
 				"refusing to listen on %s: other machines can reach it, and the dashboard is not encrypted", listen)
 			if onNetwork {
-				others = nil
+				notLoopback = nil
 			}
-			ln, err := listenHere(listen, "127.0.0.1:7401", others)
+			ln, err := listenLocal(listen, "127.0.0.1:7401", notLoopback)
 			if err != nil {
 				return err
 			}
 			key := rand.Text()
-			at, elsewhere := *ln.Addr().(*net.TCPAddr), ""
+			at, hint := *ln.Addr().(*net.TCPAddr), ""
 			if at.IP.IsUnspecified() {
 				at.IP = net.IPv4(127, 0, 0, 1)
-				elsewhere = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
+				hint = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
 			}
 			url := fmt.Sprintf("http://%s/?key=%s", &at, key)
-			show := func(w io.Writer) { fmt.Fprintf(w, "%s\n%sPress Ctrl-C to stop.\n", url, elsewhere) }
+			show := func(w io.Writer) { fmt.Fprintf(w, "%s\n%sPress Ctrl-C to stop.\n", url, hint) }
 			if err := a.Print(map[string]string{"url": url}, show); err != nil {
 				return err
 			}
 			if !noBrowser {
-				browse(url)
+				openBrowser(url)
 			}
 			ctx, stop := context.WithCancel(cmd.Context())
 			var learner sync.WaitGroup
 			learner.Go(func() { a.keepLearningHosts(ctx) })
 			defer learner.Wait()
 			defer stop()
-			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("dashboard")), dashboard.Handler(a.Client(), key))
+			ln = dashboard.Own(ln, ownUserIDs(), a.reportRejected("dashboard"))
+			return serveHTTP(cmd.Context(), ln, dashboard.Handler(a.Client(), key))
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7401", "address and port to listen on (port 0 picks a free port)")
@@ -80,15 +81,16 @@ The printed URL contains an access key. Anyone who has the key can act with your
 	return c
 }
 
-// listenHere refuses an address that others reach, unless there is no error for that.
-func listenHere(listen, usual string, others *apiv1.Error) (net.Listener, error) {
+// listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
+// can reach. example is the address that an error message suggests.
+func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
 	at, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+usual,
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+example,
 			"invalid --listen %s: %v", listen, err)
 	}
-	if !at.IP.IsLoopback() && others != nil {
-		return nil, others
+	if !at.IP.IsLoopback() && notLoopback != nil {
+		return nil, notLoopback
 	}
 	ln, err := net.ListenTCP("tcp", at)
 	if err != nil {
@@ -98,8 +100,8 @@ func listenHere(listen, usual string, others *apiv1.Error) (net.Listener, error)
 	return ln, nil
 }
 
-// selves are the users who have started this command: the one that it runs as, the one before sudo, and the one who has logged in.
-func selves() []int {
+// ownUserIDs returns the IDs that the command's user may have: the current one, the one before sudo, and the login ID.
+func ownUserIDs() []int {
 	login, _ := os.ReadFile("/proc/self/loginuid")
 	users := []int{os.Getuid()}
 	for _, text := range []string{os.Getenv("SUDO_UID"), strings.TrimSpace(string(login))} {
@@ -110,14 +112,14 @@ func selves() []int {
 	return users
 }
 
-// sayRefused says so once for each user, who may run the command, too.
-func (a *App) sayRefused(command string) func(id int) {
-	told := map[int]bool{}
+// reportRejected returns a callback for dashboard.Own that prints one message for each rejected user.
+func (a *App) reportRejected(command string) func(id int) {
+	reported := map[int]bool{}
 	return func(id int) {
-		if told[id] {
+		if reported[id] {
 			return
 		}
-		told[id] = true
+		reported[id] = true
 		name := strconv.Itoa(id)
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
@@ -127,8 +129,8 @@ func (a *App) sayRefused(command string) func(id int) {
 	}
 }
 
-// servePage serves until ctx ends, which is how people stop it.
-func servePage(ctx context.Context, ln net.Listener, h http.Handler) error {
+// serveHTTP serves until ctx ends, which is the normal way to stop and not an error.
+func serveHTTP(ctx context.Context, ln net.Listener, h http.Handler) error {
 	s := &http.Server{Handler: h, ReadHeaderTimeout: 5 * time.Second}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	if err := s.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
@@ -137,8 +139,8 @@ func servePage(ctx context.Context, ln net.Listener, h http.Handler) error {
 	return nil
 }
 
-// browse opens the address where there is a browser. Root's is none that people use.
-func browse(url string) {
+// openBrowser opens a URL in the user's browser. It does nothing on Linux for root or without a graphical session.
+func openBrowser(url string) {
 	open := []string{"xdg-open", url}
 	switch {
 	case runtime.GOOS == "darwin":
@@ -149,7 +151,7 @@ func browse(url string) {
 		return
 	}
 	c := exec.Command(open[0], open[1:]...)
-	if c.Start() == nil { // else the address that was printed does
+	if c.Start() == nil { // otherwise the user can open the printed URL
 		go func() { _ = c.Wait() }()
 	}
 }

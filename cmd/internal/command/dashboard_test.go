@@ -55,7 +55,7 @@ func TestDashboard(t *testing.T) {
 // TestSayRefused: each user once, by name.
 func TestSayRefused(t *testing.T) {
 	var errOut bytes.Buffer
-	refused := (&App{ErrOut: &errOut}).sayRefused("dashboard")
+	refused := (&App{ErrOut: &errOut}).reportRejected("dashboard")
 	for _, user := range []int{0, 4_000_000, 0} {
 		refused(user)
 	}

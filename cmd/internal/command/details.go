@@ -14,7 +14,8 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-func epochs(p apiv1.ProtectionStatus) string {
+// describeCheckpoints says when the guest's checkpoints are taken.
+func describeCheckpoints(p apiv1.ProtectionStatus) string {
 	if p.Mode == core.ModeRestart {
 		return "disks only, reboots after a host failure"
 	}
@@ -25,21 +26,34 @@ func epochs(p apiv1.ProtectionStatus) string {
 	return "a checkpoint every " + p.Epoch.String()
 }
 
-func details(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
+// showDetails prints the table of hamgr status for one guest. The describe functions below each fill in one of its
+// rows. An optional row is omitted if its value is empty.
+func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	rows := [][]string{
 		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
 		{"phase", markedPhase(p, s) + ", for " + since(p.Since)},
 		{"reason", cmp.Or(p.Waiting, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {
-		rows = append(rows, []string{"mode", mode(p) + ", " + epochs(p)}, []string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
+		rows = append(rows,
+			[]string{"mode", describeMode(p) + ", " + describeCheckpoints(p)},
+			[]string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
 	}
 	for _, row := range [][]string{
-		{"pinned backup", p.Pinned}, {"probe", probed(p)}, {"anti-affinity", group(p)},
-		{"preferred host", home(p)}, {"starts after", strings.Join(p.After, ", ")}, {"last rehearsal", rehearsed(p)},
-		{"verified", verified(p)}, {"last backup", lastBackup(p)},
-		{"warning", p.CopyProblem()}, {"warning", p.OlderDisks}, {"warning", p.Degraded}, {"warning", p.RehearsalFailed},
-		{"warning", p.Mismatch}, {"warning", p.Backups.Problem(time.Now())},
+		{"pinned backup", p.Pinned},
+		{"probe", describeProbe(p)},
+		{"anti-affinity", describeAntiAffinity(p)},
+		{"preferred host", describePreferredHost(p)},
+		{"starts after", strings.Join(p.After, ", ")},
+		{"last rehearsal", describeRehearsal(p)},
+		{"verified", describeVerification(p)},
+		{"last backup", describeLastBackup(p)},
+		{"warning", p.CopyProblem()},
+		{"warning", p.OlderDisks},
+		{"warning", p.Degraded},
+		{"warning", p.RehearsalFailed},
+		{"warning", p.Mismatch},
+		{"warning", p.Backups.Problem(time.Now())},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
@@ -55,12 +69,13 @@ func details(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	case p.Phase == core.Off:
 		rows = append(rows, []string{"if " + p.Primary + " fails", p.OffAdvice()})
 	case x == nil:
-		rows = append(rows, []string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
+		rows = append(rows,
+			[]string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
 	case x.Function != nil:
 		rows = append(rows, functionRows(*x)...)
 	default:
-		rows = append(rows, measured(*x)...)
-		rows = append(rows, []string{"clock", clock(*x)})
+		rows = append(rows, checkpointRows(*x)...)
+		rows = append(rows, []string{"clock", describeClock(*x)})
 		if x.ReplicaDisk > 0 {
 			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", x.ReplicaDisk>>20, p.Backup)})
 		}
@@ -68,6 +83,7 @@ func details(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	Table(w, "domain\t"+p.Domain, rows)
 }
 
+// functionRows returns the statistics of a network function.
 func functionRows(x apiv1.Stats) [][]string {
 	f := *x.Function
 	rows := [][]string{
@@ -85,29 +101,29 @@ func functionRows(x apiv1.Stats) [][]string {
 	return rows
 }
 
-func home(p apiv1.ProtectionStatus) string {
+func describePreferredHost(p apiv1.ProtectionStatus) string {
 	if home := p.HomeHost(); home != "" && home != p.Primary {
 		return home + " (run hamgr balance to move it back)"
 	}
 	return p.Prefer
 }
 
-func rehearsed(p apiv1.ProtectionStatus) string {
+func describeRehearsal(p apiv1.ProtectionStatus) string {
 	if p.Rehearsed.IsZero() {
 		return ""
 	}
 	return "passed at " + p.Rehearsed.Format(time.RFC3339)
 }
 
-func lastBackup(p apiv1.ProtectionStatus) string {
+func describeLastBackup(p apiv1.ProtectionStatus) string {
 	if p.Backups.Succeeded.IsZero() {
 		return ""
 	}
 	return p.Backups.Succeeded.Format(time.RFC3339)
 }
 
-// verified returns the result of the last hamgr verify. It is empty for a guest without disks.
-func verified(p apiv1.ProtectionStatus) string {
+// describeVerification returns the result of the last hamgr verify. It is empty for a guest without disks.
+func describeVerification(p apiv1.ProtectionStatus) string {
 	switch {
 	case !p.Verified.Time.IsZero():
 		return p.Verified.Time.Format(time.RFC3339) + ": " + p.Verified.String()
@@ -117,8 +133,7 @@ func verified(p apiv1.ProtectionStatus) string {
 	return ""
 }
 
-// group is empty if the guest is in none.
-func group(p apiv1.ProtectionStatus) string {
+func describeAntiAffinity(p apiv1.ProtectionStatus) string {
 	switch {
 	case p.AntiAffinity == "":
 		return ""
@@ -128,8 +143,7 @@ func group(p apiv1.ProtectionStatus) string {
 	return "group " + p.AntiAffinity
 }
 
-// probed is empty if the service is not asked.
-func probed(p apiv1.ProtectionStatus) string {
+func describeProbe(p apiv1.ProtectionStatus) string {
 	if p.Probe.URL == "" {
 		return ""
 	}
@@ -142,14 +156,15 @@ func probed(p apiv1.ProtectionStatus) string {
 	return text
 }
 
-func mode(p apiv1.ProtectionStatus) string {
+func describeMode(p apiv1.ProtectionStatus) string {
 	if p.WantedMode != "" {
 		return fmt.Sprintf("%s (changing to %s)", p.Mode, p.WantedMode)
 	}
 	return string(p.Mode)
 }
 
-func measured(x apiv1.Stats) [][]string {
+// checkpointRows returns the statistics of a guest's checkpoints.
+func checkpointRows(x apiv1.Stats) [][]string {
 	zero := 0.0
 	if x.Pages > 0 {
 		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
@@ -161,29 +176,29 @@ func measured(x apiv1.Stats) [][]string {
 		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", x.CommitP50, x.CommitP99)},
 		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", x.DirtyP50, zero)},
 		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(x.BytesSent)/(1<<20), x.Rate/(1<<20))},
-		{"output", output(x)},
-		{"input", input(x)},
+		{"output", describeOutput(x)},
+		{"input", describeInput(x)},
 	}
 }
 
-// clock is what becomes of the guest's own, which stands still with it.
-func clock(x apiv1.Stats) string {
+// describeClock says how far the guest's clock falls behind. That clock stops while the guest is paused.
+func describeClock(x apiv1.Stats) string {
 	switch {
 	case x.ClockKept:
 		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
 	case x.ClockProblem == "":
 		return "not measured yet"
 	}
-	return fmt.Sprintf("loses up to %.1f s per minute: %s", slow(x), x.ClockProblem)
+	return fmt.Sprintf("loses up to %.1f s per minute: %s", clockLoss(x), x.ClockProblem)
 }
 
-// slow is how many seconds a minute the guest's clock loses if nothing corrects it.
-func slow(x apiv1.Stats) float64 { return 60 * x.Stood / 100 }
+// clockLoss returns the seconds per minute that the guest's clock loses if nothing corrects it.
+func clockLoss(x apiv1.Stats) float64 { return 60 * x.Stood / 100 }
 
-// slowMatters is from where on people are told so without asking.
-const slowMatters = 0.5
+// clockLossWarning is the clockLoss from which the overview of hamgr status shows a note.
+const clockLossWarning = 0.5
 
-func output(x apiv1.Stats) string {
+func describeOutput(x apiv1.Stats) string {
 	switch {
 	case x.Backend != "":
 		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
@@ -197,7 +212,7 @@ func output(x apiv1.Stats) string {
 	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
 }
 
-func input(x apiv1.Stats) string {
+func describeInput(x apiv1.Stats) string {
 	switch {
 	case x.InputProblem != "":
 		return x.InputProblem

@@ -107,8 +107,8 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	explain := "run " + a.name() + " explain " + shell.Arg(p.Domain)
-	for watch := a.guest(p.Domain); p.Chosen == host; {
-		now, err := watch.next(ctx)
+	for w := a.watchGuest(p.Domain); p.Chosen == host; {
+		now, err := w.next(ctx)
 		if ctx.Err() != nil {
 			return p, apiv1.Failure(apiv1.CodeFailed, explain,
 				"%s does not run on %s yet; the switch continues in the background", p.Domain, host)

@@ -20,8 +20,8 @@ func (a *App) disks() *cobra.Command {
 	var dir, keep string
 	c := &cobra.Command{
 		Use: "disks <guest>", GroupID: "Guests", Short: "List the copies of a guest's disks, or choose one",
-		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last ran from.
-A host that cannot be asked is listed as unknown.
+		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last
+ran from. A host that cannot be asked is listed as unknown.
 
 If the guest has run on two hosts, for example after hamgr release, its copies have diverged. Use --keep to choose the
 one to continue from. The other copy stays on disk until you delete it.
@@ -32,7 +32,7 @@ original files, the next start would use outdated data. --use-newest points the 
 
 --move moves the disks of an unprotected guest out of disk_dir while it runs, like hamgr unprotect --disks.`,
 		Example: "  hamgr disks web1\n  hamgr disks web1 --keep h2\n  hamgr disks web1 --use-newest",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeDomains,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("keep") {
 				return a.keepCopy(cmd, args[0], keep)
@@ -64,9 +64,9 @@ original files, the next start would use outdated data. --use-newest points the 
 	return Confirmed(c)
 }
 
-// goesBack says that a guest is to go on from older disks than its newest: a request was refused because of that, and somebody at a terminal wants it. Else err says why
-// nothing was done.
-func goesBack(cmd *cobra.Command, err *error) bool {
+// acceptsOlderDisks reports whether *err rejects a request because the guest would run from outdated disks, and the
+// user at the terminal confirms that this is intended. If the user was asked, *err is replaced with the outcome.
+func acceptsOlderDisks(cmd *cobra.Command, err *error) bool {
 	e, ok := errors.AsType[*apiv1.Error](*err)
 	if !ok || e.Code != apiv1.CodeOlderDisks || !interactive(cmd) {
 		return false
@@ -97,13 +97,14 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 	}
 	switch {
 	case g.Changed && g.RunsOlder():
-		fmt.Fprintf(w, "it is still running from the older disks; shut it down (virsh shutdown %s) and start it again\n", shell.Arg(g.Domain))
+		fmt.Fprintf(w, "it is still running from the older disks; shut it down (virsh shutdown %s) "+
+			"and start it again\n", shell.Arg(g.Domain))
 	case g.Problem() != "":
 		fmt.Fprintf(w, "%s\n%s\n", g.Problem(), g.Advice())
 	}
 }
 
-// moveDisks waits until the disks of a guest have left disk_dir, for as long as the copy advances.
+// moveDisks moves a guest's disks out of disk_dir. It waits for as long as the copy makes progress.
 func (a *App) moveDisks(ctx context.Context, guest, dir string) (apiv1.DiskMove, error) {
 	q := apiv1.DiskMoveRequest{Dir: dir}
 	m, err := a.Client().MoveDisks(ctx, guest, q)
@@ -112,16 +113,18 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (apiv1.DiskMove,
 	}
 	bar := a.Progress(guest + ": moving its disks to " + dir)
 	defer bar.End()
-	for last, moved := uint64(0), time.Now(); err == nil && !m.Done; {
+	for last, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {
 		var done, total uint64
 		for _, d := range m.Disks {
 			done, total = done+d.Copied, total+d.Total
 		}
-		if bar.Set(done, total); done != last {
-			last, moved = done, time.Now()
+		bar.Set(done, total)
+		if done != last {
+			last, lastProgress = done, time.Now()
 		}
-		if wait.For(ctx, lookPause) != nil || time.Since(moved) > copyLimit {
-			return m, apiv1.Failure(apiv1.CodeFailed, "run hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" to wait for it",
+		if wait.Sleep(ctx, pollInterval) != nil || time.Since(lastProgress) > syncTimeout {
+			return m, apiv1.Failure(apiv1.CodeFailed,
+				"run hamgr disks "+shell.Arg(guest)+" --move "+shell.Arg(dir)+" to wait for it",
 				"the move of the disks continues in the background")
 		}
 		m, err = a.Client().MoveDisks(ctx, guest, q)
@@ -138,16 +141,18 @@ func showMoved(w io.Writer, m apiv1.DiskMove) {
 	}
 }
 
-// showOwnDisks names the disks of a guest that are in disk_dir, if its host answers soon.
+// showOwnDisks lists the guest's disks that are in disk_dir. It prints nothing if the host does not respond in time.
 func (a *App) showOwnDisks(ctx context.Context, w io.Writer, guest string) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	g, _ := a.Client().Disks(ctx, guest, nil)
-	own := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" }) // an overlay is merged
+	// Overlays are not listed, because they are merged into their shared images.
+	own := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
 	for _, d := range own {
 		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
 	}
 	if len(own) > 0 {
-		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move DIR.\n", shell.Arg(guest))
+		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move DIR.\n",
+			shell.Arg(guest))
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -44,8 +43,8 @@ func (a *App) drain() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drain [<node>]", GroupID: "Hosts", Args: cobra.MaximumNArgs(1),
 		Short: "Move all guests and replicas off a host for maintenance",
-		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The host
-receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
+		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The
+host receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
 
 The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
 guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.
@@ -164,7 +163,7 @@ func showDrainPlan(w io.Writer, r drainResult) {
 func (a *App) findRemaining(ctx context.Context, r *drainResult) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	all, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
+	all, err := a.allGuests(ctx)
 	if err != nil {
 		a.warnf("cannot check for unprotected guests on %s: %v", r.Node, err)
 	}
@@ -174,7 +173,8 @@ func (a *App) findRemaining(ctx context.Context, r *drainResult) {
 		}
 	}
 	if len(r.Remaining) > 0 {
-		a.warnf("unprotected guests stay on %s and will stop if it shuts down: %s", r.Node, strings.Join(r.Remaining, ", "))
+		a.warnf("unprotected guests stay on %s and will stop if it shuts down: %s", r.Node,
+			strings.Join(r.Remaining, ", "))
 	}
 }
 
@@ -183,8 +183,8 @@ func (a *App) findRemaining(ctx context.Context, r *drainResult) {
 func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
 	shown, progressAt := "", time.Now()
 	for {
-		s, err := a.Client().Status(ctx)
-		if err = cmp.Or(err, s.Known()); err != nil && !await {
+		s, err := a.loadedStatus(ctx)
+		if err != nil && !await {
 			a.warnf("cannot check whether the guests are protected again: %v", err)
 			return nil
 		}
@@ -196,17 +196,17 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 			return gettingReplica(p) || mayGetReplica(s, p)
 		})
 		hopeless := !possible || time.Since(progressAt) > backupGrace
-		switch {
+		switch names := strings.Join(protectedNames(pending), ", "); {
 		case err == nil && (hopeless || !await):
 			a.warnUnprotected(r, pending)
 			return nil
-		case err == nil && namesOf(pending) != shown:
-			shown = namesOf(pending)
+		case err == nil && names != shown:
+			shown = names
 			fmt.Fprintf(a.ErrOut, "%s is empty; waiting for new replicas of %s\n", r.Node, shown)
 		case err != nil && ctx.Err() == nil && time.Since(progressAt) > backupGrace:
 			return fmt.Errorf("%s is empty, but cannot check whether its guests are protected again: %w", r.Node, err)
 		}
-		if wait.For(ctx, 2*lookPause) != nil {
+		if wait.Sleep(ctx, 2*pollInterval) != nil {
 			return apiv1.Failure(apiv1.CodeFailed, "run hamgr status --wait before you take another host down",
 				"%s is empty, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
 		}
@@ -232,14 +232,6 @@ func mayGetReplica(s apiv1.Status, p apiv1.ProtectionStatus) bool {
 	})
 }
 
-func namesOf(guests []apiv1.ProtectionStatus) string {
-	var names []string
-	for _, p := range guests {
-		names = append(names, p.Domain)
-	}
-	return strings.Join(names, ", ")
-}
-
 func (a *App) warnUnprotected(r *drainResult, pending []apiv1.ProtectionStatus) {
 	for _, p := range pending {
 		r.NotProtected = append(r.NotProtected, p.Domain)
@@ -248,26 +240,28 @@ func (a *App) warnUnprotected(r *drainResult, pending []apiv1.ProtectionStatus) 
 	}
 }
 
+// setDrained sends the request for verb, which is "drain" or "undrain".
 func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
 	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
 }
 
 // waitUntilEmpty waits for the host to become empty, and prints what is left. A host that is shutting down must also
 // hand over leadership. It gives up if no other host takes its guests, because all hosts may be shutting down.
-func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error {
-	q := question[apiv1.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
-	if stops {
+func (a *App) waitUntilEmpty(ctx context.Context, node string, stopping bool) error {
+	q := watcher[apiv1.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
+	if stopping {
 		q.query = url.Values{"until-restart": {""}}
 	}
-	q.judge = apiv1.WatchDrained(node, stops, func(s apiv1.Status) []string { return a.copies(ctx, s, node) })
-	said, stays := "", map[string]bool{}
+	q.fromStatus = apiv1.WatchDrained(node, stopping,
+		func(s apiv1.Status) []string { return a.leftoverCopies(ctx, s, node) })
+	lastShown, reported := "", map[string]bool{}
 	for {
 		d, err := q.next(ctx)
 		switch text := strings.Join(d.Left, ", "); {
 		case ctx.Err() != nil:
 			return apiv1.Failure(apiv1.CodeFailed,
 				"run hamgr explain for each guest, or cancel the drain with hamgr undrain "+shell.Arg(node),
-				"%s is not empty yet: %s", node, said)
+				"%s is not empty yet: %s", node, lastShown)
 		case err != nil:
 			return err
 		case d.Empty:
@@ -275,21 +269,22 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stops bool) error
 		case d.Stuck:
 			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest",
 				"cannot drain %s, because no other host is available: %s", node, text)
-		case text != said:
-			said = text
+		case text != lastShown:
+			lastShown = text
 			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
 		}
 		for _, why := range d.Stays {
-			if !stays[why] {
-				stays[why] = true
+			if !reported[why] {
+				reported[why] = true
 				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))
 			}
 		}
 	}
 }
 
-// copies asks an older node, which answers for itself alone, for those of guests that have left it.
-func (a *App) copies(ctx context.Context, s apiv1.Status, node string) (left []string) {
+// leftoverCopies lists the copies that guests have left on a node after moving away. It is the fallback for older
+// nodes, which report only their own copies, so it finds none unless the command is connected to that node.
+func (a *App) leftoverCopies(ctx context.Context, s apiv1.Status, node string) (left []string) {
 	if s.Node != node {
 		return nil
 	}

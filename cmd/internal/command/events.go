@@ -20,7 +20,7 @@ import (
 const (
 	// pollWait is how long one request of --follow stays open.
 	pollWait = 20 * time.Second
-	// eventRow is for a list that grows: columns of fixed width.
+	// eventRow has columns of fixed width, so that the rows that --follow adds later are aligned.
 	eventRow = "%-28s  %-12s  %-16s  %4s  %s\n"
 )
 
@@ -48,7 +48,7 @@ With a guest name, show only the events of that guest.`,
   hamgr events web1 --since 2h
   hamgr events --since "2026-03-01 08:00"
   hamgr events --follow -o json`,
-		ValidArgsFunction: a.completeDomains,
+		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			filter := eventFilter{guest: strings.Join(args, "")}
 			if filter.since, err = parseSince(since, time.Now()); err != nil {
@@ -91,7 +91,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 			return now.AddDate(0, 0, -int(days)), nil
 		}
 	}
-	for _, layout := range []string{time.RFC3339, moment, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+	for _, layout := range []string{time.RFC3339, timeLayout, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
 			return t, nil
 		}
@@ -106,7 +106,7 @@ func (a *App) noteDiscardedEvents(ctx context.Context, since time.Time) {
 	defer cancel()
 	if s, err := a.Client().Status(ctx); err == nil && s.EventsSince.After(since) {
 		fmt.Fprintf(a.ErrOut, "Routine events before %s were discarded; failovers are kept longer. "+
-			"For older events, run journalctl -u hamgr on the managers.\n", s.EventsSince.Local().Format(moment))
+			"For older events, run journalctl -u hamgr on the managers.\n", s.EventsSince.Local().Format(timeLayout))
 	}
 }
 
@@ -121,9 +121,10 @@ func (a *App) checkEventSubject(ctx context.Context, guest string, list []core.E
 	return nil
 }
 
+// followEvents prints list, and then each new event until ctx ends.
 func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventFilter) error {
 	since := uint64(0)
-	if a.format != "json" {
+	if !a.JSON() {
 		eventHead(a.Out)
 	}
 	for {
@@ -134,16 +135,18 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 			since = list[len(list)-1].Index
 		}
 		var err error
-		if list, err = a.Client().Events(ctx, since, pollWait); ctx.Err() != nil {
+		list, err = a.Client().Events(ctx, since, pollWait)
+		if ctx.Err() != nil {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}
 }
 
 func (a *App) streamEvents(list []core.Event) error {
-	if a.format != "json" {
+	if !a.JSON() {
 		eventRows(safeWriter{a.Out}, list)
 		return nil
 	}
@@ -165,21 +168,22 @@ func eventRows(w io.Writer, list []core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		fmt.Fprintf(w, eventRow, e.Time.Local().Format(exactly),
-			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describe(e))
+		fmt.Fprintf(w, eventRow, e.Time.Local().Format(preciseTimeLayout),
+			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
 	}
 }
 
-func describe(e core.Event) string {
+// describeEvent returns the hosts and the cause of an event.
+func describeEvent(e core.Event) string {
 	text := e.Node
 	if e.Target != "" {
 		text += " -> " + e.Target
 	}
-	if e.Kind == core.GoSolo { // nothing has moved: the node is the backup that is gone
+	if e.Kind == core.GoSolo { // the guest has not moved; e.Node is the backup host that it has lost
 		text = e.Target + " without " + e.Node
 	}
 	if text != "" && e.Cause != "" {
 		text += ": "
 	}
-	return singleLine(text + ours(e.Cause))
+	return singleLine(text + localizeTimes(e.Cause))
 }

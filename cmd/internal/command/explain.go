@@ -3,10 +3,10 @@ package command
 import (
 	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -14,29 +14,33 @@ func (a *App) explain() *cobra.Command {
 	return &cobra.Command{
 		Use: "explain [<guest>]", GroupID: "When something is wrong", Args: cobra.MaximumNArgs(1),
 		Short: "Explain a guest's state and what a host failure would do",
-		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest if
-each host failed.
+		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
+if each host failed.
 
 Without a guest name, list the effect of each host's failure on all protected guests.`,
-		Example: "  hamgr explain web1\n  hamgr explain\n  hamgr explain web1 -o json", ValidArgsFunction: a.completeDomains,
+		Example: `  hamgr explain web1
+  hamgr explain
+  hamgr explain web1 -o json`,
+		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				var hosts []core.HostDeath
-				if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/if-dead", nil, &hosts); err != nil {
+				hosts, err := client.Get[[]core.HostDeath](cmd.Context(), a.Client(), "/v1/if-dead")
+				if err != nil {
 					return err
 				}
-				return a.Print(hosts, func(w io.Writer) { deaths(w, hosts) })
+				return a.Print(hosts, func(w io.Writer) { showHostFailures(w, hosts) })
 			}
-			var e core.Explanation
-			if err := a.Client().Do(cmd.Context(), http.MethodGet, protectionPath(args[0])+"/explain", nil, &e); err != nil {
+			e, err := client.Get[core.Explanation](cmd.Context(), a.Client(), protectionPath(args[0])+"/explain")
+			if err != nil {
 				return err
 			}
-			return a.Print(e, func(w io.Writer) { explanation(w, e) })
+			return a.Print(e, func(w io.Writer) { showExplanation(w, e) })
 		},
 	}
 }
 
-func deaths(w io.Writer, hosts []core.HostDeath) {
+// showHostFailures prints what the failure of each host would do to the protected guests.
+func showHostFailures(w io.Writer, hosts []core.HostDeath) {
 	fmt.Fprintln(w, "If a host fails now:")
 	for _, h := range hosts {
 		if len(h.Guests) == 0 {
@@ -50,7 +54,7 @@ func deaths(w io.Writer, hosts []core.HostDeath) {
 	}
 }
 
-func explanation(w io.Writer, e core.Explanation) {
+func showExplanation(w io.Writer, e core.Explanation) {
 	fmt.Fprintf(w, "%s has been %s for %s", e.Domain, e.Phase, since(e.Since))
 	if e.Because != "" {
 		fmt.Fprintf(w, "\nReason: %s", e.Because)
@@ -79,6 +83,6 @@ func explanation(w io.Writer, e core.Explanation) {
 	}
 	fmt.Fprintln(w, "\nRecent events:")
 	for _, x := range e.Events {
-		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(exactly), x.Kind, describe(x))
+		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(preciseTimeLayout), x.Kind, describeEvent(x))
 	}
 }

@@ -21,8 +21,8 @@ func (a *App) failover() *cobra.Command {
 	c := a.relocation(&q, &cobra.Command{
 		Use: "failover <guest>", GroupID: "When something is wrong", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
-		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need this
-command.
+		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
+this command.
 
 With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
 that host is not responding. Without --now, this is the same as hamgr move, or as hamgr start for a lost guest.`,
@@ -40,8 +40,8 @@ func (a *App) move() *cobra.Command {
 	c := a.relocation(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
-		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or state
-are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host.
+		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
+state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host.
 
 If you name a different host, hamgr first copies the guest to that host. The guest is not protected during this copy.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2",
@@ -51,10 +51,14 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 				return err
 			}
 			p, err := s.Guest(args[0])
+			toOther := len(args) > 1 && args[1] != p.Backup // the target is not the backup host
+			isTarget := func(n apiv1.NodeStatus) bool { return n.Name == args[1] }
+			// An older node would ignore the target, and move the guest to its backup host.
+			ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
 			switch name := shell.Arg(args[0]); {
 			case err != nil:
 				return err
-			case len(args) > 1 && args[1] != p.Backup && !slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == args[1] }):
+			case toOther && !slices.ContainsFunc(s.Nodes, isTarget):
 				return s.NoSuchHost(args[1])
 			case p.Phase == core.Lost:
 				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
@@ -62,12 +66,11 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 			case p.Phase == core.Off:
 				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
 					"cannot move %s: it is off", p.Domain)
-			case len(args) > 1 && args[1] != p.Backup:
-				if slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }) { // it would move the guest to its backup
-					return apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
-						"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
-						p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
-				}
+			case toOther && slices.ContainsFunc(s.Nodes, ignoresTarget):
+				return apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
+					"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
+					p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
+			case toOther:
 				q.To = args[1]
 			}
 			if p.Mode == core.ModeRestart {
@@ -102,20 +105,18 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			p, err := a.find(cmd.Context(), args[0])
-			if err == nil && p.Waiting != "" && !q.LoseNewer {
-				return nil
-			}
-			if err == nil && p.Phase == core.Off && !q.LoseNewer {
-				return a.confirmElsewhere(cmd, p.Protection)
-			}
-			if err == nil && p.Phase != core.Lost && !q.LoseNewer { // after a power cut it takes some seconds until it counts as lost
-				err = apiv1.Failure(apiv1.CodeConflict, seeExplain(p.Domain),
-					"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
-			}
-			if err != nil {
+			switch {
+			case err != nil:
 				return err
+			case q.LoseNewer: // allowed in any phase, as a guest counts as lost only a few seconds after a power cut
+				return a.confirmLoss(cmd, p.Domain, q)
+			case p.Waiting != "", p.Phase == core.Lost:
+				return nil
+			case p.Phase == core.Off:
+				return a.confirmBootOnBackup(cmd, p.Protection)
 			}
-			return a.confirmLoss(cmd, p.Domain, q)
+			return apiv1.Failure(apiv1.CodeConflict, seeExplain(p.Domain),
+				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
 		},
 	})
 	c.Flags().BoolVar(&q.LoseNewer, "lose-newer-writes", false,
@@ -123,10 +124,13 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 	return c
 }
 
-// confirmElsewhere asks before a guest that is off is booted on its backup: hamgr cannot tell a dead host from one that is cut off.
-func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
+// confirmBootOnBackup prompts if a guest that is off would boot on its backup host because its own host is unreachable.
+// hamgr cannot tell whether that host is dead or only disconnected.
+func (a *App) confirmBootOnBackup(cmd *cobra.Command, p core.Protection) error {
 	nodes, err := a.Client().Nodes(cmd.Context())
-	silent := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Primary && n.State == "silent" })
+	silent := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool {
+		return n.Name == p.Primary && n.State == "silent"
+	})
 	if err != nil || !silent || !p.Spare.Complete {
 		return err
 	}
@@ -134,12 +138,13 @@ func (a *App) confirmElsewhere(cmd *cobra.Command, p core.Protection) error {
 		p.Primary, p.Domain, p.Spare.Node)
 }
 
-// confirmLoss is for requests after which the guest lacks something.
+// confirmLoss prompts if the request makes the guest lose writes or recent work.
 func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
 		if p, err := a.find(cmd.Context(), guest); err == nil && p.Spare.Unclean {
-			return Confirm(cmd, "%s. %s will boot from that copy. Its last host must be powered off.", p.Spare.Warning(), guest)
+			return Confirm(cmd, "%s. %s will boot from that copy. Its last host must be powered off.",
+				p.Spare.Warning(), guest)
 		}
 		return Confirm(cmd, "%s will boot from a stale copy of its disks and lose all later writes. "+
 			"Its last host must be powered off.", guest)
@@ -149,10 +154,11 @@ func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequ
 	return nil
 }
 
-// relocation is what failover, move and start have in common: they wait until the guest runs on another host, or again.
+// relocation completes the commands failover, move and start. All three send q, which their flags and PreRunE fill in,
+// and then wait until the guest is running.
 func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Command {
 	var limit time.Duration
-	c.ValidArgsFunction = a.completeDomains
+	c.ValidArgsFunction = a.completeOneProtected
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var p core.Protection
 		path := protectionPath(args[0]) + "/failover"
@@ -163,11 +169,11 @@ func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Comm
 			return err
 		}
 		if p.Destination != "" && !cmd.Flags().Changed("timeout") {
-			limit += copyLimit
+			limit += syncTimeout
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
 		defer cancel()
-		p, err := a.waitUntilThere(ctx, p)
+		p, err := a.waitUntilRunning(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -180,8 +186,8 @@ func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Comm
 	return Confirmed(c)
 }
 
-// waitUntilThere takes the answer to a request for a failover.
-func (a *App) waitUntilThere(ctx context.Context, p core.Protection) (core.Protection, error) {
+// waitUntilRunning waits for a failover request to complete. p is the response to that request.
+func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Protection, error) {
 	from := p.Primary
 	p, err := a.waitForDestination(ctx, p)
 	if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
@@ -190,17 +196,14 @@ func (a *App) waitUntilThere(ctx context.Context, p core.Protection) (core.Prote
 	return p, err
 }
 
-// copyLimit is how long commands wait for a first copy, unless they are told otherwise.
-const copyLimit = 10 * time.Minute
-
-// waitForDestination waits until the host to which a guest is to move has its replica, and the move has begun.
+// waitForDestination waits until the target host of a move has a replica, and the handover has started.
 func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.Protection, error) {
 	from, to := p.Primary, p.Destination
 	if to == "" {
 		return p, nil
 	}
 	fmt.Fprintf(a.ErrOut, "%s: copying %s from %s to %s\n", p.Domain, p.Mode.Copies(), from, to)
-	for q := a.guest(p.Domain); p.Destination != ""; {
+	for q := a.watchGuest(p.Domain); p.Destination != ""; {
 		now, err := q.next(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -219,7 +222,7 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 	return p, nil
 }
 
-// whyStays says who could not take a guest, or that its primary could not hand it over.
+// whyStays explains a failed move: either a host rejected the guest, or the primary could not hand it over.
 func whyStays(p core.Protection) string {
 	for node, why := range p.Refused {
 		return fmt.Sprintf("%s rejected it: %s", node, why)
@@ -227,16 +230,16 @@ func whyStays(p core.Protection) string {
 	return "the handover failed; use hamgr failover --now to fail over without a handover"
 }
 
-// waitUntilMoved waits until the domain runs elsewhere.
+// waitUntilMoved waits until the guest runs on another host, or has been started again.
 func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Protection, error) {
 	from := p.Primary
-	if !p.Moving { // decided already: p is about the new owner
+	if !p.Moving { // the move is already decided, so p.Primary is the new host
 		from = p.Former
 	}
-	if p.ColdStart { // it is started where it ran last
+	if p.ColdStart { // the guest may start on the host where it last ran
 		from = ""
 	}
-	for q := a.guest(p.Domain); ; {
+	for q := a.watchGuest(p.Domain); ; {
 		switch {
 		case p.Phase == core.Lost:
 			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)

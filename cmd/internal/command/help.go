@@ -14,33 +14,34 @@ import (
 	"golang.org/x/term"
 )
 
-// Older has a flag of a command go on working under its former name, which help does not show.
+// Older adds a hidden alias for a flag, so that its former name keeps working.
 func Older(c *cobra.Command, former, name string) {
 	f := *c.Flags().Lookup(name)
 	f.Name, f.Shorthand, f.Hidden = former, "", true
 	c.Flags().AddFlag(&f)
 }
 
-// Group is a command that only has others below it. Alone it shows its help.
-func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
+// Group makes c the parent of the given subcommands, and returns it. Without a subcommand, c prints its help.
+func Group(c *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	c.Args, c.RunE = cobra.NoArgs, func(c *cobra.Command, _ []string) error { return c.Help() }
-	c.AddCommand(below...)
+	c.AddCommand(subcommands...)
 	return c
 }
 
-// help has groups of commands, and lines of the terminal's width. Indented lines, such as those of a table, stay.
-func help(root *cobra.Command, out io.Writer) {
+// setUpHelp defines the command groups, and wraps help text to the terminal's width. Indented lines are not wrapped.
+func setUpHelp(root *cobra.Command, out io.Writer) {
 	for _, name := range []string{"Guests", "Hosts", "Cluster", "When something is wrong", "Network functions"} {
 		title := strings.Replace(name, "When something is wrong", "Troubleshooting", 1)
 		root.AddGroup(&cobra.Group{ID: name, Title: title + ":"})
 	}
-	columns := 80 // for a pager
+	columns := 80 // if the output is not a terminal
 	if f, ok := out.(*os.File); ok {
 		if n, _, err := term.GetSize(int(f.Fd())); err == nil && n > 0 {
 			columns = n
 		}
 	}
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "FlagUsages", fmt.Sprintf("FlagUsagesWrapped %d", columns)))
+	wrapped := fmt.Sprintf("FlagUsagesWrapped %d", columns)
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "FlagUsages", wrapped))
 	show := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
 		text := comment.Printer{TextWidth: columns, TextCodePrefix: "  "}
@@ -49,6 +50,7 @@ func help(root *cobra.Command, out io.Writer) {
 	})
 }
 
+// name returns the name of the program.
 func (a *App) name() string {
 	if a.Elsewhere {
 		return "hamgr-client"
@@ -56,28 +58,28 @@ func (a *App) name() string {
 	return "hamgr"
 }
 
-// ordered are the commands in a text that hamgr-client has, too.
-var ordered = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|failover|` +
-	`drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|tune|disks|` +
-	`verify|dashboard|version)\b`)
+// clientCommand matches the mention of a hamgr command that hamgr-client also has.
+var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|` +
+	`failover|drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|` +
+	`tune|disks|verify|dashboard|version)\b`)
 
-// named has a text say how the commands in it are typed on this machine.
-func (a *App) named(text string) string {
+// withProgramName rewrites the commands in a text to use this program's name, so that they can be typed as shown.
+func (a *App) withProgramName(text string) string {
 	if !a.Elsewhere {
 		return text
 	}
-	return ordered.ReplaceAllString(text, a.name()+" $1")
+	return clientCommand.ReplaceAllString(text, a.name()+" $1")
 }
 
-// rename does so in the help of a command and of those below it.
-func (a *App) rename(c *cobra.Command) {
-	c.Long, c.Example = a.named(c.Long), a.named(c.Example)
+// adaptHelp applies withProgramName to the help of c and all its subcommands.
+func (a *App) adaptHelp(c *cobra.Command) {
+	c.Long, c.Example = a.withProgramName(c.Long), a.withProgramName(c.Example)
 	for _, sub := range c.Commands() {
-		a.rename(sub)
+		a.adaptHelp(sub)
 	}
 }
 
-// Version is the release, or else the commit that was built.
+// Version returns the release, or otherwise the commit from which the program was built.
 func (a *App) Version() string {
 	if a.Release != "" {
 		return a.Release

@@ -64,7 +64,7 @@ func TestElsewhere(t *testing.T) {
 	n.Want(t, 0, "hamgr-client ", "", "version")
 	n.Want(t, 2, "", "unknown flag: --socket\n  run 'hamgr-client status --help'", "status", "--socket", "/run/s")
 	for _, c := range (&App{Elsewhere: true}).Root().Commands() {
-		if !ordered.MatchString("hamgr " + c.Name()) {
+		if !clientCommand.MatchString("hamgr " + c.Name()) {
 			t.Errorf("texts say hamgr %s, which is hamgr-client %[1]s here: add it to the pattern", c.Name())
 		}
 	}

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,15 +14,19 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
 func (a *App) alarm() *cobra.Command {
-	return Group(&cobra.Command{Use: "alarm", GroupID: "When something is wrong", Short: "List active alarms and test their receivers"}, &cobra.Command{
-		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs, Example: "  hamgr alarm list\n  hamgr alarm list -o json",
+	return Group(&cobra.Command{
+		Use: "alarm", GroupID: "When something is wrong", Short: "List active alarms and test their receivers",
+	}, &cobra.Command{
+		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs,
+		Example: "  hamgr alarm list\n  hamgr alarm list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list []apiv1.Alarm
-			if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/alarms", nil, &list); err != nil {
+			list, err := client.Get[[]apiv1.Alarm](cmd.Context(), a.Client(), "/v1/alarms")
+			if err != nil {
 				return err
 			}
 			return a.Print(list, func(w io.Writer) { alarmTable(w, list) })
@@ -45,7 +50,7 @@ func alarmTable(w io.Writer, list []apiv1.Alarm) {
 	}
 	var rows [][]string
 	for _, x := range list {
-		rows = append(rows, []string{x.Since.Local().Format(moment), x.Severity, x.Type, x.Guest, x.Host, x.Cause})
+		rows = append(rows, []string{x.Since.Local().Format(timeLayout), x.Severity, x.Type, x.Guest, x.Host, x.Cause})
 	}
 	Table(w, "SINCE\tSEVERITY\tALARM\tGUEST\tHOST\tCAUSE", rows)
 }
@@ -72,7 +77,8 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
 	if tested == 0 {
-		return apiv1.Failure(apiv1.CodeFailed, "set alarms"+config.InFile+", on all hosts", "no receiver of alarms is configured")
+		return apiv1.Failure(apiv1.CodeFailed, "set alarms"+config.InFile+", on all hosts",
+			"no receiver of alarms is configured")
 	}
 	if err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) }); err != nil {
 		return err
@@ -97,10 +103,11 @@ func (a *App) event() *cobra.Command {
 	return c
 }
 
-// sendEvent is the older name of reportNode, for which a host fails if nothing else is said.
+// sendEvent is hamgr event send, the earlier name of hamgr node report. It reports a failure by default.
 func (a *App) sendEvent() *cobra.Command {
 	c := a.reportNode()
-	c.Use, c.Hidden, c.Example = "send <host>", true, "  hamgr event send h2 --cause \"fan 3 has stopped\"\n  hamgr event send h2 --over"
+	c.Use, c.Hidden = "send <host>", true
+	c.Example = "  hamgr event send h2 --cause \"fan 3 has stopped\"\n  hamgr event send h2 --over"
 	Older(c, "over", "recovered")
 	c.PreRunE = nil
 	return c
@@ -108,30 +115,32 @@ func (a *App) sendEvent() *cobra.Command {
 
 func (a *App) reportNode() *cobra.Command {
 	e := apiv1.HostEvent{}
-	var failing, over bool
+	var failing, recovered bool
 	c := &cobra.Command{
 		Use: "report <host>", Short: "Report that a host is failing or has recovered", Args: cobra.ExactArgs(1),
-		Long: `Report that a host is failing or has recovered. Use this in scripts and monitors that detect a fault before the
-host's heartbeats stop. The host_events setting selects the action for each type of event. By default, hamgr sends an
-alarm and records the report in hamgr events.
+		Long: `Report that a host is failing or has recovered. Use this in scripts and monitors that detect a fault
+before the host's heartbeats stop. The host_events setting selects the action for each type of event. By default, hamgr
+sends an alarm and records the report in hamgr events.
 
 This is the only command that a user with the monitor role may run.`,
-		Example:           "  hamgr node report h2 --failing --cause \"fan 3 has stopped\"\n  hamgr node report h2 --recovered",
+		Example: `  hamgr node report h2 --failing --cause "fan 3 has stopped"
+  hamgr node report h2 --recovered`,
 		ValidArgsFunction: a.CompleteNodes,
 		PreRunE: func(*cobra.Command, []string) error {
-			if failing == over {
-				return apiv1.Failure(apiv1.CodeBadRequest, "give --failing or --recovered", "the state of the host is missing")
+			if failing == recovered {
+				return apiv1.Failure(apiv1.CodeBadRequest, "give --failing or --recovered",
+					"the state of the host is missing")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e.Time, e.Details.Hostname = time.Now().UTC().Format(time.RFC3339Nano), args[0]
 			e.Details.ID = cmp.Or(e.Details.ID, e.Details.Cause)
-			if over {
+			if recovered {
 				e.Details.Status = "up"
 			}
-			var results []apiv1.HostEventResult
-			if err := a.Client().Do(cmd.Context(), http.MethodPost, "/v1/events", []apiv1.HostEvent{e}, &results); err != nil {
+			results, err := a.postEvents(cmd.Context(), []apiv1.HostEvent{e})
+			if err != nil {
 				return err
 			}
 			for _, r := range results {
@@ -141,7 +150,7 @@ This is the only command that a user with the monitor role may run.`,
 			}
 			return a.Print(results, func(w io.Writer) {
 				for _, r := range results {
-					fmt.Fprintln(w, inWords(r))
+					fmt.Fprintln(w, describeEventResult(r))
 				}
 			})
 		},
@@ -152,12 +161,18 @@ This is the only command that a user with the monitor role may run.`,
 	f.StringVar(&e.Details.Monitor, "monitor", "", "name of the monitor")
 	f.StringVar(&e.Details.ID, "id", "", "event ID; repeats within ten minutes are ignored (default: the cause)")
 	f.BoolVar(&failing, "failing", false, "the host is failing")
-	f.BoolVar(&over, "recovered", false, "the host has recovered; undrain it if the report caused a drain")
+	f.BoolVar(&recovered, "recovered", false, "the host has recovered; undrain it if the report caused a drain")
 	return c
 }
 
-// inWords says what was done for an event.
-func inWords(r apiv1.HostEventResult) string {
+// postEvents sends host events to the cluster, and returns what it did about each.
+func (a *App) postEvents(ctx context.Context, events any) (results []apiv1.HostEventResult, err error) {
+	err = a.Client().Do(ctx, http.MethodPost, "/v1/events", events, &results)
+	return results, err
+}
+
+// describeEventResult says what the cluster did about a host event.
+func describeEventResult(r apiv1.HostEventResult) string {
 	text := r.Hostname + map[string]string{
 		apiv1.EventIgnored:   ": nothing was done",
 		apiv1.EventStranger:  ": nothing was done",
@@ -176,33 +191,38 @@ func (a *App) relayEvents() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
 		Use: "relay", Short: "Forward events from monitors that have no client certificate", Args: cobra.NoArgs,
-		Long: `Accept events over plain HTTP from monitors on this machine, such as those of OPNFV Doctor, and forward them to the
-cluster. Configure the printed URL as their inspector. The monitors must run as root or as the same user as this
-command. Press Ctrl-C to stop.`,
+		Long: `Accept events over plain HTTP from monitors on this machine, such as those of OPNFV Doctor, and forward
+them to the cluster. Configure the printed URL as their inspector. The monitors must run as root or as the same user as
+this command. Press Ctrl-C to stop.`,
 		Example: "  hamgr-client monitor relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ln, err := listenHere(listen, "127.0.0.1:12345", apiv1.Failure(apiv1.CodeBadRequest, "run hamgr-client monitor relay where the monitor runs",
+			ln, err := listenLocal(listen, "127.0.0.1:12345", apiv1.Failure(apiv1.CodeBadRequest,
+				"run hamgr-client monitor relay where the monitor runs",
 				"anybody on the network of %s could report hosts", listen))
 			if err != nil {
 				return err
 			}
 			url := "http://" + ln.Addr().String()
-			if err := a.Print(map[string]string{"url": url}, func(w io.Writer) { fmt.Fprintf(w, "%s\nPress Ctrl-C to stop.\n", url) }); err != nil {
+			show := func(w io.Writer) { fmt.Fprintf(w, "%s\nPress Ctrl-C to stop.\n", url) }
+			if err := a.Print(map[string]string{"url": url}, show); err != nil {
 				return err
 			}
 			relay, m := a.relay(), http.NewServeMux()
 			m.HandleFunc("PUT /events", relay)
 			m.HandleFunc("POST /events", relay)
-			return servePage(cmd.Context(), dashboard.Own(ln, selves(), a.sayRefused("monitor relay")), http.NewCrossOriginProtection().Handler(m))
+			ln = dashboard.Own(ln, ownUserIDs(), a.reportRejected("monitor relay"))
+			return serveHTTP(cmd.Context(), ln, http.NewCrossOriginProtection().Handler(m))
 		},
 	}
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345", "loopback address and port to listen on; port 0 selects a free port")
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:12345",
+		"loopback address and port to listen on; port 0 selects a free port")
 	return c
 }
 
-// relay sends on what comes, and says what was done: many monitors do not read the answer.
+// relay returns a handler that forwards events to the cluster. It also logs each result, because many monitors ignore
+// the response.
 func (a *App) relay() http.HandlerFunc {
-	said := log.New(a.ErrOut, "", log.LstdFlags)
+	logger := log.New(a.ErrOut, "", log.LstdFlags)
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
@@ -211,17 +231,17 @@ func (a *App) relay() http.HandlerFunc {
 		}
 		var results []apiv1.HostEventResult
 		if err == nil {
-			err = a.Client().Do(r.Context(), http.MethodPost, "/v1/events", json.RawMessage(in), &results)
+			results, err = a.postEvents(r.Context(), json.RawMessage(in))
 		}
 		if err != nil {
 			e := apiv1.AsError(err)
-			said.Println(e)
+			logger.Println(e)
 			w.WriteHeader(e.Status())
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": e})
 			return
 		}
 		for _, x := range results {
-			said.Println(inWords(x))
+			logger.Println(describeEventResult(x))
 		}
 		_ = json.NewEncoder(w).Encode(results)
 	}

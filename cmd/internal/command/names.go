@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 )
 
 // lookupTimeout bounds the requests that only serve to improve an error message.
@@ -26,14 +25,14 @@ type inventory struct {
 func (a *App) inventory(ctx context.Context) (inv inventory, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	s, err := a.Client().Status(ctx)
-	if err = cmp.Or(err, s.Known()); err != nil {
+	s, err := a.loadedStatus(ctx)
+	if err != nil {
 		return inv, err
 	}
 	if s.Stale != nil {
 		return inv, errors.New(s.Stale.Reason)
 	}
-	all, err := client.Get[[]apiv1.HostGuest](ctx, a.Client(), "/v1/guests")
+	all, err := a.allGuests(ctx)
 	inv.guests = append(guestNames(all), s.ScaleGroups...)
 	for _, p := range s.Protections {
 		inv.guests = append(inv.guests, p.Domain)
@@ -61,7 +60,7 @@ func (inv inventory) noSuchGuest(name string) *apiv1.Error {
 // a guest that does not exist would be reported as "not protected".
 func (a *App) explainNotFound(err error) error {
 	e, ok := errors.AsType[*apiv1.Error](err)
-	if !ok || e.ExitCode() != 3 || a.running == nil {
+	if !ok || e.ExitCode() != exitNotFound || a.running == nil {
 		return err
 	}
 	name, isGuest := a.nameIn(e.Message)

@@ -25,21 +25,23 @@ func (a *App) node() *cobra.Command {
 			return a.Print(nodes, func(w io.Writer) {
 				var rows [][]string
 				for _, n := range nodes {
-					rows = append(rows, []string{n.Name, n.Addr, n.State, heard(n), role(n), release(n, nodes)})
+					rows = append(rows,
+						[]string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n), versionCell(n, nodes)})
 				}
 				Table(w, "NODE\tADDRESS\tSTATE\tHEARD\tROLE\tVERSION", rows)
 			})
 		},
 	}, &cobra.Command{
 		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
-		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to lock
-out one that was stolen.
+		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to
+lock out one that was stolen.
 
 Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run
 hamgr manager remove.`,
 		Example: "  hamgr drain h4\n  hamgr node remove h4", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.Client().Do(cmd.Context(), http.MethodDelete, "/v1/nodes/"+url.PathEscape(args[0]), nil, nil); err != nil {
+			path := "/v1/nodes/" + url.PathEscape(args[0])
+			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, nil); err != nil {
 				return err
 			}
 			return a.Print(map[string]string{"node": args[0], "state": "removed"}, func(w io.Writer) {
@@ -49,14 +51,14 @@ hamgr manager remove.`,
 	}, a.reportNode())
 }
 
-func heard(n apiv1.NodeStatus) string {
+func heardCell(n apiv1.NodeStatus) string {
 	if n.LastHeardMS == nil {
 		return ""
 	}
 	return fmt.Sprintf("%d ms ago", *n.LastHeardMS)
 }
 
-func role(n apiv1.NodeStatus) string {
+func roleCell(n apiv1.NodeStatus) string {
 	text := "agent"
 	switch {
 	case n.Witness && n.Leader:
@@ -82,8 +84,8 @@ func role(n apiv1.NodeStatus) string {
 	return text
 }
 
-// release is the version of a node's hamgr, and whether new options wait for its upgrade (core.Since).
-func release(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
+// versionCell returns a node's hamgr version. It marks a node whose upgrade new features are waiting for (core.Since).
+func versionCell(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
 	if slices.ContainsFunc(all, func(other apiv1.NodeStatus) bool { return other.Level() > n.Level() }) {
 		return n.Version + " (older)"
 	}
@@ -91,7 +93,8 @@ func release(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
 }
 
 func (a *App) manager() *cobra.Command {
-	return Group(&cobra.Command{Use: "manager", GroupID: "Cluster", Short: "List and change the cluster's voting members",
+	return Group(&cobra.Command{
+		Use: "manager", GroupID: "Cluster", Short: "List and change the cluster's voting members",
 		Long: `Managers are the nodes that vote on which host runs each guest. A majority of them (a quorum) must be
 available. Three managers tolerate one failure, and five tolerate two.
 
@@ -99,8 +102,10 @@ By default the cluster selects its managers automatically: the first three hosts
 replaces a manager that is drained or has been unreachable for a minute, if another host is available.
 
 Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that were created by an
-earlier release or that list managers in their configuration. Run hamgr manager auto to turn it on.`}, &cobra.Command{
-		Use: "list", Short: "List the managers", Args: cobra.NoArgs, Example: "  hamgr manager list\n  hamgr manager list -o json",
+earlier release or that list managers in their configuration. Run hamgr manager auto to turn it on.`,
+	}, &cobra.Command{
+		Use: "list", Short: "List the managers", Args: cobra.NoArgs,
+		Example: "  hamgr manager list\n  hamgr manager list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().Managers(cmd.Context())
 			if err != nil {
@@ -109,7 +114,8 @@ earlier release or that list managers in their configuration. Run hamgr manager 
 			return a.PrintManagers(m, "")
 		},
 	}, a.managerChange("add", "Make a node a manager",
-		`Make a node a voting member of the cluster. To replace a manager, add the new one before you remove the old one.`,
+		"Make a node a voting member of the cluster. "+
+			"To replace a manager, add the new one before you remove the old one.",
 		"  hamgr manager add h4     # then: hamgr manager remove h1", (*client.Client).AddManager, "is now a manager"),
 		a.chooseManagers(), a.managerChange("remove", "Make a manager an ordinary node",
 			`Remove a node from the voting members. Its guests and replicas are not affected. If it is the leader, it
@@ -120,8 +126,8 @@ transfers leadership first. A majority of the remaining managers must be up.`,
 func (a *App) chooseManagers() *cobra.Command {
 	return &cobra.Command{
 		Use: "auto", Short: "Select managers automatically", Args: cobra.NoArgs, Example: "  hamgr manager auto",
-		Long: `Let the cluster select its managers automatically: the first three hosts, or five once there are seven hosts.
-Current managers keep their role as long as they are reachable and not drained.`,
+		Long: `Let the cluster select its managers automatically: the first three hosts, or five once there are seven
+hosts. Current managers keep their role as long as they are reachable and not drained.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().ChooseManagers(cmd.Context())
 			if err != nil {
@@ -134,9 +140,11 @@ Current managers keep their role as long as they are reachable and not drained.`
 
 type managerCall = func(c *client.Client, ctx context.Context, node string) (apiv1.Managers, error)
 
+// managerChange returns the command hamgr manager add or remove. done is printed after the node's name on success.
 func (a *App) managerChange(verb, short, long, example string, do managerCall, done string) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " <node>", Short: short, Long: long, Args: cobra.ExactArgs(1), Example: example, ValidArgsFunction: a.completeManagers(verb == "remove"),
+		Use: verb + " <node>", Short: short, Long: long, Args: cobra.ExactArgs(1), Example: example,
+		ValidArgsFunction: a.completeManagers(verb == "remove"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := do(a.Client(), cmd.Context(), args[0])
 			if err != nil {
@@ -147,21 +155,7 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 	}
 }
 
-// completeManagers is with the nodes that are managers, or those that are not.
-func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return a.complete(cmd, func(s apiv1.Status) (names []string) {
-			for _, n := range s.Nodes {
-				if n.Manager == managers {
-					names = append(names, n.Name)
-				}
-			}
-			return names
-		})
-	}
-}
-
-// PrintManagers lists them, after what was done, and warns.
+// PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
 func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 	err := a.Print(m, func(w io.Writer) {
 		if done != "" {
@@ -169,14 +163,15 @@ func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 		}
 		var rows [][]string
 		for _, n := range m.Managers {
-			rows = append(rows, []string{n.Name, n.Addr, n.State, heard(n), role(n)})
+			rows = append(rows, []string{n.Name, n.Addr, n.State, heardCell(n), roleCell(n)})
 		}
 		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
-		if done == "" && !a.wide {
-			fmt.Fprintln(w, map[bool]string{
-				true:  "Managers are selected automatically.",
-				false: "Managers are selected manually. Run hamgr manager auto to let the cluster select them.",
-			}[m.Automatic])
+		switch {
+		case done != "" || a.wide:
+		case m.Automatic:
+			fmt.Fprintln(w, "Managers are selected automatically.")
+		default:
+			fmt.Fprintln(w, "Managers are selected manually. Run hamgr manager auto to let the cluster select them.")
 		}
 	})
 	if err == nil && m.Warning != "" {

@@ -19,44 +19,59 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-// Times for people are in the zone of this process, which is the reader's, and name it: the host that wrote one may have
-// another. JSON has RFC 3339 with an offset.
+// Tables show times in the local time zone, and name that zone because the hosts may use another. JSON uses RFC 3339.
 const (
-	moment = "2006-01-02 15:04:05 MST"
-	// exactly is for events, of which many may come in a second.
-	exactly = "2006-01-02 15:04:05.000 MST"
+	timeLayout = "2006-01-02 15:04:05 MST"
+	// preciseTimeLayout is for events, many of which can occur within a second.
+	preciseTimeLayout = "2006-01-02 15:04:05.000 MST"
 )
 
-var written = regexp.MustCompile(`\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)`)
+var rfc3339Time = regexp.MustCompile(`\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)`)
 
-// ours puts the times in a text that a host has written into the reader's zone.
-func ours(text string) string {
-	return written.ReplaceAllStringFunc(text, func(s string) string {
+// localizeTimes converts the RFC 3339 timestamps in a text to the local time zone.
+func localizeTimes(text string) string {
+	return rfc3339Time.ReplaceAllStringFunc(text, func(s string) string {
 		t, err := time.Parse(time.RFC3339, s)
 		if err != nil {
 			return s
 		}
-		return t.Local().Format(moment)
+		return t.Local().Format(timeLayout)
 	})
 }
 
-// Print shows v as JSON, or by table.
+// Print prints the result of a command: v with -o json, and otherwise what table writes. The text is made safe for a
+// terminal, and its timestamps and command names are adapted to this machine.
 func (a *App) Print(v any, table func(io.Writer)) error {
-	if a.format == "json" {
+	if a.JSON() {
 		e := json.NewEncoder(jsonWriter{a.Out})
 		e.SetIndent("", "  ")
 		return e.Encode(v)
 	}
 	var text strings.Builder
 	table(&text)
-	_, err := io.WriteString(a.Out, safetext.Block(a.named(ours(text.String()))))
+	_, err := io.WriteString(a.Out, safetext.Block(a.withProgramName(localizeTimes(text.String()))))
 	return err
 }
 
-// JSON says that a script has asked.
+// printText is Print for intermediate output. It prints nothing with -o json.
+func (a *App) printText(table func(io.Writer)) {
+	if !a.JSON() {
+		_ = a.Print(nil, table) // printing the final result reports the same error
+	}
+}
+
+// finish ends a command that has already printed its steps and errors. With -o json, it prints the result.
+func (a *App) finish(result any, status int) error {
+	if err := a.Print(result, func(io.Writer) {}); err != nil || status == 0 {
+		return err
+	}
+	return &exitStatus{status, nil}
+}
+
+// JSON reports whether the output format is JSON.
 func (a *App) JSON() bool { return a.format == "json" }
 
-// Table aligns rows of cells under a head. An empty cell is shown as a dash.
+// Table prints rows in aligned columns, below a header whose cells are separated by tabs. An empty cell becomes a dash.
 func Table(w io.Writer, head string, rows [][]string) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, head)
@@ -69,31 +84,32 @@ func Table(w io.Writer, head string, rows [][]string) {
 	t.Flush()
 }
 
-// terminal says whether a person is looking.
-func terminal(w io.Writer) bool {
+// canRedraw reports whether w is a terminal that can overwrite lines and clear the screen.
+func canRedraw(w io.Writer) bool {
 	return isTerminal(w) && os.Getenv("TERM") != "dumb"
 }
 
-// Confirmed gives a command the flag that skips the question of Confirm.
+// Confirmed adds the --yes flag, which skips the prompt of Confirm, and returns c.
 func Confirmed(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	return c
 }
 
-// interactive says that there is a person to ask. Scripts and services have no terminal.
+// interactive reports whether the command should prompt: it runs on a terminal, and --yes was not given.
 func interactive(cmd *cobra.Command) bool {
 	yes, _ := cmd.Flags().GetBool("yes")
 	return !yes && isTerminal(cmd.InOrStdin()) && isTerminal(cmd.ErrOrStderr())
 }
 
-// Confirm asks before a command loses data or interrupts guests.
+// Confirm prompts before a command loses data or interrupts guests, and returns an error if the user declines. Without
+// a terminal or with --yes, it returns nil.
 func Confirm(cmd *cobra.Command, format string, args ...any) error {
 	if !interactive(cmd) {
 		return nil
 	}
 	fmt.Fprintf(safeWriter{cmd.ErrOrStderr()}, format+" Continue? [y/N] ", args...)
 	answer := make(chan string, 1)
-	go func() { // ends with the process, if nobody answers
+	go func() { // if the command is interrupted, this goroutine blocks until the process exits
 		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 		answer <- strings.TrimSpace(line)
 	}()
@@ -108,7 +124,8 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 	}
 }
 
-// ConfirmOrYes is Confirm for what could harm a guest: scripts have to say --yes, too. Without it they get the question as an error, with this advice.
+// ConfirmOrYes is like Confirm, but for actions that could harm a guest, so scripts must also pass --yes. Otherwise it
+// returns the prompt as an error, with the given advice.
 func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error {
 	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
 		return Confirm(cmd, format, args...)
@@ -117,8 +134,8 @@ func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error 
 }
 
 func isTerminal(stream any) bool {
-	if safe, ok := stream.(safeWriter); ok {
-		stream = safe.w
+	if w, ok := stream.(io.Writer); ok {
+		stream = unfiltered(w)
 	}
 	f, ok := stream.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

@@ -10,29 +10,29 @@ import (
 
 const barWidth = 20
 
-// Progress shows how far something is: as a bar on a terminal, and in a few lines elsewhere.
+// Progress shows the progress of an operation: as a bar on a terminal, and otherwise as an occasional line.
 type Progress struct {
 	out   io.Writer
 	text  string
-	shown int // percent
-	open  bool
+	shown int  // the last percentage that was printed as a line
+	open  bool // the bar's line has not been terminated yet
 }
 
 // Progress starts a progress bar and returns it.
 func (a *App) Progress(text string) *Progress {
 	p := &Progress{out: a.ErrOut, text: text}
-	if !terminal(p.out) {
+	if !canRedraw(p.out) {
 		fmt.Fprintln(p.out, text)
 	}
 	p.Set(0, 1)
 	return p
 }
 
-// Set says how much of the whole is done.
+// Set updates the progress to done out of total.
 func (p *Progress) Set(done, total uint64) {
 	percent := int(100 * min(done, total) / max(total, 1))
 	switch filled := percent * barWidth / 100; {
-	case terminal(p.out):
+	case canRedraw(p.out):
 		p.open = true
 		bar := strings.Repeat("#", filled) + strings.Repeat(" ", barWidth-filled)
 		overwriteLine(p.out, fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent))
@@ -42,7 +42,7 @@ func (p *Progress) Set(done, total uint64) {
 	}
 }
 
-// End ends the bar's line. It may be called again.
+// End terminates the bar's line. It is safe to call more than once.
 func (p *Progress) End() {
 	if p.open {
 		p.open = false

@@ -18,13 +18,13 @@ func (a *App) rehearse() *cobra.Command {
 	var limit time.Duration
 	c := &cobra.Command{
 		Use: "rehearse <guest> ...", GroupID: "Guests", Short: "Test a guest's replica without failing over",
-		Long: `Test whether a guest would work after a failover. hamgr starts a temporary copy of the replica on the backup
-host, in an isolated network, and runs the guest's health probe against it. In restart mode, the copy boots from the
-replicated disks. The guest and its replica are not affected.
+		Long: `Test whether a guest would work after a failover. hamgr starts a temporary copy of the replica on the
+backup host, in an isolated network, and runs the guest's health probe against it. In restart mode, the copy boots from
+the replicated disks. The guest and its replica are not affected.
 
 The backup host needs enough free memory for the copy. A failed rehearsal raises an alarm, which the next successful
 rehearsal clears.`,
-		Example: "  hamgr rehearse web1\n  hamgr rehearse --all", ValidArgsFunction: a.completeDomains,
+		Example: "  hamgr rehearse web1\n  hamgr rehearse --all", ValidArgsFunction: a.completeOneProtected,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if all {
 				return cobra.NoArgs(cmd, args)
@@ -33,7 +33,8 @@ rehearsal clears.`,
 		},
 		RunE: func(cmd *cobra.Command, guests []string) (err error) {
 			if limit < 0 || limit%time.Second != 0 {
-				return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --timeout %v: must be a whole number of seconds", limit)
+				return apiv1.Failure(apiv1.CodeBadRequest, "",
+					"invalid --timeout %v: must be a whole number of seconds", limit)
 			}
 			if all {
 				if guests, err = a.runningGuests(cmd.Context()); err != nil {
@@ -47,10 +48,11 @@ rehearsal clears.`,
 					status = cmp.Or(status, a.fail(err, cmd.CommandPath()))
 					continue
 				}
-				if results = append(results, r); r.Failed != "" {
+				results = append(results, r)
+				if r.Failed != "" {
 					status = cmp.Or(status, 1)
 				}
-				a.tell(func(w io.Writer) { fmt.Fprintln(w, r) })
+				a.printText(func(w io.Writer) { fmt.Fprintln(w, r) })
 			}
 			if len(guests) == 1 && len(results) == 1 && !all {
 				return a.finish(results[0], status)
@@ -64,24 +66,25 @@ rehearsal clears.`,
 	return c
 }
 
+// runningGuests returns the protected guests that can be rehearsed.
 func (a *App) runningGuests(ctx context.Context) (names []string, err error) {
-	s, err := a.Client().Status(ctx)
+	s, err := a.loadedStatus(ctx)
 	for _, p := range s.Protections {
 		if !p.Function && p.Phase != core.Off && !p.Suspended {
 			names = append(names, p.Domain)
 		}
 	}
-	return names, cmp.Or(err, s.Known())
+	return names, err
 }
 
-// rehearseOne asks until the host has a result, which has limits of its own.
+// rehearseOne starts a rehearsal and polls until it has a result. The backup host enforces the time limits.
 func (a *App) rehearseOne(ctx context.Context, guest string, limit time.Duration) (apiv1.Rehearsal, error) {
 	for q := (apiv1.RehearsalRequest{TimeoutS: int(limit / time.Second)}); ; {
 		r, err := a.Client().Rehearse(ctx, guest, q)
 		if err != nil || r.Done {
 			return r, err
 		}
-		if q.ID == "" && terminal(a.ErrOut) {
+		if q.ID == "" && canRedraw(a.ErrOut) {
 			fmt.Fprintf(a.ErrOut, "%s: rehearsing on %s\n", guest, r.Node)
 		}
 		q.ID, q.Node = r.ID, r.Node

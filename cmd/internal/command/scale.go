@@ -20,7 +20,8 @@ import (
 
 func (a *App) scale() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale", GroupID: "Network functions", Short: "Replace or scale out a firewall without dropping connections",
+		Use: "scale", GroupID: "Network functions",
+		Short: "Replace or scale out a firewall without dropping connections",
 		Long: `Replace a virtual firewall, router or server, or spread its load over several copies, without dropping
 connections.
 
@@ -30,14 +31,19 @@ that first handled it, and redirects only new flows. Guests, clients and switche
 Create the copy yourself, for example with virt-clone, on any host of the cluster. It needs the same IP addresses and
 settings as the original but its own MAC addresses, and it must be shut off.
 hamgr starts the copy isolated from the network, so the addresses do not conflict.`,
-		Example: "  hamgr scale replace fw1 fw2              # fw2 takes over from fw1, which is shut down after its last flow\n" +
-			"  hamgr scale create fw fw1 fw2            # step by step: fw2 is started, isolated\n  hamgr scale share fw fw1 fw2             # both get new flows\n" +
-			"  hamgr scale status fw\n  hamgr scale cancel fw                    # back to the active guest",
+		Example: "" +
+			"  hamgr scale replace fw1 fw2              # fw2 takes over from fw1, " +
+			"which is shut down after its last flow\n" +
+			"  hamgr scale create fw fw1 fw2            # step by step: fw2 is started, isolated\n" +
+			"  hamgr scale share fw fw1 fw2             # both get new flows\n" +
+			"  hamgr scale status fw\n" +
+			"  hamgr scale cancel fw                    # back to the active guest",
 	}
-	return Group(c, a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(), a.scaleRemove())
+	return Group(c, a.scaleCreate(), a.scaleReplace(), a.scaleShare(), a.scaleStatus(), a.scaleCancel(),
+		a.scaleRemove())
 }
 
-// scaleOptions are those of a new group.
+// scaleOptions holds the flags that configure a new scale group.
 type scaleOptions struct {
 	q     apiv1.ScaleCreateRequest
 	watch time.Duration
@@ -68,8 +74,10 @@ func (o *scaleOptions) request(group string, members []string) (apiv1.ScaleCreat
 		q.Own[guest] = append(q.Own[guest], address)
 	}
 	if o.auto != "" {
-		if n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most); n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
-			return q, apiv1.Failure(apiv1.CodeBadRequest, "", "invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
+		n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most)
+		if n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
+			return q, apiv1.Failure(apiv1.CodeBadRequest, "",
+				"invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
 		}
 	}
 	return q, nil
@@ -80,19 +88,21 @@ func (a *App) scaleCreate() *cobra.Command {
 	c := &cobra.Command{
 		Use: "create <group> <guest> <copy>...", Short: "Create a scale group from a guest and its copies",
 		Args: cobra.MinimumNArgs(3),
-		Long: `Create a scale group from a running guest and one or more copies. Each copy starts on the host where it is
-defined. It is isolated from the network, because it has the same addresses as the original.
+		Long: `Create a scale group from a running guest and one or more copies. Each copy starts on the host where it
+is defined. It is isolated from the network, because it has the same addresses as the original.
 
 Verify each copy on its console or through its --own address. Then run hamgr scale replace or hamgr scale share.
 
 With --auto 1..3, hamgr starts more copies automatically when the active guests are busy.`,
-		Example: "  hamgr scale create fw fw1 fw2\n  hamgr scale create fw fw1 fw2 fw3 --auto 1..3\n  hamgr scale create nat nat1 nat2 --nat br-lan --own nat1=192.0.2.7 --own nat2=192.0.2.8",
+		Example: `  hamgr scale create fw fw1 fw2
+  hamgr scale create fw fw1 fw2 fw3 --auto 1..3
+  hamgr scale create nat nat1 nat2 --nat br-lan --own nat1=192.0.2.7 --own nat2=192.0.2.8`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := a.createGroup(cmd.Context(), o, args[0], args[1:])
 			if err != nil {
 				return err
 			}
-			return a.Print(g, func(w io.Writer) { scaleGroup(w, g) })
+			return a.Print(g, func(w io.Writer) { showScaleGroup(w, g) })
 		},
 	}
 	o.flags(c)
@@ -100,7 +110,9 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 	return c
 }
 
-func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, members []string) (g apiv1.ScaleGroup, err error) {
+func (a *App) createGroup(
+	ctx context.Context, o scaleOptions, group string, members []string,
+) (g apiv1.ScaleGroup, err error) {
 	q, err := o.request(group, members)
 	if err != nil {
 		return g, err
@@ -111,10 +123,10 @@ func (a *App) createGroup(ctx context.Context, o scaleOptions, group string, mem
 
 func (a *App) scaleReplace() *cobra.Command {
 	var o scaleOptions
-	c := a.scaleOrder(&cobra.Command{
+	c := a.scaleChange(&cobra.Command{
 		Use: "replace <group or guest> <copy>", Short: "Replace a guest with a copy", Args: cobra.ExactArgs(2),
-		Long: `Replace a guest with a copy, without dropping connections. hamgr starts the copy and sends all new flows to it.
-When the last existing flow has finished, hamgr announces the copy on the network and shuts down the original.
+		Long: `Replace a guest with a copy, without dropping connections. hamgr starts the copy and sends all new flows
+to it. When the last existing flow has finished, hamgr announces the copy on the network and shuts down the original.
 
 The command shows progress until the replacement is complete. If you interrupt it, the replacement continues. To abort
 the replacement, run hamgr scale cancel.
@@ -124,7 +136,7 @@ Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them a
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		group, copied := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
-		if exitCode(err) == 3 {
+		if exitCode(err) == exitNotFound {
 			g, err = a.createGroup(ctx, o, group, []string{group, copied})
 		}
 		return g, apiv1.ScaleRequest{Serve: []string{copied}, Replace: true}, err
@@ -135,10 +147,10 @@ Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them a
 
 func (a *App) scaleShare() *cobra.Command {
 	var more, less bool
-	c := a.scaleOrder(&cobra.Command{
+	c := a.scaleChange(&cobra.Command{
 		Use: "share <group> [guest]...", Short: "Balance new flows across several guests", Args: cobra.MinimumNArgs(1),
-		Long: `Distribute new flows evenly across the named guests of a scale group. The group's other guests are shut down
-when their last flow has finished.
+		Long: `Distribute new flows evenly across the named guests of a scale group. The group's other guests are shut
+down when their last flow has finished.
 
 Use --more or --less instead of names to add or remove one guest. hamgr picks the most suitable host. An external
 autoscaler can do the same with PATCH /v1/scale-groups/fw and the body {"more": 1}.
@@ -167,9 +179,10 @@ Outgoing connections from a shared address may fail. If a guest opens connection
 }
 
 func (a *App) scaleCancel() *cobra.Command {
-	return a.scaleOrder(&cobra.Command{
+	return a.scaleChange(&cobra.Command{
 		Use: "cancel <group>", Short: "Cancel a replacement or stop sharing the load", Args: cobra.ExactArgs(1),
-		Long:    "Send all new flows to the active guest again. The copies are shut down when their flows have finished.",
+		Long: "Send all new flows to the active guest again. " +
+			"The copies are shut down when their flows have finished.",
 		Example: "  hamgr scale cancel fw",
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
@@ -197,7 +210,7 @@ func (a *App) scaleStatus() *cobra.Command {
 		Use: "status [group]", Short: "Show scale groups and their flows", Args: cobra.MaximumNArgs(1),
 		Example: "  hamgr scale status\n  hamgr scale status fw --watch\n  hamgr scale status fw -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return again(cmd.Context(), watch, func() error { return a.showScale(cmd.Context(), args, watch) })
+			return repeatIf(cmd.Context(), watch, func() error { return a.showScale(cmd.Context(), args, watch) })
 		},
 	}
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
@@ -218,21 +231,19 @@ func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 	if err != nil {
 		return err
 	}
-	if watch && a.format != "json" && terminal(a.Out) {
-		fmt.Fprint(a.Out, "\x1b[H\x1b[2J")
-	}
+	a.clearScreen(watch)
 	return a.Print(out, func(w io.Writer) {
 		if len(groups) == 0 {
 			fmt.Fprintln(w, "No scale groups. To create one, run hamgr scale replace GUEST COPY.")
 		}
 		for _, g := range groups {
-			scaleGroup(w, g)
+			showScaleGroup(w, g)
 		}
 	})
 }
 
-// scaleGroup is the table of its members, and below it what is being done.
-func scaleGroup(w io.Writer, g apiv1.ScaleGroup) {
+// showScaleGroup prints a table of the group's members, followed by their problems and any change in progress.
+func showScaleGroup(w io.Writer, g apiv1.ScaleGroup) {
 	var rows [][]string
 	var notes []string
 	for i, m := range g.Members {
@@ -258,7 +269,7 @@ func scaleGroup(w io.Writer, g apiv1.ScaleGroup) {
 	}
 }
 
-// scaleProgress says what the group waits for; empty: it has come to rest.
+// scaleProgress describes what the group is waiting for. It returns "" if no change is in progress.
 func scaleProgress(g apiv1.ScaleGroup) string {
 	if g.Waits != "" {
 		return "waiting to redirect new flows: " + g.Waits
@@ -290,13 +301,15 @@ func plural(n int, what string) string {
 	return fmt.Sprint(n, " ", what)
 }
 
-// scaleOrder is what replace, share and cancel have in common: they order something of a group, and follow it until nothing more is to be waited
-// for.
-func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error)) *cobra.Command {
+// scaleRequestFunc returns the group that a command's arguments name, and the change to request for it.
+type scaleRequestFunc func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error)
+
+// scaleChange completes the commands replace, share and cancel. Each requests a change, and follows it to its end.
+func (a *App) scaleChange(c *cobra.Command, prepare scaleRequestFunc) *cobra.Command {
 	var deadline time.Duration
 	var follow, detach bool
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		g, q, err := order(cmd.Context(), args)
+		g, q, err := prepare(cmd.Context(), args)
 		if err != nil {
 			return err
 		}
@@ -311,21 +324,22 @@ func (a *App) scaleOrder(c *cobra.Command, order func(ctx context.Context, args 
 	return c
 }
 
-// followScale has it done. A group that ends on the way is the end of a replacement.
+// followScale requests a change and, with follow, waits until it is complete. A group is removed when its replacement
+// is complete, so a group that disappears is not an error.
 func (a *App) followScale(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleRequest, follow bool) error {
 	if err := a.Client().Do(ctx, http.MethodPatch, client.ScalePath(g.Name), q, &g); err != nil {
 		return err
 	}
-	for said := ""; follow; {
+	for lastShown := ""; follow; {
 		text := scaleProgress(g)
 		if text == "" {
 			break
 		}
-		if text != said {
-			said = text
+		if text != lastShown {
+			lastShown = text
 			fmt.Fprintln(a.ErrOut, text)
 		}
-		if wait.For(ctx, watchInterval) != nil {
+		if wait.Sleep(ctx, watchInterval) != nil {
 			advice := fmt.Sprintf("run hamgr scale status %s to follow it, or hamgr scale cancel %[1]s to cancel it",
 				shell.Arg(g.Name))
 			return apiv1.Failure(apiv1.CodeFailed, advice, "interrupted; the change continues in the background")
@@ -334,17 +348,17 @@ func (a *App) followScale(ctx context.Context, g apiv1.ScaleGroup, q apiv1.Scale
 		switch {
 		case err == nil:
 			g = now
-		case exitCode(err) == 3:
-			return a.replaced(ctx, g, q)
-		case exitCode(err) != 5: // else a manager has just failed
+		case exitCode(err) == exitNotFound:
+			return a.reportGroupEnd(ctx, g, q)
+		case exitCode(err) != exitUnreachable: // an unreachable cluster may only be electing a new leader
 			return err
 		}
 	}
-	return a.Print(g, func(w io.Writer) { scaleGroup(w, g) })
+	return a.Print(g, func(w io.Writer) { showScaleGroup(w, g) })
 }
 
-// replaced says how a group has ended: as was ordered, or otherwise. Its last event is about the guest that is left.
-func (a *App) replaced(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleRequest) error {
+// reportGroupEnd reports whether a removed group ended as requested. Its last event names the guest that remains.
+func (a *App) reportGroupEnd(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleRequest) error {
 	events, err := a.Client().Events(ctx, 0, 0)
 	if err != nil {
 		return err
@@ -356,7 +370,9 @@ func (a *App) replaced(ctx context.Context, g apiv1.ScaleGroup, q apiv1.ScaleReq
 		if len(q.Serve) > 0 && !slices.Contains(q.Serve, e.Target) {
 			return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is the only active guest: %s", e.Target, e.Cause)
 		}
-		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) { fmt.Fprintf(w, "%s is the only active guest now\n", e.Target) })
+		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) {
+			fmt.Fprintf(w, "%s is the only active guest now\n", e.Target)
+		})
 	}
 	return apiv1.Failure(apiv1.CodeFailed, seeEvents,
 		"scale group %s no longer exists, and no event explains why", g.Name)

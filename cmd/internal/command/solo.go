@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"syscall"
@@ -18,8 +17,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// soloLimit is for how long the command waits until the guest has no replica any more.
-const soloLimit = 30 * time.Second
+// soloTimeout is how long a command waits for a guest's checkpoints to stop.
+const soloTimeout = 30 * time.Second
 
 func (a *App) solo() *cobra.Command {
 	job := soloJob{App: a}
@@ -49,22 +48,26 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
   hamgr solo web1 -- ssh web1 fstrim -av
   hamgr solo web1 --for 2h`,
-		ValidArgsFunction: a.completeDomains,
+		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if job.period < time.Second {
 				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 30m or 1h",
 					"--for %s is too short", job.period)
 			}
-			if job.guest = args[0]; len(args) > 1 {
+			job.guest = args[0]
+			if len(args) > 1 {
 				return job.run(cmd.Context(), args[1:])
 			}
-			p, err := a.beginSolo(cmd.Context(), args[0], int(job.period.Seconds()))
+			p, err := job.request(cmd.Context(), job.period)
+			if err == nil {
+				p, err = a.waitForSolo(cmd.Context(), p)
+			}
 			if err != nil {
 				return err
 			}
 			return a.Print(p, func(w io.Writer) {
 				fmt.Fprintf(w, "%s runs without a replica until %s; run hamgr protect %s to protect it sooner\n",
-					p.Domain, p.Alone.Local().Format(moment), shell.Arg(p.Domain))
+					p.Domain, p.Alone.Local().Format(timeLayout), shell.Arg(p.Domain))
 			})
 		},
 	}
@@ -76,70 +79,68 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 	return c
 }
 
-func (a *App) beginSolo(ctx context.Context, domain string, seconds int) (p core.Protection, err error) {
-	if err := a.Client().Do(ctx, http.MethodPatch, protectionPath(domain), apiv1.ChangeRequest{SoloSeconds: &seconds}, &p); err != nil {
-		return p, err
-	}
-	return a.waitForSolo(ctx, p)
-}
+// exitNotRun is the exit code if the user's command could not be run. env and timeout use the same one.
+const exitNotRun = 125
 
-// notRun is the exit status if the command was not run, as env, timeout and others have it.
-const notRun = 125
+// commandGrace is how long an interrupted command has between SIGTERM and SIGKILL.
+const commandGrace = 30 * time.Second
 
-// commandEnd is how long an interrupted command may take to end.
-const commandEnd = 30 * time.Second
-
-// RunHere runs a user's command. Its failure gives the exit status.
+// RunHere runs a user's command on this machine, with additional environment variables. If the command fails, the
+// returned error makes hamgr exit with the same code.
 func (a *App) RunHere(ctx context.Context, command []string, environment ...string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Env = append(os.Environ(), environment...)
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, unfiltered(a.ErrOut)
-	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandEnd
+	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandGrace
 	err := c.Run()
 	ended, ok := errors.AsType[*exec.ExitError](err)
 	if !ok && err != nil {
-		return &exitStatus{notRun, err}
+		return &exitStatus{exitNotRun, err}
 	}
 	if !ok {
 		return nil
 	}
 	if by, ok := ended.Sys().(syscall.WaitStatus); ok && by.Signaled() {
-		return &exitStatus{128 + int(by.Signal()), nil} // as a shell has it
+		return &exitStatus{128 + int(by.Signal()), nil} // the shell's convention
 	}
 	return &exitStatus{ended.ExitCode(), nil}
 }
 
-// waitForSolo waits until QEMU makes no checkpoints any more, and so refuses nothing.
+// waitForSolo waits until the guest's checkpoints have stopped, so that QEMU accepts all operations again.
 func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protection, error) {
-	ctx, cancel := context.WithTimeout(ctx, soloLimit)
+	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
 	defer cancel()
-	for q := a.guest(p.Domain); ; {
+	for q := a.watchGuest(p.Domain); ; {
 		now, err := q.next(ctx)
 		alone := now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session
 		if err == nil && (alone || now.Phase == core.Off) {
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
-			return p, apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain), "%s still has a replica, or its host is not responding", p.Domain)
+			return p, apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(p.Domain),
+				"%s still has a replica, or its host is not responding", p.Domain)
 		}
 	}
 }
 
-// endSolo gives a guest its replica back before the time. If it is to wait, the guest is protected then.
-func (a *App) endSolo(ctx context.Context, domain string, wait bool, limit time.Duration) (p core.Protection, err error) {
-	order, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // an interrupted command has begun it
+// endSolo ends a guest's solo period early. With o.wait, it returns when the guest is protected again.
+func (a *App) endSolo(ctx context.Context, domain string, o waitOptions) (core.Protection, error) {
+	// The request is sent even after an interruption, because the interrupted command has started the period.
+	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
-	if err := a.Client().Do(order, http.MethodPatch, protectionPath(domain), apiv1.ChangeRequest{SoloSeconds: new(int)}, &p); err != nil || !wait || p.Phase == core.Off {
+	p, err := a.changeProtection(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(int)})
+	if err != nil || !o.wait || p.Phase == core.Off {
 		return p, err
 	}
-	if err := a.waitProtected(ctx, domain, limit); err != nil {
+	if err := a.waitProtected(ctx, domain, o.timeout); err != nil {
 		return p, err
 	}
 	now, err := a.find(ctx, domain)
 	return now.Protection, err
 }
 
-func replicaOf(p core.Protection) string {
+// describeReplica returns a line that says whether the guest is protected yet.
+func describeReplica(p core.Protection) string {
 	if p.Phase == core.Protected {
 		return fmt.Sprintf("%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
 	}

@@ -3,14 +3,12 @@ package command
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -35,17 +33,17 @@ type soloJob struct {
 func (j *soloJob) run(ctx context.Context, command []string) error {
 	status, err := j.Client().Status(ctx)
 	if err != nil {
-		return &exitStatus{notRun, err}
+		return &exitStatus{exitNotRun, err}
 	}
 	now, err := status.Guest(j.guest)
-	if exitCode(err) == 3 {
+	if exitCode(err) == exitNotFound {
 		return j.RunHere(ctx, command)
 	}
 	if err == nil && !j.anyDisks {
 		err = j.checkDisks(ctx, status.Node, now.Protection)
 	}
 	if err != nil {
-		return &exitStatus{notRun, err}
+		return &exitStatus{exitNotRun, err}
 	}
 	host := "HAMGR_HOST=" + now.Primary
 	if now.Phase == core.Off {
@@ -54,14 +52,15 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	j.earlier = now.Alone
 	defer j.finish(ctx)
 	if err := j.renewIfDue(ctx, now.Protection); err != nil {
-		return &exitStatus{notRun, err}
+		return &exitStatus{exitNotRun, err}
 	}
 	solo, err := j.waitForSolo(ctx, now.Protection)
 	if err == nil && solo.Primary != "" && solo.Primary != now.Primary {
-		err = apiv1.Failure(apiv1.CodeConflict, "run the command again", "%s has just moved to %s", j.guest, solo.Primary)
+		err = apiv1.Failure(apiv1.CodeConflict, "run the command again",
+			"%s has just moved to %s", j.guest, solo.Primary)
 	}
 	if err != nil {
-		return &exitStatus{notRun, err}
+		return &exitStatus{exitNotRun, err}
 	}
 	var keeper sync.WaitGroup
 	defer keeper.Wait()
@@ -100,7 +99,7 @@ func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protecti
 			return "its outdated image " + origin.Path, nil
 		}
 	}
-	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
+	guests, err := j.allGuests(ctx)
 	if slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool { return g.Node == node && g.UUID == p.UUID }) {
 		return "its outdated definition", nil
 	}
@@ -109,12 +108,12 @@ func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protecti
 
 // keepSolo renews the period until ctx ends. It also starts a new one if somebody has ended it.
 func (j *soloJob) keepSolo(ctx context.Context) {
-	for warned := false; wait.For(ctx, min(soloPoll, j.period/4)) == nil; {
+	for warned := false; wait.Sleep(ctx, min(soloPoll, j.period/4)) == nil; {
 		now, err := j.find(ctx, j.guest)
 		if err == nil {
 			err = j.renewIfDue(ctx, now.Protection)
 		}
-		if err != nil && exitCode(err) != 3 && ctx.Err() == nil && !warned {
+		if err != nil && exitCode(err) != exitNotFound && ctx.Err() == nil && !warned {
 			fmt.Fprintf(j.ErrOut, "warning: checkpoints of %s may resume while the command runs: %v\n", j.guest, err)
 			warned = true
 		}
@@ -130,7 +129,7 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 	if remaining > j.period/2 || p.Phase == core.Off {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit) // finish must know the outcome
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout) // finish must know the outcome
 	defer cancel()
 	began := time.Now()
 	if j.renewed.IsZero() {
@@ -143,10 +142,9 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 	return err
 }
 
-func (j *soloJob) request(ctx context.Context, period time.Duration) (p core.Protection, err error) {
-	q := apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}
-	err = j.Client().Do(ctx, http.MethodPatch, protectionPath(j.guest), q, &p)
-	return p, err
+// request starts a solo period of the given length, which replaces any current one.
+func (j *soloJob) request(ctx context.Context, period time.Duration) (core.Protection, error) {
+	return j.changeProtection(ctx, j.guest, apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))})
 }
 
 // finish ends the job's own period. A period that somebody else requested, before or since, continues.
@@ -154,18 +152,18 @@ func (j *soloJob) finish(ctx context.Context) {
 	if j.renewed.IsZero() {
 		return
 	}
-	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloLimit)
+	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
 	now, err := j.find(asking, j.guest)
 	var p core.Protection
 	switch remaining := time.Until(j.earlier); {
-	case exitCode(err) == 3, !j.own.IsZero() && now.Alone.After(j.own):
+	case exitCode(err) == exitNotFound, !j.own.IsZero() && now.Alone.After(j.own):
 		return
 	case remaining > time.Second:
 		_, err = j.request(asking, remaining)
 	default:
-		if p, err = j.endSolo(ctx, j.guest, true, j.timeout); err == nil {
-			fmt.Fprint(j.ErrOut, replicaOf(p)) // standard output belongs to the command
+		if p, err = j.endSolo(ctx, j.guest, waitOptions{wait: true, timeout: j.timeout}); err == nil {
+			fmt.Fprint(j.ErrOut, describeReplica(p)) // standard output belongs to the command
 		}
 	}
 	if err != nil {

@@ -24,7 +24,7 @@ func TestWhileSolo(t *testing.T) {
 		{"a command that succeeds", []string{"sh", "-c", "echo done --wait 30m"}, nil, 0, "done --wait 30m\n", "web1 is protected: h1 -> h2", 1, 1, false},
 		{"one that fails", []string{"sh", "-c", "exit 7"}, nil, 7, "", "", 1, 1, false},
 		{"one that is killed", []string{"sh", "-c", "kill -9 $$"}, nil, 137, "", "", 1, 1, false},
-		{"one that is not there", []string{"no-such-program"}, nil, notRun, "", "no-such-program", 1, 1, false},
+		{"one that is not there", []string{"no-such-program"}, nil, exitNotRun, "", "no-such-program", 1, 1, false},
 		{"a guest that its user has made solo", []string{"true"}, func(p *apiv1.ProtectionStatus) { p.Alone = time.Now().Add(time.Hour) }, 0, "", "", 0, 0, false},
 		{"a guest without protection", []string{"sh", "-c", "exit 3"}, nil, 3, "", "", 0, 0, true},
 	} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -37,9 +36,15 @@ its alarms can be delivered.
 
 With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
 host. If you name a guest, --check and --wait consider only that guest.`,
-		Annotations:       map[string]string{writesYAML: "yes"},
-		Example:           "  hamgr status\n  hamgr status web1\n  hamgr status --all\n  hamgr status --watch\n  hamgr status --check\n  hamgr status --wait --timeout 1h\n  hamgr status -o json",
-		ValidArgsFunction: a.completeDomains,
+		Annotations: map[string]string{writesYAML: "yes"},
+		Example: `  hamgr status
+  hamgr status web1
+  hamgr status --all
+  hamgr status --watch
+  hamgr status --check
+  hamgr status --wait --timeout 1h
+  hamgr status -o json`,
+		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.onStale = nil
 			domain := strings.Join(args, "")
@@ -57,7 +62,7 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 			if check {
 				return a.checkStatus(cmd.Context(), domain)
 			}
-			return again(cmd.Context(), watch, func() error { return a.showStatus(cmd, args, watch, all) })
+			return repeatIf(cmd.Context(), watch, func() error { return a.showStatus(cmd, args, watch, all) })
 		},
 	}
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
@@ -71,20 +76,20 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 	return c
 }
 
-// again shows something once, or each second until somebody interrupts it.
-func again(ctx context.Context, watch bool, show func() error) error {
+// repeatIf calls show once, or, with watch, every second until ctx ends.
+func repeatIf(ctx context.Context, watch bool, show func() error) error {
 	for {
 		if err := show(); err != nil || !watch {
 			return err
 		}
-		if wait.For(ctx, watchInterval) != nil {
+		if wait.Sleep(ctx, watchInterval) != nil {
 			return nil
 		}
 	}
 }
 
-// everything is the status, with all guests if somebody has asked for them.
-type everything struct {
+// statusResult is the JSON output of hamgr status. Guests is filled in only with --all.
+type statusResult struct {
 	apiv1.Status
 	Guests []apiv1.HostGuest `json:"guests,omitempty"`
 }
@@ -94,9 +99,9 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 	if err != nil {
 		return err
 	}
-	shown := everything{Status: s}
+	shown := statusResult{Status: s}
 	if all && len(args) == 0 {
-		if err := a.Client().Do(cmd.Context(), http.MethodGet, "/v1/guests", nil, &shown.Guests); err != nil {
+		if shown.Guests, err = a.allGuests(cmd.Context()); err != nil {
 			return err
 		}
 	}
@@ -108,21 +113,19 @@ func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 		}
 		one = &p
 	}
-	if watch && a.format != "json" && terminal(a.Out) {
-		fmt.Fprint(a.Out, "\x1b[H\x1b[2J") // home, clear: ECMA-48 CUP and ED
-	}
+	a.clearScreen(watch)
 	if one != nil {
 		if s.Stale != nil {
 			a.warnf("%s", s.Stale)
 		}
 		return a.Print(one, func(w io.Writer) {
-			details(w, *one, s)
+			showDetails(w, *one, s)
 			if !watch && s.Stale == nil {
-				a.showGain(cmd.Context(), w, one.Protection)
+				a.showTuningHint(cmd.Context(), w, one.Protection)
 			}
 		})
 	}
-	if err := a.Print(shown, func(w io.Writer) { protections(w, shown, a.wide) }); err != nil || s.Leader != "" {
+	if err := a.Print(shown, func(w io.Writer) { showOverview(w, shown, a.wide) }); err != nil || s.Leader != "" {
 		return err
 	}
 	if a.Unled != nil && a.Local() {
@@ -138,14 +141,48 @@ func lastKnown(s apiv1.Status, guest string) (apiv1.ProtectionStatus, error) {
 	case s.Stale == nil:
 		return s.Guest(guest)
 	case i < 0:
-		return apiv1.ProtectionStatus{}, apiv1.Failure(apiv1.CodeUnreachable, "run hamgr status for the last known state",
+		return apiv1.ProtectionStatus{}, apiv1.Failure(apiv1.CodeUnreachable,
+			"run hamgr status for the last known state",
 			"cannot tell whether %s is protected: %s", guest, s.Stale.Reason)
 	}
 	return s.Protections[i], nil
 }
 
-// protections is the table, and below it what needs a word of explanation.
-func protections(w io.Writer, s everything, wide bool) {
+// showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
+func showOverview(w io.Writer, s statusResult, wide bool) {
+	showWarnings(w, s.Status)
+	if len(s.Protections) == 0 && s.Stale == nil {
+		fmt.Fprintln(w, "No guests are protected. To protect one, run hamgr protect GUEST.")
+	}
+	head := "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
+	if wide {
+		head = "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR"
+	}
+	var rows [][]string
+	var notes []string
+	for _, p := range s.Protections {
+		rows = append(rows, guestRow(p, s.Status, wide))
+		notes = append(notes, guestNotes(p)...)
+	}
+	for _, g := range s.Guests {
+		if !g.Protected {
+			row := make([]string, strings.Count(head, "\t")+1)
+			copy(row, []string{g.Domain, g.Node, "", "off"})
+			if g.Running {
+				row[3] = "unprotected"
+			}
+			rows = append(rows, row)
+		}
+	}
+	if len(rows) > 0 {
+		Table(w, head, rows)
+	}
+	for _, n := range append(notes, clusterNotes(s.Status)...) {
+		fmt.Fprintln(w, singleLine(n))
+	}
+}
+
+func showWarnings(w io.Writer, s apiv1.Status) {
 	if s.Stale != nil {
 		fmt.Fprintln(w, "warning:", s.Stale)
 	} else if s.Leader == "" {
@@ -163,43 +200,49 @@ func protections(w io.Writer, s everything, wide bool) {
 	for _, problem := range slices.Concat(s.NodeProblems(), s.AlarmProblems) {
 		fmt.Fprintln(w, "warning:", problem)
 	}
-	if len(s.Protections) == 0 && s.Stale == nil {
-		fmt.Fprintln(w, "No guests are protected. To protect one, run hamgr protect GUEST.")
+}
+
+// guestRow returns the table row of a protected guest.
+func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
+	if !wide {
+		return []string{p.Domain, p.Primary, p.Backup, markedPhase(p, s), string(p.Mode), since(p.Since)}
 	}
-	var rows [][]string
-	var notes []string
-	for _, p := range s.Protections {
-		pause, dirty, held := "", "", ""
-		if x := p.Stats; x != nil && x.Function != nil {
-			held = fmt.Sprint(x.Held)
-		} else if x != nil && x.Epochs > 0 {
-			pause, dirty, held = fmt.Sprintf("%.1fms", x.PauseP50), fmt.Sprint(x.DirtyP50), fmt.Sprint(x.Held)
-		}
-		if wide {
-			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, phase(p), fmt.Sprint(p.Generation), epoch(p),
-				pause, dirty, held, since(p.Since)})
-		} else {
-			marked := markedPhase(p, s.Status)
-			rows = append(rows, []string{p.Domain, p.Primary, p.Backup, marked, string(p.Mode), since(p.Since)})
-		}
-		notes = append(notes, p.Remarks()...)
-		if x := p.Stats; x != nil && x.ClockProblem != "" && slow(*x) >= slowMatters {
-			notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
-				"install qemu-guest-agent or chrony in the guest", p.Domain, slow(*x)))
-		}
-		switch {
-		case p.Waiting != "":
-			notes = append(notes, p.Domain+" is down: "+p.Waiting)
-		case p.Phase == core.Off:
-			notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
-				p.Domain, p.Primary, p.OffAdvice()))
-		case p.Phase != core.Protected && p.Reason != "":
-			notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
-		}
-		if p.Phase == core.Lost {
-			notes = append(notes, fmt.Sprintf("run hamgr explain %s to see how to recover it", shell.Arg(p.Domain)))
-		}
+	pause, dirty, held := "", "", ""
+	if x := p.Stats; x != nil && x.Function != nil {
+		held = fmt.Sprint(x.Held)
+	} else if x != nil && x.Epochs > 0 {
+		pause, dirty, held = fmt.Sprintf("%.1fms", x.PauseP50), fmt.Sprint(x.DirtyP50), fmt.Sprint(x.Held)
 	}
+	return []string{
+		p.Domain, p.Primary, p.Backup, phaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
+		pause, dirty, held, since(p.Since),
+	}
+}
+
+// guestNotes returns the lines below the table that are about one protected guest.
+func guestNotes(p apiv1.ProtectionStatus) []string {
+	notes := p.Remarks()
+	if x := p.Stats; x != nil && x.ClockProblem != "" && clockLoss(*x) >= clockLossWarning {
+		notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
+			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*x)))
+	}
+	switch {
+	case p.Waiting != "":
+		notes = append(notes, p.Domain+" is down: "+p.Waiting)
+	case p.Phase == core.Off:
+		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
+			p.Domain, p.Primary, p.OffAdvice()))
+	case p.Phase != core.Protected && p.Reason != "":
+		notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
+	}
+	if p.Phase == core.Lost {
+		notes = append(notes, fmt.Sprintf("run hamgr explain %s to see how to recover it", shell.Arg(p.Domain)))
+	}
+	return notes
+}
+
+// clusterNotes returns the remaining lines below the table.
+func clusterNotes(s apiv1.Status) (notes []string) {
 	for _, u := range s.Unprotected {
 		notes = append(notes, u.String())
 	}
@@ -224,46 +267,33 @@ func protections(w io.Writer, s everything, wide bool) {
 			notes = append(notes, text)
 		}
 	}
-	head := "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR"
-	if !wide {
-		head = "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
-	}
-	for _, g := range s.Guests {
-		if state := map[bool]string{true: "unprotected", false: "off"}[g.Running]; !g.Protected {
-			row := make([]string, strings.Count(head, "\t")+1)
-			copy(row, []string{g.Domain, g.Node, "", state})
-			rows = append(rows, row)
-		}
-	}
-	if len(rows) > 0 {
-		Table(w, head, rows)
-	}
-	for _, n := range notes {
-		fmt.Fprintln(w, singleLine(n))
-	}
+	return notes
 }
 
-// hostNote is about a host that is away or gets no guests, and about each witness.
+// hostNote describes a witness, or a host that is down, drained or shutting down. It returns "" for any other host.
 func hostNote(n apiv1.NodeStatus) string {
-	var is []string
+	var states []string
 	if n.State != "alive" && n.State != "unknown" || n.Witness {
-		is = append(is, n.Condition())
+		states = append(states, n.Condition())
 	}
 	if n.Drained {
-		is = append(is, "drained")
+		states = append(states, "drained")
 	}
 	if n.Leaving {
-		is = append(is, "shutting down or rebooting")
+		states = append(states, "shutting down or rebooting")
 	}
-	if len(is) == 0 {
+	if len(states) == 0 {
 		return ""
 	}
-	text := map[bool]string{true: "witness: ", false: "host: "}[n.Witness] + n.Name + " is " + strings.Join(is, " and ")
-	return strings.Join(append([]string{text}, n.Stays...), "; ")
+	kind := "host: "
+	if n.Witness {
+		kind = "witness: "
+	}
+	return strings.Join(append([]string{kind + n.Name + " is " + strings.Join(states, " and ")}, n.Stays...), "; ")
 }
 
-// epoch is its length, or that it ends when output waits.
-func epoch(p apiv1.ProtectionStatus) string {
+// epochCell returns the length of a guest's epochs, or "auto" if checkpoints are taken on demand.
+func epochCell(p apiv1.ProtectionStatus) string {
 	if p.Function {
 		return "none"
 	}
@@ -276,7 +306,8 @@ func epoch(p apiv1.ProtectionStatus) string {
 	return p.Epoch.String()
 }
 
-func phase(p apiv1.ProtectionStatus) string {
+// phaseCell returns a guest's phase, with the progress of a sync.
+func phaseCell(p apiv1.ProtectionStatus) string {
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncThrottle > 0 {
 		return fmt.Sprintf("%s, guest throttled by %d%%", p.Phase, p.Stats.SyncThrottle)
 	}
@@ -292,14 +323,14 @@ func markedPhase(p apiv1.ProtectionStatus, s apiv1.Status) string {
 	case p.Waiting != "":
 		return "down (waiting)"
 	case p.Phase != core.Protected:
-		return phase(p)
+		return phaseCell(p)
 	case s.Stale != nil || s.Leader == "" || len(s.LimitsOf(p.Domain)) > 0:
 		return "protected (at risk)"
 	case len(p.Problems()) > 0:
 		return "protected (degraded)"
 	}
-	return phase(p)
+	return phaseCell(p)
 }
 
-// since is clipped at zero: the time is another host's.
+// since formats the time that has passed since t. The result is never negative, even if t is from a faster clock.
 func since(t time.Time) string { return max(0, time.Since(t)).Round(time.Second).String() }

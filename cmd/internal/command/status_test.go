@@ -24,7 +24,7 @@ func TestStatusColumns(t *testing.T) {
 	n.Want(t, 0, "web2    h2       -       unprotected  -    -      -      -      -     -\nweb3    h3       -       off", "", "status", "--all")
 	n.Want(t, 0, `"domain": "web3"`, "", "status", "--all", "-o", "json")
 	var short strings.Builder
-	protections(&short, everything{s, guests}, false)
+	showOverview(&short, statusResult{s, guests}, false)
 	if want := `DOMAIN  PRIMARY  BACKUP  PHASE        MODE    FOR
 web1    h1       h2      protected    buffer  0s
 web2    h2       -       unprotected  -       -

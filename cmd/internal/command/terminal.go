@@ -56,7 +56,14 @@ func singleLine(text string) string { return safetext.Line(text, math.MaxInt) }
 // overwriteLine replaces the current line of a terminal.
 func overwriteLine(w io.Writer, text string) { fmt.Fprint(unfiltered(w), "\r", singleLine(text)) }
 
+// clearScreen clears the terminal before a --watch command prints its next update.
+func (a *App) clearScreen(watch bool) {
+	if watch && !a.JSON() && canRedraw(a.Out) {
+		fmt.Fprint(a.Out, "\x1b[H\x1b[2J") // cursor home, erase display (ECMA-48 CUP and ED)
+	}
+}
+
 // warnf prints a warning on standard error.
 func (a *App) warnf(format string, args ...any) {
-	fmt.Fprintln(a.ErrOut, "warning:", singleLine(a.named(ours(fmt.Sprintf(format, args...)))))
+	fmt.Fprintln(a.ErrOut, "warning:", singleLine(a.withProgramName(localizeTimes(fmt.Sprintf(format, args...)))))
 }

@@ -19,12 +19,15 @@ func (a *App) tune() *cobra.Command {
 	c := &cobra.Command{
 		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses",
 		Args: cobra.ExactArgs(1),
-		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply them.
-They take effect after a full shutdown and start.
+		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply
+them. They take effect after a full shutdown and start.
 
 Devices that the guest uses are kept, as are the names of its disks and network interfaces.
 No new hardware is added to Windows guests.`,
-		Example:           "  hamgr tune web1\n  hamgr tune web1 --diff\n  hamgr tune web1 --yes\n  hamgr tune web1 --undo",
+		Example: `  hamgr tune web1
+  hamgr tune web1 --diff
+  hamgr tune web1 --yes
+  hamgr tune web1 --undo`,
 		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *apiv1.TuneRequest
@@ -35,7 +38,7 @@ No new hardware is added to Windows guests.`,
 			if err != nil {
 				return err
 			}
-			return a.Print(t, func(w io.Writer) { tuning(w, t, undo, diff) })
+			return a.Print(t, func(w io.Writer) { showTuning(w, t, undo, diff) })
 		},
 	}
 	f := c.Flags()
@@ -49,8 +52,8 @@ No new hardware is added to Windows guests.`,
 	return c
 }
 
-func tuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
-	name := shell.Arg(t.Domain)
+// showTuning prints the changes that hamgr tune suggests, has made or has reverted.
+func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	switch {
 	case undo && len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to undo for %s.\n", t.Domain)
@@ -61,20 +64,20 @@ func tuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	case len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
 	case t.Done:
-		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, shorter(t))
+		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, describeSaving(t))
 	case t.ExpectedMS > 0:
 		fmt.Fprintf(w, "%s pauses for %.1f ms at each checkpoint. These changes would reduce that to about %.0f ms:\n",
 			t.Domain, t.PauseMS, t.ExpectedMS)
 	default:
-		fmt.Fprintf(w, "These changes would make the pauses of %s %s:\n", t.Domain, shorter(t))
+		fmt.Fprintf(w, "These changes would make the pauses of %s %s:\n", t.Domain, describeSaving(t))
 	}
-	for _, line := range summary(t.Changes, undo) {
+	for _, line := range summarizeChanges(t.Changes, undo) {
 		fmt.Fprintln(w, " ", line)
 	}
 	if diff {
 		for _, c := range t.Changes {
-			difference(w, "-", c.Was)
-			difference(w, "+", c.Is)
+			showDiffLine(w, "-", c.Was)
+			showDiffLine(w, "+", c.Is)
 		}
 	}
 	for _, what := range t.Left {
@@ -87,22 +90,22 @@ func tuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	case t.Done && (t.Running || t.PauseMS > 0):
 		fmt.Fprintln(w, "The changes take effect after a full shutdown and start.")
 	case !t.Done && len(t.Changes) > 0:
-		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", name)
+		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", shell.Arg(t.Domain))
 	}
 	if t.Advice != "" && !t.Done && !undo {
 		fmt.Fprintln(w, "Tip:", t.Advice)
 	}
 }
 
-func shorter(t apiv1.Tuning) string {
+func describeSaving(t apiv1.Tuning) string {
 	if t.Saves == 0 {
 		return "shorter"
 	}
 	return fmt.Sprintf("about %d%% shorter", t.Saves)
 }
 
-// summary has the devices that are taken out on one line.
-func summary(changes []apiv1.Change, undo bool) (lines []string) {
+// summarizeChanges returns one line for each change, except that all removed devices share a line.
+func summarizeChanges(changes []apiv1.Change, undo bool) (lines []string) {
 	var without []string
 	for _, c := range changes {
 		if strings.HasPrefix(c.What, "no ") {
@@ -122,17 +125,18 @@ func summary(changes []apiv1.Change, undo bool) (lines []string) {
 	return lines
 }
 
-// empty elements are written in one tag by people.
-var empty = regexp.MustCompile(`(<\w[^<>]*)></[^<>]*>`)
+// emptyElement matches <a></a>, which the diff shortens to <a/>.
+var emptyElement = regexp.MustCompile(`(<\w[^<>]*)></[^<>]*>`)
 
-func difference(w io.Writer, sign, element string) {
+func showDiffLine(w io.Writer, sign, element string) {
 	if element != "" {
-		fmt.Fprintln(w, " ", sign, empty.ReplaceAllString(element, "$1/>"))
+		fmt.Fprintln(w, " ", sign, emptyElement.ReplaceAllString(element, "$1/>"))
 	}
 }
 
-// showGain is for who looks at a protected guest, or has just protected it. Nothing is said if there is nothing to gain, or its host is too old to know.
-func (a *App) showGain(ctx context.Context, w io.Writer, p core.Protection) {
+// showTuningHint prints how much hamgr tune would shorten a guest's pauses. It prints nothing if there is no gain, or
+// if the guest's host is too old to tell.
+func (a *App) showTuningHint(ctx context.Context, w io.Writer, p core.Protection) {
 	if p.Mode == core.ModeRestart || p.Function {
 		return
 	}

@@ -15,23 +15,24 @@ import (
 func (a *App) verify() *cobra.Command {
 	var q apiv1.VerifyRequest
 	c := &cobra.Command{
-		Use: "verify <guest>", GroupID: "Guests", Short: "Compare a replica's disks with the guest's, and repair differences",
-		Long: `Compare every block of a guest's disks with its replica while the guest runs. The backup host reads from its
-device and bypasses the page cache. A block that differs raises an alarm and is copied from the guest's disk again. The
-alarm ends when a later verification finds no difference.
+		Use: "verify <guest>", GroupID: "Guests",
+		Short: "Compare a replica's disks with the guest's, and repair differences",
+		Long: `Compare every block of a guest's disks with its replica while the guest runs. The backup host reads from
+its device and bypasses the page cache. A block that differs raises an alarm and is copied from the guest's disk again.
+The alarm ends when a later verification finds no difference.
 
 The verification continues if you interrupt this command. Run the command again to follow it, or use --stop. hamgr also
 verifies each guest automatically, every 30 days by default (verify_interval).
 
 The exit status is 0 if the replica matches, and 1 if it differed or the verification is incomplete.`,
 		Example: "  hamgr verify web1\n  hamgr verify web1 --rate 400\n  hamgr verify web1 --stop",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeDomains,
+		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := a.followVerification(cmd.Context(), args[0], q)
 			if err != nil {
 				return err
 			}
-			a.tell(func(w io.Writer) {
+			a.printText(func(w io.Writer) {
 				fmt.Fprintf(w, "%s: %s\n", v.Domain, v.Verification)
 				if v.Mismatched > 0 {
 					fmt.Fprintf(w, "Check the storage of %s and %s. Then run %s verify %s again to end the alarm.\n",
@@ -44,14 +45,17 @@ The exit status is 0 if the replica matches, and 1 if it differed or the verific
 			return a.finish(v, 1)
 		},
 	}
-	c.Flags().Uint64Var(&q.MiBPerSecond, "rate", 0, "read at most this many `MiB` per second (default: verify_mib_per_s)")
+	c.Flags().Uint64Var(&q.MiBPerSecond, "rate", 0,
+		"read at most this many `MiB` per second (default: verify_mib_per_s)")
 	c.Flags().BoolVar(&q.Stop, "stop", false, "stop the verification that is running")
 	c.MarkFlagsMutuallyExclusive("rate", "stop")
 	return c
 }
 
 // followVerification shows a progress bar until the guest's host has a result. Each step there has a time limit.
-func (a *App) followVerification(ctx context.Context, guest string, q apiv1.VerifyRequest) (apiv1.Verification, error) {
+func (a *App) followVerification(
+	ctx context.Context, guest string, q apiv1.VerifyRequest,
+) (apiv1.Verification, error) {
 	v, err := a.Client().Verify(ctx, guest, q)
 	if err != nil || v.Done {
 		return v, err

@@ -1,13 +1,13 @@
-// Package dashboard serves hamgr's page to a browser on the same machine, and passes the page's requests on to a node.
+// Package dashboard serves the web dashboard to a browser, and proxies the dashboard's API requests to a node.
 //
-//	dashboard.go  the handler: files of the page, and requests to the API
-//	guard.go      which pages of a browser may talk to it
-//	own.go        which users of the machine may
-//	routes.go     what is passed on
-//	page/         the page: HTML, CSS and JavaScript, as they are
+//	dashboard.go  the handler for static files and API requests
+//	guard.go      protection against other websites: access key, CSRF and DNS rebinding
+//	own.go        protection against other users of this machine
+//	routes.go     the API routes that are proxied
+//	page/         the HTML, CSS and JavaScript, which need no build step
 //
-// The browser has no credentials of the cluster. Whoever holds the key in the page's address may do what the command that serves it may
-// do, but never more than an operator. The package has no goroutines.
+// The browser has no cluster credentials. Whoever has the access key in the dashboard's URL acts with the permissions
+// of the command that serves it, but at most as an operator. The package starts no goroutines.
 package dashboard
 
 import (
@@ -26,12 +26,13 @@ import (
 //go:embed page
 var files embed.FS
 
-// maxRequest is much more than any order has.
+// maxRequest limits the body of a request. It is far more than any valid request needs.
 const maxRequest = 1 << 20
 
-// Handler serves the page, and passes its requests to /v1/… on to the node that c talks to. A browser is let in by opening /?key=KEY once.
+// Handler serves the dashboard, and proxies its /v1/ requests through c. A browser gains access by opening /?key=KEY
+// once.
 //
-// A test of the page puts it before an API that answers from a table:
+// Tests put it in front of a fake API:
 //
 //	api := httptest.NewServer(...)
 //	page := httptest.NewServer(dashboard.Handler(client.NewClient(api.URL, nil), "secret"))
@@ -39,32 +40,32 @@ const maxRequest = 1 << 20
 func Handler(c *client.Client, key string) http.Handler {
 	page, err := fs.Sub(files, "page")
 	if err != nil {
-		panic(err) // "page" is no valid path
+		panic(err) // impossible, because "page" is a valid path
 	}
 	m := http.NewServeMux()
 	m.Handle("/", http.FileServerFS(page))
 	m.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, apiv1.Failure(apiv1.CodeForbidden, "use the hamgr command on a host",
+		writeError(w, apiv1.Failure(apiv1.CodeForbidden, "use the hamgr command on a host",
 			"%s %s is not available through the dashboard", r.Method, r.URL.Path))
 	})
-	for _, pattern := range passedOn {
-		m.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { pass(c, w, r) })
+	for _, pattern := range proxiedRoutes {
+		m.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { proxy(c, w, r) })
 	}
 	return guarded(m, key)
 }
 
-// pass has the node answer. One that has the request wait sends nothing before its answer, so there is nothing to hand out earlier.
-func pass(c *client.Client, w http.ResponseWriter, r *http.Request) {
+// proxy forwards a request to the node. It does not stream, because even a long poll has only one response.
+func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
 	in, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 	if err != nil {
-		refuse(w, apiv1.Failure(apiv1.CodeBadRequest, "", "cannot read the request: %v", err))
+		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "cannot read the request: %v", err))
 		return
 	}
 	if len(in) == 0 {
 		in = []byte("null")
 	}
 	if !json.Valid(in) {
-		refuse(w, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in))
+		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in))
 		return
 	}
 	var out json.RawMessage
@@ -73,16 +74,17 @@ func pass(c *client.Client, w http.ResponseWriter, r *http.Request) {
 		if !ok {
 			e = apiv1.AsError(err)
 		}
-		refuse(w, e)
+		writeError(w, e)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(out) // to a browser that has left: nobody to tell
+	_, _ = w.Write(out) // fails only if the browser has disconnected
 }
 
-// refuse answers as the API does.
-func refuse(w http.ResponseWriter, e *apiv1.Error) {
+// writeError sends an error in the API's format.
+func writeError(w http.ResponseWriter, e *apiv1.Error) {
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(cmp.Or(e.Status(), http.StatusInternalServerError)) // a newer node has codes that this program does not know
+	// A newer node may use an error code for which this program knows no HTTP status.
+	w.WriteHeader(cmp.Or(e.Status(), http.StatusInternalServerError))
 	_ = json.NewEncoder(w).Encode(map[string]*apiv1.Error{"error": e})
 }

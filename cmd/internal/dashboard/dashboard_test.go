@@ -44,7 +44,7 @@ func fromPage(method, path, body string) *http.Request {
 	r := httptest.NewRequest(method, "http://127.0.0.1:7401"+path, strings.NewReader(body))
 	r.AddCookie(&http.Cookie{Name: cookieName(secret), Value: secret})
 	r.Header.Set("Sec-Fetch-Site", "same-origin")
-	r.Header.Set(orderHeader, "1")
+	r.Header.Set(csrfHeader, "1")
 	return r
 }
 
@@ -116,7 +116,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		"a name like this machine's": func(r *http.Request) { own, _ := os.Hostname(); r.Host = own + ".rebound.example:7401" },
 		"a page of another site":     func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") },
 		"a page on another port":     func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "same-site") },
-		"an order of a form":         func(r *http.Request) { r.Header.Del(orderHeader) },
+		"an order of a form":         func(r *http.Request) { r.Header.Del(csrfHeader) },
 		"the secrets of the cluster": func(r *http.Request) { r.Method, r.URL.Path = "GET", "/v1/state" },
 		"a guest's definition":       func(r *http.Request) { r.Method, r.URL.Path = "GET", "/v1/agent/domains/web1/definition" },
 		"a command for the managers": func(r *http.Request) { r.URL.Path = "/v1/propose" },
@@ -171,7 +171,7 @@ func TestPassedOn(t *testing.T) {
 			least[l[1]] = strings.ToLower(l[2])
 		}
 	}
-	for _, request := range passedOn {
+	for _, request := range proxiedRoutes {
 		if who := least[request]; who != "viewer" && who != "operator" {
 			t.Errorf("%s is for %q", request, who)
 		}

@@ -1,8 +1,9 @@
 package dashboard
 
-// passedOn are requests of viewers and operators, as the documentation of package api lists them. Those for root are none of the page's,
-// whoever serves it: a key in a browser must not lead to the cluster's secrets.
-var passedOn = []string{
+// proxiedRoutes lists the API routes that the dashboard may use, all of which are open to viewers or operators. Routes
+// that require root are excluded even if root serves the dashboard, because a key in a browser must not give access to
+// the cluster's secrets.
+var proxiedRoutes = []string{
 	"GET /v1/status",
 	"GET /v1/nodes",
 	"GET /v1/health",

@@ -1,5 +1,5 @@
-// Package guestfile is the file of hamgr apply: guests and their options, and how these differ from the orders in force. It has no
-// goroutines, and asks nobody.
+// Package guestfile reads and writes the file of hamgr apply, which lists guests and their options, and compares it
+// with the current protection policies. It starts no goroutines and sends no requests.
 package guestfile
 
 import (
@@ -20,12 +20,12 @@ import (
 	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
-// File has the guests by their names.
+// File is the content of the file: the options of each guest, by name.
 type File struct {
 	Guests map[string]Options `yaml:"guests"`
 }
 
-// Options are the flags of hamgr protect. What is left out has its default.
+// Options correspond to the flags of hamgr protect. An omitted option has its default value.
 type Options struct {
 	Mode          core.Mode       `yaml:"mode,omitempty"`
 	Backup        string          `yaml:"backup,omitempty"`
@@ -47,10 +47,10 @@ type Options struct {
 	MaxRestarts   int             `yaml:"max_restarts,omitempty"`
 }
 
-// Names is a list, or one name.
+// Names is a list of guests. In the file, a single name may stand in place of a list.
 type Names []string
 
-// UnmarshalYAML is for package yaml.
+// UnmarshalYAML implements yaml.Unmarshaler.
 func (n *Names) UnmarshalYAML(node *yaml.Node) error {
 	if node.Kind == yaml.ScalarNode {
 		*n = Names{node.Value}
@@ -66,7 +66,7 @@ const (
 	maxText  = 2048
 )
 
-// Read reads a file and checks all that can be checked without a cluster. An error is one line.
+// Read parses a file, and validates it as far as that is possible without a cluster. Its errors are single lines.
 func Read(from io.Reader) (f File, err error) {
 	text, err := yamlfile.Read(from)
 	if err == nil {
@@ -75,7 +75,7 @@ func Read(from io.Reader) (f File, err error) {
 	if err != nil {
 		return f, err
 	}
-	if f.Guests == nil { // with --prune, a file that was cut off would end all protections
+	if f.Guests == nil { // with --prune, a truncated file would unprotect all guests
 		return f, errors.New("the file has no guests; write guests: {} if that is intended")
 	}
 	for _, name := range f.names() {
@@ -117,11 +117,16 @@ func (o Options) checkLimits() error {
 
 func (o Options) check() error {
 	for _, choice := range []struct {
-		key, is string
-		of      []string
-	}{{"mode", string(o.Mode), []string{"buffer", "checkpoint", "restart"}}, {"on_loss", string(o.OnLoss), []string{"stop", "restart"}}, {"on_failure", o.OnFailure, []string{"alarm", "restart"}}} {
-		if choice.is != "" && !slices.Contains(choice.of, choice.is) {
-			return fmt.Errorf("%s: unknown value %.40q; use %s", choice.key, choice.is, strings.Join(choice.of, " or "))
+		key, value string
+		allowed    []string
+	}{
+		{"mode", string(o.Mode), []string{"buffer", "checkpoint", "restart"}},
+		{"on_loss", string(o.OnLoss), []string{"stop", "restart"}},
+		{"on_failure", o.OnFailure, []string{"alarm", "restart"}},
+	} {
+		if choice.value != "" && !slices.Contains(choice.allowed, choice.value) {
+			return fmt.Errorf("%s: unknown value %.40q; use %s",
+				choice.key, choice.value, strings.Join(choice.allowed, " or "))
 		}
 	}
 	for _, d := range []time.Duration{o.AfterTimeout, o.Epoch, o.ProbeInterval, o.ProbeTimeout, o.RestartAfter} {
@@ -129,39 +134,43 @@ func (o Options) check() error {
 			return fmt.Errorf("%v is not a positive duration in whole milliseconds", d)
 		}
 	}
-	asks, resets := o.ProbeInterval+o.ProbeTimeout != 0 || o.ProbeFailures != 0, o.RestartAfter != 0 || o.MaxRestarts != 0
+	tunesProbe := o.ProbeInterval+o.ProbeTimeout != 0 || o.ProbeFailures != 0
+	tunesRestart := o.RestartAfter != 0 || o.MaxRestarts != 0
 	switch {
-	case o.Probe == "" && (asks || o.OnFailure != ""):
+	case o.Probe == "" && (tunesProbe || o.OnFailure != ""):
 		return errors.New("it has probe options but no probe")
-	case resets && o.OnFailure != "restart":
+	case tunesRestart && o.OnFailure != "restart":
 		return errors.New("restart_after and max_restarts need on_failure: restart")
 	}
 	return nil
 }
 
-// Of is the file of the orders in force.
+// Of returns the file that describes the cluster's current protection policies.
 func Of(s apiv1.Status) File {
 	f := File{Guests: map[string]Options{}}
 	for _, p := range s.Protections {
 		if !p.Function {
-			f.Guests[p.Domain] = optionsOf(p.Protection).brief(p.Epoch)
+			f.Guests[p.Domain] = optionsOf(p.Protection).withoutDefaults(p.Epoch)
 		}
 	}
 	return f
 }
 
-// Write writes what Read reads.
+// Write encodes the file as YAML.
 func (f File) Write(to io.Writer) error {
 	e := yaml.NewEncoder(to)
 	e.SetIndent(2)
 	return errors.Join(e.Encode(f), e.Close())
 }
 
+// optionsOf converts a protection policy to the options that would request it.
 func optionsOf(p core.Protection) Options {
 	o := Options{
-		Mode: cmp.Or(p.WantedMode, p.Mode), Backup: p.Pinned, Prefer: p.Prefer, AntiAffinity: p.AntiAffinity, After: p.After, AfterTimeout: p.AfterLimit, OnLoss: p.OnLoss,
+		Mode: cmp.Or(p.WantedMode, p.Mode), Backup: p.Pinned, Prefer: p.Prefer, AntiAffinity: p.AntiAffinity,
+		After: p.After, AfterTimeout: p.AfterLimit, OnLoss: p.OnLoss,
 		Epoch: p.Epoch, MaxPause: p.MaxPause, Input: &p.Input, CopyShared: p.CopyShared,
-		Probe: p.Probe.URL, ProbeInterval: p.Probe.Interval, ProbeTimeout: p.Probe.Timeout, ProbeFailures: p.Probe.Failures, RestartAfter: p.Probe.RestartAfter, MaxRestarts: p.Probe.Restarts,
+		Probe: p.Probe.URL, ProbeInterval: p.Probe.Interval, ProbeTimeout: p.Probe.Timeout,
+		ProbeFailures: p.Probe.Failures, RestartAfter: p.Probe.RestartAfter, MaxRestarts: p.Probe.Restarts,
 	}
 	if p.Probe.Restarts > 0 {
 		o.OnFailure = "restart"
@@ -173,8 +182,8 @@ func optionsOf(p core.Protection) Options {
 	return o
 }
 
-// brief leaves out the defaults of a guest with this epoch.
-func (o Options) brief(epoch time.Duration) Options {
+// withoutDefaults clears the options that have their default value. The default probe timeout depends on the epoch.
+func (o Options) withoutDefaults(epoch time.Duration) Options {
 	omit(&o.Mode, core.Buffer)
 	omit(&o.AfterTimeout, core.DefaultAfterLimit)
 	omit(&o.OnLoss, core.OnLossStop)
@@ -184,7 +193,7 @@ func (o Options) brief(epoch time.Duration) Options {
 	omit(&o.OnFailure, "alarm")
 	omit(&o.RestartAfter, apiv1.RestartAfter)
 	omit(&o.MaxRestarts, apiv1.RestartsPerHour)
-	if o.Epoch == 0 { // an epoch without it has a fixed length
+	if o.Epoch == 0 { // with an explicit epoch, omitting max_pause would mean a fixed interval
 		omit(&o.MaxPause, apiv1.MaxPause)
 	}
 	if o.Input != nil && *o.Input {
@@ -193,8 +202,9 @@ func (o Options) brief(epoch time.Duration) Options {
 	return o
 }
 
-func omit[T comparable](value *T, usual T) {
-	if *value == usual {
+// omit sets *value to zero if it equals the default.
+func omit[T comparable](value *T, defaultValue T) {
+	if *value == defaultValue {
 		*value = *new(T)
 	}
 }

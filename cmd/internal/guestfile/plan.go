@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Action is what is done for a guest.
+// Action is what a step does to a guest.
 type Action string
 
 // The actions.
@@ -23,7 +23,7 @@ const (
 	Unprotect Action = "unprotect"
 )
 
-// Step is what makes one guest as the file has it.
+// Step is the action that makes one guest match the file.
 type Step struct {
 	Guest       string       `json:"guest"`
 	Action      Action       `json:"action"`
@@ -34,24 +34,29 @@ type Step struct {
 	want Options
 }
 
-// Difference is one option. An empty value is its default.
+// Difference is an option whose value changes. An empty value stands for the default.
 type Difference struct {
 	Key  string `json:"key"`
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
 }
 
-// Plan lists the steps, each guest after its dependencies.
-// Protected guests that are not in the file are the others. With prune, the last steps unprotect them.
+// Plan returns the steps that make the cluster match the file, each guest after its dependencies. Protected guests that
+// are not in the file are returned as others. With prune, the last steps unprotect them instead.
 func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, err error) {
 	steps, have := []Step{}, map[string]core.Protection{}
 	var pruned []Step
 	for _, p := range s.Protections {
-		if _, listed := f.Guests[p.Domain]; !listed && !p.Function && prune {
+		_, listed := f.Guests[p.Domain]
+		switch {
+		case listed || p.Function:
+		case prune:
 			pruned = append(pruned, Step{Guest: p.Domain, Action: Unprotect})
-		} else if have[p.Domain] = p.Protection; !listed && !p.Function {
+			continue
+		default:
 			others = append(others, p.Domain)
 		}
+		have[p.Domain] = p.Protection
 	}
 	sorted, err := core.StartOrder(f.names(), func(guest string) []string {
 		if o, listed := f.Guests[guest]; listed {
@@ -64,9 +69,10 @@ func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, e
 	}
 	for _, name := range sorted {
 		p, protected := have[name]
-		step := Step{Guest: name, Action: Protect, want: f.Guests[name]}
-		if step.Differences = differences(Options{}, step.want); protected {
-			step.Action, step.Differences = Change, step.want.against(p)
+		want := f.Guests[name]
+		step := Step{Guest: name, Action: Protect, Differences: differences(Options{}, want), want: want}
+		if protected {
+			step.Action, step.Differences = Change, step.want.changesFrom(p)
 		}
 		if err := cmp.Or(f.checkNames(name, s, have), step.checkFixed()); err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", name, err)
@@ -92,7 +98,9 @@ func (f File) checkNames(guest string, s apiv1.Status, kept map[string]core.Prot
 		}
 	}
 	for _, host := range []struct{ wanted, current string }{{o.Backup, current.Pinned}, {o.Prefer, current.Prefer}} {
-		exists := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host.wanted && !n.Witness })
+		exists := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
+			return n.Name == host.wanted && !n.Witness
+		})
 		if host.wanted != "" && host.wanted != host.current && !exists {
 			return fmt.Errorf("there is no host %.80q", host.wanted)
 		}
@@ -104,38 +112,41 @@ func (f File) checkNames(guest string, s apiv1.Status, kept map[string]core.Prot
 func (s Step) checkFixed() error {
 	for _, d := range s.Differences {
 		if s.Action == Change && slices.Contains([]string{"backup", "input", "copy_shared"}, d.Key) {
-			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", d.Key, shell.Arg(s.Guest))
+			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", d.Key,
+				shell.Arg(s.Guest))
 		}
 	}
 	return nil
 }
 
-// against compares the options with an order in force.
-func (o Options) against(p core.Protection) []Difference {
+// changesFrom returns the differences between a current protection policy and these options.
+func (o Options) changesFrom(p core.Protection) []Difference {
 	have := optionsOf(p)
-	if p.Pinned != "" && o.Backup == p.Primary { // the two hosts have changed places in a failover
+	if p.Pinned != "" && o.Backup == p.Primary { // the two hosts have swapped roles in a failover
 		have.Backup = o.Backup
 	}
-	if p.MaxPause != 0 && o.Epoch == 0 { // the hosts' configuration has the default
+	if p.MaxPause != 0 && o.Epoch == 0 { // the default epoch comes from the hosts' configuration, so any value matches
 		have.Epoch = 0
 	} else if o.Epoch != 0 {
 		have.Epoch = p.Epoch
 	}
-	return differences(have.brief(p.Epoch), o.brief(p.Epoch))
+	return differences(have.withoutDefaults(p.Epoch), o.withoutDefaults(p.Epoch))
 }
 
+// differences compares two sets of options field by field, and names each field by its YAML key.
 func differences(from, to Options) (list []Difference) {
 	was, is := reflect.ValueOf(from), reflect.ValueOf(to)
 	for i := range was.NumField() {
 		key, _, _ := strings.Cut(was.Type().Field(i).Tag.Get("yaml"), ",")
-		if d := (Difference{key, text(was.Field(i)), text(is.Field(i))}); d.From != d.To {
+		if d := (Difference{key, formatOption(was.Field(i)), formatOption(is.Field(i))}); d.From != d.To {
 			list = append(list, d)
 		}
 	}
 	return list
 }
 
-func text(v reflect.Value) string {
+// formatOption formats a field of Options for comparison and display. The order of names does not matter.
+func formatOption(v reflect.Value) string {
 	if names, ok := v.Interface().(Names); ok {
 		return strings.Join(slices.Sorted(slices.Values(names)), ", ")
 	}
@@ -145,7 +156,7 @@ func text(v reflect.Value) string {
 	return fmt.Sprint(reflect.Indirect(v).Interface())
 }
 
-// CheckRequest asks whether the step can be carried out.
+// CheckRequest returns the request that asks whether the step can be carried out.
 func (s Step) CheckRequest() apiv1.PlanStep {
 	q := apiv1.PlanStep{Guest: s.Guest}
 	switch s.Action {
@@ -157,23 +168,25 @@ func (s Step) CheckRequest() apiv1.PlanStep {
 	return q
 }
 
-// ProtectRequest is for a step that protects a guest.
+// ProtectRequest returns the request for a Protect step.
 func (s Step) ProtectRequest() apiv1.ProtectRequest {
 	o := s.want
 	q := apiv1.ProtectRequest{
-		Domain: s.Guest, Backup: o.Backup, EpochMS: int(o.Epoch.Milliseconds()), MaxPause: o.MaxPause, Mode: o.Mode, Input: o.Input, OnLoss: o.OnLoss,
-		CopyShared: o.CopyShared, AntiAffinity: o.AntiAffinity, After: o.After, AfterTimeoutMS: int(o.AfterTimeout.Milliseconds()), Prefer: o.Prefer,
+		Domain: s.Guest, Backup: o.Backup, Prefer: o.Prefer, AntiAffinity: o.AntiAffinity,
+		Mode: o.Mode, EpochMS: int(o.Epoch.Milliseconds()), MaxPause: o.MaxPause, Input: o.Input, OnLoss: o.OnLoss,
+		CopyShared: o.CopyShared, After: o.After, AfterTimeoutMS: int(o.AfterTimeout.Milliseconds()),
 	}
 	if o.Probe != "" {
 		q.Probe = &apiv1.ProbeRequest{
-			URL: o.Probe, IntervalMS: int(o.ProbeInterval.Milliseconds()), TimeoutMS: int(o.ProbeTimeout.Milliseconds()), Failures: o.ProbeFailures,
+			URL: o.Probe, Failures: o.ProbeFailures,
+			IntervalMS: int(o.ProbeInterval.Milliseconds()), TimeoutMS: int(o.ProbeTimeout.Milliseconds()),
 			OnFailure: o.OnFailure, RestartAfterMS: int(o.RestartAfter.Milliseconds()), Restarts: o.MaxRestarts,
 		}
 	}
 	return q
 }
 
-// ChangeRequest is for a step that changes one. It names only what differs.
+// ChangeRequest returns the request for a Change step. It contains only the options that differ.
 func (s Step) ChangeRequest() (c apiv1.ChangeRequest) {
 	q := s.ProtectRequest()
 	for _, d := range s.Differences {
@@ -191,11 +204,12 @@ func (s Step) ChangeRequest() (c apiv1.ChangeRequest) {
 		case "on_loss":
 			c.OnLoss = cmp.Or(q.OnLoss, core.OnLossStop)
 		case "epoch", "max_pause":
-			if c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause; q.EpochMS == 0 {
+			c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause
+			if q.EpochMS == 0 {
 				c.MaxPause = cmp.Or(q.MaxPause, apiv1.MaxPause)
 			}
 			c.Probe = cmp.Or(c.Probe, q.Probe) // its default timeout depends on the epoch
-		default:
+		default: // one of the probe's options
 			c.Probe = cmp.Or(q.Probe, &apiv1.ProbeRequest{})
 		}
 	}

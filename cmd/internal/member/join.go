@@ -1,4 +1,4 @@
-// Package member has the commands with which a machine becomes a node of a cluster, host or witness, and runs as a witness.
+// Package member contains the commands that hosts and witnesses share: join, witness and support-bundle.
 package member
 
 import (
@@ -26,25 +26,26 @@ import (
 	"github.com/hamgr/hamgr/internal/logs"
 )
 
-// Local are the flags of commands that work on this machine's files.
+// Local holds the flags of commands that use this machine's files. Add defines --config, --addr and --identity.
 type Local struct {
-	Path     string
-	Node     string // of a flag that not all of them have
+	Path     string // the configuration file
+	Node     string // set by the commands that define --node
 	Addr     string
-	Identity string
-	DataDir  string // as Node
+	Identity string // the directory with the node's certificate and key
+	DataDir  string // set by the commands that define --data
 	noStart  bool
 }
 
-// Add gives a command the flags.
+// Add defines the common flags on c.
 func (l *Local) Add(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
 	f.StringVar(&l.Addr, "addr", "", "IP address at which the other nodes reach this node (default: as configured)")
-	f.StringVar(&l.Identity, "identity", "", "directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
+	f.StringVar(&l.Identity, "identity", "",
+		"directory of the certificate and key of this node (default /var/lib/hamgr/identity)")
 }
 
-// Configuration is the file's with the flags over it.
+// Configuration loads the configuration file, and overrides its settings with the flags.
 func (l *Local) Configuration() (config.Config, error) {
 	cfg, err := config.Load(l.Path, l.Identity)
 	cfg.Node = cmp.Or(l.Node, cfg.Node)
@@ -53,8 +54,9 @@ func (l *Local) Configuration() (config.Config, error) {
 	return cfg, err
 }
 
-// Address is where the other nodes reach this one, from now on: it must be an address of this host, and last. Without one in the configuration it is chosen, for a
-// host that joins by the way to the node at host:port. It is an address and no name, as a name server can be down during a failover.
+// Address returns the address at which the other nodes will reach this one. It must be a permanent address of this
+// host. Names are not accepted, because DNS can be down during a failover. If no address is configured, the result is
+// the source address of the route to node (host:port), or the host's only address if node is empty.
 func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Addr, err error) {
 	switch {
 	case cfg.Addr == "" && node == "":
@@ -63,35 +65,43 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 		addr, err = netcheck.AddressTo(ctx, node)
 	default:
 		if addr, err = netip.ParseAddr(cfg.Addr); err != nil || addr.IsUnspecified() || addr.IsMulticast() {
-			return addr, apiv1.Failure(apiv1.CodeBadRequest, "pass an address, such as --addr 10.0.0.1", "%q is not the IP address of a host", cfg.Addr)
+			return addr, apiv1.Failure(apiv1.CodeBadRequest, "pass an address, such as --addr 10.0.0.1",
+				"%q is not the IP address of a host", cfg.Addr)
 		}
 		err = netcheck.CheckAddress(addr)
 	}
 	if err != nil {
-		return addr, apiv1.Failure(apiv1.CodeBadRequest, "pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
+		return addr, apiv1.Failure(apiv1.CodeBadRequest,
+			"pass --addr with a permanent address of this host that the other hosts can reach", "%v", err)
 	}
 	return addr, nil
 }
 
-// IsNew refuses a machine that is a node, or was one.
+// IsNew returns an error if this machine is a node of a cluster, or still has the Raft log of one.
 func IsNew(cfg config.Config) error {
+	raftDir := serve.RaftDir(cfg.DataDir)
 	if identity.Exists(cfg.Identity) {
-		return apiv1.Failure(apiv1.CodeConflict, "to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+serve.RaftDir(cfg.DataDir), "this host is already part of a cluster")
+		return apiv1.Failure(apiv1.CodeConflict,
+			"to join another cluster, stop hamgr and remove "+cfg.Identity+" and "+raftDir,
+			"this host is already part of a cluster")
 	}
-	if _, err := os.Stat(serve.RaftDir(cfg.DataDir)); err == nil {
-		return apiv1.Failure(apiv1.CodeConflict, "remove "+serve.RaftDir(cfg.DataDir)+"; to keep its protection policies, first run hamgr state save --data "+cfg.DataDir+" FILE", "this host still has the Raft log of an earlier cluster")
+	if _, err := os.Stat(raftDir); err == nil {
+		return apiv1.Failure(apiv1.CodeConflict,
+			"remove "+raftDir+"; to keep its protection policies, first run hamgr state save --data "+
+				cfg.DataDir+" FILE",
+			"this host still has the Raft log of an earlier cluster")
 	}
 	return nil
 }
 
-// Join is the command of a machine with a token. onlyWitness: the program cannot be a host.
+// Join returns the command hamgr join. onlyWitness is set by a program that cannot be a host.
 func Join(a *command.App, onlyWitness bool) *cobra.Command {
 	var l Local
 	witness := onlyWitness
 	c := &cobra.Command{
 		Use: "join <token>", GroupID: "Hosts", Short: "Join this machine to a cluster", Args: cobra.ExactArgs(1),
-		Long: `Join a cluster with a token from hamgr cluster init or hamgr token create, and start the service. Pass - to read the
-token from standard input, which keeps it out of the process list and the shell's history.
+		Long: `Join a cluster with a token from hamgr cluster init or hamgr token create, and start the service. Pass -
+to read the token from standard input, which keeps it out of the process list and the shell's history.
 
 A witness is a machine without guests. It provides the third vote in a cluster of two hosts.`,
 		Example: "  hamgr join 10.0.0.1:7400/h2/3b7c.../WX5T...\n  hamgr join - < token.txt",
@@ -110,10 +120,12 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 					return apiv1.Failure(apiv1.CodeBadRequest, "pass a name, such as --node h2", "%v", err)
 				}
 			} else if l.Node != "" && l.Node != token.Node {
-				return apiv1.Failure(apiv1.CodeBadRequest, "omit --node", "the token is for %s, not for %s", token.Node, l.Node)
+				return apiv1.Failure(apiv1.CodeBadRequest, "omit --node",
+					"the token is for %s, not for %s", token.Node, l.Node)
 			}
 			if host, _, _ := strings.Cut(cfg.Node, "."); host != token.Node && !witness {
-				if err := command.Confirm(cmd, "The token is for %s, but this host is named %s.", token.Node, cfg.Node); err != nil {
+				err := command.Confirm(cmd, "The token is for %s, but this host is named %s.", token.Node, cfg.Node)
+				if err != nil {
 					return err
 				}
 			}
@@ -121,31 +133,35 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 			if err != nil {
 				return err
 			}
-			said := fmt.Sprintf("This host is now node %s of cluster %s.\n", known.Node, known.Cluster)
+			message := fmt.Sprintf("This host is now node %s of cluster %s.\n", known.Node, known.Cluster)
 			s, todo := l.Start(cmd.Context(), cfg)
 			if known.Witness {
-				said = fmt.Sprintf("This machine is now witness %s of cluster %s.\n", known.Node, known.Cluster)
+				message = fmt.Sprintf("This machine is now witness %s of cluster %s.\n", known.Node, known.Cluster)
 			}
 			switch {
 			case todo == "":
-				said += nextStep(s) + "\n"
+				message += nextStep(s) + "\n"
 			case known.Witness:
-				said += "  start it:  " + todo + ", or without systemd: hamgr witness\n"
+				message += "  start it:  " + todo + ", or without systemd: hamgr witness\n"
 			default:
-				said += "  start it:  " + todo + "\n"
+				message += "  start it:  " + todo + "\n"
 			}
-			return a.Print(map[string]string{"node": known.Node, "cluster": known.Cluster}, func(w io.Writer) { fmt.Fprint(w, said) })
+			return a.Print(map[string]string{"node": known.Node, "cluster": known.Cluster}, func(w io.Writer) {
+				fmt.Fprint(w, message)
+			})
 		},
 	}
 	l.Add(c)
 	l.AddStart(c)
-	c.Flags().StringVar(&l.Node, "node", "", "name of this node, if the token is for several hosts (default: the hostname)")
+	c.Flags().StringVar(&l.Node, "node", "",
+		"name of this node, if the token is for several hosts (default: the hostname)")
 	if !onlyWitness {
 		c.Flags().BoolVar(&witness, "witness", false, "join as a witness, which votes but runs no guests")
 	}
 	return command.Confirmed(c)
 }
 
+// join redeems the token, and stores the node's certificate and the settings that it receives from the cluster.
 func join(ctx context.Context, cfg config.Config, token identity.Token, witness bool) (known config.Known, err error) {
 	if err := IsNew(cfg); err != nil {
 		return known, err
@@ -158,8 +174,9 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 	if err == nil {
 		err = unix.Access(cfg.Identity, unix.W_OK)
 	}
-	if err != nil { // the token is good once: it is not spent on this
-		return known, apiv1.Failure(apiv1.CodeRefused, "run it as root", "%s cannot be written: %v", cfg.Identity, err)
+	if err != nil { // checked first, because the token can be used only once
+		return known, apiv1.Failure(apiv1.CodeRefused, "run it as root",
+			"%s cannot be written: %v", cfg.Identity, err)
 	}
 	token.Witness = witness
 	err = identity.Join(ctx, cfg.Identity, token, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
@@ -170,10 +187,12 @@ func join(ctx context.Context, cfg config.Config, token identity.Token, witness 
 		return config.WriteKnown(cfg.Identity, known)
 	})
 	if errors.Is(err, identity.ErrRefused) {
-		return known, apiv1.Failure(apiv1.CodeRefused, "a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
+		return known, apiv1.Failure(apiv1.CodeRefused,
+			"a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
 	}
 	if err != nil {
-		return known, apiv1.Failure(apiv1.CodeUnreachable, "check that hamgr is running there, and that its port is open", "%v", err)
+		return known, apiv1.Failure(apiv1.CodeUnreachable,
+			"check that hamgr is running there, and that its port is open", "%v", err)
 	}
 	who, err := identity.Load(cfg.Identity)
 	if err != nil || witness || !who.Credential().Witness {
@@ -203,14 +222,16 @@ func ReadToken(arg string, stdin io.Reader) (identity.Token, error) {
 // LogLevelUsage describes the --log-level flag.
 const LogLevelUsage = "least severe level to log: debug, info, warn or error (default info)"
 
-// Witness is the command that a witness runs.
+// Witness returns the command that runs the daemon of a witness.
 func Witness(a *command.App) *cobra.Command {
 	var l Local
 	var level string
 	c := &cobra.Command{
-		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which votes but runs no guests", Args: cobra.NoArgs,
-		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third vote, guests cannot
-fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need KVM.
+		Use: "witness", GroupID: "Hosts", Short: "Run this node as a witness, which votes but runs no guests",
+		Args: cobra.NoArgs,
+		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third
+vote, guests cannot fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need
+KVM.
 
 The machine must join the cluster first. Run hamgr token create NAME --witness on a manager, and then
 run the printed command here.`,
@@ -228,7 +249,8 @@ run the printed command here.`,
 				cfg.LogLevel = cmp.Or(level, cfg.LogLevel)
 				return cfg, cfg.Validate()
 			}
-			return config.Run(cmd.Context(), l.Path, cmp.Or(l.DataDir, config.Default().DataDir), load, func(cfg config.Config) error {
+			dataDir := cmp.Or(l.DataDir, config.Default().DataDir)
+			return config.Run(cmd.Context(), l.Path, dataDir, load, func(cfg config.Config) error {
 				logs.RedirectGlobals(serve.Log(cfg))
 				return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 			})

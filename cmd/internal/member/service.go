@@ -17,33 +17,36 @@ import (
 )
 
 const (
-	// startLimit bounds the wait until a new node has started and registered.
-	startLimit = 30 * time.Second
-	// voteLimit bounds the wait for the votes that the cluster gives then. Until they count, hamgr check warns.
-	voteLimit = 5 * time.Second
+	// startTimeout limits the wait for a new node to start and register.
+	startTimeout = 30 * time.Second
+	// voteTimeout limits the subsequent wait for the nodes to become managers. Until they are, hamgr check warns.
+	voteTimeout = 5 * time.Second
 )
 
-// AddStart gives a command that makes a node the flag for Start.
+// AddStart adds the --no-start flag, which Start obeys.
 func (l *Local) AddStart(c *cobra.Command) {
 	c.Flags().BoolVar(&l.noStart, "no-start", false, "do not enable and start the service")
 }
 
-// Start has systemd run hamgr, now and when the machine boots, and returns the cluster as it is once this node is a part of it. todo
-// is what is left to people: the service would not find this node's files, or has not started.
+// Start enables and starts the systemd service, and returns the cluster's status once this node has registered. If the
+// user has to do something, todo says what. That is the case without systemd, with --no-start, if the service would not
+// find this node's files, and if it fails to start.
 func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, todo string) {
 	const byHand = "systemctl enable --now hamgr"
-	if _, err := os.Stat("/run/systemd/system"); err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
+	_, err := os.Stat("/run/systemd/system")
+	if err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
 		return s, byHand
 	}
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	for _, args := range [][]string{{"enable", "hamgr"}, {"restart", "--no-block", "hamgr"}} { // it may run already, without an identity
+	// The service may already be running without an identity, so it is restarted.
+	for _, args := range [][]string{{"enable", "hamgr"}, {"restart", "--no-block", "hamgr"}} {
 		if text, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
 			return s, fmt.Sprintf("%s, which just failed: %s", byHand, strings.TrimSpace(string(text)))
 		}
 	}
 	c := client.NewSocketClient(cfg.Socket)
-	for wait.For(ctx, 100*time.Millisecond) == nil {
+	for wait.Sleep(ctx, 100*time.Millisecond) == nil {
 		s, _ = c.Status(ctx)
 		for _, n := range s.Nodes {
 			if n.Name == s.Node && s.Leader != "" {
@@ -55,16 +58,16 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, t
 	return s, "the service has started, but has not joined the cluster yet; see journalctl -u hamgr"
 }
 
-// awaitVotes waits until the third node has made a failover possible.
+// awaitVotes waits, after the third node has joined, until the cluster has enough managers for a failover.
 func awaitVotes(ctx context.Context, s apiv1.Status, status func(context.Context) (apiv1.Status, error)) {
-	ctx, cancel := context.WithTimeout(ctx, voteLimit)
+	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()
-	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.For(ctx, 100*time.Millisecond) == nil {
+	for len(s.Nodes) == 3 && len(s.Limits) > 0 && wait.Sleep(ctx, 100*time.Millisecond) == nil {
 		s, _ = status(ctx)
 	}
 }
 
-// nextStep is for somebody who has just added a node.
+// nextStep returns the advice for a user who has just added a node.
 func nextStep(s apiv1.Status) string {
 	if len(s.Nodes) < 3 {
 		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."

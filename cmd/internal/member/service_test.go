@@ -19,7 +19,7 @@ func TestAwaitVotes(t *testing.T) {
 		"second node":    {2, time.Hour, 0},
 		"third node":     {3, time.Second, time.Second},
 		"votes at once":  {3, 0, 0},
-		"votes too late": {3, time.Hour, voteLimit},
+		"votes too late": {3, time.Hour, voteTimeout},
 		"fourth node":    {4, time.Hour, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -21,8 +21,8 @@ func SupportBundle(a *command.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "support-bundle [<file>]", GroupID: "Cluster", Short: "Collect diagnostic data for a bug report",
 		Args: cobra.MaximumNArgs(1),
-		Long: `Write an archive with this node's version, configuration, log, metrics and stack traces, and with the cluster's
-status and events. It also works while the daemon is down. Run it as root on each node that is involved.
+		Long: `Write an archive with this node's version, configuration, log, metrics and stack traces, and with the
+cluster's status and events. It also works while the daemon is down. Run it as root on each node that is involved.
 
 The archive contains no keys, join tokens, passwords, guest definitions or guest data, and URLs are reduced to their
 host. It does contain the names and addresses of nodes, guests and users, so review it before you publish it.
@@ -31,7 +31,8 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 		Example: "  hamgr support-bundle\n  hamgr support-bundle /tmp/h1.tar.gz --since 72h",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if since < time.Second {
-				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 24h", "invalid --since %v: must be at least 1s", since)
+				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 24h",
+					"invalid --since %v: must be at least 1s", since)
 			}
 			b := support.Bundle{Version: a.Version(), Client: a.Client(), Since: since}
 			b.Config, b.ConfigErr = l.Configuration()
@@ -45,7 +46,8 @@ The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard 
 			}
 			f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
-				return apiv1.Failure(apiv1.CodeConflict, "choose another file", "cannot create the support bundle: %v", err)
+				return apiv1.Failure(apiv1.CodeConflict, "choose another file",
+					"cannot create the support bundle: %v", err)
 			}
 			missing, err := b.Write(cmd.Context(), f)
 			if err := errors.Join(err, f.Close()); err != nil {

@@ -160,7 +160,8 @@ func addFile(archive *tar.Writer, name, text string) error {
 	if text == "" {
 		return nil
 	}
-	err := archive.WriteHeader(&tar.Header{Name: "hamgr-support/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now()})
+	header := &tar.Header{Name: "hamgr-support/" + name, Mode: 0o600, Size: int64(len(text)), ModTime: time.Now()}
+	err := archive.WriteHeader(header)
 	if err == nil {
 		_, err = io.WriteString(archive, text)
 	}

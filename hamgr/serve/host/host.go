@@ -50,7 +50,7 @@ type host struct {
 	log        *slog.Logger
 	trace      *trace.Log
 	memoryFree atomic.Uint64                      // see watchMemory
-	hugePages  atomic.Pointer[detector.HugePages] // likewise
+	hugePages  atomic.Pointer[detector.HugePages] // see watchMemory
 	releases   *node.Releases
 }
 
@@ -140,7 +140,7 @@ func (h *host) watchMemory(ctx context.Context) error {
 		}
 		h.memoryFree.Store(free)
 		h.hugePages.Store(new(detector.HugePages(preflight.FreeHugePages())))
-		if wait.For(ctx, time.Second) != nil {
+		if wait.Sleep(ctx, time.Second) != nil {
 			return nil
 		}
 	}

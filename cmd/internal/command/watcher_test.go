@@ -83,7 +83,7 @@ func TestStatusCheck(t *testing.T) {
 	n.Want(t, 0, "nobody can reach it\n", "", "status", "web1")
 	again := apiv1.Status{Node: "h3", Leader: "h1", Index: 9, Unprotected: []apiv1.Unprotected{{Domain: "web1", Node: "h1", ShutDown: time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local)}}}
 	n.Answers["GET /v1/status"] = []any{again}
-	text := "web1 is running unprotected on h1: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(moment) + "; run hamgr protect web1\n"
+	text := "web1 is running unprotected on h1: it was shut down or saved at " + time.Date(2026, 1, 2, 3, 4, 5, 0, time.Local).Format(timeLayout) + "; run hamgr protect web1\n"
 	n.Want(t, 0, "run hamgr protect GUEST.\n"+text, "", "status")
 	n.Want(t, 3, "", text, "status", "web1")
 	n.Want(t, 1, text, "", "status", "--check")
@@ -110,7 +110,7 @@ func TestStatusWait(t *testing.T) {
 }
 
 func quickLooks(t *testing.T) {
-	pause, settled := lookPause, settledAfter
-	lookPause, settledAfter = time.Millisecond, 50*time.Millisecond
-	t.Cleanup(func() { lookPause, settledAfter = pause, settled })
+	pause, settled := pollInterval, settledAfter
+	pollInterval, settledAfter = time.Millisecond, 50*time.Millisecond
+	t.Cleanup(func() { pollInterval, settledAfter = pause, settled })
 }

@@ -23,22 +23,27 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// This file handles guests while their host has no working daemon or no cluster. Protected guests would otherwise wait
+// for hamgr, without network access or autostart.
+
 const (
-	// unableLimit bounds what is done for guests before hamgr ends. systemd starts it again then.
-	unableLimit = 20 * time.Second
-	unablePause = time.Second
-	// stillLimit is for a second question to a hamgr that has not answered, or had no leader.
-	stillLimit = 2 * time.Second
+	// rescueTimeout limits the release of guests before a failed daemon exits. systemd then restarts it.
+	rescueTimeout = 20 * time.Second
+	// restartPause delays that exit, and so the next attempt.
+	restartPause = time.Second
+	// recheckTimeout limits a second request to a daemon that did not respond or had no leader.
+	recheckTimeout = 2 * time.Second
 )
 
-// unable is called when hamgr cannot run on this host, and returns why, with what becomes of its guests.
-func unable(ctx context.Context, cfg config.Config, why error) error {
-	if why == nil || errors.Is(why, serve.ErrClone) || ctx.Err() != nil || len(waitingFor(cfg)) == 0 {
+// rescueGuests is called when the daemon exits with the error why. It releases the guests that cannot be running on
+// another host. It returns why, with advice if any other guests are still waiting.
+func rescueGuests(ctx context.Context, cfg config.Config, why error) error {
+	if why == nil || errors.Is(why, serve.ErrClone) || ctx.Err() != nil || len(modifiedGuests(cfg)) == 0 {
 		return why
 	}
-	ctx, cancel := context.WithTimeout(ctx, unableLimit)
+	ctx, cancel := context.WithTimeout(ctx, rescueTimeout)
 	defer cancel()
-	defer func() { _ = wait.For(ctx, unablePause) }()
+	defer func() { _ = wait.Sleep(ctx, restartPause) }()
 	log := serve.Log(cfg)
 	host, err := domain.Open(ctx, cfg.LibvirtURI)
 	if err != nil {
@@ -53,27 +58,27 @@ func unable(ctx context.Context, cfg config.Config, why error) error {
 	return apiv1.Failure(apiv1.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", why)
 }
 
-// waitingFor are the guests of this host that may wait for its hamgr.
-func waitingFor(cfg config.Config) []string {
+// modifiedGuests returns the guests that hamgr has changed on this host, and that may therefore wait for the daemon.
+func modifiedGuests(cfg config.Config) []string {
 	changes, _ := node.ReadChanges(cfg.DataDir)
 	return slices.Sorted(maps.Keys(changes))
 }
 
-// sayWhoWaits is for a host whose hamgr does not answer, or reaches no cluster.
-func (a *app) sayWhoWaits() {
-	ctx, cancel := context.WithTimeout(context.Background(), stillLimit)
+// adviseOnWaitingGuests explains how to release this host's guests, if its daemon is down or cannot reach a leader.
+func (a *app) adviseOnWaitingGuests() {
+	ctx, cancel := context.WithTimeout(context.Background(), recheckTimeout)
 	defer cancel()
-	if s, err := a.Client().Status(ctx); err == nil && s.Leader != "" { // it was so for a moment
+	if s, err := a.Client().Status(ctx); err == nil && s.Leader != "" { // the problem was temporary
 		return
 	}
 	cfg, _ := config.Load(config.DefaultPath, "")
-	if names := waitingFor(cfg); len(names) > 0 {
+	if names := modifiedGuests(cfg); len(names) > 0 {
 		fmt.Fprintln(a.ErrOut, "  journalctl -u hamgr shows the cause. Until it is fixed, "+agent.ReleaseAdvice(names))
 	}
 }
 
-// takeBack is for a host without a cluster. answers says that a hamgr runs here nevertheless.
-func (r *releaser) takeBack(ctx context.Context, answers bool) error {
+// releaseOffline implements hamgr release without a leader. daemonRuns says whether the local daemon is responding.
+func (r *releaser) releaseOffline(ctx context.Context, daemonRuns bool) error {
 	changes, err := node.ReadChanges(r.cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintln(r.app.ErrOut, "warning:", err)
@@ -93,12 +98,14 @@ func (r *releaser) takeBack(ctx context.Context, answers bool) error {
 		return err != nil
 	})
 	if len(names) > 0 {
-		errs = append(errs, r.withoutService(ctx, answers, func() error { return r.free(ctx, names, changes) }))
+		undo := func() error { return r.undoChanges(ctx, names, changes) }
+		errs = append(errs, r.withDaemonStopped(ctx, daemonRuns, undo))
 	}
 	return errors.Join(errs...)
 }
 
-// mayRunHere refuses a guest that may run on another host, unless somebody knows that it does not. That person has to name it.
+// mayRunHere returns an error if the guest might be running on another host. The user can override that by naming the
+// guest and confirming. --all never does. held says whether hamgr is blocking the guest's network.
 func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[string]protocol.Change, held bool) error {
 	info, err := r.host.Inspect(ctx, name)
 	if err != nil {
@@ -119,8 +126,8 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 	return command.ConfirmOrYes(r.cmd, advice, why, name)
 }
 
-// free releases guests of which somebody knows that they run nowhere else.
-func (r *releaser) free(ctx context.Context, names []string, changes map[string]protocol.Change) error {
+// undoChanges releases guests that are known not to be running on another host.
+func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[string]protocol.Change) error {
 	if err := domain.CleanStale(ctx, r.host); err != nil {
 		return err
 	}
@@ -128,7 +135,7 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 	for _, name := range names {
 		c, known := changes[name]
 		if !known || c.Copied { // otherwise no other host has a copy that could replace this one
-			r.record(ctx, name)
+			r.recordTimeline(ctx, name)
 		}
 		err := agent.Release(ctx, r.host, name, c, len(r.names) > 0)
 		if err == nil {
@@ -140,47 +147,54 @@ func (r *releaser) free(ctx context.Context, names []string, changes map[string]
 		errs = append(errs, err)
 	}
 	if slices.ContainsFunc(r.done, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {
-		fmt.Fprintln(r.app.ErrOut, "note: when you repair the cluster, reconnect this host first. Otherwise the other hosts "+
-			"may start an outdated replica, unless they can hear this host on a second network (second_addr).")
+		fmt.Fprintln(r.app.ErrOut, "note: when you repair the cluster, reconnect this host first. Otherwise the other "+
+			"hosts may start an outdated replica, unless they can hear this host on a second network (second_addr).")
 	}
 	return errors.Join(errs...)
 }
 
-// record notes that the guest starts a new timeline on this host. The guest is released even if that fails, because a
-// full or broken data directory may be the reason why hamgr cannot run.
-func (r *releaser) record(ctx context.Context, name string) {
+// recordTimeline notes that the guest starts a new timeline on this host. The guest is released even if that fails,
+// because a full or broken data directory may be the reason why hamgr cannot run.
+func (r *releaser) recordTimeline(ctx context.Context, name string) {
 	info, err := r.host.Inspect(ctx, name)
 	if err == nil {
 		err = node.RecordRelease(r.cfg.DataDir, info.UUID)
 	}
 	if err != nil {
-		fmt.Fprintf(r.app.ErrOut, "warning: %v\nThe cluster will not learn of this release, and may replace %s with an "+
-			"older replica. Back up the guest before this host rejoins.\n", err, name)
+		fmt.Fprintf(r.app.ErrOut, "warning: %v\nThe cluster will not learn of this release, and may replace %s with "+
+			"an older replica. Back up the guest before this host rejoins.\n", err, name)
 	}
 }
 
-// withoutService calls f while hamgr is stopped, which would take the guests back. While it does not reach the cluster, a hamgr that is started
-// again leaves them alone. The replicas on this host end with hamgr, and one of them may be all that is left of its guest.
-func (r *releaser) withoutService(ctx context.Context, answers bool, f func() error) error {
+// withDaemonStopped stops the daemon, calls f, and starts the daemon again. A running daemon would take the guests
+// back, but a restarted one leaves them alone until it reaches the cluster. Stopping the daemon discards this host's
+// replicas, and one of them may be the last copy of its guest, so the function refuses if there are any.
+func (r *releaser) withDaemonStopped(ctx context.Context, daemonRuns bool, f func() error) error {
 	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
 	if is := strings.TrimSpace(string(state)); is != "active" && is != "activating" {
-		if answers {
+		if daemonRuns {
 			return apiv1.Failure(apiv1.CodeConflict, "stop it, and try again", "hamgr is running here outside systemd")
 		}
 		return f()
 	}
-	if replicas, err := r.host.Standbys(ctx); err != nil {
+	replicas, err := r.host.Standbys(ctx)
+	if err != nil {
 		return err
-	} else if len(replicas) > 0 {
-		return apiv1.Failure(apiv1.CodeConflict, "if their hosts are down, run hamgr cluster recover to resume them here, and try again; if they are running, stop hamgr here and try again",
+	}
+	if len(replicas) > 0 {
+		const advice = "if their hosts are down, run hamgr cluster recover to resume them here, and try again; " +
+			"if they are running, stop hamgr here and try again"
+		return apiv1.Failure(apiv1.CodeConflict, advice,
 			"this host has the replicas of %s, which would be lost", strings.Join(replicas, ", "))
 	}
 	if text, err := exec.CommandContext(ctx, "systemctl", "stop", "hamgr").CombinedOutput(); err != nil {
 		return apiv1.Failure(apiv1.CodeFailed, "stop it, and try again", "could not stop hamgr on this host: %s", text)
 	}
-	err := f()
-	if text, startErr := exec.CommandContext(ctx, "systemctl", "start", "--no-block", "hamgr").CombinedOutput(); startErr != nil {
-		err = errors.Join(err, apiv1.Failure(apiv1.CodeFailed, "systemctl start hamgr", "hamgr was stopped, and failed to start again: %s", text))
+	err = f()
+	text, startErr := exec.CommandContext(ctx, "systemctl", "start", "--no-block", "hamgr").CombinedOutput()
+	if startErr != nil {
+		err = errors.Join(err, apiv1.Failure(apiv1.CodeFailed, "systemctl start hamgr",
+			"hamgr was stopped, and failed to start again: %s", text))
 	}
 	return err
 }

@@ -1,0 +1,81 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func (a *App) unprotect() *cobra.Command {
+	force, dir := false, ""
+	cmd := &cobra.Command{
+		Use: "unprotect <guest>", GroupID: "Guests", Short: "Stop protecting a guest", Args: cobra.ExactArgs(1),
+		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
+		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
+
+After a failover or a move, a guest runs from raw images in hamgr's disk_dir. Use --disks to move these images to
+another directory while the guest is running. They get their original names and formats back. Existing files are
+never overwritten.`,
+		ValidArgsFunction: a.completeOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			p, path := core.Protection{Order: core.Order{Domain: args[0]}}, protectionPath(args[0])
+			if force {
+				path += "?force"
+			}
+			if force || interactive(cmd) && a.isLost(cmd.Context(), args[0]) {
+				const warning = "The replica of %s will be deleted. It may be the only copy."
+				if err := Confirm(cmd, warning, args[0]); err != nil {
+					return err
+				}
+			}
+			if dir != "" { // validate the directory while the guest is still protected
+				check := apiv1.DiskMoveRequest{Dir: dir, Plan: true}
+				if _, err := a.Client().MoveDisks(cmd.Context(), args[0], check); err != nil {
+					return err
+				}
+			}
+			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, &p); err != nil {
+				return err
+			}
+			var moved apiv1.DiskMove
+			if dir != "" {
+				var err error
+				if moved, err = a.moveDisks(cmd.Context(), p.Domain, dir); err != nil {
+					return fmt.Errorf("%s is no longer protected, but its disks were not moved: %w", p.Domain, err)
+				}
+			}
+			return a.Print(p, func(w io.Writer) {
+				fmt.Fprintln(w, p.Domain, "is no longer protected")
+				if dir != "" {
+					showMoved(w, moved)
+				} else if p.Disks {
+					a.showOwnDisks(cmd.Context(), w, p.Domain)
+				}
+				if p.Autostart {
+					fmt.Fprintln(w, "hamgr is restoring its libvirt autostart, which was off during the protection. "+
+						"If you do not want that, run virsh autostart --disable once virsh dominfo shows it enabled.")
+				}
+				if p.Shared != "" && !p.CopyShared {
+					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
+						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
+				}
+			})
+		},
+	}
+	cmd.Flags().StringVar(&dir, "disks", "",
+		"move the guest's disks from hamgr's disk_dir to this directory on its host")
+	cmd.Flags().BoolVar(&force, "force", false,
+		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")
+	return Confirmed(cmd)
+}
+
+func (a *App) isLost(ctx context.Context, name string) bool {
+	p, err := a.find(ctx, name)
+	return err == nil && p.Phase == core.Lost
+}

@@ -1,0 +1,162 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+const (
+	// longPollWait is how long a node holds a request open while its answer is unchanged. It exceeds apiv1.StuckAfter,
+	// which is how long the node may observe a state before it reports that the state is stuck.
+	longPollWait = apiv1.StuckAfter + 5*time.Second
+	// responseTimeout is how long a waiting command tolerates a daemon that does not respond.
+	responseTimeout = 5 * time.Second
+)
+
+// pollInterval is the pause between requests when long polling is not available. Tests shorten it.
+var pollInterval = 200 * time.Millisecond
+
+// watcher follows a value of the API by long polling. An older node lacks these routes, so the watcher then polls the
+// node's status instead, and derives the value with the same function of package client that a newer node uses.
+type watcher[T apiv1.Stamped] struct {
+	app        *App
+	path       string
+	query      url.Values
+	fromStatus func(apiv1.Status) (T, error) // derives the value if the node lacks the route
+
+	stamp     string        // identifies the last answer; empty if the next request must not wait for a change
+	useStatus bool          // the node has rejected the route
+	pause     time.Duration // the delay before the next request
+}
+
+// fetch returns the current value. If wait is positive, the node waits up to that long for the value to change.
+func (w *watcher[T]) fetch(ctx context.Context, wait time.Duration) (answer T, err error) {
+	if !w.useStatus {
+		query := url.Values{}
+		maps.Copy(query, w.query)
+		if wait > 0 {
+			query.Set("wait", wait.String())
+			query.Set("since", w.stamp)
+			var cancel func()
+			ctx, cancel = context.WithTimeout(ctx, wait+responseTimeout) // the node's host may have died
+			defer cancel()
+		}
+		err = w.app.Client().Do(ctx, http.MethodGet, w.path+"?"+query.Encode(), nil, &answer)
+		e, _ := errors.AsType[*apiv1.Error](err)
+		if e == nil || e.ExitCode() != exitNotFound && e.Code != apiv1.CodeForbidden {
+			return answer, err
+		}
+		w.useStatus = true // if it is the guest that is missing and not the route, the status reports that too
+	}
+	s, err := w.app.Client().Status(ctx)
+	if err != nil {
+		return answer, err
+	}
+	return w.fromStatus(s)
+}
+
+// next returns the current value on the first call, and waits for a change on later calls. It retries for up to
+// responseTimeout while the daemon is restarting or has too many waiting requests. If ctx has ended, the result must be
+// ignored.
+func (w *watcher[T]) next(ctx context.Context) (answer T, err error) {
+	var failingSince time.Time
+	for {
+		if err := wait.Sleep(ctx, w.pause); err != nil {
+			return answer, err
+		}
+		limit := longPollWait
+		if w.stamp == "" {
+			limit = 0
+		}
+		answer, err = w.fetch(ctx, limit)
+		w.stamp, w.pause = "", pollInterval
+		if err == nil && !w.useStatus {
+			w.stamp, w.pause = answer.Stamp(), 0
+		}
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+		}
+		if err == nil || exitCode(err) != exitUnreachable || time.Since(failingSince) > responseTimeout {
+			return answer, err
+		}
+		w.pause = 5 * pollInterval
+	}
+}
+
+// watchGuest returns a watcher for the state of a protected guest.
+func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
+	fromStatus := func(s apiv1.Status) (apiv1.Guest, error) {
+		p, err := s.Guest(domain)
+		return apiv1.GuestOf(p), err
+	}
+	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
+}
+
+// errUnhealthy only sets the exit code. The problem is already on standard output, where monitors like Nagios read it.
+var errUnhealthy = errors.New("the cluster is not healthy")
+
+// settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
+var settledAfter = apiv1.SettledAfter
+
+// watchHealth returns a watcher for the health of one guest, or of the whole cluster if domain is empty.
+func (a *App) watchHealth(domain string) *watcher[apiv1.Health] {
+	w := &watcher[apiv1.Health]{app: a, path: "/v1/health", fromStatus: apiv1.WatchHealth(domain, settledAfter)}
+	if domain != "" {
+		w.query = url.Values{"domain": {domain}}
+	}
+	return w
+}
+
+// checkStatus implements hamgr status --check. An unreachable cluster is reported as unhealthy.
+func (a *App) checkStatus(ctx context.Context, domain string) error {
+	h, err := a.watchHealth(domain).fetch(ctx, 0)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
+	}
+	answer := map[string]any{"ok": h.OK, "text": localizeTimes(h.Text)}
+	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil {
+		return err
+	}
+	if !h.OK {
+		return errUnhealthy
+	}
+	return nil
+}
+
+// waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
+// no host is down. It prints what it is waiting for whenever that changes.
+func (a *App) waitProtected(ctx context.Context, domain string, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit+settledAfter)
+	defer cancel()
+	lastShown := ""
+	for w := a.watchHealth(domain); ; {
+		h, err := w.next(ctx)
+		switch text := strings.Join(h.Missing, "; "); {
+		case errors.Is(ctx.Err(), context.Canceled):
+			return ctx.Err()
+		case ctx.Err() != nil:
+			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
+				"timed out after %s: %s", limit, lastShown)
+		case err != nil:
+			return err
+		case h.Settled:
+			return nil
+		case text != "" && text != lastShown:
+			lastShown = text
+			fmt.Fprintln(a.ErrOut, localizeTimes(text))
+		}
+	}
+}
