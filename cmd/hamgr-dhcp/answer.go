@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -223,8 +224,5 @@ func (s *Server) buildReply(r *request, v verdict) (*dhcpv4.DHCPv4, error) {
 // addr converts an IPv4 address. It returns 0.0.0.0 if ip is missing or is not IPv4.
 func addr(ip net.IP) netip.Addr {
 	a, _ := netip.AddrFromSlice(ip.To4())
-	if !a.IsValid() {
-		return netip.IPv4Unspecified()
-	}
-	return a
+	return cmp.Or(a, netip.IPv4Unspecified())
 }

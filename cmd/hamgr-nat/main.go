@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/cmd/hamgr-nat/nat"
 	"github.com/hamgr/hamgr/cmd/internal/program"
 	"github.com/hamgr/hamgr/hamgr/vnf"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // release is set by the linker.
@@ -59,13 +60,8 @@ func run(ctx context.Context, c *Config, start program.Start) error {
 
 // expire periodically frees the ports of idle flows, until ctx ends.
 func expire(ctx context.Context, n *nat.NAT, f *vnf.Function) {
-	for tick := time.NewTicker(10 * time.Second); ; {
-		select {
-		case <-tick.C:
-			_ = f.Do(n.Expire) // fails on the backup host, which receives the deletions from the active one
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, 10*time.Second) == nil {
+		_ = f.Do(n.Expire) // fails on the backup host, which receives the deletions from the active one
 	}
 }
 

@@ -170,12 +170,7 @@ func kindOf(b archive.Backup) string {
 	return "full"
 }
 
-func countBackups(n int) string {
-	if n == 1 {
-		return "1 backup"
-	}
-	return fmt.Sprintf("%d backups", n)
-}
+func countBackups(n int) string { return command.Plural(n, "backup") }
 
 // prunes reports whether the command line contains a retention policy.
 func (j *backupJob) prunes(cmd *cobra.Command) bool {

@@ -134,15 +134,11 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 // it, the result is a warning for the user.
 func awaitSecond(ctx context.Context, second string) (problem string) {
 	addr, err := netip.ParseAddr(second)
-	for began := time.Now(); err == nil; err = wait.Sleep(ctx, addressInterval) {
-		if transport.Usable(addr) == nil {
-			return ""
-		}
-		if time.Since(began) > addressGrace {
-			return fmt.Sprintf("this host does not have its second_addr %s: correct that, and restart hamgr", second)
-		}
+	usable := func() bool { return transport.Usable(addr) == nil }
+	if err != nil || wait.Within(ctx, addressGrace, addressInterval, usable) || ctx.Err() != nil {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("this host does not have its second_addr %s: correct that, and restart hamgr", second)
 }
 
 // resume takes over an address that an earlier process has kept, and returns the problem that ensure will report. It

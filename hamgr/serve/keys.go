@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/logs"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // The hosts that are managers have the CA key, so that nodes can join whichever manager is lost. A host fetches the
@@ -34,18 +35,18 @@ func (n *Node) manageKeys(ctx context.Context) error {
 	changed, stop := n.cluster.Watch()
 	defer stop()
 	var warnings logs.Throttle
-	pause := firstKeyRetry
+	backoff := wait.Backoff{Min: firstKeyRetry, Max: keyRetryMax}
 	for {
 		next := changed
 		var retry <-chan time.Time
 		if err := n.alignKeys(ctx, n.State()); err == nil {
-			pause = firstKeyRetry
+			backoff.Reset()
 		} else {
+			pause := backoff.Next()
 			if pause == keyRetryMax && ctx.Err() == nil && warnings.Allow("") {
 				n.Log.Warn("cannot update this node's keys; will keep trying", "err", err)
 			}
 			next, retry = nil, time.After(pause)
-			pause = min(2*pause, keyRetryMax)
 		}
 		select {
 		case <-ctx.Done():

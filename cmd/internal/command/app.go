@@ -106,15 +106,11 @@ func (a *App) fail(err error, command string) int {
 	}
 	err = a.explainNotRunning(a.explainNotFound(err))
 	e, coded := errors.AsType[*apiv1.Error](err)
-	switch {
-	case errors.Is(err, errUnhealthy):
-		return 1
-	case errors.Is(err, context.Canceled):
+	if errors.Is(err, context.Canceled) {
 		fmt.Fprintln(a.ErrOut, a.name()+": interrupted")
 		return 1
-	default:
-		fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
 	}
+	fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
 	switch {
 	case coded && e.Advice != "":
 		fmt.Fprintln(a.ErrOut, "  "+a.withProgramName(localizeTimes(e.Advice)))

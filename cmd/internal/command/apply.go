@@ -164,22 +164,18 @@ func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Durati
 	return err
 }
 
-// showFile implements hamgr status -o yaml.
+// showFile implements hamgr status -o yaml. guests is empty, or names the one guest to show.
 func (a *App) showFile(cmd *cobra.Command, guests []string) error {
 	s, err := a.loadedStatus(cmd.Context())
 	if err != nil {
 		return err
 	}
-	var selected []apiv1.ProtectionStatus
-	for _, name := range guests {
-		p, err := s.Guest(name)
+	if len(guests) > 0 {
+		p, err := s.Guest(guests[0])
 		if err != nil {
 			return err
 		}
-		selected = append(selected, p)
-	}
-	if len(guests) > 0 {
-		s.Protections = selected
+		s.Protections = []apiv1.ProtectionStatus{p}
 	}
 	return guestfile.Of(s).Write(a.Out)
 }

@@ -128,16 +128,12 @@ func (a *App) waitForMode(
 ) (core.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for q := a.watchGuest(p.Domain); p.Mode != want || p.WantedMode != ""; {
-		now, err := q.next(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return p, apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
-				"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
-		case err != nil:
+	for w := a.watchGuest(p.Domain); p.Mode != want || p.WantedMode != ""; {
+		onTimeout := apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
+			"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
+		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
-		p = now.Protection
 		if p.WantedMode == "" && p.Mode != want {
 			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
 				"%s remains in %s mode: %s could not apply the change", p.Domain, p.Mode, p.Primary)

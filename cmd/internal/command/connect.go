@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net"
 	"net/netip"
@@ -12,6 +11,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +23,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -120,18 +122,12 @@ func (a *App) hostsFile() string {
 }
 
 // cachedHosts returns the URLs in the cache. A missing or damaged cache is treated as empty.
-func (a *App) cachedHosts() (urls []string) {
-	data, err := os.ReadFile(a.hostsFile())
-	var cached []string
-	if err != nil || json.Unmarshal(data, &cached) != nil {
+func (a *App) cachedHosts() []string {
+	var urls []string
+	if durable.ReadJSON(a.hostsFile(), &urls) != nil {
 		return nil
 	}
-	for _, u := range cached {
-		if strings.HasPrefix(u, "https://") {
-			urls = append(urls, u)
-		}
-	}
-	return urls
+	return slices.DeleteFunc(urls, func(u string) bool { return !strings.HasPrefix(u, "https://") })
 }
 
 // learnHosts asks the cluster for its hosts, unless the cache is recent. It is best effort: the command itself reports
@@ -173,36 +169,16 @@ func (a *App) rememberHosts(nodes []apiv1.NodeStatus) {
 		return
 	}
 	a.hosts.Add(urls...)
-	data, _ := json.Marshal(urls)
-	_ = replaceFile(a.hostsFile(), data)
-}
-
-// replaceFile writes a file atomically, so that a full disk leaves the previous contents in place.
-func replaceFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
-	}
-	temp := fmt.Sprintf("%s.%d", path, os.Getpid())
-	defer os.Remove(temp)
-	if err := os.WriteFile(temp, data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(temp, path)
+	_ = os.MkdirAll(filepath.Dir(a.hostsFile()), 0o700) // the commands also work without the cache
+	_ = durable.ReplaceJSON(a.hostsFile(), urls)
 }
 
 // keepLearningHosts refreshes the list of hosts until ctx ends. It is for commands that run for a long time.
 func (a *App) keepLearningHosts(ctx context.Context) {
-	tick := time.NewTicker(hostsMaxAge)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			a.learnHosts(ctx)
-			if a.hosts != nil {
-				a.hosts.Add(a.cachedHosts()...) // Another command may have refreshed the cache.
-			}
+	for wait.Sleep(ctx, hostsMaxAge) == nil {
+		a.learnHosts(ctx)
+		if a.hosts != nil {
+			a.hosts.Add(a.cachedHosts()...) // Another command may have refreshed the cache.
 		}
 	}
 }

@@ -165,10 +165,7 @@ func describeMode(p apiv1.ProtectionStatus) string {
 
 // checkpointRows returns the statistics of a guest's checkpoints.
 func checkpointRows(x apiv1.Stats) [][]string {
-	zero := 0.0
-	if x.Pages > 0 {
-		zero = 100 * float64(x.ZeroPages) / float64(x.Pages)
-	}
+	zero := 100 * float64(x.ZeroPages) / float64(max(x.Pages, 1))
 	return [][]string{
 		{"epochs", fmt.Sprint(x.Epochs)},
 		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",

@@ -108,15 +108,11 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	defer cancel()
 	explain := "run " + a.name() + " explain " + shell.Arg(p.Domain)
 	for w := a.watchGuest(p.Domain); p.Chosen == host; {
-		now, err := w.next(ctx)
-		if ctx.Err() != nil {
-			return p, apiv1.Failure(apiv1.CodeFailed, explain,
-				"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
-		}
-		if err != nil {
+		onTimeout := apiv1.Failure(apiv1.CodeFailed, explain,
+			"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
+		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
-		p = now.Protection
 		if p.Primary == host && (p.Phase == core.Off || p.Phase == core.Lost) {
 			return p, apiv1.Failure(apiv1.CodeFailed, explain, "%s did not start on %s: %s", p.Domain, host, p.Reason)
 		}

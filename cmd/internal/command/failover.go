@@ -203,17 +203,13 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 		return p, nil
 	}
 	fmt.Fprintf(a.ErrOut, "%s: copying %s from %s to %s\n", p.Domain, p.Mode.Copies(), from, to)
-	for q := a.watchGuest(p.Domain); p.Destination != ""; {
-		now, err := q.next(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return p, apiv1.Failure(apiv1.CodeFailed,
-				"the guest will move when the copy completes; run hamgr status to follow it",
-				"%s is still being copied to %s", p.Domain, to)
-		case err != nil:
+	for w := a.watchGuest(p.Domain); p.Destination != ""; {
+		onTimeout := apiv1.Failure(apiv1.CodeFailed,
+			"the guest will move when the copy completes; run hamgr status to follow it",
+			"%s is still being copied to %s", p.Domain, to)
+		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
-		p = now.Protection
 	}
 	if p.Primary != to && p.Backup != to {
 		return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
@@ -239,7 +235,7 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 	if p.ColdStart { // the guest may start on the host where it last ran
 		from = ""
 	}
-	for q := a.watchGuest(p.Domain); ; {
+	for w := a.watchGuest(p.Domain); ; {
 		switch {
 		case p.Phase == core.Lost:
 			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
@@ -250,14 +246,10 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 		case p.Primary == from && !p.Moving:
 			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from, whyStays(p))
 		}
-		now, err := q.next(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
-				"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
-		case err != nil:
+		onTimeout := apiv1.Failure(apiv1.CodeFailed, seeEvents,
+			"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
+		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
-		p = now.Protection
 	}
 }

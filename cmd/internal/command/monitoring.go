@@ -61,18 +61,16 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		return err
 	}
 	var rows [][]string
-	tested, failed := 0, 0
+	tested, failed := len(list), 0
 	for _, x := range list {
 		result := "accepted"
 		switch {
 		case x.Skipped != "":
 			result = "skipped"
+			tested--
 		case x.Problem != "":
 			result = "FAILED"
 			failed++
-		}
-		if x.Skipped == "" {
-			tested++
 		}
 		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
@@ -80,13 +78,11 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		return apiv1.Failure(apiv1.CodeFailed, "set alarms"+config.InFile+", on all hosts",
 			"no receiver of alarms is configured")
 	}
-	if err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) }); err != nil {
+	err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) })
+	if err != nil || failed == 0 {
 		return err
 	}
-	if failed > 0 {
-		return apiv1.Failure(apiv1.CodeFailed, "", "%d of %d tests failed", failed, tested)
-	}
-	return nil
+	return apiv1.Failure(apiv1.CodeFailed, "", "%d of %d tests failed", failed, tested)
 }
 
 func (a *App) monitor() *cobra.Command {

@@ -33,10 +33,7 @@ func (a *App) inventory(ctx context.Context) (inv inventory, err error) {
 		return inv, errors.New(s.Stale.Reason)
 	}
 	all, err := a.allGuests(ctx)
-	inv.guests = append(guestNames(all), s.ScaleGroups...)
-	for _, p := range s.Protections {
-		inv.guests = append(inv.guests, p.Domain)
-	}
+	inv.guests = slices.Concat(guestNames(all), s.ScaleGroups, protectedNames(s.Protections))
 	for _, n := range s.Nodes {
 		inv.hosts = append(inv.hosts, n.Name)
 		if !n.Witness && n.State != "alive" && n.State != "unknown" {

@@ -84,6 +84,14 @@ func Table(w io.Writer, head string, rows [][]string) {
 	t.Flush()
 }
 
+// Plural returns a count with its noun, such as "1 backup" or "2 backups".
+func Plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}
+
 // canRedraw reports whether w is a terminal that can overwrite lines and clear the screen.
 func canRedraw(w io.Writer) bool {
 	return isTerminal(w) && os.Getenv("TERM") != "dumb"

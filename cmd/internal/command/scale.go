@@ -279,7 +279,7 @@ func scaleProgress(g apiv1.ScaleGroup) string {
 		switch {
 		case m.Draining && m.Stats != nil && m.Stats.Old > 0:
 			list = append(list, fmt.Sprintf("%s: %s left (oldest: %s)",
-				m.Domain, plural(m.Stats.Old, "old flow"), time.Duration(m.Stats.OldestSeconds)*time.Second))
+				m.Domain, Plural(m.Stats.Old, "old flow"), time.Duration(m.Stats.OldestSeconds)*time.Second))
 		case m.Draining:
 			list = append(list, m.Domain+": waiting for old flows to finish")
 		case m.Phase == core.MemberStopping:
@@ -292,13 +292,6 @@ func scaleProgress(g apiv1.ScaleGroup) string {
 		list = append(list, g.Members[g.Heard].Domain+" is being announced")
 	}
 	return strings.Join(list, "; ")
-}
-
-func plural(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return fmt.Sprint(n, " ", what)
 }
 
 // scaleRequestFunc returns the group that a command's arguments name, and the change to request for it.

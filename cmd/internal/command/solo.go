@@ -93,12 +93,12 @@ func (a *App) RunHere(ctx context.Context, command []string, environment ...stri
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, unfiltered(a.ErrOut)
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandGrace
 	err := c.Run()
-	ended, ok := errors.AsType[*exec.ExitError](err)
-	if !ok && err != nil {
-		return &exitStatus{exitNotRun, err}
-	}
-	if !ok {
+	if err == nil {
 		return nil
+	}
+	ended, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return &exitStatus{exitNotRun, err}
 	}
 	if by, ok := ended.Sys().(syscall.WaitStatus); ok && by.Signaled() {
 		return &exitStatus{128 + int(by.Signal()), nil} // the shell's convention

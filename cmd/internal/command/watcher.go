@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -102,8 +103,18 @@ func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
 	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
 }
 
-// errUnhealthy only sets the exit code. The problem is already on standard output, where monitors like Nagios read it.
-var errUnhealthy = errors.New("the cluster is not healthy")
+// nextProtection waits for the next state of a watched guest, and stores it in p. If ctx ends first, it returns
+// onTimeout, and p keeps the last known state.
+func nextProtection(ctx context.Context, w *watcher[apiv1.Guest], p *core.Protection, onTimeout error) error {
+	now, err := w.next(ctx)
+	if ctx.Err() != nil {
+		return onTimeout
+	}
+	if err == nil {
+		*p = now.Protection
+	}
+	return err
+}
 
 // settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
 var settledAfter = apiv1.SettledAfter
@@ -127,13 +138,10 @@ func (a *App) checkStatus(ctx context.Context, domain string) error {
 		h = apiv1.Health{Text: singleLine(a.explainNotFound(err).Error())}
 	}
 	answer := map[string]any{"ok": h.OK, "text": localizeTimes(h.Text)}
-	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil {
+	if err := a.Print(answer, func(w io.Writer) { fmt.Fprintln(w, h.Text) }); err != nil || h.OK {
 		return err
 	}
-	if !h.OK {
-		return errUnhealthy
-	}
-	return nil
+	return &exitStatus{1, nil} // the problem is already on standard output, where monitors like Nagios read it
 }
 
 // waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
