@@ -167,7 +167,7 @@ func TestPassedOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, l := range regexp.MustCompile(`"([A-Z]+ /v1/\S+)", (?:client\.)?(\w+),`).FindAllStringSubmatch(string(text), -1) {
+		for _, l := range regexp.MustCompile(`"([A-Z]+ /v1/\S+)", (?:\w+\.)?(\w+),`).FindAllStringSubmatch(string(text), -1) {
 			least[l[1]] = strings.ToLower(l[2])
 		}
 	}
