@@ -10,7 +10,8 @@ func TestBudgetIsChargedForBusyProcessors(t *testing.T) {
 	const pause = 4 * time.Millisecond
 	for _, c := range []struct{ budget, idle, want float64 }{
 		{0.1, 0, 0.1},
-		{0.1, 0.5, 0.2},
+		{0.1, 0.25, 0.3},
+		{0.1, 0.5, mostPaused},
 		{0.1, 15.0 / 16, mostPaused},
 		{0.8, 0.5, 0.8},
 	} {

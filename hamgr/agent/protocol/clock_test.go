@@ -158,19 +158,3 @@ func TestNextEnd(t *testing.T) {
 		t.Error("a late end is made up for by a short epoch")
 	}
 }
-
-// TestPartlyBusyGuest checks how long a guest that sends all the time is paused, depending on the load of its vCPUs.
-func TestPartlyBusyGuest(t *testing.T) {
-	const pause, epochs = 5 * time.Millisecond, 2000
-	for _, c := range []struct{ idleShare, want float64 }{{0, 0.1}, {0.25, 0.3}, {0.5, 0.5}, {15.0 / 16, 0.5}} {
-		g := newGuest(pause)
-		g.IdleShare = c.idleShare
-		began := g.now
-		for range epochs {
-			g.run(0)
-		}
-		if got := float64(epochs*pause) / float64(g.now.Sub(began)); got < c.want-0.02 || got > c.want+0.02 {
-			t.Errorf("idle share %v: got a paused share of %.3f, want %v", c.idleShare, got, c.want)
-		}
-	}
-}
