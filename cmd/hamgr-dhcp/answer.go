@@ -80,6 +80,7 @@ func idFromMAC(hardwareType byte, mac string) string { return string([]byte{hard
 
 // decide handles a request within one transaction (RFC 2131, section 4.3).
 func (s *Server) decide(t vnf.Turn, r *request) verdict {
+	// A client that was recognized as a clone earlier keeps its separate identifier.
 	if _, clone := s.clients.Get(t, clientKey{r.client.cloneID, r.subnet.Net.Value.Addr()}); clone {
 		r.client.id = r.client.cloneID
 	}
@@ -112,7 +113,7 @@ func (s *Server) offer(t vnf.Turn, r *request) verdict {
 	case !ok:
 		const format = "no address for %s: subnet %s is exhausted"
 		return verdict{reason: fmt.Sprintf(format, r.client.mac, r.subnet.Net.Value)}
-	case other != "" && since < settleTime:
+	case other != "" && since < settleTime: // the other machine may not answer pings yet
 		return verdict{probe: a, conflict: true}
 	case (other != "" || !s.holds(t, a, r.client)) && s.needsProbe(r, a):
 		return verdict{probe: a}
@@ -132,7 +133,8 @@ func (s *Server) needsProbe(r *request, a netip.Addr) bool {
 }
 
 // recordConflict records that the address that the client was about to receive is in use, and returns a line for the
-// log. If its user has the same client identifier, the two machines are clones, and each gets an address of its own.
+// log. If the machine at that address has the same client identifier, the two are clones, and each gets its own
+// address.
 func (s *Server) recordConflict(t vnf.Turn, r *request, a netip.Addr) string {
 	if other, _ := s.otherHolder(t, r.subnet, a, r.client); other != "" {
 		r.client.id = r.client.cloneID
@@ -172,6 +174,7 @@ func (s *Server) lease(t vnf.Turn, r *request) verdict {
 		}
 	}
 	reason, reserved := fmt.Sprintf("%s cannot have %s", r.client.mac, a), r.subnet.reserved[r.client.id]
+	// A client whose reserved address is available must give up any other, so that it asks again and receives that one.
 	if r.client.reserved && a != reserved && s.available(t, reserved, r.client) {
 		if s.needsProbe(r, reserved) {
 			return verdict{probe: reserved}

@@ -52,7 +52,7 @@ func useCertificateAddress(cfg *config.Config, who *identity.Identity) (problem 
 }
 
 // addressKeeper keeps this node reachable at its cluster address. If the host loses the address, for example to a new
-// DHCP lease, the keeper adds it back to the same interface for cluster traffic (see package address).
+// DHCP lease, the keeper adds it back for cluster traffic (see package address). Such an address is called "kept".
 type addressKeeper struct {
 	addr  netip.Addr
 	file  string        // stores place across restarts

@@ -28,7 +28,7 @@ const (
 var pollInterval = 200 * time.Millisecond
 
 // watcher follows a value of the API by long polling. An older node lacks these routes, so the watcher then polls the
-// node's status instead, and derives the value with the same function of package client that a newer node uses.
+// node's status instead, and derives the value with the same function of package apiv1 that a newer node uses.
 type watcher[T apiv1.Stamped] struct {
 	app        *App
 	path       string
