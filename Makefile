@@ -115,7 +115,7 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 NEEDS_ROOT := ^TestConnContext$$
 UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/guestfile ./cmd/internal/member \
 	./detector/judge ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/apiv1 \
-	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts \
+	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts/... \
 	./hamgr/identity ./hamgr/internal/history ./hamgr/probe ./hamgr/saved ./hamgr/scale ./hamgr/trace \
 	./internal/safetext ./internal/shell ./qmp ./storage/nbd ./storage/qcow2 ./storage/wire ./test/conditions
 

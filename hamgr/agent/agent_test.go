@@ -132,14 +132,13 @@ func newBench(t *testing.T) *bench {
 	h.Images.Own = t.TempDir()
 	b := &bench{T: t}
 	t.Cleanup(b.clear)
-	b.a = New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Host: func(core.Node) hosts.Host { return owner{b: b} }}, noCluster{}))
+	b.a = New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Host: func(core.Node) hosts.Host { return hosts.Local(owner{b: b}) }}, noCluster{}))
 	b.a.node.Libvirt, b.a.ctx = h, t.Context()
 	return b
 }
 
 // owner is the host that has the guest, where it was deleted.
 type owner struct {
-	hosts.Host
 	b *bench
 }
 

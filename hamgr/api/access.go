@@ -24,21 +24,6 @@ const (
 	definitionRoute = "GET /v1/agent/domains/{name}/definition"
 )
 
-// witnessRoutes are the node-only routes that a witness may use, in addition to those of an operator. A witness can be
-// the leader, so it needs to ask hosts about their guests. A new route is closed to witnesses until it is listed here.
-var witnessRoutes = []string{
-	proposeRoute, lostLogRoute, logStatusRoute, definitionRoute,
-	"POST /v1/hand-over", "POST /v1/recover", "GET /v1/voters",
-	"POST /v1/managers", "POST /v1/managers/{node}", "DELETE /v1/managers/{node}", "DELETE /v1/nodes/{node}",
-	"GET /v1/users", "DELETE /v1/users/{name}",
-	"GET /v1/agent/receivers", "POST /v1/agent/alarm-test", "GET /v1/agent/ca-key-status",
-	"GET /v1/agent/paths", "GET /v1/agent/stats", "GET /v1/agent/room", "GET /v1/agent/history", "GET /v1/agent/scale",
-	"GET /v1/agent/guests", "GET /v1/agent/guest-reports",
-	"GET /v1/agent/domains/{name}", "GET /v1/agent/domains/{name}/needs", "GET /v1/agent/domains/{name}/bridges",
-	"GET /v1/agent/domains/{name}/failovers", "GET /v1/agent/domains/{name}/copies",
-	"POST /v1/agent/backup-check", "POST /v1/agent/bridges", "POST /v1/agent/probe",
-}
-
 // credentialKey is the context key of the identity.Credential of a remote caller.
 type credentialKey struct{}
 
@@ -57,8 +42,8 @@ func (s *Server) standing(who identity.Credential) identity.Standing {
 }
 
 // fromWitness reports whether a witness has sent the request.
-func (s *Server) fromWitness(r *http.Request) bool {
-	who, remote := credential(r.Context())
+func (s *Server) fromWitness(ctx context.Context) bool {
+	who, remote := credential(ctx)
 	return remote && s.standing(who) == identity.Witness
 }
 
@@ -100,7 +85,7 @@ func (s *Server) checkRoute(who identity.Credential, standing identity.Standing,
 			return apiv1.Failure(apiv1.CodeForbidden, "", "%s is a witness and not the leader, so it has no use for definitions", who.Name)
 		}
 		unknown := rt.pattern == "" // answered with "not found", which tells the caller that this node is older
-		if unknown || rt.allows(apiv1.Operator) || slices.Contains(witnessRoutes, rt.pattern) {
+		if unknown || rt.allows(apiv1.Operator) || rt.least == anyNode {
 			return nil
 		}
 		return apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness, and a witness may not do this", who.Name)
@@ -177,6 +162,9 @@ func (s *Server) logDenied(r *http.Request, pattern string, err error) {
 func (s *Server) Routes() map[string]apiv1.Role {
 	roles := map[string]apiv1.Role{}
 	for _, r := range s.routes() {
+		if r.least == anyNode {
+			r.least = onlyHosts
+		}
 		roles[r.pattern] = r.least
 	}
 	return roles

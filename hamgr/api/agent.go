@@ -16,95 +16,34 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
-// Agent is what the server needs of its own node's agent.
-type Agent interface {
-	hosts.Host
-	// Check is the preflight of this host.
-	Check(ctx context.Context) []apiv1.CheckResult
-	// ServeFunction follows the program of a network function here, until its connection ends.
-	ServeFunction(name string, conn io.ReadWriteCloser) error
-}
-
-// What follows is the other end of hosts.Over.
-
-// ofHost answers by what the agent says of its host, and known by what it need not ask anybody for.
-func ofHost[A any](ask func(context.Context) (A, error)) http.HandlerFunc {
-	return answer(func(r *http.Request, _ json.RawMessage) (any, error) { return ask(r.Context()) })
-}
-
-func known[A any](ask func() A) http.HandlerFunc {
-	return ofHost(func(context.Context) (A, error) { return ask(), nil })
-}
-
-// ofGuest answers by what the agent says of the guest in the path.
-func ofGuest[A any](ask func(ctx context.Context, name string) (A, error)) http.HandlerFunc {
-	return answer(func(r *http.Request, _ json.RawMessage) (any, error) { return ask(r.Context(), r.PathValue("name")) })
-}
-
-func (s *Server) agentDomain(r *http.Request, _ json.RawMessage) (any, error) {
-	index, err := number(r, "index", "use the index of an event, as in hamgr events -o json")
-	if err != nil {
-		return nil, err
+// hostRoutes returns the routes that are derived from hosts.Host. Remote callers get sealed definitions, and cannot
+// make a probe run for long.
+func (s *Server) hostRoutes() (routes []route) {
+	served := s.Host
+	served.Definition, served.Needs = s.sealedDefinition, s.sealedNeeds
+	served.Probe = func(ctx context.Context, p core.Probe) error {
+		ctx, cancel := context.WithTimeout(ctx, maxProbeTimeout)
+		defer cancel()
+		return s.Host.Probe(ctx, p)
 	}
-	return s.Agent.Domain(r.Context(), r.PathValue("name"), index)
-}
-
-func (s *Server) agentProbe(r *http.Request, p core.Probe) (any, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), maxProbeTimeout)
-	defer cancel()
-	return nil, s.Agent.Probe(ctx, p)
-}
-
-func (s *Server) agentNeeds(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.Agent.Needs(r.Context(), r.PathValue("name"), r.URL.Query().Has("copy-shared"))
-}
-
-func (s *Server) backupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
-	q.Try = r.URL.Query().Has("try")
-	return s.Agent.Differences(r.Context(), q)
-}
-
-func (s *Server) compareBridges(r *http.Request, q apiv1.BridgeCheck) (any, error) {
-	return s.Agent.CompareBridges(r.Context(), q)
-}
-
-func (s *Server) agentPaths(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.Agent.Paths(r.Context(), r.URL.Query()["to"])
-}
-
-func (s *Server) followGuest(r *http.Request, c apiv1.GuestChange) (any, error) {
-	return s.Agent.Follow(r.Context(), r.PathValue("name"), c)
-}
-
-func (s *Server) noteConnections(r *http.Request, list []apiv1.Connection) (any, error) {
-	return nil, s.Agent.NoteConnections(r.Context(), r.PathValue("name"), list)
-}
-
-func (s *Server) agentInform(r *http.Request, _ json.RawMessage) (any, error) {
-	version, err := number(r, "version", "use the version of the group")
-	if err != nil {
-		return nil, err
+	served.Failovers = func(name string) ([]apiv1.Failover, error) {
+		list, err := s.Host.Failovers(name)
+		return append([]apiv1.Failover{}, list...), err // An empty list is encoded as [], not as null.
 	}
-	return nil, s.Agent.Inform(r.Context(), r.PathValue("name"), version)
-}
-
-func (s *Server) meetFunction(r *http.Request, q FunctionMeeting) (any, error) {
-	port, certificate, err := s.Agent.MeetFunction(r.Context(), r.PathValue("name"), q.Generation, q.Certificate)
-	return FunctionMeeting{Generation: q.Generation, Certificate: certificate, Port: port}, err
-}
-
-func (s *Server) agentHistory(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.Agent.History(r.URL.Query().Get("domain")), nil
-}
-
-func (s *Server) agentFailovers(r *http.Request, _ json.RawMessage) (any, error) {
-	list, err := s.Agent.Failovers(r.PathValue("name"))
-	return append([]apiv1.Failover{}, list...), err
+	for _, r := range rpc.Routes(served) {
+		least := onlyHosts
+		if r.Witnesses {
+			least = anyNode
+		}
+		routes = append(routes, route{pattern: r.Pattern, least: least, handler: answer(r.Handle)})
+	}
+	return routes
 }
 
 // joinFunction takes in the program of a network function of this host. From then on both sides speak JSON (package talk), until one of them ends.
@@ -123,7 +62,7 @@ func (s *Server) joinFunction(w http.ResponseWriter, r *http.Request) {
 	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", talk.Upgrade); err != nil {
 		return
 	}
-	_ = s.Agent.ServeFunction(r.PathValue("name"), hijacked{conn, buffered}) // the agent has told people
+	_ = s.Host.ServeFunction(r.PathValue("name"), hijacked{conn, buffered}) // the agent has told people
 }
 
 // hijacked is a connection of which the server may have read something already.
@@ -134,15 +73,12 @@ type hijacked struct {
 
 func (h hijacked) Read(b []byte) (int, error) { return h.in.Read(b) }
 
-// FunctionMeeting is what the two sides of a network function learn of each other, through their hosts.
-type FunctionMeeting = hosts.FunctionMeeting
-
 // host is how to ask one: this one's agent, or the API of another one.
 func (s *Server) host(name string) hosts.Host {
 	if name == s.Node {
-		return s.Agent
+		return s.Host
 	}
-	return hosts.Over(s.peer(s.lastKnown().Nodes[name].Addr))
+	return rpc.Over(s.peer(s.lastKnown().Nodes[name].Addr))
 }
 
 func (s *Server) reachableNodes(st core.State) (ask, skipped []string) {

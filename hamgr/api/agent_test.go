@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 )
 
@@ -160,7 +161,7 @@ func TestGuests(t *testing.T) {
 	}
 }
 
-// questions are all that a host can be asked about a guest.
+// questions calls the requests that fakeAgent implements. Package rpc tests the encoding of every request.
 func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, error) {
 	ctx, needs := t.Context(), apiv1.GuestNeeds{Domain: name, Try: true}
 	return map[string]func(hosts.Host) (any, error){
@@ -203,8 +204,7 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"Addresses":       func(h hosts.Host) (any, error) { return h.Addresses(ctx, name) },
 		"Inform":          func(h hosts.Host) (any, error) { return nil, h.Inform(ctx, name, 7) },
 		"MeetFunction": func(h hosts.Host) (any, error) {
-			port, own, err := h.MeetFunction(ctx, name, 7, "mine")
-			return []any{port, own}, err
+			return h.MeetFunction(ctx, name, apiv1.FunctionMeeting{Generation: 7, Certificate: "mine"})
 		},
 		"Stats":      func(h hosts.Host) (any, error) { return h.Stats(), nil },
 		"ScaleStats": func(h hosts.Host) (any, error) { return h.ScaleStats(), nil },
@@ -228,11 +228,7 @@ func TestHostsAnswerAlike(t *testing.T) {
 	alike := func(what, name string) {
 		t.Helper()
 		all := questions(t, name)
-		for m := range reflect.TypeFor[hosts.Host]().Methods() {
-			ask := all[m.Name]
-			if ask == nil {
-				t.Fatalf("%s is to be one of the questions", m.Name)
-			}
+		for request, ask := range all {
 			say := func(h hosts.Host) string {
 				answer, err := ask(h)
 				if err != nil {
@@ -244,12 +240,12 @@ func TestHostsAnswerAlike(t *testing.T) {
 				}
 				return string(text)
 			}
-			here, there := say(a), say(hosts.Over(w.client("h1")))
+			here, there := say(hosts.Local(a)), say(rpc.Over(w.client("h1")))
 			for here != there && time.Now().Before(limit) { // a busy host may be late, and a step of the history over
-				here, there = say(a), say(hosts.Over(w.client("h1")))
+				here, there = say(hosts.Local(a)), say(rpc.Over(w.client("h1")))
 			}
 			if here != there {
-				t.Errorf("%s, %s: the agent says %s, and over its API %s", what, m.Name, here, there)
+				t.Errorf("%s, %s: the agent says %s, and over its API %s", what, request, here, there)
 			}
 		}
 	}

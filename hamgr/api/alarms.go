@@ -64,6 +64,10 @@ func (s *Server) ownReceivers() []apiv1.AlarmReceiver {
 	return nil
 }
 
+func (s *Server) listReceivers(*http.Request, json.RawMessage) (any, error) {
+	return s.ownReceivers(), nil
+}
+
 // receiversOf asks the managers that are alive for their receivers. A manager that does not answer, or that runs an
 // older release, is left out.
 func (s *Server) receiversOf(st core.State) map[string][]apiv1.AlarmReceiver {

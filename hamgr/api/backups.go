@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -85,7 +86,7 @@ func stateName(l NodeLiveness) string { return cmp.Or(l.State, "not reachable ye
 // Hosts is hosts.At for who has the API's client of the node at a management address.
 type Hosts func(addr string) *client.Client
 
-func (h Hosts) at(n core.Node) hosts.Host { return hosts.Over(h(n.Addr)) }
+func (h Hosts) at(n core.Node) hosts.Host { return rpc.Over(h(n.Addr)) }
 
 // Needs is hosts.At's.
 func (h Hosts) Needs(ctx context.Context, s core.State, p core.Protection) (json.RawMessage, error) {

@@ -106,7 +106,7 @@ func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
 
 // guestsHere are all that something on this host is of.
 func (s *Server) guestsHere(ctx context.Context) ([]string, error) {
-	seen, err := s.Agent.Sightings(ctx)
+	seen, err := s.Host.Sightings(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -9,14 +9,13 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // disksWithCopies describes the disks on the guest's host, and lists the copies on all hosts. The list is most useful
 // when the guest's host is down or has no definition of it, so neither is an error as long as there may be a copy.
 func (s *Server) disksWithCopies(r *http.Request) (apiv1.GuestDisks, error) {
 	if r.URL.Query().Has("here") {
-		return onItsHost(s, r, hosts.Host.Disks, nil)
+		return s.guestDisks(r, nil)
 	}
 	st, name := s.Cluster.State(), r.PathValue("domain")
 	reachable, _ := s.reachableNodes(st)
@@ -24,7 +23,7 @@ func (s *Server) disksWithCopies(r *http.Request) (apiv1.GuestDisks, error) {
 	p, protected := st.Protections[name]
 	g := apiv1.GuestDisks{Domain: name, Node: p.Primary, Disks: []apiv1.DiskFile{}}
 	if !protected || slices.Contains(reachable, p.Primary) {
-		onHost, err := onItsHost(s, r, hosts.Host.Disks, nil)
+		onHost, err := s.guestDisks(r, nil)
 		found := slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool { return c.Role != "" })
 		switch {
 		case err == nil:

@@ -62,7 +62,7 @@ func newWorld(t *testing.T, leader string, names ...string) *world {
 	for i, n := range names {
 		w.live[n] = alive
 		x := &node{world: w, name: n, agent: &fakeAgent{node: n, domains: map[string]apiv1.DomainInfo{}, hour: &history.Hour{}}}
-		x.server = &Server{Node: n, Name: "hamgr", Cluster: x, Agent: x.agent, Liveness: w.liveness, View: w.view, Candidates: w.candidates, Network: x, AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}, peer: w.peer}
+		x.server = &Server{Node: n, Name: "hamgr", Cluster: x, Host: hosts.Local(x.agent), Liveness: w.liveness, View: w.view, Candidates: w.candidates, Network: x, AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}, peer: w.peer}
 		x.http = httptest.NewServer(x.server.Handler())
 		t.Cleanup(x.http.Close)
 		w.nodes[n] = x
@@ -505,6 +505,7 @@ func (a *fakeAgent) ServeFunction(name string, conn io.ReadWriteCloser) error {
 	return json.NewEncoder(conn).Encode(talk.Host{Backup: name})
 }
 
-func (a *fakeAgent) MeetFunction(_ context.Context, name string, generation uint64, certificate string) (uint16, string, error) {
-	return uint16(generation), "other side of " + name + " " + certificate, nil
+func (a *fakeAgent) MeetFunction(_ context.Context, name string, q apiv1.FunctionMeeting) (apiv1.FunctionMeeting, error) {
+	q.Port, q.Certificate = uint16(q.Generation), "other side of "+name+" "+q.Certificate
+	return q, nil
 }

@@ -261,37 +261,50 @@ func (s *Server) disks(r *http.Request, _ json.RawMessage) (any, error) {
 }
 
 func (s *Server) changeDisks(r *http.Request, q apiv1.DisksRequest) (any, error) {
-	return onItsHost(s, r, hosts.Host.Disks, &q)
+	return s.guestDisks(r, &q)
+}
+
+func (s *Server) guestDisks(r *http.Request, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.GuestDisks, error) {
+		return h.Disks(ctx, name, q)
+	})
 }
 
 func (s *Server) moveDisks(r *http.Request, q apiv1.DiskMoveRequest) (any, error) {
-	return onItsHost(s, r, func(h hosts.Host, ctx context.Context, name string, q *apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
-		return h.MoveDisks(ctx, name, *q)
-	}, &q)
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.DiskMove, error) {
+		return h.MoveDisks(ctx, name, q)
+	})
 }
 
-// tuning says what would shorten a guest's pauses, and tune changes that in its definition.
+// tuning lists the changes that would shorten a guest's pauses.
 func (s *Server) tuning(r *http.Request, _ json.RawMessage) (any, error) {
-	return onItsHost(s, r, hosts.Host.Tune, nil)
+	return s.guestTuning(r, nil)
 }
 
+// tune applies those changes to the guest's definition, or reverts them.
 func (s *Server) tune(r *http.Request, q apiv1.TuneRequest) (any, error) {
-	return onItsHost(s, r, hosts.Host.Tune, &q)
+	return s.guestTuning(r, &q)
 }
 
-// onItsHost passes a request to the host that has the guest. A host that is asked with ?here answers for itself.
-func onItsHost[Q, A any](s *Server, r *http.Request, ask func(hosts.Host, context.Context, string, *Q) (A, error), q *Q) (A, error) {
+func (s *Server) guestTuning(r *http.Request, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
+	return onItsHost(s, r, func(ctx context.Context, h hosts.Host, name string) (apiv1.Tuning, error) {
+		return h.Tune(ctx, name, q)
+	})
+}
+
+// onItsHost calls ask with the host that has the guest in the request's path. With ?here, that is this host.
+func onItsHost[A any](s *Server, r *http.Request, ask func(context.Context, hosts.Host, string) (A, error)) (A, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), trialsTimeout)
 	defer cancel()
 	name, node := r.PathValue("domain"), s.Node
 	if !r.URL.Query().Has("here") {
 		st, err := s.caughtUp(ctx)
+		if err == nil {
+			node, err = s.hostOf(ctx, st, name)
+		}
 		if err != nil {
 			return *new(A), err
 		}
-		if node, err = s.hostOf(ctx, st, name); err != nil {
-			return *new(A), err
-		}
 	}
-	return ask(s.host(node), ctx, name, q)
+	return ask(ctx, s.host(node), name)
 }

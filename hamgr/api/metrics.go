@@ -154,9 +154,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(endedDesc, 1, u.Domain, u.Node)
 	}
 	for _, x := range c.s.AddOns {
-		x.Metrics(st, c.s.Agent, gauge, counter)
+		x.Metrics(st, c.s.Host, gauge, counter)
 	}
-	for name, x := range c.s.Agent.Stats() {
+	for name, x := range c.s.Host.Stats() {
 		if x.ReplicaDisk > 0 { // the guest runs elsewhere
 			gauge(replicaDesc, float64(x.ReplicaDisk), name)
 			continue

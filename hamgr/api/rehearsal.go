@@ -21,7 +21,7 @@ func (s *Server) rehearse(r *http.Request, q apiv1.RehearsalRequest) (any, error
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "invalid rehearsal timeout of %d s: it must be at most %v", q.TimeoutS, longestRehearsal)
 	}
 	if q.Node == s.Node {
-		return s.Agent.Rehearse(r.Context(), r.PathValue("domain"), q)
+		return s.Host.Rehearse(r.Context(), r.PathValue("domain"), q)
 	}
 	if q.Node == "" {
 		s.awaitThaw(r.Context(), r.PathValue("domain"))

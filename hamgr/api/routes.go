@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -11,15 +12,19 @@ import (
 // route is a request that the API takes.
 type route struct {
 	pattern string       // its method and path, as http.ServeMux has them
-	least   apiv1.Role   // the users who may make it; for onlyNodes: none
+	least   apiv1.Role   // the users who may make it; or onlyHosts, or anyNode
 	handler http.Handler // what it does
 	// does describes the route in docs/reference/openapi.yaml: "Request -> Response: Summary. Details. ?name=VALUE: Meaning."
 	// Request (optional) and Response are Go types. Response can also be nothing, text, octets or object.
 	does string
 }
 
-// onlyNodes is for requests of root on a node, and of the nodes themselves. These may make all others, too.
-const onlyNodes apiv1.Role = ""
+// These roles mark the routes that no user may call. Root on a node and the hosts may call every route.
+const (
+	onlyHosts apiv1.Role = ""
+	// anyNode also admits witnesses. A witness can be the leader, so it needs to ask hosts about their guests.
+	anyNode apiv1.Role = "node"
+)
 
 // routes are all there are. What a viewer may ask for has no secrets, and changes nothing; explain has hosts try whether a standby starts.
 func (s *Server) routes() []route {
@@ -62,75 +67,52 @@ func (s *Server) routes() []route {
 		{"POST /v1/nodes/{node}/drain", apiv1.Operator, s.onAnyLeader(taking(s.drain)), "DrainRequest -> core.Node: Start moving all protected guests off a host."},
 		{"POST /v1/nodes/{node}/undrain", apiv1.Operator, s.onAnyLeader(s.undrain), "core.Node: Return a drained host to service."},
 
-		{"DELETE /v1/nodes/{node}", onlyNodes, s.onLeader(s.afterKeyDeletion(s.removeNode)), "nothing: Remove a node from the cluster."},
-		{"POST /v1/managers", onlyNodes, s.onAnyLeader(s.chooseManagers), "Managers: Let the cluster choose its managers automatically."},
-		{"POST /v1/managers/{node}", onlyNodes, s.onLeader(s.addManager), "Managers: Make a node a manager. ?unasked: Mark the change as automatic. Nodes use this internally."},
-		{"DELETE /v1/managers/{node}", onlyNodes, s.decided(maxRequest, s.removeManager), "Managers: Remove a node from the managers."},
-		{"POST /v1/recover", onlyNodes, answer(taking(s.recover)), "RecoverRequest -> Managers: Recover a cluster that has permanently lost its quorum."},
-		{"GET /v1/users", onlyNodes, answer(s.users), "[]User: List the remote users."},
-		{"POST /v1/users", onlyNodes, s.onLeader(taking(s.addUser)), "User -> nothing: Add a remote user. The certificate replaces any earlier one of that user."},
-		{"DELETE /v1/users/{name}", onlyNodes, s.onLeader(s.removeUser), "nothing: Remove a remote user."},
-		{"GET /v1/state", onlyNodes, s.decided(maxRequest, s.unsealingState(s.lead(true, s.saveState))), "object: Export the cluster state. The response contains secrets."},
-		{"POST /v1/state/restore", onlyNodes, s.decided(maxState, s.sealingState(s.lead(false, taking(s.restoreState)))), "RestoreRequest -> RestoreResult: Restore an exported cluster state."},
+		{"DELETE /v1/nodes/{node}", anyNode, s.onLeader(s.afterKeyDeletion(s.removeNode)), "nothing: Remove a node from the cluster."},
+		{"POST /v1/managers", anyNode, s.onAnyLeader(s.chooseManagers), "Managers: Let the cluster choose its managers automatically."},
+		{"POST /v1/managers/{node}", anyNode, s.onLeader(s.addManager), "Managers: Make a node a manager. ?unasked: Mark the change as automatic. Nodes use this internally."},
+		{"DELETE /v1/managers/{node}", anyNode, s.decided(maxRequest, s.removeManager), "Managers: Remove a node from the managers."},
+		{"POST /v1/recover", anyNode, answer(taking(s.recover)), "RecoverRequest -> Managers: Recover a cluster that has permanently lost its quorum."},
+		{"GET /v1/users", anyNode, answer(s.users), "[]User: List the remote users."},
+		{"POST /v1/users", onlyHosts, s.onLeader(taking(s.addUser)), "User -> nothing: Add a remote user. The certificate replaces any earlier one of that user."},
+		{"DELETE /v1/users/{name}", anyNode, s.onLeader(s.removeUser), "nothing: Remove a remote user."},
+		{"GET /v1/state", onlyHosts, s.decided(maxRequest, s.unsealingState(s.lead(true, s.saveState))), "object: Export the cluster state. The response contains secrets."},
+		{"POST /v1/state/restore", onlyHosts, s.decided(maxState, s.sealingState(s.lead(false, taking(s.restoreState)))), "RestoreRequest -> RestoreResult: Restore an exported cluster state."},
 
-		{"POST /v1/guests/{domain}/disk-move", onlyNodes, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request until the move is done."},
-		{"POST /v1/guests/{domain}/snapshots", onlyNodes, s.afterCatchUp(taking(s.snapshot)), "SnapshotRequest -> Snapshot: Take a snapshot of a guest's replica. It contains secrets, and expires when it is no longer read. ?here: Look only on this host."},
-		{"POST /v1/protections/{domain}/backup-report", onlyNodes, s.onAnyLeader(taking(s.reportBackup)), "BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
-		{"POST /v1/snapshots/{id}", onlyNodes, answer(taking(s.readSnapshot)), "SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds the snapshot."},
+		{"POST /v1/guests/{domain}/disk-move", onlyHosts, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request until the move is done."},
+		{"POST /v1/guests/{domain}/snapshots", onlyHosts, s.afterCatchUp(taking(s.snapshot)), "SnapshotRequest -> Snapshot: Take a snapshot of a guest's replica. It contains secrets, and expires when it is no longer read. ?here: Look only on this host."},
+		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(taking(s.reportBackup)), "BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
+		{"POST /v1/snapshots/{id}", onlyHosts, answer(taking(s.readSnapshot)), "SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds the snapshot."},
 
-		{"GET /v1/nodes/{node}/chaos", onlyNodes, s.atNode(s.chaos), "Chaos: Get the fault that is active on a host, and the guests that a fault would affect."},
-		{"PUT /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.claimChaos)), "ChaosClaim -> Chaos: Reserve a host for one chaos campaign for 30 seconds."},
-		{"POST /v1/nodes/{node}/chaos", onlyNodes, s.atNode(taking(s.beginChaos)), "ChaosOrder -> nothing: Inject a fault on a host. The host reverts the fault automatically."},
+		{"GET /v1/nodes/{node}/chaos", onlyHosts, s.atNode(s.chaos), "Chaos: Get the fault that is active on a host, and the guests that a fault would affect."},
+		{"PUT /v1/nodes/{node}/chaos", onlyHosts, s.atNode(taking(s.claimChaos)), "ChaosClaim -> Chaos: Reserve a host for one chaos campaign for 30 seconds."},
+		{"POST /v1/nodes/{node}/chaos", onlyHosts, s.atNode(taking(s.beginChaos)), "ChaosOrder -> nothing: Inject a fault on a host. The host reverts the fault automatically."},
 
-		{"POST /v1/propose", onlyNodes, s.onLeader(taking(s.propose)), "core.Command -> nothing: Commit a command to the Raft log (internal)."},
-		{"POST /v1/hand-over", onlyNodes, answer(s.handOver), "nothing: Transfer leadership to another manager (internal)."},
-		{"GET /v1/log-status", onlyNodes, answer(s.logStatus), "LogStatus: Get the state of this node's Raft log (internal). Also works while the node is waiting to join."},
-		{"POST /v1/nodes/{node}/lost-log", onlyNodes, s.onLeader(taking(s.reportLostLog)), "core.Node -> nothing: Remove the vote of a node that has lost its Raft log (internal)."},
-		{"GET /v1/voters", onlyNodes, s.onAnyLeader(s.voters), "map[string]string: Get the managers' addresses, as confirmed by a majority (internal)."},
-		{"GET /v1/debug/goroutines", onlyNodes, answer(goroutines), "octets: Get the daemon's stack traces as text."},
-		{"GET /v1/agent/ca-key-status", onlyNodes, answer(s.caKeyStatus), "CAKeyStatus: Report whether this node has the CA key."},
-		{"GET /v1/agent/host-key", onlyNodes, answer(s.hostKey), "octets: Get the secret key that hides guest definitions from witnesses."},
-		{"GET /v1/agent/domains/{name}", onlyNodes, answer(s.agentDomain), "DomainInfo: Describe a guest on this host. ?index=N: Wait until the host has applied this log index."},
-		{"GET /v1/agent/domains/{name}/definition", onlyNodes, answer(s.sealedDefinition), "string: Get a guest's domain XML, including secrets. A witness receives it encrypted."},
-		{"GET /v1/agent/domains/{name}/needs", onlyNodes, answer(s.sealedNeeds), "GuestNeeds: Get what a running guest requires from a backup host. ?copy-shared: Also replicate disks on shared storage."},
-		{"POST /v1/agent/backup-check", onlyNodes, answer(taking(s.sealedBackupCheck)), "GuestNeeds -> []string: Check whether this host can be a guest's backup host. Lists what would differ for the guest. ?try: Also start a test replica briefly."},
-		{"GET /v1/agent/domains/{name}/copies", onlyNodes, ofGuest(s.Agent.DiskCopies), "[]DiskCopy: List the copies of a guest's disks on this host."},
-		{"POST /v1/agent/domains/{name}/replica", onlyNodes, answer(taking(s.followGuest)), "GuestChange -> []string: Apply a change of the guest to its replica. Lists the remaining differences."},
-		{"POST /v1/agent/domains/{name}/replica/snapshots", onlyNodes, answer(s.snapshotReplica), "Snapshot: Take a snapshot of the replica on this host. ?generation=N: The expected generation."},
-		{"POST /v1/agent/domains/{name}/replica/checksums", onlyNodes, answer(taking(s.replicaChecksums)), "ChecksumRequest -> octets: Read block checksums of this host's replica, bypassing the page cache."},
-		{"PUT /v1/agent/domains/{name}/connections", onlyNodes, answer(taking(s.noteConnections)), "[]Connection -> nothing: Store the TCP connections to reset if this host boots the guest."},
-		{"GET /v1/agent/domains/{name}/bridges", onlyNodes, ofGuest(s.Agent.Bridges), "[]Bridge: List a running guest's bridges. They send probes to other hosts for a few seconds."},
-		{"POST /v1/agent/bridges", onlyNodes, answer(taking(s.compareBridges)), "BridgeCheck -> []string: List how this host's bridges differ from a guest's current ones."},
-		{"POST /v1/agent/probe", onlyNodes, answer(taking(s.agentProbe)), "core.Probe -> nothing: Run a health probe from this host. The error contains the reason if the probe fails."},
-		{"GET /v1/agent/paths", onlyNodes, answer(s.agentPaths), "Paths: Test the network from this node to the others. ?to=NODE: Test only this node. Can be repeated."},
-		{"GET /v1/agent/domains/{name}/failovers", onlyNodes, answer(s.agentFailovers), "[]Failover: List the failovers that brought a guest to this host."},
-		{"GET /v1/agent/receivers", onlyNodes, known(s.ownReceivers), "[]AlarmReceiver: List this node's alarm receivers and their delivery failures."},
-		{"POST /v1/agent/alarm-test", onlyNodes, answer(s.testOwnAlarms), "[]AlarmTest: Send a test alarm from this node."},
-		{"GET /v1/agent/stats", onlyNodes, known(s.Agent.Stats), "map[string]Stats: Get replication statistics for the guests on this host."},
-		{"GET /v1/agent/room", onlyNodes, known(s.Agent.Room), "Room: Get this host's free capacity. A witness returns null."},
-		{"GET /v1/agent/history", onlyNodes, answer(s.agentHistory), "History: Get this host's measurements. ?domain=NAME: Return only this guest."},
-		{"GET /v1/agent/guests", onlyNodes, ofHost(s.Agent.Guests), "[]HostGuest: List the guests on this host."},
-		{"GET /v1/agent/scale", onlyNodes, known(s.Agent.ScaleStats), "map[string]ScaleStats: Get statistics for the scale group members on this host."},
-		{"GET /v1/agent/domains/{name}/flows", onlyNodes, ofGuest(s.Agent.Flows), "[]steer.Known: List the flows of a scale group member on this host."},
-		{"GET /v1/agent/domains/{name}/addresses", onlyNodes, ofGuest(s.Agent.Addresses), "[][]string: List the addresses that a scale group member has announced, by interface."},
-		{"POST /v1/agent/domains/{name}/flows", onlyNodes, answer(s.agentInform), "nothing: Make this host learn the flows of the group's other members. ?version=N: The version of the group."},
-		{"POST /v1/agent/functions/{name}", onlyNodes, http.HandlerFunc(s.joinFunction), "nothing: Upgrade the connection to the protocol for network functions on this host."},
-		{"POST /v1/agent/functions/{name}/meet", onlyNodes, answer(taking(s.meetFunction)), "FunctionMeeting -> FunctionMeeting: Pair a network function's primary with its backup on this host."},
-		{"GET /v1/agent/guest-reports", onlyNodes, ofHost(s.Agent.Sightings), "[]core.GuestReport: Get what this host knows about its guests."},
+		{"POST /v1/propose", anyNode, s.onLeader(taking(s.propose)), "core.Command -> nothing: Commit a command to the Raft log (internal)."},
+		{"POST /v1/hand-over", anyNode, answer(s.handOver), "nothing: Transfer leadership to another manager (internal)."},
+		{"GET /v1/log-status", anyNode, answer(s.logStatus), "LogStatus: Get the state of this node's Raft log (internal). Also works while the node is waiting to join."},
+		{"POST /v1/nodes/{node}/lost-log", anyNode, s.onLeader(taking(s.reportLostLog)), "core.Node -> nothing: Remove the vote of a node that has lost its Raft log (internal)."},
+		{"GET /v1/voters", anyNode, s.onAnyLeader(s.voters), "map[string]string: Get the managers' addresses, as confirmed by a majority (internal)."},
+		{"GET /v1/debug/goroutines", onlyHosts, answer(goroutines), "octets: Get the daemon's stack traces as text."},
+		{"GET /v1/agent/ca-key-status", anyNode, answer(s.caKeyStatus), "CAKeyStatus: Report whether this node has the CA key."},
+		{"GET /v1/agent/host-key", onlyHosts, answer(s.hostKey), "octets: Get the secret key that hides guest definitions from witnesses."},
+		{"POST /v1/agent/backup-check", anyNode, answer(taking(s.sealedBackupCheck)), "GuestNeeds -> []string: Check whether this host can be a guest's backup host. Lists what would differ for the guest. ?try: Also start a test replica briefly."},
+		{"GET /v1/agent/receivers", anyNode, answer(s.listReceivers), "[]AlarmReceiver: List this node's alarm receivers and their delivery failures."},
+		{"POST /v1/agent/alarm-test", anyNode, answer(s.testOwnAlarms), "[]AlarmTest: Send a test alarm from this node."},
+		{"POST /v1/agent/functions/{name}", onlyHosts, http.HandlerFunc(s.joinFunction), "nothing: Upgrade the connection to the protocol for network functions on this host."},
 	}
 	for _, x := range s.AddOns {
 		x.Routes(s.addOn(), func(pattern string, least apiv1.Role, h http.Handler, does string) {
 			all = append(all, route{pattern, least, h, does})
 		})
 	}
-	return s.markingStale(all)
+	return s.markingStale(append(all, s.hostRoutes()...))
 }
 
 // allows says whether a user with a role may make the request. What a monitor may do, an operator may do as well, and a viewer not.
 func (r route) allows(role apiv1.Role) bool {
 	switch role {
 	case apiv1.Operator:
-		return r.least != onlyNodes
+		return slices.Contains(apiv1.Roles, r.least)
 	case apiv1.Viewer, apiv1.Monitor:
 		return r.least == role
 	}

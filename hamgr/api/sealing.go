@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/saved"
 )
@@ -39,36 +40,34 @@ func (s *Server) seal(guest, definition string) (string, error) {
 
 // sealForCaller seals a definition if a witness has asked for it. If that is impossible, the witness only gets the
 // definition while it is the leader, because no guest could get a backup host otherwise.
-func (s *Server) sealForCaller(r *http.Request, guest, definition string) (string, error) {
-	if definition == "" || !s.fromWitness(r) {
+func (s *Server) sealForCaller(ctx context.Context, guest, definition string) (string, error) {
+	if definition == "" || !s.fromWitness(ctx) {
 		return definition, nil
 	}
 	text, err := s.seal(guest, definition)
 	if err != nil || identity.IsSealed(text) {
 		return text, err
 	}
-	who, _ := credential(r.Context())
+	who, _ := credential(ctx)
 	if leader, _ := s.Cluster.Leader(); leader != who.Name || s.Cluster.State().Index == 0 {
 		return "", apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness and may not read definitions", who.Name)
 	}
 	return text, nil
 }
 
-func (s *Server) sealedDefinition(r *http.Request, _ json.RawMessage) (any, error) {
-	definition, err := s.Agent.Definition(r.Context(), r.PathValue("name"))
+func (s *Server) sealedDefinition(ctx context.Context, name string) (string, error) {
+	definition, err := s.Host.Definition(ctx, name)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	return s.sealForCaller(r, r.PathValue("name"), definition)
+	return s.sealForCaller(ctx, name, definition)
 }
 
-func (s *Server) sealedNeeds(r *http.Request, in json.RawMessage) (any, error) {
-	out, err := s.agentNeeds(r, in)
-	if err != nil {
-		return nil, err
+func (s *Server) sealedNeeds(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
+	needs, err := s.Host.Needs(ctx, name, copyShared)
+	if err == nil {
+		needs.XML, err = s.sealForCaller(ctx, needs.Domain, needs.XML)
 	}
-	needs := out.(apiv1.GuestNeeds)
-	needs.XML, err = s.sealForCaller(r, needs.Domain, needs.XML)
 	return needs, err
 }
 
@@ -77,12 +76,13 @@ func (s *Server) sealedNeeds(r *http.Request, in json.RawMessage) (any, error) {
 func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
 	st := s.Cluster.State()
 	vouched := q.XML == "" || identity.IsSealed(q.XML) || q.XML == st.Definitions[q.Domain]
-	if !vouched && s.fromWitness(r) {
-		if text, err := s.sealForCaller(r, q.Domain, q.XML); err != nil || identity.IsSealed(text) {
+	if !vouched && s.fromWitness(r.Context()) {
+		if text, err := s.sealForCaller(r.Context(), q.Domain, q.XML); err != nil || identity.IsSealed(text) {
 			return nil, apiv1.Failure(apiv1.CodeRefused, "", "a witness may only pass on a definition that a host has encrypted")
 		}
 	}
-	return s.backupCheck(r, q)
+	q.Try = r.URL.Query().Has("try")
+	return s.Host.Differences(r.Context(), q)
 }
 
 // unsealingState makes a saved state independent of this cluster's keys. The leader may be a witness, so the host
@@ -162,26 +162,20 @@ func UnsealState(st core.State, who *identity.Identity) core.State {
 	return st
 }
 
-// Unsealing returns an agent that also accepts sealed definitions when it checks whether it can take a guest.
-func Unsealing(a Agent, who *identity.Identity) Agent { return unsealingAgent{a, who} }
-
-type unsealingAgent struct {
-	Agent
-	who *identity.Identity
-}
-
-// CanTake implements hosts.Host.
-func (a unsealingAgent) CanTake(ctx context.Context, g apiv1.GuestNeeds) (err error) {
-	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
-		return err
+// UnsealingHost returns a copy of h that also accepts sealed definitions when it checks whether it can take a guest.
+func UnsealingHost(h hosts.Host, who *identity.Identity) hosts.Host {
+	unsealing := h
+	unsealing.CanTake = func(ctx context.Context, g apiv1.GuestNeeds) (err error) {
+		if g.XML, err = who.Unseal(g.Domain, g.XML); err != nil {
+			return err
+		}
+		return h.CanTake(ctx, g)
 	}
-	return a.Agent.CanTake(ctx, g)
-}
-
-// Differences implements hosts.Host.
-func (a unsealingAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) (_ []string, err error) {
-	if g.XML, err = a.who.Unseal(g.Domain, g.XML); err != nil {
-		return nil, err
+	unsealing.Differences = func(ctx context.Context, g apiv1.GuestNeeds) (_ []string, err error) {
+		if g.XML, err = who.Unseal(g.Domain, g.XML); err != nil {
+			return nil, err
+		}
+		return h.Differences(ctx, g)
 	}
-	return a.Agent.Differences(ctx, g)
+	return unsealing
 }

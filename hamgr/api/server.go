@@ -22,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/saved"
@@ -29,13 +30,13 @@ import (
 	"github.com/hamgr/hamgr/internal/logs"
 )
 
-// Server answers for one node. Node, Cluster, Agent, Liveness, View, Candidates, Alarms and Network must be set before
+// Server answers for one node. Node, Cluster, Host, Liveness, View, Candidates, Alarms and Network must be set before
 // Handler is called, and not changed after.
 type Server struct {
 	Node     string
 	Name     string // of the cluster, as configured; for saved states
 	Cluster  Cluster
-	Agent    Agent
+	Host     hosts.Host                     // answers the requests to this node
 	Liveness func() map[string]NodeLiveness // of the other nodes; a new map each time
 	View     func() core.View               // what the leader decides by, on the leader
 
@@ -54,6 +55,11 @@ type Server struct {
 	Log      *slog.Logger                                // receives a warning for each denied request; may be nil
 
 	Registry *prometheus.Registry // where /metrics comes from; one of its own if nil
+
+	// Agent replaces Host if it is set.
+	//
+	// Deprecated: Set Host instead.
+	Agent Agent
 
 	peer       func(addr string) *client.Client // of the node at a management address; tests replace it
 	leaderWait time.Duration                    // leaderWait if 0
@@ -79,6 +85,7 @@ const (
 
 // Handler has all routes. It may be called once.
 func (s *Server) Handler() http.Handler {
+	s.adoptAgent()
 	if s.peer == nil {
 		s.peer = func(addr string) *client.Client { return client.NewPeerClient(s.Endpoint, addr) }
 	}
@@ -200,7 +207,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	var network []apiv1.CheckResult
 	var others sync.WaitGroup
 	others.Go(func() { network = s.Network.Check(r.Context()) })
-	own := s.Agent.Check(r.Context())
+	own := s.Host.Check(r.Context())
 	others.Wait()
 	return slices.Concat([]apiv1.CheckResult{managers}, network, own), nil
 }

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -27,7 +26,7 @@ func (s *Server) snapshot(r *http.Request, q apiv1.SnapshotRequest) (any, error)
 	ctx, cancel := context.WithTimeout(r.Context(), q.Timeout())
 	defer cancel()
 	if r.URL.Query().Has("here") {
-		return s.Agent.Snapshot(ctx, r.PathValue("domain"), q)
+		return s.Host.Snapshot(ctx, r.PathValue("domain"), q)
 	}
 	p, err := s.protection(r)
 	if err != nil {
@@ -89,14 +88,6 @@ func (s *Server) reportBackup(r *http.Request, q apiv1.BackupReport) (any, error
 		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
 	}
 	return nil, s.agree(r.Context(), c)
-}
-
-func (s *Server) snapshotReplica(r *http.Request, _ json.RawMessage) (any, error) {
-	generation, err := number(r, "generation", "pass the generation of the protection")
-	if err != nil {
-		return nil, err
-	}
-	return s.Agent.SnapshotReplica(r.Context(), r.PathValue("name"), generation)
 }
 
 func (s *Server) readSnapshot(r *http.Request, q apiv1.SnapshotRead) (any, error) {

@@ -72,7 +72,7 @@ func TestStatusDoesNotWait(t *testing.T) {
 	for limit := time.Now().Add(20 * time.Second); len(asked) == 0; tries++ { // on a busy machine its time may be over before it has asked
 		start := time.Now()
 		s, err := w.client("h2").Status(t.Context())
-		if took := time.Since(start); err != nil || s.Protections[0].Stats != nil || took < hosts.Soon || took > 10*hosts.Soon {
+		if took := time.Since(start); err != nil || s.Protections[0].Stats != nil || took < hosts.QuickTimeout || took > 10*hosts.QuickTimeout {
 			t.Errorf("%+v, %v after %s", s, err, took)
 		}
 		if time.Now().After(limit) {

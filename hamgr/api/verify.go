@@ -37,14 +37,10 @@ func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 		q.Node = p.Primary
 	}
 	if q.Node == s.Node {
-		return s.Agent.Verify(r.Context(), r.PathValue("domain"), q)
+		return s.Host.Verify(r.Context(), r.PathValue("domain"), q)
 	}
 	if _, known := state.Nodes[q.Node]; !known {
 		return nil, unknownNode(q.Node)
 	}
 	return s.host(q.Node).Verify(r.Context(), r.PathValue("domain"), q)
-}
-
-func (s *Server) replicaChecksums(r *http.Request, q apiv1.ChecksumRequest) (any, error) {
-	return s.Agent.ReplicaChecksums(r.Context(), r.PathValue("name"), q)
 }

@@ -24,7 +24,7 @@ const (
 // look is what GET /v1/status answers, as of a moment ago at most. One look serves all who wait here.
 func (s *Server) look() apiv1.Status {
 	return s.looks.get(s.Cluster.State().Index, func() apiv1.Status {
-		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.Soon)
+		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.QuickTimeout)
 		defer cancel()
 		r := http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/v1/status"}, Header: http.Header{}}
 		out, _ := s.status(r.WithContext(ctx), nil)

@@ -39,7 +39,7 @@ func TestTypesDoNotNeedHTTP(t *testing.T) {
 func TestLowLevelPackagesDoNotImportTheClient(t *testing.T) {
 	lowLevel := []string{
 		"./bufferqdisc/...", "./detector/...", "./qmp/...", "./storage/...",
-		"./hamgr/alarm", "./hamgr/internal/history", "./hamgr/tickle",
+		"./hamgr/alarm", "./hamgr/hosts", "./hamgr/netcheck", "./hamgr/internal/history", "./hamgr/tickle",
 	}
 	for pkg, deps := range dependencies(t, lowLevel...) {
 		if slices.Contains(deps, module+"hamgr/client") {

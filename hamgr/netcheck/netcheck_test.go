@@ -34,7 +34,7 @@ func TestCheck(t *testing.T) {
 		check.Must(t, err)
 		n := &Network{Node: name, Endpoint: &transport.Endpoint{Addr: addr, Port: port, Identity: who}, State: func() core.State { return state }}
 		n.Heard = func() map[string]detector.PeerStatus { return nil }
-		n.Host = func(to core.Node) hosts.Host { return asked{Network: all[to.Name]} }
+		n.Host = func(to core.Node) hosts.Host { return hosts.Local(asked{Network: all[to.Name]}) }
 		all[name] = n
 		if name == "h3" {
 			ln, err := net.Listen("tcp", fmt.Sprint(addr, ":", port))
@@ -88,7 +88,6 @@ func listen(t *testing.T, n *Network) {
 
 // asked is how one node of the test asks another one.
 type asked struct {
-	hosts.Host
 	*Network
 }
 

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/test/check"
@@ -35,12 +35,12 @@ type fakeHost struct{}
 func (fakeHost) Register(*cluster.Config)      {}
 func (fakeHost) Watch(*detector.Config, Parts) {}
 
-func (fakeHost) Start(n *Node, part Parts) (api.Agent, error) {
+func (fakeHost) Start(n *Node, part Parts) (hosts.Host, error) {
 	part("host", n.Join)
-	return fakeAgent{newNoGuests(n.Config, n.Network)}, nil
+	return newNoGuests(n.Config, n.Network).With(fakeAgent{}), nil
 }
 
-type fakeAgent struct{ noGuests }
+type fakeAgent struct{}
 
 func (fakeAgent) Definition(context.Context, string) (string, error) { return secretXML, nil }
 
@@ -59,7 +59,7 @@ type observed struct {
 	node chan *Node
 }
 
-func (o observed) Start(n *Node, part Parts) (api.Agent, error) {
+func (o observed) Start(n *Node, part Parts) (hosts.Host, error) {
 	o.node <- n
 	return o.Role.Start(n, part)
 }

@@ -150,7 +150,7 @@ func TestAccessRules(t *testing.T) {
 		t.Fatalf("got the columns %v in docs/security.md, want one for each kind of caller", columns)
 	}
 	addOns := []addon.AddOn{scale.AddOn{}, function.AddOn{}}
-	m.routes = (&api.Server{Agent: fakeAgent{noGuests{Host: h1.Host(h1.State().Nodes["h2"])}}, Registry: prometheus.NewRegistry(), AddOns: addOns}).Routes()
+	m.routes = (&api.Server{Registry: prometheus.NewRegistry(), AddOns: addOns}).Routes()
 
 	t.Run("with a leader", func(t *testing.T) { m.compare(t, h1, true) })
 	h2.stop()

@@ -27,6 +27,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/function"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
@@ -119,9 +120,9 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	if err != nil {
 		return err
 	}
-	a = api.Unsealing(a, who)
+	a = api.UnsealingHost(a, who)
 	n.agent.Store(&a)
-	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Agent: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
+	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Host: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
 		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log,
 		AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}}
 	part("api", func(ctx context.Context) error { return n.serveAPI(ctx, srv.Handler()) })
@@ -161,8 +162,8 @@ type Node struct {
 	detector *detector.Detector
 	alarms   *alarm.Alarms
 
-	agent      atomic.Pointer[api.Agent] // of this node, when it has started
-	check      atomic.Value              // func(), which returns if the node does not hang
+	agent      atomic.Pointer[hosts.Host] // of this node, when it has started
+	check      atomic.Value               // func(), which returns if the node does not hang
 	candidates *cluster.Candidates
 
 	deletingKey  atomic.Bool // see deleteCAKey
@@ -177,7 +178,7 @@ func (n *Node) Host(of core.Node) hosts.Host {
 	if own := n.agent.Load(); own != nil && of.Name == n.Config.Node {
 		return *own
 	}
-	return hosts.Over(client.NewPeerClient(n.Endpoint, of.Addr))
+	return rpc.Over(client.NewPeerClient(n.Endpoint, of.Addr))
 }
 
 // Check has the watchdog call f, which returns if the node does not hang.
@@ -383,7 +384,7 @@ type Role interface {
 	// Watch completes how this node and the others watch each other. Nothing here may take long.
 	Watch(d *detector.Config, part Parts)
 	// Start starts the rest, and returns the API's part of it. It has to call Node.Join.
-	Start(n *Node, part Parts) (api.Agent, error)
+	Start(n *Node, part Parts) (hosts.Host, error)
 }
 
 // Parts has f run beside the others until the context ends. If f fails before, so does the node.

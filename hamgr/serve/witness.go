@@ -11,14 +11,13 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
-	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -41,7 +40,7 @@ func (Witness) Register(c *cluster.Config) { c.Witness = true }
 func (Witness) Watch(d *detector.Config, _ Parts) { d.MemoryFree = func() uint64 { return 0 } }
 
 // Start implements Role.
-func (Witness) Start(n *Node, part Parts) (api.Agent, error) {
+func (Witness) Start(n *Node, part Parts) (hosts.Host, error) {
 	part("witness", func(ctx context.Context) error {
 		if err := n.Join(ctx); err != nil {
 			return err
@@ -112,29 +111,19 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	return nil
 }
 
-// noGuests is the api.Agent of a witness. It answers the requests that apply to every node, and rejects the others.
-type noGuests struct {
-	hosts.Host
-	network hosts.Network
-	cfg     config.Config
-}
+// noGuests implements the host requests that a witness answers.
+type noGuests struct{ cfg config.Config }
 
-// newNoGuests embeds a client that cannot load its identity, so each request about a guest fails without being sent.
-func newNoGuests(cfg config.Config, network hosts.Network) noGuests {
-	refuse := func() (*identity.Identity, error) {
-		return nil, apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list",
-			"%s is a witness, and has no guests", cfg.Node)
-	}
-	return noGuests{hosts.Over(client.NewClient("https://witness", refuse)), network, cfg}
+// newNoGuests returns the hosts.Host of a witness. Requests about a particular guest fail.
+func newNoGuests(cfg config.Config, network *netcheck.Network) hosts.Host {
+	err := apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list",
+		"%s is a witness, and has no guests", cfg.Node)
+	return hosts.Failing(err).With(noGuests{cfg}, network)
 }
 
 func (noGuests) Guests(context.Context) ([]apiv1.HostGuest, error)     { return nil, nil }
 func (noGuests) Sightings(context.Context) ([]core.GuestReport, error) { return nil, nil }
 func (noGuests) Failovers(string) ([]apiv1.Failover, error)            { return nil, nil }
-
-func (w noGuests) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
-	return w.network.Paths(ctx, to)
-}
 
 func (noGuests) ServeFunction(_ string, conn io.ReadWriteCloser) error { return conn.Close() }
 

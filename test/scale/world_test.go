@@ -159,7 +159,7 @@ func (h *host) begin() {
 	h.starts++
 	w := h.world
 	c := node.Config{Name: h.name, RunDir: w.TempDir(), Log: slog.New(slog.NewTextHandler(story{w, h.name}, &slog.HandlerOptions{Level: slog.LevelWarn}))}
-	c.Host = func(at core.Node) hosts.Host { return other{w: w, at: at} }
+	c.Host = func(at core.Node) hosts.Host { return hosts.Local(other{w: w, at: at}) }
 	c.Lease = func(core.State) time.Time {
 		if h.dead.Load() {
 			return time.Time{}
@@ -191,7 +191,6 @@ func (s story) Write(b []byte) (int, error) {
 
 // other is a host as the others ask it.
 type other struct {
-	hosts.Host
 	w  *world
 	at core.Node
 }

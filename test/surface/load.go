@@ -35,6 +35,7 @@ type tree struct {
 	fset     *token.FileSet
 	packages []*source // each after those that it imports
 	funcs    map[types.Object]*function
+	spelled  map[string]types.Type // the types of host requests, by the names that spell gave them
 }
 
 // function is one that has a name.
@@ -64,6 +65,7 @@ func load(dir string) (*tree, error) {
 		exports[p.ImportPath] = p.Export
 	}
 	t := &tree{dir: dir, fset: token.NewFileSet(), funcs: map[types.Object]*function{}}
+	t.spelled = map[string]types.Type{}
 	outside := importer.ForCompiler(t.fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 	for _, p := range all {
 		if !p.ours() {

@@ -60,6 +60,7 @@ func collect(dir string) (*list, error) {
 		return nil, err
 	}
 	l.routes()
+	l.hostRequests()
 	l.configuration()
 	l.alarms()
 	l.names()

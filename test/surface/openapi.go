@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"go/ast"
@@ -34,7 +33,11 @@ func (l *list) noteRow(s *source, pattern string, entry ast.Node) {
 	}
 	role, does := s.Types[cells[1]].Value, s.Types[cells[3]].Value
 	if role != nil && does != nil {
-		l.rows = append(l.rows, routeRow{pattern, cmp.Or(constant.StringVal(role), "root"), constant.StringVal(does)})
+		name := constant.StringVal(role)
+		if name == "" || name == "node" { // api.onlyHosts and api.anyNode
+			name = "root"
+		}
+		l.rows = append(l.rows, routeRow{pattern, name, constant.StringVal(does)})
 	}
 }
 

@@ -19,6 +19,9 @@ func newSchemas(t *tree) *schemas { return &schemas{t, object{}} }
 // lookup resolves a type as it is written in a route's description. A name without a package is looked up in the
 // packages apiv1 and api.
 func (s *schemas) lookup(name string) types.Type {
+	if t := s.spelled[name]; t != nil {
+		return t
+	}
 	for prefix, wrap := range map[string]func(types.Type) types.Type{
 		"[]":          func(t types.Type) types.Type { return types.NewSlice(t) },
 		"map[string]": func(t types.Type) types.Type { return types.NewMap(types.Typ[types.String], t) },

@@ -15,7 +15,6 @@ import (
 
 // other is another host, as far as a primary asks it.
 type other struct {
-	hosts.Host
 	takes error
 	hears func(apiv1.BridgeCheck) ([]string, error)
 }
@@ -48,7 +47,7 @@ func TestAskOthers(t *testing.T) {
 		{"nobody knows", nil, errors.New("it is older"), false, ""},
 	} {
 		j.node.Host = func(host core.Node) hosts.Host {
-			return &other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
+			return hosts.Local(&other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
 				switch {
 				case host.Name == "h3":
 					return nil, c.h3
@@ -58,7 +57,7 @@ func TestAskOthers(t *testing.T) {
 					return nil, c.h3
 				}
 				return c.h2, nil
-			}}
+			}})
 		}
 		confirmed, why := j.network.testBroadcasts(t.Context(), []domain.NIC{{Tap: "vnet0", Bridge: "br0"}})
 		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {

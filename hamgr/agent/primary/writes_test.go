@@ -84,7 +84,7 @@ func TestBackupCouldNotBootIt(t *testing.T) {
 		{errors.New("no answer"), []core.Kind{core.Degraded}},
 		{nil, []core.Kind{core.Degraded, core.FullyProtected}},
 	} {
-		j.node.Host = func(core.Node) hosts.Host { return &other{takes: s.err} }
+		j.node.Host = func(core.Node) hosts.Host { return hosts.Local(&other{takes: s.err}) }
 		j.stream.askStart(t.Context(), apiv1.GuestNeeds{Domain: "g1"}, "h2")
 		if len(s.want) == 1 && !strings.HasPrefix(j.degraded.unbootable.get(), "h2 could not boot it now: 100 huge pages") {
 			t.Errorf("%v: people would be told %q", s.err, j.degraded.unbootable.get())

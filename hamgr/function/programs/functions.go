@@ -44,15 +44,9 @@ const (
 	soon = 20 * time.Millisecond
 )
 
-// agent answers about guests, and checks the host.
-type agent interface {
-	hosts.Agent
-	Check(ctx context.Context) []apiv1.CheckResult
-}
-
 // Functions are those of this host, which asks them before its agent.
 type Functions struct {
-	agent
+	agent hosts.Host // answers about guests
 
 	node    *node.Node
 	began   time.Time
@@ -115,7 +109,7 @@ func (c *conn) pass() {
 }
 
 // New has nothing until Run.
-func New(n *node.Node, guests agent) *Functions {
+func New(n *node.Node, guests hosts.Host) *Functions {
 	return &Functions{agent: guests, node: n, began: time.Now(), changed: make(chan struct{}, 1), all: map[string]*one{}}
 }
 

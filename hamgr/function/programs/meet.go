@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -41,12 +42,14 @@ func (f *Functions) meet(ctx context.Context, s core.State, name string, x *one,
 	work.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, meetTimeout)
 		defer cancel()
-		port, peer, err := f.node.Host(host).MeetFunction(ctx, name, generation, own)
+		q := apiv1.FunctionMeeting{Generation: generation, Certificate: own}
+		peer, err := f.node.Host(host).MeetFunction(ctx, name, q)
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		x.pair = meeting{}
 		if err == nil {
-			x.pair = meeting{generation: generation, peer: peer, address: net.JoinHostPort(host.Addr, strconv.Itoa(int(port)))}
+			address := net.JoinHostPort(host.Addr, strconv.Itoa(int(peer.Port)))
+			x.pair = meeting{generation: generation, peer: peer.Certificate, address: address}
 		} else {
 			f.node.Log.Info("the peer of a network function is not ready", "function", name, "host", host.Name, "err", err)
 		}
@@ -56,7 +59,10 @@ func (f *Functions) meet(ctx context.Context, s core.State, name string, x *one,
 
 // MeetFunction has the program here take the log of a master with that certificate, and says where, and by which certificate it is known itself. It
 // returns when the program is ready for it.
-func (f *Functions) MeetFunction(ctx context.Context, name string, generation uint64, peer string) (port uint16, certificate string, err error) {
+func (f *Functions) MeetFunction(ctx context.Context, name string, q apiv1.FunctionMeeting) (
+	apiv1.FunctionMeeting, error,
+) {
+	generation, peer := q.Generation, q.Certificate
 	f.mu.Lock()
 	x := f.one(name)
 	if generation >= x.pair.generation {
@@ -68,12 +74,12 @@ func (f *Functions) MeetFunction(ctx context.Context, name string, generation ui
 		here := f.here(name)
 		switch {
 		case here != nil && here.Generation == generation && here.Peer == peer:
-			return here.Port, here.Certificate, nil
+			return apiv1.FunctionMeeting{Generation: generation, Certificate: here.Certificate, Port: here.Port}, nil
 		case here != nil && here.Generation > generation:
-			return 0, "", fmt.Errorf("%s is at generation %d here, which is newer than %d", name, here.Generation, generation)
+			return q, fmt.Errorf("%s is at generation %d here, which is newer than %d", name, here.Generation, generation)
 		}
 		if node.Sleep(ctx, soon/4) != nil {
-			return 0, "", fmt.Errorf("the program of %s on %s has not received generation %d yet", name, f.node.Name, generation)
+			return q, fmt.Errorf("the program of %s on %s has not received generation %d yet", name, f.node.Name, generation)
 		}
 	}
 }

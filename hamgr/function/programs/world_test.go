@@ -42,16 +42,6 @@ type host struct {
 	program *counter
 }
 
-// other is a host as the others ask it.
-type other struct {
-	hosts.Host
-	f *Functions
-}
-
-func (o other) MeetFunction(ctx context.Context, name string, generation uint64, certificate string) (uint16, string, error) {
-	return o.f.MeetFunction(ctx, name, generation, certificate)
-}
-
 func newWorld(t *testing.T, names ...string) *world {
 	w := &world{t: t, hosts: map[string]*host{}}
 	for i, name := range names {
@@ -78,9 +68,9 @@ func (h *host) begin() {
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &node.Node{Cluster: h.world, Config: node.Config{
 		Name: h.name, Log: slog.New(slog.DiscardHandler), Lease: func(core.State) time.Time { return time.Now().Add(time.Second) },
-		Host: func(to core.Node) hosts.Host { return other{f: h.at(to.Name)} },
+		Host: func(to core.Node) hosts.Host { return hosts.Local(h.at(to.Name)) },
 	}}
-	f := New(n, nil)
+	f := New(n, hosts.Local())
 	h.mu.Lock()
 	h.agent = f
 	h.mu.Unlock()

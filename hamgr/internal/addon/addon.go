@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-// AddOn is what the API has of one. A host runs its loop beside the agent, and asks it before the agent about its names (hosts.Agent).
+// AddOn is what the API has of one. A host runs its loop beside the agent, and asks it before the agent about its names.
 type AddOn interface {
 	// Routes adds the requests that people make about it. least: the users who may; does: what it takes, what it answers, and what has happened then.
 	Routes(s Server, add func(pattern string, least apiv1.Role, h http.Handler, does string))

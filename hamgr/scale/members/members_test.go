@@ -58,7 +58,6 @@ func TestShutDownTwice(t *testing.T) {
 
 // other is a host that has fw2, and perhaps runs it.
 type other struct {
-	hosts.Host
 	runs bool
 }
 
@@ -71,7 +70,7 @@ func TestRunsElsewhere(t *testing.T) {
 	for _, moved := range []bool{true, false} {
 		b := &button{info: domain.Info{Name: "fw2", UUID: "2", State: "shut off"}}
 		m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
-			Host: func(n core.Node) hosts.Host { return other{runs: moved && n.Name == "h3"} }}, agreeing{}))
+			Host: func(n core.Node) hosts.Host { return hosts.Local(other{runs: moved && n.Name == "h3"}) }}, agreeing{}))
 		m.guests = b
 		g := group()
 		g.Members[1].Phase = core.MemberStarting

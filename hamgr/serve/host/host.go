@@ -12,7 +12,6 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain"
@@ -65,12 +64,12 @@ func (h *host) Watch(d *detector.Config, part serve.Parts) {
 	part("memory", h.watchMemory)
 }
 
-func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
+func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
 	var allSwitches switches.All
 	for _, c := range h.cfg.Switches {
 		s, err := c.Open()
 		if err != nil {
-			return nil, err
+			return hosts.Host{}, err
 		}
 		allSwitches = append(allSwitches, s)
 	}
@@ -83,7 +82,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 		EncryptInput: h.cfg.EncryptInput,
 	}, n)
 	a, scaled := agent.New(here), members.New(here)
-	functions := programs.New(here, a)
+	functions := programs.New(here, hosts.Local(a))
 	a.Restores = scaled.Restoring
 	part("agent", func(ctx context.Context) error {
 		connecting, cancel := context.WithTimeout(ctx, libvirtTimeout)
@@ -106,11 +105,8 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (api.Agent, error) {
 		return a.Run(ctx, libvirt, scaled.Run, functions.Run)
 	})
 	n.Check(a.Responds)
-	return struct {
-		*programs.Functions // passes requests about guests on to the agent
-		*members.Members
-		hosts.Network
-	}{functions, scaled, n.Network}, nil
+	// Network functions come first, and pass requests about other names on to the agent.
+	return hosts.Local(functions, a, scaled, n.Network), nil
 }
 
 // join waits until this host has registered with the cluster. After joinTimeout, it releases the guests that cannot be
