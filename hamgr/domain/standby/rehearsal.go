@@ -4,10 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/beevik/etree"
 
@@ -107,11 +105,15 @@ func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t gue
 	}
 	t.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Rehearsal: true, Original: etree.NewElement("original")}).Element())
 	useOnDemandMemory(t)
-	for path, text := range map[string]string{"name": rehearsalName, "uuid": rehearsalUUID, "sysinfo/system/entry[@name='uuid']": rehearsalUUID, "on_crash": "destroy"} {
+	for path, text := range map[string]string{"name": rehearsalName, "uuid": rehearsalUUID, "on_crash": "destroy"} {
 		if e := t.FindElement(path); e != nil {
 			e.SetText(text)
 		}
 	}
+	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
+		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
+	}
+	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	if nvram := t.FindElement("os/nvram"); nvram != nil {
 		nvram.Child = nil
 		nvram.RemoveAttr("type")
@@ -122,8 +124,12 @@ func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t gue
 			guestxml.Put(disk, "backingStore", exported(spec.Socket, target))
 		}
 	}
-	if err := unplugHost(t); err != nil {
+	t.DoNotAwaitState() // isolate would refuse the standby's arguments.
+	if err := isolate(t); err != nil {
 		return t, err
+	}
+	if !spec.Boot {
+		t.AwaitState()
 	}
 	nameTaps(t)
 	return t, nil
@@ -142,87 +148,4 @@ func exported(socket, name string) *etree.Element {
 	host.CreateAttr("socket", socket)
 	e.CreateElement("backingStore")
 	return e
-}
-
-// unplugHost takes away each way from the guest's devices to the outside. What the guest itself sees of a device stays, as its state has to fit.
-func unplugHost(t guestxml.Tree) error {
-	for _, arg := range t.FindElements("commandline/arg") {
-		if value := arg.SelectAttrValue("value", ""); slices.Contains([]string{"-netdev", "-nic", "-net", "-drive", "-blockdev", "-chardev", "-fsdev", "-virtfs"}, value) {
-			return fmt.Errorf("%w: its definition passes the argument %s to QEMU", ErrNotIsolated, value)
-		}
-	}
-	for _, e := range t.SelectElement("devices").NotNil().ChildElements() {
-		switch kind := e.SelectAttrValue("type", ""); e.Tag {
-		case "interface":
-			if kind == "hostdev" {
-				e.Remove()
-			}
-			e.CreateAttr("type", "ethernet")
-			e.RemoveAttr("trustGuestRxFilters")
-			remove(e, "source", "target", "virtualport", "vlan", "port", "filterref", "script", "downscript", "bandwidth", "ip", "route", "portForward", "backend", "teaming")
-		case "serial", "parallel", "console", "channel", "redirdev", "smartcard":
-			unplugPort(e, kind)
-		case "graphics":
-			unplugDisplay(e, kind)
-		case "vsock":
-			remove(e, "cid")
-			e.CreateElement("cid").CreateAttr("auto", "yes")
-		case "audio":
-			if kind != "spice" {
-				e.CreateAttr("type", "none")
-				e.Child = nil
-			}
-		case "tpm":
-			if backend := e.SelectElement("backend").NotNil(); backend.SelectAttrValue("type", "") == "emulator" {
-				remove(backend, "source")
-			} else {
-				e.Remove()
-			}
-		case "input":
-			if kind == "passthrough" || kind == "evdev" {
-				e.Remove()
-			}
-		case "hostdev", "filesystem", "shmem", "lease", "pstore":
-			e.Remove()
-		case "memory":
-			if e.FindElement("source/path") != nil {
-				return fmt.Errorf("%w: part of its memory is backed by a host file", ErrNotIsolated)
-			}
-		}
-	}
-	return nil
-}
-
-// ErrNotIsolated says that a copy of the guest could reach what belongs to the guest.
-var ErrNotIsolated = errors.New("a test copy of it cannot be isolated")
-
-// unplugPort keeps the channel of the guest's agent, for which libvirt makes a socket of its own.
-func unplugPort(e *etree.Element, kind string) {
-	agent := e.Tag == "channel" && e.FindElement("target[@name='org.qemu.guest_agent.0']") != nil && kind == "unix"
-	if remove(e, "log"); slices.Contains([]string{"spicevmc", "spiceport", "qemu-vdagent", ""}, kind) {
-		return
-	}
-	if remove(e, "source", "protocol"); !agent && kind != "pty" {
-		e.CreateAttr("type", "null")
-	}
-}
-
-// unplugDisplay leaves SPICE without a port, as devices of the guest depend on it.
-func unplugDisplay(e *etree.Element, kind string) {
-	if kind != "spice" && kind != "vnc" {
-		return
-	}
-	for _, name := range []string{"port", "tlsPort", "websocket", "autoport", "listen", "socket"} {
-		e.RemoveAttr(name)
-	}
-	remove(e, "listen")
-	e.CreateElement("listen").CreateAttr("type", "none")
-}
-
-func remove(parent *etree.Element, names ...string) {
-	for _, e := range parent.ChildElements() {
-		if slices.Contains(names, e.Tag) {
-			e.Remove()
-		}
-	}
 }

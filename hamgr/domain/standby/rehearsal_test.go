@@ -19,8 +19,7 @@ const wellConnected = `<domain type="kvm"><name>web1</name><uuid>11111111-2222-3
 <filesystem type="mount"><source dir="/own"/><target dir="data"/></filesystem>
 <hostdev mode="subsystem" type="usb"><alias name="own"/></hostdev>
 <vsock model="virtio"><cid auto="no" address="5901"/></vsock>
-<future>kept</future>
-</devices></domain>`
+</devices><future>kept</future></domain>`
 
 // TestRehearsalSharesNothing: all that belongs to the guest is called own here, and none of it is left.
 func TestRehearsalSharesNothing(t *testing.T) {
