@@ -16,17 +16,18 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// While a guest is protected, people change what libvirt changes without a restart: the medium in a drive, the bridge of an interface, a limit, a password. A standby has the
-// guest as it was when it was made. libvirt changes it in the same way, as its QEMU answers while it waits for its state.
-
-// change is one thing that a standby has otherwise than its guest.
+// change is one difference between a standby and its guest.
 type change struct {
-	what string
-	do   func(*libvirt.Domain) error // nil: nothing changes that in a QEMU that waits
+	what  string                      // names the changed part in messages
+	apply func(*libvirt.Domain) error // updates the standby; nil if a waiting QEMU cannot be updated
 }
 
-// Follow has a waiting standby have what its guest has now. The XML is the guest's Info.XML: when the standby was made, when it was followed last, and now. lacks names what stays
-// as it was at first. A standby that runs meanwhile is the guest, and gets the same.
+// Follow applies to the standby what the user has changed in the running guest, such as a CD-ROM, a bridge, an I/O limit
+// or a password. This works through libvirt, because a waiting QEMU still responds. It also works if the standby has
+// become the guest meanwhile.
+//
+// first, last and now are the guest's Info.XML at the standby's start, at the previous call and now. lacks names the
+// changes that could not be applied.
 func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []string, err error) {
 	var trees []guestxml.Tree
 	for _, text := range []string{first, last, now} {
@@ -38,16 +39,17 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 		trees = append(trees, t)
 	}
 	done := map[string]bool{}
-	differs, since := changes(trees[0], trees[2]), changes(trees[1], trees[2])
-	since = slices.DeleteFunc(since, func(c change) bool { return c.do == nil }) // it is among the others, or again as it was at first
-	for _, c := range append(differs, since...) {
+	sinceStart, sinceLast := changes(trees[0], trees[2]), changes(trees[1], trees[2])
+	// sinceLast finds the changes that the user has reverted. Those that could not be applied need no reverting.
+	sinceLast = slices.DeleteFunc(sinceLast, func(c change) bool { return c.apply == nil })
+	for _, c := range append(sinceStart, sinceLast...) {
 		if done[c.what] {
 			continue
 		}
 		done[c.what] = true
-		if c.do == nil {
+		if c.apply == nil {
 			lacks = append(lacks, c.what)
-		} else if err := s.host.WithDomain(ctx, s.Name, "change "+c.what+" of the standby", c.do); err != nil {
+		} else if err := s.host.WithDomain(ctx, s.Name, "change "+c.what+" of the standby", c.apply); err != nil {
 			s.host.Log.Warn("the standby differs from its guest", "domain", s.Name, "what", c.what, "err", err)
 			lacks = append(lacks, c.what)
 		}
@@ -62,7 +64,7 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 	return lacks, nil
 }
 
-// CurrentNICs are the standby's, in the bridges in which they are now.
+// CurrentNICs returns the standby's interfaces, with their bridges as of the last Follow.
 func (s *Standby) CurrentNICs() []virt.NIC {
 	list := slices.Clone(s.NICs)
 	for i := range list {
@@ -73,19 +75,23 @@ func (s *Standby) CurrentNICs() []virt.NIC {
 	return list
 }
 
-// ofNoGuest are elements that differ although nobody has changed the guest, or of which a standby has its own.
-var ofNoGuest = []string{"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource", "title", "description"}
+// ignoredElements are not compared as a whole. They either have their own comparison, differ without a change by the
+// user, or differ in every standby.
+var ignoredElements = []string{
+	"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource", "title", "description",
+}
 
+// changes compares two definitions of a guest.
 func changes(was, is guestxml.Tree) (list []change) {
-	for _, tag := range tagsOf(was.Element, is.Element) {
-		if !slices.Contains(ofNoGuest, tag) && !sameElements(was.SelectElements(tag), is.SelectElements(tag)) {
+	for _, tag := range childTags(was.Element, is.Element) {
+		if !slices.Contains(ignoredElements, tag) && !sameElements(was.SelectElements(tag), is.SelectElements(tag)) {
 			list = append(list, change{what: tag})
 		}
 	}
-	list = append(list, notes(was, is)...)
-	for _, tag := range tagsOf(was.SelectElement("devices").NotNil(), is.SelectElement("devices").NotNil()) {
+	list = append(list, metadataChanges(was, is)...)
+	for _, tag := range childTags(was.SelectElement("devices").NotNil(), is.SelectElement("devices").NotNil()) {
 		before, now := was.Devices(tag), is.Devices(tag)
-		if len(before) != len(now) { // QEMU takes none away or in while it makes checkpoints
+		if len(before) != len(now) { // QEMU cannot add or remove devices during a session.
 			list = append(list, change{what: "its devices of type " + tag})
 			continue
 		}
@@ -96,7 +102,8 @@ func changes(was, is guestxml.Tree) (list []change) {
 	return list
 }
 
-func tagsOf(parents ...*etree.Element) (tags []string) {
+// childTags returns the distinct names of the children of all parents.
+func childTags(parents ...*etree.Element) (tags []string) {
 	for _, p := range parents {
 		for _, e := range p.ChildElements() {
 			if !slices.Contains(tags, e.Tag) {
@@ -111,9 +118,9 @@ func sameElements(a, b []*etree.Element) bool {
 	return slices.EqualFunc(a, b, func(x, y *etree.Element) bool { return guestxml.Text(x) == guestxml.Text(y) })
 }
 
-// deviceChanges compares a device with what it was. Where the disks are that a guest writes to is each host's own.
+// deviceChanges compares two versions of a device. It ignores the source of a writable disk, which differs by host.
 func deviceChanges(tag string, was, is *etree.Element) (list []change) {
-	if tag == "channel" { // libvirt says whether somebody in the guest listens
+	if tag == "channel" { // The state only shows whether a program in the guest has opened the channel.
 		was, is = was.Copy(), is.Copy()
 		was.SelectElement("target").NotNil().RemoveAttr("state")
 		is.SelectElement("target").NotNil().RemoveAttr("state")
@@ -122,7 +129,8 @@ func deviceChanges(tag string, was, is *etree.Element) (list []change) {
 		return nil
 	}
 	update := func(d *libvirt.Domain) error {
-		return d.UpdateDeviceFlags(guestxml.Text(is), libvirt.DOMAIN_DEVICE_MODIFY_LIVE|libvirt.DOMAIN_DEVICE_MODIFY_FORCE)
+		return d.UpdateDeviceFlags(guestxml.Text(is),
+			libvirt.DOMAIN_DEVICE_MODIFY_LIVE|libvirt.DOMAIN_DEVICE_MODIFY_FORCE)
 	}
 	switch tag {
 	case "interface", "graphics":
@@ -131,35 +139,42 @@ func deviceChanges(tag string, was, is *etree.Element) (list []change) {
 	default:
 		return []change{{what: "its " + tag}}
 	}
-	target := is.SelectElement("target").NotNil().SelectAttrValue("dev", "")
+	target := diskTarget(is)
 	if image.IsRemovable(is) {
 		return []change{{"the medium in " + target, update}}
 	}
-	if limits := is.SelectElement("iotune"); !sameElements(was.SelectElements("iotune"), is.SelectElements("iotune")) {
+	if !sameElements(was.SelectElements("iotune"), is.SelectElements("iotune")) {
 		list = append(list, change{"the limits of disk " + target, func(d *libvirt.Domain) error {
-			return d.SetBlockIoTune(target, tuneOf(limits), libvirt.DOMAIN_AFFECT_LIVE)
+			return d.SetBlockIoTune(target, ioTuneParameters(is.SelectElement("iotune")), libvirt.DOMAIN_AFFECT_LIVE)
 		}})
 	}
-	was, is = was.Copy(), is.Copy()
-	for _, e := range []*etree.Element{was, is} {
-		e.RemoveAttr("type")
-		for _, own := range []string{"iotune", "source", "driver", "backingStore", "mirror", "auth"} {
-			guestxml.Put(e, own, nil)
-		}
-	}
-	if guestxml.Text(was) != guestxml.Text(is) {
+	if guestVisiblePart(was) != guestVisiblePart(is) {
 		list = append(list, change{what: "disk " + target})
 	}
 	return list
 }
 
-// tuneOf are a disk's limits. libvirt takes 0 for none.
-func tuneOf(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
-	p := &libvirt.DomainBlockIoTuneParameters{TotalBytesSecSet: true, ReadBytesSecSet: true, WriteBytesSecSet: true, TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true}
+// guestVisiblePart returns a disk element without its limits and without what describes its storage on one host.
+func guestVisiblePart(disk *etree.Element) string {
+	disk = disk.Copy()
+	disk.RemoveAttr("type")
+	for _, name := range []string{"iotune", "source", "driver", "backingStore", "mirror", "auth"} {
+		guestxml.Put(disk, name, nil)
+	}
+	return guestxml.Text(disk)
+}
+
+// ioTuneParameters converts an <iotune> element, which may be nil. The basic limits are always set, because only an
+// explicit zero removes a limit.
+func ioTuneParameters(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
+	p := &libvirt.DomainBlockIoTuneParameters{
+		TotalBytesSecSet: true, ReadBytesSecSet: true, WriteBytesSecSet: true,
+		TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true,
+	}
 	v := reflect.ValueOf(p).Elem()
 	for _, e := range limits.NotNil().ChildElements() {
 		name := ""
-		for _, word := range strings.Split(e.Tag, "_") { // total_bytes_sec is TotalBytesSec
+		for _, word := range strings.Split(e.Tag, "_") { // total_bytes_sec becomes TotalBytesSec.
 			name += strings.ToUpper(word[:1]) + word[1:]
 		}
 		f, set := v.FieldByName(name), v.FieldByName(name+"Set")
@@ -176,8 +191,8 @@ func tuneOf(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
 	return p
 }
 
-// notes are what people and tools have written into the definition for themselves.
-func notes(was, is guestxml.Tree) (list []change) {
+// metadataChanges compares the title, the description and the metadata of other tools.
+func metadataChanges(was, is guestxml.Tree) (list []change) {
 	set := func(what string, kind libvirt.DomainMetadataType, text, key, space string) {
 		list = append(list, change{what, func(d *libvirt.Domain) error {
 			err := d.SetMetadata(kind, text, key, space, libvirt.DOMAIN_AFFECT_LIVE)
@@ -187,7 +202,9 @@ func notes(was, is guestxml.Tree) (list []change) {
 			return err
 		}})
 	}
-	for tag, kind := range map[string]libvirt.DomainMetadataType{"title": libvirt.DOMAIN_METADATA_TITLE, "description": libvirt.DOMAIN_METADATA_DESCRIPTION} {
+	for tag, kind := range map[string]libvirt.DomainMetadataType{
+		"title": libvirt.DOMAIN_METADATA_TITLE, "description": libvirt.DOMAIN_METADATA_DESCRIPTION,
+	} {
 		if now := is.SelectElement(tag).NotNil().Text(); now != was.SelectElement(tag).NotNil().Text() {
 			set("its "+tag, kind, now, "", "")
 		}

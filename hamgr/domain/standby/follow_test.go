@@ -37,7 +37,7 @@ func TestChanges(t *testing.T) {
 		must(t, err)
 		var follows, lacks []string
 		for _, change := range changes(was, is) {
-			if change.do != nil {
+			if change.apply != nil {
 				follows = append(follows, change.what)
 			} else {
 				lacks = append(lacks, change.what)

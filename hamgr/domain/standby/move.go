@@ -17,13 +17,13 @@ import (
 	"github.com/hamgr/hamgr/qmp/migration"
 )
 
-// A guest that moves with its memory while it runs is sent by its own QEMU to a standby, which QEMU fills by itself.
-
-// ErrBootsOnly means that a host can boot a guest, and cannot let it go on as it runs.
+// ErrBootsOnly means that this host can boot a guest, but cannot be the destination of its live migration.
 var ErrBootsOnly = errors.New("it can be booted there, but not migrated live")
 
-// PrepareMove is PrepareStandby for a guest that another host's QEMU sends. Of it, Discard and Settle are of use, and Incoming, Arrived and Continue.
-// Errors: ErrBootsOnly, and those of PrepareStandby.
+// PrepareMove starts a standby that is the destination of a live migration. The source QEMU sends the memory directly
+// to it, so it has no RAM files. Use Incoming, Arrived and Continue instead of Activate.
+//
+// It returns ErrBootsOnly, or the errors of Prepare.
 func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.RunsOn) (*Standby, error) {
 	if why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on); err != nil || why != "" {
 		return nil, cmp.Or(err, fmt.Errorf("%w: %s", ErrBootsOnly, why))
@@ -32,7 +32,8 @@ func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.Runs
 	return Prepare(ctx, h, spec)
 }
 
-func (s *Standby) readyToMove(ctx context.Context, muted map[string]bool) error {
+// listenForMigration makes a started QEMU wait for a live migration on s.incoming.
+func (s *Standby) listenForMigration(ctx context.Context, muted map[string]bool) error {
 	conn, theirs, err := qmp.SocketPair()
 	if err != nil {
 		return err
@@ -41,31 +42,33 @@ func (s *Standby) readyToMove(ctx context.Context, muted map[string]bool) error 
 	if err := migration.Accept(ctx, s.host.Monitor(s.Name), theirs); err != nil {
 		return errors.Join(err, conn.Close())
 	}
-	s.moves = conn
-	return s.noteBridges(muted)
+	s.incoming = conn
+	return s.recordBridges(muted)
 }
 
-// Incoming is where the other QEMU's bytes go, and this one's answers come from.
-func (s *Standby) Incoming() *net.UnixConn { return s.moves }
+// Incoming returns the socket that the caller must connect to the source QEMU, in both directions.
+func (s *Standby) Incoming() *net.UnixConn { return s.incoming }
 
-// Arrived says that all of the guest is here, and that it waits for Continue.
+// Arrived reports whether the migration is complete, and the guest is waiting for Continue.
 func (s *Standby) Arrived(ctx context.Context) (bool, error) {
 	return migration.Arrived(ctx, s.host.Monitor(s.Name))
 }
 
-// Continue lets a guest run that has arrived. On return it does, and Settle is due; after an error it does not, and Discard is due.
+// Continue resumes a guest that has arrived. On success the guest is running, and the caller must call Settle. After an
+// error it is not running, and the caller must call Discard.
 func (s *Standby) Continue(ctx context.Context) error {
 	if err := hostnet.SetTaps(s.NICs, netlink.LinkSetUp); err != nil {
 		return err
 	}
-	_ = hostnet.Replug(s.NICs) // better without a network than not at all
+	_ = hostnet.Replug(s.NICs) // A guest without a network is better than no guest.
 	err := s.host.Resume(ctx, s.Name)
-	for ; err != nil && virt.ProcessAlive(s.PID); time.Sleep(virt.PollInterval) { // it may run all the same
-		is, unknown := s.host.RunState(ctx, s.Name)
-		if unknown == nil && is != "running" {
-			return fmt.Errorf("QEMU received the guest but did not resume it (%s): %w", is, err)
+	// The guest may be running despite an error. It counts as running unless QEMU says otherwise, or exits.
+	for ; err != nil && !s.hasExited(); time.Sleep(virt.PollInterval) {
+		state, stateErr := s.host.RunState(ctx, s.Name)
+		if stateErr == nil && state != "running" {
+			return fmt.Errorf("QEMU received the guest but did not resume it (%s): %w", state, err)
 		}
-		if is == "running" || ctx.Err() != nil {
+		if state == "running" || ctx.Err() != nil {
 			err = nil
 		}
 	}

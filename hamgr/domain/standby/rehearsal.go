@@ -14,37 +14,32 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// A rehearsal is a copy of a guest that runs beside its standby. It has another name and UUID, and shares nothing with the guest: no
-// network, no file that it writes to, no port and no device of the host.
-
-// rehearsalName and rehearsalUUID are the same for all guests: a host has one rehearsal at a time, and libvirt keeps a log for each name.
+// All rehearsals have the same name and UUID. A host runs only one at a time, and libvirt keeps a log for each name.
 const (
 	rehearsalName = "hamgr-rehearsal"
 	rehearsalUUID = "68616d67-722d-4265-a865-617273616c00"
 )
 
-// RehearsalSpec says what to start. The disks of Spec are empty qcow2 overlays.
+// RehearsalSpec describes a rehearsal. The Disks of its Spec are empty qcow2 overlays.
 type RehearsalSpec struct {
 	Spec
-	Boot   bool   // from its disks; otherwise it waits for its state
-	Socket string // of the NBD server with the disks under the overlays, by target
-	Dir    string // for its UEFI variables
+	Boot   bool   // boot from the disks instead of waiting for a restore
+	Socket string // of the NBD server that exports the overlays' backing images, by target
+	Dir    string // for the copy's UEFI variables
 }
 
-// Rehearsal is such a copy. It is paused until Activate or Run.
+// Rehearsal is a copy of a guest that runs next to the standby. It shares nothing with the guest: no name, network,
+// writable file, port or host device. It is paused until Activate or Run is called.
 type Rehearsal struct {
 	*Standby
 	Network *hostnet.Isolated
 }
 
-// Rehearse starts one. Nothing is left behind after an error; otherwise End is due.
+// Rehearse starts a rehearsal, which the caller must stop with End. Nothing is left behind after an error. The error
+// is ErrNotIsolated if the guest has a device that cannot be isolated.
 func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal, error) {
 	token := rand.Text()
-	t, err := rehearsalTree(ctx, spec, token)
-	if err != nil {
-		return nil, err
-	}
-	def, err := t.Domain()
+	def, text, err := render(rehearsalTree(ctx, spec, token))
 	if err != nil {
 		return nil, err
 	}
@@ -55,18 +50,19 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 		return nil, err
 	}
 	if spec.Boot {
-		if err := putAllBeside(ctx, h, def, spec.Spec); err != nil {
+		if err := installFirmware(ctx, h, def, spec.Spec); err != nil {
 			return nil, errors.Join(err, removeRehearsalTPM())
 		}
 	}
-	r := &Rehearsal{Standby: startStandby(ctx, h, def, token, t.String())}
+	r := &Rehearsal{Standby: startStandby(ctx, h, def, token, text)}
 	nics := r.NICs
-	r.NICs = nil // they are none of this host's network
-	if err = r.started(ctx, nil); err == nil {
+	r.NICs = nil // The taps move to an isolated network, where Standby must not touch them.
+	err = r.awaitStart(ctx, nil)
+	if err == nil {
 		r.Network, err = hostnet.Isolate(nics)
 	}
 	if err == nil && !spec.Boot {
-		err = r.ready(ctx, spec.QEMUVersion, def, nil)
+		err = r.listenForRestore(ctx, spec.QEMUVersion, def, nil)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.End())
@@ -74,12 +70,12 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 	return r, nil
 }
 
-// Run lets one boot.
+// Run boots a rehearsal that was started with RehearsalSpec.Boot.
 func (r *Rehearsal) Run(ctx context.Context) error { return r.host.Resume(ctx, r.Name) }
 
-// End leaves nothing of it in libvirt.
+// End destroys the rehearsal, its network and its TPM state.
 func (r *Rehearsal) End() error {
-	r.active = false // it never is the guest
+	r.active = false // Discard would spare an activated standby.
 	err := r.Discard()
 	if r.Network != nil {
 		r.Network.Close()
@@ -87,41 +83,38 @@ func (r *Rehearsal) End() error {
 	return errors.Join(err, removeRehearsalTPM())
 }
 
-// removeRehearsalTPM removes a copy of the guest's secrets, which not all versions of libvirt do.
+// removeRehearsalTPM removes the copy of the guest's secrets, which some versions of libvirt leave behind.
 func removeRehearsalTPM() error { return os.RemoveAll(filepath.Join(guestxml.TPMDir, rehearsalUUID)) }
 
+// rehearsalTree returns the definition of a rehearsal.
 func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t guestxml.Tree, err error) {
-	if t, err = bootTree(ctx, spec.Spec); err != nil {
+	if spec.Boot {
+		t, err = bootTree(ctx, spec.Spec)
+	} else {
+		t, err = standbyTree(ctx, spec.Spec, token)
+	}
+	if err != nil {
 		return t, err
 	}
-	if !spec.Boot {
-		_, text, err := standbyXML(ctx, spec.Spec, token)
-		if err != nil {
-			return t, err
-		}
-		if t, err = guestxml.ReadTree(text); err != nil {
-			return t, err
-		}
-	}
-	t.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Rehearsal: true, Original: etree.NewElement("original")}).Element())
+	mark := temporaryMark(token)
+	mark.Rehearsal = true
+	t.SetOwn(virt.MarkNamespace, mark.Element())
 	useOnDemandMemory(t)
-	for path, text := range map[string]string{"name": rehearsalName, "uuid": rehearsalUUID, "on_crash": "destroy"} {
-		if e := t.FindElement(path); e != nil {
-			e.SetText(text)
-		}
-	}
+	t.FindElement("name").NotNil().SetText(rehearsalName)
+	t.FindElement("uuid").NotNil().SetText(rehearsalUUID)
+	t.FindElement("on_crash").NotNil().SetText("destroy")
 	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
 		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
 	}
-	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	if nvram := t.FindElement("os/nvram"); nvram != nil {
 		nvram.Child = nil
 		nvram.RemoveAttr("type")
 		nvram.SetText(filepath.Join(spec.Dir, "variables"))
 	}
+	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	for _, disk := range t.Devices("disk") {
-		if target := disk.SelectElement("target").NotNil().SelectAttrValue("dev", ""); spec.Disks[target].Path != "" {
-			guestxml.Put(disk, "backingStore", exported(spec.Socket, target))
+		if target := diskTarget(disk); spec.Disks[target].Path != "" {
+			guestxml.Put(disk, "backingStore", nbdBackingStore(spec.Socket, target))
 		}
 	}
 	t.DoNotAwaitState() // isolate would refuse the standby's arguments.
@@ -135,17 +128,21 @@ func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t gue
 	return t, nil
 }
 
-// exported is a backing image that an NBD server has.
-func exported(socket, name string) *etree.Element {
+func diskTarget(disk *etree.Element) string {
+	return disk.SelectElement("target").NotNil().SelectAttrValue("dev", "")
+}
+
+// nbdBackingStore returns a <backingStore> element for a raw export of the NBD server at socket.
+func nbdBackingStore(socket, export string) *etree.Element {
 	e := etree.NewElement("backingStore")
 	e.CreateAttr("type", "network")
 	e.CreateElement("format").CreateAttr("type", "raw")
 	source := e.CreateElement("source")
 	source.CreateAttr("protocol", "nbd")
-	source.CreateAttr("name", name)
+	source.CreateAttr("name", export)
 	host := source.CreateElement("host")
 	host.CreateAttr("transport", "unix")
 	host.CreateAttr("socket", socket)
-	e.CreateElement("backingStore")
+	e.CreateElement("backingStore") // An empty element ends the chain.
 	return e
 }

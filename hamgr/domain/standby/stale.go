@@ -11,15 +11,17 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// CleanStale sees to the standbys that an earlier process of this host left behind: domains with
-// hamgr's mark. One that still waits for its state is ended. One that has got it is the guest, running or
-// paused, and becomes an ordinary domain. But of a guest that moves, only a copy that runs is the guest. A user's domain has no mark and is left alone.
+// CleanStale handles the standbys that an earlier daemon on this host has left behind. It never touches a domain
+// without hamgr's mark.
+//
+// A standby that has loaded its state is the guest, even if it is paused, and becomes an ordinary domain. The
+// destination of a live migration is the guest only if it is running. All other standbys are destroyed.
 func CleanStale(ctx context.Context, h *virt.Host) error {
 	type stale struct {
 		name string
 		mark *virt.Mark
 	}
-	left, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (stale, bool) {
+	list, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (stale, bool) {
 		name, nameErr := d.GetName()
 		m, err := virt.LiveMark(d)
 		return stale{name, m}, nameErr == nil && err == nil && m != nil && m.State == virt.MarkWaiting
@@ -28,25 +30,25 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 		return err
 	}
 	var errs []error
-	for _, l := range left {
-		is, err := h.RunState(ctx, l.name)
+	for _, s := range list {
+		state, err := h.RunState(ctx, s.name)
 		switch {
-		case l.mark.Rehearsal:
-			errs = append(errs, destroyStandby(ctx, h, l.name, l.mark.Token), removeRehearsalTPM())
-		case err != nil: // nobody knows what it is, or it has ended with its process
-			if _, gone := h.Lookup(ctx, l.name); !errors.Is(gone, virt.ErrNoDomain) {
+		case s.mark.Rehearsal:
+			errs = append(errs, destroyStandby(ctx, h, s.name, s.mark.Token), removeRehearsalTPM())
+		case err != nil: // The state is unknown. That is no error if QEMU has exited with the earlier daemon.
+			if _, lookupErr := h.Lookup(ctx, s.name); !errors.Is(lookupErr, virt.ErrNoDomain) {
 				errs = append(errs, err)
 			}
-		case is == "inmigrate", l.mark.Moves && is != "running": // it waits for its state, or for the cluster's word
-			errs = append(errs, destroyStandby(ctx, h, l.name, l.mark.Token))
+		case state == "inmigrate", s.mark.Moves && state != "running":
+			errs = append(errs, destroyStandby(ctx, h, s.name, s.mark.Token))
 		default:
-			errs = append(errs, settle(ctx, h, l.name, l.mark.Token))
+			errs = append(errs, settle(ctx, h, s.name, s.mark.Token))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// destroyStandby ends a domain if it is the standby with that token and was not settled.
+// destroyStandby destroys a domain if it is the standby with that token and has not been settled.
 func destroyStandby(ctx context.Context, h *virt.Host, name, token string) error {
 	return h.DestroyIf(ctx, name, func(d *libvirt.Domain) (bool, error) {
 		m, err := virt.LiveMark(d)
@@ -57,7 +59,7 @@ func destroyStandby(ctx context.Context, h *virt.Host, name, token string) error
 	})
 }
 
-// settle makes a restored standby an ordinary domain.
+// settle marks a restored standby as active, and makes it a persistent domain.
 func settle(ctx context.Context, h *virt.Host, name, token string) error {
 	return h.WithConnection(ctx, "settle "+name, func(c *libvirt.Connect) error {
 		return virt.WithNamedDomain(c, name, func(d *libvirt.Domain) error {
@@ -69,13 +71,15 @@ func settle(ctx context.Context, h *virt.Host, name, token string) error {
 				return errors.New("hamgr's marker is missing from its metadata")
 			}
 			m.State = virt.MarkActive
-			defined, unknown := d.IsPersistent()
-			err = d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()), "hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)
+			wasDefined, queryErr := d.IsPersistent()
+			markErr := d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()),
+				"hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)
 			virt.InvalidateCachedXML(name)
-			if err = errors.Join(err, unknown, definition.MakePersistent(h, c, d)); err != nil {
+			if err := errors.Join(markErr, queryErr, definition.MakePersistent(h, c, d)); err != nil {
 				return err
 			}
-			_ = definition.RecordDomain(h, d, !defined) // without a note the definition stays when the guest has gone on
+			// A missing record only means that the definition stays after the guest has left this host.
+			_ = definition.RecordDomain(h, d, !wasDefined)
 			return nil
 		})
 	})

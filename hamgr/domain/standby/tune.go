@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -20,16 +19,16 @@ import (
 // tuneTrials serializes the trials, which share a directory.
 var tuneTrials sync.Mutex
 
-// TryTuned has QEMU start, paused, with the devices of a definition that hamgr tune changes, and ends it. The guest may run meanwhile: the trial has a name of its
-// own, no network, and an empty disk.
+// TryTuned checks that QEMU starts with the devices of a tuned definition. The guest may be running meanwhile, because
+// the trial has its own name, no network and an empty disk.
 func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 	tuneTrials.Lock()
 	defer tuneTrials.Unlock()
 	dir := filepath.Join(h.Images.Own, "tuning")
-	if err := os.RemoveAll(dir); err != nil { // an earlier process may have left one
+	if err := os.RemoveAll(dir); err != nil { // An earlier process may have left it behind.
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU has a user of its own, and has to pass
+	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.
 		return err
 	}
 	defer os.RemoveAll(dir)
@@ -44,52 +43,40 @@ func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 	if err != nil {
 		return err
 	}
-	s := startStandby(ctx, h, d, token, trial)
-	return errors.Join(s.started(ctx, map[string]bool{}), s.Discard())
+	return startAndDiscard(ctx, h, d, token, trial)
 }
 
-// tuneTrial is a definition with which QEMU can be tried beside its guest. What is left are the processor, the machine, and the devices of which the changes are.
-func tuneTrial(text, disk, token string) (*libvirtxml.Domain, string, error) {
+// tuneTrial reduces a definition to the CPU, the machine type and the kinds of devices that hamgr tune changes. Every
+// virtio disk uses the image at emptyDisk.
+func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error) {
 	t, err := guestxml.ReadTree(text)
 	if err != nil {
 		return nil, "", err
 	}
+	removeChildren(t.Element,
+		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
 	id := uuid.NewString()
-	guestxml.Put(t.Element, "name", etree.NewElement("name"))
-	t.SelectElement("name").SetText("hamgr-trial-" + id[:8])
-	guestxml.Put(t.Element, "uuid", etree.NewElement("uuid"))
-	t.SelectElement("uuid").SetText(id)
-	t.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Original: etree.NewElement("original")}).Element())
-	for _, name := range []string{"memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo"} {
-		guestxml.Put(t.Element, name, nil)
-	}
+	t.CreateElement("name").SetText("hamgr-trial-" + id[:8])
+	t.CreateElement("uuid").SetText(id)
+	t.SetOwn(virt.MarkNamespace, temporaryMark(token).Element())
 	useOnDemandMemory(t)
-	if firmware := t.SelectElement("os"); firmware != nil { // nobody boots
-		firmware.RemoveAttr("firmware")
-		for _, e := range firmware.ChildElements() {
-			if e.Tag != "type" {
-				e.Remove()
-			}
+	firmware := t.SelectElement("os").NotNil() // The trial does not boot.
+	firmware.RemoveAttr("firmware")
+	keepChildren(firmware, "type")
+	keepChildren(t.SelectElement("devices").NotNil(),
+		"emulator", "controller", "video", "memballoon", "rng", "disk", "interface")
+	for _, disk := range t.Devices("disk") {
+		if disk.FindElement("target[@bus='virtio']") == nil {
+			disk.Remove()
+			continue
 		}
+		image.SetSource(disk, image.Image{Path: emptyDisk, Format: "raw"}, image.Image{})
+		guestxml.Put(disk, "readonly", etree.NewElement("readonly")) // Only read-only disks can share an image.
 	}
-	for _, e := range t.SelectElement("devices").NotNil().ChildElements() {
-		switch e.Tag {
-		case "emulator", "controller", "video", "memballoon", "rng":
-		case "disk":
-			if e.SelectElement("target").NotNil().SelectAttrValue("bus", "") != "virtio" {
-				e.Remove()
-				continue
-			}
-			image.SetSource(e, image.Image{Path: disk, Format: "raw"}, image.Image{})
-			guestxml.Put(e, "readonly", etree.NewElement("readonly")) // several may have the same
-		case "interface":
-			e.CreateAttr("type", "ethernet") // in no bridge
-			guestxml.Put(e, "source", nil)
-			virt.SetTapName(e, "")
-		default:
-			e.Remove()
-		}
+	for _, n := range t.Devices("interface") {
+		n.CreateAttr("type", "ethernet") // a tap that is in no bridge
+		guestxml.Put(n, "source", nil)
+		virt.SetTapName(n, "")
 	}
-	d, err := t.Domain()
-	return d, t.String(), err
+	return render(t, nil)
 }

@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"io"
 
+	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -14,8 +15,59 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// useReplicas gives the writable disks of a standby the files of its replica. What the guest sees of a disk
-// stays as it is.
+// standbyXML returns the result of standbyTree, both parsed and as text.
+func standbyXML(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain, string, error) {
+	return render(standbyTree(ctx, spec, token))
+}
+
+// render returns a definition both parsed and as text, unless err is set.
+func render(t guestxml.Tree, err error) (*libvirtxml.Domain, string, error) {
+	if err != nil {
+		return nil, "", err
+	}
+	d, err := t.Domain()
+	return d, t.String(), err
+}
+
+// standbyTree turns a guest's definition into that of its standby, which has shared memory, the replica's disks, taps
+// with unique names, and a mark. The name, the UUID and the MAC addresses stay the same.
+//
+// The mark stores the user's version of each changed element, so that it can be restored later. It does not store the
+// disks, because after a failover the former ones are outdated.
+func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, error) {
+	t, err := guestxml.ReadTree(spec.XML)
+	if err != nil {
+		return t, err
+	}
+	m := &virt.Mark{Token: token, State: virt.MarkWaiting, Moves: spec.Moves, Original: virt.OriginalOf(t)}
+	if old := virt.MarkOf(t); old != nil { // The guest was a standby before, so hamgr has already changed t.
+		m.Original = old.Original
+	}
+	t.RecordPrivateDIMMs(m.Original)
+	t.SetOwn(virt.MarkNamespace, m.Element())
+	t.RemoveAttr("id")
+	switch {
+	case spec.Moves: // QEMU receives the memory itself, so the user's settings apply.
+		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))
+	case spec.trial:
+		useOnDemandMemory(t)
+		appendToLogs(t)
+	default:
+		useSharedMemory(t)
+	}
+	nameTaps(t)
+	t.DoNotAwaitState() // A restored guest still has the arguments of its standby.
+	t.AwaitState()
+	return t, useReplicas(ctx, t, spec)
+}
+
+// temporaryMark returns the mark of a copy that never becomes the guest. CleanStale destroys such a copy if the daemon
+// dies.
+func temporaryMark(token string) *virt.Mark {
+	return &virt.Mark{Token: token, State: virt.MarkWaiting, Moves: true, Original: etree.NewElement("original")}
+}
+
+// useReplicas points the writable disks at the replica's files. The devices that the guest sees do not change.
 func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 	d, err := t.Domain()
 	if err != nil {
@@ -30,57 +82,30 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 		if !ok {
 			return fmt.Errorf("disk %s of %s has no replica here", disk.Target.Dev, d.Name)
 		}
-		under := spec.Under[disk.Target.Dev]
-		if err := image.FillInode(ctx, &under); err != nil {
+		backing := spec.Under[disk.Target.Dev]
+		if err := image.FillInode(ctx, &backing); err != nil {
 			return err
 		}
-		image.SetSource(e, replica, under)
+		image.SetSource(e, replica, backing)
 	}
 	return nil
 }
 
-// standbyXML makes a primary's XML wait for a restore: RAM in a memfd, a file without a name that others
-// may write, taps of names no other domain uses, and a mark. MAC addresses, name and UUID
-// stay. What the user wrote where it is changed goes into the mark, but for the disks: the former ones are not
-// this guest's any more once it has run. One that moves has its memory as its user wants it.
-func standbyXML(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain, string, error) {
-	t, err := guestxml.ReadTree(spec.XML)
-	if err != nil {
-		return nil, "", err
-	}
-	m := &virt.Mark{Token: token, State: virt.MarkWaiting, Moves: spec.Moves, Original: virt.OriginalOf(t)}
-	if old := virt.MarkOf(t); old != nil { // it was a standby before: what it says now are hamgr's words
-		m.Original = old.Original
-	}
-	t.RecordPrivateDIMMs(m.Original)
-	t.SetOwn(virt.MarkNamespace, m.Element())
-	t.RemoveAttr("id")
-	switch {
-	case spec.Moves:
-		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))
-	case spec.trial:
-		useOnDemandMemory(t)
-	default:
-		useSharedMemory(t)
-	}
-	nameTaps(t)
-	if err := useReplicas(ctx, t, spec); err != nil {
-		return nil, "", err
-	}
-	if spec.trial {
-		keepLogs(t)
-	}
-	t.DoNotAwaitState() // of the standby that the guest was before
-	t.AwaitState()
-	d, err := t.Domain()
-	return d, t.String(), err
-}
-
-// nameTaps gives the taps of a standby names that no other domain uses, of at most 15 characters, as names of links must be.
+// nameTaps derives the names of the taps from the domain's UUID, so that they are known before libvirt creates them.
+// The UUID is hashed because the kernel limits a name to 15 characters.
 func nameTaps(t guestxml.Tree) {
 	h := fnv.New32a()
 	_, _ = io.WriteString(h, t.SelectElement("uuid").NotNil().Text())
 	for i, n := range t.Devices("interface") {
 		virt.SetTapName(n, fmt.Sprintf("%s%08x%d", hostnet.TapPrefix, h.Sum32(), i))
+	}
+}
+
+// appendToLogs keeps a trial from truncating the console logs that the guest wrote when it ran on this host.
+func appendToLogs(t guestxml.Tree) {
+	for _, kind := range []string{"serial", "parallel", "console", "channel"} {
+		for _, source := range t.FindElements("devices/" + kind + "[@type='file']/source") {
+			source.CreateAttr("append", "on")
+		}
 	}
 }

@@ -1,0 +1,83 @@
+package standby
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// Try starts a standby, checks its RAM blocks and discards it. This finds the problems that only libvirt and QEMU can
+// detect, such as missing modules, ports in use, permissions and hooks that reject the guest. It allocates no memory
+// for the guest.
+func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) error {
+	spec.trial = true
+	s, err := Prepare(ctx, h, spec)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Takes(ctx, blocks), s.Discard())
+}
+
+// TryBoot is Try for a guest that would be booted. It leaves out what it would take away from other guests: huge pages,
+// locked memory and host devices, which preflight checks instead. It also leaves out the TPM, whose state arrives with
+// the disks.
+func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
+	token := rand.Text()
+	d, text, err := bootTrial(ctx, spec, token)
+	if err != nil {
+		return err
+	}
+	if err := prepareDisks(ctx, h, d, spec); err != nil {
+		return err
+	}
+	if err := definition.RecordNVRAM(h, d); err != nil {
+		return err
+	}
+	return startAndDiscard(ctx, h, d, token, text)
+}
+
+// startAndDiscard checks that libvirt can start a definition, without letting it run.
+func startAndDiscard(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, token, text string) error {
+	s := startStandby(ctx, h, d, token, text)
+	return errors.Join(s.awaitStart(ctx, map[string]bool{}), s.Discard())
+}
+
+// bootTrial returns the definition for TryBoot.
+func bootTrial(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain, string, error) {
+	t, err := bootTree(ctx, spec)
+	d, _, err := render(t, err)
+	if err != nil {
+		return nil, "", err
+	}
+	if list := preflight.CheckUSBDevices(d); len(list) > 0 {
+		return nil, "", errors.New(strings.Join(list, "; "))
+	}
+	// The replica of the UEFI variables has the right size, which this host's template may not have.
+	file := spec.Beside[image.NVRAMTarget]
+	if file != "" && guestxml.VariablesFile(d) != "" && d.OS.NVRam.Format != "qcow2" {
+		guestxml.Put(t.SelectElement("os"), "nvram", guestxml.Build("nvram", &libvirtxml.DomainNVRam{NVRam: file}))
+	}
+	mark := temporaryMark(token)
+	mark.Original = virt.OriginalOf(t)
+	t.SetOwn(virt.MarkNamespace, mark.Element())
+	appendToLogs(t)
+	useOnDemandMemory(t)
+	nameTaps(t)
+	removeChildren(t.SelectElement("devices").NotNil(), "tpm")
+	for i, e := range t.Devices("hostdev") {
+		if dev := d.Devices.Hostdevs[i]; dev.SubsysPCI != nil || dev.SubsysUSB != nil || dev.SubsysMDev != nil {
+			e.Remove()
+		}
+	}
+	return render(t, nil)
+}
