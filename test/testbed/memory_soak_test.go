@@ -144,6 +144,27 @@ func TestMemoryBlocks(t *testing.T) {
 	}
 }
 
+// TestMemoryBlocksPowerOff is the shortest path through TestMemoryBlocks, for HAMGR_TEST_HOSTS=kvm.
+func TestMemoryBlocksPowerOff(t *testing.T) {
+	b := use(t)
+	giveHugePages(t, b, 64)
+	g := b.g1(384)
+	g.CPUs = 2
+	startWith(t, b, g, strings.Replace(mixedMemory, "cpuset='0-1'", "cpuset='0'", 1), privateDIMM)
+	fillMemory(t, b, 16)
+	c := protect(t, b)
+	p := protectedNow(t, b)
+	t.Logf("protected: %s -> %s", p.Primary, p.Backup)
+	powerOff(t, b, p.Primary)
+	runsOn(t, b, p.Backup)
+	waitAnswers(t, c, 20)
+	checkMemory(t, b)
+	verdict(t, c)
+	t.Log(saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp 'info kvm'"))
+	blocks := saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp info ramblock | tr -s ' '")
+	wantText(t, "RAM blocks", blocks, "ram-node0 4 KiB", "ram-node1 2 MiB", "memdimm0 4 KiB")
+}
+
 // TestLockedMemory fails over a guest with locked memory in mode checkpoint.
 func TestLockedMemory(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
