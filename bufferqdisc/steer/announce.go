@@ -1,33 +1,29 @@
 package steer
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/gopacket/gopacket"
+	"github.com/gopacket/gopacket/layers"
+	"github.com/mdlayher/packet"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
-	"github.com/hamgr/hamgr/bufferqdisc/internal/tapdev"
+	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// Types of ICMPv6 messages (RFC 4861).
+// Announcements are repeated, because switches and hosts may lose one.
 const (
-	neighbourSolicitation  = 135
-	neighbourAdvertisement = 136
+	announceCount    = 3
+	announceInterval = 100 * time.Millisecond
 )
 
-const (
-	announcements = 3 // switches and hosts may lose one
-	between       = 100 * time.Millisecond
-)
-
-// Announce tells a tap's network that a MAC has these addresses now, by ARP and neighbour discovery. It is for a member that was
-// hidden until then. The frames leave by the bridge, since the guest's output may be held.
+// Announce tells a tap's network, by ARP and neighbour discovery, that addrs now belong to mac. Call it when a member
+// stops being hidden. The frames are sent through the tap's bridge, because the guest's own output may be buffered.
 func Announce(tap string, mac net.HardwareAddr, addrs []netip.Addr) error {
 	if len(mac) != 6 {
 		return fmt.Errorf("announce %s: no Ethernet address: %q", tap, mac)
@@ -51,13 +47,13 @@ func Announce(tap string, mac net.HardwareAddr, addrs []netip.Addr) error {
 	return nil
 }
 
-// AnnounceAt does the same by the network interface with an index.
+// AnnounceAt is like Announce, but sends the frames through the network interface with the index link.
 func AnnounceAt(link int, mac net.HardwareAddr, addrs []netip.Addr) error {
-	for i := range announcements {
+	for i := range announceCount {
 		if i > 0 {
-			time.Sleep(between)
+			time.Sleep(announceInterval)
 		}
-		err := send(link, addrs, func(a netip.Addr) []byte { return announcement(mac, a) })
+		err := sendEach(link, addrs, func(a netip.Addr) ([]byte, error) { return announcement(mac, a) })
 		if err != nil {
 			return fmt.Errorf("announce: %w", err)
 		}
@@ -65,93 +61,96 @@ func AnnounceAt(link int, mac net.HardwareAddr, addrs []netip.Addr) error {
 	return nil
 }
 
-// send sends a frame about each address by a network interface.
-func send(link int, addrs []netip.Addr, about func(netip.Addr) []byte) error {
-	fd, err := tapdev.Socket(link, nil)
-	if err != nil {
-		return err
+// Ask asks the guest behind a tap whether it has the given addresses. A hidden member replies like any other. Its
+// replies do not reach the network, but Tables.Addresses lists them.
+//
+// Some guests reply only to senders in their own subnet. If probe is true, Ask sends ARP probes (RFC 5227, 2.1.1),
+// which have no sender address and which all guests answer. A guest that is itself probing for the address would
+// mistake that for a conflict, so probe only guests that have been up for a while.
+func Ask(tap string, addrs []netip.Addr, probe bool) error {
+	link, err := rtnl.Interface(tap)
+	if err == nil {
+		err = sendEach(link.Index, addrs, func(a netip.Addr) ([]byte, error) { return query(a, probe) })
 	}
-	defer unix.Close(fd)
+	if err != nil {
+		return fmt.Errorf("ask at %s: %w", tap, err)
+	}
+	return nil
+}
+
+// sendEach builds one frame for each address, and sends it through the network interface with the index link.
+func sendEach(link int, addrs []netip.Addr, build func(netip.Addr) ([]byte, error)) error {
+	conn, err := packet.Listen(&net.Interface{Index: link}, packet.Raw, 0, nil) // protocol 0 receives nothing
+	if err != nil {
+		return fmt.Errorf("open a packet socket (needs CAP_NET_RAW): %w", err)
+	}
+	defer conn.Close()
 	for _, a := range addrs {
-		if _, err := unix.Write(fd, about(a.Unmap())); err != nil {
-			return fmt.Errorf("%s: %w", a, err)
+		frame, err := build(a.Unmap())
+		if err == nil {
+			_, err = conn.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+		}
+		if err != nil {
+			return fmt.Errorf("send a frame for %s: %w", a, err)
 		}
 	}
 	return nil
 }
 
-// announcement is a gratuitous ARP (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861, 7.2.6).
-func announcement(mac net.HardwareAddr, a netip.Addr) []byte {
+// announcement returns a gratuitous ARP request (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861, 7.2.6).
+func announcement(mac net.HardwareAddr, a netip.Addr) ([]byte, error) {
 	if a.Is4() {
-		return arpRequest(mac, a, a)
+		return ethernet.ARPRequest(mac, a, a)
 	}
-	// A router that said it is none would lose its clients. To others the flag makes no difference.
+	// A router would lose its clients if it were advertised without the router flag. The flag does no harm to others.
 	const router, override = 0x80, 0x20
-	return discovery(mac, a, netip.IPv6LinkLocalAllNodes(), []byte{neighbourAdvertisement, 0, 0, 0, router | override, 0, 0, 0}, a, 2)
+	return icmpv6Multicast(mac, a, netip.IPv6LinkLocalAllNodes(), layers.ICMPv6TypeNeighborAdvertisement,
+		&layers.ICMPv6NeighborAdvertisement{
+			Flags: router | override, TargetAddress: a.AsSlice(),
+			Options: layers.ICMPv6Options{{Type: layers.ICMPv6OptTargetAddress, Data: mac}},
+		})
 }
 
-// arpRequest is for all.
-func arpRequest(mac net.HardwareAddr, from, about netip.Addr) []byte {
-	f := slices.Concat(net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, mac, []byte{8, 6, 0, 1, 8, 0, 6, 4, 0, 1})
-	return slices.Concat(f, mac, from.AsSlice(), make([]byte, 6), about.AsSlice())
-}
-
-// discovery is a message of neighbour discovery to a group, with an option for the MAC.
-func discovery(mac net.HardwareAddr, from, group netip.Addr, head []byte, about netip.Addr, option byte) []byte {
-	body, to := slices.Concat(head, about.AsSlice(), []byte{option, 1}, mac), group.AsSlice()
-	binary.BigEndian.PutUint16(body[2:], checksum(slices.Concat(from.AsSlice(), to, []byte{0, byte(len(body)), 0, unix.IPPROTO_ICMPV6}, body)))
-	ether := slices.Concat([]byte{0x33, 0x33}, to[12:], mac, []byte{0x86, 0xdd})
-	return slices.Concat(ether, []byte{0x60, 0, 0, 0, 0, byte(len(body)), unix.IPPROTO_ICMPV6, 255}, from.AsSlice(), to, body)
-}
-
-// checksum is that of IP (RFC 1071), over an even number of bytes.
-func checksum(b []byte) uint16 {
-	var sum uint32
-	for i := 0; i < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	for sum > 0xffff {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
-}
-
-// linkLocal is the IPv6 address that a network card has by its MAC (RFC 4291, appendix A), and nobody else.
-func linkLocal(mac net.HardwareAddr) [16]byte {
-	return [16]byte{0xfe, 0x80, 8: mac[0] ^ 2, mac[1], mac[2], 0xff, 0xfe, mac[3], mac[4], mac[5]}
-}
-
-// Ask asks the guest behind a tap whether it has these addresses. A member that is hidden answers as others do: Addresses lists what it has said, and
-// nobody else hears it.
-//
-// Some guests answer only to who is on their network. A probe (RFC 5227, 2.1.1) is from nobody, and answered by all. But a guest that is about to
-// take an address, and probes for it, would take it for a conflict: so probe only those that have been up for a while.
-func Ask(tap string, addrs []netip.Addr, probe bool) error {
-	link, err := rtnl.Interface(tap)
-	if err != nil {
-		return fmt.Errorf("ask at %s: %w", tap, err)
-	}
-	if err := send(link.Index, addrs, func(a netip.Addr) []byte { return question(a, probe) }); err != nil {
-		return fmt.Errorf("ask at %s: %w", tap, err)
-	}
-	return nil
-}
-
-// asker is who asks. No member and no neighbour has these addresses.
+// The source addresses of queries. No member or neighbour has them.
 var (
-	asker   = append(slices.Clone(net.HardwareAddr(detour)), 0xff, 0)
-	askerIP = netip.AddrFrom4([4]byte{169, 254, 255, 254})
+	queryMAC = append(slices.Clone(net.HardwareAddr(Detour[:])), 0xff, 0)
+	queryIP  = netip.AddrFrom4([4]byte{169, 254, 255, 254})
 )
 
-// question is one of ARP or, without a difference for probes, of neighbour discovery.
-func question(a netip.Addr, probe bool) []byte {
+// query returns an ARP request or a neighbour solicitation for an address. probe affects only IPv4.
+func query(a netip.Addr, probe bool) ([]byte, error) {
 	switch {
 	case a.Is4() && probe:
-		return arpRequest(asker, netip.IPv4Unspecified(), a)
+		return ethernet.ARPRequest(queryMAC, netip.IPv4Unspecified(), a)
 	case a.Is4():
-		return arpRequest(asker, askerIP, a)
+		return ethernet.ARPRequest(queryMAC, queryIP, a)
 	}
 	ip := a.As16()
-	group := netip.AddrFrom16([16]byte{0: 0xff, 1: 2, 11: 1, 12: 0xff, 13: ip[13], 14: ip[14], 15: ip[15]}) // solicited-node (RFC 4291, 2.7.1)
-	return discovery(asker, netip.AddrFrom16(linkLocal(asker)), group, []byte{neighbourSolicitation, 0, 0, 0, 0, 0, 0, 0}, a, 1)
+	solicitedNode := netip.AddrFrom16([16]byte{0xff, 2, 11: 1, 0xff, ip[13], ip[14], ip[15]}) // RFC 4291, 2.7.1
+	source := netip.AddrFrom16(linkLocal(queryMAC))
+	return icmpv6Multicast(queryMAC, source, solicitedNode, layers.ICMPv6TypeNeighborSolicitation,
+		&layers.ICMPv6NeighborSolicitation{
+			TargetAddress: a.AsSlice(),
+			Options:       layers.ICMPv6Options{{Type: layers.ICMPv6OptSourceAddress, Data: queryMAC}},
+		})
+}
+
+// icmpv6Multicast returns the frame for a neighbour discovery message to a multicast group.
+func icmpv6Multicast(
+	mac net.HardwareAddr, source, group netip.Addr, icmpType uint8, message gopacket.SerializableLayer,
+) ([]byte, error) {
+	ip := &layers.IPv6{
+		Version: 6, NextHeader: layers.IPProtocolICMPv6, HopLimit: 255, SrcIP: source.AsSlice(), DstIP: group.AsSlice(),
+	}
+	icmp := &layers.ICMPv6{TypeCode: layers.CreateICMPv6TypeCode(icmpType, 0)}
+	_ = icmp.SetNetworkLayerForChecksum(ip) // fails only for layers other than IPv4 and IPv6
+
+	groupMAC := append(net.HardwareAddr{0x33, 0x33}, ip.DstIP[12:]...) // RFC 2464, 7
+	header := layers.Ethernet{SrcMAC: mac, DstMAC: groupMAC, EthernetType: layers.EthernetTypeIPv6}
+	return ethernet.Frame(header, ip, icmp, message)
+}
+
+// linkLocal returns the IPv6 link-local address that is derived from a MAC (RFC 4291, appendix A).
+func linkLocal(mac net.HardwareAddr) [16]byte {
+	return [16]byte{0xfe, 0x80, 8: mac[0] ^ 2, mac[1], mac[2], 0xff, 0xfe, mac[3], mac[4], mac[5]}
 }

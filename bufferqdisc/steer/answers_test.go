@@ -9,11 +9,11 @@ import (
 func TestAnswers(t *testing.T) {
 	w := watch(t, nil)
 	for port := range uint16(3) {
-		w.want("a connection", "stays", packet(client, server, 6, tcp(1000+2*port, 80, syn)...))
-		w.want("a datagram", "stays", packet(client, server, 17, udp(1000+2*port, 53)...))
+		w.want("a connection", "stays", testPacket(client, server, 6, tcp(1000+2*port, 80, syn)...))
+		w.want("a datagram", "stays", testPacket(client, server, 17, udp(1000+2*port, 53)...))
 	}
-	w.from(back(packet(client, server, 6, tcp(1000, 80, syn|ack)...)))
-	w.from(packet(server, client, 17, udp(2000, 53)...))
+	w.from(back(testPacket(client, server, 6, tcp(1000, 80, syn|ack)...)))
+	w.from(testPacket(server, client, 17, udp(2000, 53)...))
 	if taken, refused, err := w.Answers(time.Minute); taken+refused != 0 || err != nil {
 		t.Errorf("in this moment: %d, %d, %v", taken, refused, err)
 	}

@@ -11,20 +11,20 @@ import (
 // TestAsk: a hidden guest gets the question whether it has an address, and its host alone the answer.
 func TestAsk(t *testing.T) {
 	me := mac(1)
-	from := linkLocal(asker)
+	from := linkLocal(queryMAC)
 	for _, c := range []struct {
 		address  string
 		probe    bool
 		question []byte
 		answer   []byte
 	}{
-		{shared, false, arp(1, asker, "169.254.255.254", shared), arp(2, me, shared, "169.254.255.254")},
-		{shared, true, arp(1, asker, anyone, shared), arp(2, me, shared, anyone)},
+		{shared, false, arp(1, queryMAC, "169.254.255.254", shared), arp(2, me, shared, "169.254.255.254")},
+		{shared, true, arp(1, queryMAC, anyone, shared), arp(2, me, shared, anyone)},
 		{shared6, false, nil, nd(136, me, shared6, netip.AddrFrom16(from).String(), shared6)},
 	} {
 		w := hide(t)
 		a := netip.MustParseAddr(c.address)
-		q := question(a, c.probe)
+		q := built(query(a, c.probe))
 		if c.question != nil && string(q) != string(c.question) || c.question == nil && !rightSum(q) {
 			t.Errorf("%s: %x, not %x", a, q, c.question)
 		}

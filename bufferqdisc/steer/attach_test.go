@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gopacket/gopacket/layers"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -169,7 +170,7 @@ func TestAnnounce(t *testing.T) {
 	}
 	var na []byte
 	fmt.Sscanf(got[1], "%x", &na)
-	if na[54] != neighbourAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
+	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) || netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
 		t.Errorf("%x", na)
 	}
 }

@@ -21,14 +21,14 @@ var kinds = []struct {
 	name        string
 	first, next func(client string) []byte
 }{
-	{"TCP", func(c string) []byte { return packet(c, server, 6, tcp(1000, 80, syn)...) }, func(c string) []byte { return packet(c, server, 6, tcp(1000, 80, ack)...) }},
-	{"UDP", func(c string) []byte { return packet(c, server, 17, udp(1000, 53)...) }, func(c string) []byte { return packet(c, server, 17, udp(1000, 53)...) }},
-	{"ping", func(c string) []byte { return packet(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 1) }, func(c string) []byte { return packet(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 2) }},
-	{"GRE", func(c string) []byte { return packet(c, server, 47, 1, 2, 3, 4) }, func(c string) []byte { return packet(c, server, 47, 1, 2, 3, 4) }},
-	{"TCP over IPv6", func(c string) []byte { return packet("fd00::"+c, server6, 6, tcp(1000, 80, syn)...) },
-		func(c string) []byte { return packet("fd00::"+c, server6, 6, tcp(1000, 80, ack)...) }},
-	{"ping over IPv6", func(c string) []byte { return packet("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 1) },
-		func(c string) []byte { return packet("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 2) }},
+	{"TCP", func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, syn)...) }, func(c string) []byte { return testPacket(c, server, 6, tcp(1000, 80, ack)...) }},
+	{"UDP", func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) }, func(c string) []byte { return testPacket(c, server, 17, udp(1000, 53)...) }},
+	{"ping", func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 1) }, func(c string) []byte { return testPacket(c, server, 1, 8, 0, 0, 0, 3, 4, 0, 2) }},
+	{"GRE", func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) }, func(c string) []byte { return testPacket(c, server, 47, 1, 2, 3, 4) }},
+	{"TCP over IPv6", func(c string) []byte { return testPacket("fd00::"+c, server6, 6, tcp(1000, 80, syn)...) },
+		func(c string) []byte { return testPacket("fd00::"+c, server6, 6, tcp(1000, 80, ack)...) }},
+	{"ping over IPv6", func(c string) []byte { return testPacket("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 1) },
+		func(c string) []byte { return testPacket("fd00::"+c, server6, 58, 128, 0, 0, 0, 3, 4, 0, 2) }},
 }
 
 // TestOldAndNew: a flow stays with the member that got its first packet, in both directions and at both cards; new ones go to the new owner.
@@ -66,7 +66,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 	for port := uint16(1000); port < 1192; port += 2 {
 		var by byte
 		for entry := range group { // a switch may send each packet to another one
-			f := packet(client, server, 6, tcp(port, 80, map[bool]byte{true: syn, false: ack}[entry == 0])...)
+			f := testPacket(client, server, 6, tcp(port, 80, map[bool]byte{true: syn, false: ack}[entry == 0])...)
 			at := byte(entry)
 			copy(f, mac(at))
 			for hops := 0; ; hops++ {
@@ -96,7 +96,7 @@ func TestEveryMemberAgrees(t *testing.T) {
 
 // TestSilentSinceBefore: the middle of a flow that nobody has seen belongs to who had the slot before.
 func TestSilentSinceBefore(t *testing.T) {
-	middle := packet(client, server, 6, tcp(1000, 80, ack)...)
+	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	a := watch(t, nil)
 	a.owner(1, 0)
 	a.want("at the old member", "to 1", middle)
@@ -110,14 +110,14 @@ func TestSilentSinceBefore(t *testing.T) {
 	_, sent := run(t, b.toGuest, detoured(decide, middle))
 	copy(sent, mac(1)) // as if the old one sent it back once more
 	b.want("a second time", "stays", sent)
-	first := packet(client2, server, 6, tcp(1000, 80, syn)...)
+	first := testPacket(client2, server, 6, tcp(1000, 80, syn)...)
 	copy(first, mac(1))
 	b.want("a new flow", "stays", detoured(decide, first))
 }
 
 // TestSilentDuringSplit: the new member's host does not adopt a silent flow, even if it learns of the split after the old member's host.
 func TestSilentDuringSplit(t *testing.T) {
-	middle := packet(client, server, 6, tcp(1000, 80, ack)...)
+	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	a, b := watch(t, nil), watch(t, asMember(1))
 	a.owner(1, 0)
 	b.owner(0, 0)
@@ -129,7 +129,7 @@ func TestSilentDuringSplit(t *testing.T) {
 	b.owner(1, 0)
 	b.want("after the split", "to 0", sent)
 
-	first := packet(client2, server, 6, tcp(1000, 80, syn)...)
+	first := testPacket(client2, server, 6, tcp(1000, 80, syn)...)
 	copy(first, mac(1))
 	b.owner(0, 0)
 	b.want("a new flow at a late host", "stays", detoured(decide, first))
@@ -152,7 +152,7 @@ func TestKnownElsewhere(t *testing.T) {
 
 	// Both were on a host that has died, and neither was told of this one.
 	a.owner(1, 1)
-	_, sent := run(t, a.toGuest, packet(client2, server, 6, tcp(1000, 80, ack)...))
+	_, sent := run(t, a.toGuest, testPacket(client2, server, 6, tcp(1000, 80, ack)...))
 	b.want("after a failover of both", "stays", sent)
 }
 
@@ -160,14 +160,14 @@ func TestKnownElsewhere(t *testing.T) {
 func TestPortsUsedAgain(t *testing.T) {
 	for _, end := range []byte{fin | ack, rst} {
 		w := watch(t, nil)
-		w.want("first", "stays", packet(client, server, 6, tcp(1000, 80, syn)...))
-		w.want("second", "stays", packet(client, server, 6, tcp(1000, 80, ack)...))
+		w.want("first", "stays", testPacket(client, server, 6, tcp(1000, 80, syn)...))
+		w.want("second", "stays", testPacket(client, server, 6, tcp(1000, 80, ack)...))
 		w.owner(1, 0)
-		w.want("a SYN that is sent again", "stays", packet(client, server, 6, tcp(1000, 80, syn)...))
-		w.want("the end", "stays", packet(client, server, 6, tcp(1000, 80, end)...))
-		w.want("after the end", "stays", packet(client, server, 6, tcp(1000, 80, ack)...))
-		w.want("the ports are used again", "to 1", packet(client, server, 6, tcp(1000, 80, syn)...))
-		w.want("the packet after that", "to 1", packet(client, server, 6, tcp(1000, 80, ack)...))
+		w.want("a SYN that is sent again", "stays", testPacket(client, server, 6, tcp(1000, 80, syn)...))
+		w.want("the end", "stays", testPacket(client, server, 6, tcp(1000, 80, end)...))
+		w.want("after the end", "stays", testPacket(client, server, 6, tcp(1000, 80, ack)...))
+		w.want("the ports are used again", "to 1", testPacket(client, server, 6, tcp(1000, 80, syn)...))
+		w.want("the packet after that", "to 1", testPacket(client, server, 6, tcp(1000, 80, ack)...))
 	}
 }
 
@@ -175,15 +175,15 @@ func TestPortsUsedAgain(t *testing.T) {
 func TestBackupWasNotTold(t *testing.T) {
 	for idle, want := range map[time.Duration]string{time.Second: "stays", time.Minute: "to 1"} {
 		w := watch(t, nil)
-		w.want("first", "stays", packet(client, server, 6, tcp(1000, 80, syn)...))
-		w.from(back(packet(client, server, 6, tcp(1000, 80, syn|ack)...)))
+		w.want("first", "stays", testPacket(client, server, 6, tcp(1000, 80, syn)...))
+		w.from(back(testPacket(client, server, 6, tcp(1000, 80, syn|ack)...)))
 		flows, err := w.Flows(time.Hour)
 		must(t, err)
 		flows[0].Idle, flows[0].Closed = idle, true
 		must(t, w.Forget(flows))
 		must(t, w.Know(flows, 0))
 		w.owner(1, 1)
-		w.want(idle.String()+" after the end", want, packet(client, server, 6, tcp(1000, 80, ack)...))
+		w.want(idle.String()+" after the end", want, testPacket(client, server, 6, tcp(1000, 80, ack)...))
 	}
 }
 
@@ -205,8 +205,8 @@ func TestDatagramsAfterSilence(t *testing.T) {
 		if c.kind == 6 {
 			first = tcp(1000, 53, syn)
 		}
-		w.want("first", "stays", packet(client, server, c.kind, first...))
-		w.from(back(packet(client, server, c.kind, c.l4...)))
+		w.want("first", "stays", testPacket(client, server, c.kind, first...))
+		w.from(back(testPacket(client, server, c.kind, c.l4...)))
 		flows, err := w.Flows(time.Hour)
 		must(t, err)
 		flows[0].Idle = c.idle
@@ -219,15 +219,15 @@ func TestDatagramsAfterSilence(t *testing.T) {
 		}
 		s.Silent = 5 * time.Minute
 		must(t, w.Set(s))
-		w.want(c.what, c.want, packet(client, server, c.kind, c.l4...))
-		w.want(c.what+", and the next one", c.want, packet(client, server, c.kind, c.l4...))
+		w.want(c.what, c.want, testPacket(client, server, c.kind, c.l4...))
+		w.want(c.what+", and the next one", c.want, testPacket(client, server, c.kind, c.l4...))
 	}
 }
 
 // TestFragments: the later ones go where the first one went, which alone has the ports.
 func TestFragments(t *testing.T) {
 	fragment := func(client string, offset uint16, more bool, l4 ...byte) []byte {
-		f := packet(client, server, 17, l4...)
+		f := testPacket(client, server, 17, l4...)
 		if more {
 			offset |= 0x2000
 		}
@@ -239,11 +239,11 @@ func TestFragments(t *testing.T) {
 		if more {
 			offset |= 1
 		}
-		return packet(client, server6, 44, slices.Concat([]byte{17, 0}, binary.BigEndian.AppendUint16(nil, offset), []byte{1, 2, 3, 4}, l4)...)
+		return testPacket(client, server6, 44, slices.Concat([]byte{17, 0}, binary.BigEndian.AppendUint16(nil, offset), []byte{1, 2, 3, 4}, l4)...)
 	}
 	w := watch(t, nil)
-	w.want("IPv4", "stays", packet(client, server, 17, udp(1000, 53)...))
-	w.want("IPv6", "stays", packet(client6, server6, 17, udp(1000, 53)...))
+	w.want("IPv4", "stays", testPacket(client, server, 17, udp(1000, 53)...))
+	w.want("IPv6", "stays", testPacket(client6, server6, 17, udp(1000, 53)...))
 	w.owner(1, 0)
 	rest := make([]byte, 16)
 	for _, c := range []struct{ name, old, new string }{{"IPv4", client, client2}, {"IPv6", client6, "fd00::2"}} {
@@ -263,23 +263,23 @@ func TestFragments(t *testing.T) {
 func TestErrors(t *testing.T) {
 	w := watch(t, nil)
 	addr := netip.MustParseAddr
-	w.want("UDP", "stays", packet(client, server, 17, udp(1000, 53)...))
-	w.want("UDP over IPv6", "stays", packet(client6, server6, 17, udp(1000, 53)...))
-	w.want("ping", "stays", packet(client, server, 1, 8, 0, 0, 0, 3, 4, 0, 1))
+	w.want("UDP", "stays", testPacket(client, server, 17, udp(1000, 53)...))
+	w.want("UDP over IPv6", "stays", testPacket(client6, server6, 17, udp(1000, 53)...))
+	w.want("ping", "stays", testPacket(client, server, 1, 8, 0, 0, 0, 3, 4, 0, 1))
 	w.owner(1, 0)
 	for i, want := range []string{"stays", "to 1"} {
 		c, c6 := addr([]string{client, client2}[i]), addr([]string{client6, "fd00::2"}[i])
 		s, s6 := addr(server), addr(server6)
 		const router, router6 = "10.0.0.99", "fd00::99"
-		w.want("to the client", want, packet(router, client, 1, icmpError(3, ip4(c, s, 17, udp(1000, 53)))...))
-		w.want("to the server", want, packet(router, server, 1, icmpError(11, ip4(s, c, 17, udp(53, 1000)))...))
-		w.want("about a ping", want, packet(router, client, 1, icmpError(11, ip4(c, s, 1, []byte{8, 0, 0, 0, 3, 4, 0, 1}))...))
-		w.want("about IPv6", want, packet(router6, server6, 58, icmpError(2, ip6(s6, c6, 17, udp(53, 1000)))...))
+		w.want("to the client", want, testPacket(router, client, 1, icmpError(3, ip4(c, s, 17, udp(1000, 53)))...))
+		w.want("to the server", want, testPacket(router, server, 1, icmpError(11, ip4(s, c, 17, udp(53, 1000)))...))
+		w.want("about a ping", want, testPacket(router, client, 1, icmpError(11, ip4(c, s, 1, []byte{8, 0, 0, 0, 3, 4, 0, 1}))...))
+		w.want("about IPv6", want, testPacket(router6, server6, 58, icmpError(2, ip6(s6, c6, 17, udp(53, 1000)))...))
 	}
 	w.owner(0, 0)
-	w.want("about an unknown flow", "stays", packet("10.0.0.99", server, 1, icmpError(3, ip4(addr(server), addr("10.0.0.3"), 17, udp(53, 1000)))...))
+	w.want("about an unknown flow", "stays", testPacket("10.0.0.99", server, 1, icmpError(3, ip4(addr(server), addr("10.0.0.3"), 17, udp(53, 1000)))...))
 	w.owner(1, 0)
-	w.want("that flow", "to 1", packet("10.0.0.3", server, 17, udp(1000, 53)...))
+	w.want("that flow", "to 1", testPacket("10.0.0.3", server, 17, udp(1000, 53)...))
 }
 
 // TestNotDivided: what is not for this guest alone, or not IP, is never sent on.
@@ -287,21 +287,21 @@ func TestNotDivided(t *testing.T) {
 	own := []netip.Addr{netip.MustParseAddr("10.1.0.77"), netip.MustParseAddr("fd01::77")}
 	w := watch(t, func(s *attachment) { s.Own = own })
 	w.owner(1, 1)
-	w.want("an address of its own", "stays", packet(client, "10.1.0.77", 6, tcp(1000, 22, syn)...))
-	w.want("the same with IPv6", "stays", packet(client6, "fd01::77", 6, tcp(1000, 22, syn)...))
+	w.want("an address of its own", "stays", testPacket(client, "10.1.0.77", 6, tcp(1000, 22, syn)...))
+	w.want("the same with IPv6", "stays", testPacket(client6, "fd01::77", 6, tcp(1000, 22, syn)...))
 	w.want("an error about what it has sent from there", "stays",
-		packet("10.0.0.99", "10.1.0.77", 1, icmpError(3, ip4(own[0], netip.MustParseAddr(client), 17, udp(1000, 53)))...))
-	w.want("the shared address", "to 1", packet(client, server, 6, tcp(1000, 22, syn)...))
-	broadcast := packet(client, "10.1.0.255", 17, udp(1000, 67)...)
+		testPacket("10.0.0.99", "10.1.0.77", 1, icmpError(3, ip4(own[0], netip.MustParseAddr(client), 17, udp(1000, 53)))...))
+	w.want("the shared address", "to 1", testPacket(client, server, 6, tcp(1000, 22, syn)...))
+	broadcast := testPacket(client, "10.1.0.255", 17, udp(1000, 67)...)
 	copy(broadcast, net.HardwareAddr{255, 255, 255, 255, 255, 255})
 	w.want("a broadcast", "stays", broadcast)
 	w.want("another protocol", "stays", ether(someone, mac(0), 0x88b5, make([]byte, 60)))
 	w.want("a short frame", "stays", ether(someone, mac(0), 0x0806, []byte{0, 1, 8, 0}))
-	w.want("half a header of TCP", "stays", packet(client, server, 6, 1, 2))
+	w.want("half a header of TCP", "stays", testPacket(client, server, 6, 1, 2))
 
 	w = watch(t, func(s *attachment) { s.Divided = false })
 	w.owner(1, 1)
-	w.want("the outside of a NAT", "stays", packet(client, server, 6, tcp(1000, 22, syn)...))
+	w.want("the outside of a NAT", "stays", testPacket(client, server, 6, tcp(1000, 22, syn)...))
 	if n, err := w.Counts(1 << 40); n != 0 || err != nil {
 		t.Errorf("%d flows are counted there, %v", n, err)
 	}
@@ -314,10 +314,10 @@ func TestByClient(t *testing.T) {
 	split.Owner[2] = 1 // of clients whose address ends with 2
 	must(t, w.Set(split))
 	for port := range uint16(64) {
-		w.want("client 1", "stays", packet(client, server, 17, udp(port, 53)...))
-		w.want("client 2", "to 1", packet(client2, server, 17, udp(port, 53)...))
+		w.want("client 1", "stays", testPacket(client, server, 17, udp(port, 53)...))
+		w.want("client 2", "to 1", testPacket(client2, server, 17, udp(port, 53)...))
 	}
-	w.from(back(packet(client2, server, 17, udp(2000, 53)...)))
+	w.from(back(testPacket(client2, server, 17, udp(2000, 53)...)))
 	list, err := w.Flows(1 << 40)
 	must(t, err)
 	if i := slices.IndexFunc(list, func(k Known) bool { return k.Slot == 2 }); len(list) != 65 || i < 0 || !list[i].ByGuest {
@@ -346,7 +346,7 @@ func TestFlood(t *testing.T) {
 	w := watch(t, nil)
 	const flows = 4000
 	numbered := func(i int, l4 []byte) []byte {
-		f := packet("10.0.0.0", server, 6, l4...)
+		f := testPacket("10.0.0.0", server, 6, l4...)
 		binary.BigEndian.PutUint32(f[26:], uint32(i)+11<<24)
 		return f
 	}
@@ -375,7 +375,7 @@ func TestFlood(t *testing.T) {
 // does once the guest has let a packet pass.
 func TestLostElsewhere(t *testing.T) {
 	w := watch(t, nil)
-	middle := packet(client, server, 6, tcp(1000, 80, ack)...)
+	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	count := func(want int) {
 		t.Helper()
 		if n, err := w.Counts(time.Hour); n != want || err != nil {
@@ -400,7 +400,7 @@ func TestAsleep(t *testing.T) {
 		split.Owner[i], split.Prev[i] = 1, 1
 	}
 	must(t, w.Set(split))
-	first := packet(client, server, 6, tcp(1000, 80, syn)...)
+	first := testPacket(client, server, 6, tcp(1000, 80, syn)...)
 	w.want("asleep", "stays", first)
 	w.from(back(first))
 	w.from(arp(1, mac(0), server, server))
@@ -414,7 +414,7 @@ func TestAsleep(t *testing.T) {
 
 // TestSlotComesBack: datagrams of flows that began at another member go on to there when their slot is this one's again, until that member has none.
 func TestSlotComesBack(t *testing.T) {
-	datagram := func(port uint16) []byte { return packet(client, server, 17, udp(port, 53)...) }
+	datagram := func(port uint16) []byte { return testPacket(client, server, 17, udp(port, 53)...) }
 	w := watch(t, nil)
 	w.owner(1, 0)
 	for _, port := range []uint16{1000, 2000} {
@@ -464,7 +464,7 @@ func TestLateHost(t *testing.T) {
 // TestKnownWrongly: hosts that each take a flow for the other's do not send it to and fro, and a new connection is its member's.
 func TestKnownWrongly(t *testing.T) {
 	a, b := watch(t, nil), watch(t, asMember(1))
-	middle := packet(client, server, 6, tcp(1000, 80, ack)...)
+	middle := testPacket(client, server, 6, tcp(1000, 80, ack)...)
 	flow := Known{Flow: Flow{Proto: 6, Ends: [2]netip.AddrPort{netip.MustParseAddrPort(client + ":1000"), netip.MustParseAddrPort(server + ":80")}}}
 	must(t, a.Know([]Known{flow}, 1))
 	must(t, b.Know([]Known{flow}, 0))
@@ -477,7 +477,7 @@ func TestKnownWrongly(t *testing.T) {
 	a.owner(1, 1)
 	b.owner(1, 1)
 	must(t, a.Forget([]Known{flow}))
-	first := packet(client, server, 6, tcp(1000, 80, syn)...)
+	first := testPacket(client, server, 6, tcp(1000, 80, syn)...)
 	a.want("a connection with the same ports", "to 1", first)
 	_, sent = run(t, a.toGuest, first)
 	b.want("at its member", "stays", sent)

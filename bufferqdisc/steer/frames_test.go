@@ -21,8 +21,8 @@ func ether(src, dst net.HardwareAddr, kind uint16, b []byte) []byte {
 	return slices.Concat(dst, src, binary.BigEndian.AppendUint16(nil, kind), b)
 }
 
-// packet is an IP packet with its Ethernet header, from someone to member 0.
-func packet(src, dst string, proto byte, l4 ...byte) []byte {
+// testPacket is an IP packet with its Ethernet header, from someone to member 0.
+func testPacket(src, dst string, proto byte, l4 ...byte) []byte {
 	a, b := netip.MustParseAddr(src), netip.MustParseAddr(dst)
 	if a.Is4() {
 		return ether(someone, mac(0), 0x0800, ip4(a, b, proto, l4))
@@ -93,7 +93,7 @@ const (
 // detoured is a frame as another member's host sends it on.
 func detoured(todo byte, f []byte) []byte {
 	f = slices.Clone(f)
-	copy(f[6:], append(slices.Clone(detour), 3, todo))
+	copy(f[6:], append(slices.Clone(Detour[:]), 3, todo))
 	return f
 }
 
@@ -167,7 +167,7 @@ func (w *watched) to(f []byte) string {
 	case bpf.Drop:
 		return "dropped"
 	case 7: // TC_ACT_REDIRECT
-		if source := [4]byte(out[6:]); source != [4]byte(detour) || out[10] != w.at.Host {
+		if source := [4]byte(out[6:]); source != [4]byte(Detour[:]) || out[10] != w.at.Host {
 			w.Errorf("sent on with the source %v: switches would look for it here", net.HardwareAddr(out[6:12]))
 		}
 		if !slices.Equal(out[12:], f[12:]) {

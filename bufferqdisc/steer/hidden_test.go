@@ -196,7 +196,7 @@ func TestSentToHidden(t *testing.T) {
 	w := hide(t)
 	w.set(1, 0, true)
 	toMe := func(l4proto byte, l4 []byte) []byte {
-		f := packet(client, server, l4proto, l4...)
+		f := testPacket(client, server, l4proto, l4...)
 		copy(f, mac(1))
 		return f
 	}
@@ -208,7 +208,7 @@ func TestSentToHidden(t *testing.T) {
 
 	a := watch(t, nil)
 	a.owner(1, 0)
-	f := packet(client, server, 17, udp(1000, 53)...)
+	f := testPacket(client, server, 17, udp(1000, 53)...)
 	a.want("at the other one, it does not go back", "stays", detoured(decide, f))
 }
 
@@ -226,8 +226,8 @@ func TestStraightFromSwitch(t *testing.T) {
 	if got, err := w.Split(); got != s || err != nil {
 		t.Errorf("%+v, %v", got, err)
 	}
-	w.want("an old flow", "to 0", toMe(packet(client, server, 17, udp(1000, 53)...)))
-	w.want("a new flow", "stays", toMe(packet(client, server, 17, udp(1002, 53)...)))
-	w.want("a new connection", "stays", toMe(packet(client, server, 6, tcp(1002, 80, syn)...)))
-	w.want("the middle of one that nobody has seen", "to 0", toMe(packet(client, server, 6, tcp(1004, 80, ack)...)))
+	w.want("an old flow", "to 0", toMe(testPacket(client, server, 17, udp(1000, 53)...)))
+	w.want("a new flow", "stays", toMe(testPacket(client, server, 17, udp(1002, 53)...)))
+	w.want("a new connection", "stays", toMe(testPacket(client, server, 6, tcp(1002, 80, syn)...)))
+	w.want("the middle of one that nobody has seen", "to 0", toMe(testPacket(client, server, 6, tcp(1004, 80, ack)...)))
 }

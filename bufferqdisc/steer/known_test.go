@@ -106,7 +106,7 @@ func TestLists(t *testing.T) {
 	}
 	must(t, w.Forget(append(all[:2:2], flow(9, nil))))
 	check("after a cut", "37", w.Old, time.Hour)
-	w.want("a packet of another member's", "to 1", packet(client, server, 6, tcp(8, 80, ack)...))
+	w.want("a packet of another member's", "to 1", testPacket(client, server, 6, tcp(8, 80, ack)...))
 
 	direct, detoured, dropped, err := w.Packets()
 	if direct != 0 || detoured != 1 || dropped != 0 || err != nil {
@@ -127,9 +127,9 @@ func TestEnd(t *testing.T) {
 			s = server6
 		}
 		for _, port := range []uint16{1000, 1002} { // the second goes on
-			w.want(c, "stays", packet(c, s, 6, tcp(port, 80, syn)...))
-			w.from(back(packet(c, s, 6, tcp(port, 80, syn|ack)...)))
-			w.want(c, "stays", packet(c, s, 6, tcp(port, 80, ack)...))
+			w.want(c, "stays", testPacket(c, s, 6, tcp(port, 80, syn)...))
+			w.from(back(testPacket(c, s, 6, tcp(port, 80, syn|ack)...)))
+			w.want(c, "stays", testPacket(c, s, 6, tcp(port, 80, ack)...))
 		}
 		ends := [2]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr(c), 1000), netip.AddrPortFrom(netip.MustParseAddr(s), 80)}
 		if i%2 == 1 {

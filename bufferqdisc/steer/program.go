@@ -27,8 +27,6 @@ func (p pair) Close() error { return errors.Join(p.ToGuest.Close(), p.FromGuest.
 // that host's port. The fifth byte is the host's, the last one says what the next host is to do.
 var Detour = [4]byte{0x02, 'h', 'a', 's'}
 
-var detour = Detour[:]
-
 // attachment is a tap of a guest, with what its programs need to know.
 type attachment struct {
 	Guest
@@ -48,7 +46,7 @@ func load(a attachment) (p pair, err error) {
 		LinkLocal: linkLocal(a.MAC), SentOn: [6]byte{4: a.Host}, Members: uint8(len(a.Members)), Member: uint8(a.Member),
 		Index: uint32(a.tap), Bridge: uint32(a.bridge), Ended: uint64(ended), ByClient: a.ByClient, Divided: a.Divided, HasOwn: len(a.Own) > 0,
 	}
-	copy(tap.SentOn[:], detour)
+	copy(tap.SentOn[:], Detour[:])
 	for i, mac := range a.Members {
 		copy(tap.Mac[i][:], mac)
 	}

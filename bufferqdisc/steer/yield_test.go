@@ -14,11 +14,11 @@ func TestYields(t *testing.T) {
 		f     []byte
 		yield bool
 	}{
-		{"the other member's announcement", announcement(mac(1), netip.MustParseAddr(shared)), true},
-		{"and of IPv6", announcement(mac(1), netip.MustParseAddr(shared6)), true},
-		{"a stranger's", announcement(someone, netip.MustParseAddr(shared)), false},
-		{"an address that only the other one has", announcement(mac(1), netip.MustParseAddr(own)), false},
-		{"its own, by another host", announcement(mac(0), netip.MustParseAddr(shared)), false},
+		{"the other member's announcement", built(announcement(mac(1), netip.MustParseAddr(shared))), true},
+		{"and of IPv6", built(announcement(mac(1), netip.MustParseAddr(shared6))), true},
+		{"a stranger's", built(announcement(someone, netip.MustParseAddr(shared))), false},
+		{"an address that only the other one has", built(announcement(mac(1), netip.MustParseAddr(own))), false},
+		{"its own, by another host", built(announcement(mac(0), netip.MustParseAddr(shared))), false},
 		{"a hidden member's question", arp(1, mac(1), anyone, other), false},
 	} {
 		w := watch(t, nil)
@@ -43,6 +43,6 @@ func TestYieldsKnowingAll(t *testing.T) {
 	w := watch(t, nil)
 	run(t, w.fromGuest, arp(2, mac(0), shared, client))
 	w.owner(1, 2)
-	run(t, w.toGuest, announcement(mac(1), netip.MustParseAddr(shared)))
-	w.want("the answer to a new flow", "to 1", packet(server, client, 6, tcp(80, 1000, syn|ack)...))
+	run(t, w.toGuest, built(announcement(mac(1), netip.MustParseAddr(shared))))
+	w.want("the answer to a new flow", "to 1", testPacket(server, client, 6, tcp(80, 1000, syn|ack)...))
 }

@@ -1,10 +1,12 @@
 package tickle
 
 import (
-	"encoding/binary"
+	"cmp"
 	"errors"
 	"fmt"
+	"net"
 
+	"github.com/mdlayher/packet"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
@@ -12,100 +14,117 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// A port has two sockets that are read now and then. The kernel drops what does not fit meanwhile, so a busy guest costs no more than
-// a quiet one. One gets the beginnings and ends of connections. The other gets a sample of all segments, for the connections that
-// were open before.
+// The sockets are read periodically. The kernel drops what does not fit into their receive buffers in between, which
+// limits the cost of watching a busy guest.
 const (
-	eventsRoom  = 512 << 10 // bytes
-	samplesRoom = 32 << 10
-	readsMost   = 2048 // of each socket at a time
+	eventBuffer  = 512 << 10 // bytes
+	sampleBuffer = 32 << 10  // bytes
+	maxReads     = 2048      // per socket and call of Read
 )
 
-// Port watches what a guest sends at one tap device.
+// Port watches the TCP segments that a guest sends on one tap device, and sends tickle ACKs on its behalf.
 type Port struct {
-	sockets []int
-	bridge  int // its index; 0: the tap is in none
+	// samples captures some of all segments, to discover connections that were opened before the port.
+	samples *packet.Conn
+	// events captures the segments that open or close a connection.
+	events *packet.Conn
+	// bridge is the interface index of the tap's bridge, or zero if it has none.
+	bridge int
 }
 
-// Open begins to watch a tap. Tickles leave through its bridge, which may be "".
-func Open(tap, bridge string) (_ *Port, err error) {
-	p := &Port{}
-	defer func() {
-		if err != nil {
-			p.Close()
-			err = fmt.Errorf("tickle: %s: %w", tap, err)
-		}
-	}()
-	if link, err := rtnl.Interface(bridge); err == nil {
-		p.bridge = link.Index
-	}
+// Open starts watching a tap. Tickle ACKs are sent through its bridge. If bridge is empty, none are sent.
+func Open(tap, bridge string) (*Port, error) {
 	link, err := rtnl.Interface(tap)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("tickle: look up %s: %w", tap, err)
 	}
-	if err := p.listen(link.Index, ack, samplesRoom); err != nil { // it is read first, so the end of a connection has the last word
-		return nil, err
+	p := &Port{}
+	if master, err := rtnl.Interface(bridge); err == nil {
+		p.bridge = master.Index
 	}
-	return p, p.listen(link.Index, syn|fin|rst, eventsRoom)
+	if p.samples, err = listen(link, ack, sampleBuffer); err != nil {
+		return nil, fmt.Errorf("tickle: listen on %s: %w", tap, err)
+	}
+	if p.events, err = listen(link, syn|fin|rst, eventBuffer); err != nil {
+		p.samples.Close()
+		return nil, fmt.Errorf("tickle: listen on %s: %w", tap, err)
+	}
+	return p, nil
 }
 
-func (p *Port) listen(device int, flags uint32, room int) error {
+// listen opens a socket that captures the guest's segments with any of the given TCP flags.
+func listen(tap *net.Interface, flags uint32, bufferSize int) (*packet.Conn, error) {
+	// The socket drops everything until its options are set. Otherwise it could capture a segment that is sent to the
+	// guest, which a tap counts as outgoing.
+	dropAll := []bpf.RawInstruction{{Op: unix.BPF_RET | unix.BPF_K}}
+	conn, err := packet.Listen(tap, packet.Raw, unix.ETH_P_ALL, &packet.Config{Filter: dropAll})
+	if err != nil {
+		return nil, err
+	}
 	program, err := bpf.Assemble(filter(flags))
+	err = errors.Join(err, withFD(conn, func(fd int) error {
+		return errors.Join(
+			unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
+			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize),
+		)
+	}))
 	if err != nil {
-		return err
+		conn.Close()
+		return nil, err
 	}
-	var code []unix.SockFilter
-	for _, i := range program {
-		code = append(code, unix.SockFilter{Code: i.Op, Jt: i.Jt, Jf: i.Jf, K: i.K})
+	if err := conn.SetBPF(program); err != nil {
+		conn.Close()
+		return nil, err
 	}
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	p.sockets = append(p.sockets, fd)
-	return errors.Join(
-		unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}),
-		unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1), // what goes to the guest
-		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, room),
-		unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL), Ifindex: device}),
-	)
+	return conn, nil
 }
 
-func networkOrder(n uint16) uint16 { return binary.NativeEndian.Uint16(be.AppendUint16(nil, n)) }
+// withFD calls f with the socket's non-blocking descriptor. The methods of packet.Conn would wait instead.
+func withFD(conn *packet.Conn, f func(fd int) error) error {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return err
+	}
+	controlErr := raw.Control(func(fd uintptr) { err = f(int(fd)) })
+	return cmp.Or(controlErr, err)
+}
 
-// Read passes on the segments since the last call, and does not wait. After an error the tap is gone or down.
-func (p *Port) Read(take func(Segment)) error {
-	frame := make([]byte, snapped)
-	for _, fd := range p.sockets {
-		for range readsMost {
+// Read calls handle for each segment that was captured since the previous call. It does not block. An error means that
+// the tap is gone or down.
+func (p *Port) Read(handle func(Segment)) error {
+	frame := make([]byte, snapLength)
+	drain := func(fd int) error {
+		for range maxReads {
 			n, err := unix.Read(fd, frame)
 			if errors.Is(err, unix.EAGAIN) {
 				break
 			}
 			if err != nil {
-				return fmt.Errorf("tickle: %w", err)
+				return fmt.Errorf("tickle: read captured segments: %w", err)
 			}
 			if s, ok := parse(frame[:n]); ok {
-				take(s)
+				handle(s)
 			}
 		}
+		return nil
 	}
-	return nil
+	// Samples come first, so that an older sample cannot undo the close of its connection.
+	return cmp.Or(withFD(p.samples, drain), withFD(p.events, drain))
 }
 
-// Tickle sends the tickle ACK of a connection.
+// Tickle sends the tickle ACK for a connection. It does not block.
 func (p *Port) Tickle(c apiv1.Connection) error {
 	frame, err := Frame(c)
 	if err != nil || p.bridge == 0 {
 		return err
 	}
-	return unix.Sendto(p.sockets[1], frame, 0, &unix.SockaddrLinklayer{Protocol: networkOrder(be.Uint16(frame[etherType:])), Ifindex: p.bridge})
+	return withFD(p.events, func(fd int) error {
+		return unix.Sendto(fd, frame, 0, &unix.SockaddrLinklayer{Ifindex: p.bridge})
+	})
 }
 
-// Close ends the port.
+// Close closes the port's sockets.
 func (p *Port) Close() {
-	for _, fd := range p.sockets {
-		_ = unix.Close(fd)
-	}
-	p.sockets = nil
+	p.samples.Close()
+	p.events.Close()
 }
