@@ -155,7 +155,7 @@ func TestLogOutlivesACutOffIndex(t *testing.T) {
 			}
 			for range 3 {
 				s = opened(t, dir)
-				s.wal.end = func(why string) { t.Error(why) }
+				s.wal.exit = func(why string) { t.Error(why) }
 				if have, err := s.wal.LastIndex(); have != last || err != nil {
 					t.Errorf("the log ends with entry %d instead of %d: %v", have, last, err)
 				}
@@ -170,7 +170,7 @@ func TestLogOutlivesACutOffIndex(t *testing.T) {
 func TestDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock goes on only when the watch has dealt with a tick
 		ended := make(chan string, 1)
-		d := &disk{dir: "/some/dir", end: func(why string) { ended <- why }}
+		d := &watchedLog{dir: "/some/dir", exit: func(why string) { ended <- why }}
 		go d.watch(t.Context().Done(), time.Tick(hangTick))
 		time.Sleep(hangTick / 2) // writes begin and end between two ticks
 		write := func(ticks time.Duration) {
@@ -268,13 +268,13 @@ func (f *fullDisk) Create(dir, name string, size uint64) (types.WritableFile, er
 // all entries from then on.
 func TestFullDisk(t *testing.T) {
 	dir, room := t.TempDir(), &fullDisk{VFS: fs.New()}
-	w, err := wal.Open(dir, wal.WithSegmentFiler(segment.NewFiler(dir, files{room})), wal.WithSegmentSize(segmentSize), wal.WithLogger(hclog.NewNullLogger()))
+	w, err := wal.Open(dir, wal.WithSegmentFiler(segment.NewFiler(dir, segmentFS{room})), wal.WithSegmentSize(segmentSize), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	var ended []string
-	d := &disk{WAL: w, dir: dir, end: func(why string) { ended = append(ended, why) }}
+	d := &watchedLog{WAL: w, dir: dir, exit: func(why string) { ended = append(ended, why) }}
 	room.full = true
 	last, err := fillSegment(t, d, dir, 1)
 	if err == nil {
@@ -295,7 +295,7 @@ func TestFullDisk(t *testing.T) {
 // TestHangUp: who waits for an answer of a process that the kernel does not let end sees that there is none to come.
 func TestHangUp(t *testing.T) {
 	if os.Getenv("HAMGR_TEST_HANG_UP") != "" {
-		hangUp()
+		shutdownSockets()
 		_, _ = io.Copy(io.Discard, os.Stdin) // this process stays
 		return
 	}

@@ -1,0 +1,100 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	wal "github.com/hashicorp/raft-wal"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// A write counts as hung after hangTicks ticks. A hard disk that is merely slow, because guests' disks are being
+// copied, can take ten seconds.
+const (
+	hangTick  = time.Second
+	hangTicks = 30
+)
+
+// watchedLog wraps raft-wal's log, and terminates the process when the log becomes unusable.
+//
+// Raft writes to the log in its main loop, but sends heartbeats from other goroutines (hashicorp/raft, issue 503). If
+// a write hangs on the leader, the other managers keep a leader that decides nothing. If it hangs on a follower, that
+// host never learns that it should restore a guest. Once the process has exited, the others continue without it.
+type watchedLog struct {
+	*wal.WAL
+	dir    string
+	exit   func(reason string) // terminates the process
+	writes wait.Watchdog
+}
+
+// watch terminates the process when a write hangs. It returns when stop is closed.
+func (d *watchedLog) watch(stop <-chan struct{}, tick <-chan time.Time) {
+	if d.writes.Hangs(stop, tick, hangTicks) {
+		d.exit(fmt.Sprintf("the disk hangs: a write in %s has not returned for %v; hamgr exits, so that the other "+
+			"hosts continue without this one; check the disk", d.dir, hangTicks*hangTick))
+	}
+}
+
+func (c *Cluster) watchDisk() { c.store.wal.watch(c.down, time.Tick(hangTick)) }
+
+// StoreLogs implements raft.LogStore. If raft-wal has failed to start a new segment, it rejects all entries until it is
+// opened again, so the process exits.
+func (d *watchedLog) StoreLogs(logs []*raft.Log) error {
+	err := d.writes.During(func() error { return d.WAL.StoreLogs(logs) })
+	if errors.Is(err, wal.ErrSealed) {
+		d.exit(fmt.Sprintf("the log in %s could not be continued in a new file, see the error before this one; "+
+			"hamgr exits, and continues with its log when it is started again", d.dir))
+	}
+	return err
+}
+
+// DeleteRange implements raft.LogStore.
+func (d *watchedLog) DeleteRange(first, last uint64) error {
+	return d.writes.During(func() error { return d.WAL.DeleteRange(first, last) })
+}
+
+// Set implements raft.StableStore.
+func (d *watchedLog) Set(key, value []byte) error {
+	return d.writes.During(func() error { return d.WAL.Set(key, value) })
+}
+
+// SetUint64 implements raft.StableStore.
+func (d *watchedLog) SetUint64(key []byte, value uint64) error {
+	return d.writes.During(func() error { return d.WAL.SetUint64(key, value) })
+}
+
+// exitProcess returns a function that logs its reason and terminates the process. It waits at most a second for the
+// message, because the journal may be on the disk that hangs.
+func exitProcess(log hclog.Logger) func(reason string) {
+	return func(reason string) {
+		logged := make(chan struct{})
+		go func() {
+			defer close(logged)
+			log.Error(reason)
+		}()
+		select {
+		case <-logged:
+		case <-time.After(time.Second):
+		}
+		shutdownSockets()
+		os.Exit(1)
+	}
+}
+
+// shutdownSockets ends all connections of this process. The kernel keeps a process and its sockets until its last disk
+// write has returned, and meanwhile a guest's disk writes would wait for this process to acknowledge them.
+func shutdownSockets() {
+	open, _ := os.ReadDir("/proc/self/fd")
+	for _, f := range open {
+		if fd, err := strconv.Atoi(f.Name()); err == nil && fd > 2 {
+			_ = unix.Shutdown(fd, unix.SHUT_RDWR) // fails for descriptors that are not sockets
+		}
+	}
+}
