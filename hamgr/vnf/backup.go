@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// backup is the log that this side reads. Function.mu guards it.
+// backup is the replication state of an instance that receives a log. Function.mu guards it.
 type backup struct {
-	from     net.Conn      // the master; nil: there is none
-	decoders []decoder     // for the master's tables
-	partial  bool          // the tables have some of the entries only, or half a turn
-	whole    uint64        // the generation of which they have all
-	followed time.Duration // when something has come from the master
-	lease    time.Duration // for how long after that it may go on alone
+	masterConn   net.Conn      // nil if no master is connected
+	decoders     []decoder     // indexed by the master's table IDs
+	partial      bool          // the tables hold an incomplete copy, or part of a turn
+	completeGen  uint64        // the generation of which the tables hold a complete copy
+	lastRecordAt time.Duration // when the latest record arrived, by output.now
+	lease        time.Duration // how long after that the master may still send replies
 }
 
-// patience is how long a host may take for something that takes milliseconds.
-const patience = 10 * time.Second
+// stallTimeout is the limit for steps that normally take milliseconds.
+const stallTimeout = 10 * time.Second
 
 var errFenced = errors.New("there is a newer master")
 
@@ -33,25 +33,25 @@ func (f *Function) accept() {
 		switch {
 		case err == nil:
 			go f.follow(c)
-		case f.life.Err() != nil || errors.Is(err, net.ErrClosed):
+		case f.ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
-		default: // too many open files, for example
+		default: // such as too many open files
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
 }
 
-// follow reads a master's log until the connection ends, or this side cannot take it.
+// follow applies a master's log until the connection ends or this instance rejects the log.
 func (f *Function) follow(c net.Conn) {
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(patience))
-	in := readRecords(c)
+	_ = c.SetDeadline(time.Now().Add(stallTimeout))
+	in := newRecordReader(c)
 	kind, body, err := in.next()
 	var h hello
 	if err != nil || kind != recordHello || json.Unmarshal(body, &h) != nil {
-		return // a stranger
+		return // not a master
 	}
-	answer, err := f.meet(c, h)
+	answer, err := f.acceptMaster(c, h)
 	if err == nil {
 		_, err = c.Write(jsonRecord(recordWelcome, answer))
 		_ = c.SetDeadline(time.Time{})
@@ -61,22 +61,24 @@ func (f *Function) follow(c net.Conn) {
 	}
 	refused, report := f.unfollow(c, h.Generation, err)
 	if refused != nil {
-		_ = c.SetDeadline(time.Now().Add(patience))
+		_ = c.SetDeadline(time.Now().Add(stallTimeout))
 		if _, err := c.Write(jsonRecord(recordRefused, refused)); err == nil {
-			_, _ = io.Copy(io.Discard, c) // what is not read would have the kernel reset the connection, and lose the reason
+			// Closing a socket with unread data resets the connection, and the master would lose the reason.
+			_, _ = io.Copy(io.Discard, c)
 		}
 	}
 	f.report(report)
 }
 
-// meet decides whether a master's log can be taken. If so, the entries that this side has end here, so it takes an order of the same
-// generation. A master that has none yet stops at the word of a newer one, and keeps its entries.
-func (f *Function) meet(c net.Conn, h hello) (w welcome, err error) {
+// acceptMaster decides whether to accept a master's log. Accepting clears the tables, so it requires an order to be the
+// backup in the same generation. A serving instance that sees a newer generation stops, but keeps its entries.
+func (f *Function) acceptMaster(c net.Conn, h hello) (w welcome, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case h.Protocol != protocol:
-		return w, refuse("the master writes its log in format %d, and this side reads %d: upgrade the older program", h.Protocol, protocol)
+	case h.Protocol != protocolVersion:
+		return w, refuse("the master writes its log in format %d, and this side reads %d: upgrade the older program",
+			h.Protocol, protocolVersion)
 	case h.Generation > f.order.Generation:
 		early := refuse("this side has not received generation %d yet", h.Generation)
 		early.Early = true
@@ -89,24 +91,26 @@ func (f *Function) meet(c net.Conn, h hello) (w welcome, err error) {
 		return w, refuse("the current generation is %d, but the master has %d", f.order.Generation, h.Generation)
 	case f.order.Role == Master:
 		return w, refuse("this side is the master of generation %d", h.Generation)
-	case h.Generation == f.whole: // this side may be about to serve with it
-		return w, refuse("this side has a complete copy of generation %d: a new copy needs a higher generation", h.Generation)
+	case h.Generation == f.completeGen: // this instance may be about to serve from that copy
+		return w, refuse("this side has a complete copy of generation %d: a new copy needs a higher generation",
+			h.Generation)
 	}
-	decoders, same, err := f.match(h.Tables)
+	decoders, same, err := f.matchSchemas(h.Tables)
 	if err != nil {
 		return w, err
 	}
-	f.leaveMaster()
+	f.disconnectMaster()
 	for _, t := range f.tables {
 		t.reset()
 	}
-	f.backup = backup{from: c, decoders: decoders, partial: true, lease: h.Lease}
+	f.backup = backup{masterConn: c, decoders: decoders, partial: true, lease: h.Lease}
 	f.last = h.Records
 	return welcome{Replay: same && f.handler != nil && h.Version == f.config.Version}, nil
 }
 
-// match finds out how to read a master's tables. Entries that this version would lose are refused.
-func (f *Function) match(theirs []schema) (decoders []decoder, same bool, err error) {
+// matchSchemas returns a decoder for each of the master's tables, and whether both instances have the same tables in
+// the same order. It rejects a table that this version cannot read.
+func (f *Function) matchSchemas(theirs []schema) (decoders []decoder, same bool, err error) {
 	same = len(theirs) == len(f.tables)
 	for i, s := range theirs {
 		at := slices.IndexFunc(f.tables, func(t table) bool { return t.schema() == s })
@@ -118,15 +122,16 @@ func (f *Function) match(theirs []schema) (decoders []decoder, same bool, err er
 		case ok:
 			decoders = append(decoders, convert)
 		default:
-			return nil, false, refuse("this version of the program cannot read the master's table %s, which has keys %s and values %s: "+
-				"add a vnf.Convert for these, or run the newer version here", s.Name, s.Key, s.Value)
+			return nil, false, refuse("this version of the program cannot read the master's table %s, "+
+				"which has keys %s and values %s: add a vnf.Convert for these, or run the newer version here",
+				s.Name, s.Key, s.Value)
 		}
 	}
 	return decoders, same, nil
 }
 
-// readLog applies what has arrived, and acknowledges it.
-func (f *Function) readLog(c net.Conn, in *records, generation uint64) error {
+// readLog applies records, and acknowledges them whenever no further record is buffered.
+func (f *Function) readLog(c net.Conn, in *recordReader, generation uint64) error {
 	for {
 		kind, body, err := in.next()
 		if err != nil {
@@ -142,27 +147,28 @@ func (f *Function) readLog(c net.Conn, in *records, generation uint64) error {
 		if in.more() {
 			continue
 		}
-		if _, err := c.Write(appendRecord(nil, recordHas, binary.LittleEndian.AppendUint64(nil, last))); err != nil {
+		if _, err := c.Write(appendRecord(nil, recordAck, binary.LittleEndian.AppendUint64(nil, last))); err != nil {
 			return err
 		}
 	}
 }
 
+// apply applies one record from the connection c, and returns its number.
 func (f *Function) apply(c net.Conn, kind byte, body []byte) (last uint64, err error) {
 	f.enter()
 	defer f.leave()
-	if f.from != c {
+	if f.masterConn != c {
 		return 0, net.ErrClosed
 	}
-	f.followed = f.out.now()
+	f.lastRecordAt = f.out.now()
 	switch kind {
-	case recordNothing:
+	case recordPing:
 	case recordCopied:
-		f.partial, f.whole = false, f.order.Generation
+		f.partial, f.completeGen = false, f.order.Generation
 	case recordChanges:
 		err = f.applyChanges(body)
 	case recordPacket:
-		err = f.handleAgain(body)
+		err = f.replayPacket(body)
 	default:
 		err = refuse("record %d of the log has the unknown kind %d", f.last+1, kind)
 	}
@@ -172,7 +178,8 @@ func (f *Function) apply(c net.Conn, kind byte, body []byte) (last uint64, err e
 	f.last++
 	if f.config.Room > 0 {
 		if _, size := f.size(); size > f.config.Room {
-			return 0, refuse("the entries need %d bytes, but this side is limited to %d (vnf.Config.Room)", size, f.config.Room)
+			return 0, refuse("the entries need %d bytes, but this side is limited to %d (vnf.Config.Room)",
+				size, f.config.Room)
 		}
 	}
 	return f.last, nil
@@ -191,22 +198,23 @@ func (f *Function) applyChanges(b []byte) (err error) {
 	return nil
 }
 
-// handleAgain handles a packet as the master has. What has another outcome is not acknowledged, so nobody ever sees the master's.
-func (f *Function) handleAgain(b []byte) error {
-	if len(b) < packetSize || f.handler == nil {
+// replayPacket runs the handler on a logged packet, and compares the changes with the master's. If they differ, the
+// record is never acknowledged, so no client sees the master's result.
+func (f *Function) replayPacket(b []byte) error {
+	if len(b) < packetHeaderSize || f.handler == nil {
 		return refuse("record %d of the log: %v", f.last+1, errShort)
 	}
-	sums := b[packetSize:]
+	sums := b[packetHeaderSize:]
 	n := int(binary.LittleEndian.Uint32(b[16:]))
 	if n > len(sums)/4 {
 		return refuse("record %d of the log: %v", f.last+1, errShort)
 	}
 	sums, packet := sums[:4*n], sums[4*n:]
 	t := f.begin(int64(binary.LittleEndian.Uint64(b)), binary.LittleEndian.Uint64(b[8:]))
-	t.again = true
+	t.replaying = true
 	f.handler.Packet(t, packet)
 	t.end()
-	t.again = false
+	t.replaying = false
 	const cause = "replaying a packet gave a different result: %s. " +
 		"Does the handler depend on anything besides its packet, its turn and the tables? Use vnf.Check to find out"
 	for i := range t.ends {
@@ -232,19 +240,21 @@ func (f *Function) size() (entries, bytes int) {
 	return entries, bytes
 }
 
-// leaveMaster ends the log that this side reads. Its goroutine tells the master why.
-func (f *Function) leaveMaster() {
-	if f.from != nil {
-		_ = f.from.SetDeadline(time.Unix(1, 0))
-		f.from = nil
+// disconnectMaster interrupts the goroutine that reads the log, which then tells the master the reason.
+func (f *Function) disconnectMaster() {
+	if f.masterConn != nil {
+		_ = f.masterConn.SetDeadline(time.Unix(1, 0))
+		f.masterConn = nil
 	}
 }
 
-// unfollow returns what the master should hear of the end of its log, if anything, and what this side reports.
+// unfollow cleans up after a log has ended with err. It returns the refusal to send to the master, if any, and the
+// report for the program.
 func (f *Function) unfollow(c net.Conn, generation uint64, err error) (refused *refusal, r Report) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r = Report{Generation: generation, Err: fmt.Errorf("the log of the master at %v has ended: %w", c.RemoteAddr(), err)}
+	r = Report{Generation: generation}
+	r.Err = fmt.Errorf("the log of the master at %v has ended: %w", c.RemoteAddr(), err)
 	switch {
 	case errors.As(err, &refused):
 		if errors.Is(err, errFenced) {
@@ -252,9 +262,9 @@ func (f *Function) unfollow(c net.Conn, generation uint64, err error) (refused *
 		} else if !refused.Early {
 			r.Event = Refused
 		}
-	case f.life.Err() != nil:
+	case f.ctx.Err() != nil:
 		refused = refuse("it is closed")
-	case f.from != c: // an order has ended it
+	case f.masterConn != c: // a new order has disconnected the master
 		refused = refuse("the current generation is %d", f.order.Generation)
 	default:
 		r.Event = Lost
@@ -262,8 +272,8 @@ func (f *Function) unfollow(c net.Conn, generation uint64, err error) (refused *
 	if refused != nil {
 		refused.Generation = f.order.Generation
 	}
-	if f.from == c {
-		f.from = nil
+	if f.masterConn == c {
+		f.masterConn = nil
 	}
 	return refused, r
 }

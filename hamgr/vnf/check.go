@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// Check fails the test if a second host would not go on as the first. It handles each packet twice. The second time the handler is a new
-// one, with nothing but the tables, and all clocks but Turn.Now are wrong. This finds state outside of the tables, time.Now, random numbers
-// of one's own, an order that a map has made, and goroutines that go on. It says which packet, table and key are concerned.
+// Check fails the test if a backup would not continue exactly like the master. It handles each packet twice. The second
+// time, the handler is a new one that has only the tables, and every clock except Turn.Now is wrong. This reveals state
+// outside the tables, uses of time.Now or of other random numbers, a dependency on map order, and goroutines that
+// outlive their turn. A failure names the packet, the table and the key.
 //
-// A server that uses Do can be checked, too: in the test, embed its state in a struct with a method Packet, which does what the server does
-// in its turns.
+// To check a server that uses Do, embed its state in a test struct whose Packet method does what the server does in its
+// turns.
 func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 	t.Helper()
 	first, before := New(fresh(), Config{Version: "checked"}), New(fresh(), Config{Version: "checked"})
@@ -24,7 +25,7 @@ func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 			turn := f.begin(clock, uint64(i))
 			f.handler.Packet(turn, packet)
 			turn.end()
-			clear(packet) // nobody may keep it
+			clear(packet) // exposes a handler that keeps the slice
 			return turn.turn
 		}
 		one, two := run(first), (*turn)(nil)
@@ -34,18 +35,19 @@ func Check(t *testing.T, fresh func() Handler, packets [][]byte) {
 				table.adopt(before.tables[i])
 			}
 			two, before = run(second), second
-			time.Sleep(time.Minute) // takes no time here, and a goroutine that goes on gets to use its turn
+			time.Sleep(time.Minute) // virtual time; lets a leftover goroutine run and use its expired turn
 		})
 		if a, b := first.difference(one, two); a != b {
 			t.Fatalf("packet %d: the two hosts would disagree\n 1: %s\n 2: %s", i, a, b)
 		}
 		if !slices.EqualFunc(one.packets, two.packets, bytes.Equal) {
-			t.Fatalf("packet %d: the two hosts would send different packets\n 1: %x\n 2: %x", i, one.packets, two.packets)
+			t.Fatalf("packet %d: the two hosts would send different packets\n 1: %x\n 2: %x",
+				i, one.packets, two.packets)
 		}
 	}
 }
 
-// difference describes the first change that two turns do not share.
+// difference describes the first change in which two turns differ. It returns empty strings if there is none.
 func (f *Function) difference(one, two *turn) (string, string) {
 	for i := range max(len(one.ends), len(two.ends)) {
 		texts := [2]string{"nothing", "nothing"}

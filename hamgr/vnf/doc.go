@@ -1,14 +1,16 @@
-// Package vnf keeps the state of a server on two hosts. When the first one dies, the second goes on with every entry of which anybody
-// could have seen an effect.
+// Package vnf replicates the state of a server to a second host. If the first host fails, the second continues with
+// every entry whose effects a client could have seen.
 //
-// It is for programs that keep sessions in memory and speak UDP: DHCP, RADIUS, TURN, SIP, or a network function that takes packets from a
-// TUN device. Connections of TCP are in the kernel, and die with it. An answer leaves as soon as the second host has all that it depends on,
-// which takes about as long as a small packet there and back.
+// It is meant for programs that keep sessions in memory and use UDP, such as DHCP, RADIUS, TURN and SIP servers, and
+// for network functions that read packets from a TUN device. TCP connections live in the kernel, and are lost with the
+// host. A reply is sent as soon as the second host has all the state that it depends on, which adds about one network
+// round trip.
 //
 // # State
 //
-// State is a struct with a [Table] for each kind of entry. Tables are used in a [Turn], which is the handling of one packet, or one call of
-// [Function.Do]. One turn runs at a time, so a turn needs no locks, and must not wait for anything.
+// The state is a struct with one [Table] for each kind of entry. Tables are accessed in a [Turn], which is a
+// transaction: the handling of one packet, or one call of [Function.Do]. Only one turn runs at a time, so a turn needs
+// no locks, but it must not block.
 //
 //	type Sessions struct {
 //		byUser vnf.Table[string, Session]
@@ -19,33 +21,38 @@
 //		conn.WriteTo(answer, from) // the backup has the session by now
 //	}
 //
-// A network function has a method Packet instead, and answers with [Turn.Send]; see [Handler].
+// A network function implements [Handler] instead, and replies with [Turn.Send].
 //
 // # Two hosts
 //
-// The same program runs on both hosts, or on more, and somebody has to say which one serves. On hosts of a cluster, hamgr does: call [Join] instead
-// of [New], and order "hamgr protect NAME". docs/functions/servers.md has a whole program, and shows how to run it.
+// The same program runs on two or more hosts. The instance that serves is the master, and the one that holds a copy is
+// the backup. In a hamgr cluster, call [Join] instead of [New] and run "hamgr protect NAME", and hamgr assigns these
+// roles. docs/functions/servers.md contains a complete program and shows how to run it.
 //
-// Without hamgr, whoever sees to it that the other host is off gives each side an [Order], whose generation is higher than all before. This makes a
-// pair by hand, if both orders come within ten seconds:
+// Without hamgr, your own cluster manager must give each instance an [Order] with a higher generation than all earlier
+// ones, and must make sure that a failed host is really down. These two orders form a pair, if they are given within
+// ten seconds of each other:
 //
 //	f.Obey(vnf.Order{Generation: 1, Role: vnf.Master, Backup: "10.0.0.2:7500"}) // on 10.0.0.1
 //	f.Obey(vnf.Order{Generation: 1, Role: vnf.Backup})                          // on 10.0.0.2
 //
-// [Config.Report] hears when the copy is whole. When 10.0.0.1 has died, 10.0.0.2 gets the order {Generation: 2, Role: vnf.Master}, and reports
-// when it serves. If the backup dies, answers wait until the master gets an order without it, or with another one.
+// [Config.Report] is called when the copy is complete. If 10.0.0.1 fails, give 10.0.0.2 the order {Generation: 2, Role:
+// vnf.Master}; it reports when it is serving. If the backup fails, replies are held until the master receives an order
+// with another backup, or with none.
 //
-// A master that cannot reach its backup stops answering when its lease is over, and the backup waits for that before it serves. A master
-// that hears of a newer generation stops for good. Both need clocks that run equally fast, not clocks that agree.
+// A master that cannot reach its backup stops replying when its lease expires, and the backup waits for that lease
+// before it serves. A master that learns of a newer generation stops permanently. The hosts' clocks must run at the
+// same rate, but need not be synchronized.
 //
 // # Modes
 //
-// With [Buffer], changed entries travel to the backup. With [Replay], packets do, and the backup handles them again. It refuses the log when
-// the outcome differs, and names the entry. Replay is for handlers that change more than a packet has.
+// In [Buffer] mode, the master sends the changed entries to the backup. In [Replay] mode, it sends the packets, and the
+// backup runs the handler on them again. If the result differs, the backup rejects the log and names the entry. Use
+// Replay if a packet is smaller than the changes that it causes.
 //
-// # Mistakes
+// # Testing
 //
-// What is not in a table is lost with its host. [Check] finds such state, in a test:
+// State outside the tables is lost in a failover. [Check] finds such state:
 //
 //	func TestSurvives(t *testing.T) {
 //		vnf.Check(t, func() vnf.Handler { return &NAT{Outside: outside} }, packets)
@@ -53,17 +60,18 @@
 //
 // # Upgrades
 //
-// Upgrade the backup first, have it take over, and upgrade the other host then. If the types of a table have changed, the new version says with
-// [Convert] what becomes of the old entries. A backup that does not know a type refuses the log, keeps what it has, and both sides report why.
+// Upgrade the backup first, fail over to it, and then upgrade the other host. If the types of a table have changed, the
+// new version must translate the old entries with [Convert]. A backup that does not know a table's types rejects the
+// log and keeps its own entries, and both instances report the reason.
 //
 // # Limits
 //
-// Packets are dropped, and Do returns [ErrBusy], while more than 65,536 answers or 16 MiB of changes wait for the backup. One turn can change
-// 16 MiB. If both hosts die, the state is lost.
+// While more than 65,536 replies or 16 MiB of changes are waiting for the backup, packets are dropped and Do returns
+// [ErrBusy]. One turn can change at most 16 MiB. If both hosts fail, the state is lost.
 //
 // # Goroutines
 //
-// Turns run in those of the callers. A function has one more that watches for what hangs, and one that waits for masters if it has a listener. A
-// master with a backup has one that looks after the copy and one that reads its answers; a backup has one that reads the log. One that has joined has
-// two more, for hamgr. [Function.Close] ends them.
+// Turns run in the callers' goroutines. A Function has a watchdog goroutine and, if it has a listener, one that accepts
+// connections. A master with a backup has one that manages the replication and one that reads the acknowledgements. A
+// backup has one that reads the log. Join adds two for the connection to hamgr. [Function.Close] stops them all.
 package vnf

@@ -18,60 +18,67 @@ import (
 	"time"
 )
 
-// Handler is a network function to which packets come by Function.Handle. A server with sockets of its own uses Function.Do.
+// Handler is a network function that receives its packets through Function.Handle. A server with its own sockets uses
+// Function.Do instead.
 type Handler interface {
-	// Packet handles one packet, which is valid until it returns.
+	// Packet handles one packet. It must not keep the slice after it returns.
 	Packet(t Turn, packet []byte)
 }
 
-// Mode says what the log has of a packet that has changed something.
+// Mode selects how the master replicates a packet that has changed the state.
 type Mode string
 
 // The modes.
 const (
-	Buffer Mode = "buffer" // the changed entries; the handler need not be deterministic
-	Replay Mode = "replay" // the packet, which the backup handles again
+	Buffer Mode = "buffer" // send the changed entries; the handler need not be deterministic
+	Replay Mode = "replay" // send the packet, which the backup handles again
 )
 
-// Config has the settings of a function. All of them may be missing in a program that runs on one host only.
+// Config holds the settings of a Function. The zero value works for a program that runs on a single host.
 type Config struct {
-	Mode     Mode         // Buffer if it is empty
-	Out      io.Writer    // takes the packets of Turn.Send, each with one Write
-	Listener net.Listener // where this side, as a backup, waits for its master's log
+	Mode     Mode         // defaults to Buffer
+	Out      io.Writer    // receives the packets of Turn.Send, one per Write
+	Listener net.Listener // accepts the master's connection while this instance is the backup
 
-	// Dial reaches the backup. Who can connect can read and write all entries. So a program uses the DialContext of a tls.Dialer here,
-	// and above a tls.Listen that asks for certificates. Without these the log travels over TCP as it is.
+	// Dial connects to the backup, by default over plain TCP. Anyone who can connect can read and write all entries, so
+	// use the DialContext of a tls.Dialer here, and a TLS Listener that requires client certificates.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	Report   func(Report) // is told what has happened, one report at a time; it may call Obey, and must not wait
-	Upgrades []Upgrade    // for tables that had other types in other versions
-	Room     int          // for how many bytes of entries this side can be the backup; 0: it takes all
+	// Report is called for each event, one at a time. It may call Obey, but must not block.
+	Report func(Report)
+	// Upgrades translate the tables that had different types in other versions of the program.
+	Upgrades []Upgrade
+	// Room limits the bytes of entries that this instance accepts as a backup. Zero means no limit.
+	Room int
 
-	// Version names the program's version. Packets are handled again by the same version only; between two of them, changed
-	// entries travel. If it is empty, it is what the Go toolchain has noted in the program.
+	// Version identifies the program's version, and defaults to the build information of the binary. Replay mode is
+	// used only between equal versions; otherwise the changed entries are sent.
 	Version string
 
-	// These are for Join.
-	Address netip.Prefix // at which it serves, such as 192.0.2.10/24; none: the program sees to that when Report says Serving
-	Device  string       // the network interface for Address; empty: the one that has another address of its network
-	Port    uint16       // TCP, at which the two sides reach each other; 0: DefaultPort
-	Socket  string       // of hamgr on this host; empty: DefaultSocket
-	Log     *slog.Logger // nil: slog.Default()
+	// The remaining fields are used only by Join.
+
+	// Address is the service address, such as 192.0.2.10/24, which hamgr adds on the master's host. Without it, the
+	// program must claim its address itself when it receives the Serving event.
+	Address netip.Prefix
+	Device  string       // the interface for Address; defaults to the one that is in Address's network
+	Port    uint16       // the TCP port for replication; defaults to DefaultPort
+	Socket  string       // the path of hamgr's socket; defaults to DefaultSocket
+	Log     *slog.Logger // defaults to slog.Default()
 }
 
-// A turn may not begin, and a Do may not have the backup's word, for these reasons.
+// Errors of Do. The turn has either not run, or not been acknowledged by the backup.
 var (
 	ErrNotServing = errors.New("vnf: this side is not serving")
 	ErrBusy       = errors.New("vnf: too much data is waiting for the backup")
 )
 
-// Packets that arrive are dropped while more than this waits for the backup.
+// New turns are rejected while more than this is waiting for the backup.
 const (
 	maxPending = 16 << 20 // bytes of the log
 	maxHeld    = 64 << 10 // packets
 )
 
-// Function is one side of a network function. It does nothing before its first Order.
+// Function is one instance of a replicated network function. It does nothing until it receives its first Order.
 type Function struct {
 	config   Config
 	handler  Handler
@@ -80,21 +87,22 @@ type Function struct {
 	out      output
 	counters counters
 
-	mu      sync.Mutex // held by the turn under way; guards what follows
+	mu      sync.Mutex // held during a turn; guards the fields below
 	turn    turn
-	stopped error // why this side does not serve; nil: it does
-	last    uint64
+	stopped error  // why this instance is not serving; nil if it is
+	last    uint64 // the number of the latest log record
 	random  rand.PCG
-	packet  []byte // as it was before its turn
-	master         // the log that this side writes
-	backup         // the log that it reads
+	packet  []byte // a copy of the current packet, taken before the handler can modify it
+	master         // replication state while this instance is the master
+	backup         // replication state while it is the backup
 
-	busy atomic.Int64 // since when mu is held for turns; 0: it is not
+	busy atomic.Int64 // when enter locked mu, by output.now; zero after leave
 	orders
 }
 
-// New makes a function. state points to a struct with tables; its other fields are settings and do not change. If it is a Handler, it
-// gets the packets of Handle. New panics if state cannot be kept on two hosts: that is a mistake in the program.
+// New returns a Function for state, which must point to a struct with tables. The struct's other fields are settings,
+// and must not change. If state implements Handler, it receives the packets of Handle. New panics if state cannot be
+// replicated, because that is a programming error.
 func New(state any, c Config) *Function {
 	f := &Function{config: c, random: *rand.NewPCG(rand.Uint64(), rand.Uint64()), upgrades: map[schema]decoder{}}
 	f.handler, _ = state.(Handler)
@@ -106,14 +114,12 @@ func New(state any, c Config) *Function {
 	if build, ok := debug.ReadBuildInfo(); ok && c.Version == "" {
 		f.config.Version = build.String()
 	}
-	if f.out.to = c.Out; c.Out == nil {
-		f.out.to = io.Discard
-	}
+	f.out.to = cmp.Or(c.Out, io.Discard)
 	if f.config.Dial == nil {
 		f.config.Dial = new(net.Dialer).DialContext
 	}
 	f.out.start = time.Now()
-	f.life, f.close = context.WithCancel(context.Background())
+	f.ctx, f.close = context.WithCancel(context.Background())
 	f.cancel = func() {}
 	if c.Listener != nil {
 		f.watching.Do(func() { go f.watch() })
@@ -149,11 +155,13 @@ func (f *Function) prepare(state any) error {
 	return nil
 }
 
-// findTables finds those in structs of the state, too. Embedded ones have no name of their own.
+// findTables initializes the tables in a struct and its nested structs. A table is named by its path of field names,
+// without the names of embedded structs.
 func (f *Function) findTables(v reflect.Value, prefix string) error {
 	for i := range v.NumField() {
 		field, name := v.Type().Field(i), prefix+v.Type().Field(i).Name
-		t, ok := reflect.NewAt(field.Type, v.Field(i).Addr().UnsafePointer()).Interface().(table) // it need not be exported
+		// NewAt also gives access to unexported fields.
+		t, ok := reflect.NewAt(field.Type, v.Field(i).Addr().UnsafePointer()).Interface().(table)
 		var err error
 		switch {
 		case ok && slices.ContainsFunc(f.tables, func(t table) bool { return t.schema().Name == name }):
@@ -173,56 +181,56 @@ func (f *Function) findTables(v reflect.Value, prefix string) error {
 	return nil
 }
 
-// Handle handles packets that have arrived. Any number of goroutines may call it. It may write into the packets, and keeps none. While
-// this side does not serve, or too much waits for the backup, packets are dropped.
+// Handle runs one turn for each packet. It is safe for concurrent use. It may modify the packets, but does not keep
+// them. Packets are dropped while this instance is not serving, or while too much is waiting for the backup.
 func (f *Function) Handle(packets ...[]byte) {
 	if f.handler == nil {
 		panic("vnf: Handle requires a state with a Packet method; use Do")
 	}
 	f.handleAll(packets)
-	f.goOn()
+	f.pump()
 }
 
 func (f *Function) handleAll(packets [][]byte) {
 	clock := f.enter()
 	defer f.leave()
-	if f.refusal() != nil {
+	if f.admit() != nil {
 		f.counters.dropped.Add(uint64(len(packets)))
 		return
 	}
 	for _, p := range packets {
-		again, seed := f.replays(), f.random.Uint64()
-		if again {
-			f.packet = append(f.packet[:0], p...) // the handler may write into p
+		replay, seed := f.replays(), f.random.Uint64()
+		if replay {
+			f.packet = append(f.packet[:0], p...) // the handler may modify p
 		}
 		t := f.begin(clock, seed)
 		f.handler.Packet(t, p)
 		t.end()
-		if again && len(t.changes) > 0 {
+		if replay && len(t.changes) > 0 {
 			f.logPacket(t.turn, seed, f.packet)
 		} else {
 			f.logChanges(t.turn)
 		}
-		f.send(t.turn, nil)
+		f.queueOutput(t.turn, nil)
 	}
 }
 
-// Do runs a turn that no packet has caused: a timer's, an operator's, or a request's of a server with sockets of its own. When it
-// returns nil, the backup has all that the turn has seen, and the caller may tell others. After an error nobody may be told. The turn
-// has not begun then, or its changes may be lost, or another host has them.
+// Do runs a turn on behalf of a timer, an operator, or a server with its own sockets. If it returns nil, the backup has
+// everything that the turn read and wrote, and the caller may reveal the results. After an error, the caller must not
+// reveal them: the turn may not have run, and its changes may or may not survive.
 func (f *Function) Do(do func(t Turn)) error {
 	done := make(chan error, 1)
-	if err := f.do(do, done); err != nil {
+	if err := f.runTurn(do, done); err != nil {
 		return err
 	}
-	f.goOn()
+	f.pump()
 	return <-done
 }
 
-func (f *Function) do(do func(t Turn), done chan error) error {
+func (f *Function) runTurn(do func(t Turn), done chan error) error {
 	clock := f.enter()
 	defer f.leave()
-	if err := f.refusal(); err != nil {
+	if err := f.admit(); err != nil {
 		f.counters.dropped.Add(1)
 		return err
 	}
@@ -230,11 +238,11 @@ func (f *Function) do(do func(t Turn), done chan error) error {
 	do(t)
 	t.end()
 	f.logChanges(t.turn)
-	f.send(t.turn, done)
+	f.queueOutput(t.turn, done)
 	return nil
 }
 
-// enter takes the lock for turns.
+// enter locks mu for one or more turns, starts the watchdog, and returns the time for Turn.Now.
 func (f *Function) enter() (clock int64) {
 	f.mu.Lock()
 	now := time.Now()
@@ -242,7 +250,8 @@ func (f *Function) enter() (clock int64) {
 	return now.UnixNano()
 }
 
-// leave gives the lock back, also when a handler panics. Half a turn cannot be undone, and the backup must not have it: this side ends.
+// leave unlocks mu, and must be deferred so that it also runs if a handler panics. A partial turn cannot be rolled back
+// and must not reach the backup, so this instance stops serving if the turn had changed anything.
 func (f *Function) leave() {
 	if f.turn.number%2 == 1 {
 		f.turn.end()
@@ -255,26 +264,27 @@ func (f *Function) leave() {
 	f.mu.Unlock()
 }
 
-func (f *Function) refusal() error {
+// admit returns an error if no turn may start now.
+func (f *Function) admit() error {
 	switch {
 	case f.stopped != nil || len(f.pending) <= maxPending && f.out.waiting() <= maxHeld:
 		return f.stopped
-	case f.link != nil && f.holds == 0: // it need not suffer from a backup that has no copy yet
+	case f.link != nil && f.syncedAt == 0: // give up the initial sync instead of dropping packets
 		f.link.end(errors.New("it is too slow for the initial sync"))
 		return nil
 	}
 	return ErrBusy
 }
 
-// send queues what a turn sends. It still has the lock with which its record was written.
-func (f *Function) send(t *turn, done chan error) {
+// queueOutput queues a turn's packets and its completion. The caller has held mu since it logged the turn.
+func (f *Function) queueOutput(t *turn, done chan error) {
 	f.counters.turns.Add(1)
 	if len(t.packets) == 0 && done == nil {
 		return
 	}
 	needs := uint64(0)
-	if f.holds > 0 {
-		needs = max(t.needs, f.holds)
+	if f.syncedAt > 0 {
+		needs = max(t.needs, f.syncedAt)
 		if len(t.changes) > 0 {
 			needs = f.last
 		}
@@ -282,17 +292,17 @@ func (f *Function) send(t *turn, done chan error) {
 	f.out.add(needs, t.packets, done)
 }
 
-// stop has this side serve no more. What waits is dropped.
+// stop makes this instance stop serving, and drops all held output.
 func (f *Function) stop(why error) {
 	f.stopped = why
 	f.out.drop(why)
 }
 
-// goOn sends the log, and what need not wait any more.
-func (f *Function) goOn() {
+// pump sends the pending log to the backup, and releases the output that no longer has to wait.
+func (f *Function) pump() {
 	f.flush()
 	if f.out.release() {
-		f.ask()
+		f.requestAck()
 		f.flush()
 	}
 }

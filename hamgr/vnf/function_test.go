@@ -145,7 +145,7 @@ func TestTables(t *testing.T) {
 			t.Errorf("%s: %v %v", name, side.records.entries, side.hosts.entries)
 		}
 	}
-	if a, b := here.records.texts, there.records.texts; a != b || a != len("copied")+len("logged")+2*(len("Zoë")+2) {
+	if a, b := here.records.indirectBytes, there.records.indirectBytes; a != b || a != len("copied")+len("logged")+2*(len("Zoë")+2) {
 		t.Errorf("the texts have %d bytes here and %d there", a, b)
 	}
 }

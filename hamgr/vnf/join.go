@@ -16,147 +16,145 @@ import (
 	"unicode"
 
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// DefaultPort is Config.Port if that is 0.
+// DefaultPort is the default for Config.Port.
 const DefaultPort = 7500
 
-// DefaultSocket is Config.Socket if that is empty.
+// DefaultSocket is the default for Config.Socket.
 const DefaultSocket = "/run/hamgr/hamgr.sock"
 
-const nameMost = 64
+const maxNameLength = 64
 
-// Join makes a function that hamgr looks after. Start the same program on two hosts or more, and order
+// Join is like New, but lets hamgr manage the function. Start the same program on two or more hosts, and then run
 //
 //	hamgr protect NAME
 //
-// hamgr on each host tells its side whether it serves, and gives the service's address to the host where it does. The log between the sides is
-// encrypted. Until somebody has ordered that, the function does not serve. It outlives a restart of hamgr, and waits for it for as long as
-// it takes. Only root can join.
+// The function does not serve before that. The hamgr daemon on each host gives the local instance its role, and adds
+// the service address on the master's host. Replication is encrypted. The instance keeps running while the daemon is
+// down, and reconnects indefinitely. Join requires root.
 func Join(name string, state any, c Config) (*Function, error) {
 	switch {
-	case name == "" || len(name) > nameMost || strings.ContainsFunc(name, notInNames):
-		return nil, fmt.Errorf("vnf: %.80q is not a valid function name: use at most %d letters, digits and punctuation marks, such as dhcp", name, nameMost)
+	case name == "" || len(name) > maxNameLength || strings.ContainsFunc(name, invalidInName):
+		return nil, fmt.Errorf("vnf: %.80q is not a valid function name: use at most %d letters, digits and "+
+			"punctuation marks, such as dhcp", name, maxNameLength)
 	case c.Device != "" && !c.Address.IsValid():
 		return nil, fmt.Errorf("vnf: %s has the device %s, but no address", name, c.Device)
 	}
 	c.Port, c.Socket = cmp.Or(c.Port, DefaultPort), cmp.Or(c.Socket, DefaultSocket)
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
-	p, err := newPair()
+	c.Log = cmp.Or(c.Log, slog.Default())
+	p, err := newPeerTLS()
 	if err != nil {
 		return nil, err
 	}
 	ln, err := net.Listen("tcp", fmt.Sprintf(":%d", c.Port))
 	if err != nil {
-		return nil, fmt.Errorf("vnf: %s cannot listen for its peer (each function on a host needs its own port, Config.Port): %w", name, err)
+		return nil, fmt.Errorf("vnf: %s cannot listen for its peer (each function on a host needs its own port, "+
+			"Config.Port): %w", name, err)
 	}
-	j := &joined{name: name, pair: p, socket: c.Socket, log: c.Log.With("function", name), news: make(chan struct{}, 1), told: c.Report}
-	j.about = talk.Function{Address: c.Address, Device: c.Device, Port: c.Port, Certificate: p.own}
+	j := &hostLink{
+		name: name, tls: p, socket: c.Socket, log: c.Log.With("function", name),
+		changed: make(chan struct{}, 1), onReport: c.Report,
+		status: talk.Function{Address: c.Address, Device: c.Device, Port: c.Port, Certificate: p.own},
+	}
 	c.Listener, c.Dial, c.Report = p.listener(ln), p.dial, j.report
 	j.f = New(state, c)
-	if j.about.Version = j.f.config.Version; len(j.about.Version) > nameMost { // all that is known of the program's modules
-		j.about.Version = fingerprint([]byte(j.about.Version))[:12]
+	j.status.Version = j.f.config.Version
+	if len(j.status.Version) > maxNameLength { // the default is the binary's entire build information
+		j.status.Version = fingerprint([]byte(j.status.Version))[:12]
 	}
 	go j.run()
 	return j.f, nil
 }
 
-func notInNames(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) || r == '/' }
+func invalidInName(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) || r == '/' }
 
-// joined is a function's connection to hamgr on its host. It has one goroutine, and another one while it is connected.
-type joined struct {
-	f      *Function
-	name   string
-	socket string
-	log    *slog.Logger
-	pair   *pair
-	told   func(Report)
-	news   chan struct{}
+// hostLink is a function's connection to the hamgr daemon on its host. It has one goroutine, and a second one while it
+// is connected.
+type hostLink struct {
+	f        *Function
+	name     string
+	socket   string
+	log      *slog.Logger
+	tls      *peerTLS
+	onReport func(Report)  // the program's Config.Report
+	changed  chan struct{} // notified when status should be sent
 
-	mu    sync.Mutex // guards about
-	about talk.Function
+	mu     sync.Mutex // guards status
+	status talk.Function
 }
 
-func (j *joined) report(r Report) {
+// report forwards an event to hamgr, the log and the program.
+func (j *hostLink) report(r Report) {
 	j.mu.Lock()
-	if r.Generation == j.about.Generation {
-		j.about.Event, j.about.Error = string(r.Event), ""
+	if r.Generation == j.status.Generation {
+		j.status.Event, j.status.Error = string(r.Event), ""
 		if r.Err != nil {
-			j.about.Error = r.Err.Error()
+			j.status.Error = r.Err.Error()
 		}
 	}
 	j.mu.Unlock()
-	j.tell()
+	notify(j.changed)
 	if r.Err == nil {
 		j.log.Info(string(r.Event), "generation", r.Generation)
 	} else {
 		j.log.Warn(string(r.Event), "generation", r.Generation, "err", r.Err)
 	}
-	if j.told != nil {
-		j.told(r)
+	if j.onReport != nil {
+		j.onReport(r)
 	}
 }
 
-func (j *joined) tell() {
-	wait.Notify(j.news)
-}
+// reconnectInterval is the pause between two attempts to connect to hamgr.
+const reconnectInterval = 500 * time.Millisecond
 
-// again is the time between two attempts to reach hamgr.
-const again = 500 * time.Millisecond
-
-func (j *joined) run() {
-	for last := ""; j.f.life.Err() == nil; {
-		err := j.talk()
-		if err != nil && j.f.life.Err() == nil && err.Error() != last {
+func (j *hostLink) run() {
+	for last := ""; j.f.ctx.Err() == nil; {
+		err := j.runSession()
+		if err != nil && j.f.ctx.Err() == nil && err.Error() != last {
 			last = err.Error()
 			j.log.Warn("not connected to hamgr on this host; retrying", "err", err)
 		}
-		select {
-		case <-j.f.life.Done():
-		case <-time.After(again):
-		}
+		sleep(j.f.ctx, reconnectInterval)
 	}
 }
 
-// talk follows hamgr's orders until the connection ends.
-func (j *joined) talk() error {
+// runSession connects to hamgr, and then sends the status and follows orders until the connection ends.
+func (j *hostLink) runSession() error {
 	conn, err := j.connect()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(j.f.life, func() { conn.Close() })()
+	defer context.AfterFunc(j.f.ctx, func() { conn.Close() })()
 	ended := make(chan error, 1)
-	go func() { ended <- j.listen(conn) }()
-	out, tick := json.NewEncoder(conn), time.NewTicker(time.Second)
-	defer tick.Stop()
+	go func() { ended <- j.readOrders(conn) }()
+	out, tick := json.NewEncoder(conn), time.Tick(time.Second)
 	for {
-		if err := out.Encode(j.standing()); err != nil {
+		if err := out.Encode(j.currentStatus()); err != nil {
 			return err
 		}
 		select {
 		case err := <-ended:
 			return err
-		case <-j.news:
-		case <-tick.C:
+		case <-j.changed:
+		case <-tick:
 		}
 	}
 }
 
-func (j *joined) connect() (io.ReadWriteCloser, error) {
-	way := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+// connect opens hamgr's socket, and upgrades the HTTP connection to the protocol of package talk.
+func (j *hostLink) connect() (io.ReadWriteCloser, error) {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", j.socket)
 	}}
-	ask, err := http.NewRequestWithContext(j.f.life, http.MethodPost, "http://hamgr"+talk.Path(j.name), http.NoBody)
+	request, err := http.NewRequestWithContext(j.f.ctx, http.MethodPost, "http://hamgr"+talk.Path(j.name), http.NoBody)
 	if err != nil {
 		return nil, err
 	}
-	ask.Header.Set("Connection", "Upgrade")
-	ask.Header.Set("Upgrade", talk.Upgrade)
-	answer, err := way.RoundTrip(ask)
+	request.Header.Set("Connection", "Upgrade")
+	request.Header.Set("Upgrade", talk.Upgrade)
+	answer, err := transport.RoundTrip(request)
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +172,7 @@ func (j *joined) connect() (io.ReadWriteCloser, error) {
 	return nil, errors.New(strings.Trim(why.Error.Message+"; "+why.Error.Advice, "; "))
 }
 
-func (j *joined) listen(conn io.Reader) error {
+func (j *hostLink) readOrders(conn io.Reader) error {
 	for in := json.NewDecoder(conn); ; {
 		var h talk.Host
 		if err := in.Decode(&h); err != nil {
@@ -185,51 +183,54 @@ func (j *joined) listen(conn io.Reader) error {
 			continue
 		}
 		j.obey(h)
-		j.tell()
+		notify(j.changed)
 	}
 }
 
-func (j *joined) obey(h talk.Host) {
+func (j *hostLink) obey(h talk.Host) {
 	j.mu.Lock()
-	old := h.Generation < j.about.Generation
+	old := h.Generation < j.status.Generation
 	j.mu.Unlock()
 	if old {
 		return
 	}
-	j.pair.meet(h.Peer)
+	j.tls.setPeer(h.Peer)
 	o := Order{Generation: h.Generation, Role: Backup}
 	if h.Master {
 		o.Role, o.Backup, o.Empty, o.Heir = Master, h.Backup, h.Empty, h.Heir
 	}
 	j.mu.Lock()
-	if j.about.Generation != h.Generation { // reports about it may come at once
-		j.about.Generation, j.about.Event, j.about.Error = h.Generation, "", ""
+	if j.status.Generation != h.Generation { // before Obey, which may report immediately
+		j.status.Generation, j.status.Event, j.status.Error = h.Generation, "", ""
 	}
-	j.about.Peer = h.Peer
+	j.status.Peer = h.Peer
 	j.mu.Unlock()
 	if err := j.f.Obey(o); err != nil {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		j.about.Event, j.about.Error = "", err.Error()
+		j.status.Event, j.status.Error = "", err.Error()
 	}
 }
 
-// standing is how this side has got on. While a handler hangs, the figures are those of before.
-func (j *joined) standing() talk.Function {
-	f, looked := j.f, false
-	for range 100 {
-		if looked = f.mu.TryLock(); looked {
-			break
-		}
+// currentStatus returns the status to send to hamgr. If a handler holds the function's lock for 100 ms, it returns the
+// previous values.
+func (j *hostLink) currentStatus() talk.Function {
+	f := j.f
+	locked := f.mu.TryLock()
+	for i := 0; i < 100 && !locked; i++ {
 		time.Sleep(time.Millisecond)
+		locked = f.mu.TryLock()
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if looked {
+	if locked {
 		s := f.stats()
-		j.about.Serves, j.about.Whole, j.about.Waits = s.Serving, f.knows(), f.waits()
-		j.about.Stats = talk.Stats{Turns: s.Turns, Dropped: s.Dropped, Logged: s.Logged, Held: s.Held, Delay: s.Delay, Entries: s.Entries, Bytes: s.Bytes}
+		j.status.Serves, j.status.Whole, j.status.Waits = s.Serving, f.hasFullState(), f.blockedOnBackup()
+		j.status.Stats = talk.Stats{
+			Turns: s.Turns, Dropped: s.Dropped, Logged: s.Logged, Held: s.Held, Delay: s.Delay,
+			Entries: s.Entries, Bytes: s.Bytes,
+		}
 		f.mu.Unlock()
 	}
-	return j.about
+	return j.status
 }

@@ -10,10 +10,10 @@ import (
 
 // TestStrangers: only the side that hamgr has named can write the log, or read it.
 func TestStrangers(t *testing.T) {
-	var sides [3]*pair
+	var sides [3]*peerTLS
 	for i := range sides {
 		var err error
-		if sides[i], err = newPair(); err != nil {
+		if sides[i], err = newPeerTLS(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -25,10 +25,10 @@ func TestStrangers(t *testing.T) {
 	t.Cleanup(backup.Close)
 	backup.obey(t, Order{Generation: 1, Role: Backup})
 
-	tries := func(who, knows *pair, meets string) bool {
+	tries := func(who, knows *peerTLS, meets string) bool {
 		t.Helper()
-		there.meet(meets)
-		who.meet(knows.own)
+		there.setPeer(meets)
+		who.setPeer(knows.own)
 		reports := make(chan Report, 100)
 		f := New(new(bag), Config{Dial: who.dial, Report: func(r Report) { reports <- r }})
 		defer f.Close()

@@ -64,7 +64,7 @@ func serve(args []string) error {
 	}
 	if len(args) > 3 { // it answers before the backup knows
 		f.mu.Lock()
-		f.holds = 0
+		f.syncedAt = 0
 		f.mu.Unlock()
 	}
 	fmt.Println(socket.LocalAddr())

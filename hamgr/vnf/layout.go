@@ -12,17 +12,21 @@ import (
 	"unsafe"
 )
 
-// maxText is how long a string or byte slice in a table can be.
+// maxText is the maximum length of a string or byte slice in a table.
 const maxText = 1 << 20
 
 var errShort = errors.New("a record of the log ends in the middle of a change")
 
-// layout says where a value has its data. The bytes between its fields are undefined and do not travel.
+// layout describes where a Go value keeps its data, so that it can be encoded without reflection. Padding between
+// fields is not encoded.
 type layout struct {
-	types string // the type, without the names of types: it is the same on both hosts, or entries have to be converted
+	// types describes the type's structure, without type names. If it differs between the two instances, the entries
+	// must be converted.
+	types string
 	parts []part
 }
 
+// part is a field of a value, or a run of adjacent numeric fields.
 type part struct {
 	kind     partKind
 	at, size uintptr
@@ -30,12 +34,13 @@ type part struct {
 
 type partKind byte
 
+// The kinds of parts. Their order matters: from text on, they point to other memory.
 const (
-	plain   partKind = iota
-	boolean          // another byte than 0 and 1 would not be a bool
-	text             // this and the next ones have data elsewhere
-	address
-	octets // and this one can be written to
+	plain     partKind = iota // numbers, which are copied as they are
+	boolean                   // normalized when decoded, because only 0 and 1 are valid
+	text                      // a string
+	address                   // a netip.Addr
+	byteSlice                 // the only kind whose memory a caller can modify
 )
 
 var addressType = reflect.TypeFor[netip.Addr]()
@@ -45,6 +50,7 @@ func layoutOf[T any]() (l layout, err error) {
 	return l, err
 }
 
+// add appends the parts of a value of type t at the offset at, and returns the description of the type.
 func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 	p := part{at: at, size: t.Size()}
 	switch k := t.Kind(); {
@@ -69,7 +75,7 @@ func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 	case k == reflect.String:
 		p.kind = text
 	case k == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
-		p.kind = octets
+		p.kind = byteSlice
 	case k == reflect.Bool:
 		p.kind = boolean
 	case k > reflect.Bool && k <= reflect.Complex128 && k != reflect.Uintptr:
@@ -78,17 +84,19 @@ func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 			return k.String(), nil
 		}
 	default:
-		return "", fmt.Errorf("a %v, which is not plain data; use numbers, strings, []byte, netip.Addr, and arrays and structs of these", t)
+		return "", fmt.Errorf("a %v, which is not plain data; use numbers, strings, []byte, netip.Addr, "+
+			"and arrays and structs of these", t)
 	}
 	l.parts = append(l.parts, p)
 	return cmp.Or(types, t.Kind().String()), nil
 }
 
-// has says whether a part is of this kind, or one after it.
+// has reports whether any part is of the given kind or a later one.
 func (l *layout) has(kind partKind) bool {
 	return slices.ContainsFunc(l.parts, func(p part) bool { return p.kind >= kind })
 }
 
+// write appends the encoding of a value.
 func (l *layout) write(to []byte, value unsafe.Pointer) []byte {
 	for _, p := range l.parts {
 		at := unsafe.Add(value, p.at)
@@ -96,11 +104,11 @@ func (l *layout) write(to []byte, value unsafe.Pointer) []byte {
 		case text:
 			s := *(*string)(at)
 			to = append(appendLength(to, len(s)), s...)
-		case octets:
+		case byteSlice:
 			b := *(*[]byte)(at)
 			to = append(appendLength(to, len(b)), b...)
 		case address:
-			b, _ := (*netip.Addr)(at).MarshalBinary() // it has no error
+			b, _ := (*netip.Addr)(at).MarshalBinary() // never fails
 			to = append(appendLength(to, len(b)), b...)
 		default:
 			to = append(to, unsafe.Slice((*byte)(at), p.size)...)
@@ -111,21 +119,22 @@ func (l *layout) write(to []byte, value unsafe.Pointer) []byte {
 
 func appendLength(to []byte, n int) []byte {
 	if n > maxText {
-		panic(fmt.Sprintf("vnf: a string or byte slice of %d bytes is too long for a table; the limit is %d", n, maxText))
+		panic(fmt.Sprintf("vnf: a string or byte slice of %d bytes is too long for a table; the limit is %d",
+			n, maxText))
 	}
 	return binary.AppendUvarint(to, uint64(n))
 }
 
-// read makes a value that shares nothing with from.
+// read decodes a value from the start of from, and returns the remaining bytes. The value shares no memory with from.
 func (l *layout) read(from []byte, value unsafe.Pointer) (rest []byte, err error) {
 	for _, p := range l.parts {
 		at, size := unsafe.Add(value, p.at), uint64(p.size)
 		if p.kind >= text {
-			n := 0
-			if size, n = binary.Uvarint(from); n <= 0 {
+			length, n := binary.Uvarint(from)
+			if n <= 0 {
 				return nil, errShort
 			}
-			from = from[n:]
+			size, from = length, from[n:]
 		}
 		if size > uint64(len(from)) {
 			return nil, errShort
@@ -139,7 +148,7 @@ func (l *layout) read(from []byte, value unsafe.Pointer) (rest []byte, err error
 			*(*bool)(at) = data[0] != 0
 		case text:
 			*(*string)(at) = string(data)
-		case octets:
+		case byteSlice:
 			*(*[]byte)(at) = bytes.Clone(data)
 		case address:
 			if err := (*netip.Addr)(at).UnmarshalBinary(data); err != nil {
@@ -150,23 +159,23 @@ func (l *layout) read(from []byte, value unsafe.Pointer) (rest []byte, err error
 	return from, nil
 }
 
-// unshare copies the byte slices of a value, which its user may write to.
+// unshare replaces a value's byte slices with copies, which the caller may modify.
 func (l *layout) unshare(value unsafe.Pointer) {
 	for _, p := range l.parts {
-		if p.kind == octets {
+		if p.kind == byteSlice {
 			b := (*[]byte)(unsafe.Add(value, p.at))
 			*b = bytes.Clone(*b)
 		}
 	}
 }
 
-// size is what a value needs besides itself.
+// size returns the total length of a value's strings and byte slices.
 func (l *layout) size(value unsafe.Pointer) (n int) {
 	for _, p := range l.parts {
 		switch at := unsafe.Add(value, p.at); p.kind {
 		case text:
 			n += len(*(*string)(at))
-		case octets:
+		case byteSlice:
 			n += len(*(*[]byte)(at))
 		}
 	}

@@ -9,17 +9,17 @@ import (
 	"syscall"
 )
 
-// ListenPacket is a UDP socket at the service's address (Config.Address), from which its answers come. It can be opened on all hosts at once, and
-// hears something only where hamgr has put that address. Without one it listens at all addresses of the host.
+// ListenPacket opens a UDP socket on the service address (Config.Address), so that replies come from that address. It
+// can be opened on all hosts, but receives packets only on the host that currently has the address. If no service
+// address is configured, it listens on all addresses.
 func (f *Function) ListenPacket(port int) (net.PacketConn, error) {
 	host := ""
 	if a := f.config.Address; a.IsValid() {
 		host = a.Addr().String()
 	}
-	var refused error
-	c := net.ListenConfig{Control: func(network, _ string, raw syscall.RawConn) error {
-		err := raw.Control(func(fd uintptr) { refused = bindAnywhere(network, fd) })
-		return errors.Join(err, refused)
+	c := net.ListenConfig{Control: func(network, _ string, raw syscall.RawConn) (err error) {
+		controlErr := raw.Control(func(fd uintptr) { err = allowNonLocalBind(network, fd) })
+		return errors.Join(controlErr, err)
 	}}
 	conn, err := c.ListenPacket(context.Background(), "udp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {

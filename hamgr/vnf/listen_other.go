@@ -2,5 +2,6 @@
 
 package vnf
 
-// bindAnywhere is for hosts of hamgr, which run Linux. Elsewhere a program can be tried at addresses that the machine has.
-func bindAnywhere(string, uintptr) error { return nil }
+// allowNonLocalBind does nothing, because hamgr's hosts run Linux. On other systems, a program can still be tested with
+// an address that the machine has.
+func allowNonLocalBind(string, uintptr) error { return nil }

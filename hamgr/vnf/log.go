@@ -10,45 +10,48 @@ import (
 	"time"
 )
 
-// A record is the size of its body (4 bytes), its kind (1) and its body. Records are counted, not numbered. All numbers are
-// little-endian.
+// The kinds of log records. A record consists of the size of its body (4 bytes), its kind (1 byte) and the body.
+// Records carry no sequence numbers; both instances count them. All numbers are little-endian.
 const (
-	recordHello   byte = iota // JSON, see hello: all tables are empty from here
-	recordCopied              // the backup has all entries
-	recordNothing             // asks for an acknowledgement
-	recordChanges             // for each change: table, put or delete, key, value
+	recordHello   byte = iota // hello in JSON; the backup clears its tables
+	recordCopied              // the initial sync is complete
+	recordPing                // requests an acknowledgement
+	recordChanges             // a sequence of table changes
 	recordPacket              // time (8), seed (8), number of changes (4), the CRC-32 of each (4), packet
 
-	recordWelcome // JSON, see welcome; this one and the next ones come from the backup
-	recordHas     // the number of records that the backup has (8)
-	recordRefused // JSON, see refusal
+	// The backup sends these.
+	recordWelcome // welcome in JSON
+	recordAck     // the number of records that the backup has applied (8)
+	recordRefused // refusal in JSON
 )
 
 const (
-	protocol   = 1
-	headSize   = 5
-	packetSize = 20
-	maxRecord  = 16 << 20
+	protocolVersion  = 1
+	recordHeaderSize = 5
+	packetHeaderSize = 20
+	maxRecord        = 16 << 20
 )
 
+// hello is the master's first record.
 type hello struct {
 	Protocol   int
 	Generation uint64
 	Lease      time.Duration
 	Version    string
-	Records    uint64 // this one included
+	Records    uint64 // the number of this record
 	Tables     []schema
 }
 
+// welcome is the backup's reply to an accepted hello.
 type welcome struct {
-	Replay bool // the backup could handle packets again
+	Replay bool // the backup can replay packets
 }
 
-// refusal is why a backup does not take a log. If it has a newer generation, the master is none any more.
+// refusal says why a backup rejects a log. If its Generation is newer than the master's, the master must stop.
 type refusal struct {
 	Reason     string
 	Generation uint64
-	Early      bool // the order for the backup may be about to come
+	Early      bool // the backup may not have received its order yet, so a retry can succeed
 }
 
 func (r *refusal) Error() string { return r.Reason }
@@ -62,14 +65,15 @@ func appendRecord(to []byte, kind byte, body []byte) []byte {
 func jsonRecord(kind byte, v any) []byte {
 	body, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // these types always can
+		panic(err) // cannot happen for the types above
 	}
 	return appendRecord(nil, kind, body)
 }
 
-// appendPacket writes a turn as the packet that has caused it.
+// appendPacket appends a recordPacket for a turn.
 func appendPacket(to []byte, t *turn, seed uint64, packet []byte) []byte {
-	to = append(binary.LittleEndian.AppendUint32(to, uint32(packetSize+4*len(t.ends)+len(packet))), recordPacket)
+	size := packetHeaderSize + 4*len(t.ends) + len(packet)
+	to = append(binary.LittleEndian.AppendUint32(to, uint32(size)), recordPacket)
 	to = binary.LittleEndian.AppendUint64(to, uint64(t.time))
 	to = binary.LittleEndian.AppendUint64(to, seed)
 	to = binary.LittleEndian.AppendUint32(to, uint32(len(t.ends)))
@@ -79,17 +83,19 @@ func appendPacket(to []byte, t *turn, seed uint64, packet []byte) []byte {
 	return append(to, packet...)
 }
 
-// records reads a log.
-type records struct {
+// recordReader reads log records from a connection.
+type recordReader struct {
 	from *bufio.Reader
 	body []byte
 }
 
-func readRecords(from io.Reader) *records { return &records{from: bufio.NewReaderSize(from, 64<<10)} }
+func newRecordReader(from io.Reader) *recordReader {
+	return &recordReader{from: bufio.NewReaderSize(from, 64<<10)}
+}
 
-// next is valid until it is called again.
-func (r *records) next() (kind byte, body []byte, err error) {
-	head, err := r.from.Peek(headSize)
+// next reads one record. Its body is valid until the next call.
+func (r *recordReader) next() (kind byte, body []byte, err error) {
+	head, err := r.from.Peek(recordHeaderSize)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -97,7 +103,7 @@ func (r *records) next() (kind byte, body []byte, err error) {
 	if size > maxRecord {
 		return 0, nil, fmt.Errorf("invalid log record size of %d bytes", size)
 	}
-	_, _ = r.from.Discard(headSize)
+	_, _ = r.from.Discard(recordHeaderSize)
 	if cap(r.body) < size {
 		r.body = make([]byte, size)
 	}
@@ -106,11 +112,11 @@ func (r *records) next() (kind byte, body []byte, err error) {
 	return kind, r.body, err
 }
 
-// more says that the next record has arrived as a whole.
-func (r *records) more() bool {
-	if r.from.Buffered() < headSize {
+// more reports whether another complete record is already buffered.
+func (r *recordReader) more() bool {
+	if r.from.Buffered() < recordHeaderSize {
 		return false
 	}
-	head, _ := r.from.Peek(headSize)
-	return r.from.Buffered()-headSize >= int(binary.LittleEndian.Uint32(head))
+	head, _ := r.from.Peek(recordHeaderSize)
+	return r.from.Buffered()-recordHeaderSize >= int(binary.LittleEndian.Uint32(head))
 }

@@ -27,11 +27,11 @@ func noted(t testing.TB, mode Mode, state Handler, turns func(f *Function)) []by
 	f.stopped = nil
 	f.mu.Unlock()
 	l := &link{Context: t.Context(), replay: mode == Replay}
-	hello := hello{Protocol: protocol, Generation: 1, Version: "1", Records: 1}
+	hello := hello{Protocol: protocolVersion, Generation: 1, Version: "1", Records: 1}
 	for _, table := range f.tables {
 		hello.Tables = append(hello.Tables, table.schema())
 	}
-	f.master = master{link: l, holds: 1, sent: 1, pending: jsonRecord(recordHello, hello)}
+	f.master = master{link: l, syncedAt: 1, sent: 1, pending: jsonRecord(recordHello, hello)}
 	f.log(recordCopied, nil)
 	turns(f)
 	return f.pending

@@ -9,32 +9,31 @@ import (
 	"math"
 	"net"
 	"time"
-
-	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// master is the log that this side writes. Function.mu guards it.
+// master is the replication state of an instance that sends a log. Function.mu guards it.
 type master struct {
-	link    *link         // to the backup; nil: there is none, and all output is open
-	holds   uint64        // the first record that output waits for; 0: it is open
-	pending []byte        // records that are not sent yet
-	spare   []byte        // records that are on their way
-	sent    uint64        // the last of these; 0: none is
-	sentAt  time.Duration // see now
+	link     *link         // nil without a backup; output is not held then
+	syncedAt uint64        // the record that completed the initial sync; output is held only if it is not zero
+	pending  []byte        // records that have not been sent
+	spare    []byte        // the buffer of the batch in flight, which is reused for pending
+	sent     uint64        // the last record of the batch in flight; zero if there is none
+	sentAt   time.Duration // when that batch was sent, by output.now
 }
 
 // link is the connection to a backup.
 type link struct {
-	context.Context // ends with the connection, and has the cause
+	context.Context // canceled with the cause when the connection ends
 	end             context.CancelCauseFunc
 	conn            net.Conn
 	lease           time.Duration
-	replay          bool // the backup can handle packets again
-	answers         chan struct{}
+	replay          bool          // the backup can replay packets
+	acks            chan struct{} // notified after each acknowledgement
 }
 
+// replays reports whether turns are currently logged as packets instead of changes.
 func (f *Function) replays() bool {
-	return f.config.Mode == Replay && f.holds > 0 && f.link != nil && f.link.replay
+	return f.config.Mode == Replay && f.syncedAt > 0 && f.link != nil && f.link.replay
 }
 
 func (f *Function) log(kind byte, body []byte) {
@@ -45,7 +44,7 @@ func (f *Function) log(kind byte, body []byte) {
 func (f *Function) logChanges(t *turn) {
 	switch {
 	case f.link == nil || len(t.changes) == 0:
-	case len(t.changes) > maxRecord: // half a turn is of no use to the backup
+	case len(t.changes) > maxRecord: // a turn cannot be split across records
 		f.last++
 		f.link.end(fmt.Errorf("a turn changed %d bytes of entries; the limit is %d", len(t.changes), maxRecord))
 	default:
@@ -58,8 +57,8 @@ func (f *Function) logPacket(t *turn, seed uint64, packet []byte) {
 	f.pending = appendPacket(f.pending, t, seed, packet)
 }
 
-// flush sends the log. Only one piece of it is on its way at a time. Meanwhile the records of other turns gather, and go together: under
-// load that costs half the CPU time, and less waiting, than to send each record at once.
+// flush sends the pending records, unless a batch is still in flight. Records that accumulate meanwhile are sent
+// together. Under load, that takes half the CPU time of sending each record separately, and lowers the latency.
 func (f *Function) flush() {
 	f.mu.Lock()
 	if f.sent > 0 || f.link == nil || len(f.pending) == 0 {
@@ -67,46 +66,50 @@ func (f *Function) flush() {
 		return
 	}
 	log, to := f.pending, f.link.conn
-	if cap(f.spare) > 1<<20 { // much has waited once
+	if cap(f.spare) > 1<<20 { // do not keep the large buffer of a past backlog
 		f.spare = nil
 	}
 	f.pending, f.spare = f.spare[:0], log
 	f.sent, f.sentAt = f.last, f.out.now()
 	f.mu.Unlock()
 	f.counters.logged.Add(uint64(len(log)))
-	_, _ = to.Write(log) // who reads the answers notices an error
+	_, _ = to.Write(log) // readReplies notices a broken connection
 }
 
-// ask has the backup acknowledge something, which renews the lease.
-func (f *Function) ask() {
+// requestAck logs a ping if the link is idle. Its acknowledgement renews the lease.
+func (f *Function) requestAck() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.link != nil && f.sent == 0 && len(f.pending) == 0 {
-		f.log(recordNothing, nil)
+		f.log(recordPing, nil)
 	}
 }
 
-// solo has a master go on without a backup: all output is open. The caller holds mu.
+// solo lets the master run without a backup, and stops holding output. The caller holds mu.
 func (f *Function) solo() {
 	f.master = master{}
 	f.out.reset(math.MaxUint64, forever)
 }
 
-// waits says that output is held for a backup that is gone. The caller holds mu.
-func (f *Function) waits() bool { return f.stopped == nil && f.holds > 0 && f.link.Err() != nil }
+// blockedOnBackup reports whether output is held for a backup that has disconnected. The caller holds mu.
+func (f *Function) blockedOnBackup() bool {
+	return f.stopped == nil && f.syncedAt > 0 && f.link.Err() != nil
+}
 
-// attach gives the backup at c a copy of all tables. Turns go on meanwhile, and their output is open. It returns nil when the backup has
-// everything; from then on output is held.
+// attach runs the initial sync of all tables to a backup. Turns continue meanwhile, and their output is not held until
+// the last entry has been logged. attach returns nil once the backup has acknowledged everything.
 func (f *Function) attach(l *link, o Order) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if l.Err() != nil { // there is another order
+	if l.Err() != nil { // a new order has arrived
 		return context.Cause(l)
 	}
 	f.master = master{link: l}
 	f.out.reset(0, 0)
 	f.last++
-	h := hello{Protocol: protocol, Generation: o.Generation, Lease: o.Lease, Version: f.config.Version, Records: f.last}
+	h := hello{
+		Protocol: protocolVersion, Generation: o.Generation, Lease: o.Lease, Version: f.config.Version, Records: f.last,
+	}
 	for _, t := range f.tables {
 		h.Tables = append(h.Tables, t.schema())
 	}
@@ -121,28 +124,29 @@ func (f *Function) attach(l *link, o Order) error {
 		}
 	}
 	f.log(recordCopied, nil)
-	f.holds = f.last
+	f.syncedAt = f.last
 	return f.await(l)
 }
 
-// await lets turns go on until the backup has all records of now. The caller holds mu.
+// await waits until the backup has acknowledged all records so far. The caller holds mu, which await releases while it
+// waits.
 func (f *Function) await(l *link) error {
 	record := f.last
 	f.mu.Unlock()
-	f.goOn()
+	f.pump()
 	for l.Err() == nil && !f.out.has(record) {
 		select {
-		case <-l.answers:
+		case <-l.acks:
 		case <-l.Done():
 		}
 	}
 	f.mu.Lock()
-	return context.Cause(l) // nil while it goes on
+	return context.Cause(l) // nil while the link is up
 }
 
-// readAnswers returns when the connection ends, or the backup refuses the log.
-func (f *Function) readAnswers(l *link) error {
-	in := readRecords(l.conn)
+// readReplies processes the backup's records until the connection ends or the backup rejects the log.
+func (f *Function) readReplies(l *link) error {
+	in := newRecordReader(l.conn)
 	for {
 		kind, body, err := in.next()
 		if err != nil {
@@ -157,12 +161,12 @@ func (f *Function) readAnswers(l *link) error {
 			f.mu.Lock()
 			l.replay = w.Replay
 			f.mu.Unlock()
-		case recordHas:
+		case recordAck:
 			if len(body) != 8 || !f.acknowledged(l, binary.LittleEndian.Uint64(body)) {
 				return errors.New("the backup acknowledged records that were not sent")
 			}
-			f.goOn()
-			wait.Notify(l.answers)
+			f.pump()
+			notify(l.acks)
 		case recordRefused:
 			var r refusal
 			if err := json.Unmarshal(body, &r); err != nil {
@@ -173,6 +177,8 @@ func (f *Function) readAnswers(l *link) error {
 	}
 }
 
+// acknowledged processes an acknowledgement, and reports whether it is valid. The lease counts from when the batch was
+// sent, which is earlier than the backup starts counting.
 func (f *Function) acknowledged(l *link, record uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

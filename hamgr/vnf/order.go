@@ -1,6 +1,7 @@
 package vnf
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,102 +11,108 @@ import (
 	"time"
 )
 
-// Role is what a side does.
+// Role is the role of an instance.
 type Role string
 
 // The roles.
 const (
-	Master Role = "master" // it serves
-	Backup Role = "backup" // it has a copy of the entries, and waits
+	Master Role = "master" // serves clients
+	Backup Role = "backup" // holds a copy of the entries
 )
 
-// DefaultLease is Order.Lease if that is 0.
+// DefaultLease is the default for Order.Lease.
 const DefaultLease = 50 * time.Millisecond
 
-// Order tells a side what to do. Whoever gives orders sees to it that each generation has one master, and raises the generation with
-// every change, on both sides. When a master is lost, its successor is the backup of its last order, if that has reported Copied.
+// Order assigns a role to an instance. The caller must ensure that each generation has only one master, and must raise
+// the generation on both instances with every change. The successor of a failed master is the backup named in its last
+// order, provided that this backup has reported Copied.
 type Order struct {
 	Generation uint64
 	Role       Role
 
-	// Backup is where a master's backup listens. If it is empty, the master goes on without: its output is open. So a host that has been
-	// its backup must not become master any more.
+	// Backup is the address of a master's backup. If it is empty, the master runs alone and does not hold its output. A
+	// previous backup is then outdated, and must never become the master.
 	Backup string
 
-	// Lease is for how long after the last word of its backup a master may still answer. Before it becomes master, the backup waits for
-	// that. It should be several times what a packet needs to the backup and back.
+	// Lease is how long a master may keep replying after the backup's last acknowledgement. A backup waits for it to
+	// expire before it becomes the master. It should be several times the network round trip.
 	Lease time.Duration
 
-	// Empty has a master begin without entries, whatever this side has: those of before are lost, or of no use.
+	// Empty makes a master discard its entries and start empty. Use it when the previous state is lost or useless.
 	Empty bool
 
-	// Heir has a side refuse to become master when it lacks entries of the one before.
+	// Heir makes an instance refuse to become the master unless it has all entries of the previous master.
 	Heir bool
 }
 
-// Event is something that has happened on a side.
+// Event is the type of a Report.
 type Event string
 
 // The events.
 const (
-	Serving Event = "serving" // this side is the master: the program may take over the address at which it serves
-	Copied  Event = "copied"  // the backup has all entries, and can become master
-	Lost    Event = "lost"    // the log has ended. If the backup had a copy, the master's output is held until the next order
-	Refused Event = "refused" // the same, and Report.Err says what the backup does not take
-	Fenced  Event = "fenced"  // another side serves under a newer generation: this one has stopped
-	Hangs   Event = "hangs"   // a handler does not return
+	Serving Event = "serving" // this instance is now the master, and the program may claim the service address
+	Copied  Event = "copied"  // the backup has all entries, and can become the master
+	Lost    Event = "lost"    // replication ended; after a complete copy, output is held until the next order
+	Refused Event = "refused" // like Lost, because the backup rejected the log; Report.Err says why
+	Fenced  Event = "fenced"  // this instance has stopped, because another serves in a newer generation
+	Hangs   Event = "hangs"   // a handler has not returned
 )
 
-// Report is what a side tells about itself.
+// Report notifies the program of an event in its instance.
 type Report struct {
-	Generation uint64 // of the order that it is about
+	Generation uint64 // the generation of the order that the event belongs to
 	Event      Event
-	Err        error // why
+	Err        error // the cause, if the event is a failure
 }
 
+// orders holds an instance's current order, and controls its goroutines.
 type orders struct {
-	order      Order              // in force; guarded by Function.mu, as is cancel
-	cancel     context.CancelFunc // ends what the order has begun
-	led        bool               // it has been the master; guarded by Function.mu
-	generation atomic.Uint64      // of order
-	life       context.Context    // of the function
+	// Function.mu guards these three fields.
+	order  Order
+	cancel context.CancelFunc // stops the goroutines of the current order
+	led    bool               // this instance has been the master
+
+	generation atomic.Uint64   // order.Generation, readable while a handler hangs
+	ctx        context.Context // canceled by Close
 	close      context.CancelFunc
-	watching   sync.Once
-	reporting  sync.Mutex
+	watching   sync.Once  // starts the watchdog
+	reporting  sync.Mutex // serializes calls of Config.Report
 }
 
-// Obey has this side follow an order from now on, after the turn under way. What takes time is reported later. Repeating an order does nothing.
+// Obey applies an order after the current turn. It returns without waiting for the lease or the initial sync, whose
+// results are sent to Config.Report. Repeating an order has no effect.
 func (f *Function) Obey(o Order) error {
-	if o.Lease == 0 {
-		o.Lease = DefaultLease
-	}
+	o.Lease = cmp.Or(o.Lease, DefaultLease)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.life.Err() != nil:
+	case f.ctx.Err() != nil:
 		return errors.New("vnf: the function is closed")
 	case o.Role != Master && o.Role != Backup:
 		return fmt.Errorf("vnf: unknown role %q", o.Role)
 	case o == f.order, o.Role == Backup && f.order.Role == Backup && o.Generation == f.order.Generation:
 		return nil
 	case o.Generation <= f.order.Generation:
-		return fmt.Errorf("vnf: generation %d is outdated: the current generation is %d", o.Generation, f.order.Generation)
+		return fmt.Errorf("vnf: generation %d is outdated: the current generation is %d",
+			o.Generation, f.order.Generation)
 	case o.Role == Master && f.partial && !o.Empty:
-		return errors.New("vnf: this side has an incomplete copy, and cannot serve from it; restart the program to start empty")
-	case o.Role == Master && o.Heir && !f.knows():
-		return errors.New("vnf: the program was restarted or never had a copy, so it lacks the previous master's entries")
+		return errors.New("vnf: this side has an incomplete copy, and cannot serve from it; " +
+			"restart the program to start empty")
+	case o.Role == Master && o.Heir && !f.hasFullState():
+		return errors.New("vnf: the program was restarted or never had a copy, " +
+			"so it lacks the previous master's entries")
 	}
 	f.watching.Do(func() { go f.watch() })
-	f.enact(o)
+	f.applyOrder(o)
 	return nil
 }
 
-// enact ends what older orders have begun. The caller holds mu.
-func (f *Function) enact(o Order) {
+// applyOrder stops the work of the previous order, and starts that of o. The caller holds mu.
+func (f *Function) applyOrder(o Order) {
 	f.cancel()
-	f.leaveMaster()
+	f.disconnectMaster()
 	var ctx context.Context
-	ctx, f.cancel = context.WithCancel(f.life)
+	ctx, f.cancel = context.WithCancel(f.ctx)
 	f.order = o
 	f.generation.Store(o.Generation)
 	if o.Role == Backup {
@@ -119,9 +126,9 @@ func (f *Function) enact(o Order) {
 			t.reset()
 		}
 	}
-	wait := time.Duration(0)
-	if f.followed > 0 {
-		wait = f.followed + f.lease + f.lease/10 - f.out.now()
+	wait := time.Duration(0) // for the previous master's lease, with a margin for clock drift
+	if f.lastRecordAt > 0 {
+		wait = f.lastRecordAt + f.lease + f.lease/10 - f.out.now()
 	}
 	if wait <= 0 {
 		f.serve()
@@ -134,15 +141,14 @@ func (f *Function) serve() {
 	f.stopped, f.backup, f.led = nil, backup{}, true
 }
 
-// knows says that this side has all entries of a master, or has been one itself. The caller holds mu.
-func (f *Function) knows() bool { return !f.partial && (f.led || f.whole > 0) }
+// hasFullState reports whether this instance has a complete copy, or has been the master. The caller holds mu.
+func (f *Function) hasFullState() bool { return !f.partial && (f.led || f.completeGen > 0) }
 
-// lead carries out the order to be master, until there is another one.
+// lead carries out an order to be the master, until ctx ends. It first waits for the previous master's lease.
 func (f *Function) lead(ctx context.Context, o Order, wait time.Duration) {
-	if wait > 0 { // the old master may still answer
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
+	if wait > 0 {
+		sleep(ctx, wait)
+		if ctx.Err() != nil {
 			return
 		}
 		f.mu.Lock()
@@ -151,36 +157,36 @@ func (f *Function) lead(ctx context.Context, o Order, wait time.Duration) {
 		}
 		f.mu.Unlock()
 	}
-	f.goOn()
+	f.pump()
 	f.report(Report{Generation: o.Generation, Event: Serving})
 	if o.Backup == "" {
 		return
 	}
-	err := f.protect(ctx, o)
-	for end := time.Now().Add(patience); early(err) && ctx.Err() == nil && time.Now().Before(end); err = f.protect(ctx, o) {
-		select {
-		case <-time.After(patience / 100):
-		case <-ctx.Done():
-		}
+	err := f.replicate(ctx, o)
+	deadline := time.Now().Add(stallTimeout)
+	for isEarly(err) && ctx.Err() == nil && time.Now().Before(deadline) {
+		sleep(ctx, stallTimeout/100)
+		err = f.replicate(ctx, o)
 	}
-	f.report(f.unprotected(ctx, o, err))
+	f.report(f.lossReport(ctx, o, err))
 }
 
-// early says that the backup may be about to start, or to get its order.
-func early(err error) bool {
-	var r *refusal
-	return errors.As(err, &r) && r.Early
+// isEarly reports whether err may only mean that the backup has not started, or has not received its order yet.
+func isEarly(err error) bool {
+	r, ok := errors.AsType[*refusal](err)
+	return ok && r.Early
 }
 
-// unprotected says why there is no backup any more. With another order that does not matter.
-func (f *Function) unprotected(ctx context.Context, o Order, err error) Report {
+// lossReport returns the report for replication that has ended with err, and fences this instance if the backup has a
+// newer generation. The report is empty if a new order ended the replication.
+func (f *Function) lossReport(ctx context.Context, o Order, err error) Report {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if ctx.Err() != nil {
 		return Report{}
 	}
 	report := Report{o.Generation, Lost, fmt.Errorf("the backup at %s: %w", o.Backup, err)}
-	if r := (*refusal)(nil); errors.As(err, &r) && !r.Early {
+	if r, ok := errors.AsType[*refusal](err); ok && !r.Early {
 		report.Event = Refused
 		if r.Generation > o.Generation {
 			report.Event = Fenced
@@ -190,26 +196,26 @@ func (f *Function) unprotected(ctx context.Context, o Order, err error) Report {
 	return report
 }
 
-// protect keeps a copy at the backup, until that is lost.
-func (f *Function) protect(ctx context.Context, o Order) error {
-	reach, cancel := context.WithTimeout(ctx, patience)
+// replicate connects to the backup, and keeps its copy current until the connection ends. It returns the cause.
+func (f *Function) replicate(ctx context.Context, o Order) error {
+	reach, cancel := context.WithTimeout(ctx, stallTimeout)
 	c, err := f.config.Dial(reach, "tcp", o.Backup)
 	cancel()
 	if err != nil {
 		return &refusal{Reason: err.Error(), Early: true}
 	}
-	l := &link{conn: c, lease: o.Lease, answers: make(chan struct{}, 1)}
+	l := &link{conn: c, lease: o.Lease, acks: make(chan struct{}, 1)}
 	l.Context, l.end = context.WithCancelCause(ctx)
 	defer l.end(nil)
-	context.AfterFunc(l, func() { hangUp(c) })
-	go func() { l.end(f.readAnswers(l)) }()
+	context.AfterFunc(l, func() { closeNow(c) })
+	go func() { l.end(f.readReplies(l)) }()
 	if err := f.attach(l, o); err != nil {
 		f.mu.Lock()
-		if f.link == l && f.holds == 0 { // the copy has never been whole, so nobody else can serve
+		if f.link == l && f.syncedAt == 0 { // the copy was never complete, so the backup cannot take over
 			f.solo()
 		}
 		f.mu.Unlock()
-		f.goOn()
+		f.pump()
 		return err
 	}
 	f.report(Report{Generation: o.Generation, Event: Copied})
@@ -217,22 +223,22 @@ func (f *Function) protect(ctx context.Context, o Order) error {
 	return context.Cause(l)
 }
 
-// hangUp does not wait, as TLS does, until the other side can be told.
-func hangUp(c net.Conn) {
+// closeNow closes a connection without sending the TLS close alert, which could block.
+func closeNow(c net.Conn) {
 	if over, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = over.NetConn()
 	}
 	c.Close()
 }
 
-// fence stops a master that has heard of a newer one. The caller holds mu.
+// fence stops a master that has learned of a newer one. The caller holds mu.
 func (f *Function) fence(why error) {
 	f.cancel()
 	f.stop(fmt.Errorf("%w: %w", ErrNotServing, why))
 	f.master = master{}
 }
 
-// report is not for callers that hold mu.
+// report passes a non-empty report to the program. The caller must not hold mu.
 func (f *Function) report(r Report) {
 	if f.config.Report != nil && r.Event != "" {
 		f.reporting.Lock()
@@ -241,32 +247,31 @@ func (f *Function) report(r Report) {
 	}
 }
 
-// watch notices a handler that hangs, and a backup that does.
+// watch is the watchdog. It reports a handler that hangs, and disconnects a backup that has stopped acknowledging.
 func (f *Function) watch() {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for reported := int64(0); ; {
+	for tick, reported := time.Tick(time.Second), int64(0); ; {
 		select {
-		case <-tick.C:
-		case <-f.life.Done():
+		case <-tick:
+		case <-f.ctx.Done():
 			return
 		}
 		since := f.busy.Load()
-		if since > 0 && since != reported && f.out.now()-time.Duration(since) > patience {
+		if since > 0 && since != reported && f.out.now()-time.Duration(since) > stallTimeout {
 			reported = since
-			f.report(Report{f.generation.Load(), Hangs, fmt.Errorf("a handler has not returned for %v; a turn must not block or call Do", patience)})
+			err := fmt.Errorf("a handler has not returned for %v; a turn must not block or call Do", stallTimeout)
+			f.report(Report{f.generation.Load(), Hangs, err})
 		}
 		if !f.mu.TryLock() {
 			continue
 		}
-		if f.link != nil && f.sent > 0 && f.out.now()-f.sentAt > patience {
-			f.link.end(fmt.Errorf("it has acknowledged nothing for %v", patience))
+		if f.link != nil && f.sent > 0 && f.out.now()-f.sentAt > stallTimeout {
+			f.link.end(fmt.Errorf("it has acknowledged nothing for %v", stallTimeout))
 		}
 		f.mu.Unlock()
 	}
 }
 
-// Close ends this side. Callers of Do get an error.
+// Close stops this instance. Calls of Do that are still waiting return an error.
 func (f *Function) Close() {
 	f.close()
 	if f.config.Listener != nil {
@@ -274,6 +279,6 @@ func (f *Function) Close() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leaveMaster()
+	f.disconnectMaster()
 	f.stop(fmt.Errorf("%w: it is closed", ErrNotServing))
 }

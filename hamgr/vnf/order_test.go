@@ -78,7 +78,7 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 		c, err := dialTLS(ctx, network, addr)
 		return beforeWrite{c, func() {
 			if pieces.Add(1); !copied.Load() {
-				_ = master.Function.do(change, make(chan error, 1)) // it does not wait for what is about to be written
+				_ = master.Function.runTurn(change, make(chan error, 1)) // it does not wait for what is about to be written
 			}
 		}}, err
 	}})
@@ -120,7 +120,7 @@ type inOrder struct {
 }
 
 func (c *inOrder) Write(log []byte) (int, error) {
-	for in := readRecords(bytes.NewReader(log)); ; {
+	for in := newRecordReader(bytes.NewReader(log)); ; {
 		kind, body, err := in.next()
 		if err != nil {
 			return c.Conn.Write(log)

@@ -7,32 +7,34 @@ import (
 	"time"
 )
 
-// output holds what turns send, until the backup has all that it depends on.
+// output holds the packets and Do results of turns until the backup has the log records that they depend on, and
+// releases them only while the master's lease is valid.
 type output struct {
-	to    io.Writer // takes one packet at a time
-	start time.Time // of now
+	to    io.Writer // receives one packet per Write
+	start time.Time // the origin of now
 
-	sending sync.Mutex // held by who sends, which keeps the order; guards leaving
-	leaving []frame
+	sending sync.Mutex // held while sending, to keep the order; guards leaving
+	leaving []outputItem
 
-	mu    sync.Mutex
-	ready []frame // the backup has what they need
-	free  bool    // some of ready need no lease
-	held  []frame
-	acked uint64        // records that the backup has
-	until time.Duration // the backup does not serve before; see now
+	mu          sync.Mutex    // guards the fields below
+	ready       []outputItem  // items whose records were already acknowledged when they were added
+	hasUnleased bool          // ready contains items that need no lease
+	held        []outputItem  // items that had to wait for an acknowledgement, in order
+	acked       uint64        // the latest record that the backup has acknowledged
+	leaseEnd    time.Duration // the backup will not serve before this time; see now
 }
 
-// frame is a packet, or the end of a Do.
-type frame struct {
-	needs  uint64 // the record that the backup must have; 0: none, and no lease
+// outputItem is either a packet or the completion of a Do.
+type outputItem struct {
+	needs  uint64 // the record that must be acknowledged first; zero if it needs neither that nor a lease
 	packet []byte
 	done   chan error
 }
 
-// forever is for a master without a backup: nobody else could serve.
+// forever is the lease of a master without a backup, which no other instance can replace.
 const forever = time.Duration(math.MaxInt64)
 
+// now returns a monotonic time.
 func (o *output) now() time.Duration { return time.Since(o.start) }
 
 func (o *output) add(needs uint64, packets [][]byte, done chan error) {
@@ -42,17 +44,17 @@ func (o *output) add(needs uint64, packets [][]byte, done chan error) {
 	if needs <= o.acked {
 		queue = &o.ready
 	}
-	o.free = o.free || needs == 0
+	o.hasUnleased = o.hasUnleased || needs == 0
 	for _, p := range packets {
-		*queue = append(*queue, frame{needs: needs, packet: p})
+		*queue = append(*queue, outputItem{needs: needs, packet: p})
 	}
 	if done != nil {
-		*queue = append(*queue, frame{needs: needs, done: done})
+		*queue = append(*queue, outputItem{needs: needs, done: done})
 	}
 }
 
-// release sends what need not wait any more. It says so if only the lease is missing: another host may serve by then, so the
-// backup has to be asked.
+// release sends the items that may leave. It returns true if others are waiting only because the lease has expired. The
+// backup may be serving by now, so the caller must ask it to renew the lease.
 func (o *output) release() (ask bool) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
@@ -61,19 +63,20 @@ func (o *output) release() (ask bool) {
 		if f.done != nil {
 			f.done <- nil
 		} else {
-			_, _ = o.to.Write(f.packet) // a packet that is lost is the network's
+			_, _ = o.to.Write(f.packet) // treated like packet loss in the network
 		}
 	}
 	clear(o.leaving)
 	return ask
 }
 
+// take moves the items that may be sent to leaving. Its result is that of release.
 func (o *output) take() (ask bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	leased := o.now() < o.until
+	leased := o.now() < o.leaseEnd
 	o.leaving = o.leaving[:0]
-	if leased || o.free { // otherwise none can leave, and a scan for each new packet takes quadratic time
+	if leased || o.hasUnleased { // otherwise nothing can leave, and scanning for every new packet is quadratic
 		o.takeReady(leased)
 	}
 	n := 0
@@ -94,24 +97,24 @@ func (o *output) takeReady(leased bool) {
 			waiting = append(waiting, f)
 		}
 	}
-	o.ready, o.free = waiting, false
+	o.ready, o.hasUnleased = waiting, false
 }
 
-// acknowledge notes what the backup has, and for how long it will not serve.
+// acknowledge records an acknowledgement from the backup, and extends the lease to until.
 func (o *output) acknowledge(record uint64, until time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.acked, o.until = record, max(o.until, until)
+	o.acked, o.leaseEnd = record, max(o.leaseEnd, until)
 }
 
-// reset begins with a new backup, or with none.
+// reset starts over for a new backup, or for none.
 func (o *output) reset(acked uint64, until time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.acked, o.until = acked, until
+	o.acked, o.leaseEnd = acked, until
 }
 
-// drop forgets what waits. Callers of Do get the reason.
+// drop discards all items. The waiting calls of Do return why.
 func (o *output) drop(why error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -31,7 +31,7 @@ func TestNoScanWithoutLease(t *testing.T) {
 	o := output{to: &sent, start: time.Now(), acked: 1}
 	o.add(0, [][]byte{{'a'}}, nil)
 	o.release()
-	o.ready = append(o.ready, frame{packet: []byte("planted")})
+	o.ready = append(o.ready, outputItem{packet: []byte("planted")})
 	o.add(1, [][]byte{{'b'}}, nil)
 	o.release()
 	if sent.String() != "a" {

@@ -34,12 +34,12 @@ func newHost(t *testing.T, state any, c Config) *host {
 }
 
 // sides is what each of them knows of itself and of the other.
-var sides = sync.OnceValue(func() *pair {
-	p, err := newPair()
+var sides = sync.OnceValue(func() *peerTLS {
+	p, err := newPeerTLS()
 	if err != nil {
 		panic(err)
 	}
-	p.meet(p.own)
+	p.setPeer(p.own)
 	return p
 })
 

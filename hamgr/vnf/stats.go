@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// Stats are figures of one side, for its metrics. Those with "since" count from the start of the program.
+// Stats are the metrics of one instance. Turns, Dropped and Logged count from the start of the program.
 type Stats struct {
 	Generation uint64
 	Serving    bool
 	Protected  bool          // the backup has all entries
-	Turns      uint64        // since the start
-	Dropped    uint64        // packets and calls of Do that were not handled, since the start
-	Logged     uint64        // bytes that were sent to backups, since the start
-	Records    uint64        // of the log
-	Unsent     int           // bytes of the log that wait
-	Held       int           // packets and calls of Do that wait for the backup
-	Delay      time.Duration // until the backup has acknowledged what was sent last
+	Turns      uint64        // turns that have run
+	Dropped    uint64        // packets and calls of Do that were rejected
+	Logged     uint64        // bytes sent to backups
+	Records    uint64        // the number of the latest log record
+	Unsent     int           // bytes of the log that have not been sent yet
+	Held       int           // packets and calls of Do that are waiting for the backup
+	Delay      time.Duration // the latest time from sending to acknowledgement
 	Entries    int
-	Bytes      int // that the entries need, estimated
+	Bytes      int // estimated memory of the entries
 }
 
 type counters struct {
@@ -26,20 +26,20 @@ type counters struct {
 	delay                  atomic.Int64
 }
 
-// Stats returns the figures of now.
+// Stats returns the current metrics.
 func (f *Function) Stats() Stats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.stats()
 }
 
-// stats is for callers that hold mu.
+// stats is Stats for a caller that holds mu.
 func (f *Function) stats() Stats {
 	entries, bytes := f.size()
 	return Stats{
 		Generation: f.order.Generation,
 		Serving:    f.stopped == nil,
-		Protected:  f.holds > 0 && f.out.has(f.holds) && f.link.Err() == nil,
+		Protected:  f.syncedAt > 0 && f.out.has(f.syncedAt) && f.link.Err() == nil,
 		Turns:      f.counters.turns.Load(),
 		Dropped:    f.counters.dropped.Load(),
 		Logged:     f.counters.logged.Load(),

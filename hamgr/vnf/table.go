@@ -6,34 +6,34 @@ import (
 	"unsafe"
 )
 
-// Table is a map that both hosts have, as a field of a function's state. Its keys and values are plain data: numbers, strings,
-// byte slices, netip.Addr, and arrays and structs of these. They are copied in and out, so there is nothing to hold on to after a
-// turn. A string can have a megabyte.
+// Table is a replicated map. Declare it as a field of the function's state. Keys and values must be plain data:
+// numbers, strings, byte slices, netip.Addr, and arrays and structs of these. They are copied on every access, so no
+// reference into the table outlives a turn. Strings and byte slices are limited to 1 MiB.
 type Table[K comparable, V any] struct {
-	id       byte
-	name     string
-	key      layout
-	value    layout
-	flat     bool // entries have no data elsewhere
-	writable bool // values have byte slices
-	entries  map[K]entry[V]
-	deleted  uint64 // the newest record that deletes an entry
-	changed  uint64 // the newest record that changes anything
-	texts    int    // bytes of strings and byte slices
+	id            byte
+	name          string
+	key           layout
+	value         layout
+	flat          bool // entries contain no strings, slices or addresses
+	writable      bool // values contain byte slices, which readers could modify
+	entries       map[K]entry[V]
+	deleted       uint64 // the latest log record that deleted an entry
+	changed       uint64 // the latest log record that changed the table
+	indirectBytes int    // the total length of the strings and byte slices
 }
 
 type entry[V any] struct {
 	value  V
-	record uint64 // that has the value
+	record uint64 // the log record that wrote the value
 }
 
-// A change is the table's number, one of these, the key, and with opPut the value.
+// Operations. A change is encoded as the table's ID, the operation, the key and, for opPut, the value.
 const (
 	opPut byte = iota
 	opDelete
 )
 
-// table is a Table of any type.
+// table is the interface of all Table types.
 type table interface {
 	apply(op byte, change []byte, record uint64) (rest []byte, err error)
 	init(id int, name string) error
@@ -45,10 +45,10 @@ type table interface {
 	size() (entries, bytes int)
 }
 
-// decoder applies a change whose first two bytes are read.
+// decoder applies the change at the start of a buffer, whose table ID and operation have already been consumed.
 type decoder func(op byte, change []byte, record uint64) (rest []byte, err error)
 
-// schema is what two hosts have to agree on before one takes the other's entries.
+// schema identifies a table and its types. A backup accepts a table only if it knows its schema.
 type schema struct{ Name, Key, Value string }
 
 func (t *Table[K, V]) init(id int, name string) (err error) {
@@ -60,13 +60,13 @@ func (t *Table[K, V]) init(id int, name string) (err error) {
 		return fmt.Errorf("the values of table %s have %w", name, err)
 	}
 	t.flat = !t.key.has(text) && !t.value.has(text)
-	t.writable = t.value.has(octets)
+	t.writable = t.value.has(byteSlice)
 	return nil
 }
 
 func (t *Table[K, V]) schema() schema { return schema{t.name, t.key.types, t.value.types} }
 
-// Get reads an entry. What the turn sends leaves after the backup has that entry.
+// Get returns an entry and whether it exists. The turn's output is held until the backup has that entry.
 func (t *Table[K, V]) Get(turn Turn, k K) (V, bool) {
 	s := turn.current()
 	e, ok := t.entries[k]
@@ -81,13 +81,13 @@ func (t *Table[K, V]) Get(turn Turn, k K) (V, bool) {
 	return e.value, ok
 }
 
-// Put sets an entry.
+// Put adds or replaces an entry.
 func (t *Table[K, V]) Put(turn Turn, k K, v V) {
 	s := turn.current()
 	at := len(s.changes)
 	s.changes = t.appendPut(s.changes, &k, &v)
 	s.ends = append(s.ends, len(s.changes))
-	if !t.flat { // what the caller has may change, or be a part of something large
+	if !t.flat { // store copies: the caller's slices may change, or may pin a large buffer
 		rest, _ := t.key.read(s.changes[at+2:], unsafe.Pointer(&k))
 		_, _ = t.value.read(rest, unsafe.Pointer(&v))
 	}
@@ -106,8 +106,8 @@ func (t *Table[K, V]) Delete(turn Turn, k K) {
 	s.ends = append(s.ends, len(s.changes))
 }
 
-// All goes through the entries; the turn may change them meanwhile. Their order differs from run to run, so a turn that is handled
-// again must not depend on it.
+// All iterates over the entries. The turn may change the table meanwhile. The order is random, so a handler in Replay
+// mode must not depend on it.
 func (t *Table[K, V]) All(turn Turn) iter.Seq2[K, V] {
 	s := turn.current()
 	s.needs = max(s.needs, t.changed)
@@ -124,7 +124,7 @@ func (t *Table[K, V]) All(turn Turn) iter.Seq2[K, V] {
 	}
 }
 
-// Len is the number of entries.
+// Len returns the number of entries.
 func (t *Table[K, V]) Len(turn Turn) int {
 	s := turn.current()
 	s.needs = max(s.needs, t.changed)
@@ -133,9 +133,9 @@ func (t *Table[K, V]) Len(turn Turn) int {
 
 func (t *Table[K, V]) put(k K, v V, record uint64) {
 	if !t.flat {
-		t.texts += t.textsOf(k, v)
+		t.indirectBytes += t.indirectSize(k, v)
 		if old, ok := t.entries[k]; ok {
-			t.texts -= t.textsOf(k, old.value)
+			t.indirectBytes -= t.indirectSize(k, old.value)
 		}
 	}
 	t.entries[k] = entry[V]{v, record}
@@ -144,13 +144,13 @@ func (t *Table[K, V]) put(k K, v V, record uint64) {
 
 func (t *Table[K, V]) delete(k K, record uint64) {
 	if old, ok := t.entries[k]; ok && !t.flat {
-		t.texts -= t.textsOf(k, old.value)
+		t.indirectBytes -= t.indirectSize(k, old.value)
 	}
 	delete(t.entries, k)
 	t.deleted, t.changed = record, record
 }
 
-func (t *Table[K, V]) textsOf(k K, v V) int {
+func (t *Table[K, V]) indirectSize(k K, v V) int {
 	return t.key.size(unsafe.Pointer(&k)) + t.value.size(unsafe.Pointer(&v))
 }
 
@@ -183,12 +183,13 @@ func decode[K, V any](key, value *layout, op byte, b []byte) (k K, v V, rest []b
 
 const copyChunk = 16 << 10
 
-// copyTo gives all entries to emit, which may let other turns go on before it returns: they log what they change, and Go's maps
-// allow changes during a range.
+// copyTo passes all entries to emit, in chunks. emit may let other turns run. That is safe, because they log their own
+// changes, and a Go map may be modified during iteration.
 func (t *Table[K, V]) copyTo(emit func(changes []byte) error) error {
 	var buf []byte
 	for k, e := range t.entries {
-		if buf = t.appendPut(buf, &k, &e.value); len(buf) >= copyChunk {
+		buf = t.appendPut(buf, &k, &e.value)
+		if len(buf) >= copyChunk {
 			if err := emit(buf); err != nil {
 				return err
 			}
@@ -199,7 +200,7 @@ func (t *Table[K, V]) copyTo(emit func(changes []byte) error) error {
 }
 
 func (t *Table[K, V]) reset() {
-	t.entries, t.texts, t.deleted, t.changed = map[K]entry[V]{}, 0, 0, 0
+	t.entries, t.indirectBytes, t.deleted, t.changed = map[K]entry[V]{}, 0, 0, 0
 }
 
 func (t *Table[K, V]) adopt(other table) { t.entries = other.(*Table[K, V]).entries }
@@ -215,10 +216,10 @@ func (t *Table[K, V]) describe(op byte, change []byte) string {
 	return fmt.Sprintf("table %s, key %v: %v", t.name, k, v)
 }
 
-// size estimates the memory that the entries need.
+// size returns the number of entries and an estimate of their memory.
 func (t *Table[K, V]) size() (entries, bytes int) {
 	var k K
 	var e entry[V]
 	n := len(t.entries)
-	return n, n*int(unsafe.Sizeof(k)+unsafe.Sizeof(e)) + t.texts
+	return n, n*int(unsafe.Sizeof(k)+unsafe.Sizeof(e)) + t.indirectBytes
 }

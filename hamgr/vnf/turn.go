@@ -2,24 +2,25 @@ package vnf
 
 import "time"
 
-// Turn is what a handler may use besides its packet. It is over when the handler returns.
+// Turn is a transaction on the tables, and the handler's only source of time and randomness. It is valid until the
+// handler returns.
 type Turn struct {
 	*turn
 	number uint64
 }
 
-// turn is the one under way. There is one for each function, and it is used again.
+// turn is the state of the current Turn. Each Function has one, which it reuses.
 type turn struct {
-	number  uint64 // odd during a turn
-	record  uint64 // that this turn becomes if it changes anything
-	needs   uint64 // the newest record with something that the turn has read
-	changes []byte
-	ends    []int // of each change
-	time    int64
-	seed    uint64
-	packets [][]byte // to be sent
-	room    []byte   // for them
-	again   bool     // the master has sent them already
+	number     uint64 // incremented at the start and the end of a turn, so odd while one runs
+	record     uint64 // the number of the log record for this turn's changes
+	needs      uint64 // the latest log record that the turn's reads depend on
+	changes    []byte
+	ends       []int // the end offset of each change in changes
+	time       int64
+	seed       uint64
+	packets    [][]byte // the packets to send
+	sendBuffer []byte   // backing memory for packets
+	replaying  bool     // the backup is replaying a packet, and must not send anything
 }
 
 func (t Turn) current() *turn {
@@ -29,10 +30,11 @@ func (t Turn) current() *turn {
 	return t.turn
 }
 
-// Now is the time at which the packet has arrived. The backup sees the same.
+// Now returns the time at which the packet arrived. A replay on the backup gets the same time.
 func (t Turn) Now() time.Time { return time.Unix(0, t.current().time) }
 
-// Rand is a random number, good enough to choose a port or an address, and not for secrets. The backup sees the same.
+// Rand returns a pseudo-random number that is suitable for choosing a port or an address, but not for secrets. A replay
+// on the backup gets the same numbers.
 func (t Turn) Rand() uint64 { // SplitMix64
 	s := t.current()
 	s.seed += 0x9e3779b97f4a7c15
@@ -41,18 +43,18 @@ func (t Turn) Rand() uint64 { // SplitMix64
 	return z ^ z>>31
 }
 
-// Send sends a packet to Config.Out as soon as the backup has all that the turn has read and written.
+// Send copies a packet, and writes it to Config.Out once the backup has everything that the turn has read and written.
 func (t Turn) Send(packet []byte) {
 	s := t.current()
-	if s.again {
+	if s.replaying {
 		return
 	}
-	if len(s.room)+len(packet) > cap(s.room) {
-		s.room = make([]byte, 0, max(64<<10, len(packet)))
+	if len(s.sendBuffer)+len(packet) > cap(s.sendBuffer) {
+		s.sendBuffer = make([]byte, 0, max(64<<10, len(packet)))
 	}
-	at := len(s.room)
-	s.room = append(s.room, packet...)
-	s.packets = append(s.packets, s.room[at:len(s.room):len(s.room)])
+	at := len(s.sendBuffer)
+	s.sendBuffer = append(s.sendBuffer, packet...)
+	s.packets = append(s.packets, s.sendBuffer[at:len(s.sendBuffer):len(s.sendBuffer)])
 }
 
 func (f *Function) begin(time int64, seed uint64) Turn {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Upgrade lets this version of a program take the entries of a master that runs another one.
+// Upgrade lets a backup accept a table from a master that runs another version of the program.
 type Upgrade struct {
 	table   string
 	prepare func(tables) (schema, decoder, error)
@@ -13,13 +13,13 @@ type Upgrade struct {
 
 type tables = []table
 
-// Convert says how the entries of a table become those of this version. OldK and OldV are their types in the other one. The names of
-// fields count, those of types do not.
+// Convert translates the entries of a table from the types OldK and OldV of another version. The old types must match
+// that version's in structure and field names. The names of the types do not matter.
 func Convert[OldK, K comparable, OldV, V any](table string, key func(OldK) K, value func(OldV) V) Upgrade {
 	return Upgrade{table, func(all tables) (schema, decoder, error) {
 		for _, t := range all {
 			if to, ok := t.(*Table[K, V]); ok && to.name == table {
-				return old(table, func(op byte, k OldK, v OldV, record uint64) {
+				return oldTableDecoder(table, func(op byte, k OldK, v OldV, record uint64) {
 					if op == opDelete {
 						to.delete(key(k), record)
 					} else {
@@ -32,13 +32,17 @@ func Convert[OldK, K comparable, OldV, V any](table string, key func(OldK) K, va
 	}}
 }
 
-// Forget says that this version does not need the entries of a table any more.
+// Forget discards the entries of a table that this version no longer needs.
 func Forget[OldK comparable, OldV any](table string) Upgrade {
-	return Upgrade{table, func(tables) (schema, decoder, error) { return old(table, func(byte, OldK, OldV, uint64) {}) }}
+	return Upgrade{table, func(tables) (schema, decoder, error) {
+		return oldTableDecoder(table, func(byte, OldK, OldV, uint64) {})
+	}}
 }
 
-// old reads the entries of another version.
-func old[K comparable, V any](table string, take func(op byte, k K, v V, record uint64)) (schema, decoder, error) {
+// oldTableDecoder returns the schema of another version's table, and a decoder that passes its changes to take.
+func oldTableDecoder[K comparable, V any](
+	table string, take func(op byte, k K, v V, record uint64),
+) (schema, decoder, error) {
 	key, err := layoutOf[K]()
 	value, err2 := layoutOf[V]()
 	return schema{table, key.types, value.types}, func(op byte, b []byte, record uint64) ([]byte, error) {
