@@ -23,7 +23,7 @@ func segment(v6 bool, flags byte, src, dst uint16) []byte {
 // TestEndsOfConnections: those that end are known for some seconds, unless their ports are used again.
 func TestEndsOfConnections(t *testing.T) {
 	for _, v6 := range []bool{false, true} {
-		var e endings
+		var e closedConnections
 		for _, f := range [][]byte{
 			segment(v6, syn, 1000, 80), segment(v6, 16, 1000, 80), // goes on
 			segment(v6, fin|16, 1002, 80),
@@ -32,7 +32,7 @@ func TestEndsOfConnections(t *testing.T) {
 			segment(v6, fin|16, 80, 1008), // from the other end
 			segment(v6, fin|16, 1010, 80)[:30],
 		} {
-			e.see(f)
+			e.observe(f)
 		}
 		var ports []uint16
 		for _, c := range e.all() {
@@ -44,10 +44,10 @@ func TestEndsOfConnections(t *testing.T) {
 		if slices.Sort(ports); !slices.Equal(ports, []uint16{1002, 1004, 1008}) {
 			t.Errorf("IPv6 %v: ended: %v", v6, ports)
 		}
-		e.since = time.Now().Add(-2 * keepEnds)
-		e.see(segment(v6, fin, 1012, 80))
-		e.since = time.Now().Add(-2 * keepEnds)
-		e.see(segment(v6, fin, 1014, 80))
+		e.since = time.Now().Add(-2 * closedRetention)
+		e.observe(segment(v6, fin, 1012, 80))
+		e.since = time.Now().Add(-2 * closedRetention)
+		e.observe(segment(v6, fin, 1014, 80))
 		if n := len(e.all()); n != 2 {
 			t.Errorf("IPv6 %v: %d are kept", v6, n)
 		}

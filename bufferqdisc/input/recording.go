@@ -16,48 +16,49 @@ import (
 )
 
 const (
-	portsPerNIC = 3        // the primary takes the first that is free there
-	socketRoom  = 16 << 20 // bytes that the kernel keeps until they are read
+	portsPerNIC  = 3        // the primary uses the first of these port numbers that is free on its side
+	socketBuffer = 16 << 20 // receive buffer, in bytes
 
-	// batch is how many packets a reader reads at once, while Forget has to wait.
+	// batch is the number of packets that a reader reads while it holds the lock, which delays Forget.
 	batch = 64
-	// drainLimit is how many packets are read at most when packets come faster than they are read.
+	// drainLimit ends a drain when packets arrive faster than they can be read.
 	drainLimit = 1 << 20
 )
 
-// recording is what is recorded for one NIC. Each socket and file from which packets are read has a goroutine that reads it, and
-// that ends when it is closed.
+// recording holds the packets that the backup host has recorded for one NIC. Each socket and file has a goroutine that
+// reads from it until it is closed.
 type recording struct {
-	sockets   []*net.UDPConn // of the tunnel
-	listeners []*os.File     // at the standby's bridge
+	sockets   []*net.UDPConn // receive the primary's copies through the tunnel
+	listeners []*os.File     // receive frames that the standby's bridge floods
 	standbyTap
 	readers sync.WaitGroup
 
-	mu       sync.Mutex // guards the rest; held while at most batch packets are read
+	mu       sync.Mutex // guards the fields below; held while one batch is read
 	buf      []byte
-	copies   *packetLog // by the numbers that the primary gave them
-	flooded  *packetLog // by the listeners, in the order in which they came
-	live     *packetLog // held at the tap, likewise
-	atForget uint64     // the newest of flooded at the last Forget
-	ended    endings    // of copies
-	invalid  uint64     // datagrams that are not the tunnel's
+	copies   *packetLog        // from the tunnel, by the primary's sequence numbers
+	flooded  *packetLog        // from the listeners, in order of arrival
+	live     *packetLog        // held at the standby's tap, in order of arrival
+	atForget uint64            // flooded.newest at the last Forget
+	ended    closedConnections // as seen in the copies
+	invalid  uint64            // counts datagrams that are not in the tunnel's format
 }
 
-// standbyTap is the tap of a guest that is to be restored. A filter redirects live traffic to a TAP of ours, in whose queue it waits;
-// a packet socket sends past the filter.
+// standbyTap is the tap of a guest that is about to be restored. A filter redirects live traffic to a holding TAP,
+// where it queues until the replay is over. A packet socket injects the replayed packets past that filter.
 type standbyTap struct {
 	tap     *hook.Tap // nil before PrepareTaps
 	hold    *os.File  // nil before PrepareTaps; the TAP exists until it is closed
 	program struct {
 		Hold *ebpf.Program `ebpf:"input_hold"`
 	}
-	send        int // packet socket past all filters, or -1
-	filtered    int // packet socket through them, or -1
-	held        bool
-	teachBridge func() error // that the guest is at this tap now; with listeners only
+	send        int          // packet socket that bypasses all filters, or -1
+	filtered    int          // packet socket that passes through the filters, or -1
+	held        bool         // the filter is attached
+	teachBridge func() error // tells the bridge that the guest is on this tap; nil without listeners
 }
 
-// openSocket receives the tunnel's datagrams at a free port: only what the primary sends from the same port number.
+// openSocket opens a tunnel socket on a free port. It accepts only datagrams from the same port number at the address
+// from, which is the primary's.
 func openSocket(listen, from netip.Addr) (*net.UDPConn, error) {
 	c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(listen, 0)))
 	if err != nil {
@@ -69,9 +70,13 @@ func openSocket(listen, from netip.Addr) (*net.UDPConn, error) {
 	}
 	raw, err := c.SyscallConn()
 	if err == nil {
-		err = errors.Join(raw.Control(func(fd uintptr) {
-			err = errors.Join(unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketRoom), unix.Connect(int(fd), peer))
-		}), err)
+		controlErr := raw.Control(func(fd uintptr) {
+			err = errors.Join(
+				unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, socketBuffer),
+				unix.Connect(int(fd), peer),
+			)
+		})
+		err = errors.Join(controlErr, err)
 	}
 	if err != nil {
 		c.Close()
@@ -82,7 +87,7 @@ func openSocket(listen, from netip.Addr) (*net.UDPConn, error) {
 
 func portOf(c *net.UDPConn) uint16 { return c.LocalAddr().(*net.UDPAddr).AddrPort().Port() }
 
-// record begins to read the sockets. What has come before is nobody's copy.
+// record starts reading the tunnel sockets. It first discards what is queued, which cannot belong to this session.
 func (n *recording) record() {
 	for _, s := range n.sockets {
 		_ = drain(s, func(fd, limit int) bool { return readPackets(fd, limit, n.buf, func([]byte) {}) })
@@ -90,7 +95,7 @@ func (n *recording) record() {
 	}
 }
 
-// readAll reads with read, a batch at a time, until the socket or file is closed.
+// readAll calls read for one batch at a time, whenever packets are ready, until the socket or file is closed.
 func readAll(from syscall.Conn, read func(fd, limit int) (more bool)) {
 	raw, err := from.SyscallConn()
 	if err != nil {
@@ -103,7 +108,7 @@ func readAll(from syscall.Conn, read func(fd, limit int) (more bool)) {
 	})
 }
 
-// drain reads what there is now.
+// drain reads the packets that are queued now, without waiting for more.
 func drain(from syscall.Conn, read func(fd, limit int) bool) error {
 	raw, err := from.SyscallConn()
 	if err != nil {
@@ -112,7 +117,7 @@ func drain(from syscall.Conn, read func(fd, limit int) bool) error {
 	return raw.Control(func(fd uintptr) { read(int(fd), drainLimit) })
 }
 
-// readCopies reads datagrams of the tunnel, and says whether there may be more.
+// readCopies reads up to limit datagrams from the tunnel, and reports whether there may be more.
 func (n *recording) readCopies(fd, limit int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -126,11 +131,11 @@ func (n *recording) addCopy(datagram []byte) {
 		n.invalid++
 		return
 	}
-	n.ended.see(frame)
+	n.ended.observe(frame)
 	n.copies.put(number, noOffload[:], frame)
 }
 
-// noOffload is the vnet header of a frame that is complete.
+// noOffload is the vnet header of a frame that needs neither a checksum nor segmentation.
 var noOffload [vnetSize]byte
 
 func (n *recording) readFlooded(fd, limit int) bool { return n.readUnnumbered(fd, limit, n.flooded) }
@@ -143,12 +148,13 @@ func (n *recording) readUnnumbered(fd, limit int, log *packetLog) bool {
 	return readPackets(fd, limit, n.buf, func(packet []byte) { log.put(log.newest+1, packet) })
 }
 
+// readPackets passes up to limit packets from a non-blocking descriptor to take, and reports whether there may be more.
 func readPackets(fd, limit int, buf []byte, take func([]byte)) (more bool) {
 	for range limit {
 		n, err := unix.Read(fd, buf)
 		switch {
 		case err == unix.EINTR:
-		case err != nil: // EAGAIN; or the device is gone, which the next wait reports
+		case err != nil: // EAGAIN, or the device is gone, which the next poll reports
 			return false
 		default:
 			take(buf[:n])
@@ -157,11 +163,11 @@ func readPackets(fd, limit int, buf []byte, take func([]byte)) (more bool) {
 	return true
 }
 
-// forget drops the copies that the guest has. It also drops what was flooded before the last Forget:
-// the primary was alive since, and has had the same packets.
+// forget drops the copies up to the sequence number taken, which the checkpoint contains. It also drops the frames that
+// were flooded before the previous call: the primary has been alive since, so it received them too.
 func (n *recording) forget(taken uint64) {
 	for _, s := range n.sockets {
-		_ = drain(s, n.readCopies) // what has arrived is not missing
+		_ = drain(s, n.readCopies) // so that queued copies are not counted as missing
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -170,7 +176,7 @@ func (n *recording) forget(taken uint64) {
 	n.atForget = n.flooded.newest
 }
 
-// take returns what the guest is to be given, and empties the logs: the copies, then newer packets.
+// take empties the logs and returns the packets to replay: first the copies, then the newer packets held at the tap.
 func (n *recording) take() (copies, newer []packet, err error) {
 	err = hook.Each(n.sockets, func(s *net.UDPConn) error { return drain(s, n.readCopies) })
 	if n.hold != nil {
@@ -181,7 +187,7 @@ func (n *recording) take() (copies, newer []packet, err error) {
 	return n.copies.take(), n.live.take(), err
 }
 
-// close ends the readers, and live traffic flows.
+// close releases the live traffic and stops the readers.
 func (n *recording) close() error {
 	err := errors.Join(n.release(), n.program.Hold.Close())
 	for _, fd := range []int{n.send, n.filtered} {
@@ -193,7 +199,7 @@ func (n *recording) close() error {
 		s.Close()
 	}
 	for _, f := range append(n.listeners, n.hold) {
-		f.Close() // may be nil
+		f.Close() // Close accepts a nil file
 	}
 	n.readers.Wait()
 	if err != nil {

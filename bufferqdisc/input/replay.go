@@ -52,8 +52,8 @@ func (n *recording) stopListening(s *RecorderStats) error {
 	return err
 }
 
-// passFlooded sends to the tap what the listeners have recorded, as the bridge would have done. Its filters know whether another
-// guest has the state of a flow. What they let pass is held there.
+// passFlooded sends to the tap what the listeners have recorded, as the bridge would have done. Its filters know
+// whether another guest has the state of a flow. What they let pass is held there.
 func (n *recording) passFlooded(s *RecorderStats) {
 	for _, l := range n.listeners {
 		_ = drain(l, n.readFlooded) // its reader would find the same fault
@@ -89,7 +89,7 @@ func (n *recording) replayLate(ctx context.Context) (s RecorderStats, err error)
 	if n.send < 0 {
 		return n.giveUp()
 	}
-	for err == nil && wait.For(ctx, retryInterval) == nil {
+	for err == nil && wait.Sleep(ctx, retryInterval) == nil {
 		err = n.giveLate(ctx, &s)
 	}
 	if last := n.giveLate(ctx, &s); err == nil {
@@ -178,31 +178,14 @@ func sendSocket(ifindex, where int) (int, error) {
 
 // awaitUp returns when the tap takes packets, or ctx has ended.
 func (s *standbyTap) awaitUp(ctx context.Context) error {
-	for {
-		up, err := s.tap.IsUp()
-		if up || err != nil {
-			return err
-		}
-		if err := wait.For(ctx, retryInterval); err != nil {
-			return err
-		}
-	}
+	return wait.Poll(ctx, retryInterval, s.tap.IsUp)
 }
 
 // putAll waits for a slow guest, and returns how many packets it got.
 func (s *standbyTap) putAll(ctx context.Context, all []packet) (int, error) {
 	for i, p := range all {
-		for {
-			done, err := s.put(p.data)
-			if err != nil {
-				return i, err
-			}
-			if done {
-				break
-			}
-			if err := wait.For(ctx, retryInterval); err != nil {
-				return i, err
-			}
+		if err := wait.Poll(ctx, retryInterval, func() (bool, error) { return s.put(p.data) }); err != nil {
+			return i, err
 		}
 	}
 	return len(all), nil
@@ -224,7 +207,8 @@ func (s *standbyTap) put(packet []byte) (bool, error) {
 	}
 }
 
-// pass sends a packet with a vnet header to the tap's filters. The kernel reports what they hold or send elsewhere as it does a full queue.
+// pass sends a packet with a vnet header to the tap's filters. The kernel reports what they hold or send elsewhere as
+// it does a full queue.
 func (s *standbyTap) pass(packet []byte) error {
 	for {
 		_, err := unix.Write(s.filtered, packet)

@@ -17,7 +17,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
 	"github.com/hamgr/hamgr/bufferqdisc/internal/tapdev"
 	"github.com/hamgr/hamgr/internal/rtnl"
-	sleep "github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -150,7 +150,8 @@ func (s *source) held() uint64 {
 // which.
 func (s *source) awaitTaken(h *rtnl.Handle, end deadline) error {
 	queued := uint64(math.MaxUint64)
-	for wait := pollFirst; s.account != nil; wait = min(2*wait, pollMost) {
+	backoff := wait.Backoff{Min: pollFirst, Max: pollMost}
+	for s.account != nil {
 		if err := s.updateAccount(h); err != nil {
 			return err
 		}
@@ -161,7 +162,7 @@ func (s *source) awaitTaken(h *rtnl.Handle, end deadline) error {
 		if end.over() {
 			return fmt.Errorf("%w: %s", ErrQueued, s.tap.Name)
 		}
-		sleep.Precisely(wait)
+		wait.Precisely(backoff.Next())
 	}
 	return nil
 }

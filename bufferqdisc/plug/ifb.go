@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -127,7 +128,7 @@ func (d *ifb) drain() error {
 	if err := d.tell(actReleaseIndefinite); err != nil {
 		return err
 	}
-	start, wait := time.Now(), 20*time.Microsecond
+	start, backoff := time.Now(), wait.Backoff{Min: 20 * time.Microsecond, Max: time.Millisecond}
 	for {
 		waited := time.Since(start) // before the counters are read: a slow answer is no reason to give up
 		s, returning, err := d.counters()
@@ -140,8 +141,7 @@ func (d *ifb) drain() error {
 		if waited > drainTime {
 			return fmt.Errorf("%w: %s keeps %d packets", hook.ErrLost, d.name, s.HeldPackets)
 		}
-		time.Sleep(wait)
-		wait = min(2*wait, time.Millisecond)
+		time.Sleep(backoff.Next())
 	}
 }
 

@@ -10,18 +10,19 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// Attach has the programs at all taps of a guest, or changes nothing. Where there are some, it replaces them without a moment in which there are
-// none. Their tables stay, unless they are those of another group. After an error there may be old and new programs, which use the same tables.
+// Attach attaches the programs to all taps of a guest. Existing programs are replaced atomically, and their tables are
+// kept unless they belong to another group. After an error, taps that had no programs have none again, and the others
+// may have old or new programs, which share their tables.
 //
-// Call it again when a tap has joined another bridge. A tap gets a qdisc with its first program, for which the kernel may drop what passes in that
-// moment.
+// Call Attach again when a tap has moved to another bridge. A tap's first program also adds a qdisc, and the kernel may
+// drop the packets that pass at that moment.
 func Attach(g Guest, s Split) error {
 	h, err := rtnl.Open()
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	return attach(h, g, s, flowsMost)
+	return attach(h, g, s, maxFlows)
 }
 
 func attach(h *rtnl.Handle, g Guest, s Split, flows uint32) (err error) {
@@ -41,12 +42,12 @@ func attach(h *rtnl.Handle, g Guest, s Split, flows uint32) (err error) {
 		}
 		taps, bridges = append(taps, t), append(bridges, b)
 	}
-	m, err := tablesFor(g, taps, flows)
+	m, err := mapsFor(g, taps, flows)
 	if err != nil {
 		return err
 	}
 	defer m.close()
-	var pairs []pair
+	var pairs []programs
 	defer func() {
 		for _, p := range pairs {
 			p.Close()
@@ -59,7 +60,7 @@ func attach(h *rtnl.Handle, g Guest, s Split, flows uint32) (err error) {
 		}
 		pairs = append(pairs, p)
 	}
-	if err := m.set(g.Member, g.group(), s); err != nil {
+	if err := m.set(g.Member, g.groupID(), s); err != nil {
 		return err
 	}
 
@@ -86,9 +87,9 @@ func attach(h *rtnl.Handle, g Guest, s Split, flows uint32) (err error) {
 	return nil
 }
 
-// tablesFor returns the tables that the programs at the taps use, or new ones if there are none of this group.
-func tablesFor(g Guest, taps []*hook.Tap, flows uint32) (*maps, error) {
-	m, err := find(taps)
+// mapsFor returns the maps of the programs at the taps, or new maps if there are none for this group.
+func mapsFor(g Guest, taps []*hook.Tap, flows uint32) (*bpfMaps, error) {
+	m, err := findMaps(taps)
 	if errors.Is(err, ErrNone) {
 		return newMaps(flows)
 	}
@@ -96,7 +97,7 @@ func tablesFor(g Guest, taps []*hook.Tap, flows uint32) (*maps, error) {
 		return nil, err
 	}
 	is, err := m.read()
-	if err == nil && is.Group == g.group() {
+	if err == nil && is.Group == g.groupID() {
 		return m, nil
 	}
 	if err := errors.Join(err, m.close()); err != nil {
@@ -105,7 +106,7 @@ func tablesFor(g Guest, taps []*hook.Tap, flows uint32) (*maps, error) {
 	return newMaps(flows)
 }
 
-// bridgeOf returns the bridge by which frames leave for other members.
+// bridgeOf returns the tap's bridge, through which frames are forwarded to other members.
 func bridgeOf(h *rtnl.Handle, t *hook.Tap) (ifindex int, err error) {
 	l, err := h.LinkByIndex(t.Index)
 	if err != nil {
@@ -117,23 +118,25 @@ func bridgeOf(h *rtnl.Handle, t *hook.Tap) (ifindex int, err error) {
 	if l, err = h.LinkByIndex(l.Attrs().MasterIndex); err != nil {
 		return 0, fmt.Errorf("bridge of %s: %w", t.Name, err)
 	}
-	return l.Attrs().Index, fits(l, t.Name)
+	return l.Attrs().Index, checkBridge(l, t.Name)
 }
 
-// fits refuses a tap's master where frames might not leave for other members.
-func fits(master netlink.Link, tap string) error {
+// checkBridge returns an error if a tap's master device might not forward frames to other members.
+func checkBridge(master netlink.Link, tap string) error {
 	b, ok := master.(*netlink.Bridge)
 	if !ok {
-		return fmt.Errorf("%s belongs to %s, which is a %s; only Linux bridges are supported", tap, master.Attrs().Name, master.Type())
+		return fmt.Errorf("%s belongs to %s, which is a %s; only Linux bridges are supported",
+			tap, master.Attrs().Name, master.Type())
 	}
 	if b.VlanFiltering != nil && *b.VlanFiltering {
-		return fmt.Errorf("bridge %s filters VLANs, and might drop packets for other members; give each VLAN its own bridge", b.Name)
+		return fmt.Errorf("bridge %s filters VLANs, and might drop packets for other members; "+
+			"give each VLAN its own bridge", b.Name)
 	}
 	return nil
 }
 
-// find returns the tables that the programs at the taps use. All have the same.
-func find(taps []*hook.Tap) (*maps, error) {
+// findMaps returns the maps that the programs at the taps share, or ErrNone. It skips nil taps.
+func findMaps(taps []*hook.Tap) (*bpfMaps, error) {
 	for _, t := range taps {
 		if t == nil {
 			continue
@@ -149,7 +152,7 @@ func find(taps []*hook.Tap) (*maps, error) {
 	return nil, ErrNone
 }
 
-// Detach removes the programs, and with them what they know. A tap that is gone, or has none, is no error.
+// Detach removes the programs and their tables. It ignores taps that are gone or have no programs.
 func Detach(taps []string) error {
 	return hook.EachTap(rtnl.Open, taps, func(_ *rtnl.Handle, _ string, t *hook.Tap) error {
 		if t == nil {

@@ -126,7 +126,7 @@ func TestAllOrNone(t *testing.T) {
 // TestVLANs: a bridge that filters them is refused.
 func TestVLANs(t *testing.T) {
 	yes := true
-	if err := fits(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0"); err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {
+	if err := checkBridge(&netlink.Bridge{LinkAttrs: bridge.Named("br0"), VlanFiltering: &yes}, "g0"); err == nil || !strings.Contains(err.Error(), "br0 filters VLANs") {
 		t.Error(err)
 	}
 }

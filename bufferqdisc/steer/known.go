@@ -12,40 +12,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Flow is one flow, in both directions. Which of its ends began it is not known.
+// Flow identifies both directions of a flow. It does not record which end started the flow.
 type Flow struct {
-	Proto uint8 // of IP
+	Proto uint8 // the IP protocol number
 	Ends  [2]netip.AddrPort
 }
 
+var protocolNames = map[uint8]string{
+	unix.IPPROTO_TCP: "tcp", unix.IPPROTO_UDP: "udp", unix.IPPROTO_SCTP: "sctp", unix.IPPROTO_ICMP: "icmp",
+	unix.IPPROTO_ICMPV6: "icmp6", unix.IPPROTO_GRE: "gre", unix.IPPROTO_ESP: "esp",
+}
+
 func (f Flow) String() string {
-	proto, ok := map[uint8]string{unix.IPPROTO_TCP: "tcp", unix.IPPROTO_UDP: "udp", unix.IPPROTO_SCTP: "sctp", unix.IPPROTO_ICMP: "icmp",
-		unix.IPPROTO_ICMPV6: "icmp6", unix.IPPROTO_GRE: "gre", unix.IPPROTO_ESP: "esp"}[f.Proto]
-	if !ok {
-		proto = fmt.Sprint("protocol ", f.Proto)
-	}
+	proto := cmp.Or(protocolNames[f.Proto], fmt.Sprint("protocol ", f.Proto))
 	if f.Ends[0].Port()|f.Ends[1].Port() == 0 {
 		return fmt.Sprintf("%s %s %s", proto, f.Ends[0].Addr(), f.Ends[1].Addr())
 	}
 	return fmt.Sprintf("%s %s %s", proto, f.Ends[0], f.Ends[1])
 }
 
-// Known is what a member's host knows of a flow. It is a string in JSON, of 24 characters or a few more with IPv4.
+// Known is a flow together with what a member's host has recorded about it. In JSON it is a compact string, of about 24
+// characters for IPv4.
 type Known struct {
 	Flow
-	Idle    time.Duration // since its last packet
-	Age     time.Duration // since its first, as far as this host has seen it
+	Idle    time.Duration // time since its last packet
+	Age     time.Duration // time since this host saw its first packet
 	Slot    uint8
-	Closed  bool // its end was seen
-	ByGuest bool // the guest began it, in a slot of another member
+	Closed  bool // a FIN or RST was seen
+	ByGuest bool // the guest started it, in a slot that another member owns
 }
 
-// errKnown: it is not what MarshalText writes.
-var errKnown = errors.New("not a known flow")
+// errMalformedFlow means that a text was not written by MarshalText.
+var errMalformedFlow = errors.New("not a known flow")
 
-const isIP6 = 1 << 3 // beside the flags of a record
+const isIP6 = 1 << 3 // shares a byte with the flags closed and byGuest
 
-// MarshalText writes: flags and slot, protocol, addresses, ports, idle time in ms, age in s.
+// MarshalText encodes the flow in base64. The fields are one byte for the flags and the slot, the protocol, both
+// addresses, both ports, the idle time in milliseconds and the age in seconds.
 func (k Known) MarshalText() ([]byte, error) {
 	head := k.flags() | k.Slot<<4
 	if k.Ends[0].Addr().Is6() {
@@ -63,18 +66,18 @@ func (k Known) MarshalText() ([]byte, error) {
 	return base64.RawURLEncoding.AppendEncode(make([]byte, 0, 90), b), nil
 }
 
-// UnmarshalText reads it.
+// UnmarshalText decodes the output of MarshalText.
 func (k *Known) UnmarshalText(text []byte) error {
 	b, err := base64.RawURLEncoding.AppendDecode(make([]byte, 0, 64), text)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errKnown, err)
+		return fmt.Errorf("%w: %w", errMalformedFlow, err)
 	}
 	size := 4
 	if len(b) > 0 && b[0]&isIP6 != 0 {
 		size = 16
 	}
 	if len(b) < 2+2*size+4 {
-		return errKnown
+		return errMalformedFlow
 	}
 	*k = Known{Flow: Flow{Proto: b[1]}, Slot: b[0] >> 4, Closed: b[0]&closed != 0, ByGuest: b[0]&byGuest != 0}
 	ports, rest := b[2+2*size:], b[2+2*size+4:]
@@ -84,11 +87,11 @@ func (k *Known) UnmarshalText(text []byte) error {
 	}
 	idle, n := binary.Uvarint(rest)
 	if n <= 0 {
-		return errKnown
+		return errMalformedFlow
 	}
 	age, n2 := binary.Uvarint(rest[n:])
 	if n2 <= 0 || n+n2 != len(rest) || idle > 1<<40 || age > 1<<32 {
-		return errKnown
+		return errMalformedFlow
 	}
 	k.Idle, k.Age = time.Duration(idle)*time.Millisecond, time.Duration(age)*time.Second
 	return nil
@@ -104,7 +107,7 @@ func (k Known) flags() (f uint8) {
 	return f
 }
 
-// ordered has the ends of a flow in the order of the tables, see order.
+// ordered sorts the two ends of a flow in the same way as the function order in steer.c.
 func ordered(ends [2]netip.AddrPort) [2]netip.AddrPort {
 	a, b := bytesOf(ends[0].Addr()), bytesOf(ends[1].Addr())
 	for i := 0; i < len(a); i += 8 {
@@ -117,7 +120,7 @@ func ordered(ends [2]netip.AddrPort) [2]netip.AddrPort {
 	return ends
 }
 
-// name is what the tables call the flow.
+// name returns the flow's key in the BPF maps.
 func (f Flow) name() (n name) {
 	n.Proto = f.Proto
 	for i, e := range f.Ends {
@@ -135,7 +138,7 @@ func (n name) flow() Flow {
 	return f
 }
 
-// known is a record in words, at a time of now.
+// known converts a map entry to a Known. now is a reading of coarseNow.
 func (r record) known(n name, now uint64) Known {
 	return Known{
 		Flow: n.flow(), Slot: r.Slot, Closed: r.Flags&closed != 0, ByGuest: r.Flags&byGuest != 0,
@@ -143,7 +146,8 @@ func (r record) known(n name, now uint64) Known {
 	}
 }
 
-// idle is 0 for a packet that came since now. A flow may be older than this host's clock, whose numbers wrap around then.
+// idle returns the time since the flow's last packet, or zero if one arrived after now was read. The subtraction wraps
+// correctly for an imported flow that is older than this host's monotonic clock.
 func (r record) idle(now uint64) time.Duration { return max(0, time.Duration(now-r.Last)) }
 
 func (k Known) record(owner int, now uint64) record {
@@ -153,7 +157,7 @@ func (k Known) record(owner int, now uint64) record {
 	}
 }
 
-// bytesOf is an address as the tables have it.
+// bytesOf returns an address in the format of the BPF maps, where IPv4 is preceded by twelve zero bytes.
 func bytesOf(a netip.Addr) [16]byte {
 	b := a.As16()
 	if a.Unmap().Is4() {

@@ -14,15 +14,15 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// Tables are what the kernel keeps for one guest. Any goroutine may use them.
+// Tables gives access to the BPF maps of one guest. It is safe for concurrent use.
 type Tables struct {
-	maps   *maps
+	maps   *bpfMaps
 	member int
 	group  [4]uint8
 	taps   map[uint32]string
 }
 
-// Open finds the tables of a guest that has programs at its taps. ErrNone: it has none.
+// Open opens the tables of the guest with the given taps. It returns ErrNone if no programs are attached to them.
 func Open(taps []string) (*Tables, error) {
 	h, err := rtnl.Open()
 	if err != nil {
@@ -40,7 +40,7 @@ func Open(taps []string) (*Tables, error) {
 			there, t.taps[uint32(tap.Index)] = append(there, tap), name
 		}
 	}
-	if t.maps, err = find(there); err != nil {
+	if t.maps, err = findMaps(there); err != nil {
 		return nil, err
 	}
 	s, err := t.maps.read()
@@ -51,19 +51,22 @@ func Open(taps []string) (*Tables, error) {
 	return t, nil
 }
 
-// Member is the number of the guest whose tables they are.
+// Member returns the guest's member number.
 func (t *Tables) Member() int { return t.member }
 
-// Close ends the use of the tables by this process. The programs go on.
+// Close releases this process's references to the tables. The programs keep running.
 func (t *Tables) Close() error { return t.maps.close() }
 
-// Split is what the programs go by.
+// Split returns the flow distribution that the programs currently use.
 func (t *Tables) Split() (Split, error) {
 	s, err := t.maps.read()
-	return Split{Owner: s.Owner, Prev: s.Prev, Hidden: s.Hidden != 0, Informed: s.Informed != 0, Asleep: s.Asleep != 0, Silent: time.Duration(s.Silent)}, err
+	return Split{
+		Owner: s.Owner, Prev: s.Prev, Silent: time.Duration(s.Silent),
+		Hidden: s.Hidden != 0, Informed: s.Informed != 0, Asleep: s.Asleep != 0,
+	}, err
 }
 
-// Set changes it for all taps with one write.
+// Set changes the flow distribution of all taps with a single write.
 func (t *Tables) Set(s Split) error {
 	if err := s.check(); err != nil {
 		return err
@@ -71,27 +74,26 @@ func (t *Tables) Set(s Split) error {
 	return t.maps.set(t.member, t.group, s)
 }
 
-// ended is how long a flow counts after a FIN or RST, and one that is no more than a SYN. A connection whose packets the guest drops does not count: it was
-// lost with another member, and its client may try for hours.
-const ended = 5 * time.Second
+// closeLinger is how long a TCP flow still counts after a FIN or RST, or if it has consisted only of SYNs.
+const closeLinger = 5 * time.Second
 
-// Flows lists the flows of this member that had a packet within the time of idle. A backup has to know all of them; once it does, those
-// that had a packet since it was told last.
+// Flows lists this member's flows that had a packet within the duration idle. A backup host needs all flows once, and
+// afterwards only those that were active since its previous update.
 func (t *Tables) Flows(idle time.Duration) (list []Known, err error) {
-	at := now()
-	err = t.each(t.member, idle, at, func(n name, r record) { list = append(list, r.known(n, at)) })
+	at := coarseNow()
+	err = t.eachFlow(t.member, idle, at, func(n name, r record) { list = append(list, r.known(n, at)) })
 	return list, err
 }
 
-// Old lists those whose slot has another owner now, without those that the guest began itself since then. When there are none,
-// nobody misses this member.
+// Old is like Flows, but lists only the flows in slots that another member now owns. It omits flows that the guest has
+// started in such a slot. When the list is empty, the member can be removed without breaking a flow.
 func (t *Tables) Old(idle time.Duration) (list []Known, err error) {
 	s, err := t.Split()
 	if err != nil {
 		return nil, err
 	}
-	at := now()
-	err = t.each(t.member, idle, at, func(n name, r record) {
+	at := coarseNow()
+	err = t.eachFlow(t.member, idle, at, func(n name, r record) {
 		if int(s.Owner[r.Slot%Slots]) != t.member && r.Flags&byGuest == 0 {
 			list = append(list, r.known(n, at))
 		}
@@ -99,20 +101,22 @@ func (t *Tables) Old(idle time.Duration) (list []Known, err error) {
 	return list, err
 }
 
-// Counts is how many flows this member serves.
+// Counts returns the number of flows that Flows would list.
 func (t *Tables) Counts(idle time.Duration) (flows int, err error) {
-	err = t.each(t.member, idle, now(), func(name, record) { flows++ })
+	err = t.eachFlow(t.member, idle, coarseNow(), func(name, record) { flows++ })
 	return flows, err
 }
 
-const batch = 4096
+const batchSize = 4096
 
-// each calls do for the flows of a member that are no longer idle than that.
-func (t *Tables) each(member int, idle time.Duration, now uint64, do func(name, record)) error {
+// eachFlow calls do for each flow of a member that had a packet within the duration idle. It skips this member's TCP
+// connections that the guest has never answered: they were lost with another member, and a client may retry for hours.
+func (t *Tables) eachFlow(member int, idle time.Duration, now uint64, do func(name, record)) error {
 	return t.records(func(n name, r record, young bool) {
 		limit := idle
-		if young = young && n.Proto == unix.IPPROTO_TCP; r.Flags&closed != 0 || young {
-			limit = min(idle, ended)
+		young = young && n.Proto == unix.IPPROTO_TCP
+		if young || r.Flags&closed != 0 {
+			limit = min(idle, closeLinger)
 		}
 		if young && member == t.member && r.Flags&answered == 0 {
 			return
@@ -123,14 +127,15 @@ func (t *Tables) each(member int, idle time.Duration, now uint64, do func(name, 
 	})
 }
 
-// records lists both tables. A flow that changes its table meanwhile may come twice or not at all.
+// records calls do for each entry of both flow maps. A flow that moves between the maps meanwhile may be visited twice
+// or not at all.
 func (t *Tables) records(do func(n name, r record, young bool)) error {
-	keys, values := make([]name, batch), make([]record, batch)
+	keys, values := make([]name, batchSize), make([]record, batchSize)
 	for _, m := range []*ebpf.Map{t.maps.young, t.maps.seen} {
 		var cursor ebpf.MapBatchCursor
 		for {
 			n, err := m.BatchLookup(&cursor, keys, values, nil)
-			if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) { // that is the end
+			if err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) { // ErrKeyNotExist marks the last batch
 				return fmt.Errorf("list flows: %w", err)
 			}
 			for i, r := range values[:n] {
@@ -144,14 +149,14 @@ func (t *Tables) records(do func(n name, r record, young bool)) error {
 	return nil
 }
 
-// Answers counts the flows that began at this member within a time, and not in this moment: those of which the guest has sent or passed on something, and those
-// whose packets it drops.
+// Answers counts the flows that arrived at this member between two seconds and the duration within ago. A flow is taken
+// if the guest has sent or forwarded one of its packets, and refused if the guest has dropped them all.
 func (t *Tables) Answers(within time.Duration) (taken, refused int, err error) {
-	const moment = 2
-	at := now()
+	const minAge = 2 // seconds
+	at := coarseNow()
 	err = t.records(func(_ name, r record, _ bool) {
 		age := int64(at/1e9) - int64(r.Began)
-		if int(r.Owner) != t.member || r.Flags&begun != 0 || age < moment || age > int64(within/time.Second) {
+		if int(r.Owner) != t.member || r.Flags&begun != 0 || age < minAge || age > int64(within/time.Second) {
 			return
 		}
 		if r.Flags&answered != 0 {
@@ -163,14 +168,14 @@ func (t *Tables) Answers(within time.Duration) (taken, refused int, err error) {
 	return taken, refused, err
 }
 
-// Know tells this host that a member has the state of some flows.
+// Know records that the given member has the state of these flows.
 func (t *Tables) Know(flows []Known, member int) error {
-	at := now()
-	for some := range slices.Chunk(flows, batch) {
+	at := coarseNow()
+	for some := range slices.Chunk(flows, batchSize) {
 		keys, values := make([]name, len(some)), make([]record, len(some))
 		for i, k := range some {
 			keys[i], values[i] = k.name(), k.record(member, at)
-			values[i].Flags |= answered // elsewhere
+			values[i].Flags |= answered // on the host that reported it
 		}
 		if _, err := t.maps.seen.BatchUpdate(keys, values, nil); err != nil {
 			return fmt.Errorf("add flows: %w", err)
@@ -179,7 +184,7 @@ func (t *Tables) Know(flows []Known, member int) error {
 	return nil
 }
 
-// End notes that TCP connections have ended, of which nothing passes here now. What is not known stays so.
+// End marks TCP connections as closed whose FIN or RST this host has not seen. It ignores unknown connections.
 func (t *Tables) End(connections [][2]netip.AddrPort) error {
 	for _, ends := range connections {
 		n := Flow{Proto: unix.IPPROTO_TCP, Ends: ordered(ends)}.name()
@@ -198,15 +203,15 @@ func (t *Tables) End(connections [][2]netip.AddrPort) error {
 	return nil
 }
 
-// ForgetMember is for one that serves no flow any more. What nobody has missed for long is a new flow then.
+// ForgetMember deletes all flows of a member that no longer serves any.
 func (t *Tables) ForgetMember(member int) error {
 	var list []Known
-	at := now()
-	err := t.each(member, 1<<62, at, func(n name, r record) { list = append(list, r.known(n, at)) })
+	at := coarseNow()
+	err := t.eachFlow(member, 1<<62, at, func(n name, r record) { list = append(list, r.known(n, at)) })
 	return errors.Join(err, t.Forget(list))
 }
 
-// Forget is for flows whose member does not have them any more. Their next packet is one of an unknown flow.
+// Forget deletes flows whose member no longer has their state. Their next packet is treated as that of an unknown flow.
 func (t *Tables) Forget(flows []Known) error {
 	for _, k := range flows {
 		for _, m := range []*ebpf.Map{t.maps.seen, t.maps.young} {
@@ -218,7 +223,8 @@ func (t *Tables) Forget(flows []Known) error {
 	return nil
 }
 
-// Addresses lists, by tap, what the guest has said that it has, but for addresses that no other member can have.
+// Addresses lists, by tap, the addresses that the guest has claimed in ARP or neighbour discovery. It omits the
+// link-local address that is derived from the guest's MAC, which no other member can have.
 func (t *Tables) Addresses() (map[string][]netip.Addr, error) {
 	all := map[string][]netip.Addr{}
 	var k message
@@ -238,13 +244,13 @@ func (t *Tables) Addresses() (map[string][]netip.Addr, error) {
 	return all, nil
 }
 
-// Say notes addresses that the guest has said that it has, behind another host's tap.
+// Say records addresses that the guest has claimed while it ran on another host. See Addresses.
 func (t *Tables) Say(tap string, addrs []netip.Addr) error {
 	for index, name := range t.taps {
+		if name != tap {
+			continue
+		}
 		for _, a := range addrs {
-			if name != tap {
-				continue
-			}
 			if err := t.maps.said.Put(message{Addr: bytesOf(a), Tap: index}, uint32(0)); err != nil {
 				return fmt.Errorf("record an address of the guest: %w", err)
 			}
@@ -253,8 +259,8 @@ func (t *Tables) Say(tap string, addrs []netip.Addr) error {
 	return nil
 }
 
-// Packets counts what came for this guest and was delivered, what was sent on to other members, and the messages of a hidden member that were
-// dropped. A large (GSO) packet counts as one.
+// Packets returns the number of packets that were delivered to the guest, forwarded to other members, and dropped to
+// keep the member hidden. A GSO packet counts as one.
 func (t *Tables) Packets() (direct, detoured, dropped uint64, err error) {
 	var p packets
 	if err := t.maps.count.Lookup(uint32(0), &p); err != nil {

@@ -9,42 +9,45 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// The compiled programs are kept beside steer.c, so that nobody needs a compiler to build hamgr. "go generate" makes them again.
+// compiled is the object file of steer.c. It is checked in, so that building hamgr needs no BPF compiler. Run "go
+// generate" to rebuild it.
 //
 //go:generate sh ../internal/bpf/compile.sh steer -g
 //go:embed steer.o
 var compiled []byte
 
-// pair is the programs of a tap.
-type pair struct {
+// programs are the two BPF programs of a tap.
+type programs struct {
 	ToGuest   *ebpf.Program `ebpf:"to_guest"`
 	FromGuest *ebpf.Program `ebpf:"from_guest"`
 }
 
-func (p pair) Close() error { return errors.Join(p.ToGuest.Close(), p.FromGuest.Close()) }
+func (p programs) Close() error { return errors.Join(p.ToGuest.Close(), p.FromGuest.Close()) }
 
-// Detour begins the source address of a frame that another member's host has sent on. So no switch learns a client's address at
-// that host's port. The fifth byte is the host's, the last one says what the next host is to do.
+// Detour is the prefix of the source MAC of frames that a host forwards to another member. Replacing the source keeps
+// switches from learning the client's MAC on that host's port. The fifth byte is Guest.Host, and the sixth tells the
+// receiving host whether it may forward the frame again.
 var Detour = [4]byte{0x02, 'h', 'a', 's'}
 
-// attachment is a tap of a guest, with what its programs need to know.
+// attachment is the configuration for the programs of one tap.
 type attachment struct {
 	Guest
 	NIC
-	maps   *maps
-	tap    int
-	bridge int // frames for other members leave by it
+	maps   *bpfMaps
+	tap    int // interface index
+	bridge int // interface index of the bridge through which frames are forwarded
 }
 
-// load makes the programs of a tap.
-func load(a attachment) (p pair, err error) {
+// load configures the programs for a tap and loads them into the kernel.
+func load(a attachment) (p programs, err error) {
 	spec, err := ebpf.LoadCollectionSpecFromReader(bytes.NewReader(compiled))
 	if err != nil {
 		return p, err
 	}
 	tap := tapConfig{
-		LinkLocal: linkLocal(a.MAC), SentOn: [6]byte{4: a.Host}, Members: uint8(len(a.Members)), Member: uint8(a.Member),
-		Index: uint32(a.tap), Bridge: uint32(a.bridge), Ended: uint64(ended), ByClient: a.ByClient, Divided: a.Divided, HasOwn: len(a.Own) > 0,
+		LinkLocal: linkLocal(a.MAC), SentOn: [6]byte{4: a.Host},
+		Members: uint8(len(a.Members)), Member: uint8(a.Member), Index: uint32(a.tap), Bridge: uint32(a.bridge),
+		Ended: uint64(closeLinger), ByClient: a.ByClient, Divided: a.Divided, HasOwn: len(a.Own) > 0,
 	}
 	copy(tap.SentOn[:], Detour[:])
 	for i, mac := range a.Members {
@@ -58,7 +61,7 @@ func load(a attachment) (p pair, err error) {
 	}
 	spec.Maps["own"].MaxEntries = uint32(max(1, len(a.Own)))
 	tables := map[string]*ebpf.Map{}
-	for name, one := range a.maps.all() {
+	for name, one := range a.maps.byName() {
 		tables[name], spec.Maps[name].MaxEntries = *one, (*one).MaxEntries()
 	}
 	if err := spec.LoadAndAssign(&p, &ebpf.CollectionOptions{MapReplacements: tables}); err != nil {

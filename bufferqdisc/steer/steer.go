@@ -1,24 +1,26 @@
-// Package steer divides the flows of a network function between several guests, its members. A flow stays with the member that got
-// its first packet, whatever is decided later about new ones: nobody else has its state.
+// Package steer distributes the flows of a network function among several guests, its members. A flow stays with the
+// member that received its first packet, even if new flows go elsewhere later, because only that member has its state.
 //
 //	client --> switch --> host of A:  bridge --> [program] --> tap of A --> A
 //	                                    ^             |
 //	                                    '-------------' a flow of B: the frame gets B's MAC
 //
-// There are two BPF programs at each tap of a member. One sees what the guest is to get, from other hosts and from its own. It knows the
-// flows of this member, and sends on what belongs to another. The other sees what the guest sends, and notes the flows that it begins
-// itself. Nothing is encapsulated, and all taps of a guest have the same tables.
+// Each tap of a member has two BPF programs. The first sees the frames for the guest, whether they come from this host
+// or another. It tracks this member's flows, and forwards frames that belong to another member. The second sees the
+// frames from the guest, and records the flows that the guest starts. Nothing is encapsulated, and all taps of a guest
+// share the same tables.
 //
-// A new flow belongs to the owner of its slot. There are 16: the bits 1 to 4 of one port XOR the other's. What else decides is in
-// Guest and Split.
+// A new flow goes to the member that owns its slot. The slot is one of 16, computed from bits 1 to 4 of the XOR of the
+// two ports. Guest and Split describe the other inputs.
 //
-// A member can be hidden: a copy of another one, with the same addresses, that may not be heard yet. It does not answer who asks for
-// these addresses, and does not announce them, but can ask for others.
+// A member can be hidden. A hidden member is a clone that has the same IP addresses as another member, and that the
+// network must not learn about yet. Its ARP and neighbour discovery messages about those addresses are dropped, but it
+// can still resolve other addresses.
 //
-// The kernel keeps programs and tables as long as the tap is there. No process is needed, and a new one finds them by Open. This package has no
-// goroutines.
+// The kernel keeps the programs and tables for as long as the tap exists. They work without a process, and a new
+// process finds them with Open. The package has no goroutines.
 //
-// Files: steer.c has the programs, program.go gives them to the kernel, and tables.go is what it keeps for them.
+// The programs are in steer.c. program.go loads them, and tables.go describes their BPF maps.
 package steer
 
 import (
@@ -32,56 +34,59 @@ import (
 )
 
 const (
-	// Slots is by how many new flows are divided.
+	// Slots is the number of hash buckets into which new flows are divided.
 	Slots = 16
-	// MaxMembers is how many guests can be a group.
+	// MaxMembers is the largest number of guests in a group.
 	MaxMembers = 8
 )
 
-// ErrNone means that there are no programs at the taps.
+// ErrNone means that no steering programs are attached to the taps.
 var ErrNone = errors.New("flows are not tracked there")
 
-// Guest is a member of a group. Members have numbers from 0 on.
+// Guest describes one member of a group. Members are numbered from 0.
 type Guest struct {
 	Member int
-	// ByClient: the slot of a flow comes from the client's address, and not from the ports. It is for NAT, where the ports change on the
-	// way. Then only NICs on the clients' side are divided.
+	// ByClient computes a flow's slot from the client's address instead of the ports. Use it for NAT, which rewrites
+	// the ports. Only the NICs that face the clients are divided then.
 	ByClient bool
-	Host     byte // another one for each host. Frames that it sends on have it in their source address
-	NICs     []NIC
+	// Host is unique to each host. It becomes part of the source MAC of the frames that the host forwards.
+	Host byte
+	NICs []NIC
 }
 
-// NIC is one of a guest's network cards.
+// NIC is one of a guest's network interfaces.
 type NIC struct {
 	Tap     string
 	MAC     net.HardwareAddr
-	Members []net.HardwareAddr // those of all members on this network, by number
-	// Own are addresses that no other member has. What is sent to them is for this guest, and it is heard with them.
+	Members []net.HardwareAddr // the MACs of all members on this network, indexed by member number
+	// Own lists addresses that no other member has. Their traffic always goes to this guest, and is never hidden.
 	Own []netip.Addr
-	// Divided: its frames may be for other members. Else it is only hidden, as the outside of a NAT.
+	// Divided means that frames on this NIC may be forwarded to other members. Otherwise only hiding applies, as on the
+	// outside interface of a NAT.
 	Divided bool
 }
 
-// Split says who gets new flows.
+// Split determines which member receives new flows.
 type Split struct {
-	// Owner is the member that gets the new flows of a slot. Prev is the one that got them before, and still has old ones. It gets what
-	// is in the middle of a flow that nobody knows.
+	// Owner is the member that receives a slot's new flows. Prev is the slot's previous owner, which may still serve
+	// old flows. It receives mid-flow packets of flows that no table contains.
 	Owner, Prev [Slots]uint8
-	// Hidden: nobody may hear that this guest has the addresses of the others. So it is, too, once another member is heard with them.
+	// Hidden keeps the network from learning that this guest has the addresses that it shares with other members. The
+	// programs also set it when they see another member announce one of those addresses.
 	Hidden bool
-	// Informed: this host knows the flows of all members, as it was told of them (see Know) or its own was heard until now. What it does not know is new, and
-	// perhaps sent here by a switch. Without it, what comes to a hidden
-	// guest straight was sent to a wrong address, and may be of any age.
+	// Informed means that this host knows the flows of all members, either from Tables.Know or because its own member
+	// was visible until now. An unknown flow is then a new one, which a switch may have directed here. Without
+	// Informed, a packet that reaches a hidden guest directly was misaddressed, and its flow may be of any age.
 	Informed bool
-	// Asleep: the guest is the paused copy of a protected one. The programs do nothing.
+	// Asleep means that the guest is the paused standby of a protected guest. The programs then do nothing.
 	Asleep bool
-	// Silent is after how long a datagram begins a new flow. Ports are used again, and without a limit an old member would get some of the
-	// new flows for ever. 0: never.
+	// Silent is the idle time after which a datagram starts a new flow. Clients reuse ports, so without this limit an
+	// old member would keep receiving some new flows forever. Zero means no limit.
 	Silent time.Duration
 }
 
-// group is the same for what has the same members, with the same numbers, and counts flows alike.
-func (g Guest) group() (sum [4]uint8) {
+// groupID returns a checksum that is equal for guests with the same members, member numbers and slot function.
+func (g Guest) groupID() (sum [4]uint8) {
 	text := fmt.Sprint(g.ByClient, g.NICs[0].Members)
 	binary.BigEndian.PutUint32(sum[:], crc32.ChecksumIEEE([]byte(text)))
 	return sum
@@ -105,7 +110,8 @@ func (g Guest) check() error {
 	}
 	for _, n := range g.NICs {
 		if len(n.Members) > MaxMembers || g.Member >= len(n.Members) {
-			return fmt.Errorf("%s: addresses of %d members, but this one is number %d of at most %d", n.Tap, len(n.Members), g.Member, MaxMembers)
+			return fmt.Errorf("%s: addresses of %d members, but this one is number %d of at most %d",
+				n.Tap, len(n.Members), g.Member, MaxMembers)
 		}
 		for i, mac := range n.Members {
 			if len(mac) != 6 {
@@ -113,7 +119,8 @@ func (g Guest) check() error {
 			}
 		}
 		if n.MAC.String() != n.Members[g.Member].String() {
-			return fmt.Errorf("%s has the address %s, and member %d has %s", n.Tap, n.MAC, g.Member, n.Members[g.Member])
+			return fmt.Errorf("%s has the address %s, and member %d has %s",
+				n.Tap, n.MAC, g.Member, n.Members[g.Member])
 		}
 	}
 	return nil

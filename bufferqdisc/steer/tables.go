@@ -9,30 +9,36 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// These types are those of steer.c, which says what is in them.
+// These types mirror the C structs in steer.c, which documents their fields.
 type (
+	// name is the key of a flow.
 	name struct {
 		Addr  [2][16]uint8
 		Port  [2][2]uint8
 		Proto uint8
 		Pad   [3]uint8
 	}
+	// record is the state of a flow.
 	record struct {
 		Last                    uint64
 		Began                   uint32
 		Owner, Flags, Slot, Pad uint8
 	}
+	// message is an address that a guest has claimed or asked for on a tap.
 	message struct {
 		Addr     [16]uint8
 		Tap, Pad uint32
 	}
+	// state is the kernel's form of Split.
 	state struct {
 		Owner, Prev                      [Slots]uint8
 		Hidden, Asleep, Member, Informed uint8
 		Group                            [4]uint8
 		Silent                           uint64
 	}
-	packets   struct{ Direct, Detoured, Dropped uint64 }
+	// packets holds the counters that Tables.Packets returns.
+	packets struct{ Direct, Detoured, Dropped uint64 }
+	// tapConfig is the constant configuration of one tap's programs (struct tap).
 	tapConfig struct {
 		Mac                       [MaxMembers][8]uint8
 		LinkLocal                 [16]uint8
@@ -47,40 +53,43 @@ type (
 
 // The flags of a record.
 const (
-	closed   = 1 << iota // a FIN or RST came
-	byGuest              // the guest began it, in a slot of another member: nobody there waits for its end
-	answered             // the guest has sent a packet of it: it does not drop them all
-	begun                // the guest has sent its first one
+	closed   = 1 << iota // a FIN or RST was seen
+	byGuest              // the guest started the flow, in a slot that another member owns
+	answered             // the guest has sent a packet of the flow
+	begun                // the guest sent the flow's first packet
 )
 
-// maps are the kernel's tables of a guest. The programs of all its taps use the same.
-type maps struct {
-	seen  *ebpf.Map // name to record
-	young *ebpf.Map // the same, of flows that had one packet so far, or are no more than SYNs
-	frags *ebpf.Map // a name with the identification instead of the ports, to the ports
-	said  *ebpf.Map // message: the guest says it has the address
-	asked *ebpf.Map // message: a hidden guest asks for it, to the address that it asks from
-	state *ebpf.Map
-	count *ebpf.Map // packets
+// bpfMaps are the BPF maps of a guest, which the programs of all its taps share.
+type bpfMaps struct {
+	seen  *ebpf.Map // established flows, from name to record
+	young *ebpf.Map // like seen, for flows that have had only one packet, or only SYNs
+	frags *ebpf.Map // the ports of fragmented packets, by addresses and IP identification
+	said  *ebpf.Map // addresses that the guest has claimed
+	asked *ebpf.Map // addresses that a hidden guest has asked for, with the source address of the request
+	state *ebpf.Map // a single state
+	count *ebpf.Map // a single packets
 }
 
-// flowsMost is as many as Linux's own connection tracking has room for on a host with much memory.
-const flowsMost = 1 << 18
+// maxFlows matches the size of Linux's connection tracking table on a host with much memory.
+const maxFlows = 1 << 18
 
-func (m *maps) all() map[string]**ebpf.Map {
-	return map[string]**ebpf.Map{"hamgr_seen": &m.seen, "hamgr_young": &m.young, "hamgr_frags": &m.frags, "hamgr_said": &m.said,
-		"hamgr_asked": &m.asked, "hamgr_state": &m.state, "hamgr_count": &m.count}
+// byName returns the fields of m by the names of their maps in the kernel.
+func (m *bpfMaps) byName() map[string]**ebpf.Map {
+	return map[string]**ebpf.Map{
+		"hamgr_seen": &m.seen, "hamgr_young": &m.young, "hamgr_frags": &m.frags, "hamgr_said": &m.said,
+		"hamgr_asked": &m.asked, "hamgr_state": &m.state, "hamgr_count": &m.count,
+	}
 }
 
-// newMaps makes empty ones. They forget the flow that was silent for longest when there are more.
-func newMaps(flows uint32) (m *maps, err error) {
+// newMaps creates empty maps for the given number of flows. A full map evicts its least recently used flow.
+func newMaps(flows uint32) (m *bpfMaps, err error) {
 	spec, err := ebpf.LoadCollectionSpecFromReader(bytes.NewReader(compiled))
 	if err != nil {
 		return nil, err
 	}
 	spec.Maps["hamgr_seen"].MaxEntries, spec.Maps["hamgr_young"].MaxEntries = flows, flows/4
-	m = &maps{}
-	for name, to := range m.all() {
+	m = &bpfMaps{}
+	for name, to := range m.byName() {
 		if *to, err = ebpf.NewMap(spec.Maps[name]); err != nil {
 			return nil, errors.Join(fmt.Errorf("table of flows (needs CAP_BPF and Linux 5.12): %w", err), m.close())
 		}
@@ -88,9 +97,9 @@ func newMaps(flows uint32) (m *maps, err error) {
 	return m, nil
 }
 
-// mapsOf finds the tables that a program uses.
-func mapsOf(id ebpf.ProgramID) (m *maps, err error) {
-	m = &maps{}
+// mapsOf opens the maps that a loaded program uses.
+func mapsOf(id ebpf.ProgramID) (m *bpfMaps, err error) {
+	m = &bpfMaps{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, m.close())
@@ -106,7 +115,7 @@ func mapsOf(id ebpf.ProgramID) (m *maps, err error) {
 		return m, err
 	}
 	ids, _ := info.MapIDs()
-	all := m.all()
+	all := m.byName()
 	for _, id := range ids {
 		one, err := ebpf.NewMapFromID(id)
 		if err != nil {
@@ -115,7 +124,7 @@ func mapsOf(id ebpf.ProgramID) (m *maps, err error) {
 		i, err := one.Info()
 		if err != nil || all[i.Name] == nil {
 			one.Close()
-			continue // the one that is missing is named below
+			continue // a missing map is reported below
 		}
 		*all[i.Name] = one
 	}
@@ -127,24 +136,24 @@ func mapsOf(id ebpf.ProgramID) (m *maps, err error) {
 	return m, nil
 }
 
-// close ends this process's use of the tables, not that of the programs.
-func (m *maps) close() error {
+// close releases this process's references to the maps. The programs keep theirs.
+func (m *bpfMaps) close() error {
 	var errs []error
-	for _, one := range m.all() {
-		errs = append(errs, (*one).Close()) // may be nil
+	for _, one := range m.byName() {
+		errs = append(errs, (*one).Close()) // Close accepts a nil map
 	}
 	return errors.Join(errs...)
 }
 
-func (m *maps) read() (s state, err error) {
+func (m *bpfMaps) read() (s state, err error) {
 	if err = m.state.Lookup(uint32(0), &s); err != nil {
 		err = fmt.Errorf("read the flow distribution: %w", err)
 	}
 	return s, err
 }
 
-// set writes all at once: every tap's program goes by it from the next packet on.
-func (m *maps) set(member int, group [4]uint8, s Split) error {
+// set replaces the flow distribution with a single write. All taps use it from their next packet on.
+func (m *bpfMaps) set(member int, group [4]uint8, s Split) error {
 	v := state{Owner: s.Owner, Prev: s.Prev, Member: uint8(member), Group: group, Silent: uint64(s.Silent)}
 	if s.Hidden {
 		v.Hidden = 1
@@ -161,9 +170,9 @@ func (m *maps) set(member int, group [4]uint8, s Split) error {
 	return nil
 }
 
-// now is the clock of bpf_ktime_get_coarse_ns (Linux 5.11).
-func now() uint64 {
+// coarseNow reads the clock of bpf_ktime_get_coarse_ns (Linux 5.11), in nanoseconds.
+func coarseNow() uint64 {
 	var t unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_COARSE, &t) // cannot fail for a clock that there is
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_COARSE, &t) // cannot fail for a valid clock
 	return uint64(t.Nano())
 }

@@ -70,7 +70,7 @@ func (c *Cluster) join() {
 			said = text
 			c.log.Warn("this node has no Raft log and is waiting to join", "because", text)
 		}
-		if wait.For(c.ctx, joinPause) != nil {
+		if wait.Sleep(c.ctx, joinPause) != nil {
 			return
 		}
 	}

@@ -98,7 +98,7 @@ func (c *Cluster) QuorumLost() string {
 // moved to other hosts while this one was off.
 func (c *Cluster) watchOutage() {
 	var learned map[string]string // managers that this node's log may not contain
-	for wait.For(c.ctx, surveyEvery) == nil {
+	for wait.Sleep(c.ctx, surveyEvery) == nil {
 		if leader, _ := c.Leader(); leader != "" || c.cfg.Peer == nil {
 			c.outage.survey.Store(nil)
 			continue
@@ -141,13 +141,14 @@ func diagnose(self string, managers map[string]string, replies map[string]reply)
 		}
 	}
 	if len(refusing) > 0 {
-		s.Reason = fmt.Sprintf("%s is refused by %s; it may have been removed from the cluster, see hamgr node list there",
-			self, strings.Join(refusing, " and "))
+		s.Reason = fmt.Sprintf("%s is refused by %s; it may have been removed from the cluster, "+
+			"see hamgr node list there", self, strings.Join(refusing, " and "))
 		return s
 	}
 	for _, name := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[name]; r.err == nil && r.Leader != "" && r.Leader != self {
-			s.Reason = fmt.Sprintf("%s has no contact with the leader, %s; check the network between them", self, r.Leader)
+			s.Reason = fmt.Sprintf("%s has no contact with the leader, %s; check the network between them",
+				self, r.Leader)
 			return s
 		}
 	}

@@ -161,7 +161,8 @@ func (c *Cluster) keepRoster() {
 			c.log.Warn("cannot save the list of known certificates; will keep trying", "err", err)
 		}
 		var retry <-chan time.Time
-		if failing = err != nil; failing {
+		failing = err != nil
+		if failing {
 			retry = time.After(rosterRetry)
 		}
 		select {

@@ -68,7 +68,8 @@ func finishRotation(dir string, segments *segment.Filer, meta *metadb.BoltMetaDB
 	if err != nil || !sealed {
 		return err
 	}
-	committed, err := dropUncommittedIndex(filepath.Join(dir, segment.FileName(*last)), w.(*segment.Writer), indexOffset)
+	file := filepath.Join(dir, segment.FileName(*last))
+	committed, err := dropUncommittedIndex(file, w.(*segment.Writer), indexOffset)
 	if err != nil || !committed {
 		return err
 	}

@@ -11,63 +11,65 @@ import (
 )
 
 const (
-	// Most is how many connections of a guest are known. Those that were silent longest make room.
+	// Most is the number of connections that are tracked per guest. Those that have been idle longest are evicted.
 	Most = 2048
-	// closedFor is how long the last segments of a closed connection are ignored.
-	closedFor = 30 * time.Second
-	// bootsWithin bounds the time for which a guest that has booted is waited for.
-	bootsWithin = 10 * time.Minute
-	// scouts are tickled in each round until the guest answers at their address. Then all are, rounds times at most.
-	scouts = 32
-	rounds = 3
+	// closeLinger is how long the trailing segments of a closed connection are ignored.
+	closeLinger = 30 * time.Second
+	// bootTimeout is how long after a reboot connections are still tickled.
+	bootTimeout = 10 * time.Minute
+	// probesPerRound limits the tickles per round while the guest has not yet sent from a connection's address.
+	probesPerRound = 32
+	// ticklesPerConnection is how often a connection is tickled after the guest has sent from its address.
+	ticklesPerConnection = 3
 )
 
 type flow struct{ guest, peer netip.AddrPort }
 
 type entry struct {
 	apiv1.Connection
-	seen    time.Time
-	stale   int       // so many more tickles are due
-	tickled time.Time // the last time
+	seen      time.Time // when the guest last sent a segment
+	remaining int       // the number of tickles that are still due
+	tickled   time.Time // when it was last tickled as a probe
 }
 
-// Table has the connections of one guest. It is for one goroutine.
+// Table tracks the TCP connections of one guest. It is not safe for concurrent use.
 type Table struct {
-	open    map[flow]*entry
-	closed  map[flow]time.Time
-	booted  time.Time
-	answers map[netip.Addr]bool // the guest has sent from these addresses since it booted
+	open   map[flow]*entry
+	closed map[flow]time.Time // when each recently closed connection was closed
+	booted time.Time
+	active map[netip.Addr]bool // the addresses that the guest has sent from since it booted
 }
 
-// NewTable begins with the connections that were known before, the newest first.
+// NewTable returns a table that contains the known connections, which are ordered from newest to oldest.
 func NewTable(known []apiv1.Connection, now time.Time) *Table {
-	t := &Table{open: map[flow]*entry{}, closed: map[flow]time.Time{}, answers: map[netip.Addr]bool{}}
+	t := &Table{open: map[flow]*entry{}, closed: map[flow]time.Time{}, active: map[netip.Addr]bool{}}
 	for i, c := range known[:min(len(known), Most)] {
 		t.open[flow{c.Guest, c.Peer}] = &entry{Connection: c, seen: now.Add(-time.Duration(i))}
 	}
 	return t
 }
 
-// Saw takes a segment that the guest has sent.
+// Saw records a segment that the guest has sent.
 func (t *Table) Saw(s Segment, now time.Time) {
 	f := flow{s.Guest, s.Peer}
-	if len(t.answers) < Most {
-		t.answers[s.Guest.Addr()] = true
+	if len(t.active) < Most {
+		t.active[s.Guest.Addr()] = true
 	}
 	switch {
 	case s.Closes:
-		if delete(t.open, f); len(t.closed) < 16*Most {
+		delete(t.open, f)
+		if len(t.closed) < 16*Most {
 			t.closed[f] = now
 		}
-	case s.Opens || now.Sub(t.closed[f]) > closedFor:
+	case s.Opens || now.Sub(t.closed[f]) > closeLinger:
 		delete(t.closed, f)
 		t.open[f] = &entry{Connection: s.Connection, seen: now}
 	}
 }
 
-// List returns the open connections, the newest first, and forgets what is too old or too much.
+// List returns the open connections, most recently active first. It also evicts expired and surplus entries.
 func (t *Table) List(now time.Time) []apiv1.Connection {
-	maps.DeleteFunc(t.closed, func(_ flow, at time.Time) bool { return now.Sub(at) > closedFor })
+	maps.DeleteFunc(t.closed, func(_ flow, at time.Time) bool { return now.Sub(at) > closeLinger })
 	list := []apiv1.Connection{}
 	for i, e := range t.newestFirst() {
 		if i < Most {
@@ -85,33 +87,34 @@ func (t *Table) newestFirst() []*entry {
 	})
 }
 
-// Booted says that the guest knows none of its connections any more.
+// Booted records that the guest has rebooted, and has therefore lost all its connections.
 func (t *Table) Booted(now time.Time) {
 	t.booted = now
-	clear(t.answers)
+	clear(t.active)
 	for _, e := range t.open {
-		e.stale, e.tickled = rounds, time.Time{}
+		e.remaining, e.tickled = ticklesPerConnection, time.Time{}
 	}
 }
 
 // Due returns the connections to tickle in this round.
 func (t *Table) Due(now time.Time) (due []apiv1.Connection) {
-	if now.Sub(t.booted) > bootsWithin {
+	if now.Sub(t.booted) > bootTimeout {
 		return nil
 	}
 	var unanswered []*entry
 	for _, e := range t.newestFirst() {
 		switch {
-		case e.stale == 0:
-		case t.answers[e.Guest.Addr()]:
-			e.stale--
+		case e.remaining == 0:
+		case t.active[e.Guest.Addr()]:
+			e.remaining--
 			due = append(due, e.Connection)
 		default:
 			unanswered = append(unanswered, e)
 		}
 	}
-	slices.SortStableFunc(unanswered, func(a, b *entry) int { return a.tickled.Compare(b.tickled) }) // each has its turn
-	for _, e := range unanswered[:min(len(unanswered), scouts)] {
+	// Probe those that have waited longest, so that each connection gets a turn.
+	slices.SortStableFunc(unanswered, func(a, b *entry) int { return a.tickled.Compare(b.tickled) })
+	for _, e := range unanswered[:min(len(unanswered), probesPerRound)] {
 		e.tickled = now
 		due = append(due, e.Connection)
 	}

@@ -1,10 +1,13 @@
-// Package tickle ends the TCP connections that a guest had before it booted. Their clients would wait for an answer, or retransmit with
-// doubling pauses. Each gets an acknowledgement with wrong numbers, a "tickle ACK". It answers with the right ones (RFC 9293, 3.10.7.4),
-// the guest resets the connection that it does not know, and the client connects anew. A connection that lives takes no harm.
+// Package tickle resets the TCP connections that a guest had before it rebooted. Without help, their clients would keep
+// waiting for a reply, or retransmit with exponential backoff.
 //
-//	table.go   which connections a guest has, and which are due; no clock or network
-//	frame.go   the segments
-//	port.go    the sockets at a guest's network card
+// Each client is sent a "tickle ACK", an acknowledgement with wrong sequence numbers. The client replies with the
+// correct numbers (RFC 9293, 3.10.7.4), the guest resets the connection because it does not know it, and the client
+// reconnects. A tickle ACK does no harm to a live connection.
+//
+//	table.go   tracks a guest's connections and decides which to tickle; uses no clock or network
+//	frame.go   parses and builds segments
+//	port.go    the sockets on a guest's tap device
 //
 // The package has no goroutines.
 package tickle

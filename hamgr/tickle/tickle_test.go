@@ -64,12 +64,12 @@ func TestTable(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	table := NewTable(nil, now)
 	nth := func(n int) apiv1.Connection { return connection("10.0.0.5:80", "192.0.2.1", uint16(n)) }
-	for n := range 2 * scouts {
+	for n := range 2 * probesPerRound {
 		table.Saw(Segment{Connection: nth(n), Opens: true}, now)
 	}
 	table.Saw(Segment{Connection: nth(99), Closes: true}, now)
 	table.Saw(Segment{Connection: nth(99)}, now) // its last acknowledgement
-	if len(table.List(now)) != 2*scouts || table.Due(now) != nil {
+	if len(table.List(now)) != 2*probesPerRound || table.Due(now) != nil {
 		t.Fatalf("before a boot: %d connections, %d due", len(table.List(now)), len(table.Due(now)))
 	}
 
@@ -84,12 +84,12 @@ func TestTable(t *testing.T) {
 		}
 		return len(due)
 	}
-	if first, second := round(), round(); first != scouts || second != scouts || len(tickled) != 2*scouts {
+	if first, second := round(), round(); first != probesPerRound || second != probesPerRound || len(tickled) != 2*probesPerRound {
 		t.Errorf("while the guest boots: %d and %d, of %d connections", first, second, len(tickled))
 	}
 	table.Saw(Segment{Connection: nth(0), Closes: true}, now)
-	for range rounds {
-		if n := round(); n != 2*scouts-1 {
+	for range ticklesPerConnection {
+		if n := round(); n != 2*probesPerRound-1 {
 			t.Errorf("when it answers: %d", n)
 		}
 	}

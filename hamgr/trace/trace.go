@@ -1,11 +1,10 @@
-// Package trace is an agent's log of the moments that decide whether a packet may leave:
-// when an epoch ended, when a checkpoint was committed, when the output was held, opened
-// and cut, and what the cluster wanted. It is for those who check hamgr from outside
-// (test/commit), and for looking into a single epoch; it is off unless asked for.
+// Package trace logs the events that decide whether a packet may leave a host: the end of an epoch, the commit of a
+// checkpoint, changes to the output buffer, and changes to the protection in the cluster state. It is used to verify
+// output commit from outside (test/commit), and to examine single epochs. Tracing is off by default.
 //
-// A line is one event in JSON. A file grows to a limit, is then renamed to <file>.1 in
-// place of the one before, and begun anew. What was written stays when the process is
-// killed; the last line may then be cut short.
+// Each line of a trace is one event in JSON. When the file reaches its size limit, it is renamed to <file>.1, which
+// replaces the previous one, and a new file is started. Written events survive if the process is killed, but the last
+// line may then be incomplete.
 package trace
 
 import (
@@ -20,54 +19,55 @@ import (
 	"time"
 )
 
-// Kind names what happened.
+// Kind is the type of an event.
 type Kind string
 
-// The kinds. Those of a primary and of a backup carry the generation they served.
+// The kinds of events. Those of a primary or backup host carry the generation of its session.
 const (
-	Order     Kind = "order"     // this node learned what the cluster wants of a protection; Phase Gone: that it ended
-	Hold      Kind = "hold"      // primary: output is held from here on; the guest stands still
-	Boundary  Kind = "boundary"  // primary: an epoch ended; the guest stands still
-	Acked     Kind = "acked"     // primary: the backup's commit has arrived
-	Released  Kind = "released"  // primary: the epoch's output was let go
-	Opened    Kind = "opened"    // primary: all output was let go and is held no more
-	Cut       Kind = "cut"       // primary: what was held is dropped, nothing passes any more
-	Committed Kind = "committed" // backup: the checkpoint is applied; the primary is told next
-	Restored  Kind = "restored"  // backup: the guest runs here, from that epoch's checkpoint
+	Order     Kind = "order"     // this node saw a protection change in the cluster state
+	Hold      Kind = "hold"      // primary: output is buffered from now on; the guest is paused
+	Boundary  Kind = "boundary"  // primary: an epoch ended; the guest is paused
+	Acked     Kind = "acked"     // primary: the backup host's commit arrived
+	Released  Kind = "released"  // primary: the epoch's output was released
+	Opened    Kind = "opened"    // primary: all output was released, and buffering stopped
+	Cut       Kind = "cut"       // primary: buffered output was dropped, and the guest is isolated
+	Committed Kind = "committed" // backup host: the checkpoint was applied; the commit is sent next
+	Restored  Kind = "restored"  // backup host: the guest was resumed from this epoch's checkpoint
 )
 
-// Gone is the Phase of an Order for a protection that is no more.
+// Gone is the Phase of an Order event for a protection that has ended.
 const Gone = "gone"
 
-// Event is one moment on one node.
+// Event is one entry of a trace.
 type Event struct {
-	Time       time.Time `json:"time"` // the node's clock, nanoseconds; where it matters, while the guest stands still
+	// Time is the node's wall clock. For Hold and Boundary, it is read while the guest is paused.
+	Time       time.Time `json:"time"`
 	Node       string    `json:"node"`
 	Kind       Kind      `json:"event"`
 	Domain     string    `json:"domain"`
 	Generation uint64    `json:"generation"`
-	Epoch      uint64    `json:"epoch,omitempty"` // from 1 in each generation
+	Epoch      uint64    `json:"epoch,omitempty"` // starts at 1 in each generation
 
-	// Of a Boundary only: when QEMU was told to stop the guest, which it had at Time.
+	// Asked is when QEMU was told to pause the guest. It is set for Boundary only.
 	Asked time.Time `json:"asked,omitzero"`
-	// Of a Boundary only: not all of the input from before had been taken by the guest, and
-	// QEMU may have thrown away a packet of each NIC.
+	// Queued means that the guest had not consumed all earlier input, so QEMU may have discarded one packet per NIC. It
+	// is set for Boundary only.
 	Queued bool `json:"queued,omitempty"`
 
-	// Of an Order only.
-	Index   uint64 `json:"index,omitempty"` // of the cluster's log: orders of all nodes in one row
+	// The remaining fields are set for Order only.
+	Index   uint64 `json:"index,omitempty"` // Raft log index, which orders the events of all nodes
 	Phase   string `json:"phase,omitempty"`
 	Mode    string `json:"mode,omitempty"`
-	Wanted  string `json:"wanted_mode,omitempty"` // asked for, not in force yet
+	Wanted  string `json:"wanted_mode,omitempty"` // requested, but not yet in effect
 	Primary string `json:"primary,omitempty"`
 	Backup  string `json:"backup,omitempty"`
 }
 
-// maxLine is far above what an event takes.
+// maxLine is far larger than any event.
 const maxLine = 64 << 10
 
-// Read returns the events of one file in the order they were written. A last line that
-// was cut short is left out; any other that is no event is an error with its number.
+// Read returns the events of one file in the order in which they were written. It ignores an incomplete last line. Any
+// other malformed line is an error.
 func Read(r io.Reader) ([]Event, error) {
 	var out []Event
 	in := bufio.NewScanner(r)
@@ -87,27 +87,26 @@ func Read(r io.Reader) ([]Event, error) {
 	return out, in.Err()
 }
 
-// limit of a file: with the one before, a trace never takes more than twice that.
-const limit = 32 << 20
+// maxFileSize is the size at which a file is rotated. A trace takes about twice this space at most.
+const maxFileSize = 32 << 20
 
-// Log writes events. A nil Log does nothing, at the cost of a comparison.
+// Log writes events to a trace file. All methods of a nil Log do nothing.
 type Log struct {
 	path, node string
 	log        *slog.Logger
 	limit      int64
 
-	mu   sync.Mutex // guards the rest
-	file *os.File   // nil after a failure: a trace never stops what it traces
+	mu   sync.Mutex // guards the fields below
+	file *os.File   // nil after a write error, which stops the trace but never the caller
 	size int64
 }
 
-// Open appends to the file at path; with an empty path it returns nil. Complaints about
-// writing go to log.
+// Open opens the trace at path for appending, or returns nil if path is empty. Write errors are reported to log.
 func Open(path, node string, log *slog.Logger) (*Log, error) {
 	if path == "" {
 		return nil, nil
 	}
-	l := &Log{path: path, node: node, log: log, limit: limit}
+	l := &Log{path: path, node: node, log: log, limit: maxFileSize}
 	if err := l.openLocked(); err != nil {
 		return nil, fmt.Errorf("trace: %w", err)
 	}
@@ -122,7 +121,7 @@ func (l *Log) openLocked() error {
 	st, err := f.Stat()
 	if err == nil {
 		l.file, l.size = f, st.Size()
-		err = l.endLineLocked()
+		err = l.trimPartialLineLocked()
 	}
 	if err != nil {
 		f.Close()
@@ -130,8 +129,8 @@ func (l *Log) openLocked() error {
 	return err
 }
 
-// endLineLocked removes what a killed process left of its last line.
-func (l *Log) endLineLocked() error {
+// trimPartialLineLocked removes the incomplete last line that a killed process may have left.
+func (l *Log) trimPartialLineLocked() error {
 	last := make([]byte, 1)
 	for ; l.size > 0; l.size-- {
 		if _, err := l.file.ReadAt(last, l.size-1); err != nil {
@@ -144,7 +143,7 @@ func (l *Log) endLineLocked() error {
 	return l.file.Truncate(l.size)
 }
 
-// Write adds an event. It sets Node, and Time when the caller has not.
+// Write appends an event. It fills in Node, and Time if that is zero.
 func (l *Log) Write(e Event) {
 	if l == nil {
 		return
@@ -185,7 +184,7 @@ func (l *Log) closeLocked() error {
 	return err
 }
 
-// Close ends the trace.
+// Close closes the trace file.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil

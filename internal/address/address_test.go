@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/mdlayher/packet"
@@ -99,8 +100,7 @@ func TestTaken(t *testing.T) {
 			if _, _, err := c.ReadFrom(b); err != nil {
 				return
 			}
-			answer := probe(machine, own)
-			copy(answer[28:32], own.AsSlice())
+			answer, _ := ethernet.ARPRequest(machine, own, own)
 			_, _ = c.WriteTo(answer, &packet.Addr{HardwareAddr: answer[:6]})
 		}
 	}()

@@ -1,9 +1,10 @@
-// Package catalogue has what can fail at a host, with the scripts that do it and undo it. test/chaos does it to hosts of a lab,
-// and hamgr chaos, where an entry says so, to those of its users.
+// Package catalogue lists the faults that can be injected into a host, with the scripts that inject and revert them.
+// test/chaos injects them into lab hosts. hamgr chaos injects those that are marked for users into real hosts.
 package catalogue
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"fmt"
 	"math"
@@ -15,92 +16,92 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// Role says which of the hosts, as things stand for the guest when a fault is due.
+// Role selects a host by its role for the guest at the time of the fault.
 type Role string
 
 // The roles of hosts.
 const (
 	Primary Role = "primary"
 	Backup  Role = "backup"
-	Other   Role = "other" // neither
-	Each    Role = "each"  // all of them, one after another
+	Other   Role = "other" // neither the primary nor the backup host
+	Each    Role = "each"  // all hosts, one after another
 )
 
-// What a host does by itself after `do`.
+// Values of Fault.Then.
 const (
 	Reboots = "reboots"
-	IsOff   = "is off" // and has to be booted
+	IsOff   = "is off" // the host stays off until it is booted
 )
 
-// What a fault may end.
+// Values of Fault.Ends.
 const (
 	EndsGuest   = "guest"
 	EndsReplica = "replica"
-	EndsMemory  = "memory" // of the guest: it boots again, from its disks
+	EndsMemory  = "memory" // the guest loses its memory, and boots again from its disks
 )
 
-// How the storage under disk_dir fails. These faults need hosts with volumes.
+// Values of Fault.Storage, the ways in which the storage under disk_dir can fail. They need hosts with volumes.
 const (
 	StoragePowerCut = "power-cut" // unsynced data is discarded
 	StorageEIO      = "eio"       // reads and write-back fail
 	StorageThinFull = "thin-full" // write-back fails for blocks that were never written
 )
 
-// Who does a fault to the hosts of users.
+// Values of Fault.Users. A fault without one is used only by the tests.
 const (
-	UsersToo  = "too"  // hamgr chaos, and the tests
-	UsersOnly = "only" // hamgr chaos alone
+	UsersToo  = "too"  // used by hamgr chaos and by the tests
+	UsersOnly = "only" // used only by hamgr chaos
 )
 
-// What hamgr does to a guest itself when it is asked to.
+// Values of Fault.Order.
 const (
-	Move    = "move"     // the guest is handed over to its backup
-	MoveNow = "move now" // its backup goes on from the last checkpoint
+	Move    = "move"     // a planned move to the backup host
+	MoveNow = "move now" // a failover to the last checkpoint
 )
 
-// Fault is one entry of the catalogue; catalogue.yaml says what the fields mean.
+// Fault is one entry of the catalogue. The header of catalogue.yaml documents the fields in detail.
 type Fault struct {
 	Name  string              `yaml:"name"`
-	What  string              `yaml:"what"`
-	Each  []map[string]string `yaml:"each"`
-	Hosts []string            `yaml:"hosts"`
-	Users string              `yaml:"users"`
-	On    []Role              `yaml:"on"`
-	Needs []string            `yaml:"needs"`
-	Lasts [2]time.Duration    `yaml:"lasts,flow"`
-	Power bool                `yaml:"power"` // the executor's own: a shell cannot do it
-	Order string              `yaml:"order"`
-	Then  string              `yaml:"then"`
-	Guest bool                `yaml:"guest"`
-	Wish  bool                `yaml:"wish"`
-	Ends  []string            `yaml:"ends"`
-	With  []string            `yaml:"with"`
-	Do    string              `yaml:"do"`
-	Undo  string              `yaml:"undo"`
-	Seen  string              `yaml:"seen"`
+	What  string              `yaml:"what"`       // description
+	Each  []map[string]string `yaml:"each"`       // sets of variables; each set yields one fault
+	Hosts []string            `yaml:"hosts"`      // kinds of lab host that support it; empty means all
+	Users string              `yaml:"users"`      // whether hamgr chaos offers it
+	On    []Role              `yaml:"on"`         // hosts that it can be injected into
+	Needs []string            `yaml:"needs"`      // required programs
+	Lasts [2]time.Duration    `yaml:"lasts,flow"` // shortest and longest duration; zero if instantaneous
+	Power bool                `yaml:"power"`      // cut the power, which the caller does instead of a script
+	Order string              `yaml:"order"`      // a request to hamgr instead of a script
+	Then  string              `yaml:"then"`       // what happens to the host after Do
+	Guest bool                `yaml:"guest"`      // affects one guest instead of the whole host
+	Wish  bool                `yaml:"wish"`       // the guest's user wants it, so downtime is not an outage
+	Ends  []string            `yaml:"ends"`       // what it destroys on the host
+	With  []string            `yaml:"with"`       // faults to inject into the primary at the same time
+	Do    string              `yaml:"do"`         // script that injects it
+	Undo  string              `yaml:"undo"`       // script that reverts it
+	Seen  string              `yaml:"seen"`       // script that checks that it took effect
 
-	Storage string `yaml:"storage"` // injected by the executor, like Power
+	Storage string `yaml:"storage"` // injected by the caller, like Power
 
-	Vars  map[string]string `yaml:"-"` // one of Each
-	Entry int               `yaml:"-"` // of the catalogue
+	Vars  map[string]string `yaml:"-"` // the element of Each that this fault was expanded from
+	Entry int               `yaml:"-"` // index of its entry in the catalogue
 }
 
 //go:embed catalogue.yaml
-var text []byte
+var source []byte
 
-// ForTests are the faults that tests do to their hosts, one for each of its variables.
+// ForTests returns the faults that the tests inject.
 func ForTests() ([]Fault, error) {
-	all, err := Parse(text)
+	all, err := Parse(source)
 	return slices.DeleteFunc(all, func(f Fault) bool { return f.Users == UsersOnly }), err
 }
 
-// ForUsers are those that hamgr chaos does.
+// ForUsers returns the faults that hamgr chaos injects.
 func ForUsers() ([]Fault, error) {
-	all, err := Parse(text)
+	all, err := Parse(source)
 	return slices.DeleteFunc(all, func(f Fault) bool { return f.Users == "" }), err
 }
 
-// Parse reads a catalogue.
+// Parse reads and validates a catalogue. It returns one fault for each set of variables of each entry.
 func Parse(text []byte) (out []Fault, err error) {
 	var entries []Fault
 	dec := yaml.NewDecoder(bytes.NewReader(text))
@@ -114,7 +115,7 @@ func Parse(text []byte) (out []Fault, err error) {
 			f.Each = []map[string]string{{}}
 		}
 		for _, vars := range f.Each {
-			one := f.with(vars)
+			one := f.expand(vars)
 			if err := one.check(); err != nil {
 				return nil, fmt.Errorf("catalogue: %s: %w", one.Name, err)
 			}
@@ -124,8 +125,8 @@ func Parse(text []byte) (out []Fault, err error) {
 	return out, nil
 }
 
-// with is a fault with these variables, also in its name.
-func (f Fault) with(vars map[string]string) Fault {
+// expand returns the fault for one set of variables, which it also substitutes in the name and the description.
+func (f Fault) expand(vars map[string]string) Fault {
 	f.Vars, f.Each = vars, nil
 	for k, v := range vars {
 		f.Name = strings.ReplaceAll(f.Name, "{"+k+"}", v)
@@ -134,20 +135,20 @@ func (f Fault) with(vars map[string]string) Fault {
 	if e := vars["ends"]; e != "" {
 		f.Ends = append(slices.Clone(f.Ends), e)
 	}
-	if u := vars["users"]; u != "" {
-		f.Users = u
-	}
+	f.Users = cmp.Or(vars["users"], f.Users)
 	return f
 }
 
 func (f Fault) check() error {
 	lasting := f.Lasts[1] > 0
+	unknownRole := func(r Role) bool { return !slices.Contains([]Role{Primary, Backup, Other, Each}, r) }
+	unknownEnd := func(e string) bool { return e != EndsGuest && e != EndsReplica && e != EndsMemory }
 	switch {
 	case f.What == "" || strings.Contains(f.Name+f.What, "{"):
 		return fmt.Errorf("its description is incomplete: %q", f.What)
-	case len(f.On) == 0 || slices.ContainsFunc(f.On, func(r Role) bool { return r != Primary && r != Backup && r != Other && r != Each }):
+	case len(f.On) == 0 || slices.ContainsFunc(f.On, unknownRole):
 		return fmt.Errorf("on %v", f.On)
-	case slices.ContainsFunc(f.Ends, func(e string) bool { return e != EndsGuest && e != EndsReplica && e != EndsMemory }):
+	case slices.ContainsFunc(f.Ends, unknownEnd):
 		return fmt.Errorf("ends %v", f.Ends)
 	case f.Lasts[0] > f.Lasts[1] || lasting && f.Lasts[0] <= 0:
 		return fmt.Errorf("lasts %v", f.Lasts)
@@ -171,13 +172,13 @@ func (f Fault) check() error {
 	return nil
 }
 
-// Fits says that it may be done to hosts of a kind.
+// Fits reports whether the fault can be injected into the given kind of host.
 func (f Fault) Fits(kind string) bool { return len(f.Hosts) == 0 || slices.Contains(f.Hosts, kind) }
 
-// Switches says that somebody has to give a host its power back.
+// Switches reports whether the host must be powered on again after the fault.
 func (f Fault) Switches() bool { return f.Power || f.Then == IsOff }
 
-// Lasting is a random time.
+// Lasting draws a duration from a log-uniform distribution over Lasts. It returns zero for an instantaneous fault.
 func (f Fault) Lasting(random *rand.Rand) time.Duration {
 	if f.Lasts[1] == 0 {
 		return 0

@@ -10,35 +10,38 @@ import (
 	"strings"
 )
 
-// Site is what faults must know of a cluster.
+// Site holds the facts about a guest and its host that the scripts need.
 type Site struct {
-	Domain, Memory, Data string
-	Disks                string
-	Mgmt, Guest          string // devices
-	Addr, Second         string // of the host, on the management network and on its second one
-	Port                 int    // hamgr's
+	Domain              string // the guest's name
+	Memory, Data, Disks string // hamgr's directories
+	Mgmt, Guest         string // the management and guest network interfaces
+	Addr, Second        string // the host's addresses on the management network and on its second network
+	Port                int    // hamgr's port
 }
 
-// tools are what the catalogue's scripts call.
+// tools defines the shell functions that the catalogue's scripts call.
 //
 //go:embed tools.sh
 var tools string
 
-// StateDir has what faults must remember on a host.
+// StateDir is the directory on a host in which faults keep their state.
 const StateDir = "/run/hamgr-chaos"
 
-// Prelude sets all that a fault's commands may use. id tells its state from that of others.
+// Prelude returns shell code that defines the variables and functions for the fault's scripts. id names the fault's own
+// subdirectory of StateDir.
 func (f Fault) Prelude(s Site, id string) string {
 	var b strings.Builder
 	for _, v := range [][2]string{
-		{"domain", s.Domain}, {"pattern", strings.ReplaceAll(regexp.QuoteMeta(s.Domain), ",", ",,")}, // as QEMU has it in its arguments
-		{"memory", s.Memory}, {"data", s.Data}, {"disks", s.Disks}, {"mgmt", s.Mgmt}, {"guest", s.Guest}, {"dir", StateDir + "/" + id},
+		{"domain", s.Domain},
+		{"pattern", strings.ReplaceAll(regexp.QuoteMeta(s.Domain), ",", ",,")}, // the name in QEMU's command line
+		{"memory", s.Memory}, {"data", s.Data}, {"disks", s.Disks},
+		{"mgmt", s.Mgmt}, {"guest", s.Guest}, {"dir", StateDir + "/" + id},
 		{"address", s.Addr}, {"second", s.Second}, {"port", strconv.Itoa(s.Port)},
 	} {
 		fmt.Fprintf(&b, "%s=%s\n", v[0], Quote(v[1]))
 	}
 	for _, k := range slices.Sorted(maps.Keys(f.Vars)) {
-		if v := f.Vars[k]; strings.HasPrefix(v, "$") { // one of the variables above
+		if v := f.Vars[k]; strings.HasPrefix(v, "$") { // refers to one of the variables above
 			fmt.Fprintf(&b, "%s=%s\n", k, v)
 		} else {
 			fmt.Fprintf(&b, "%s=%s\n", k, Quote(v))
@@ -47,8 +50,8 @@ func (f Fault) Prelude(s Site, id string) string {
 	return b.String() + tools
 }
 
-// Quote is a text as one word of a shell's.
+// Quote quotes s as a single shell word.
 func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// Indent is a script inside of something.
+// Indent indents every line of a script with a tab.
 func Indent(s string) string { return "\t" + strings.ReplaceAll(strings.TrimSpace(s), "\n", "\n\t") }

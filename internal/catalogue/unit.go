@@ -13,21 +13,21 @@ import (
 	"time"
 )
 
-// Unit is the transient unit of systemd's in which a user's host does a fault. It undoes the fault when it ends, however it ends: nobody else
-// is needed for that, neither hamgr nor a network.
+// Unit is the transient systemd unit in which a user's host injects a fault into itself. systemd reverts the fault when
+// the unit stops for any reason, so that depends on neither hamgr nor the network.
 const Unit = "hamgr-chaos"
 
 const (
-	unitDir = "unit" // in StateDir
-	// answerFirst is for the answer to whoever has ordered a fault that ends hamgr, or cuts the host off.
-	answerFirst = 300 * time.Millisecond
-	undoLimit   = 30 * time.Second
+	unitDir = "unit" // the subdirectory of StateDir for the unit's scripts and output
+	// replyDelay lets the reply to the request leave before a fault kills hamgr or disconnects the host.
+	replyDelay = 300 * time.Millisecond
+	undoLimit  = 30 * time.Second
 )
 
-// beginning is for those who begin at the same time: each writes the scripts of its unit.
-var beginning sync.Mutex
+// beginMu serializes calls of Begin, which all write to the same directory.
+var beginMu sync.Mutex
 
-// Begin has this host do a fault to itself.
+// Begin starts the unit that injects the fault into this host and reverts it after the duration lasts.
 func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if f.Users == "" || f.Order != "" {
 		return fmt.Errorf("%s is not a fault that a host can inject itself", f.Name)
@@ -35,8 +35,8 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if err := f.Lacks(s); err != nil {
 		return err
 	}
-	beginning.Lock()
-	defer beginning.Unlock()
+	beginMu.Lock()
+	defer beginMu.Unlock()
 	if now, err := Now(ctx); err != nil {
 		return err
 	} else if now.Fault != "" {
@@ -48,38 +48,41 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	}
 	do, undo := filepath.Join(dir, "do"), filepath.Join(dir, "undo")
 	err := errors.Join(
-		os.WriteFile(do, []byte(f.doing(s, lasts)), 0o600),
-		os.WriteFile(undo, []byte(f.undoingAlways(s)), 0o600),
+		os.WriteFile(do, []byte(f.doScript(s, lasts)), 0o600),
+		os.WriteFile(undo, []byte(f.undoScript(s)), 0o600),
 		os.WriteFile(filepath.Join(dir, "fault"), []byte(f.Name), 0o600),
 	)
 	if err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(ctx, "systemd-run", "--quiet", "--collect", "--unit="+Unit, "--description=hamgr chaos: "+f.Name,
-		fmt.Sprintf("--property=RuntimeMaxSec=%d", int((lasts+undoLimit).Seconds())), fmt.Sprintf("--property=TimeoutStopSec=%d", int(undoLimit.Seconds())),
+	out, err := exec.CommandContext(ctx, "systemd-run", "--quiet", "--collect",
+		"--unit="+Unit, "--description=hamgr chaos: "+f.Name,
+		fmt.Sprintf("--property=RuntimeMaxSec=%d", int((lasts+undoLimit).Seconds())),
+		fmt.Sprintf("--property=TimeoutStopSec=%d", int(undoLimit.Seconds())),
 		"--property=ExecStopPost=/bin/sh "+undo, "/bin/sh", do).CombinedOutput()
 	if err == nil {
 		return nil
 	}
-	// Perhaps it has begun all the same. Its scripts go when it has ended.
+	// The unit may have started despite the error. Remove its scripts only once it has stopped.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
 	defer cancel()
-	_ = exec.CommandContext(ctx, "systemctl", "stop", Unit).Run() // there may be none
-	if on, e := active(ctx); on || e != nil {
+	_ = exec.CommandContext(ctx, "systemctl", "stop", Unit).Run() // the unit may not exist
+	if on, e := unitActive(ctx); on || e != nil {
 		return fmt.Errorf("systemd-run: %w; %s may still be active: run systemctl stop %s to end it", err, f.Name, Unit)
 	}
 	return errors.Join(fmt.Errorf("systemd-run: %w: %s", err, strings.TrimSpace(string(out))), os.RemoveAll(dir))
 }
 
-// ownKernel is the first PID namespace of a kernel (PROC_PID_INIT_INO). Containers have others.
-const ownKernel = "pid:[4026531836]"
+// initialPIDNamespace is the kernel's first PID namespace (PROC_PID_INIT_INO). Containers run in other ones.
+const initialPIDNamespace = "pid:[4026531836]"
 
-// Lacks says what this host would need for it.
+// Lacks returns an error that says why this host cannot inject the fault, or nil if it can.
 func (f Fault) Lacks(s Site) error {
 	if f.Order != "" {
 		return nil
 	}
-	if pids, _ := os.Readlink("/proc/self/ns/pid"); !f.Fits("container") && !f.Fits("stock") && pids != ownKernel {
+	pids, _ := os.Readlink("/proc/self/ns/pid")
+	if !f.Fits("container") && !f.Fits("stock") && pids != initialPIDNamespace {
 		return errors.New("this host is a container, and shares its kernel with others")
 	}
 	if f.Vars["at"] == "$second" && s.Second == "" {
@@ -93,27 +96,44 @@ func (f Fault) Lacks(s Site) error {
 	return nil
 }
 
-// doing is what the unit runs. What it has to say is in $dir/says, its last word on a line of its own.
-func (f Fault) doing(s Site, lasts time.Duration) string {
-	return fmt.Sprintf("%sexec >$dir/says 2>&1\nact() {\n%s\n}\nsleep %.3f\nact || { echo failed; exit 1; }\necho done\nsleep %.3f\n",
-		f.Prelude(s, unitDir), Indent(f.Do), answerFirst.Seconds(), lasts.Seconds())
+// doScript returns the script that the unit runs. It writes its output to $dir/says, followed by a line that is either
+// "done" or "failed".
+func (f Fault) doScript(s Site, lasts time.Duration) string {
+	const script = `%sexec >$dir/says 2>&1
+act() {
+%s
+}
+sleep %.3f
+act || { echo failed; exit 1; }
+echo done
+sleep %.3f
+`
+	return fmt.Sprintf(script, f.Prelude(s, unitDir), Indent(f.Do), replyDelay.Seconds(), lasts.Seconds())
 }
 
-func (f Fault) undoingAlways(s Site) string {
+// undoScript returns the script that runs when the unit stops. It appends its output to $dir/says, followed by a line
+// that is either "undone" or "stuck".
+func (f Fault) undoScript(s Site) string {
 	if f.Undo == "" {
 		return ""
 	}
-	return fmt.Sprintf("%sexec >>$dir/says 2>&1\nundo() {\n%s\n}\nif undo; then echo undone; else echo stuck; fi\n", f.Prelude(s, unitDir), Indent(f.Undo))
+	const script = `%sexec >>$dir/says 2>&1
+undo() {
+%s
+}
+if undo; then echo undone; else echo stuck; fi
+`
+	return fmt.Sprintf(script, f.Prelude(s, unitDir), Indent(f.Undo))
 }
 
-// State is what a host does to itself.
+// State describes the current or most recent fault that a host has injected into itself.
 type State struct {
-	Fault  string // in force; empty: none
-	Failed string // why the last one was not done
-	Stuck  string // why the last one is not undone
+	Fault  string // the name of the active fault, if any
+	Failed string // why the last fault could not be injected
+	Stuck  string // why the last fault could not be reverted
 }
 
-// Now is the state of this host.
+// Now returns the state of this host.
 func Now(ctx context.Context) (st State, err error) {
 	dir := filepath.Join(StateDir, unitDir)
 	name, err := os.ReadFile(filepath.Join(dir, "fault"))
@@ -123,7 +143,7 @@ func Now(ctx context.Context) (st State, err error) {
 	if err != nil {
 		return st, err
 	}
-	if on, err := active(ctx); err != nil {
+	if on, err := unitActive(ctx); err != nil {
 		return st, err
 	} else if on {
 		return State{Fault: string(name)}, nil
@@ -132,11 +152,11 @@ func Now(ctx context.Context) (st State, err error) {
 	if err != nil {
 		return st, fmt.Errorf("%s did not start: %w", name, err)
 	}
-	return judged(string(text)), nil
+	return parseOutcome(string(text)), nil
 }
 
-// active says whether the unit is there, or is being ended.
-func active(ctx context.Context) (bool, error) {
+// unitActive reports whether the unit is starting, running or stopping.
+func unitActive(ctx context.Context) (bool, error) {
 	out, err := exec.CommandContext(ctx, "systemctl", "show", "--property=ActiveState", "--value", Unit).Output()
 	if err != nil {
 		return false, fmt.Errorf("systemctl: %w", err)
@@ -145,16 +165,17 @@ func active(ctx context.Context) (bool, error) {
 	return state != "inactive" && state != "failed", nil
 }
 
-// judged is what a unit that has ended has left behind.
-func judged(says string) (st State) {
+// parseOutcome interprets the output of a unit that has stopped.
+func parseOutcome(says string) (st State) {
 	lines := strings.Split(strings.TrimSpace(says), "\n")
 	for i, line := range lines {
 		switch line {
 		case "failed":
 			st.Failed = cmp.Or(strings.Join(lines[:i], "; "), "no reason was given")
 		case "stuck":
-			st.Stuck = fmt.Sprintf("%s; run sh %s to try again", strings.Join(lines, "; "), filepath.Join(StateDir, unitDir, "undo"))
-		case "undone": // perhaps by hand
+			undo := filepath.Join(StateDir, unitDir, "undo")
+			st.Stuck = fmt.Sprintf("%s; run sh %s to try again", strings.Join(lines, "; "), undo)
+		case "undone": // possibly by a manual retry
 			st.Stuck = ""
 		}
 	}

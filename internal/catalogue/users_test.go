@@ -42,7 +42,7 @@ func TestUnitScripts(t *testing.T) {
 		if f.Order != "" {
 			continue
 		}
-		for _, script := range []string{f.doing(Site{Domain: bad}, f.Lasts[1]), f.undoingAlways(Site{Domain: bad})} {
+		for _, script := range []string{f.doScript(Site{Domain: bad}, f.Lasts[1]), f.undoScript(Site{Domain: bad})} {
 			cmd := exec.Command("sh", "-n")
 			cmd.Stdin = strings.NewReader(script)
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -126,7 +126,7 @@ func TestLastWords(t *testing.T) {
 		"done\niptables: busy\nstuck\n":     {Stuck: "done; iptables: busy; stuck; run sh /run/hamgr-chaos/unit/undo to try again"},
 		"done\nstuck\nundone\n":             {},
 	} {
-		if got := judged(says); got != want {
+		if got := parseOutcome(says); got != want {
 			t.Errorf("%q: %+v", says, got)
 		}
 	}

@@ -11,17 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Handle is a netlink.Handle that gets whole answers.
+// Handle wraps netlink.Handle. It adds timeouts, retries interrupted queries, and lets tests inject failures.
 type Handle struct {
 	*netlink.Handle
-	requests map[int]*nl.SocketHandle      // of Execute
-	Try      func(call func() error) error // makes the calls in tests where some of them fail; nil: all are made
+	requests map[int]*nl.SocketHandle // the socket for Execute
+	// Try, if not nil, is called instead of each kernel call, which it may run or replace with an error.
+	Try func(call func() error) error
 }
 
-// Opener is Open, or what a test has in its place.
+// Opener is the type of Open, which tests replace.
 type Opener func(others ...int) (*Handle, error)
 
-// Open opens netlink in the network namespace of the calling thread, for NETLINK_ROUTE and other families. Any thread may use it later.
+// Open opens NETLINK_ROUTE and the other given families in the calling thread's network namespace. Any thread may use
+// the handle afterwards.
 func Open(others ...int) (*Handle, error) {
 	h, err := netlink.NewHandle(append(others, unix.NETLINK_ROUTE)...)
 	if err != nil {
@@ -41,7 +43,7 @@ func Open(others ...int) (*Handle, error) {
 	return all, nil
 }
 
-// Close may be called again.
+// Close closes the sockets. It may be called more than once.
 func (h *Handle) Close() {
 	for _, s := range h.requests {
 		s.Close()
@@ -50,7 +52,7 @@ func (h *Handle) Close() {
 	h.Handle.Close()
 }
 
-// Do makes a call of the kernel.
+// Do runs a kernel call, through Try if that is set.
 func (h *Handle) Do(call func() error) error {
 	if h.Try != nil {
 		return h.Try(call)
@@ -62,17 +64,17 @@ func change[T any](h *Handle, it T, call func(T) error) error {
 	return h.Do(func() error { return call(it) })
 }
 
-func ask[T any](h *Handle, question func() (T, error)) (answer T, err error) {
+func query[T any](h *Handle, question func() (T, error)) (answer T, err error) {
 	err = h.Do(func() (err error) {
-		answer, err = whole(question)
+		answer, err = retryQuery(question)
 		return err
 	})
 	return answer, err
 }
 
-// about is ask for a question about something.
-func about[Q, T any](h *Handle, it Q, question func(Q) (T, error)) (T, error) {
-	return ask(h, func() (T, error) { return question(it) })
+// queryFor is like query, for a function with one argument.
+func queryFor[Q, T any](h *Handle, it Q, question func(Q) (T, error)) (T, error) {
+	return query(h, func() (T, error) { return question(it) })
 }
 
 // Execute sends a request that the library has no method for.
@@ -84,36 +86,38 @@ func (h *Handle) Execute(req *nl.NetlinkRequest) error {
 	})
 }
 
-// Questions, which are asked again.
+// Queries. They are retried if the answer is incomplete or late.
 
-func (h *Handle) LinkList() ([]netlink.Link, error) { return ask(h, h.Handle.LinkList) }
+func (h *Handle) LinkList() ([]netlink.Link, error) { return query(h, h.Handle.LinkList) }
 func (h *Handle) LinkByName(name string) (netlink.Link, error) {
-	return about(h, name, h.Handle.LinkByName)
+	return queryFor(h, name, h.Handle.LinkByName)
 }
 func (h *Handle) LinkByIndex(index int) (netlink.Link, error) {
-	return about(h, index, h.Handle.LinkByIndex)
+	return queryFor(h, index, h.Handle.LinkByIndex)
 }
 func (h *Handle) QdiscList(l netlink.Link) ([]netlink.Qdisc, error) {
-	return about(h, l, h.Handle.QdiscList)
+	return queryFor(h, l, h.Handle.QdiscList)
 }
-func (h *Handle) RouteGet(to net.IP) ([]netlink.Route, error) { return about(h, to, h.Handle.RouteGet) }
+func (h *Handle) RouteGet(to net.IP) ([]netlink.Route, error) {
+	return queryFor(h, to, h.Handle.RouteGet)
+}
 func (h *Handle) LinkGetProtinfo(l netlink.Link) (netlink.Protinfo, error) {
-	return about(h, l, h.Handle.LinkGetProtinfo)
+	return queryFor(h, l, h.Handle.LinkGetProtinfo)
 }
 func (h *Handle) XfrmStateList(family int) ([]netlink.XfrmState, error) {
-	return about(h, family, h.Handle.XfrmStateList)
+	return queryFor(h, family, h.Handle.XfrmStateList)
 }
 func (h *Handle) XfrmPolicyList(family int) ([]netlink.XfrmPolicy, error) {
-	return about(h, family, h.Handle.XfrmPolicyList)
+	return queryFor(h, family, h.Handle.XfrmPolicyList)
 }
 func (h *Handle) FilterList(l netlink.Link, parent uint32) ([]netlink.Filter, error) {
-	return ask(h, func() ([]netlink.Filter, error) { return h.Handle.FilterList(l, parent) })
+	return query(h, func() ([]netlink.Filter, error) { return h.Handle.FilterList(l, parent) })
 }
 func (h *Handle) AddrList(l netlink.Link, family int) ([]netlink.Addr, error) {
-	return ask(h, func() ([]netlink.Addr, error) { return h.Handle.AddrList(l, family) })
+	return query(h, func() ([]netlink.Addr, error) { return h.Handle.AddrList(l, family) })
 }
 
-// Changes, which are asked for once: nobody knows whether one without an answer was made.
+// Changes. They are never retried, because a change that timed out may have been made.
 
 func (h *Handle) LinkAdd(l netlink.Link) error   { return change(h, l, h.Handle.LinkAdd) }
 func (h *Handle) LinkDel(l netlink.Link) error   { return change(h, l, h.Handle.LinkDel) }

@@ -1,6 +1,6 @@
-// Package rtnl asks the kernel about its network (rtnetlink(7)), by package netlink, and gets whole answers. When something changes
-// while the kernel lists links, filters or the like, it says that the list may lack some of them, and has to be asked again.
-// A host that starts and stops guests has this often. So whatever lists anything does it here.
+// Package rtnl wraps package netlink (rtnetlink(7)) so that listings are complete. If links or filters change while the
+// kernel lists them, it marks the dump as interrupted, and the query must be repeated. That is common on a host that
+// starts and stops guests, so all listings in hamgr go through this package.
 package rtnl
 
 import (
@@ -17,30 +17,31 @@ const (
 	// Timeout bounds the wait for one answer.
 	Timeout = 2 * time.Second
 
-	interruptedMost = 20 // lists in a row in which something changed
-	silentMost      = 2  // answers in a row that did not come: a guest may stand still meanwhile
+	maxInterrupted = 20 // attempts that end with an interrupted dump
+	maxTimeouts    = 2  // attempts that time out; few, because a guest may be paused meanwhile
 )
 
-// whole asks until the answer is whole. The question must not change anything.
-func whole[T any](ask func() (T, error)) (answer T, err error) {
+// retryQuery repeats a query until its answer is complete. The query must have no side effects.
+func retryQuery[T any](ask func() (T, error)) (answer T, err error) {
 	for interrupted, silent := 0, 0; ; {
 		answer, err = ask()
 		switch {
-		case errors.Is(err, netlink.ErrDumpInterrupted), errors.Is(err, unix.EBUSY): // the rest of an answer that came too late is under way
+		// EBUSY means that the dump of an earlier attempt, which timed out, is still in progress.
+		case errors.Is(err, netlink.ErrDumpInterrupted), errors.Is(err, unix.EBUSY):
 			interrupted++
 		case errors.Is(err, unix.EAGAIN):
 			silent++
 		default:
 			return answer, err
 		}
-		if interrupted == interruptedMost || silent == silentMost {
+		if interrupted == maxInterrupted || silent == maxTimeouts {
 			return answer, InWords(err)
 		}
 		time.Sleep(time.Duration(interrupted) * time.Millisecond)
 	}
 }
 
-// InWords says what an error means that package netlink hands on as it is.
+// InWords adds an explanation to the errors for a timeout and an interrupted dump. It returns other errors unchanged.
 func InWords(err error) error {
 	switch {
 	case errors.Is(err, unix.EAGAIN):
@@ -52,29 +53,29 @@ func InWords(err error) error {
 }
 
 // LinkList lists the links in the network namespace of the calling thread.
-func LinkList() ([]netlink.Link, error) { return whole(netlink.LinkList) }
+func LinkList() ([]netlink.Link, error) { return retryQuery(netlink.LinkList) }
 
 // AddrList lists a link's addresses.
 func AddrList(l netlink.Link) ([]netlink.Addr, error) {
-	return whole(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
+	return retryQuery(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_ALL) })
 }
 
 // RouteList returns the routes of one family through a link.
 func RouteList(l netlink.Link, family int) ([]netlink.Route, error) {
-	return whole(func() ([]netlink.Route, error) { return netlink.RouteList(l, family) })
+	return retryQuery(func() ([]netlink.Route, error) { return netlink.RouteList(l, family) })
 }
 
 // NeighList returns the neighbours of all address families on a link.
 func NeighList(linkIndex int) ([]netlink.Neigh, error) {
-	return whole(func() ([]netlink.Neigh, error) { return netlink.NeighList(linkIndex, netlink.FAMILY_ALL) })
+	return retryQuery(func() ([]netlink.Neigh, error) { return netlink.NeighList(linkIndex, netlink.FAMILY_ALL) })
 }
 
-// LinkGetProtinfo is how a bridge treats a port.
+// LinkGetProtinfo returns the settings of a bridge port.
 func LinkGetProtinfo(l netlink.Link) (netlink.Protinfo, error) {
-	return whole(func() (netlink.Protinfo, error) { return netlink.LinkGetProtinfo(l) })
+	return retryQuery(func() (netlink.Protinfo, error) { return netlink.LinkGetProtinfo(l) })
 }
 
-// Interface is net.InterfaceByName, which looks for the name in a list.
+// Interface is like net.InterfaceByName, but asks the kernel for one link instead of listing them all.
 func Interface(name string) (*net.Interface, error) {
 	l, err := netlink.LinkByName(name)
 	if err != nil {

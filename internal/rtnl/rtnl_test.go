@@ -25,14 +25,14 @@ func TestAskedAgain(t *testing.T) {
 	}{
 		{nil, 0, 1, ""},
 		{netlink.ErrDumpInterrupted, 5, 6, ""},
-		{netlink.ErrDumpInterrupted, 1000, interruptedMost, "keep changing"},
+		{netlink.ErrDumpInterrupted, 1000, maxInterrupted, "keep changing"},
 		{unix.EAGAIN, 1, 2, ""},
-		{unix.EAGAIN, 1000, silentMost, "did not respond within 2s"},
+		{unix.EAGAIN, 1000, maxTimeouts, "did not respond within 2s"},
 		{unix.ENODEV, 1000, 1, "no such device"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			asked := 0
-			answer, err := whole(func() (string, error) {
+			answer, err := retryQuery(func() (string, error) {
 				if asked++; asked <= c.times {
 					return "a part", fmt.Errorf("list: %w", c.err)
 				}

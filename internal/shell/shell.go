@@ -1,4 +1,4 @@
-// Package shell writes commands that people copy from hamgr's answers.
+// Package shell formats arguments for the commands that hamgr suggests in its messages, so that users can paste them.
 package shell
 
 import (
@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// Arg is a name as the last argument of a command, quoted where a shell or the command would take it for something else:
-// libvirt lets people name a guest as they like.
+// Arg formats a name as the last argument of a command. libvirt allows almost any name for a guest, so Arg quotes
+// characters that are special to the shell, and puts "--" before a name that looks like a flag.
 func Arg(name string) string {
 	out := name
 	if name == "" || strings.ContainsFunc(name, special) {
@@ -19,7 +19,8 @@ func Arg(name string) string {
 	return out
 }
 
-// Guest is one that runs, as the last argument of virsh: that takes a number for the ID of another guest.
+// Guest formats a running guest as the last argument of virsh. It returns the UUID if the name is a number, which virsh
+// would mistake for the ID of another guest.
 func Guest(name, uuid string) string {
 	if strings.Trim(name, "0123456789") == "" && uuid != "" {
 		return uuid

@@ -1,4 +1,4 @@
-// Package sysfile reads single values that the kernel keeps in files.
+// Package sysfile reads single values from the kernel's files, such as those in /sys.
 package sysfile
 
 import (
@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Number is the one in a file; 0: there is none.
+// Number returns the decimal number in the file dir/name, or 0 if the file is unreadable or contains something else.
 func Number(dir, name string) uint64 {
 	text, _ := os.ReadFile(filepath.Join(dir, name))
 	n, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)

@@ -96,7 +96,8 @@ func checkExpansion(root *yaml.Node) error {
 	budget := maxExpanded
 	var visit func(n *yaml.Node, line, depth int) error
 	visit = func(n *yaml.Node, line, depth int) error {
-		if budget -= 1 + len(n.Value)/bytesPerValue; budget < 0 {
+		budget -= 1 + len(n.Value)/bytesPerValue
+		if budget < 0 {
 			return fmt.Errorf("line %d: aliases expand the file beyond the limit of %d values", line, maxExpanded)
 		}
 		if depth > maxDepth {

@@ -9,7 +9,7 @@ import (
 	"gopkg.in/yaml.v3"
 )
 
-// maxKeyLength is more than any key has. Longer text is not compared with the keys.
+// maxKeyLength exceeds the length of every valid key. Longer text gets no suggestion.
 const maxKeyLength = 64
 
 // suggestion names the key that was probably meant, as the end of a message. It is empty if no key is similar.
@@ -23,7 +23,7 @@ func suggestion(typed string, fields map[string]reflect.Type) string {
 	return ""
 }
 
-// nearest is the key that somebody has probably meant; empty: none is similar.
+// nearest returns the key that is most similar to typed, or "" if none is similar enough.
 func nearest(typed string, keys []string) (best string) {
 	least := len(typed)/3 + 1
 	for _, key := range keys {
@@ -34,7 +34,7 @@ func nearest(typed string, keys []string) (best string) {
 	return best
 }
 
-// distance is how many letters have to be added, removed or replaced to get from one word to the other (Levenshtein).
+// distance returns the Levenshtein distance: the number of insertions, deletions and replacements that turn a into b.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
@@ -55,22 +55,22 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// Lines has the line of each key in a text that was decoded; that of a key in another one's value is at "outer.inner".
+// Lines returns the line number of each key in a YAML text. Nested keys are joined with dots, as in "outer.inner".
 func Lines(text []byte) map[string]int {
 	out := map[string]int{}
 	if root, err := parse(text); err == nil && root != nil {
-		lines(root, "", out)
+		collectLines(root, "", out)
 	}
 	return out
 }
 
-func lines(n *yaml.Node, outer string, out map[string]int) {
+func collectLines(n *yaml.Node, outer string, out map[string]int) {
 	if n.Kind != yaml.MappingNode {
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := outer + n.Content[i].Value
 		out[key] = n.Content[i].Line
-		lines(n.Content[i+1], key+".", out)
+		collectLines(n.Content[i+1], key+".", out)
 	}
 }

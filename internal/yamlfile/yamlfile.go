@@ -1,4 +1,5 @@
-// Package yamlfile reads the configurations of hamgr's programs, and says clearly where something is wrong in them.
+// Package yamlfile strictly decodes the configuration files of hamgr's programs. Its errors name the line and the
+// problem.
 package yamlfile
 
 import (
@@ -14,7 +15,7 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-// Load reads a file over the defaults in to, and then checks what it has read. An error is one line.
+// Load decodes a file over the defaults in to, and then calls check to validate the result. An error is one line.
 func Load(path string, to any, check func() error) error {
 	text, err := ReadFile(path)
 	if err != nil {
@@ -39,7 +40,8 @@ func Decode(text []byte, to any) error {
 	root, err := parse(text)
 	if err == nil && root != nil {
 		var c checker
-		if c.check(root, reflect.TypeOf(to), "the file"); len(c.problems) > 0 {
+		c.check(root, reflect.TypeOf(to), "the file")
+		if len(c.problems) > 0 {
 			err = errors.New(strings.Join(c.problems, "; "))
 		} else {
 			err = root.Decode(to)
@@ -51,20 +53,21 @@ func Decode(text []byte, to any) error {
 	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
 		err = errors.New(strings.Join(several.Errors, "; "))
 	}
-	return errors.New(safetext.Line(err.Error()+unseen(text), maxError))
+	return errors.New(safetext.Line(err.Error()+encodingHint(text), maxError))
 }
 
-// Line is a value with its line, for errors that are found later.
+// Line is a value together with its line number, so that later validation can point to the line.
 type Line[T any] struct {
 	Value  T
 	Number int
 }
 
-// UnmarshalYAML is for package yaml, whose own errors about texts such as addresses name no line.
+// UnmarshalYAML implements yaml.Unmarshaler. It adds the line number to errors that lack one, such as those from
+// parsing an address.
 func (l *Line[T]) UnmarshalYAML(n *yaml.Node) error {
 	l.Number = n.Line
 	err := n.Decode(&l.Value)
-	if several := (*yaml.TypeError)(nil); err == nil || errors.As(err, &several) {
+	if _, hasLine := errors.AsType[*yaml.TypeError](err); err == nil || hasLine {
 		return err
 	}
 	return l.Errorf("%w", err)
@@ -72,15 +75,16 @@ func (l *Line[T]) UnmarshalYAML(n *yaml.Node) error {
 
 func (*Line[T]) wrapped() reflect.Type { return reflect.TypeFor[T]() }
 
-// Errorf makes an error that begins with the line.
+// Errorf formats an error that starts with the line number.
 func (l *Line[T]) Errorf(format string, args ...any) error {
 	return fmt.Errorf("line %d: "+format, append([]any{l.Number}, args...)...)
 }
 
-// unseen names what an editor does not show, and what YAML does not take: the parser's own errors do not say it.
-func unseen(text []byte) string {
+// encodingHint returns a suffix for an error message if the text has a problem that is hard to see in an editor, such
+// as a tab or a no-break space. The parser's own errors do not name these.
+func encodingHint(text []byte) string {
 	if bytes.HasPrefix(text, []byte{0xff, 0xfe}) || bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
-		return "" // UTF-16, which has other octets
+		return "" // UTF-16, to which the checks below do not apply
 	}
 	number := 0
 	for line := range bytes.SplitSeq(text, []byte("\n")) {

@@ -8,10 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Option is one of a socket: its level, its name and the value.
+// Option is an integer socket option: its level, name and value.
 type Option [3]int
 
-// Socket is a packet socket at a device (packet(7)). With a filter it receives what that accepts, without waiting; else it only sends.
+// Socket opens a packet socket on a device (packet(7)) and returns its descriptor. With a filter, the socket is
+// non-blocking and receives the frames that the filter accepts. Without one, it can only send.
 func Socket(ifindex int, filter []bpf.Instruction, options ...Option) (fd int, err error) {
 	fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -30,7 +31,7 @@ func Socket(ifindex int, filter []bpf.Instruction, options ...Option) (fd int, e
 	}
 	at := unix.SockaddrLinklayer{Ifindex: ifindex}
 	if filter != nil {
-		at.Protocol = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in the order of the network
+		at.Protocol = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // network byte order
 		raw, err := bpf.Assemble(filter)
 		if err != nil {
 			return fd, err
@@ -39,7 +40,8 @@ func Socket(ifindex int, filter []bpf.Instruction, options ...Option) (fd int, e
 		for _, r := range raw {
 			prog = append(prog, unix.SockFilter{Code: r.Op, Jt: r.Jt, Jf: r.Jf, K: r.K})
 		}
-		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(prog)), Filter: &prog[0]}); err != nil {
+		program := unix.SockFprog{Len: uint16(len(prog)), Filter: &prog[0]}
+		if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &program); err != nil {
 			return fd, err
 		}
 	}

@@ -7,19 +7,19 @@ import (
 	"github.com/hamgr/hamgr/detector"
 )
 
-// election shortens the time without a leader. Raft waits for its heartbeat timeout,
-// which has to be long enough for a slow disk or a busy host. The detector knows sooner that
-// more than half of the managers miss the leader, or that its hamgr has ended. Then the first of the others stands for
-// election at once. The first may not be electable, as the dead leader may have committed its last entry with another one:
-// the next one stands after CandidateDelay.
+// election shortens the time without a leader. Raft waits for its heartbeat timeout, which must be long enough for a
+// slow disk or a busy host. The failure detector knows sooner that a majority of the managers suspects the leader, or
+// that the leader's daemon has exited. The first remaining manager, in order of names, then starts an election
+// immediately. It may lose, because the old leader may have committed its last entry with another manager, so the
+// others follow at intervals of CandidateDelay.
 type election struct {
-	leader      string    // the last that was known
-	missedSince time.Time // zero: it is not missed
-	stood       bool      // this node, for election, since then
+	leader      string    // the last known leader
+	missedSince time.Time // when the leader went missing; zero if it is not missing
+	stood       bool      // this node has started an election since then
 }
 
-// missesLeader says that this node is to stand for election now.
-func (m *Manager) missesLeader(sight Sight, status map[string]detector.PeerStatus, now time.Time) bool {
+// shouldStand reports whether this node should start an election now.
+func (m *Manager) shouldStand(sight Sight, status map[string]detector.PeerStatus, now time.Time) bool {
 	e, missed := &m.election, false
 	if leader := m.raft.LeaderName(); leader != "" {
 		e.leader = leader
@@ -36,7 +36,7 @@ func (m *Manager) missesLeader(sight Sight, status map[string]detector.PeerStatu
 	case e.missedSince.IsZero():
 		e.missedSince = now
 	}
-	before := 0 // living managers whose names come before this one's
+	before := 0 // the live managers that start an election before this one
 	for _, v := range voters {
 		if v < m.Node && v != e.leader && status[v].State == detector.Alive {
 			before++
@@ -50,20 +50,21 @@ func (m *Manager) missesLeader(sight Sight, status map[string]detector.PeerStatu
 }
 
 const (
-	// yieldAfter is for how long a better leader has to be there: a failover moves guests.
+	// yieldAfter is how long another manager must have been the better leader. A failover can change the ranking.
 	yieldAfter = 2 * time.Second
-	// yieldPause is the least time between two attempts.
+	// yieldPause is the minimum time between two attempts to transfer the leadership.
 	yieldPause = 10 * time.Second
 )
 
-// yield hands the leadership to a manager whose host runs no protected guest, where there is
-// one. When a host dies that runs guests and the leader, the guests wait for an election first.
+// yield tracks the transfer of the leadership to a manager that runs no protected guest. If the leader's host fails
+// while it runs guests, their failover has to wait for an election.
 type yield struct {
-	betterSince time.Time // a better leader is there since; zero: there is none
-	notBefore   time.Time // of the next attempt
+	betterSince time.Time // since when a better leader has been available; zero if there is none
+	notBefore   time.Time // the earliest time for the next attempt
 }
 
-// yieldLeadership is for each round in which this node leads. A host that is about to stop does not wait.
+// yieldLeadership transfers the leadership to a better leader when that is due. The leader calls it in every round. A
+// host that is shutting down does not wait for yieldAfter.
 func (m *Manager) yieldLeadership(status map[string]detector.PeerStatus, now time.Time, do Actions) {
 	y, to := &m.yield, m.betterLeader(status)
 	switch {
@@ -82,13 +83,13 @@ func (m *Manager) yieldLeadership(status map[string]detector.PeerStatus, now tim
 	do.HandOver(to)
 }
 
-// leaving says that this host is about to stop.
+// leaving reports whether this host is shutting down.
 func (m *Manager) leaving() bool { return m.raft.State().Nodes[m.Node].Leaving }
 
-// betterLeader is the best living manager, if it is a better one than this node. A host that runs no protected guest is best, then a
-// witness, whose disk may be slow: the guests of a host that dies do not wait for an election then. When this host is drained or about to stop,
-// any other is better. A process that has not registered, as it waits for its libvirt, should not lead: its API knows of no guest. Any other
-// is better then, too.
+// betterLeader returns the healthy manager that is best suited to lead, or "" if none is better than this node. Hosts
+// without protected guests are best. Witnesses come next, because their disks may be slow. Any healthy manager is
+// better than this node if its host is drained or shutting down. The same holds while this daemon has not registered:
+// it may be waiting for libvirt, and its API does not know any guest yet.
 func (m *Manager) betterLeader(status map[string]detector.PeerStatus) (best string) {
 	s := m.raft.State()
 	guests := map[string]bool{}

@@ -1,10 +1,11 @@
-// Package lead has the rules of a manager: when it stands for election, whom it grants leases while it leads, what it
-// proposes, and when it lets another manager lead.
+// Package lead contains a manager's logic: when it starts an election, which hosts it grants leases as the leader,
+// which decisions it proposes, and when it transfers the leadership.
 //
-// There is no clock, network or goroutine here. Package cluster runs these rules on Raft, and test/sim in simulated time.
+// The package uses no clock, network or goroutine. Package cluster runs it on Raft, and test/sim in simulated time.
 package lead
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,26 +18,25 @@ import (
 )
 
 const (
-	// failoversAtOnce caps one round, othersAtOnce the rest of it, so that a round is over in time to look
-	// again. The guests of one host are decided on together: a round takes longer once the first of them are
-	// being restored.
-	failoversAtOnce = 32
-	othersAtOnce    = 16
-	// refusedPause is for how long a domain is left alone after a refused decision.
+	// These limit the proposals of one round, so that the next round starts soon. The limit for failovers is higher so
+	// that all guests of a failed host fit into one round: rounds get slower once guests are being restored.
+	maxFailoversPerRound = 32
+	maxOthersPerRound    = 16
+	// refusedPause is how long no decision is proposed for a guest after one was rejected.
 	refusedPause = time.Second
 )
 
-// Raft is this node's part in the managers' agreement. Each answer is of the moment of the call.
+// Raft is a Manager's view of the local Raft node. Every method returns the current value.
 type Raft interface {
-	State() *core.State          // the newest here; not for writing
-	CaughtUp(s *core.State) bool // s is not older than this process's registration
+	State() *core.State          // the latest applied state; read-only
+	CaughtUp(s *core.State) bool // whether s contains this process's registration
 	Term() uint64
 	IsLeader() bool
-	LeaderName() string // empty while none is known
-	Changing() bool     // a change of the managers is under way
+	LeaderName() string // empty if no leader is known
+	Changing() bool     // whether a membership change is in progress
 }
 
-// Sight is what a manager needs to see of the other nodes; a detector.Detector has it.
+// Sight is a Manager's view of the other nodes' health. detector.Detector implements it.
 type Sight interface {
 	Suspected(peer string, voters []string) (bool, string)
 	HostSilence(peer string) time.Duration
@@ -46,46 +46,51 @@ type Sight interface {
 	SelfIsolated() bool
 }
 
-// Actions are what follows from the rules.
+// Actions are the effects that Step asks its caller to carry out.
 type Actions interface {
-	Stand()              // for election, at once
-	Confirm(term uint64) // calls Manager.Confirmed when all that earlier leaders had committed is applied here
-	Decide()             // proposes what core.Decide says, by Manager.View and Manager.Due
-	HandOver(to string)  // the leadership
+	// Stand starts an election immediately.
+	Stand()
+	// Confirm calls Manager.Confirmed once all entries that earlier leaders committed have been applied locally.
+	Confirm(term uint64)
+	// Decide runs core.Decide on Manager.View, and proposes the commands that Manager.Due lets through.
+	Decide()
+	// HandOver transfers the leadership.
+	HandOver(to string)
 }
 
-// Config is what does not change while a Manager lives.
+// Config holds the fixed settings of a Manager.
 type Config struct {
 	Node           string
-	LeaseWait      time.Duration // package lease's W
-	ReadyWithin    time.Duration // for how long a hamgr that was started again may take to register
-	ReplaceAfter   time.Duration // how long a manager must be silent until another host may vote in its place
-	CandidateDelay time.Duration // between two managers that stand for election: more than one takes
-	EmptyLog       bool          // there was no log before this process
+	LeaseWait      time.Duration // the waiting time W of package lease
+	ReadyWithin    time.Duration // how long a restarted daemon may take to register
+	ReplaceAfter   time.Duration // how long a manager must be unreachable before another host gets its vote
+	CandidateDelay time.Duration // the delay between two candidates; longer than an election takes
+	EmptyLog       bool          // this process started without a Raft log
 }
 
-// Manager is one node that has a vote, or may get one. Step is for one goroutine, the other methods are for any.
+// Manager holds the state of a node that is a voter or may become one. Only one goroutine may call Step. The other
+// methods are safe for concurrent use.
 type Manager struct {
 	Config
 	raft     Raft
 	election election
 	yield    yield
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	leadership leadership
-	paused     map[string]time.Time // domains, until when no decision on them is proposed
+	paused     map[string]time.Time // by guest, the time until which no decision is proposed
 }
 
-// New makes a Manager.
+// New returns a Manager.
 func New(c Config, r Raft) *Manager {
 	return &Manager{Config: c, raft: r, paused: map[string]time.Time{}}
 }
 
-// Step is one round, whether this node leads or not.
+// Step runs one round. Call it periodically on leaders and followers alike.
 func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 	status := sight.Status()
 	if !m.raft.IsLeader() {
-		if m.missesLeader(sight, status, now) {
+		if m.shouldStand(sight, status, now) {
 			do.Stand()
 		}
 		return
@@ -95,7 +100,7 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 		m.yield.betterSince = time.Time{}
 		do.Confirm(term)
 	}
-	if m.leaving() { // the next leader moves the guests
+	if m.leaving() { // let the next leader move this host's guests
 		m.yieldLeadership(status, now, do)
 	}
 	if m.raft.IsLeader() && !sight.SelfIsolated() {
@@ -105,12 +110,13 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 	}
 }
 
-// Due are those of the commands that are to be proposed in this round. Questions (core.Ask) are not proposed, and all pass.
+// Due filters commands in place, and returns those to propose in this round. It keeps all core.Ask commands, which are
+// queries and are never proposed.
 func (m *Manager) Due(commands []core.Command, now time.Time) []core.Command {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.paused, func(_ string, until time.Time) bool { return now.After(until) })
-	budget := map[bool]int{true: failoversAtOnce, false: othersAtOnce}
+	failovers, others := 0, 0
 	return slices.DeleteFunc(commands, func(c core.Command) bool {
 		if c.Kind == core.Ask {
 			return false
@@ -118,41 +124,46 @@ func (m *Manager) Due(commands []core.Command, now time.Time) []core.Command {
 		if _, paused := m.paused[c.Domain]; paused || VoteChange(c) && m.raft.Changing() {
 			return true
 		}
-		budget[c.Kind == core.FailOver]--
-		return budget[c.Kind == core.FailOver] < 0
+		if c.Kind == core.FailOver {
+			failovers++
+			return failovers > maxFailoversPerRound
+		}
+		others++
+		return others > maxOthersPerRound
 	})
 }
 
-// VoteChange says that a command is not for core.Apply: Raft changes who votes.
+// VoteChange reports whether a command is a Raft membership change, instead of an entry for core.Apply.
 func VoteChange(c core.Command) bool {
 	return c.Kind == core.ManagerAdded || c.Kind == core.ManagerRemoved
 }
 
-// NotDone notes that a decision on a domain was not carried out.
+// NotDone records that a decision for a guest was not carried out. If it was refused, decisions for that guest pause.
 func (m *Manager) NotDone(domain string, refused bool, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.paused[domain] = now; refused {
-		m.paused[domain] = now.Add(refusedPause)
+	if refused {
+		now = now.Add(refusedPause)
 	}
+	m.paused[domain] = now
 }
 
-// leadership is what a manager notes while it leads: for leases (package lease), whom it grants
-// them, and from whom it may take guests that no held output fences.
+// leadership is the leader's state for one term. It determines which hosts are granted leases (package lease), and when
+// a guest whose output is not buffered may be taken away from its host.
 type leadership struct {
-	term     uint64
-	begun    bool   // this node has noticed that it leads
-	ready    bool   // all that earlier leaders had committed is applied here
-	managed  uint64 // core.State.ManagersIndex: of the managers with which it leads
-	since    time.Time
-	pending  map[string]int // nodes with failovers proposed, of unknown outcome
-	withheld map[string]bool
+	term          uint64
+	begun         bool            // Step has seen this node as the leader
+	ready         bool            // all entries that earlier leaders committed are applied locally
+	managersIndex uint64          // core.State.ManagersIndex of the current managers
+	since         time.Time       // since when this node has led those managers
+	pending       map[string]int  // by node, the proposed failovers whose outcome is unknown
+	withheld      map[string]bool // the nodes with pending failovers, which get no lease
 
 	unregistered map[string]time.Time // see noteUnregistered
 }
 
-// Voter is for the detector: what this node may say about leases at this moment. Only a manager tells others its term. A node
-// that was started without its log knows that it is one only once it has caught up (package lease, R2).
+// Voter returns what this node's heartbeats may currently say about leases. Only managers report their term. A node
+// that started without a log does not know that it is a manager until it has caught up (package lease, rule R2).
 func (m *Manager) Voter() detector.Voter {
 	s := m.raft.State()
 	if _, manager := s.Managers[m.Node]; !manager || m.EmptyLog && !m.raft.CaughtUp(s) {
@@ -167,23 +178,24 @@ func (m *Manager) Voter() detector.Voter {
 	return out
 }
 
-// presentLocked is about the present term. Commands may be proposed before this node has noticed that it leads.
-func (m *Manager) presentLocked() *leadership {
+// currentTermLocked returns the state for the current term, and resets it if the term has changed. Commands can be
+// proposed before Step has noticed the new term.
+func (m *Manager) currentTermLocked() *leadership {
 	if term := m.raft.Term(); m.leadership.term != term {
-		m.leadership = leadership{term: term, managed: m.leadership.managed}
+		m.leadership = leadership{term: term, managersIndex: m.leadership.managersIndex}
 	}
 	return &m.leadership
 }
 
-// noteLeadership keeps since when this node leads, and with which managers. The node grants
-// leases once it has applied what earlier leaders had committed (package lease, case t > u of
-// the proof): began says that this is to be confirmed for the term.
+// noteLeadership records since when this node has led the current managers. began is true once per term, and asks the
+// caller to confirm the term: a leader grants leases only after it has applied what earlier leaders committed (package
+// lease, case t > u of the proof).
 func (m *Manager) noteLeadership(now time.Time) (term uint64, began bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := m.presentLocked()
-	if managed := m.raft.State().ManagersIndex; managed != l.managed {
-		l.managed, l.since = managed, now
+	l := m.currentTermLocked()
+	if managed := m.raft.State().ManagersIndex; managed != l.managersIndex {
+		l.managersIndex, l.since = managed, now
 	}
 	if !m.raft.IsLeader() || l.begun {
 		return l.term, false
@@ -192,32 +204,33 @@ func (m *Manager) noteLeadership(now time.Time) (term uint64, began bool) {
 	return l.term, true
 }
 
-// Confirmed says that all is applied here that was committed before a term in which this node leads.
+// Confirmed records that this node, as the leader of term, has applied all entries committed in earlier terms.
 func (m *Manager) Confirmed(term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.leadership.ready = m.leadership.ready || m.leadership.term == term
 }
 
-// leaseExpired says that a node has no lease, and gets none while its failover is pending: this
-// node has led for LeaseWait with the present managers, and has not heard the other for as long.
+// leaseExpired reports whether a node's lease has certainly expired. That is so if this node has led the current
+// managers for LeaseWait, and has had no heartbeat from the node for as long.
 func (m *Manager) leaseExpired(sight Sight, node string, now time.Time) bool {
-	unheard := m.unheard(sight, node)
+	unheard := m.sinceHeartbeat(sight, node)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := &m.leadership
-	leads := l.ready && l.term == m.raft.Term() && l.managed == m.raft.State().ManagersIndex
+	leads := l.ready && l.term == m.raft.Term() && l.managersIndex == m.raft.State().ManagersIndex
 	return leads && now.Sub(l.since) >= m.LeaseWait && unheard >= m.LeaseWait
 }
 
-// StillExpired says that a decision for which a lease had to be over can be proposed. Its host may have been heard since, and may
-// have got a grant: the caller withholds that first.
+// StillExpired reports whether c may still be proposed. A command that relies on an expired lease may not, if the host
+// has sent a heartbeat since the decision and may have got a new lease. Call WithholdLease first.
 func (m *Manager) StillExpired(sight Sight, c core.Command, now time.Time) bool {
 	return !c.CannotEmit || m.leaseExpired(sight, m.raft.State().Protections[c.Domain].Primary, now)
 }
 
-// WithholdLease keeps the primary of c's guest without a lease of this leader's from before c is proposed until its outcome
-// is known. The caller says so with settle. A command that Raft did not accept has a known outcome, too.
+// WithholdLease stops this leader from granting leases to the primary of c's guest, if c gives the guest a new owner.
+// Call it before proposing c, and call settle afterwards with whether the outcome is known. A rejection by Raft is a
+// known outcome. After an unknown one, leases are withheld for the rest of the term.
 func (m *Manager) WithholdLease(c core.Command) (settle func(known bool)) {
 	p, ok := m.raft.State().Protections[c.Domain]
 	if !ok || !c.Kind.NewOwner() {
@@ -225,20 +238,20 @@ func (m *Manager) WithholdLease(c core.Command) (settle func(known bool)) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l := m.presentLocked()
-	l.count(p.Primary, 1)
+	l := m.currentTermLocked()
+	l.addPending(p.Primary, 1)
 	term := l.term
 	return func(known bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if known && m.leadership.term == term {
-			m.leadership.count(p.Primary, -1)
+			m.leadership.addPending(p.Primary, -1)
 		}
 	}
 }
 
-// count makes a new map: the old one may be with a reader.
-func (l *leadership) count(node string, n int) {
+// addPending adds n to a node's pending failovers. It replaces withheld, because a reader may hold the old map.
+func (l *leadership) addPending(node string, n int) {
 	if l.pending == nil {
 		l.pending = map[string]int{}
 	}
@@ -251,7 +264,7 @@ func (l *leadership) count(node string, n int) {
 	}
 }
 
-// View is what this node would decide by at this moment if it leads. Which hosts can take a guest is not in it.
+// View returns the input for core.Decide as this node sees it now. The caller adds which hosts can take each guest.
 func (m *Manager) View(sight Sight, now time.Time) core.View {
 	s, status := m.raft.State(), sight.Status()
 	voters := s.Voters()
@@ -272,8 +285,8 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 			}
 			return sight.HostSilence(node)
 		},
-		Unheard:      func(node string) time.Duration { return m.unheard(sight, node) },
-		Gone:         func(node string) bool { return m.unheard(sight, node) >= m.ReplaceAfter },
+		Unheard:      func(node string) time.Duration { return m.sinceHeartbeat(sight, node) },
+		Gone:         func(node string) bool { return m.sinceHeartbeat(sight, node) >= m.ReplaceAfter },
 		LeaseExpired: func(node string) bool { return m.leaseExpired(sight, node, now) },
 		Alive:        []string{m.Node},
 		MemoryFree:   sight.MemoryFree(),
@@ -293,50 +306,47 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 	return v
 }
 
-// removed says that a node is none of the cluster any more. Guests can still be said to be there if it was gone for
-// good (Cluster.Recover).
+// removed reports whether a node is no longer in the cluster. The state can still assign guests to such a node, after
+// Cluster.Recover has removed it.
 func (m *Manager) removed(node string) bool {
 	_, known := m.raft.State().Nodes[node]
 	return !known
 }
 
-// unheard is for how long no heartbeat of a node has come. Nobody listens for those of one that was removed.
-func (m *Manager) unheard(sight Sight, node string) time.Duration {
+// sinceHeartbeat returns the time since a node's last heartbeat. A removed node is not monitored, and counts as lost.
+func (m *Manager) sinceHeartbeat(sight Sight, node string) time.Duration {
 	if m.removed(node) {
 		return core.LostAfter
 	}
 	return sight.SinceHeartbeat(node)
 }
 
-// processGone says that the process that n registered last runs no more, by what is seen of it.
+// processGone reports whether the detector has seen that the daemon which registered as n has exited.
 func processGone(n core.Node, seen detector.PeerStatus) bool {
-	return seen.Refused || seen.State == detector.Alive && another(n, seen)
+	return seen.Refused || seen.State == detector.Alive && isNewProcess(n, seen)
 }
 
-// another says that a hamgr was heard last which is not the one that n registered.
-func another(n core.Node, seen detector.PeerStatus) bool {
+// isNewProcess reports whether the latest heartbeat came from a different daemon than the one that registered as n.
+func isNewProcess(n core.Node, seen detector.PeerStatus) bool {
 	return seen.Started != 0 && n.Started != 0 && seen.Started != n.Started
 }
 
-// noteUnregistered keeps since when this node, as the leader, hears a hamgr of another process than the one that a node has
-// registered. It may wait for its libvirt, and be started again and again. Its heartbeats say that it lives, and nobody
-// looks after the guests of its host.
+// noteUnregistered records, for each node, since when its heartbeats have come from a daemon that has not registered.
+// Such a daemon may be waiting for libvirt, or restarting repeatedly. The host then looks alive, although nothing
+// manages its guests.
 func (m *Manager) noteUnregistered(status map[string]detector.PeerStatus, now time.Time) {
 	s, since := m.raft.State(), map[string]time.Time{}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name, n := range s.Nodes {
-		if name == m.Node && !m.raft.CaughtUp(s) || another(n, status[name]) {
-			since[name] = now
-			if before, known := m.leadership.unregistered[name]; known {
-				since[name] = before
-			}
+		if name == m.Node && !m.raft.CaughtUp(s) || isNewProcess(n, status[name]) {
+			since[name] = cmp.Or(m.leadership.unregistered[name], now)
 		}
 	}
 	m.leadership.unregistered = since
 }
 
-// overdue says that the hamgr of a node should have registered by now, and why the node is given up.
+// overdue reports whether a node's daemon has failed to register within ReadyWithin, and returns the cause to record.
 func (m *Manager) overdue(node string, now time.Time) (bool, string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -344,5 +354,6 @@ func (m *Manager) overdue(node string, now time.Time) (bool, string) {
 	if !ok || m.leadership.term != m.raft.Term() || !m.raft.IsLeader() || now.Sub(since) < m.ReadyWithin {
 		return false, ""
 	}
-	return true, fmt.Sprintf("hamgr on %s was started again %v ago and is not ready yet, see its log there", node, now.Sub(since).Round(time.Second))
+	return true, fmt.Sprintf("hamgr on %s was started again %v ago and is not ready yet, see its log there",
+		node, now.Sub(since).Round(time.Second))
 }

@@ -272,7 +272,7 @@ func TestRound(t *testing.T) {
 	r.NotDone("g1", true, r.now)
 	r.NotDone("g2", false, r.now.Add(-1))
 	var in []core.Command
-	for i := range 2 * failoversAtOnce {
+	for i := range 2 * maxFailoversPerRound {
 		in = append(in, core.Command{Kind: core.FailOver, Domain: fmt.Sprint("g", i)}, core.Command{Kind: core.Assign, Domain: fmt.Sprint("x", i)})
 	}
 	count := map[core.Kind]int{}
@@ -281,7 +281,7 @@ func TestRound(t *testing.T) {
 			t.Error("what was refused is proposed again at once")
 		}
 	}
-	if count[core.FailOver] != failoversAtOnce || count[core.Assign] != othersAtOnce {
+	if count[core.FailOver] != maxFailoversPerRound || count[core.Assign] != maxOthersPerRound {
 		t.Errorf("%v", count)
 	}
 }

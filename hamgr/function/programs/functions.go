@@ -283,7 +283,7 @@ func (f *Functions) tell(ctx context.Context, x *one, c core.Command) {
 	c.Time = time.Now()
 	err := f.node.Tell(ctx, c)
 	if core.Refused(err) { // it was decided on an old state, which this host is about to hear of
-		_ = node.Sleep(ctx, soon)
+		_ = wait.Sleep(ctx, soon)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // meeting is with the other side, for one generation. Guarded by Functions.mu.
@@ -78,7 +78,7 @@ func (f *Functions) MeetFunction(ctx context.Context, name string, q apiv1.Funct
 		case here != nil && here.Generation > generation:
 			return q, fmt.Errorf("%s is at generation %d here, which is newer than %d", name, here.Generation, generation)
 		}
-		if node.Sleep(ctx, soon/4) != nil {
+		if wait.Sleep(ctx, soon/4) != nil {
 			return q, fmt.Errorf("the program of %s on %s has not received generation %d yet", name, f.node.Name, generation)
 		}
 	}

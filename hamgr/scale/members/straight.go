@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/switches"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // withSwitches is now with switches that send new flows straight to their member.
@@ -160,7 +160,7 @@ func (m *Members) await(ctx context.Context, name string, version uint64) (*care
 				return &care{Members: m, s: s, g: g, number: number, role: runs}, nil
 			}
 		}
-		if node.Sleep(ctx, 10*time.Millisecond) != nil {
+		if wait.Sleep(ctx, 10*time.Millisecond) != nil {
 			return nil, fmt.Errorf("%s is not a member on %s in version %d of its group", name, m.node.Name, version)
 		}
 	}
