@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// separateAgain is for how long a replica stays where it is after a better host has refused it, even
-// beside others of its group. Each move leaves the guest without a replica for as long as a first
-// copy takes.
-const separateAgain = 10 * time.Minute
+// separationRetry is how long a replica stays next to others of its anti-affinity group after a better host has refused
+// it. Every attempt to move it leaves the guest unprotected for the duration of an initial sync.
+const separationRetry = 10 * time.Minute
 
-// nearness is how close a host for a guest's replica is to others of its anti-affinity group.
-type nearness int
+// proximity says how many failures would put a guest on one host with another guest of its anti-affinity group, given a
+// choice of backup host. Lower values are better.
+type proximity int
 
 const (
-	apart    nearness = iota
-	later             // another's replica is there: a second failure may bring them together
-	together          // the death of the guest's host would
+	separated        proximity = iota
+	afterTwoFailures           // the backup host also holds the other guest's replica
+	afterOneFailure            // a failure of the guest's primary is enough
 )
 
-// seat is a place of a group's guests: all that run on primary, all that have their replica
-// on backup, or all that have both. With neither it is the group's guests between two replicas.
-type seat struct{ group, primary, backup string }
+// groupKey selects the guests of an anti-affinity group that have the given primary, the given backup host, or both.
+// With neither, it selects the guests that are currently waiting for a new replica.
+type groupKey struct{ group, primary, backup string }
 
-// groups are the names of the guests on each seat.
-type groups map[seat][]string
+// groups indexes the names of the guests in anti-affinity groups.
+type groups map[groupKey][]string
 
 func (d *decider) grouped() groups {
 	if d.groups == nil {
@@ -47,7 +47,7 @@ func (g groups) add(p Protection, now time.Time) {
 		return
 	}
 	take := func(primary, backup string) {
-		s := seat{p.AntiAffinity, primary, backup}
+		s := groupKey{p.AntiAffinity, primary, backup}
 		g[s] = append(g[s], p.Domain)
 	}
 	take(p.Primary, "")
@@ -55,14 +55,14 @@ func (g groups) add(p Protection, now time.Time) {
 		take("", p.Backup)
 		take(p.Primary, p.Backup)
 	}
-	if p.Phase == Syncing || p.Phase == Recovering || p.Phase == Solo && within(backoff, p.Since, now) {
+	if p.Phase == Syncing || p.Phase == Recovering || p.Phase == Solo && within(refusalBackoff, p.Since, now) {
 		take("", "")
 	}
 }
 
-// other is the first by name on a seat beside the guest itself.
+// other returns the alphabetically first other guest of p's group under the given hosts, or "" if there is none.
 func (g groups) other(p Protection, primary, backup string) (name string) {
-	for _, n := range g[seat{p.AntiAffinity, primary, backup}] {
+	for _, n := range g[groupKey{p.AntiAffinity, primary, backup}] {
 		if n != p.Domain && (name == "" || n < name) {
 			name = n
 		}
@@ -70,26 +70,25 @@ func (g groups) other(p Protection, primary, backup string) (name string) {
 	return name
 }
 
-// near says how close node is as a host for the replica of p, and to which other guest.
-// Should p's host die, whoever runs on node is there, and who has the same two hosts as p
-// comes there, too.
-func (g groups) near(p Protection, node string) (nearness, string) {
+// near returns the proximity of node as p's backup host, and the guest that causes it. If p's primary failed, p would
+// join the guests that run on node, and those that have the same primary and backup host as p.
+func (g groups) near(p Protection, node string) (proximity, string) {
 	if p.AntiAffinity == "" || node == "" {
-		return apart, ""
+		return separated, ""
 	}
 	if other := g.other(p, node, ""); other != "" {
-		return together, other
+		return afterOneFailure, other
 	}
 	if other := g.other(p, p.Primary, node); other != "" {
-		return together, other
+		return afterOneFailure, other
 	}
 	if other := g.other(p, "", node); other != "" {
-		return later, other
+		return afterTwoFailures, other
 	}
-	return apart, ""
+	return separated, ""
 }
 
-// describe is what Protection.Together should be. It stays as it is while p has no replica yet.
+// describe returns the value that Protection.Together should have. It stays unchanged while p is between replicas.
 func (g groups) describe(p Protection) string {
 	switch {
 	case p.Phase == Syncing || p.Phase == Recovering:
@@ -100,52 +99,59 @@ func (g groups) describe(p Protection) string {
 	if other := g.other(p, p.Primary, ""); other != "" {
 		return fmt.Sprintf("%s of its group %s runs on %s, too", other, p.AntiAffinity, p.Primary)
 	}
-	if how, other := g.near(p, p.Backup); how == together {
-		return fmt.Sprintf("should %s fail, it would run on %s with %s of its group %s", p.Primary, p.Backup, other, p.AntiAffinity)
+	if how, other := g.near(p, p.Backup); how == afterOneFailure {
+		return fmt.Sprintf("should %s fail, it would run on %s with %s of its group %s",
+			p.Primary, p.Backup, other, p.AntiAffinity)
 	}
 	return ""
 }
 
-// needsAttention says that a decision about the group of p is due, or an event.
+// needsAttention reports whether p may need a new backup host or an event because of its group.
 func (g groups) needsAttention(p Protection) bool {
 	how, _ := g.near(p, p.Backup)
-	return p.Phase == Protected && how == together || g.describe(p) != p.Together
+	return p.Phase == Protected && how == afterOneFailure || g.describe(p) != p.Together
 }
 
-// turnedDown says that a better host has refused the replica of p, or failed, a short while ago.
+// turnedDown reports whether a better backup host has recently refused p or failed.
 func (p Protection) turnedDown(now time.Time) bool {
-	return within(separateAgain, p.TurnedDownAt, now)
+	return within(separationRetry, p.TurnedDownAt, now)
 }
 
-// shouldSeparate says that one failure would bring p onto one host with another guest of its
-// group, and that a better host can take its replica at once.
+// shouldSeparate reports whether a single failure would put p on one host with another guest of its group, and a better
+// host can take its replica now.
 func (d *decider) shouldSeparate(p Protection) bool {
 	how, _ := d.groups.near(p, p.Backup)
-	if how != together || p.turnedDown(d.view.Now) || !d.view.alive(p.Primary) {
+	if how != afterOneFailure || p.turnedDown(d.view.Now) || !d.view.alive(p.Primary) {
 		return false
 	}
-	better := func(node string) bool { how, _ := d.groups.near(p, node); return how != together }
-	if !slices.ContainsFunc(d.placement.nodes, func(n string) bool { return better(n) && d.placement.whyNot(p, n) == "" }) {
-		return false // no host need be asked
+	better := func(node string) bool {
+		how, _ := d.groups.near(p, node)
+		return how != afterOneFailure
+	}
+	candidate := func(node string) bool { return better(node) && d.placement.whyNot(p, node) == "" }
+	if !slices.ContainsFunc(d.placement.nodes, candidate) {
+		return false // without asking any host
 	}
 	where, ok := d.placement.best(p)
 	return ok && better(where)
 }
 
-// separate takes the replica of p from its host, so that the next decision gives it to a better
-// one. Only one guest of a group is without a replica for that at a time.
+// separate drops p's replica, so that the next decision can assign a better backup host. It waits while another guest
+// of the group is between replicas.
 func (d *decider) separate(p Protection) decision {
 	if d.groups.other(p, "", "") != "" {
 		return decision{why: d.protectedReason(p), separating: true}
 	}
 	where, _ := d.placement.choose(p)
-	between := seat{group: p.AntiAffinity}
+	between := groupKey{group: p.AntiAffinity}
 	d.groups[between] = append(d.groups[between], p.Domain)
 	_, other := d.groups.near(p, p.Backup)
-	return propose(p, Command{Kind: GoSolo, Cause: fmt.Sprintf("moving the replica to %s, because a failover to %s would put the guest next to %s of anti-affinity group %s", where, p.Backup, other, p.AntiAffinity)})
+	cause := fmt.Sprintf("moving the replica to %s, because a failover to %s would put the guest next to %s of "+
+		"anti-affinity group %s", where, p.Backup, other, p.AntiAffinity)
+	return propose(p, Command{Kind: GoSolo, Cause: cause})
 }
 
-// reportTogether returns the event for a guest that has come together with another one of its group, or apart again; else no command.
+// reportTogether returns the command that updates Protection.Together, or a zero Command if it is up to date.
 func (d *decider) reportTogether(p Protection) Command {
 	switch now := d.groups.describe(p); now {
 	case p.Together:

@@ -130,7 +130,7 @@ func drain(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, nil
 	}
 	if !n.Reported {
-		s.overruled(n.Name)
+		s.clearReportDrains(n.Name)
 	}
 	s.Nodes = with(s.Nodes, n.Name, n)
 	return Event{Node: n.Name}, true, nil

@@ -1,27 +1,28 @@
 package core
 
-// traits are what the cluster has to know of a kind of command. A new kind is one row here, and the function that it names.
+// traits describe how the cluster handles one kind of command. To add a kind, add a row to commands and write the
+// function that the row names.
 type traits struct {
 	apply handler
-	step  step // instead of apply: the command moves a protection to another phase, or to none
+	step  step // used instead of apply for commands that can change a protection's phase
 
-	// urgency orders what Decide proposes, the smallest first. 0: Decide does not propose it.
+	// urgency sorts the commands that Decide returns, lowest first. It is zero for those that Decide never returns.
 	urgency int
 
-	// newOwner says that the command decides which host may run a guest.
+	// newOwner means that the command decides which host may run a guest.
 	newOwner bool
 
-	// since is the level from which on hosts understand the command (Since). 0: the first release does.
+	// since is the lowest level that understands the command (see Since). Zero means the first release.
 	since int
 }
 
-// handler makes a command part of the state. Without a change there is no event.
+// handler applies a command to the state. Its event is recorded only if changed is true.
 type handler func(s *State, c Command) (e Event, changed bool, err error)
 
-// commands are all there are.
+// commands lists every kind of command.
 var commands map[Kind]traits
 
-func init() { // a table that is initialized with its declaration must not name functions that read it
+func init() { // a variable initializer would be an initialization cycle, because some handlers read the table
 	commands = map[Kind]traits{
 		// Nodes, users and managers.
 		RegisterNode:   {apply: register},
@@ -41,40 +42,54 @@ func init() { // a table that is initialized with its declaration must not name 
 		RemoveUser:     {apply: changeUser},
 		AlarmsTold:     {apply: noteAlarms, since: 2},
 
-		// Orders about a guest.
+		// An operator's requests for a guest.
 		Protect:      {apply: always(protect)},
 		Unprotect:    {apply: always(unprotect)},
-		RestoreState: {apply: always(reinstate), newOwner: true},
+		RestoreState: {apply: always(restoreState), newOwner: true},
 		WantMode:     {apply: ofGuest(changeMode)},
 		SetMode:      {apply: ofGuest(changeMode)},
 		Change:       {apply: ofGuest(changeOptions)},
 
-		// The phases of its protection.
-		Assign:         {step: step{from: []Phase{Solo}, to: Syncing, raises: true, change: assign}, urgency: 12},
-		Synced:         {step: step{from: []Phase{Syncing}, to: Protected, change: synced}},
-		GoSolo:         {step: step{from: []Phase{Syncing, Protected}, to: Solo, raises: true, change: goSolo}, urgency: 3},
-		FailOver:       {step: step{from: []Phase{Protected}, to: Recovering, raises: true, change: failOver}, urgency: 1, newOwner: true},
-		Move:           {step: step{from: []Phase{Protected}, to: Protected, change: move}, urgency: 11},
-		MoveTo:         {step: step{from: []Phase{Protected}, to: Solo, raises: true, change: moveTo}, since: 4},
+		// Changes of a protection's phase.
+		Assign: {urgency: 12, step: step{from: []Phase{Solo}, to: Syncing, raises: true, change: assign}},
+		Synced: {step: step{from: []Phase{Syncing}, to: Protected, change: synced}},
+		GoSolo: {urgency: 3, step: step{from: []Phase{Syncing, Protected}, to: Solo, raises: true, change: goSolo}},
+		FailOver: {urgency: 1, newOwner: true, step: step{
+			from: []Phase{Protected}, to: Recovering, raises: true, change: failOver,
+		}},
+		Move:           {urgency: 11, step: step{from: []Phase{Protected}, to: Protected, change: move}},
+		MoveTo:         {since: 4, step: step{from: []Phase{Protected}, to: Solo, raises: true, change: moveTo}},
 		MoveFailed:     {step: step{from: []Phase{Protected}, to: Protected, change: moveFailed}},
 		Degraded:       {step: step{from: []Phase{Protected}, to: Protected, change: degraded}},
 		FullyProtected: {step: step{from: []Phase{Protected}, to: Protected, change: fullyProtected}},
 		Restored:       {step: step{from: []Phase{Recovering, Lost}, to: Solo, change: restored}},
-		GiveBack:       {step: step{from: []Phase{Recovering, Lost}, to: Recovering, raises: true, change: giveBack}, urgency: 2, newOwner: true},
-		MarkLost:       {step: step{from: []Phase{Solo, Syncing, Recovering, Protected}, to: Lost, raises: true, change: markLost}, urgency: 4},
-		Restart:        {step: step{from: []Phase{Lost}, to: Recovering, raises: true, change: restart}, urgency: 5, newOwner: true},
-		BootSpare:      {step: step{from: []Phase{Lost, Off}, to: Recovering, raises: true, change: bootSpare}, newOwner: true, since: 2},
-		ShutDown:       {step: step{from: []Phase{Solo, Syncing, Protected, Recovering}, to: Off, raises: true, change: shutDown}, since: 4},
-		Start:          {step: step{from: []Phase{Off}, to: Recovering, raises: true, change: start}, urgency: 5, since: 4},
-		Started:        {step: step{from: []Phase{Off}, to: Solo, change: started}, since: 4},
+		GiveBack: {urgency: 2, newOwner: true, step: step{
+			from: []Phase{Recovering, Lost}, to: Recovering, raises: true, change: giveBack,
+		}},
+		MarkLost: {urgency: 4, step: step{
+			from: []Phase{Solo, Syncing, Recovering, Protected}, to: Lost, raises: true, change: markLost,
+		}},
+		Restart: {urgency: 5, newOwner: true, step: step{
+			from: []Phase{Lost}, to: Recovering, raises: true, change: restart,
+		}},
+		BootSpare: {newOwner: true, since: 2, step: step{
+			from: []Phase{Lost, Off}, to: Recovering, raises: true, change: bootSpare,
+		}},
+		ShutDown: {since: 4, step: step{
+			from: []Phase{Solo, Syncing, Protected, Recovering}, to: Off, raises: true, change: shutDown,
+		}},
+		Start:   {urgency: 5, since: 4, step: step{from: []Phase{Off}, to: Recovering, raises: true, change: start}},
+		Started: {since: 4, step: step{from: []Phase{Off}, to: Solo, change: started}},
 
 		// Timelines.
-		Released:     {apply: released, urgency: 1, since: 5},
-		Diverged:     {apply: diverged, since: 5},
-		CopyChosen:   {apply: ofGuest(copyChosen), urgency: 5, since: 5},
-		CopySwitched: {step: step{from: []Phase{Lost, Off}, to: Recovering, raises: true, change: copySwitched}, urgency: 5, newOwner: true, since: 5},
+		Released:   {apply: released, urgency: 1, since: 5},
+		Diverged:   {apply: diverged, since: 5},
+		CopyChosen: {apply: ofGuest(copyChosen), urgency: 5, since: 5},
+		CopySwitched: {urgency: 5, newOwner: true, since: 5, step: step{
+			from: []Phase{Lost, Off}, to: Recovering, raises: true, change: copySwitched,
+		}},
 
-		// What hosts report of it.
+		// Reports about a guest.
 		SpareGone:         {apply: ofGuest(spareGone), since: 2},
 		SpareFound:        {apply: ofGuest(spareFound), since: 3},
 		DisksOlder:        {apply: noteDisks, since: 4},
@@ -120,13 +135,13 @@ func init() { // a table that is initialized with its declaration must not name 
 		ScaleBusy:      {apply: always(scale), since: 2},
 		ScaleRemove:    {apply: always(scale), since: 2},
 
-		Ask: {urgency: 13}, // a question to the leader, which is never proposed
+		Ask: {urgency: 13}, // a query for the leader, which is never proposed
 	}
-	enterLevels()
+	registerLevels()
 }
 
-// enterLevels adds the levels of all kinds to Since.
-func enterLevels() {
+// registerLevels adds the levels of all kinds to Since.
+func registerLevels() {
 	for k, t := range commands {
 		if t.since > 0 {
 			Since["Kind="+string(k)] = t.since
@@ -134,10 +149,11 @@ func enterLevels() {
 	}
 }
 
-// NewOwner says that commands of this kind decide which host may run a guest. Before one is proposed, the old owner's lease is withheld.
+// NewOwner reports whether commands of this kind decide which host may run a guest. The leader withholds the old
+// owner's lease before it proposes one.
 func (k Kind) NewOwner() bool { return commands[k].newOwner }
 
-// always is for commands that change something unless they are refused.
+// always adapts a handler whose command records an event whenever it succeeds.
 func always(apply func(*State, Command) (Event, error)) handler {
 	return func(s *State, c Command) (Event, bool, error) {
 		e, err := apply(s, c)
@@ -145,7 +161,8 @@ func always(apply func(*State, Command) (Event, error)) handler {
 	}
 }
 
-// ofGuest is for commands that change the protection of one guest without a new phase. p is a copy, and is stored afterwards.
+// ofGuest adapts a handler that changes one protection, but not its phase. It checks the command's generation, passes a
+// copy of the protection to change, and stores the result.
 func ofGuest(change func(s *State, p *Protection, c Command) (e Event, changed bool, err error)) handler {
 	return func(s *State, c Command) (Event, bool, error) {
 		p, err := current(*s, c)
@@ -153,13 +170,13 @@ func ofGuest(change func(s *State, p *Protection, c Command) (e Event, changed b
 			return Event{}, false, err
 		}
 		e, changed, err := change(s, &p, c)
-		s.Protections = with(s.Protections, p.Domain, p) // Apply drops the state after an error
+		s.Protections = with(s.Protections, p.Domain, p) // Apply discards the state after an error
 		e.Domain, e.Generation = p.Domain, p.Generation
 		return e, changed, err
 	}
 }
 
-// silently is for commands that leave no event.
+// silently adapts a handler whose command never records an event.
 func silently(apply func(*State, Command) error) handler {
 	return func(s *State, c Command) (Event, bool, error) { return Event{}, false, apply(s, c) }
 }

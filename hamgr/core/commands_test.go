@@ -26,7 +26,7 @@ func TestNewCommand(t *testing.T) {
 		p.Pinned = c.Backup
 		return Event{Target: c.Backup}, true, nil
 	})}
-	enterLevels()
+	registerLevels()
 
 	if err := s.Understood(c); !errors.Is(err, ErrOlderHost) {
 		t.Errorf("hosts of the level before understand it: %v", err)

@@ -123,7 +123,7 @@ func (d *decider) afterFailure(p *Protection) decision {
 	switch {
 	case p.Phase == Off: // nothing runs
 	case primary.dead && p.Phase == Protected && !replicaGone:
-		return d.inTurn(*p, d.failOver(*p))
+		return d.afterDependencies(*p, d.failOver(*p))
 	case primary.dead:
 		return d.withoutReplica(*p)
 	case backup.dead && d.view.sinceHeartbeat(p.Primary) >= justHeard:
@@ -212,9 +212,9 @@ func (d *decider) maintain(p Protection) (next decision) {
 	case Recovering:
 		next = recovering(p)
 	case Lost:
-		next = d.inTurn(p, d.lost(p))
+		next = d.afterDependencies(p, d.lost(p))
 	case Off:
-		next = d.inTurn(p, d.off(p))
+		next = d.afterDependencies(p, d.off(p))
 	}
 	if next.Kind == "" && !next.separating {
 		next.Command = d.reportTogether(p)
@@ -274,7 +274,7 @@ func (d *decider) protected(p Protection) decision {
 		return propose(p, Command{Kind: GoSolo, Cause: cause})
 	}
 	primary := d.host(p.Primary)
-	canMove := d.view.alive(p.Backup) && !within(backoff, p.MoveFailedAt, d.view.Now)
+	canMove := d.view.alive(p.Backup) && !within(refusalBackoff, p.MoveFailedAt, d.view.Now)
 	switch {
 	case primary.Leaving && canMove: // there is no time for a better replica
 		return d.evacuate(p, p.Primary+" is shutting down")

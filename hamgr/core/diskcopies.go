@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// CopyRole says whether a guest has run from a copy of its disks.
+// CopyRole says whether a guest has ever run from a copy of its disks.
 type CopyRole string
 
 // The roles.
 const (
-	RolePrimary CopyRole = "primary" // the guest runs or ran from it
-	RoleReplica CopyRole = "replica" // it never did
+	RolePrimary CopyRole = "primary" // the guest runs or has run from it
+	RoleReplica CopyRole = "replica" // the guest has never run from it
 )
 
-// CopyState says what a copy of a guest's disks is good for.
+// CopyState says whether a copy of a guest's disks can be booted, and what it may lack.
 type CopyState string
 
-// The states. Only an up-to-date copy is booted automatically. An outdated or unclean one needs an operator's order,
+// The states. Only an up-to-date copy is booted automatically. An outdated or unclean one needs an operator's command,
 // and the others are never booted.
 const (
 	CopyInconsistent CopyState = "inconsistent" // the initial copy or a resync is unfinished
@@ -68,7 +68,8 @@ func (s State) DiskCopies(name, uuid string) []DiskCopy {
 	if e.UUID != uuid || uuid == "" {
 		return nil
 	}
-	last := DiskCopy{Host: e.Primary, Role: RolePrimary, State: CopyUpToDate, Position: Position{Generation: e.Generation}}
+	last := DiskCopy{Host: e.Primary, Role: RolePrimary, State: CopyUpToDate}
+	last.Position.Generation = e.Generation
 	if e.Lost {
 		last.State = CopyUnknown
 	}

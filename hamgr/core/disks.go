@@ -1,9 +1,11 @@
 package core
 
-// A guest goes back in time when its definition names other disks than those from which it ran last: a tool for configurations may have defined it anew. Its hosts
-// notice that (domain.LookAtDisks), and no copy with what the guest lacks then is removed (protocol.Superseded).
+// A guest is rolled back when its definition names other disks than the ones that it last ran from, for example because
+// a configuration management tool has redefined it. Its hosts detect this and report DisksOlder. From then on, no copy
+// that has writes which the guest lacks may be deleted (protocol.Superseded).
 
-// DisksSince is Protection.DisksSince for a guest that is about to be protected. same says that it runs from the disks that it had last.
+// DisksSince returns the initial Protection.DisksSince for a guest that is about to be protected. same means that the
+// guest runs from the disks that it had at the end of its previous protection.
 func (s State) DisksSince(domain, uuid string, same bool) uint64 {
 	if !s.KnowsDisks() {
 		return 0
@@ -14,11 +16,12 @@ func (s State) DisksSince(domain, uuid string, same bool) uint64 {
 	return s.GenerationFloor + 1
 }
 
-// KnowsDisks says that all nodes understand what is noted about disks.
+// KnowsDisks reports whether all nodes understand DisksSince, DisksOlder and the related fields.
 func (s State) KnowsDisks() bool { return s.Level() >= Since["Protection.disks_since"] }
 
-// noteDisks keeps how a guest goes back in time, or will at its next start. LeavesNewer says that it has been started so: what it had before stays.
-// That also concerns a guest whose protection is over, on any host.
+// noteDisks applies DisksOlder and DisksNewest. It records that a guest has been rolled back, or will be at its next
+// start. With LeavesNewer the guest has already started, so its existing copies are protected from deletion. The
+// command also applies to a guest whose protection has ended, and may then come from any host.
 func noteDisks(s *State, c Command) (Event, bool, error) {
 	text, node := c.Cause, ""
 	if c.Kind == DisksNewest {
@@ -29,7 +32,8 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	}
 	if e := s.Ended[c.Domain]; s.Protections[c.Domain].UUID == "" && e.UUID != "" && e.Generation == c.Generation {
 		changed := e.OlderDisks != text
-		if e.OlderDisks, e.OlderOn = text, node; text == "" {
+		e.OlderDisks, e.OlderOn = text, node
+		if text == "" {
 			e.OlderOn = ""
 		}
 		if c.LeavesNewer && e.DisksSince <= e.Generation {
@@ -43,10 +47,11 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, err
 	}
 	changed := p.OlderDisks != text
-	if changed && text == "" { // the older disks may have been their reason
+	if changed && text == "" { // hosts may have refused the guest because of the older disks
 		p.forgetRefusals()
 	}
-	if p.OlderDisks = text; c.LeavesNewer {
+	p.OlderDisks = text
+	if c.LeavesNewer {
 		p.DisksSince = p.Generation
 	}
 	s.Protections = with(s.Protections, p.Domain, p)

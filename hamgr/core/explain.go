@@ -59,7 +59,7 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
-		e.IfDead = append(e.IfDead, ifDead(s, v, n).of(domain))
+		e.IfDead = append(e.IfDead, forecastFailure(s, v, n).forGuest(domain))
 	}
 	if p.Phase != Solo {
 		e.Unfit = unfit(s, v, p)

@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// A forecast runs Decide and Apply on a copy of the state, as if a host had died.
+// A forecast predicts the effect of a node's failure, by running Decide and Apply on a copy of the state.
 
-// Death is what would happen to the guest if a node lost its power now.
+// Death describes what would happen to a guest if a node lost power now.
 type Death struct {
 	Node    string `json:"node"`
 	Outcome string `json:"outcome"`
 	Backup  string `json:"backup,omitempty"` // the node that would get a new replica
-	// Survives says that the guest would go on to serve, with all that anybody was told.
+	// Survives means that the guest would keep serving, and would lose nothing that it has acknowledged.
 	Survives bool `json:"survives"`
 }
 
-// HostDeath is what would become of guests if a node lost its power now.
+// HostDeath describes what would happen to all affected guests if a node lost power now.
 type HostDeath struct {
 	Node   string       `json:"node"`
 	Guests []GuestDeath `json:"guests"`
 }
 
-// GuestDeath is Death of one guest, in a list of many.
+// GuestDeath is one guest's entry in a HostDeath. Its fields are those of Death.
 type GuestDeath struct {
 	Domain   string `json:"domain"`
 	Outcome  string `json:"outcome"`
@@ -32,7 +32,7 @@ type GuestDeath struct {
 	Survives bool   `json:"survives"`
 }
 
-// without is v as it will be seen once node has been dead for long enough.
+// without returns v as it will be once node has been down for longer than all timeouts.
 func (v View) without(node string) View {
 	out := v
 	out.forecast = true
@@ -48,7 +48,7 @@ func (v View) without(node string) View {
 		}
 		return v.HostSilence(n)
 	}
-	out.Unfit = func(p Protection, n string) (string, bool) { // who was not asked is hoped to fit
+	out.Unfit = func(p Protection, n string) (string, bool) { // a host that was not asked counts as fit
 		why, _ := v.unfit(p, n)
 		return why, true
 	}
@@ -57,31 +57,32 @@ func (v View) without(node string) View {
 	return out
 }
 
-// future is what the leader's decisions make of the state after a death.
-type future struct {
-	node      string // that has died
+// forecast is the result of simulating the leader's decisions after a node's failure.
+type forecast struct {
+	node      string // the failed node
 	before    State
 	after     State
-	groups    groups          // after it
-	anew      map[string]bool // guests that were restarted without their memory
-	undecided string          // why nothing can be decided
+	groups    groups          // the anti-affinity groups in after
+	rebooted  map[string]bool // the guests that were restarted and lost their memory
+	undecided string          // why the cluster could not decide anything; empty if it could
 }
 
-// ifDead plays the leader's decisions after a death, round by round. All guests count for each: their replicas take the same memory.
-func ifDead(s State, v View, node string) future {
-	f := future{node: node, before: s, anew: map[string]bool{}}
+// forecastFailure simulates a few rounds of decisions after node has failed, and assumes that every restore succeeds.
+// It includes all guests, because their new replicas compete for the same memory.
+func forecastFailure(s State, v View, node string) forecast {
+	f := forecast{node: node, before: s, rebooted: map[string]bool{}}
 	v = v.without(node)
-	f.undecided = undecided(s, v, node)
+	f.undecided = whyNoDecisions(s, v, node)
 	s.Protections = maps.Clone(s.Protections)
 	for round, done := 0, false; round < 4 && !done && f.undecided == ""; round++ {
 		done = true
 		for _, c := range Decide(s, v) {
-			if c.Domain == "" || c.Kind == Ask || c.Kind.onlyReports() || !applyHere(&s, c) {
+			if c.Domain == "" || c.Kind == Ask || c.Kind.onlyReports() || !applyInPlace(&s, c) {
 				continue
 			}
-			done, f.anew[c.Domain] = false, f.anew[c.Domain] || c.Kind == Restart
+			done, f.rebooted[c.Domain] = false, f.rebooted[c.Domain] || c.Kind == Restart
 			if p := s.Protections[c.Domain]; p.Phase == Recovering {
-				applyHere(&s, Command{Kind: Restored, Domain: c.Domain, Generation: p.Generation})
+				applyInPlace(&s, Command{Kind: Restored, Domain: c.Domain, Generation: p.Generation})
 			}
 		}
 	}
@@ -89,8 +90,9 @@ func ifDead(s State, v View, node string) future {
 	return f
 }
 
-// applyHere is Apply for a state that nobody else reads: a copy of all guests for each command would take seconds where there are hundreds.
-func applyHere(s *State, c Command) bool {
+// applyInPlace is like Apply, but modifies s.Protections, which must not be shared. Apply copies that map for every
+// command, which would take seconds with hundreds of guests. It reports whether the command succeeded.
+func applyInPlace(s *State, c Command) bool {
 	p, known := s.Protections[c.Domain]
 	if !known || commands[c.Kind].step.change == nil {
 		return Apply(s, s.Index+1, c) == nil
@@ -104,25 +106,27 @@ func applyHere(s *State, c Command) bool {
 	return true
 }
 
-// of is what becomes of one guest.
-func (f future) of(domain string) Death {
+// forGuest returns the outcome for one guest.
+func (f forecast) forGuest(domain string) Death {
 	before, after := f.before.Protections[domain], f.after.Protections[domain]
 	if before.Phase == Off {
-		return before.whileOff(f.node)
+		return before.deathWhileOff(f.node)
 	}
 	d := Death{Node: f.node}
 	if f.undecided != "" {
-		d.Outcome = "no failover is possible: " + f.undecided + standstill(before, f.node)
-		d.Survives = standstill(before, f.node) == runsOn
+		d.Outcome = "no failover is possible: " + f.undecided + outcomeWithoutDecisions(before, f.node)
+		d.Survives = outcomeWithoutDecisions(before, f.node) == keepsRunning
 		return d
 	}
-	d.Outcome = outcome(before, after, f.node)
-	if other := f.groups.other(after, after.Primary, ""); other != "" && after.Phase != Lost && after.Primary != f.node {
+	d.Outcome = describeOutcome(before, after, f.node)
+	stopped := after.Phase == Lost || after.Primary == f.node
+	if other := f.groups.other(after, after.Primary, ""); other != "" && !stopped {
 		d.Outcome += fmt.Sprintf("; %s of its anti-affinity group runs there too", other)
 	}
-	d.Survives = before.Phase != Lost && after.Phase != Lost && (f.node != before.Primary || after.Primary != before.Primary)
-	if f.anew[domain] && before.Phase != Lost {
-		d.Outcome = fmt.Sprintf("its memory is lost; restarted on %s%s", after.Primary, again(after))
+	lost := before.Phase == Lost || after.Phase == Lost
+	d.Survives = !lost && (f.node != before.Primary || after.Primary != before.Primary)
+	if f.rebooted[domain] && before.Phase != Lost {
+		d.Outcome = fmt.Sprintf("its memory is lost; restarted on %s%s", after.Primary, newReplicaClause(after))
 		d.Survives = false
 	}
 	if after.Backup != before.Backup {
@@ -131,16 +135,17 @@ func (f future) of(domain string) Death {
 	return d
 }
 
-// IfHostsDie says for each node what would become of the guests that run or have a replica there, if it died now. Where nothing could be
-// decided then, that is said of all guests.
+// IfHostsDie forecasts, for each node, what its failure would do to the guests that run or have a replica there. If the
+// failure would keep the cluster from deciding anything, the node's entry lists all guests that are not off.
 func IfHostsDie(s State, v View) []HostDeath {
 	list := make([]HostDeath, 0, len(s.Nodes))
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
-		f, host := ifDead(s, v, n), HostDeath{Node: n, Guests: []GuestDeath{}}
+		f, host := forecastFailure(s, v, n), HostDeath{Node: n, Guests: []GuestDeath{}}
 		for _, domain := range slices.Sorted(maps.Keys(s.Protections)) {
-			if p := s.Protections[domain]; p.Primary == n || p.Backup == n || f.undecided != "" && p.Phase != Off {
-				d := f.of(domain)
-				host.Guests = append(host.Guests, GuestDeath{Domain: domain, Outcome: d.Outcome, Backup: d.Backup, Survives: d.Survives})
+			p := s.Protections[domain]
+			if p.Primary == n || p.Backup == n || f.undecided != "" && p.Phase != Off {
+				d := f.forGuest(domain)
+				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives})
 			}
 		}
 		list = append(list, host)
@@ -148,8 +153,9 @@ func IfHostsDie(s State, v View) []HostDeath {
 	return list
 }
 
-// undecided says why nothing could be decided once node is dead: too few managers are alive, or the one that decides hears no other host.
-func undecided(s State, v View, node string) string {
+// whyNoDecisions says why the cluster could not decide anything in the view v, in which node is down. Either the quorum
+// is lost, or the leader would consider itself isolated. The result is empty if decisions are possible.
+func whyNoDecisions(s State, v View, node string) string {
 	alive := 0
 	for _, m := range s.Voters() {
 		if slices.Contains(v.Alive, m) {
@@ -157,17 +163,20 @@ func undecided(s State, v View, node string) string {
 		}
 	}
 	if len(s.Managers) > 0 && alive < Majority(len(s.Managers)) {
-		return fmt.Sprintf("%d of %d managers would be alive (quorum %d)", alive, len(s.Managers), Majority(len(s.Managers)))
+		return fmt.Sprintf("%d of %d managers would be alive (quorum %d)",
+			alive, len(s.Managers), Majority(len(s.Managers)))
 	}
-	hears := v.Self == "" || !v.Isolated && slices.ContainsFunc(slices.Collect(maps.Keys(s.Nodes)), func(n string) bool { return n != v.Self && v.HostSilence(n) == 0 })
-	if hears || v.Self == node {
+	reachable := func(n string) bool { return n != v.Self && v.HostSilence(n) == 0 }
+	connected := v.Self == "" || !v.Isolated && slices.ContainsFunc(slices.Collect(maps.Keys(s.Nodes)), reachable)
+	if connected || v.Self == node {
 		return ""
 	}
 	return v.Self + " would receive no heartbeats, and would consider itself isolated"
 }
 
-// standstill is what becomes of a guest while nothing can be decided. Its output needs commits, or a lease, or neither.
-func standstill(p Protection, node string) string {
+// outcomeWithoutDecisions returns a clause for what happens to a guest if node fails and the cluster cannot decide.
+// That depends on whether the guest's output needs commits from the backup host, a lease, or neither.
+func outcomeWithoutDecisions(p Protection, node string) string {
 	buffered := p.Phase == Protected && p.buffersOutput()
 	gated := p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo
 	leased := gated && !buffered && !p.Function
@@ -179,37 +188,39 @@ func standstill(p Protection, node string) string {
 	case leased || buffered && node == p.Backup:
 		return "; the guest keeps running, but is unreachable"
 	}
-	return runsOn
+	return keepsRunning
 }
 
-const runsOn = "; the guest keeps running"
+const keepsRunning = "; the guest keeps running"
 
-func again(after Protection) string {
+func newReplicaClause(after Protection) string {
 	if after.Backup == "" {
 		return "; no other host could take a new replica"
 	}
 	return fmt.Sprintf("; then protected again on %s", after.Backup)
 }
 
-func outcome(before, after Protection, node string) string {
-	again := again(after)
+func describeOutcome(before, after Protection, node string) string {
+	reprotection := newReplicaClause(after)
 	switch {
 	case before.Phase == Lost:
 		return "it is already lost"
 	case after.SpareAdvice() != "":
-		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s", after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning())
+		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s",
+			after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning())
 	case after.Phase == Lost:
 		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
 	case after.Primary != before.Primary && before.Mode == Checkpoint:
-		return fmt.Sprintf("continues on %s from its last checkpoint; changes that clients saw after it may be rolled back%s", after.Primary, again)
+		return fmt.Sprintf("continues on %s from its last checkpoint; changes that clients saw after it may be "+
+			"rolled back%s", after.Primary, reprotection)
 	case after.Primary != before.Primary && before.Mode == ModeRestart:
-		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, again)
+		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, reprotection)
 	case after.Primary != before.Primary:
-		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, again)
+		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, reprotection)
 	case node == before.Primary:
 		return "no failover is possible: its other host is also down"
 	case node == before.Backup:
-		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, again)
+		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, reprotection)
 	}
 	return "not affected"
 }

@@ -10,7 +10,7 @@ import (
 // events that an operator looks for afterwards are therefore also copied to State.Failures or State.Moves. There are
 // two lists so that planned moves cannot push out a failure.
 
-// memorable are the kinds of events that outlive routine events.
+// memorable lists the kinds of events that are kept in the long-term history.
 var memorable = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState}
 
 // WithHistory returns the command as the leader proposes it. The flag that keeps its event is left out while any

@@ -6,12 +6,13 @@ import (
 	"slices"
 )
 
-// A guest never returns to its home by itself: each move is a risk, and an operator chooses its time.
+// A guest's "home" is its preferred host. A guest never moves back there automatically, because every move is a risk
+// whose timing an operator should choose.
 
-// HomeHost is where the guest belongs; empty: anywhere.
+// HomeHost returns the guest's preferred host, or "" if it has none.
 func (p Protection) HomeHost() string { return cmp.Or(p.Prefer, p.Home) }
 
-// AsHome is the host for Order.Home or Command.Home, or "" while an older hamgr is in the cluster.
+// AsHome returns host as the value for Order.Home or Command.Home, or "" while any node is too old for these fields.
 func (s State) AsHome(host string) string {
 	if s.Level() < Since["Command.home"] {
 		return ""
@@ -19,21 +20,23 @@ func (s State) AsHome(host string) string {
 	return host
 }
 
-// evacuate moves a guest off its host. One that an earlier release has protected has that host as its home from now on.
+// evacuate moves a guest off its host. If an earlier release protected the guest and recorded no preferred host, the
+// host that it leaves becomes the preferred one.
 func (d *decider) evacuate(p Protection, cause string) decision {
 	return propose(p, Command{Kind: Move, Cause: cause, Home: d.state.AsHome(cmp.Or(p.Home, p.Primary))})
 }
 
-// Homecoming is the move of a guest to its home.
+// Homecoming is a planned move of a guest to its preferred host.
 type Homecoming struct {
 	Domain  string `json:"domain"`
 	From    string `json:"from"`
 	To      string `json:"to"`
-	Reboots bool   `json:"may_reboot,omitempty"` // it is in mode restart, and QEMU may be unable to migrate it
-	Stays   string `json:"stays,omitempty"`      // why it does not move
+	Reboots bool   `json:"may_reboot,omitempty"` // in restart mode, QEMU may be unable to live-migrate the guest
+	Stays   string `json:"stays,omitempty"`      // why the guest cannot move; empty if it can
 }
 
-// Balance lists the guests that are away from home, in the order of guests. usable says which hosts can take one.
+// Balance plans a move for each guest that is not on its preferred host, in the order of guests. usable reports whether
+// a host can take guests.
 func Balance(guests []Protection, usable func(host string) bool) []Homecoming {
 	return BalanceExcept(guests, usable, nil)
 }
@@ -43,17 +46,21 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 	list, moves := []Homecoming{}, map[string]string{}
 	for _, p := range guests {
 		if home := p.HomeHost(); home != "" && home != p.Primary {
-			h := Homecoming{Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart, Stays: p.whyAway(usable)}
-			h.Stays = cmp.Or(h.Stays, refused[p.Domain])
-			if list = append(list, h); h.Stays == "" {
+			h := Homecoming{
+				Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart,
+				Stays: cmp.Or(p.whyNotHome(usable), refused[p.Domain]),
+			}
+			list = append(list, h)
+			if h.Stays == "" {
 				moves[p.Domain] = home
 			}
 		}
 	}
-	for i, h := range list {
+	for i, h := range list { // cancel the moves that would violate an anti-affinity group
 		p := guests[slices.IndexFunc(guests, func(p Protection) bool { return p.Domain == h.Domain })]
 		near := slices.IndexFunc(guests, func(o Protection) bool {
-			return o.Domain != p.Domain && o.AntiAffinity == p.AntiAffinity && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
+			sameGroup := o.Domain != p.Domain && o.AntiAffinity == p.AntiAffinity
+			return sameGroup && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
 		})
 		if h.Stays == "" && p.AntiAffinity != "" && near >= 0 {
 			list[i].Stays = fmt.Sprintf("%s of its anti-affinity group would be on the same host", guests[near].Domain)
@@ -63,7 +70,8 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 	return list
 }
 
-func (p Protection) whyAway(usable func(host string) bool) string {
+// whyNotHome says why the guest cannot move to its preferred host now, or returns "" if it can.
+func (p Protection) whyNotHome(usable func(host string) bool) string {
 	switch home := p.HomeHost(); {
 	case !usable(home):
 		return home + " is down or drained"

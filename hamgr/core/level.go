@@ -9,41 +9,47 @@ import (
 	"strings"
 )
 
-// Since is what nodes of the first release do not understand of a command, with the level that is needed:
+// Since lists the parts of commands that the first release does not understand, with the level that each requires. All
+// additions of one release share a level, and the next release uses the next one. The keys have three forms:
 //
-//	"Options.epoch_ns"                a field, by its type and its name in JSON
-//	"Kind=changed", "Mode=buffer"     a value of a type of this package; commands has those of Kind
-//	"Request.epoch_ms"                an option of a request to the API, which an older leader would ignore
+//	"Options.epoch_ns"                a field, by its type and its JSON name
+//	"Kind=changed", "Mode=buffer"     a value of a type in this package; those of Kind are added from commands
+//	"Request.epoch_ms"                an option of an API request, which an older leader would ignore
 //
-// All that one release adds has the same level; what comes after it has the next one.
-//
-// A node that skips a command, or an option of it, has another state than the others from then on. So a command is proposed only
-// when all nodes understand it (State.Understood). How it is applied never depends on levels.
+// A node that skipped a command or one of its fields would diverge from the others. A command is therefore proposed
+// only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
 	"Command.keep": 5,
 
 	"Protection.huge_pages": 5, "HugePages.2m": 5, "HugePages.1g": 5,
 
 	"Protection.function": 2,
-	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2, "ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,
-	"ScaleGroup.name": 2, "ScaleGroup.members": 2, "ScaleGroup.serve": 2, "ScaleGroup.slots": 2, "ScaleGroup.before": 2, "ScaleGroup.heard": 2,
-	"ScaleGroup.announced": 2, "ScaleGroup.client_side": 2, "ScaleGroup.watch_ns": 2, "ScaleGroup.least": 2, "ScaleGroup.most": 2,
-	"ScaleGroup.replacing": 2, "ScaleGroup.deadline": 2, "ScaleGroup.version": 2, "ScaleGroup.since": 2, "ScaleGroup.reason": 2,
-	"ScaleMember.domain": 2, "ScaleMember.uuid": 2, "ScaleMember.node": 2, "ScaleMember.macs": 2, "ScaleMember.own": 2, "ScaleMember.phase": 2,
-	"ScaleMember.since": 2, "ScaleMember.draining": 2, "ScaleMember.leaving": 2, "ScaleMember.missing": 2, "ScaleMember.load": 2, "MemberLoad=busy": 2, "MemberLoad=idle": 2,
+	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2,
+	"ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,
+	"ScaleGroup.name": 2, "ScaleGroup.members": 2, "ScaleGroup.serve": 2, "ScaleGroup.slots": 2, "ScaleGroup.before": 2,
+	"ScaleGroup.heard": 2, "ScaleGroup.announced": 2, "ScaleGroup.client_side": 2, "ScaleGroup.watch_ns": 2,
+	"ScaleGroup.least": 2, "ScaleGroup.most": 2, "ScaleGroup.replacing": 2, "ScaleGroup.deadline": 2,
+	"ScaleGroup.version": 2, "ScaleGroup.since": 2, "ScaleGroup.reason": 2,
+	"ScaleMember.domain": 2, "ScaleMember.uuid": 2, "ScaleMember.node": 2, "ScaleMember.macs": 2, "ScaleMember.own": 2,
+	"ScaleMember.phase": 2, "ScaleMember.since": 2, "ScaleMember.draining": 2, "ScaleMember.leaving": 2,
+	"ScaleMember.missing": 2, "ScaleMember.load": 2, "MemberLoad=busy": 2, "MemberLoad=idle": 2,
 	"Node.witness": 2, "Node.silent": 2,
 	"Command.alarms": 2,
-	"Command.report": 2, "Report.host": 2, "Report.type": 2, "Report.monitor": 2, "Report.id": 2, "Report.time": 2, "Report.taken": 2, "Report.over": 2, "Report.drains": 2, "Node.reported": 2,
+	"Command.report": 2, "Report.host": 2, "Report.type": 2, "Report.monitor": 2, "Report.id": 2, "Report.time": 2,
+	"Report.taken": 2, "Report.over": 2, "Report.drains": 2, "Node.reported": 2,
 	"Mode=restart":     2,
-	"Protection.spare": 2, "Protection.newest_disks": 2, "Spare.node": 2, "Spare.of": 2, "Spare.ran": 2, "Request.lose_newer_writes": 2,
-	"Spare.unclean": 5,
-	"Command.spare": 3, "Spare.not_booted": 3,
+	"Protection.spare": 2, "Protection.newest_disks": 2, "Spare.node": 2, "Spare.of": 2, "Spare.ran": 2,
+	"Request.lose_newer_writes": 2,
+	"Spare.unclean":             5,
+	"Command.spare":             3, "Spare.not_booted": 3,
 	"Protection.diverged": 5, "Protection.chosen": 5, "Command.disks_since": 5,
 	"Protection.disks_since": 4, "Protection.older_disks": 4, "Command.leaves_newer": 4,
 	"Phase=off": 4, "Protection.was_off": 4, "Protection.starting": 4, "Spare.complete": 4,
-	"Protection.destination": 4, "Request.to": 4, "Protection.frozen": 4, "Protection.resets": 4, "Protection.origins": 4, "Origin.path": 4, "Origin.format": 4,
+	"Protection.destination": 4, "Request.to": 4, "Protection.frozen": 4, "Protection.resets": 4,
+	"Protection.origins": 4, "Origin.path": 4, "Origin.format": 4,
 	"Request.on_failure": 4, "Probe.agent": 4, "Probe.restart_after_ns": 4, "Probe.restarts_per_hour": 4,
-	"Protection.after": 4, "Protection.after_limit_ns": 4, "Options.after": 4, "Options.after_limit_ns": 4, "Request.after": 4, "Request.after_timeout_ms": 4, "Protection.ready_in": 4,
+	"Protection.after": 4, "Protection.after_limit_ns": 4, "Options.after": 4, "Options.after_limit_ns": 4,
+	"Request.after": 4, "Request.after_timeout_ms": 4, "Protection.ready_in": 4,
 	"Protection.prefer": 4, "Options.prefer": 4, "Request.prefer": 4, "Protection.home": 4, "Command.home": 4,
 	"Protection.rehearsed": 4, "Protection.rehearsal_failed": 4,
 	"Command.verification": 5, "Protection.verified": 5, "Protection.replica_mismatch": 5,
@@ -56,7 +62,7 @@ var Since = map[string]int{
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }
 
-// Level is what this hamgr understands.
+// Level returns the highest level that this build understands.
 func Level() int {
 	most := 1
 	for _, level := range Since {
@@ -65,8 +71,8 @@ func Level() int {
 	return most
 }
 
-// NewRunID is Node.RunID for a new process, made of an id that no other has. The level is a part of it, as nodes of the first release keep that
-// field as it is. One of its own would be missing in their snapshots, and in what they send to others.
+// NewRunID returns the Node.RunID for a new process, given a unique id. The level is encoded in the RunID because nodes
+// of the first release preserve that field. They would drop a new field from their snapshots and messages.
 func NewRunID(id string) string {
 	if Level() == 1 {
 		return id
@@ -74,20 +80,20 @@ func NewRunID(id string) string {
 	return id + "/" + strconv.Itoa(Level())
 }
 
-// Level is what the node's hamgr understands.
+// Level returns the level that the node's daemon understands.
 func (n Node) Level() int {
 	_, text, _ := strings.Cut(n.RunID, "/")
-	level, _ := strconv.Atoi(text) // none: the first release
+	level, _ := strconv.Atoi(text) // the first release has no suffix
 	return max(level, 1)
 }
 
-// Level is what all nodes understand: those that vote, and those that only act on what was agreed.
+// Level returns the level that all nodes understand, whether they vote or not.
 func (s State) Level() int {
 	lowest := Level()
 	for _, n := range s.Nodes {
 		lowest = min(lowest, n.Level())
 	}
-	for name := range s.Managers { // one that has not registered may run anything
+	for name := range s.Managers { // a manager that has not registered counts as the first release
 		lowest = min(lowest, s.Nodes[name].Level())
 	}
 	return lowest
@@ -96,19 +102,19 @@ func (s State) Level() int {
 // Knows reports whether all nodes understand a kind of command.
 func (s State) Knows(k Kind) bool { return s.Level() >= commands[k].since }
 
-// Understood says why a command must not be proposed: which hosts run a hamgr that would not understand it.
+// Understood returns an error that names the nodes which would not understand c. Such a command must not be proposed.
 func (s State) Understood(c Command) error {
 	if c.Kind == RegisterNode {
 		return s.mayRegister(c.Node)
 	}
-	level := needed(reflect.ValueOf(c))
+	level := levelOf(reflect.ValueOf(c))
 	if c.Kind == AddUser && c.Node != nil {
 		level = max(level, levelOfUser(c.Node.Name))
 	}
 	return s.understands(level)
 }
 
-// levelOfUser is what understands the role of a user. The first release would let a monitor look at everything.
+// levelOfUser returns the level that a user's role requires. The first release would give a monitor full read access.
 func levelOfUser(name string) int {
 	if strings.HasPrefix(name, "monitor/") {
 		return Since["Kind=host-reported"]
@@ -116,7 +122,7 @@ func levelOfUser(name string) int {
 	return 1
 }
 
-// understands says which nodes are below a level.
+// understands returns an error if any node is, or may be, below the given level.
 func (s State) understands(level int) error {
 	if level <= 1 {
 		return nil
@@ -126,14 +132,16 @@ func (s State) understands(level int) error {
 			return fmt.Errorf("%s has not registered yet, and may run an older hamgr: %w", name, ErrOlderHost)
 		}
 	}
-	older := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Nodes)), func(name string) bool { return s.Nodes[name].Level() >= level })
+	older := slices.DeleteFunc(slices.Sorted(maps.Keys(s.Nodes)), func(name string) bool {
+		return s.Nodes[name].Level() >= level
+	})
 	if len(older) == 0 {
 		return nil
 	}
 	return OlderHosts(older...)
 }
 
-// OlderHosts is the ErrOlderHost for these hosts.
+// OlderHosts returns an error that wraps ErrOlderHost and lists the hosts.
 func OlderHosts(names ...string) error {
 	if len(names) == 1 {
 		return fmt.Errorf("%s runs an older hamgr: %w", names[0], ErrOlderHost)
@@ -142,8 +150,9 @@ func OlderHosts(names ...string) error {
 	return fmt.Errorf("%s and %s run an older hamgr: %w", strings.Join(names[:last], ", "), names[last], ErrOlderHost)
 }
 
-// mayRegister refuses a new node that does not understand what was agreed on before. One that is known looks after guests, so it may register
-// whatever it runs, and whatever the others do not understand of what it says of itself. But they must not take a witness for a host.
+// mayRegister rejects a new node that would not understand the current state. A known node manages guests, so it may
+// register with any version, and with fields that the others do not understand. The exception is a new witness, which
+// older nodes would mistake for a host.
 func (s State) mayRegister(n *Node) error {
 	if n == nil {
 		return nil
@@ -166,17 +175,18 @@ func (s State) mayRegister(n *Node) error {
 	return OlderHosts(n.Name)
 }
 
-// Needs is the level that the orders in force need. What has come of them does not count.
+// Needs returns the level that the current protections, scale groups and users require. It considers only what
+// operators have requested, not the progress that the cluster has recorded since.
 func (s State) Needs() int {
 	level := 1
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
 		p.DisksSince, p.Origins, p.Home = 0, nil, ""
 		p.HugePages = HugePages{}
-		level = max(level, needed(reflect.ValueOf(p)))
+		level = max(level, levelOf(reflect.ValueOf(p)))
 	}
 	for _, g := range s.ScaleGroups {
-		level = max(level, needed(reflect.ValueOf(g)))
+		level = max(level, levelOf(reflect.ValueOf(g)))
 	}
 	for name, certificate := range s.Certificates {
 		if certificate != "" {
@@ -186,22 +196,22 @@ func (s State) Needs() int {
 	return level
 }
 
-// needed is the highest level that something in v needs. What is zero is not sent, or changes nothing.
-func needed(v reflect.Value) (level int) {
+// levelOf returns the highest level that any part of v requires. It ignores zero fields, which have no effect.
+func levelOf(v reflect.Value) (level int) {
 	switch v.Kind() {
 	case reflect.String:
 		if t := v.Type().Name(); t != "string" {
 			return Since[t+"="+v.String()]
 		}
 	case reflect.Pointer:
-		return needed(v.Elem())
+		return levelOf(v.Elem())
 	case reflect.Slice:
 		for i := range v.Len() {
-			level = max(level, needed(v.Index(i)))
+			level = max(level, levelOf(v.Index(i)))
 		}
 	case reflect.Map:
 		for _, x := range v.Seq2() {
-			level = max(level, needed(x))
+			level = max(level, levelOf(x))
 		}
 	case reflect.Struct:
 		for _, f := range reflect.VisibleFields(v.Type()) {
@@ -209,14 +219,14 @@ func needed(v reflect.Value) (level int) {
 				continue
 			}
 			if x := v.FieldByIndex(f.Index); !x.IsZero() {
-				level = max(level, Since[fieldName(v.Type(), f)], needed(x))
+				level = max(level, Since[fieldName(v.Type(), f)], levelOf(x))
 			}
 		}
 	}
 	return level
 }
 
-// fieldName is that of a field in Since. Those of an embedded struct are the outer one's, as in JSON.
+// fieldName returns a field's key in Since. As in JSON, the fields of an embedded struct belong to the outer type.
 func fieldName(t reflect.Type, f reflect.StructField) string {
 	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 	return t.Name() + "." + name

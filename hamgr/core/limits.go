@@ -7,16 +7,20 @@ import (
 	"strings"
 )
 
-// Limit is a failure that would be too much, though each guest is protected: "all is well" is not true while there is one.
+// Limit describes a single failure that the cluster would not survive, although its guests are protected. The cluster
+// must not be reported as healthy while it has one.
 type Limit struct {
-	Nodes  []string `json:"nodes"`            // the failure of any one of them
-	Guests []string `json:"guests,omitempty"` // protected ones that would not survive it; none: there would be no failover from then on
+	Nodes []string `json:"nodes"` // the failure of any one of these has the effect
+	// Guests lists the protected guests that would not survive. If it is empty, the only effect is that no further
+	// failover would be possible.
+	Guests []string `json:"guests,omitempty"`
 	Why    string   `json:"why"`
-	Do     string   `json:"do,omitempty"` // what helps
+	Do     string   `json:"do,omitempty"` // the remedy
 }
 
-// Limits are what explain knows of the next failure, for all protected guests together: it agrees with IfHostsDie, and takes no longer than one
-// look at each guest. A cluster of one host has none, as nothing can be protected there.
+// Limits returns the single failures that the cluster would not survive. It agrees with IfHostsDie, but runs a full
+// forecast only for guests that would not fail over. A cluster with one host has no limits, because it cannot protect
+// anything.
 func Limits(s State, v View) (list []Limit) {
 	if len(s.Hosts()) < 2 {
 		return nil
@@ -31,24 +35,26 @@ func Limits(s State, v View) (list []Limit) {
 		if dead, _ := v.Dead(node); dead {
 			continue
 		}
-		if why := undecided(s, v.without(node), node); why != "" {
-			list = merged(list, Limit{[]string{node}, notReached(s, node), why, moreVotes(s, v)})
+		if why := whyNoDecisions(s, v.without(node), node); why != "" {
+			list = mergeLimit(list, Limit{[]string{node}, unreachableGuests(s, node), why, quorumAdvice(s, v)})
 			continue
 		}
 		d := decider{state: s, view: v.without(node), nodes: map[string]*host{}}
 		for _, p := range byPrimary[node] {
 			if d.afterFailure(&p).Kind != FailOver {
-				list = append(list, Limit{[]string{node}, []string{p.Domain}, ifDead(s, v, node).of(p.Domain).Outcome, ""})
+				why := forecastFailure(s, v, node).forGuest(p.Domain).Outcome
+				list = append(list, Limit{[]string{node}, []string{p.Domain}, why, ""})
 			}
 		}
 	}
 	return list
 }
 
-// notReached are the protected guests that clients do not reach once node is dead and nothing can be decided.
-func notReached(s State, node string) (guests []string) {
+// unreachableGuests returns the protected guests that clients could not reach if node failed and the cluster could not
+// decide anything.
+func unreachableGuests(s State, node string) (guests []string) {
 	for name, p := range s.Protections {
-		if p.Phase == Protected && standstill(p, node) != runsOn {
+		if p.Phase == Protected && outcomeWithoutDecisions(p, node) != keepsRunning {
 			guests = append(guests, name)
 		}
 	}
@@ -56,11 +62,13 @@ func notReached(s State, node string) (guests []string) {
 	return guests
 }
 
-// OneMoreVote is what two hosts need: whichever of them does not hear the other may itself be the one that is cut off.
-const OneMoreVote = "add a witness (any small machine with the hamgr-witness package) or a third host; hamgr token create NAME prints the command to run on it"
+// OneMoreVote is the advice for a cluster of two hosts. Without a third vote, a host that loses contact cannot tell
+// whether the other has failed or it is cut off itself.
+const OneMoreVote = "add a witness (any small machine with the hamgr-witness package) or a third host; " +
+	"hamgr token create NAME prints the command to run on it"
 
-// moreVotes is what lets one more manager fail.
-func moreVotes(s State, v View) string {
+// quorumAdvice says how to make the cluster survive the failure of one more manager.
+func quorumAdvice(s State, v View) string {
 	e := (&decider{state: s, view: v}).electorate()
 	away := slices.DeleteFunc(e.voters, func(name string) bool { return slices.Contains(v.Alive, name) })
 	switch {
@@ -74,8 +82,8 @@ func moreVotes(s State, v View) string {
 	return ""
 }
 
-// merged has one entry for all nodes whose failure means the same.
-func merged(list []Limit, l Limit) []Limit {
+// mergeLimit adds l to list, or adds its nodes to an entry that has the same effect.
+func mergeLimit(list []Limit, l Limit) []Limit {
 	i := slices.IndexFunc(list, func(o Limit) bool { return o.Why == l.Why && slices.Equal(o.Guests, l.Guests) })
 	if i < 0 {
 		return append(list, l)
@@ -84,10 +92,10 @@ func merged(list []Limit, l Limit) []Limit {
 	return list
 }
 
-// namesMost is how many guests a text names.
+// namesMost is the number of guests that Limit.String lists by name.
 const namesMost = 3
 
-// String is for people, on one line.
+// String describes the limit and its remedy in one line.
 func (l Limit) String() string {
 	if l.Do != "" {
 		l.Why += "; " + l.Do
@@ -100,12 +108,13 @@ func (l Limit) String() string {
 		return fmt.Sprintf("%s and 1 more guest would not survive %s: %s",
 			strings.Join(l.Guests[:namesMost], ", "), failure, l.Why)
 	case more > 0:
-		return fmt.Sprintf("%s and %d more guests would not survive %s: %s", strings.Join(l.Guests[:namesMost], ", "), more, failure, l.Why)
+		return fmt.Sprintf("%s and %d more guests would not survive %s: %s",
+			strings.Join(l.Guests[:namesMost], ", "), more, failure, l.Why)
 	}
 	return fmt.Sprintf("%s would not survive %s: %s", strings.Join(l.Guests, " and "), failure, l.Why)
 }
 
-// About is the same about one guest; ok: it is one of them.
+// About returns the limit restricted to one guest, and whether it affects that guest.
 func (l Limit) About(domain string) (one Limit, ok bool) {
 	one, ok = l, slices.Contains(l.Guests, domain)
 	one.Guests = []string{domain}

@@ -2,7 +2,7 @@ package core
 
 import "fmt"
 
-// Copies names what the first copy of a replica consists of, for messages.
+// Copies returns the word for what the initial sync copies in this mode, for messages.
 func (m Mode) Copies() string {
 	if m == ModeRestart {
 		return "disks"
@@ -10,8 +10,8 @@ func (m Mode) Copies() string {
 	return "memory"
 }
 
-// replicaID returns an ID that changes when the node loses its replicas. A replica in memory ends with hamgr's process. In mode restart
-// it is in files, which outlive the process but may be incomplete after a boot of the host.
+// replicaID returns an ID that changes when the node loses its replicas. A replica in memory is lost when the daemon
+// exits. In restart mode, the replica is in files, which outlive the daemon but may be incomplete after a reboot.
 func (n Node) replicaID(m Mode) string {
 	if m == ModeRestart && n.Boot != "" {
 		return n.Boot
@@ -23,25 +23,30 @@ func noDisks(domain string) error {
 	return fmt.Errorf("%w: %q has no disk to boot from on another host", ErrBadCommand, domain)
 }
 
-// changeReplica switches to or from mode restart. That needs a new replica, which begins with the disks of the old one.
+// changeReplica switches to or from restart mode. That needs a new replica, which starts from the old replica's disks.
 func (p *Protection) changeReplica(s State, c Command) error {
 	switch {
 	case c.Mode == ModeRestart && !p.Disks:
 		return noDisks(p.Domain)
 	case c.Kind != WantMode:
-		return fmt.Errorf("%w: %q is changing to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+		return p.errOtherMode(c.Mode)
 	case p.Phase == Recovering || p.Phase == Lost:
 		return fmt.Errorf("%w: %q is %s; change its mode when it is running again", ErrWrongPhase, p.Domain, p.Phase)
 	case p.Phase != Solo && p.Phase != Off:
-		_, _ = goSolo(s, p, Command{Time: c.Time}) // blames nobody, and does not fail
+		_, _ = goSolo(s, p, Command{Time: c.Time}) // records no refusal, and cannot fail
 		p.Generation++
 		p.Phase, p.Since, p.Reason = Solo, c.Time, "it gets a replica of another kind"
 		p.clearForeign()
 	}
-	if p.Mode, p.WantedMode = c.Mode, ""; p.Phase != Off {
+	p.Mode, p.WantedMode = c.Mode, ""
+	if p.Phase != Off {
 		p.Spare = Spare{}
 	}
 	return nil
+}
+
+func (p *Protection) errOtherMode(m Mode) error {
+	return fmt.Errorf("%w: %q is changing to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, m)
 }
 
 func checkMode(m Mode) error {
@@ -51,8 +56,8 @@ func checkMode(m Mode) error {
 	return nil
 }
 
-// changeMode asks for a mode, or puts it in force. Where nothing is to be changed by the
-// primary, outside of a session, it is in force at once.
+// changeMode applies WantMode and SetMode. While the guest is being replicated, a requested mode takes effect only when
+// the primary confirms it. Otherwise it takes effect immediately.
 func changeMode(s *State, p *Protection, c Command) (Event, bool, error) {
 	err := checkMode(c.Mode)
 	switch {
@@ -62,7 +67,7 @@ func changeMode(s *State, p *Protection, c Command) (Event, bool, error) {
 	case c.Kind == WantMode && (p.Phase == Syncing || p.Phase == Protected) && c.Mode != p.Mode:
 		p.WantedMode = c.Mode
 	case c.Kind == SetMode && c.Mode != p.WantedMode:
-		err = fmt.Errorf("%w: %q is changing to mode %q, not to %q", ErrStaleGeneration, p.Domain, p.WantedMode, c.Mode)
+		err = p.errOtherMode(c.Mode)
 	default:
 		p.Mode, p.WantedMode = c.Mode, ""
 	}

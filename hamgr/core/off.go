@@ -6,7 +6,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// A protection outlives its guest's shutdown.
+// A protection stays in place when its guest is shut down.
 //
 //	                   ShutDown          Started
 //	solo, syncing, ---------------> off ---------> solo
@@ -15,11 +15,11 @@ import (
 //	                                v |             |
 //	                             recovering --------+
 //
-// Nothing fences a guest that is off: anybody may start it on its host. So only an operator, who vouches that this host is down, has
-// it booted on another one.
+// A guest that is off is not fenced: anyone can start it on its host through libvirt. It is therefore booted on another
+// host only at the request of an operator, who confirms that its own host is down.
 
-// AfterShutDown returns what to propose for c. A shutdown ends the protection while an older hamgr is in the cluster. It also ends
-// that of a scale group's member, which its group starts and shuts down.
+// AfterShutDown returns the command to propose instead of c. It turns ShutDown into Unprotect while any node is too old
+// for the off phase, and for members of scale groups, which their group starts and stops.
 func (s State) AfterShutDown(c Command) Command {
 	if c.Kind != ShutDown {
 		return c
@@ -30,7 +30,8 @@ func (s State) AfterShutDown(c Command) Command {
 	return c
 }
 
-// shutDown keeps the replica's disks. They are stale until the primary has sent the last writes, see lastWrites.
+// shutDown applies ShutDown. The replica's disks are kept. They count as stale until the primary has sent the final
+// writes; see noteFinalWrites.
 func shutDown(s State, p *Protection, c Command) (Event, error) {
 	switch was := s.Protections[p.Domain]; {
 	case was.Phase == Recovering && !was.Starting:
@@ -44,8 +45,9 @@ func shutDown(s State, p *Protection, c Command) (Event, error) {
 	return Event{Node: p.Primary}, nil
 }
 
-// lastWrites records whether the replica of a guest that is off has all of its writes. It has not once somebody changes an image.
-func (p *Protection) lastWrites(r Spare) (Event, bool, error) {
+// noteFinalWrites records whether the replica of a guest that is off has all its writes. That stops being true if
+// someone modifies one of the guest's images.
+func (p *Protection) noteFinalWrites(r Spare) (Event, bool, error) {
 	if r.Complete {
 		p.Keeper, p.Spare = r.Node, Spare{Node: r.Node, Of: p.Since, Complete: true}
 	} else {
@@ -54,43 +56,47 @@ func (p *Protection) lastWrites(r Spare) (Event, bool, error) {
 	return Event{}, false, nil
 }
 
-// start has the primary start the guest.
+// start applies Start, which tells the primary to boot the guest.
 func start(_ State, p *Protection, _ Command) (Event, error) {
 	p.ColdStart, p.Starting = true, true
 	return Event{Node: p.Primary}, nil
 }
 
+// started applies Started.
 func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil
 }
 
-// off starts a guest with its host. Any other one waits for its user.
+// off decides for a guest that is off. One with autostart is started after its host has booted, and any other waits for
+// its user.
 func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
 		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
 	case !p.Booted:
-		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it", shell.Arg(p.Domain))
+		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
+			shell.Arg(p.Domain))
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
 		return wait("it is set to autostart; hamgr will retry shortly")
 	}
 	return propose(p, Command{Kind: Start, Cause: p.Primary + " has booted, and the guest is set to autostart"})
 }
 
-// OffAdvice says how a guest that is off can be started without its host.
+// OffAdvice says how a guest that is off can be started while its host is down.
 func (p Protection) OffAdvice() string {
 	switch name := shell.Arg(p.Domain); {
 	case p.Spare.Complete:
 		return fmt.Sprintf("run hamgr start %s to boot it on %s with no data loss", name, p.Spare.Node)
 	case p.Spare.Node != "":
-		return fmt.Sprintf("run hamgr start --lose-newer-writes %s to boot it on %s from its disks as of %s", name, p.Spare.Node, moment(p.Spare.Of))
+		return fmt.Sprintf("run hamgr start --lose-newer-writes %s to boot it on %s from its disks as of %s",
+			name, p.Spare.Node, moment(p.Spare.Of))
 	}
 	return "no other host has its disks"
 }
 
-// whileOff is what the death of a node means for a guest that is off.
-func (p Protection) whileOff(node string) Death {
+// deathWhileOff returns the effect of a node's failure on a guest that is off.
+func (p Protection) deathWhileOff(node string) Death {
 	if node != p.Primary {
 		return Death{Node: node, Outcome: "it is off, and can be started on " + p.Primary, Survives: true}
 	}

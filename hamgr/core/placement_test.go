@@ -119,7 +119,7 @@ func (f *flock) happen(least int) {
 		}
 	}
 	f.settle()
-	f.now = f.now.Add(separateAgain + time.Second)
+	f.now = f.now.Add(separationRetry + time.Second)
 	f.settle()
 }
 

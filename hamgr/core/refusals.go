@@ -2,14 +2,15 @@ package core
 
 import "time"
 
-// A host that refused a guest, or failed with it, is not chosen again for backoff. That time doubles after each round in which
-// all hosts have refused, refusalRounds times at most.
+// A host that has refused a guest, or has failed with it, is not chosen again for refusalBackoff. That time doubles
+// after each round in which all hosts have refused, up to maxBackoffDoublings times.
 const (
-	backoff       = 5 * time.Second
-	refusalRounds = 4
+	refusalBackoff      = 5 * time.Second
+	maxBackoffDoublings = 4
 )
 
-// refuse records that a node could not take or start the guest. Refusals of the same period stay, so that the operator sees all causes.
+// refuse records that a node could not take or start the guest. Other refusals from the same backoff period are kept,
+// so that the operator sees all causes.
 func (p *Protection) refuse(node string, c Command) {
 	if !p.refusalsCount(c.Time) {
 		p.Refused = nil
@@ -26,12 +27,14 @@ func (p Protection) refusedBy(node string, now time.Time) bool {
 	return refused && p.refusalsCount(now)
 }
 
+// refusalsCount reports whether the backoff after the latest refusal is still running.
 func (p Protection) refusalsCount(now time.Time) bool {
 	rounds := max(0, p.Refusals-1) / max(1, len(p.Refused))
-	return within(backoff<<min(rounds, refusalRounds), p.RefusedAt, now)
+	return within(refusalBackoff<<min(rounds, maxBackoffDoublings), p.RefusedAt, now)
 }
 
-// within compares the times of two clocks. A time far in the future does not count, or a clock that was set back would bar a host for as long.
+// within reports whether at is less than d away from now. The two may come from different clocks. A time far in the
+// future does not count, or else setting a clock back would exclude a host for that long.
 func within(d time.Duration, at, now time.Time) bool {
 	return !at.IsZero() && now.Sub(at).Abs() < d
 }

@@ -7,31 +7,32 @@ import (
 	"time"
 )
 
-// Report is what a monitor outside of hamgr says of a host.
+// Report is an external monitoring system's message about a host.
 type Report struct {
-	Host    string    `json:"host"`              // empty: none of this cluster
+	Host    string    `json:"host"`              // empty if the host is not in this cluster
 	Type    string    `json:"type"`              // such as compute.host.down
-	Monitor string    `json:"monitor,omitempty"` // who has noticed it
-	ID      string    `json:"id,omitempty"`      // the monitor's own
-	Time    time.Time `json:"time"`              // by the monitor's clock
-	Taken   time.Time `json:"taken"`             // by the leader's
-	Over    bool      `json:"over,omitempty"`    // the host is well again, as far as that goes
-	Drains  bool      `json:"drains,omitempty"`  // the host is drained until it is over
+	Monitor string    `json:"monitor,omitempty"` // the system that reported it
+	ID      string    `json:"id,omitempty"`      // the monitor's ID for the report
+	Time    time.Time `json:"time"`              // when it was reported, by the monitor's clock
+	Taken   time.Time `json:"taken"`             // when it was received, by the leader's clock
+	Over    bool      `json:"over,omitempty"`    // this problem has been resolved
+	Drains  bool      `json:"drains,omitempty"`  // the host stays drained until the problem is resolved
 }
 
 const (
 	// reportsKept bounds State.Reports.
 	reportsKept = 256
-	// ReportLasts is for how long a report counts that nobody repeats or ends: some monitors never say that a host is well again.
+	// ReportLasts is how long a report counts if it is neither repeated nor resolved. Some monitors never report that a
+	// host has recovered.
 	ReportLasts = time.Hour
 )
 
-// matches says that two are about the same trouble, which the newer one has the last word on.
+// matches reports whether two reports concern the same problem, so that the newer one replaces the older.
 func (r Report) matches(o Report) bool {
 	return r.Host == o.Host && r.Type == o.Type && r.Monitor == o.Monitor
 }
 
-// LastReport is what the same monitor has said last of the same trouble.
+// LastReport returns the stored report about the same problem as r.
 func (s State) LastReport(r Report) (last Report, known bool) {
 	if i := slices.IndexFunc(s.Reports, r.matches); i >= 0 {
 		return s.Reports[i], true
@@ -39,7 +40,7 @@ func (s State) LastReport(r Report) (last Report, known bool) {
 	return Report{}, false
 }
 
-// Failing is the newest report that says so of a host and still counts.
+// Failing returns the newest report of an unresolved problem on a host, unless it has expired.
 func (s State) Failing(host string, now time.Time) (newest Report, failing bool) {
 	for _, r := range slices.Backward(s.Reports) {
 		if r.Host == host && !r.Over && (r.Drains || now.Sub(r.Taken) < ReportLasts) {
@@ -49,13 +50,13 @@ func (s State) Failing(host string, now time.Time) (newest Report, failing bool)
 	return Report{}, false
 }
 
-// fits reports whether r is well-formed for a command of that kind. The end of a report drains no host.
+// fits reports whether r is well-formed for a command of kind k. A resolved report must not drain a host.
 func (r Report) fits(k Kind) bool {
 	return r.Type != "" && r.Over == (k == ReportOver) && (!r.Over || !r.Drains)
 }
 
-// noteReport keeps what a monitor says. The same again is no event. A host that is drained for it is used again when all is over for which
-// it was, unless an operator has drained it meanwhile.
+// noteReport stores a report, and ignores exact repetitions. A host that was drained because of reports is undrained
+// when all of them are resolved, unless an operator has drained it in the meantime.
 func noteReport(s *State, c Command) (Event, bool, error) {
 	if c.Report == nil || !c.Report.fits(c.Kind) {
 		return Event{}, false, fmt.Errorf("%w: %s lacks the report", ErrBadCommand, c.Kind)
@@ -70,18 +71,20 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, nil
 	}
 	if r.Drains && !n.Drained {
-		if other := s.reported(); other != "" {
-			return Event{}, false, fmt.Errorf("%w: %s is already drained because of a monitor's report, and only one host is drained automatically at a time", ErrNodeBusy, other)
+		if other := s.autoDrainedHost(); other != "" {
+			return Event{}, false, fmt.Errorf("%w: %s is already drained because of a monitor's report, "+
+				"and only one host is drained automatically at a time", ErrNodeBusy, other)
 		}
 		n.Drained, n.Reported = true, true
 	}
 	r.Drains = n.Reported && (r.Drains || last.Drains && !r.Over)
 	s.Reports = append(slices.DeleteFunc(slices.Clone(s.Reports), r.matches), r)
 	if len(s.Reports) > reportsKept {
-		oldest := max(0, slices.IndexFunc(s.Reports, func(o Report) bool { return !o.Drains })) // all may be of one host, which is drained
+		// Evict the oldest report that drains no host. If all do, they concern the same host, so any one can go.
+		oldest := max(0, slices.IndexFunc(s.Reports, func(o Report) bool { return !o.Drains }))
 		s.Reports = slices.Delete(s.Reports, oldest, oldest+1)
 	}
-	if last.Drains && n.Reported && !slices.ContainsFunc(s.Reports, func(o Report) bool { return o.Host == r.Host && o.Drains }) {
+	if last.Drains && n.Reported && !s.reportDrains(r.Host) {
 		n.Drained, n.Reported = false, false
 	}
 	if r.Host != "" {
@@ -90,9 +93,14 @@ func noteReport(s *State, c Command) (Event, bool, error) {
 	return Event{Node: r.Host}, true, nil
 }
 
-// overruled is for a host that an operator drains, undrains or removes: the reports of it have no say any more.
-func (s *State) overruled(host string) {
-	if !slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == host && r.Drains }) {
+// reportDrains reports whether any stored report keeps a host drained.
+func (s State) reportDrains(host string) bool {
+	return slices.ContainsFunc(s.Reports, func(r Report) bool { return r.Host == host && r.Drains })
+}
+
+// clearReportDrains detaches a host's reports from its drain, because an operator has drained, undrained or removed it.
+func (s *State) clearReportDrains(host string) {
+	if !s.reportDrains(host) {
 		return
 	}
 	s.Reports = slices.Clone(s.Reports)
@@ -101,8 +109,8 @@ func (s *State) overruled(host string) {
 	}
 }
 
-// reported is the host that is drained because of a report.
-func (s State) reported() string {
+// autoDrainedHost returns the host that is drained because of a report, or "" if there is none.
+func (s State) autoDrainedHost() string {
 	for name, n := range s.Nodes {
 		if n.Reported {
 			return name
@@ -111,8 +119,8 @@ func (s State) reported() string {
 	return ""
 }
 
-// WhyNotDrained says why a host had better keep what it has: without it, a guest would have no replica. Empty: all would have one. What
-// v.Unfit does not know counts as unfit.
+// WhyNotDrained names a guest that would have no replica if host were drained, with the reasons. It returns "" if all
+// guests would have one. A host for which v.Unfit has no answer counts as unfit.
 func WhyNotDrained(s State, v View, host string) string {
 	n := s.Nodes[host]
 	n.Drained = true
@@ -141,8 +149,8 @@ func WhyNotDrained(s State, v View, host string) string {
 	return ""
 }
 
-// noteAlarms keeps what one leader leaves to the next: how far the receivers of alarms have been told. It is no event, and no
-// decision depends on it.
+// noteAlarms stores which alarms have been delivered, for the next leader. It records no event, and no decision depends
+// on it.
 func noteAlarms(s *State, c Command) (Event, bool, error) {
 	if len(c.Alarms) == 0 {
 		return Event{}, false, fmt.Errorf("%w: %s lacks the alarms", ErrBadCommand, c.Kind)
@@ -151,7 +159,8 @@ func noteAlarms(s *State, c Command) (Event, bool, error) {
 	return Event{}, false, nil
 }
 
-// EventsAfter are those after an index. all is false if older ones are forgotten, and some of these may have been after it, too.
+// EventsAfter returns the entries of State.Events that follow a log index. all is false if some that follow it may
+// already have been discarded.
 func (s State) EventsAfter(index uint64) (list []Event, all bool) {
 	for i, e := range s.Events {
 		if e.Index > index {

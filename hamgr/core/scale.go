@@ -6,62 +6,68 @@ import (
 	"time"
 )
 
-// ScaleSlots is into how many parts the new flows of a scale group are divided (package steer).
+// ScaleSlots is the number of hash buckets into which a scale group's new flows are divided (package steer).
 const ScaleSlots = 16
 
-// ScaleMembersMost is how many guests a scale group can have.
+// ScaleMembersMost is the largest number of guests in a scale group.
 const ScaleMembersMost = 8
 
-// ScaleGroup is guests that serve one network function together (NFV-REL 002, clause 6.2). A flow stays with the guest that has its state.
+// ScaleGroup is a set of guests that serve one network function together (NFV-REL 002, clause 6.2). A flow stays with
+// the member that has its state.
 //
-// Members are known by their numbers: their hosts have them in the tables at the taps.
+// Members are identified by their index in Members, which the hosts also use in their BPF maps.
 type ScaleGroup struct {
 	Name    string        `json:"name"`
 	Members []ScaleMember `json:"members"`
-	// Serve are the members that are to get new flows. When all of them run, the slots are divided among them.
+	// Serve lists the active members, which should receive new flows. Once they all run, the slots are divided among
+	// them.
 	Serve  []int `json:"serve"`
-	Slots  []int `json:"slots"`  // who gets the new flows of a slot
-	Before []int `json:"before"` // who got them before, and may have old ones
-	// Heard is the member that others find at the group's addresses. Announced: its host has told the network.
+	Slots  []int `json:"slots"`  // by slot, the member that receives its new flows
+	Before []int `json:"before"` // by slot, the previous owner, which may still have old flows
+	// Heard is the visible member: the one that answers ARP for the group's addresses. The others are hidden. Announced
+	// means that its host has announced it to the network.
 	Heard     int  `json:"heard"`
 	Announced bool `json:"announced"`
 
 	ScaleOptions
-	Replacing bool      `json:"replacing,omitempty"` // the group ends when only one member runs
-	Deadline  time.Time `json:"deadline,omitzero"`   // then the old flows that are left are cut
-	Version   uint64    `json:"version"`             // raised by each change
-	Since     time.Time `json:"since"`               // of the newest order
+	Replacing bool      `json:"replacing,omitempty"` // the group is removed once only one member runs
+	Deadline  time.Time `json:"deadline,omitzero"`   // when the remaining old flows are cut off
+	Version   uint64    `json:"version"`             // incremented by every change
+	Since     time.Time `json:"since"`               // the time of the latest ScaleOrder
 	Reason    string    `json:"reason,omitempty"`
 }
 
-// ScaleOptions are how flows are told apart and members are chosen.
+// ScaleOptions configure how flows are distributed, and how many members are active.
 type ScaleOptions struct {
-	// ClientSide is the bridge on the clients' side of guests that translate addresses: all flows of a client go to one member. Empty:
-	// ports decide.
-	ClientSide string        `json:"client_side,omitempty"`
-	Watch      time.Duration `json:"watch_ns,omitempty"` // for how long a member's flows are watched before it may lose new ones: a silent one is not known earlier
-	Least      int           `json:"least,omitempty"`    // with Most: how many members serve, as their load asks for
-	Most       int           `json:"most,omitempty"`
+	// ClientSide is the bridge that faces the clients, for guests that do NAT. All flows of one client then go to the
+	// same member. If it is empty, flows are distributed by their ports.
+	ClientSide string `json:"client_side,omitempty"`
+	// Watch is how long a member's flows are tracked before it may lose slots, so that idle flows are discovered too.
+	Watch time.Duration `json:"watch_ns,omitempty"`
+	// Least and Most bound the number of active members for autoscaling, which is off if Most is zero.
+	Least int `json:"least,omitempty"`
+	Most  int `json:"most,omitempty"`
 }
 
-// ScaleMember is a guest of a scale group.
+// ScaleMember is one guest of a scale group.
 type ScaleMember struct {
 	Domain string      `json:"domain"`
 	UUID   string      `json:"uuid"`
-	Node   string      `json:"node"`          // where it is while it is not protected: see State.MemberNode
-	MACs   []string    `json:"macs"`          // of its interfaces, in the same order as those of the others
+	Node   string      `json:"node"`          // its host while it is unprotected; see State.MemberNode
+	MACs   []string    `json:"macs"`          // by interface, in the same order for all members
 	Own    []string    `json:"own,omitempty"` // addresses that no other member has
 	Phase  MemberPhase `json:"phase"`
-	Since  time.Time   `json:"since"` // of the phase
-	// Draining: it has lost slots, and still has their flows. Leaving: it is to be shut down when they have ended.
+	Since  time.Time   `json:"since"` // when it entered its phase
+	// Draining means that it has lost slots, but still serves their old flows.
 	Draining bool `json:"draining,omitempty"`
-	Leaving  bool `json:"leaving,omitempty"`
-	// Missing: it was given up with its host, which has not said since that it does not run.
+	// Leaving means that it will be shut down when those flows have ended.
+	Leaving bool `json:"leaving,omitempty"`
+	// Missing means that its host has failed, and has not yet confirmed that the guest is off.
 	Missing bool       `json:"missing,omitempty"`
 	Load    MemberLoad `json:"load,omitempty"`
 }
 
-// MemberLoad is what a member has to do, as its host has found it for a while; empty: neither much nor little.
+// MemberLoad is a member's sustained load, as measured by its host. It is empty for a normal load.
 type MemberLoad string
 
 // The loads of a member.
@@ -70,16 +76,17 @@ const (
 	MemberIdle MemberLoad = "idle"
 )
 
-// NetworkCard is one of a domain that may be off.
+// NetworkCard is a network interface in the definition of a guest, which need not be running.
 type NetworkCard struct {
-	MAC     string `json:"mac"`
-	Network string `json:"network"` // libvirt's name of it, or that of its bridge; empty: hamgr does not see what passes there
+	MAC string `json:"mac"`
+	// Network is the name of its libvirt network or bridge. It is empty if hamgr cannot see the interface's traffic.
+	Network string `json:"network"`
 }
 
-// MemberPhase is what a member of a scale group does.
+// MemberPhase is the run state of a member.
 type MemberPhase string
 
-// The phases of a member. Its host starts it and shuts it down, and says so.
+// The phases of a member. Its host starts and stops it, and reports the result.
 const (
 	MemberOff      MemberPhase = "off"
 	MemberStarting MemberPhase = "starting"
@@ -87,20 +94,20 @@ const (
 	MemberStopping MemberPhase = "stopping"
 )
 
-// ScaleStep is the part of a command that is about a scale group. Command.Domain is its name, Command.Generation the version that the command
-// was decided on; 0: any.
+// ScaleStep holds the arguments of a command for a scale group. Command.Domain is the group's name, and
+// Command.Generation is the version that the command was decided on, or zero for any version.
 type ScaleStep struct {
 	Group     *ScaleGroup `json:"group,omitempty"`     // ScaleCreate
 	Serve     []int       `json:"serve,omitempty"`     // ScaleOrder
 	Replacing bool        `json:"replacing,omitempty"` // ScaleOrder
 	Deadline  time.Time   `json:"deadline,omitzero"`   // ScaleOrder
-	Member    int         `json:"member,omitempty"`    // of those about a member
+	Member    int         `json:"member,omitempty"`    // the commands that concern one member
 	Phase     MemberPhase `json:"phase,omitempty"`     // ScaleStarted, ScaleStopped, ScaleLost, ScaleMemberIs
-	Missing   bool        `json:"missing,omitempty"`   // ScaleLost: nobody there has said so
+	Missing   bool        `json:"missing,omitempty"`   // ScaleLost: the member's host has not confirmed it
 	Load      MemberLoad  `json:"load,omitempty"`      // ScaleBusy
 }
 
-// MemberNode is the host that has a member.
+// MemberNode returns the host that a member is on.
 func (s State) MemberNode(m ScaleMember) string {
 	if p, ok := s.Protections[m.Domain]; ok && p.UUID == m.UUID {
 		return p.Primary
@@ -111,7 +118,7 @@ func (s State) MemberNode(m ScaleMember) string {
 	return m.Node
 }
 
-// MemberOf is the scale group of a guest, and its number there.
+// MemberOf returns the scale group of the guest with the given UUID, and its member number.
 func (s State) MemberOf(uuid string) (g ScaleGroup, number int, ok bool) {
 	for _, g := range s.ScaleGroups {
 		for i, m := range g.Members {
@@ -123,7 +130,7 @@ func (s State) MemberOf(uuid string) (g ScaleGroup, number int, ok bool) {
 	return g, 0, false
 }
 
-// scale applies a command on a scale group.
+// scale applies a command for a scale group.
 func scale(s *State, c Command) (Event, error) {
 	if c.Scale == nil {
 		return Event{}, fmt.Errorf("%w: %s of %q lacks the step", ErrBadCommand, c.Kind, c.Domain)
@@ -136,7 +143,8 @@ func scale(s *State, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %q", ErrUnknownScaleGroup, c.Domain)
 	}
 	if c.Generation != 0 && c.Generation != g.Version {
-		return Event{}, fmt.Errorf("%w: %s of %q was based on version %d, but the current version is %d", ErrStaleGeneration, c.Kind, c.Domain, c.Generation, g.Version)
+		return Event{}, fmt.Errorf("%w: %s of %q was based on version %d, but the current version is %d",
+			ErrStaleGeneration, c.Kind, c.Domain, c.Generation, g.Version)
 	}
 	g = g.clone()
 	g.Version++
@@ -144,12 +152,12 @@ func scale(s *State, c Command) (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	g.goOn(c.Time)
+	g.progress(c.Time)
 	event.Domain, event.Generation = g.Name, g.Version
-	if g.over() { // the event is about who is left
+	if g.replacementDone() { // the event names the remaining member
 		event.Node, event.Target = s.MemberNode(g.Members[g.Heard]), g.Members[g.Heard].Domain
 	}
-	if c.Kind == ScaleRemove || g.over() {
+	if c.Kind == ScaleRemove || g.replacementDone() {
 		s.ScaleGroups = maps.Clone(s.ScaleGroups)
 		delete(s.ScaleGroups, g.Name)
 		return event, nil
@@ -159,20 +167,23 @@ func scale(s *State, c Command) (Event, error) {
 }
 
 func createGroup(s *State, c Command) (Event, error) {
-	if c.Scale.Group == nil || c.Scale.Group.Name == "" || len(c.Scale.Group.Members) == 0 || len(c.Scale.Group.Members) > ScaleMembersMost {
-		return Event{}, fmt.Errorf("%w: a scale group needs a name and 1 to %d members", ErrBadCommand, ScaleMembersMost)
+	if g := c.Scale.Group; g == nil || g.Name == "" || len(g.Members) == 0 || len(g.Members) > ScaleMembersMost {
+		return Event{}, fmt.Errorf("%w: a scale group needs a name and 1 to %d members",
+			ErrBadCommand, ScaleMembersMost)
 	}
 	g := c.Scale.Group.clone()
 	if _, ok := s.ScaleGroups[g.Name]; ok {
 		return Event{}, fmt.Errorf("%w: scale group %q already exists", ErrWrongPhase, g.Name)
 	}
 	if g.Most != 0 && (g.Least < 1 || g.Least > g.Most || g.Most > len(g.Members)) {
-		return Event{}, fmt.Errorf("%w: invalid range of %d to %d active members for a group of %d", ErrBadCommand, g.Least, g.Most, len(g.Members))
+		return Event{}, fmt.Errorf("%w: invalid range of %d to %d active members for a group of %d",
+			ErrBadCommand, g.Least, g.Most, len(g.Members))
 	}
 	for i := range g.Members {
 		m := &g.Members[i]
 		if m.Domain == "" || m.UUID == "" || len(m.MACs) == 0 || len(m.MACs) != len(g.Members[0].MACs) {
-			return Event{}, fmt.Errorf("%w: member %q of %q has no UUID, or its network interfaces differ from the others", ErrBadCommand, m.Domain, g.Name)
+			return Event{}, fmt.Errorf("%w: member %q of %q has no UUID, or its network interfaces differ from "+
+				"the others", ErrBadCommand, m.Domain, g.Name)
 		}
 		if _, ok := s.Nodes[m.Node]; !ok {
 			return Event{}, unknownNode(m.Node)
@@ -195,7 +206,7 @@ func createGroup(s *State, c Command) (Event, error) {
 	return Event{Domain: g.Name, Node: g.Members[0].Node, Target: g.Members[0].Domain, Generation: 1}, nil
 }
 
-// step changes the group as the command says.
+// step applies a command to an existing group.
 func (g *ScaleGroup) step(s *State, c Command) (Event, error) {
 	if c.Scale.Member < 0 || c.Scale.Member >= len(g.Members) {
 		return Event{}, fmt.Errorf("%w: %q has no member %d", ErrBadCommand, g.Name, c.Scale.Member)
@@ -206,12 +217,12 @@ func (g *ScaleGroup) step(s *State, c Command) (Event, error) {
 	case ScaleOrder:
 		return Event{}, g.order(c)
 	case ScaleStarted, ScaleStopped, ScaleLost, ScaleMemberIs:
-		return about, g.memberIs(c)
+		return about, g.setMemberPhase(c)
 	case ScaleBusy:
 		m.Load = c.Scale.Load
 		return about, nil
 	case ScaleSplit:
-		if why := g.waitsFor(); why != "" {
+		if why := g.whyNotSplit(); why != "" {
 			return Event{}, fmt.Errorf("%w: %s", ErrWrongPhase, why)
 		}
 		g.split()
@@ -231,11 +242,13 @@ func (g *ScaleGroup) step(s *State, c Command) (Event, error) {
 		return Event{}, g.resize(s, c)
 	case ScaleRemove:
 		if g.running() > 1 {
-			return Event{}, fmt.Errorf("%w: %d members of %q are running and would all answer at the same addresses; run hamgr scale cancel %s first", ErrWrongPhase, g.running(), g.Name, g.Name)
+			return Event{}, fmt.Errorf("%w: %d members of %q are running and would all answer at the same addresses; "+
+				"run hamgr scale cancel %s first", ErrWrongPhase, g.running(), g.Name, g.Name)
 		}
 		for _, m := range g.Members {
 			if node := s.MemberNode(m); m.Missing && s.Nodes[node].Name != "" {
-				return Event{}, fmt.Errorf("%w: %s may still be running on %s, which is unreachable; if %s is permanently down, run hamgr node remove %s first", ErrWrongPhase, m.Domain, node, node, node)
+				return Event{}, fmt.Errorf("%w: %s may still be running on %s, which is unreachable; if %s is "+
+					"permanently down, run hamgr node remove %s first", ErrWrongPhase, m.Domain, node, node, node)
 			}
 		}
 	default:

@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// order says who is to serve. Who is not, leaves.
+// order applies ScaleOrder. It starts the members that become active, and marks all others as leaving.
 func (g *ScaleGroup) order(c Command) error {
 	serve := slices.Compact(slices.Sorted(slices.Values(c.Scale.Serve)))
 	if len(serve) == 0 || serve[0] < 0 || serve[len(serve)-1] >= len(g.Members) {
-		return fmt.Errorf("%w: cannot activate members %v of %q, which has %d members", ErrBadCommand, c.Scale.Serve, g.Name, len(g.Members))
+		return fmt.Errorf("%w: cannot activate members %v of %q, which has %d members",
+			ErrBadCommand, c.Scale.Serve, g.Name, len(g.Members))
 	}
 	for slot, owner := range g.Slots {
 		old := g.Before[slot]
 		if old != owner && g.Members[old].Draining && !slices.Contains(serve, owner) && !slices.Contains(serve, old) {
-			return fmt.Errorf("%w: %s still has old flows, which a second redistribution would break; hamgr scale status %s shows them",
-				ErrWrongPhase, g.Members[old].Domain, g.Name)
+			return fmt.Errorf("%w: %s still has old flows, which a second redistribution would break; "+
+				"hamgr scale status %s shows them", ErrWrongPhase, g.Members[old].Domain, g.Name)
 		}
 	}
 	g.Serve, g.Replacing, g.Deadline, g.Since, g.Reason = serve, c.Scale.Replacing, c.Scale.Deadline, c.Time, c.Cause
@@ -32,33 +33,35 @@ func (g *ScaleGroup) order(c Command) error {
 	return nil
 }
 
-// resize has one member more serve, or one less, as their load asks for. The new one is on a host that runs no other, if there is one.
+// resize applies ScaleGrow and ScaleShrink, which activate or deactivate one member.
 func (g *ScaleGroup) resize(s *State, c Command) error {
 	serve := slices.Clone(g.Serve)
 	grow := c.Kind == ScaleGrow
-	if g.Most == 0 { // by order, and not by load
+	if g.Most == 0 { // without autoscaling, an operator may choose any size
 		g.Least, g.Most = 1, len(g.Members)
 		defer func() { g.Least, g.Most = 0, 0 }()
 	}
 	if grow && len(serve) >= g.Most || !grow && len(serve) <= g.Least {
-		return fmt.Errorf("%w: %d members of %q are active, and the allowed range is %d to %d", ErrWrongPhase, len(serve), g.Name, g.Least, g.Most)
+		return fmt.Errorf("%w: %d members of %q are active, and the allowed range is %d to %d",
+			ErrWrongPhase, len(serve), g.Name, g.Least, g.Most)
 	}
-	if !g.atRest() {
+	if !g.stable() {
 		return fmt.Errorf("%w: the previous change of %q is still in progress", ErrWrongPhase, g.Name)
 	}
-	if others := without(serve, g.Heard); !grow {
-		serve = without(serve, others[len(others)-1])
+	if others := withoutMember(serve, g.Heard); !grow {
+		serve = withoutMember(serve, others[len(others)-1])
 	} else if next := g.nextMember(s); next >= 0 {
 		serve = append(serve, next)
 	}
-	for i := range g.Members { // what was found of it does not hold for the new division
+	for i := range g.Members { // the measured loads do not apply to the new distribution
 		g.Members[i].Load = ""
 	}
 	c.Scale = &ScaleStep{Serve: serve}
 	return g.order(c)
 }
 
-// nextMember is one that does not serve; -1: all do.
+// nextMember returns the inactive member to activate, or -1 if there is none. It prefers a member whose host runs no
+// other member.
 func (g *ScaleGroup) nextMember(s *State) int {
 	best, alone := -1, false
 	for i, m := range g.Members {
@@ -75,22 +78,22 @@ func (g *ScaleGroup) nextMember(s *State) int {
 	return best
 }
 
-// memberIs notes what a host says of a member, or what is known of a host that is gone.
-func (g *ScaleGroup) memberIs(c Command) error {
+// setMemberPhase records a member's new phase, as reported by its host or inferred from that host's failure.
+func (g *ScaleGroup) setMemberPhase(c Command) error {
 	m := &g.Members[c.Scale.Member]
 	confirmed := m.Missing && !c.Scale.Missing
 	switch phase := c.Scale.Phase; {
 	case phase == MemberOff && m.Phase == MemberOff && confirmed:
-	case phase == MemberStopping && m.Phase == MemberOff && confirmed: // it lives, and others have its flows
+	case phase == MemberStopping && m.Phase == MemberOff && confirmed: // it survived, but others now have its flows
 	case phase == m.Phase:
 		return fmt.Errorf("%w: %s is already %s", ErrWrongPhase, m.Domain, phase)
 	case phase == MemberRuns && m.Phase == MemberStarting:
 	case phase == MemberStarting && m.Phase == MemberOff: // its user has started it
-	case phase == MemberStarting && m.Phase == MemberRuns && c.Scale.Member != g.Heard: // it does not do its work yet
+	case phase == MemberStarting && m.Phase == MemberRuns && c.Scale.Member != g.Heard: // it is not working yet
 		g.giveBack(c.Scale.Member)
 	case phase == MemberOff:
 		m.Draining, m.Leaving = false, false
-		if left := without(g.Serve, c.Scale.Member); len(left) > 0 {
+		if left := withoutMember(g.Serve, c.Scale.Member); len(left) > 0 {
 			g.Serve = left
 		}
 	default:
@@ -100,11 +103,11 @@ func (g *ScaleGroup) memberIs(c Command) error {
 	return nil
 }
 
-func without(all []int, one int) []int {
+func withoutMember(all []int, one int) []int {
 	return slices.DeleteFunc(slices.Clone(all), func(i int) bool { return i == one })
 }
 
-// giveBack gives the new flows of a member to who had them before, or else to who is heard.
+// giveBack returns a member's slots to their previous owners, or to the visible member if those are not running.
 func (g *ScaleGroup) giveBack(member int) {
 	for slot, owner := range g.Slots {
 		if owner != member {
@@ -117,7 +120,7 @@ func (g *ScaleGroup) giveBack(member int) {
 	}
 }
 
-// drained notes that a member has no flows of slots that are not its own.
+// drained records that a member has no old flows left in the slots that it has lost.
 func (g *ScaleGroup) drained(member int) {
 	g.Members[member].Draining = false
 	for slot := range g.Slots {
@@ -127,10 +130,10 @@ func (g *ScaleGroup) drained(member int) {
 	}
 }
 
-// goOn does what follows from a change without anybody's word. A member that is heard leaves last: the network is told before who is heard
-// instead.
-func (g *ScaleGroup) goOn(now time.Time) {
-	g.inherit()
+// progress makes the changes that follow automatically from a command, such as stopping members that have drained. The
+// visible member stops last, after its successor has been announced to the network.
+func (g *ScaleGroup) progress(now time.Time) {
+	g.reassignFromOffMembers()
 	if h := g.Members[g.Heard]; h.Leaving && !h.Draining && g.settled() {
 		if next := slices.IndexFunc(g.Serve, func(i int) bool { return g.Members[i].Phase == MemberRuns }); next >= 0 {
 			g.Heard, g.Announced = g.Serve[next], false
@@ -145,13 +148,13 @@ func (g *ScaleGroup) goOn(now time.Time) {
 	}
 }
 
-// Settled is the group as if no slot had had another owner before.
+// Settled returns the group as if no slot had a previous owner.
 func (g ScaleGroup) Settled() ScaleGroup {
 	g.Before = g.Slots
 	return g
 }
 
-// explain says what a member does in the group.
+// explain describes a member's role in the group.
 func (g ScaleGroup) explain(number int) string {
 	m, gets := g.Members[number], 0
 	for _, owner := range g.Slots {
@@ -171,8 +174,9 @@ func (g ScaleGroup) explain(number int) string {
 	return text
 }
 
-// inherit gives what members had that are off to one that runs, if possible to one that is to serve.
-func (g *ScaleGroup) inherit() {
+// reassignFromOffMembers moves the slots and the visibility of members that are off to a running member, preferably an
+// active one.
+func (g *ScaleGroup) reassignFromOffMembers() {
 	off := func(i int) bool { return g.Members[i].Phase == MemberOff }
 	heir := -1
 	for i, m := range g.Members {
@@ -181,7 +185,7 @@ func (g *ScaleGroup) inherit() {
 		}
 	}
 	if heir < 0 {
-		return // the group waits for one
+		return // the group has to wait until a member runs
 	}
 	if !slices.ContainsFunc(g.Serve, func(i int) bool { return !off(i) }) {
 		g.Serve, g.Members[heir].Leaving = []int{heir}, false
@@ -201,16 +205,19 @@ func (g *ScaleGroup) inherit() {
 	}
 }
 
-// settled says that the slots are divided as was ordered.
-func (g ScaleGroup) settled() bool { return slices.Equal(g.Slots, g.divided()) }
+// settled reports whether the slots are divided among the active members as requested.
+func (g ScaleGroup) settled() bool { return slices.Equal(g.Slots, g.targetSlots()) }
 
-// atRest says that the last order has come to its end.
-func (g ScaleGroup) atRest() bool {
-	return g.settled() && !slices.ContainsFunc(g.Members, func(m ScaleMember) bool { return m.Draining || m.Phase == MemberStarting || m.Phase == MemberStopping })
+// stable reports whether the latest change is complete: no member is starting, draining or stopping.
+func (g ScaleGroup) stable() bool {
+	return g.settled() && !slices.ContainsFunc(g.Members, func(m ScaleMember) bool {
+		return m.Draining || m.Phase == MemberStarting || m.Phase == MemberStopping
+	})
 }
 
-// over says that a replacement has come to its end. A member that is missing may still run, and would be heard without the group.
-func (g ScaleGroup) over() bool {
+// replacementDone reports whether a replacement is complete, so that the group can be removed. It is not while a member
+// is missing: that guest may still be running, and only the group keeps it hidden.
+func (g ScaleGroup) replacementDone() bool {
 	if !g.Replacing || !g.settled() || !g.Announced {
 		return false
 	}
@@ -227,8 +234,8 @@ func (g ScaleGroup) running() (n int) {
 	return n
 }
 
-// waitsFor says why new flows cannot go where they are to go yet; empty: they can.
-func (g ScaleGroup) waitsFor() string {
+// whyNotSplit says why ScaleSplit cannot be applied now, or returns "" if it can.
+func (g ScaleGroup) whyNotSplit() string {
 	for _, i := range g.Serve {
 		if m := g.Members[i]; m.Phase != MemberRuns {
 			return m.Domain + " is not running yet"
@@ -240,68 +247,69 @@ func (g ScaleGroup) waitsFor() string {
 	return ""
 }
 
-// Waits says for what new flows wait, until they go where they are to go; empty: they do.
+// Waits says what the redistribution of new flows is waiting for. It returns "" if none is pending.
 func (g ScaleGroup) Waits(now time.Time) string {
 	if g.settled() {
 		return ""
 	}
-	if why := g.waitsFor(); why != "" {
+	if why := g.whyNotSplit(); why != "" {
 		return why
 	}
 	if left := g.Watched().Sub(now); left > 0 {
-		return fmt.Sprintf("tracking flows until %s, to learn about idle ones", g.Watched().UTC().Format("15:04:05 UTC"))
+		return fmt.Sprintf("tracking flows until %s, to learn about idle ones",
+			g.Watched().UTC().Format("15:04:05 UTC"))
 	}
 	return "the managers"
 }
 
-// scaleSettle is for how long a member has to answer before it gets flows: what it does with them may start after its network.
-const scaleSettle = 30 * time.Second
+// scaleWarmUp is how long a member must have been responding before it receives flows. Its service may start later than
+// its network.
+const scaleWarmUp = 30 * time.Second
 
-// Watched is when the slots can be divided anew: the flows of those that lose new ones are known by then, and those that get them have booted.
+// Watched returns the earliest time for the next split. By then, the flows of the members that lose slots have been
+// tracked for long enough, and the members that gain slots have warmed up.
 func (g ScaleGroup) Watched() time.Time {
 	at := []time.Time{{}}
-	for slot, owner := range g.divided() {
+	for slot, owner := range g.targetSlots() {
 		if g.Slots[slot] == owner {
 			continue
 		}
 		if old := g.Members[g.Slots[slot]]; old.Phase == MemberRuns {
 			at = append(at, old.Since.Add(g.Watch))
 		}
-		at = append(at, g.Members[owner].Since.Add(min(g.Watch, scaleSettle)))
+		at = append(at, g.Members[owner].Since.Add(min(g.Watch, scaleWarmUp)))
 	}
 	return slices.MaxFunc(at, time.Time.Compare)
 }
 
-// divided is the slots as they would be when those that are to serve have equal parts of them. As few as possible change, and those go back to
-// who had them before.
-func (g ScaleGroup) divided() []int {
-	slots, has := slices.Clone(g.Slots), map[int]int{}
-	least, more := ScaleSlots/len(g.Serve), ScaleSlots%len(g.Serve)
-	room := func(i int) bool {
-		if has[i] == least && more > 0 {
-			more--
-			has[i]++
-			return true
+// targetSlots returns the assignment that gives all active members equal shares of the slots. It moves as few slots as
+// possible, and prefers to return a slot to its previous owner.
+func (g ScaleGroup) targetSlots() []int {
+	slots, count := slices.Clone(g.Slots), map[int]int{}
+	share, extra := ScaleSlots/len(g.Serve), ScaleSlots%len(g.Serve)
+	claim := func(i int) bool { // counts one more slot for member i, unless it has its share
+		switch {
+		case count[i] == share && extra > 0:
+			extra--
+		case count[i] >= share:
+			return false
 		}
-		if has[i] < least {
-			has[i]++
-			return true
-		}
-		return false
+		count[i]++
+		return true
 	}
 	var free []int
 	for slot, owner := range slots {
-		if !slices.Contains(g.Serve, owner) || !room(owner) {
+		if !slices.Contains(g.Serve, owner) || !claim(owner) {
 			free = append(free, slot)
 		}
 	}
 	for _, slot := range free {
-		if old := g.Before[slot]; old != slots[slot] && slices.Contains(g.Serve, old) && room(old) {
+		if old := g.Before[slot]; old != slots[slot] && slices.Contains(g.Serve, old) && claim(old) {
 			slots[slot] = old
 			continue
 		}
 		for _, i := range g.Serve {
-			if room(i) {
+			if claim(i) {
 				slots[slot] = i
 				break
 			}
@@ -310,10 +318,10 @@ func (g ScaleGroup) divided() []int {
 	return slots
 }
 
-// split moves the slots. Flows that nobody has seen were silent since they are watched. So when a slot goes back to a member that still has old flows, they are
-// that one's, and not those of the member that had it in between.
+// split moves the slots to their target owners. An untracked flow has been idle since before tracking began. So if a
+// slot returns to its previous owner, Before keeps pointing to that member, and not to the one that had it in between.
 func (g *ScaleGroup) split() {
-	for slot, owner := range g.divided() {
+	for slot, owner := range g.targetSlots() {
 		if old := g.Slots[slot]; old != owner {
 			if g.Before[slot] != owner {
 				g.Before[slot] = old
@@ -330,8 +338,7 @@ func (g ScaleGroup) clone() ScaleGroup {
 	return g
 }
 
-// scale decides what follows for the scale groups: members that are gone with their hosts, new flows that can go to others, old ones whose time
-// is over.
+// scale adds at most one decision for each scale group.
 func (d *decider) scale() {
 	for _, name := range slices.Sorted(maps.Keys(d.state.ScaleGroups)) {
 		if c, ok := d.scaleGroup(d.state.ScaleGroups[name]); ok {
@@ -341,6 +348,8 @@ func (d *decider) scale() {
 	}
 }
 
+// scaleGroup returns the next command for a group, if any. In order of priority, it gives up a lost member,
+// redistributes the slots, ends a drain that has timed out, or autoscales.
 func (d *decider) scaleGroup(g ScaleGroup) (Command, bool) {
 	now := d.view.Now
 	for i, m := range g.Members {
@@ -348,32 +357,34 @@ func (d *decider) scaleGroup(g ScaleGroup) (Command, bool) {
 			continue
 		}
 		if why := d.memberGone(m); why != "" {
-			return Command{Kind: ScaleLost, Cause: why, Scale: &ScaleStep{Member: i, Phase: MemberOff, Missing: true}}, true
+			step := &ScaleStep{Member: i, Phase: MemberOff, Missing: true}
+			return Command{Kind: ScaleLost, Cause: why, Scale: step}, true
 		}
 	}
-	if g.waitsFor() == "" && !now.Before(g.Watched()) && !d.justRestored(g) {
+	if g.whyNotSplit() == "" && !now.Before(g.Watched()) && !d.justRestored(g) {
 		return Command{Kind: ScaleSplit, Cause: g.Reason, Scale: &ScaleStep{}}, true
 	}
 	overdue := !g.Deadline.IsZero() && !now.Before(g.Deadline)
 	for i, m := range g.Members {
 		if m.Draining && m.Leaving && overdue && g.settled() {
-			return Command{Kind: ScaleDrained, Cause: "the timeout for draining its old flows has expired", Scale: &ScaleStep{Member: i}}, true
+			const cause = "the timeout for draining its old flows has expired"
+			return Command{Kind: ScaleDrained, Cause: cause, Scale: &ScaleStep{Member: i}}, true
 		}
 	}
-	return g.resizeFor(d.view.Now)
+	return g.autoscale(d.view.Now)
 }
 
-// justRestored says that a member is to lose slots whose flows its host does not know yet: it is being restored there, or was a moment ago. Nobody has told that
-// host of the newest ones.
+// justRestored reports whether a member that would lose slots is failing over, or has just done so. Its new host does
+// not know its most recent flows yet.
 func (d *decider) justRestored(g ScaleGroup) bool {
-	for slot, owner := range g.divided() {
+	for slot, owner := range g.targetSlots() {
 		m := g.Members[g.Slots[slot]]
 		p, ok := d.state.Protections[m.Domain]
 		if g.Slots[slot] == owner || !ok || p.UUID != m.UUID {
 			continue
 		}
 		if p.Phase == Recovering || d.host(p.Primary).dead || slices.ContainsFunc(d.state.Events, func(e Event) bool {
-			return e.Kind == Restored && e.Domain == m.Domain && d.view.Now.Sub(e.Time) < min(g.Watch, scaleSettle)
+			return e.Kind == Restored && e.Domain == m.Domain && d.view.Now.Sub(e.Time) < min(g.Watch, scaleWarmUp)
 		}) {
 			return true
 		}
@@ -381,12 +392,12 @@ func (d *decider) justRestored(g ScaleGroup) bool {
 	return false
 }
 
-// scalePause is for how long a group stays as it is after an order, so that its load can be found anew.
-const scalePause = time.Minute
+// scaleCooldown is how long autoscaling pauses after a change, so that the load can be measured again.
+const scaleCooldown = time.Minute
 
-// resizeFor has as many members serve as their load asks for.
-func (g ScaleGroup) resizeFor(now time.Time) (Command, bool) {
-	if g.Most == 0 || !g.atRest() || now.Sub(g.Since) < scalePause {
+// autoscale grows the group if any active member is overloaded, and shrinks it if all of them are idle.
+func (g ScaleGroup) autoscale(now time.Time) (Command, bool) {
+	if g.Most == 0 || !g.stable() || now.Sub(g.Since) < scaleCooldown {
 		return Command{}, false
 	}
 	idle := 0
@@ -405,8 +416,8 @@ func (g ScaleGroup) resizeFor(now time.Time) (Command, bool) {
 	return Command{}, false
 }
 
-// memberGone says why a member does not run any more. One that is not protected is given up when its host has been silent for as long as a guest
-// without a replica.
+// memberGone says why a member must be given up, or returns "". An unprotected member is given up when its host has
+// been unreachable for LostAfter, like a guest without a replica.
 func (d *decider) memberGone(m ScaleMember) string {
 	if p, ok := d.state.Protections[m.Domain]; ok && p.UUID == m.UUID {
 		if p.Phase == Lost {

@@ -8,19 +8,21 @@ import (
 	"time"
 )
 
-// A guest may be ordered to start after others, its dependencies. Each wait has a limit, so a guest that can run does run.
+// A guest can be set to start after other guests, its dependencies. Every such wait has a limit, so a guest that is
+// able to run always starts eventually.
 
 const (
-	// DefaultAfterLimit is how long a boot waits for a dependency, unless the order says otherwise.
+	// DefaultAfterLimit is the default for how long a boot waits for its dependencies.
 	DefaultAfterLimit = 5 * time.Minute
-	// restoreLimit is how long a guest that keeps its memory waits, counted from its host's death: its clients wait, too.
+	// restoreLimit is how long a failover that keeps the guest's memory waits, counted from the host's failure. It is
+	// short because the guest's clients are waiting.
 	restoreLimit = 2 * time.Second
-	// bootReported is how long a host needs to report the guests that start with it.
+	// bootReported is how long a host may take after its boot to report its autostart guests.
 	bootReported = 30 * time.Second
 )
 
-// StartOrder sorts guests so that each comes after its dependencies, and otherwise keeps their order. Dependencies that are not among
-// them are left out. A circle is an error.
+// StartOrder sorts guests so that each follows its dependencies, and otherwise keeps their order. The result omits
+// dependencies that are not in guests. A circular dependency is an error.
 func StartOrder(guests []string, after func(guest string) []string) (sorted []string, err error) {
 	done := map[string]bool{}
 	var visit func(path []string) error
@@ -37,7 +39,8 @@ func StartOrder(guests []string, after func(guest string) []string) (sorted []st
 				return err
 			}
 		}
-		if done[guest] = true; slices.Contains(guests, guest) {
+		done[guest] = true
+		if slices.Contains(guests, guest) {
 			sorted = append(sorted, guest)
 		}
 		return nil
@@ -50,7 +53,7 @@ func StartOrder(guests []string, after func(guest string) []string) (sorted []st
 	return sorted, nil
 }
 
-// CheckStartOrder refuses an order that would close a circle.
+// CheckStartOrder returns an error if p's dependencies would create a cycle.
 func (s State) CheckStartOrder(p Protection) error {
 	_, err := StartOrder([]string{p.Domain}, func(guest string) []string {
 		if guest == p.Domain {
@@ -68,12 +71,13 @@ func checkStartOrder(s State, p Protection) error {
 	return nil
 }
 
-// Unreported are the guests of a host that are dependencies of others, and that it has not reported as Ready.
+// Unreported returns the running guests on a host that others depend on, and that it has not yet reported as Ready.
 func (s State) Unreported(host string) (list []Protection) {
 	seen := map[string]bool{}
 	for _, p := range s.Protections {
 		for _, name := range p.After {
-			if other := s.Protections[name]; !seen[name] && other.Primary == host && other.runs() && !s.isReady(other) {
+			other := s.Protections[name]
+			if !seen[name] && other.Primary == host && other.runs() && !s.isReady(other) {
 				list, seen[name] = append(list, other), true
 			}
 		}
@@ -83,7 +87,8 @@ func (s State) Unreported(host string) (list []Protection) {
 
 func (p Protection) runs() bool { return p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected }
 
-// isReady is false again when the host's hamgr is restarted. So after a power cut no guest counts as ready for what it was before.
+// isReady reports whether the current daemon on the guest's host has reported it as Ready. Reports of earlier daemons
+// do not count, so no guest is mistaken for ready after a power failure.
 func (s State) isReady(p Protection) bool {
 	return p.ReadyIn != "" && p.ReadyIn == s.Nodes[p.Primary].RunID
 }
@@ -96,12 +101,13 @@ func noteReady(s *State, p *Protection, _ Command) (Event, bool, error) {
 	return Event{}, false, nil
 }
 
-// afterLimit includes the limits of the dependencies. Otherwise a chain would start all at once when its first guest stays away.
+// afterLimit returns how long p may wait, including the limits of its dependencies. Otherwise a whole chain would start
+// at the same time if its first guest never came up. known caches the results.
 func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Duration {
 	if limit, ok := known[p.Domain]; ok || len(p.After) == 0 {
 		return limit
 	}
-	known[p.Domain] = 0 // a restored state may have a circle
+	known[p.Domain] = 0 // stops the recursion if a restored state contains a cycle
 	var longest time.Duration
 	for _, name := range p.After {
 		longest = max(longest, s.afterLimit(s.Protections[name], known))
@@ -110,8 +116,8 @@ func (s State) afterLimit(p Protection, known map[string]time.Duration) time.Dur
 	return known[p.Domain]
 }
 
-// inTurn returns a decision that starts the guest, or the reason why it has to wait for a dependency.
-func (d *decider) inTurn(p Protection, next decision) decision {
+// afterDependencies returns next, a decision that starts the guest, unless the guest has to wait for a dependency.
+func (d *decider) afterDependencies(p Protection, next decision) decision {
 	if name, left := d.awaited(p, next); name != "" {
 		return wait("waiting for %s, after which it starts; without it in %v", name, left.Round(time.Second))
 	}
@@ -127,7 +133,8 @@ func (d *decider) awaited(p Protection, next decision) (name string, left time.D
 	limit, delays := d.state.afterLimit(p, map[string]time.Duration{}), d.notReady
 	waited := d.sinceStartable(p)
 	if next.Kind == FailOver {
-		if waited = d.view.HostSilence(p.Primary); waited == 0 { // only its hamgr is gone
+		waited = d.view.HostSilence(p.Primary)
+		if waited == 0 { // the host is up, and only its daemon has failed
 			return "", 0
 		}
 		if p.Mode != ModeRestart {
@@ -142,7 +149,8 @@ func (d *decider) awaited(p Protection, next decision) (name string, left time.D
 	return "", 0
 }
 
-// sinceStartable is the time since the guest was lost, or since its host is back. Other hosts' clocks may be ahead.
+// sinceStartable returns the time since the guest was lost or since its host came back, whichever is shorter. It uses
+// absolute differences, because other hosts' clocks may be ahead.
 func (d *decider) sinceStartable(p Protection) time.Duration {
 	return min(d.view.Now.Sub(p.Since).Abs(), d.sinceStarted(p.Primary))
 }
@@ -151,7 +159,7 @@ func (d *decider) sinceStarted(host string) time.Duration {
 	return d.view.Now.Sub(time.Unix(0, int64(d.host(host).Started))).Abs()
 }
 
-// notReady reports whether a boot waits for this dependency. Nobody waits for one that its user has shut down.
+// notReady reports whether a boot must wait for the dependency p. It does not wait for one that its user has shut down.
 func (d *decider) notReady(p Protection) bool {
 	away := !d.view.alive(p.Primary) || d.host(p.Primary).dead || d.view.processGone(p.Primary)
 	if p.Phase == Off {

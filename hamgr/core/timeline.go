@@ -15,7 +15,7 @@ import (
 // histories that cannot be merged (Diverged). Both are kept until an operator chooses one (CopyChosen). If the choice
 // is not the current primary, that host stops the guest, and the chosen host then takes over (CopySwitched).
 
-// released stops relying on any replica, because none has the writes that the guest has made since.
+// released applies Released. It stops relying on the replicas, because none has the guest's latest writes.
 func released(s *State, c Command) (Event, bool, error) {
 	if s.Protections[c.Domain].Phase == Off {
 		return ofGuest(func(_ *State, p *Protection, _ Command) (Event, bool, error) {
@@ -23,7 +23,7 @@ func released(s *State, c Command) (Event, bool, error) {
 			return Event{Node: p.Primary}, true, nil
 		})(s, c)
 	}
-	if p, err := current(*s, c); err != nil || p.Phase == Solo && !p.trustsReplica() { // it may be known already
+	if p, err := current(*s, c); err != nil || p.Phase == Solo && !p.trustsReplica() { // already known
 		return Event{}, false, err
 	}
 	running := []Phase{Solo, Syncing, Protected, Recovering, Lost}
@@ -59,7 +59,8 @@ func diverged(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, err
 	}
 	if c.Node == nil || c.Node.Name == "" || c.Node.Name == p.Primary {
-		return Event{}, false, fmt.Errorf("%w: %s of %q needs a host other than its primary", ErrBadCommand, c.Kind, c.Domain)
+		return Event{}, false, fmt.Errorf("%w: %s of %q needs a host other than its primary",
+			ErrBadCommand, c.Kind, c.Domain)
 	}
 	host := c.Node.Name
 	if p.Backup == host { // a replica there would replace the definition of the diverged copy
@@ -68,7 +69,7 @@ func diverged(s *State, c Command) (Event, bool, error) {
 		}
 		p = s.Protections[c.Domain]
 	}
-	if p.DisksSince == 0 { // an older hamgr has protected it, and noted nothing about its copies
+	if p.DisksSince == 0 { // an older release protected the guest, and recorded no timeline
 		p.DisksSince = p.Generation
 	}
 	known := slices.Contains(p.Diverged, host)
@@ -142,9 +143,8 @@ func (d *decider) timeline(p *Protection, primary *host) (next decision, ok bool
 		return d.releasedOnPrimary(*p)
 	}
 	stopped := p.Phase == Off || p.Phase == Lost && p.Stopped
-	running := p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected
 	switch {
-	case p.Chosen == p.Primary && running:
+	case p.Chosen == p.Primary && p.runs():
 		return propose(*p, Command{Kind: CopyChosen, Backup: p.Primary, Cause: "it runs from the chosen copy"}), true
 	case p.Chosen == "" || p.Chosen == p.Primary || !stopped:
 		return decision{}, false
@@ -172,8 +172,7 @@ func ReleasedCause(host string) string {
 
 // MustStopOn reports whether host has to stop the guest, because an operator has chosen another host's copy.
 func (p Protection) MustStopOn(host string) bool {
-	running := p.Phase == Solo || p.Phase == Syncing || p.Phase == Protected
-	return running && p.Primary == host && p.Chosen != "" && p.Chosen != host
+	return p.runs() && p.Primary == host && p.Chosen != "" && p.Chosen != host
 }
 
 // Divergence describes the guest's diverged copies and how to choose one. It is empty if there are none.
@@ -192,8 +191,8 @@ func (p Protection) Divergence() string {
 		"other lacks; choose one with %s", p.Primary, strings.Join(p.Diverged, " and "), strings.Join(choices, " or "))
 }
 
-// NeedsCopyOn describes a copy on host that the guest may not be able to do without, although it does not run from it.
-// It is empty if there is none.
+// NeedsCopyOn describes a copy on host that the guest does not run from, but whose loss could lose data. It is empty if
+// there is none.
 func (p Protection) NeedsCopyOn(host string, primaryAlive bool) string {
 	standsIn := p.Spare.Node == host || p.Backup == host && p.Phase == Protected
 	switch {

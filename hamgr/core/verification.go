@@ -9,9 +9,9 @@ import (
 type Verification struct {
 	Time       time.Time `json:"time"`                        // when it ended
 	Backup     string    `json:"backup"`                      // the host of the replica
-	Bytes      uint64    `json:"bytes"`                       // that were compared
+	Bytes      uint64    `json:"bytes"`                       // the amount that was compared
 	Mismatched int       `json:"mismatched_blocks,omitempty"` // blocks of 64 KiB that differed
-	Repaired   int       `json:"repaired_blocks,omitempty"`   // of those that differed
+	Repaired   int       `json:"repaired_blocks,omitempty"`   // how many of those were repaired
 	Incomplete string    `json:"incomplete,omitempty"`        // why it did not compare and repair everything
 }
 
@@ -29,7 +29,8 @@ func (v Verification) String() string {
 		if v.Mismatched == 1 {
 			blocks = "block"
 		}
-		text = fmt.Sprintf("the replica on %s differed in %d %s of 64 KiB (%d repaired)", v.Backup, v.Mismatched, blocks, v.Repaired)
+		text = fmt.Sprintf("the replica on %s differed in %d %s of 64 KiB (%d repaired)",
+			v.Backup, v.Mismatched, blocks, v.Repaired)
 	case v.Incomplete != "":
 		text = fmt.Sprintf("the replica on %s matches in the first %d MiB", v.Backup, v.Bytes>>20)
 	}
@@ -65,7 +66,7 @@ func (v Verification) Report(p Protection) Command {
 }
 
 const (
-	// firstVerificationAfter leaves a new replica alone for a while. It is also the wait after a mismatch.
+	// firstVerificationAfter is the delay before a new replica is verified. It is also the wait after a mismatch.
 	firstVerificationAfter = 24 * time.Hour
 	// verifyAgainAfter is the wait after a verification that could not be completed.
 	verifyAgainAfter = 6 * time.Hour
@@ -85,5 +86,5 @@ func (p Protection) VerificationDue(interval time.Duration, now time.Time) bool 
 	case p.Mismatch != "":
 		wait = firstVerificationAfter
 	}
-	return now.Sub(last).Abs() >= min(wait, interval) // A time far in the future is from a clock that was wrong.
+	return now.Sub(last).Abs() >= min(wait, interval) // a time far in the future comes from a wrong clock
 }

@@ -5,38 +5,43 @@ import (
 	"time"
 )
 
-// View is what the leader sees of the nodes at one moment. A function that is nil knows nothing, unless its comment says otherwise.
+// View is the leader's observation of the nodes at one moment. A nil function reports nothing, unless its comment says
+// otherwise.
 type View struct {
 	Now time.Time
-	// Self is the leader. While it is Isolated it receives no heartbeat, may itself be cut off, and decides nothing.
+	// Self is the leader's name. Isolated means that it receives no heartbeats. It may be cut off itself, so it decides
+	// nothing.
 	Self     string
 	Isolated bool
-	// Dead reports whether a majority of the managers suspects the node, and why. A host that lives without its hamgr is dead
-	// after a grace period, and so is one whose hamgr was restarted and has not registered.
+	// Dead reports whether a majority of the managers suspects the node, and why. A host whose daemon has exited counts
+	// as dead after a grace period, and so does one whose restarted daemon has not registered.
 	Dead func(node string) (dead bool, cause string)
-	// HostSilence is the time since the last sign of life from the node's host, its kernel included; zero while there is any.
+	// HostSilence returns the time since the node's host, including its kernel, last responded. It is zero while the
+	// host responds.
 	HostSilence func(node string) time.Duration
-	// Unheard is the time since the node's last heartbeat. Nil: all heartbeats arrive.
+	// Unheard returns the time since the node's last heartbeat. If it is nil, all heartbeats are on time.
 	Unheard func(node string) time.Duration
-	// LeaseExpired reports that the node has no lease and will get none, so output that needs one has stopped (package lease, R4).
+	// LeaseExpired reports whether the node has no lease and will not get one, so that its unbuffered output has
+	// stopped (package lease, rule R4).
 	LeaseExpired func(node string) bool
-	// ProcessGone reports that the node's registered hamgr has ended, and its replicas with it: its port is closed, or another
-	// process answers. The leader sees this before the state has it.
+	// ProcessGone reports whether the daemon that the node registered has exited and lost its replicas: its port is
+	// closed, or another process answers. The leader sees this before the state shows it.
 	ProcessGone func(node string) bool
-	// Gone reports that a manager has been silent for so long that another host may vote in its place.
+	// Gone reports whether a manager has been unreachable for so long that another host may get its vote.
 	Gone func(node string) bool
 	// Released reports whether the node's heartbeats say that it runs the guest outside the cluster's control.
 	Released func(node, uuid string) bool
-	// Alive are the nodes that could take a replica now.
+	// Alive lists the nodes that could take a replica now.
 	Alive []string
-	// MemoryFree is what each node can give to replicas, in bytes. A node without an entry has enough.
+	// MemoryFree is the memory that each node has free for replicas, in bytes. A node without an entry has enough.
 	MemoryFree map[string]uint64
 	// HugePagesFree is the same for huge pages. It is used only for nodes that have an entry in MemoryFree.
 	HugePagesFree func(node string) (free HugePages, known bool)
-	// Unfit is the node's answer to Ask: why it cannot take the guest, or "" if it can. Nil: every node can.
+	// Unfit returns the node's answer to Ask: why it cannot take the guest, or "" if it can. If it is nil, every node
+	// can.
 	Unfit func(p Protection, node string) (why string, known bool)
 
-	forecast bool // what happens in the end counts, so no guest waits for its dependencies
+	forecast bool // only the final outcome matters, so guests do not wait for their dependencies
 }
 
 func (v View) alive(node string) bool        { return slices.Contains(v.Alive, node) }

@@ -6,14 +6,17 @@ import (
 	"slices"
 )
 
-// The cluster chooses its managers by itself until somebody does (State.AutoManagers): the first fewVoters hosts vote, and manyVoters where
-// there are manyHosts. A manager that is gone, or drained, is replaced. One vote changes at a time, and only while those that would vote
-// then have their majority alive.
+// The cluster chooses its managers automatically until an operator takes over (State.AutoManagers). It replaces a
+// manager that is gone or drained. Only one vote changes at a time, and only if a majority of the resulting managers is
+// alive.
 const (
-	fewVoters, manyVoters, manyHosts = 3, 5, 7
+	defaultManagers      = 3
+	largeClusterManagers = 5 // for a cluster with at least largeClusterHosts hosts
+	largeClusterHosts    = 7
 )
 
-// managers adds the next change of who votes. A host that decides alone has not been chosen by anybody: from then on the cluster chooses.
+// managers adds the next membership change, if any. It turns on automatic choice in a cluster with a single host, where
+// no operator can have chosen the managers.
 func (d *decider) managers() {
 	var c Command
 	s := d.state
@@ -31,19 +34,19 @@ func (d *decider) managers() {
 	}
 }
 
-// ManagersWanted is how many managers the cluster would choose, if so many hosts can vote.
+// ManagersWanted returns the number of managers that the cluster aims for.
 func (s State) ManagersWanted() int {
-	if len(s.Hosts()) >= manyHosts {
-		return manyVoters
+	if len(s.Hosts()) >= largeClusterHosts {
+		return largeClusterManagers
 	}
-	return fewVoters
+	return defaultManagers
 }
 
-// electorate is who votes, and who could.
+// electorate summarizes the current managers, and the hosts that could become managers.
 type electorate struct {
 	voters, candidates []string
-	alive              int    // of the voters
-	gone, drained      string // one of the voters, if there is any
+	alive              int    // the number of live voters
+	gone, drained      string // a voter that is gone, and one that is drained, if any
 }
 
 func (d *decider) electorate() (e electorate) {
@@ -68,9 +71,13 @@ func (d *decider) electorate() (e electorate) {
 	return e
 }
 
-// nextVote is the next change, if one is needed. A dead manager goes before its successor comes, as the successor may die, too; one that lives
-// stays until then. While a manager is unreachable, the only change is the removal of one that is gone: the unreachable
-// manager would miss any other change, and may be needed for the next election. An even number of managers survives no more failures than one less, so it only lasts until the next change.
+// nextVote returns the next membership change, or a zero Command. It follows these rules:
+//
+//   - A dead manager is removed before its successor is added, because the successor could fail too. A live one is
+//     removed afterwards.
+//   - While a manager is unreachable, the only change is to remove one that is gone. The unreachable manager would miss
+//     any other change, and may be needed for the next election.
+//   - An even number of managers tolerates no more failures than one fewer, so it lasts only until the next change.
 func (d *decider) nextVote() (c Command) {
 	e := d.electorate()
 	total, even := len(e.voters), len(e.voters)%2 == 0
@@ -79,7 +86,7 @@ func (d *decider) nextVote() (c Command) {
 		return Command{Kind: ManagerAdded, Node: &Node{Name: e.candidates[0]}, Cause: why}
 	}
 	remove := func(name string, left int, why string) Command {
-		if name == d.view.Self || left < Majority(total-1) { // the leader lets another one lead first
+		if name == d.view.Self || left < Majority(total-1) { // the leader must transfer its leadership first
 			return Command{}
 		}
 		return Command{Kind: ManagerRemoved, Node: &Node{Name: name}, Cause: why}
@@ -95,13 +102,13 @@ func (d *decider) nextVote() (c Command) {
 	case e.drained != "" && spare:
 		return add("in place of " + e.drained + ", which is drained")
 	case even && total > want:
-		return remove(e.last(d), e.alive-1, "an odd number of managers is enough")
+		return remove(e.surplusVoter(d), e.alive-1, "an odd number of managers is enough")
 	}
 	return Command{}
 }
 
-// last is the one that can be spared: no witness, and not the leader.
-func (e electorate) last(d *decider) string {
+// surplusVoter returns a live manager that is neither a witness nor the leader, or the leader if there is none.
+func (e electorate) surplusVoter(d *decider) string {
 	for _, name := range slices.Backward(e.voters) {
 		if name != d.view.Self && !d.state.Nodes[name].Witness && slices.Contains(d.view.Alive, name) {
 			return name
@@ -110,14 +117,14 @@ func (e electorate) last(d *decider) string {
 	return d.view.Self
 }
 
-// noteManagers keeps who chooses the managers: the cluster, or people.
+// noteManagers records whether the cluster or an operator chooses the managers.
 func noteManagers(s *State, c Command) (Event, bool, error) {
 	s.AutoManagers = c.Kind == ManagersAuto
 	return Event{}, false, nil
 }
 
-// witnesses reports a witness that has fallen silent, or is back. A dead host shows in its guests; a dead witness would go unnoticed
-// until the next failure.
+// witnesses reports a witness that has become unreachable, or is back. A failed host is visible through its guests, but
+// a failed witness would go unnoticed until the next failure.
 func (d *decider) witnesses() {
 	for _, name := range slices.Sorted(maps.Keys(d.state.Nodes)) {
 		if !d.state.Nodes[name].Witness {
@@ -133,7 +140,7 @@ func (d *decider) witnesses() {
 		default:
 			continue
 		}
-		if d.state.Understood(c) == nil { // a host may have gone back to an older hamgr
+		if d.state.Understood(c) == nil { // a host may have been downgraded
 			d.out = append(d.out, c)
 		}
 	}
