@@ -17,7 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -176,7 +176,7 @@ func (j *backupJob) write(ctx context.Context, from archive.Source, parent *arch
 	from.XML = xml
 	bar := j.progress("reading its replica on %s", from.Node)
 	defer bar.End()
-	o := archive.Options{Since: parent, Missing: missing, Define: domain.WithImages, Progress: bar.Set}
+	o := archive.Options{Since: parent, Missing: missing, Define: definition.WithImages, Progress: bar.Set}
 	if j.socket == "" {
 		return archive.Write(ctx, j.dir, from, o)
 	}

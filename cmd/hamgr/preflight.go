@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 const (
@@ -31,7 +31,7 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	}
 	connect, cancel := context.WithTimeout(ctx, libvirtTimeout)
 	defer cancel()
-	libvirt, err := domain.Open(connect, cfg.LibvirtURI)
+	libvirt, err := virt.Open(connect, cfg.LibvirtURI)
 	if err != nil {
 		advice := "install and start libvirtd, then run hamgr check again for the remaining checks"
 		return []apiv1.CheckResult{{Name: "libvirt", Detail: err.Error(), Advice: advice}}, ctx.Err()

@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -65,7 +65,7 @@ only libvirt: no cluster, configuration or network address.`,
 			r := &releaser{app: a, cmd: cmd, names: names}
 			r.cfg, _ = l.Configuration() // a broken configuration may be the problem, so fall back to the defaults
 			var err error
-			if r.host, err = domain.Open(ctx, r.cfg.LibvirtURI); err != nil {
+			if r.host, err = virt.Open(ctx, r.cfg.LibvirtURI); err != nil {
 				return err
 			}
 			defer r.host.Close()
@@ -117,7 +117,7 @@ type releaser struct {
 	app   *app
 	cmd   *cobra.Command
 	cfg   config.Config
-	host  *domain.Host
+	host  *virt.Host
 	names []string // the guests to release; empty with --all
 	done  []releasedGuest
 }

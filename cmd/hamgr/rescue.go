@@ -17,7 +17,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -45,7 +46,7 @@ func rescueGuests(ctx context.Context, cfg config.Config, why error) error {
 	defer cancel()
 	defer func() { _ = wait.Sleep(ctx, restartPause) }()
 	log := serve.Log(cfg)
-	host, err := domain.Open(ctx, cfg.LibvirtURI)
+	host, err := virt.Open(ctx, cfg.LibvirtURI)
 	if err != nil {
 		log.Warn("could not determine the state of this host's guests", "err", err)
 		return why
@@ -128,7 +129,7 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 
 // undoChanges releases guests that are known not to be running on another host.
 func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[string]protocol.Change) error {
-	if err := domain.CleanStale(ctx, r.host); err != nil {
+	if err := standby.CleanStale(ctx, r.host); err != nil {
 		return err
 	}
 	var errs []error

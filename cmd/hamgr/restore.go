@@ -21,8 +21,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -75,13 +76,13 @@ func (j *backupJob) addRestoreFlags(c *cobra.Command) {
 
 // restoreResult is the JSON output of hamgr restore.
 type restoreResult struct {
-	Domain   string            `json:"domain"`
-	From     string            `json:"from"`
-	Time     time.Time         `json:"time"` // of the backup
-	Images   map[string]string `json:"images"`
-	Previous domain.Replaced   `json:"previous,omitzero"`
-	Missing  []string          `json:"missing,omitempty"`
-	Warnings []string          `json:"warnings,omitempty"`
+	Domain   string              `json:"domain"`
+	From     string              `json:"from"`
+	Time     time.Time           `json:"time"` // of the backup
+	Images   map[string]string   `json:"images"`
+	Previous definition.Replaced `json:"previous,omitzero"`
+	Missing  []string            `json:"missing,omitempty"`
+	Warnings []string            `json:"warnings,omitempty"`
 }
 
 // runRestore needs libvirt, but neither the daemon nor a cluster, because a backup may be all that is left.
@@ -139,12 +140,12 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	from.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
 	connecting, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
 	defer cancel()
-	host, err := domain.Open(connecting, cfg.LibvirtURI)
+	host, err := virt.Open(connecting, cfg.LibvirtURI)
 	if err != nil {
 		return r, err
 	}
 	defer host.Close()
-	plan, err := host.PlanRestore(ctx, from)
+	plan, err := definition.PlanRestore(ctx, host, from)
 	if err != nil {
 		return r, err
 	}
@@ -172,8 +173,8 @@ func (j *backupJob) toRestore() (archive.Backup, error) {
 }
 
 // readGuest reads everything but the disks from the backup, and notes what the backup lacks.
-func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBackup, error) {
-	from := domain.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
+func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (definition.FromBackup, error) {
+	from := definition.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
 	var err error
 	from.XML, from.Firmware, err = b.Guest(!j.skipFirmware)
 	if errors.Is(err, archive.ErrFirmware) {
@@ -196,7 +197,7 @@ func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (domain.FromBa
 }
 
 // checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only warns.
-func (j *backupJob) checkCluster(ctx context.Context, from *domain.FromBackup, r *restoreResult) error {
+func (j *backupJob) checkCluster(ctx context.Context, from *definition.FromBackup, r *restoreResult) error {
 	status, unknown := j.Client().Status(ctx)
 	for _, p := range status.Protections {
 		if p.Domain == from.Name {
@@ -227,7 +228,7 @@ func (j *backupJob) checkCluster(ctx context.Context, from *domain.FromBackup, r
 }
 
 // confirm asks before the restore replaces a definition or lets the guest use the host's files.
-func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *domain.RestorePlan) error {
+func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definition.RestorePlan) error {
 	if access := slices.Concat(plan.Privileges, plan.Reads); len(access) > 0 {
 		fmt.Fprintf(j.ErrOut, "The definition in the backup gives %s access to the following on this host:\n", j.guest)
 		for _, what := range access {
@@ -256,7 +257,7 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *domain.R
 }
 
 // install copies the disks and defines the guest.
-func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *domain.RestorePlan, r *restoreResult) error {
+func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *definition.RestorePlan, r *restoreResult) error {
 	dir, err := filepath.Abs(j.disks)
 	if err != nil {
 		return err
@@ -276,7 +277,7 @@ func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *domain.
 		return err
 	}
 	r.Previous, err = plan.Install(ctx, r.Images)
-	if errors.Is(err, domain.ErrOutcomeUnknown) {
+	if errors.Is(err, definition.ErrOutcomeUnknown) {
 		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
 		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
 	}

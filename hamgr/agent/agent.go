@@ -19,7 +19,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -28,7 +29,7 @@ import (
 // Agent makes one host match the cluster's state.
 type Agent struct {
 	// Restores is called before a guest that is restored here hears its network. Of these connections, it has not heard that they have ended.
-	Restores func(o core.Protection, nics []domain.NIC, ended [][2]netip.AddrPort)
+	Restores func(o core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort)
 
 	node    *node.Node
 	backups *backup.Backups
@@ -40,7 +41,7 @@ type Agent struct {
 	orders  map[string]trace.Event
 	caring  atomic.Bool // see othersFirst
 
-	early atomic.Pointer[domain.Host] // see Connect
+	early atomic.Pointer[virt.Host] // see Connect
 
 	relocations sync.Map // *relocation by domain
 
@@ -72,11 +73,11 @@ func New(n *node.Node) *Agent {
 
 // Run works until ctx ends and every goroutine of the agent has stopped. Guests run on; what is held
 // stays held until an agent is back (invariant I6). What add-ons do runs beside it.
-func (a *Agent) Run(ctx context.Context, host *domain.Host, addOns ...func(context.Context)) error {
+func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context.Context)) error {
 	a.node.Libvirt, a.ctx = host, ctx
 	close(a.ready)
 	log := a.node.Log
-	if err := domain.CleanStale(ctx, host); err != nil {
+	if err := standby.CleanStale(ctx, host); err != nil {
 		log.Warn("could not remove leftover standbys", "err", err)
 	}
 	if err := bufferqdisc.Sweep(); err != nil {
@@ -194,7 +195,7 @@ func (a *Agent) Restored(o core.Protection, gate *bufferqdisc.Gate, c core.Comma
 }
 
 // Restoring is called before a guest that is restored here hears its network.
-func (a *Agent) Restoring(o core.Protection, nics []domain.NIC, ended [][2]netip.AddrPort) {
+func (a *Agent) Restoring(o core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
 	a.Restores(o, nics, ended)
 }
 
@@ -244,7 +245,7 @@ func (a *Agent) settled(name string, index uint64) bool {
 // Rescue takes every guest of this host out of a session whose hamgr is gone, whatever the cluster
 // says and whether it can be reached. A guest that stands still in the middle of a checkpoint harms
 // nobody by running on, as its output stays as it is (invariant I6).
-func Rescue(ctx context.Context, host *domain.Host, log *slog.Logger) {
+func Rescue(ctx context.Context, host *virt.Host, log *slog.Logger) {
 	names, err := host.Running(ctx)
 	if err != nil {
 		log.Warn("could not list the guests on this host", "err", err)

@@ -19,7 +19,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -62,13 +63,13 @@ func TestAtCheckpoint(t *testing.T) {
 	a := New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, noCluster{}))
 	a.guests["g1"] = primary.New(a.node, a.told, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}}, false)
 	for _, c := range []struct {
-		i    domain.Info
+		i    virt.Info
 		want bool
 	}{
-		{domain.Info{Name: "g1", State: "paused"}, true},
-		{domain.Info{Name: "g1", State: "paused", Reason: "by user"}, false},
-		{domain.Info{Name: "g1", State: "shut off"}, false},
-		{domain.Info{Name: "g2", State: "paused"}, false},
+		{virt.Info{Name: "g1", State: "paused"}, true},
+		{virt.Info{Name: "g1", State: "paused", Reason: "by user"}, false},
+		{virt.Info{Name: "g1", State: "shut off"}, false},
+		{virt.Info{Name: "g2", State: "paused"}, false},
 	} {
 		if a.atCheckpoint(c.i) != c.want {
 			t.Errorf("%s, %s %s: %v", c.i.Name, c.i.State, c.i.Reason, !c.want)
@@ -124,7 +125,7 @@ type bench struct {
 }
 
 func newBench(t *testing.T) *bench {
-	h, err := domain.Open(t.Context(), "test:///default")
+	h, err := virt.Open(t.Context(), "test:///default")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +147,7 @@ func (o owner) Definition(context.Context, string) (string, error) {
 	if o.b.away {
 		return "", errors.New("no route to host")
 	}
-	return "", domain.ErrNoDomain
+	return "", virt.ErrNoDomain
 }
 
 // clear leaves the driver as it was: all connections share its guests, and libvirt ends one with its last event, which may be after Close.
@@ -184,8 +185,8 @@ func (b *bench) ranHere(name string) {
 	b.Helper()
 	h, ctx := b.a.node.Libvirt, b.Context()
 	b.must(h.Define(ctx, fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid><memory>65536</memory><os><type arch="x86_64">hvm</type></os></domain>`, name, oldUUID)))
-	b.must(h.StartDefined(ctx, name, ""))
-	b.must(h.NoteDefinition(ctx, name))
+	b.must(definition.StartDefined(ctx, h, name, ""))
+	b.must(definition.Record(ctx, h, name))
 	b.must(h.Destroy(ctx, name))
 }
 
@@ -206,9 +207,9 @@ func TestFormerGuest(t *testing.T) {
 		{"it has stayed", core.Ended{UUID: oldUUID, Primary: "h1"}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine --nvram " + oldUUID + " on h1"},
 		{"it was lost", core.Ended{UUID: oldUUID, Primary: "h2", Lost: true}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
 		{"nobody knows of it", core.Ended{}, func(*bench) {}, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
-		{"and it has got another name", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.ForgetDefinition(oldUUID)) }, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
-		{"its user has started it here", elsewhere, func(b *bench) { b.must(b.a.node.Libvirt.StartDefined(b.Context(), "web1", "")) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
+		{"an older hamgr has left it", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "virsh undefine"},
+		{"and it has got another name", elsewhere, func(b *bench) { b.must(definition.Forget(b.a.node.Libvirt, oldUUID)) }, apiv1.GuestNeeds{Domain: "web2", UUID: oldUUID}, "has web2 under another name, web1"},
+		{"its user has started it here", elsewhere, func(b *bench) { b.must(definition.StartDefined(b.Context(), b.a.node.Libvirt, "web1", "")) }, apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}, "that domain is running"},
 		{"its user starts it with the host", elsewhere, func(b *bench) {
 			if err := b.a.node.Libvirt.SetAutostart(b.Context(), "web1", true); err != nil {
 				b.Log(err)
@@ -247,7 +248,7 @@ func TestUsedSince(t *testing.T) {
 		_, there := here["web1"]
 		return there
 	}
-	b.must(b.a.node.Libvirt.StartDefined(t.Context(), "web1", ""))
+	b.must(definition.StartDefined(t.Context(), b.a.node.Libvirt, "web1", ""))
 	look()
 	b.must(b.a.node.Libvirt.Destroy(t.Context(), "web1"))
 	if look(); !look() {
@@ -271,7 +272,7 @@ func TestDefinedOnce(t *testing.T) {
 		if _, stays := here["web1"]; stays != (owner == "h1") {
 			t.Errorf("the guest is on %s, and h1 has %+v", owner, here)
 		}
-		if left := b.a.node.Libvirt.NotedDefinitions(); len(left) > 0 {
+		if left := definition.Recorded(b.a.node.Libvirt); len(left) > 0 {
 			t.Errorf("the guest is on %s, and notes are left on h1: %q", owner, left)
 		}
 	}

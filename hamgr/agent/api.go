@@ -22,10 +22,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/switches"
@@ -50,13 +53,13 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 	if err := a.up(ctx); err != nil {
 		return apiv1.DomainInfo{}, err
 	}
-	if index > 0 && domain.PauseReason(name) != domain.Asleep { // else its QEMU may stay in a session that is over until it is woken up
+	if index > 0 && virt.PauseReason(name) != virt.PausedBySleep { // else its QEMU may stay in a session that is over until it is woken up
 		if err := a.awaitSettled(ctx, name, index); err != nil {
 			return apiv1.DomainInfo{}, err
 		}
 	}
 	i, err := a.node.Libvirt.Lookup(ctx, name)
-	if user := domain.UserWith(name); user != "" && errors.Is(err, domain.ErrNoDomain) {
+	if user := virt.SessionOwner(name); user != "" && errors.Is(err, virt.ErrNoDomain) {
 		return apiv1.DomainInfo{}, apiv1.Failure(apiv1.CodeNotFound, "hamgr protects only guests of qemu:///system, which root sees in virsh list; define the guest there. As "+user+", virsh -c qemu:///session dumpxml "+shell.Arg(name)+" prints its definition",
 			"%s is in the private libvirt session of the user %s", name, user)
 	}
@@ -64,13 +67,13 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		return apiv1.DomainInfo{}, err
 	}
 	d := apiv1.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
-		Problems: a.node.Libvirt.Protectable(ctx, i), ForBoot: a.node.Libvirt.Bootable(ctx, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
+		Problems: preflight.ProtectionProblems(ctx, a.node.Libvirt, i), ForBoot: preflight.RestartProblems(ctx, a.node.Libvirt, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
 	d.HugePages = preflight.HugePagesOf(i.Domain)
-	if d.Origins = a.node.Libvirt.Origins(i); i.IsOff() {
+	if d.Origins = image.Origins(a.node.Libvirt, i); i.IsOff() {
 		describeOff(i, &d)
 	}
 	if d.Running {
-		disks, err := a.node.Libvirt.Disks(ctx, i)
+		disks, err := image.Disks(ctx, a.node.Libvirt, i)
 		if err != nil {
 			return d, err
 		}
@@ -81,7 +84,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 				d.OnlyCopied = d.OnlyCopied || !disk.TakesOverlay()
 			}
 		}
-		if d.OwnNetworks, err = a.node.Libvirt.OwnNetworks(ctx, i); err != nil {
+		if d.OwnNetworks, err = preflight.HostLocalNetworks(ctx, a.node.Libvirt, i); err != nil {
 			return d, err
 		}
 		r, err := a.probes.probe(ctx, i.Emulator, i.KVM)
@@ -91,10 +94,10 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		if !r.OK {
 			d.Problems = append(d.Problems, r.Missing+"; "+r.Advice)
 		}
-		d.Warnings = append(guestxml.Unheld(i.Domain), a.node.Libvirt.Gone(ctx, i)...)
-		d.Warnings = append(d.Warnings, domain.ReadInVain(disks)...)
+		d.Warnings = append(guestxml.Unheld(i.Domain), preflight.MissingFiles(ctx, a.node.Libvirt, i)...)
+		d.Warnings = append(d.Warnings, image.SparseVolumeWarnings(disks)...)
 		d.Warnings = append(d.Warnings, a.encryptionWarnings()...)
-		settings, _ := domain.Unsuited() // hamgr check has the error
+		settings, _ := preflight.UnsuitableSettings() // hamgr check has the error
 		for _, s := range settings {
 			d.Warnings = append(d.Warnings, s.String())
 		}
@@ -103,12 +106,12 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 }
 
 // atCheckpoint says that a guest which libvirt takes for paused stands still for a moment only. libvirt knows no reason for that.
-func (a *Agent) atCheckpoint(i domain.Info) bool {
+func (a *Agent) atCheckpoint(i virt.Info) bool {
 	return i.Running() && i.Reason == "" && slices.ContainsFunc(a.jobs(), func(j *primary.Job) bool { return j.Domain() == i.Name })
 }
 
 // Needs says what a guest that runs here needs of another host: all of its disks, or with overlays what is not on
-// shared storage. Errors: domain.ErrNoDomain.
+// shared storage. Errors: virt.ErrNoDomain.
 func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
 	if err := a.up(ctx); err != nil {
 		return apiv1.GuestNeeds{}, err
@@ -120,13 +123,13 @@ func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.
 	if !i.Running() && !i.Sleeps() { // nor is its QEMU's version known
 		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
-	n, err := a.node.Libvirt.Needs(ctx, i, copyShared)
+	n, err := preflight.NeedsOf(ctx, a.node.Libvirt, i, copyShared)
 	n.Host = a.node.Name
 	return apiv1.GuestNeeds{Domain: i.Name, UUID: i.UUID, MemoryBytes: i.MemoryBytes, Needs: n}, err
 }
 
 // Definition is libvirt's XML of a domain of this host, fit to start it elsewhere, with its
-// secrets. Errors: domain.ErrNoDomain.
+// secrets. Errors: virt.ErrNoDomain.
 func (a *Agent) Definition(ctx context.Context, name string) (string, error) {
 	if err := a.up(ctx); err != nil {
 		return "", err
@@ -177,20 +180,20 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 		return err
 	}
 	switch here, err := a.node.Libvirt.Inspect(ctx, g.Domain); {
-	case errors.Is(err, domain.ErrNoDomain):
+	case errors.Is(err, virt.ErrNoDomain):
 	case err != nil:
 		return err
 	case here.Running() && a.settled(g.Domain, 1): // else it is a copy that hamgr is about to end
 		return fmt.Errorf("a domain named %s is already running on %s; shut it down", g.Domain, a.node.Name)
 	case here.PID == 0:
-		if err := a.node.Libvirt.RecogniseDefinition(ctx, g.Domain, g.XML); err != nil {
+		if err := definition.RecordLegacy(ctx, a.node.Libvirt, g.Domain, g.XML); err != nil {
 			a.node.Log.Info("could not remove the definition of a guest that runs on another host", "domain", g.Domain, "err", err)
 		}
 	}
-	list, err := a.node.Libvirt.Misfits(ctx, g.Needs)
+	list, err := preflight.CheckHost(ctx, a.node.Libvirt, g.Needs)
 	if err == nil && len(g.Disks) > 0 {
 		var disks []string
-		disks, err = domain.DiskMisfits(ctx, a.node.DiskDir, a.node.DisksOf(g.Domain, g.UUID), g.Disks)
+		disks, err = preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.DisksOf(g.Domain, g.UUID), g.Disks)
 		list = append(list, disks...)
 	}
 	if err == nil && g.Boot {
@@ -216,7 +219,7 @@ func (a *Agent) startMisfits(ctx context.Context, g apiv1.GuestNeeds) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	return a.node.Libvirt.StartMisfits(ctx, g.Needs, a.backups.BootedWith(g.Domain, g.Host), free)
+	return preflight.CheckBootCapacity(ctx, a.node.Libvirt, g.Needs, a.backups.BootedWith(g.Domain, g.Host), free)
 }
 
 // Differences are CanTake, and what a guest would lack on this host, or have otherwise, although it can take the guest.
@@ -224,7 +227,7 @@ func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, 
 	if err := a.CanTake(ctx, g); err != nil {
 		return nil, err
 	}
-	differences, err := a.node.Libvirt.Differences(ctx, g.Needs)
+	differences, err := preflight.Differences(ctx, a.node.Libvirt, g.Needs)
 	return append(differences, a.encryptionWarnings()...), err
 }
 
@@ -261,11 +264,11 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	if err == nil {
 		_, err = libvirt.Lookup(ctx, "hamgr-check")
 	}
-	if errors.Is(err, domain.ErrNoDomain) {
+	if errors.Is(err, virt.ErrNoDomain) {
 		err = nil
 	}
 	add("libvirt", err, "connected", "start libvirtd, or correct libvirt_uri"+config.InFile)
-	settings, err := domain.Unsuited()
+	settings, err := preflight.UnsuitableSettings()
 	if err != nil || len(settings) == 0 {
 		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
 	}
@@ -275,7 +278,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	kvm, how := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil, "under emulation"
 	if kvm {
 		how = "with KVM"
-		if s := domain.SlowKernel(); s != nil {
+		if s := preflight.SlowKernel(); s != nil {
 			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
 		}
 	}
@@ -314,7 +317,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 }
 
 func (a *Agent) checkDisks(ctx context.Context) error {
-	list, err := domain.DiskMisfits(ctx, a.node.DiskDir, "", []domain.Disk{{}})
+	list, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, "", []image.Disk{{}})
 	if err == nil && len(list) > 0 {
 		err = errors.New(strings.Join(list, "; "))
 	}
@@ -348,7 +351,7 @@ func (c *probeCache) probe(ctx context.Context, emulator string, kvm bool) (colo
 	return r, err
 }
 
-// Bridges are those of a guest that runs here. For some seconds they call the other hosts. Errors: domain.ErrNoDomain.
+// Bridges are those of a guest that runs here. For some seconds they call the other hosts. Errors: virt.ErrNoDomain.
 func (a *Agent) Bridges(ctx context.Context, name string) ([]apiv1.Bridge, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err
@@ -379,7 +382,7 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 // Room is what this host has, and has left for replicas. What cannot be found out is 0.
 func (a *Agent) Room() *apiv1.Room {
 	r := &apiv1.Room{}
-	r.MemoryTotal, _ = domain.MemoryInfo("MemTotal")
+	r.MemoryTotal, _ = preflight.MemoryInfo("MemTotal")
 	r.MemoryFree, _ = node.FreeMemory()
 	var fs unix.Statfs_t
 	dir := a.node.DiskDir
@@ -395,24 +398,24 @@ func (a *Agent) Room() *apiv1.Room {
 const enoughEpochs = 50
 
 // Tune looks at the definition of a guest of this host, or changes it so that the guest's pauses are shorter. Without q it changes nothing.
-// Errors: domain.ErrNoDomain.
+// Errors: virt.ErrNoDomain.
 func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	if err := a.up(ctx); err != nil {
 		return apiv1.Tuning{}, err
 	}
-	how := domain.TuneNot
+	how := definition.TunePreview
 	if q != nil {
-		how = domain.TuneIt
+		how = definition.TuneApply
 		if q.Undo {
-			how = domain.TuneBack
+			how = definition.TuneUndo
 		}
 	}
-	t, percent, err := a.node.Libvirt.Tune(ctx, name, how)
+	t, percent, err := definition.Tune(ctx, a.node.Libvirt, name, how, standby.TryTuned)
 	if err != nil {
 		return t, err
 	}
 	t.Node = a.node.Name
-	if len(t.Changes) > 0 && how != domain.TuneBack {
+	if len(t.Changes) > 0 && how != definition.TuneUndo {
 		pause := 0.0
 		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {
 			pause = s.PauseP50
@@ -453,7 +456,7 @@ func (a *Agent) Sightings(ctx context.Context) ([]core.GuestReport, error) {
 	known := a.node.Notes.List()
 	for _, name := range names {
 		x, err := a.sight(ctx, name)
-		if errors.Is(err, domain.ErrNoDomain) {
+		if errors.Is(err, virt.ErrNoDomain) {
 			continue // it has ended meanwhile
 		}
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // copiesEvery is the time between two looks at what libvirt has. Two of its answers have all domains.
@@ -21,7 +21,7 @@ const stillTimeout = 5 * time.Second
 // libvirt do: see protocol.CareOf. libvirt's events make it quicker. It does not need them: some may be
 // missed, and none tells of a changed autostart.
 func (a *Agent) watchCopies(ctx context.Context) {
-	events := a.node.Libvirt.Events(ctx, domain.Started, domain.Reconnected, domain.Defined)
+	events := a.node.Libvirt.Events(ctx, virt.EventStarted, virt.EventReconnected, virt.EventDefined)
 	tick := time.NewTicker(copiesEvery)
 	defer tick.Stop()
 	for {
@@ -30,7 +30,7 @@ func (a *Agent) watchCopies(ctx context.Context) {
 			return
 		case e := <-events:
 			a.disksSeen = time.Time{}
-			if e.Kind == domain.Started {
+			if e.Kind == virt.EventStarted {
 				a.careForStarted(ctx, e.Domain)
 				continue
 			}
@@ -75,7 +75,7 @@ func (a *Agent) careForCopies(ctx context.Context, s core.State) error {
 	}
 	a.careForDefinitions(s, here)
 	a.careForDisks(s, here)
-	cut, err := domain.CutOffs()
+	cut, err := virt.IsolatedGuests()
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 	p := s.Protections[name]
 	if p.Primary == a.node.Name && p.Phase == core.Solo {
 		ask, cancel := context.WithTimeout(ctx, stillTimeout)
-		still, err := a.node.Libvirt.StandsStill(ask, name)
+		still, err := a.node.Libvirt.IsPaused(ask, name)
 		cancel()
 		if err != nil {
 			return err
@@ -138,7 +138,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 	if a.agreed().Protections[name].Generation != p.Generation {
 		return nil // it has waited for long, and what it knows is old
 	}
-	if here.Suspended && domain.PauseReason(name) == domain.ByDisk {
+	if here.Suspended && virt.PauseReason(name) == virt.PausedByDiskError {
 		here.Suspended = false
 		if err := a.node.Libvirt.Resume(ctx, name); err != nil { // there may be room by now
 			return err
@@ -146,7 +146,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 	}
 	if p.Former == a.node.Name && here.Stray {
 		seen, err := a.sight(ctx, name)
-		if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			return err
 		}
 		here.Marked = seen.Marked
@@ -159,7 +159,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 	c := protocol.CareOf(a.node.Name, name, s, here)
 	if c.CutOff {
 		stray, runs, err := a.node.Libvirt.Stray(ctx, name)
-		if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			return err
 		}
 		if runs && (stray.UUID != here.UUID || a.isOwn(name, p)) {
@@ -173,7 +173,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 		c = protocol.CareOf(a.node.Name, name, s, here)
 	}
 	if c.Reconnect {
-		if err := domain.Reconnect(here.UUID); err != nil {
+		if err := virt.Reconnect(here.UUID); err != nil {
 			return err
 		}
 	}
@@ -195,7 +195,7 @@ func (a *Agent) endedWithHost(ctx context.Context, name, uuid string) (bool, err
 		return false, nil
 	}
 	info, err := a.node.Libvirt.Inspect(ctx, name)
-	if errors.Is(err, domain.ErrNoDomain) {
+	if errors.Is(err, virt.ErrNoDomain) {
 		return false, nil
 	}
 	return err == nil && info.UUID == uuid && info.NeverRan(), err

@@ -12,7 +12,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 const (
@@ -34,7 +35,7 @@ type notedFor struct {
 
 // careForDefinitions sees to it that libvirt has a guest once, where it is, after it has moved: see protocol.DefinitionOf. It works beside
 // the caller, as the hosts that it asks may be out of reach.
-func (a *Agent) careForDefinitions(s core.State, here map[string]domain.Listed) {
+func (a *Agent) careForDefinitions(s core.State, here map[string]virt.Summary) {
 	if !a.defining.CompareAndSwap(false, true) {
 		return
 	}
@@ -50,7 +51,7 @@ func (a *Agent) careForDefinitions(s core.State, here map[string]domain.Listed) 
 		for name, d := range here {
 			names[d.UUID] = name
 		}
-		for _, uuid := range a.node.Libvirt.NotedDefinitions() {
+		for _, uuid := range definition.Recorded(a.node.Libvirt) {
 			if time.Now().Before(a.askAgain[uuid]) {
 				continue
 			}
@@ -75,7 +76,7 @@ func (a *Agent) noteDefinition(name string, p core.Protection) error {
 	if a.noted[name] == now {
 		return nil
 	}
-	err := a.node.Libvirt.NoteDefinition(a.ctx, name)
+	err := definition.Record(a.ctx, a.node.Libvirt, name)
 	if err == nil {
 		a.noted[name] = now
 	}
@@ -87,18 +88,18 @@ func (a *Agent) noteDefinition(name string, p core.Protection) error {
 func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid string) (gone bool, err error) {
 	host := a.node.Libvirt
 	if name == "" {
-		return true, host.ForgetGone(ctx, uuid)
+		return true, definition.CleanUp(ctx, host, uuid)
 	}
-	noted, made := host.IsNoted(uuid)
+	noted, made := definition.IsRecorded(host, uuid)
 	if !noted || a.mayHaveDiverged(uuid) {
 		return false, nil
 	}
 	switch do, owner := protocol.DefinitionOf(a.node.Name, uuid, made, s); do {
 	case protocol.ItsUsers:
-		return false, host.ForgetDefinition(uuid)
+		return false, definition.Forget(host, uuid)
 	case protocol.AskOwner:
 		if used, err := a.isUsed(ctx, name); err != nil || used {
-			return false, errors.Join(err, host.ForgetDefinition(uuid))
+			return false, errors.Join(err, definition.Forget(host, uuid))
 		}
 		if err := a.askOwner(ctx, s.Nodes[owner], name); err != nil {
 			return false, fmt.Errorf("%w: %s: %w", errOwnerAway, owner, err)
@@ -107,7 +108,7 @@ func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid str
 	default:
 		return false, nil
 	}
-	gone, err = host.UndefineFormer(ctx, name, uuid)
+	gone, err = definition.UndefineFormer(ctx, host, name, uuid)
 	if gone {
 		a.node.Log.Info("removed the definition of a guest that has moved away", "domain", name, "uuid", uuid)
 	}
@@ -137,7 +138,7 @@ func (a *Agent) askOwner(ctx context.Context, owner core.Node, name string) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
-	if _, err := a.node.Host(owner).Definition(ctx, name); !errors.Is(err, domain.ErrNoDomain) {
+	if _, err := a.node.Host(owner).Definition(ctx, name); !errors.Is(err, virt.ErrNoDomain) {
 		return err
 	}
 	return nil

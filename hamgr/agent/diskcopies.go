@@ -10,7 +10,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition.
@@ -23,8 +24,8 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	if err != nil {
 		return nil, err
 	}
-	images, err := a.node.Libvirt.ImagesOf(ctx, name)
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	images, err := image.OfGuest(ctx, a.node.Libvirt, name)
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return nil, err
 	}
 	if p, protected := s.Protections[name]; len(images.Paths) == 0 || protected && p.UUID != images.UUID {
@@ -65,7 +66,7 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy
 }
 
 // describeDefined adds what the files of the guest's definition show.
-func describeDefined(c *apiv1.DiskCopy, images domain.GuestImages) {
+func describeDefined(c *apiv1.DiskCopy, images image.GuestImages) {
 	c.Defined, c.Running, c.Files = true, images.Running, images.Paths
 	for _, path := range images.Paths {
 		if !filepath.IsAbs(path) { // QEMU reaches it over the network

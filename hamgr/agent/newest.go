@@ -9,15 +9,16 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // disksEvery is the time between two looks at the disks from which guests run. One that was defined anew or started is looked at at once.
 const disksEvery = 10 * time.Second
 
-// careForDisks sees to it that people know when a guest goes back in time, or will at its next start: see domain.LookAtDisks. It works beside the caller, as a QEMU may
+// careForDisks sees to it that people know when a guest goes back in time, or will at its next start: see image.CheckNewest. It works beside the caller, as a QEMU may
 // hang.
-func (a *Agent) careForDisks(s core.State, here map[string]domain.Listed) {
+func (a *Agent) careForDisks(s core.State, here map[string]virt.Summary) {
 	if time.Since(a.disksSeen) < disksEvery || !a.lookingAtDisks.CompareAndSwap(false, true) {
 		return
 	}
@@ -38,7 +39,7 @@ func (a *Agent) careForDisks(s core.State, here map[string]domain.Listed) {
 				a.node.Log.Warn("could not check whether the guest has its newest disks; retrying", "domain", name, "err", err)
 			}
 		}
-		a.node.Libvirt.ForgetDisks(names)
+		image.PruneRecords(a.node.Libvirt, names)
 		a.node.ForgetNotes(a.agreed())
 	})
 }
@@ -46,7 +47,7 @@ func (a *Agent) careForDisks(s core.State, here map[string]domain.Listed) {
 // lookAtDisks tells the cluster what is new about one guest.
 func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) error {
 	g, err := a.disksOf(ctx, s, name, false)
-	if errors.Is(err, domain.ErrNoDomain) { // it has none any more
+	if errors.Is(err, virt.ErrNoDomain) { // it has none any more
 		err = nil
 	}
 	if err != nil || !s.KnowsDisks() {
@@ -77,20 +78,20 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 	if err != nil || !g.Replaced {
 		return err
 	}
-	return a.node.Libvirt.ReplacedDisksTold(ctx, name)
+	return image.AcknowledgeReplaced(ctx, a.node.Libvirt, name)
 }
 
 func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlder bool) (apiv1.GuestDisks, error) {
-	last := domain.LastRun{Host: s.Protections[name].Primary, UUID: s.Protections[name].UUID, Generation: s.Protections[name].Generation}
+	last := image.LastRun{Host: s.Protections[name].Primary, UUID: s.Protections[name].UUID, Generation: s.Protections[name].Generation}
 	if last.Host == "" {
 		e := s.Ended[name]
-		last = domain.LastRun{Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off}
+		last = image.LastRun{Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off}
 	}
-	return a.node.Libvirt.LookAtDisks(ctx, name, last, a.node.Name, keepOlder)
+	return image.CheckNewest(ctx, a.node.Libvirt, name, last, a.node.Name, keepOlder)
 }
 
 // Disks says from which files a guest of this host ran last. With q, its definition names these from now on, or those that it names are its newest. Errors:
-// domain.ErrNoDomain.
+// virt.ErrNoDomain.
 func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
 	if err := a.up(ctx); err != nil {
 		return apiv1.GuestDisks{}, err
@@ -107,7 +108,7 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 				"cannot use the newest disk %s of %s: %s no longer exists", d.Target, name, d.Newest)
 		}
 	}
-	if err := a.node.Libvirt.UseNewest(ctx, g); err != nil {
+	if err := image.UseNewest(ctx, a.node.Libvirt, g); err != nil {
 		return g, err
 	}
 	a.node.Log.Info("the guest's definition points to its newest disks again", "domain", name, "disks", g.Disks)

@@ -9,15 +9,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // lookAtOff asks libvirt anew about a guest of this host that the cluster takes for off, as the list of domains may be from before the
 // shutdown. wait: the cluster must not hear of a start yet, because the job of the last run still sends its writes.
 func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol.Local) (wait bool, err error) {
 	info, err := a.node.Libvirt.Inspect(ctx, p.Domain)
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return false, err
 	}
 	here.UUID, here.Stray = info.UUID, info.Lives()
@@ -57,7 +57,7 @@ func (a *Agent) noteOff(before, now core.State) {
 }
 
 // describeOff adds what the definition of a guest that is off says. What only its QEMU knows is checked when it runs.
-func describeOff(i domain.Info, d *apiv1.DomainInfo) {
+func describeOff(i virt.Info, d *apiv1.DomainInfo) {
 	for _, disk := range guestxml.WritableDisks(i.Domain) {
 		if d.Disks = true; disk.Source != nil && disk.Source.Network != nil {
 			d.SharedDisks, d.OnlyCopied = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol)), true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -22,7 +23,7 @@ const (
 )
 
 // mergeOverlays has guests that are not protected any more write to their images on shared storage again, with all
-// that they have written since (domain.Overlay). One after another does: the storage is the same.
+// that they have written since (image.CreateOverlays). One after another does: the storage is the same.
 func (a *Agent) mergeOverlays(ctx context.Context) {
 	for node.Sleep(ctx, mergeEvery) == nil {
 		overlays, _ := filepath.Glob(filepath.Join(a.node.DiskDir, "*", "*", "*.qcow2")) // the pattern is right
@@ -39,11 +40,11 @@ func (a *Agent) mergeOverlay(ctx context.Context, path string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, mergeLimit)
 	defer cancel()
-	merged, err := a.node.Libvirt.Merge(ctx, name, uuid)
+	merged, err := image.MergeOverlays(ctx, a.node.Libvirt, name, uuid)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), removeLimit) // nobody asks for these again
 	defer cancel()
 	for _, overlay := range merged {
-		used, e := a.node.Libvirt.UsesAny(ctx, []string{overlay}, "")
+		used, e := image.InUse(ctx, a.node.Libvirt, []string{overlay}, "")
 		if e == nil && !used {
 			a.node.Log.Info("merged the overlay into the guest's shared image", "domain", name, "overlay", overlay)
 			e = os.Remove(overlay)

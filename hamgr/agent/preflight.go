@@ -7,11 +7,11 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // Preflight runs the checks of Agent.Check on a host that has no daemon and no cluster. It does not touch any guest.
-func Preflight(ctx context.Context, c node.Config, libvirt *domain.Host) []apiv1.CheckResult {
+func Preflight(ctx context.Context, c node.Config, libvirt *virt.Host) []apiv1.CheckResult {
 	a := &Agent{node: &node.Node{Config: c, Libvirt: libvirt}, ready: make(chan struct{})}
 	close(a.ready)
 	return a.Check(ctx)

@@ -15,20 +15,21 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // Release takes back what hamgr has changed for a guest of this host, while no agent runs here: the guest has its network again, and its
 // autostart if that was on. One that is off is started if the caller wants it, or if libvirt would have started it with this host. It has to run
 // nowhere else: the caller knows that (invariant I2).
-func Release(ctx context.Context, host *domain.Host, name string, c protocol.Change, start bool) error {
+func Release(ctx context.Context, host *virt.Host, name string, c protocol.Change, start bool) error {
 	info, err := host.Inspect(ctx, name)
 	if err != nil {
 		return err
 	}
 	if c.UUID != "" && c.UUID != info.UUID {
-		return fmt.Errorf("%w: the name %s now belongs to another guest", domain.ErrNoDomain, name)
+		return fmt.Errorf("%w: the name %s now belongs to another guest", virt.ErrNoDomain, name)
 	}
 	all, err := host.List(ctx)
 	if err != nil {
@@ -37,9 +38,9 @@ func Release(ctx context.Context, host *domain.Host, name string, c protocol.Cha
 	late := c.Autostart && !all[name].Autostart // libvirt has not seen to it
 	switch taps := node.Taps(info.NICs); {
 	case info.Lives():
-		err = errors.Join(primary.Free(ctx, host, name), bufferqdisc.Clear(taps), input.Clear(taps), domain.Reconnect(info.UUID), primary.Unmark(ctx, host, name))
+		err = errors.Join(primary.Free(ctx, host, name), bufferqdisc.Clear(taps), input.Clear(taps), virt.Reconnect(info.UUID), primary.Unmark(ctx, host, name))
 	case start, late && info.NeverRan():
-		err = host.StartDefined(ctx, name, "")
+		err = definition.StartDefined(ctx, host, name, "")
 	}
 	if late {
 		err = errors.Join(err, host.SetAutostart(ctx, name, true))
@@ -52,7 +53,7 @@ func Release(ctx context.Context, host *domain.Host, name string, c protocol.Cha
 
 // ReleaseSure is for a host whose hamgr cannot run, or reaches no cluster. Its guests that surely run nowhere else do without hamgr. Nobody here
 // knows that of the others, which are returned: an operator does.
-func ReleaseSure(ctx context.Context, host *domain.Host, dataDir string, log *slog.Logger) (waiting []string) {
+func ReleaseSure(ctx context.Context, host *virt.Host, dataDir string, log *slog.Logger) (waiting []string) {
 	changes, err := node.ReadChanges(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("a guest on this host may be waiting for hamgr", "err", err)
@@ -61,7 +62,7 @@ func ReleaseSure(ctx context.Context, host *domain.Host, dataDir string, log *sl
 		c := changes[name]
 		if c.Copied {
 			waiting = append(waiting, name)
-		} else if err := Release(ctx, host, name, c, false); err != nil && !errors.Is(err, domain.ErrNoDomain) {
+		} else if err := Release(ctx, host, name, c, false); err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			log.Warn("a guest on this host may still depend on hamgr", "domain", name, "err", err)
 		}
 	}
@@ -69,18 +70,18 @@ func ReleaseSure(ctx context.Context, host *domain.Host, dataDir string, log *sl
 }
 
 // Held are the guests that run here, and whose network a hamgr that is gone has left held or cut off.
-func Held(ctx context.Context, host *domain.Host) (names []string, err error) {
+func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 	running, err := host.Running(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cut, err := domain.CutOffs()
+	cut, err := virt.IsolatedGuests()
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range running {
 		info, err := host.Inspect(ctx, name)
-		if errors.Is(err, domain.ErrNoDomain) {
+		if errors.Is(err, virt.ErrNoDomain) {
 			continue
 		}
 		marked := false

@@ -10,7 +10,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -40,13 +41,13 @@ func protectedOn(primary, uuid string, diverged ...string) core.State {
 // The UEFI variables and the TPM state are deleted with a definition, and the copy cannot be started without it.
 func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
 	const name, uuid = "released", "0b1f3c52-6f0e-4d0a-9a55-3c1d7f2e8b41"
-	host, err := domain.Open(t.Context(), "test:///default")
+	host, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	defer host.Close()
 	host.Images.Own = t.TempDir()
 	check.Must(t, host.Define(t.Context(), "<domain type='test'><name>"+name+"</name><uuid>"+uuid+
 		"</uuid><memory>65536</memory><os><type>hvm</type></os></domain>"))
-	check.Must(t, host.NoteDefinition(t.Context(), name))
+	check.Must(t, definition.Record(t.Context(), host, name))
 	path := filepath.Join(host.Images.Own, "definitions", uuid)
 	note, err := os.ReadFile(path)
 	check.Must(t, err)

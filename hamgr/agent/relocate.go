@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -59,7 +60,7 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		}
 	}
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
-	m.Disks, err = a.node.Libvirt.PlanRelocation(ctx, name, q.Dir, origins)
+	m.Disks, err = image.PlanRelocation(ctx, a.node.Libvirt, name, q.Dir, origins)
 	if m.Done = len(m.Disks) == 0; err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
 	}
@@ -102,7 +103,7 @@ func moveInProgress(name, dir string) error {
 
 func (a *Agent) relocate(r *relocation, name string, plan []apiv1.MovedDisk) {
 	for i, d := range plan {
-		err := a.node.Libvirt.Relocate(a.ctx, name, d, func(done, total uint64) {
+		err := image.Relocate(a.ctx, a.node.Libvirt, name, d, func(done, total uint64) {
 			r.change(func() { r.state.Disks[i].Copied, r.state.Disks[i].Total = done, total })
 		})
 		if err == nil {
@@ -112,7 +113,7 @@ func (a *Agent) relocate(r *relocation, name string, plan []apiv1.MovedDisk) {
 			r.change(func() { r.err = fmt.Errorf("move disk %s of %s to %s: %w", d.Target, name, d.To, err) })
 			return
 		}
-		a.node.Libvirt.RemoveRelocated(a.ctx, d)
+		image.RemoveRelocated(a.ctx, a.node.Libvirt, d)
 	}
 	r.change(func() { r.state.Done = true })
 }

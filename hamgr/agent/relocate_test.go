@@ -9,14 +9,14 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestMoveReportsOnlyItsOwnResult stores the earlier move directly, because libvirt's test driver has no block jobs.
 // The requested directory does not exist, so the error of a new move shows that one was planned.
 func TestMoveReportsOnlyItsOwnResult(t *testing.T) {
-	host, err := domain.Open(t.Context(), "test:///default")
+	host, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	defer host.Close()
 	host.Images.Own = t.TempDir()

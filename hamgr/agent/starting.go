@@ -5,16 +5,16 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // The API answers before Run is called. Run needs libvirt and a leader, and either may be missing for hours.
 
 // Connect makes libvirt available to read-only requests while the host waits for the cluster.
-func (a *Agent) Connect(libvirt *domain.Host) { a.early.Store(libvirt) }
+func (a *Agent) Connect(libvirt *virt.Host) { a.early.Store(libvirt) }
 
 // connection returns libvirt for a read-only request that does not depend on the cluster's state.
-func (a *Agent) connection(ctx context.Context) (*domain.Host, error) {
+func (a *Agent) connection(ctx context.Context) (*virt.Host, error) {
 	if libvirt := a.early.Load(); libvirt != nil {
 		return libvirt, nil
 	}
@@ -33,7 +33,7 @@ func (a *Agent) notStarted() error {
 }
 
 // findEmulator returns the path of QEMU. libvirt is nil if there is no connection.
-func findEmulator(ctx context.Context, libvirt *domain.Host, kvm bool) (string, error) {
+func findEmulator(ctx context.Context, libvirt *virt.Host, kvm bool) (string, error) {
 	if libvirt == nil {
 		return "", errors.New("QEMU cannot be checked without a connection to libvirt")
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -28,7 +28,7 @@ func TestRequestsBeforeRun(t *testing.T) {
 		}
 	}
 
-	libvirt, err := domain.Open(t.Context(), "test:///default")
+	libvirt, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	defer libvirt.Close()
 	a.Connect(libvirt)

@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 // operator's choice between diverged copies. See timeline.go in package core.
 type timelines struct {
 	node    *node.Node
-	libvirt *domain.Host // node.Libvirt is set only after this host has joined
+	libvirt *virt.Host // node.Libvirt is set only after this host has joined
 
 	leasedAt time.Time // when this host last had a lease, or started
 	scanned  bool      // the guests that ran when this process started have been examined
@@ -36,7 +37,7 @@ type timelines struct {
 }
 
 // WatchTimelines runs until ctx ends. Start it before the host joins the cluster, which may take indefinitely.
-func WatchTimelines(ctx context.Context, n *node.Node, libvirt *domain.Host) {
+func WatchTimelines(ctx context.Context, n *node.Node, libvirt *virt.Host) {
 	t := &timelines{node: n, libvirt: libvirt, leasedAt: time.Now()}
 	changed, stop := n.Cluster.Watch()
 	defer stop()
@@ -130,7 +131,7 @@ func (t *timelines) runningWithoutHamgr(ctx context.Context, s core.State) (uuid
 	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	cutOff, err := domain.CutOffs()
+	cutOff, err := virt.IsolatedGuests()
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +141,7 @@ func (t *timelines) runningWithoutHamgr(ctx context.Context, s core.State) (uuid
 			continue
 		}
 		open, err := t.runsUnbuffered(ctx, name, change.UUID)
-		if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 			return nil, err
 		}
 		if open {
@@ -249,7 +250,7 @@ func (t *timelines) disksSince(ctx context.Context, c core.Command) uint64 {
 	if err != nil {
 		return c.Generation // keep every copy
 	}
-	return t.libvirt.DiskGeneration(info) + 1
+	return image.Generation(t.libvirt, info) + 1
 }
 
 // stop powers off the copy that an operator has rejected. An orderly shutdown would let it acknowledge more writes.
@@ -259,7 +260,7 @@ func (t *timelines) stop(ctx context.Context, name string, p core.Protection) er
 		t.node.Log.Warn("stopping the guest because the operator chose another copy", "domain", name, "host", p.Chosen)
 		err = t.libvirt.Destroy(ctx, name)
 	}
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return fmt.Errorf("stop %s: %w", name, err)
 	}
 	return nil

@@ -26,7 +26,7 @@ type Options struct {
 	Progress Progress
 }
 
-// Definer returns a definition that uses the given files, as domain.WithImages does.
+// Definer returns a definition that uses the given files, as definition.WithImages does.
 type Definer func(xml string, files map[string]string) (string, error)
 
 // Write adds a backup to dir. It opens the result the way a restore would before it reports success. A failed call

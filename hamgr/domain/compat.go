@@ -6,7 +6,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -51,8 +51,6 @@ type (
 	End         = virt.End
 	Event       = virt.Event
 	File        = preflight.File
-	FromBackup  = definition.FromBackup
-	GuestImages = image.GuestImages
 	Image       = image.Image
 	Images      = virt.Images
 	Info        = virt.Info
@@ -63,8 +61,6 @@ type (
 	Needs       = preflight.Needs
 	OpenImage   = image.Reader
 	Rehearsal   = standby.Rehearsal
-	Replaced    = definition.Replaced
-	RestorePlan = definition.RestorePlan
 	RunsOn      = preflight.RunsOn
 	Setting     = preflight.Setting
 	Standby     = standby.Standby
@@ -111,14 +107,12 @@ const (
 //
 // Deprecated: Use the names on the right.
 var (
-	ErrAgentNotConfigured = virt.ErrAgentNotConfigured
-	ErrBootsOnly          = standby.ErrBootsOnly
-	ErrBusy               = virt.ErrBusy
-	ErrClosed             = virt.ErrClosed
-	ErrNoAgent            = virt.ErrNoAgent
-	ErrNoDomain           = virt.ErrNoDomain
-	ErrNotIsolated        = standby.ErrNotIsolated
-	ErrOutcomeUnknown     = definition.ErrOutcomeUnknown
+	ErrBootsOnly   = standby.ErrBootsOnly
+	ErrBusy        = virt.ErrBusy
+	ErrClosed      = virt.ErrClosed
+	ErrNoAgent     = virt.ErrNoAgent
+	ErrNoDomain    = virt.ErrNoDomain
+	ErrNotIsolated = standby.ErrNotIsolated
 )
 
 // Beside calls image.FirmwareDisks.
@@ -142,13 +136,6 @@ func (h *Host) Bootable(ctx context.Context, i virt.Info) []string {
 	return preflight.RestartProblems(ctx, h.Host, i)
 }
 
-// CloseDetached calls image.CloseDetached.
-//
-// Deprecated: Use image.CloseDetached.
-func (h *Host) CloseDetached(ctx context.Context, before virt.Info, mirrored []image.Disk) error {
-	return image.CloseDetached(ctx, h.Host, before, mirrored)
-}
-
 // DefinedImages calls image.Defined.
 //
 // Deprecated: Use image.Defined.
@@ -161,13 +148,6 @@ func (h *Host) DefinedImages(ctx context.Context, name, uuid string) (map[string
 // Deprecated: Use preflight.Differences.
 func (h *Host) Differences(ctx context.Context, n preflight.Needs) ([]string, error) {
 	return preflight.Differences(ctx, h.Host, n)
-}
-
-// DiskGeneration calls image.Generation.
-//
-// Deprecated: Use image.Generation.
-func (h *Host) DiskGeneration(i virt.Info) (generation uint64) {
-	return image.Generation(h.Host, i)
 }
 
 // Disks calls image.Disks.
@@ -212,13 +192,6 @@ func (h *Host) Gone(ctx context.Context, i virt.Info) []string {
 	return preflight.MissingFiles(ctx, h.Host, i)
 }
 
-// ImagesOf calls image.OfGuest.
-//
-// Deprecated: Use image.OfGuest.
-func (h *Host) ImagesOf(ctx context.Context, name string) (g image.GuestImages, err error) {
-	return image.OfGuest(ctx, h.Host, name)
-}
-
 // IsNoted calls definition.IsRecorded.
 //
 // Deprecated: Use definition.IsRecorded.
@@ -231,7 +204,7 @@ func (h *Host) IsNoted(uuid string) (noted, made bool) {
 // Deprecated: Use image.CheckNewest.
 func (h *Host) LookAtDisks(
 	ctx context.Context, name string, last image.LastRun, here string, keepOlder bool,
-) (g client.GuestDisks, err error) {
+) (g apiv1.GuestDisks, err error) {
 	return image.CheckNewest(ctx, h.Host, name, last, here, keepOlder)
 }
 
@@ -305,15 +278,8 @@ func (h *Host) OwnNetworks(ctx context.Context, i virt.Info) ([]string, error) {
 // Deprecated: Use image.PlanRelocation.
 func (h *Host) PlanRelocation(
 	ctx context.Context, name, dir string, origins map[string]core.Origin,
-) (plan []client.MovedDisk, err error) {
+) (plan []apiv1.MovedDisk, err error) {
 	return image.PlanRelocation(ctx, h.Host, name, dir, origins)
-}
-
-// PlanRestore calls definition.PlanRestore.
-//
-// Deprecated: Use definition.PlanRestore.
-func (h *Host) PlanRestore(ctx context.Context, from definition.FromBackup) (*definition.RestorePlan, error) {
-	return definition.PlanRestore(ctx, h.Host, from)
 }
 
 // PrepareMove calls standby.PrepareMove.
@@ -356,14 +322,14 @@ func (h *Host) Rehearse(ctx context.Context, spec RehearsalSpec) (*standby.Rehea
 // Relocate calls image.Relocate.
 //
 // Deprecated: Use image.Relocate.
-func (h *Host) Relocate(ctx context.Context, name string, m client.MovedDisk, progress func(done, total uint64)) error {
+func (h *Host) Relocate(ctx context.Context, name string, m apiv1.MovedDisk, progress func(done, total uint64)) error {
 	return image.Relocate(ctx, h.Host, name, m, progress)
 }
 
 // RemoveRelocated calls image.RemoveRelocated.
 //
 // Deprecated: Use image.RemoveRelocated.
-func (h *Host) RemoveRelocated(ctx context.Context, m client.MovedDisk) {
+func (h *Host) RemoveRelocated(ctx context.Context, m apiv1.MovedDisk) {
 	image.RemoveRelocated(ctx, h.Host, m)
 }
 
@@ -405,7 +371,7 @@ func (h *Host) StartMisfits(ctx context.Context, n preflight.Needs, others []str
 // Try calls standby.Try.
 //
 // Deprecated: Use standby.Try.
-func (h *Host) Try(ctx context.Context, spec standby.Spec, blocks []client.Block) error {
+func (h *Host) Try(ctx context.Context, spec standby.Spec, blocks []apiv1.Block) error {
 	return standby.Try(ctx, h.Host, spec, blocks)
 }
 
@@ -421,7 +387,7 @@ func (h *Host) TryBoot(ctx context.Context, spec standby.Spec) error {
 // Deprecated: Use definition.Tune.
 func (h *Host) Tune(
 	ctx context.Context, name string, how definition.TuneMode,
-) (t client.Tuning, percent int, err error) {
+) (t apiv1.Tuning, percent int, err error) {
 	return definition.Tune(ctx, h.Host, name, how, standby.TryTuned)
 }
 
@@ -435,7 +401,7 @@ func (h *Host) UndefineFormer(ctx context.Context, name, uuid string) (gone bool
 // UseNewest calls image.UseNewest.
 //
 // Deprecated: Use image.UseNewest.
-func (h *Host) UseNewest(ctx context.Context, g client.GuestDisks) error {
+func (h *Host) UseNewest(ctx context.Context, g apiv1.GuestDisks) error {
 	return image.UseNewest(ctx, h.Host, g)
 }
 

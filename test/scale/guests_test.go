@@ -11,8 +11,8 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/router"
 )
 
@@ -37,9 +37,9 @@ func (g *guest) mac(card int) net.HardwareAddr {
 }
 
 // nics are its cards at the taps of a host.
-func (g *guest) nics(t *router.Taps) (list []domain.NIC) {
+func (g *guest) nics(t *router.Taps) (list []virt.NIC) {
 	for i, tap := range t.Names {
-		list = append(list, domain.NIC{Tap: tap, MAC: g.mac(i).String(), Network: networks[i]})
+		list = append(list, virt.NIC{Tap: tap, MAC: g.mac(i).String(), Network: networks[i]})
 	}
 	return list
 }
@@ -48,18 +48,18 @@ func (g *guest) nics(t *router.Taps) (list []domain.NIC) {
 const noProcess = 1 << 30
 
 // Inspect is libvirt's answer.
-func (h *host) Inspect(_ context.Context, name string) (domain.Info, error) {
+func (h *host) Inspect(_ context.Context, name string) (virt.Info, error) {
 	h.world.mu.Lock()
 	defer h.world.mu.Unlock()
 	if h.dead.Load() {
-		return domain.Info{}, errDead
+		return virt.Info{}, errDead
 	}
 	for _, g := range h.world.guests {
 		if g.name != name {
 			continue
 		}
 		here, t := h.world.hosts[g.at] == h, g.taps[h.name]
-		i := domain.Info{Name: name, UUID: g.uuid, State: "shut off"}
+		i := virt.Info{Name: name, UUID: g.uuid, State: "shut off"}
 		switch {
 		case here && g.router != nil && t != nil:
 			i.State, i.PID, i.NICs = "running", noProcess, g.nics(t)
@@ -70,7 +70,7 @@ func (h *host) Inspect(_ context.Context, name string) (domain.Info, error) {
 		}
 		return i, nil
 	}
-	return domain.Info{}, domain.ErrNoDomain
+	return virt.Info{}, virt.ErrNoDomain
 }
 
 // Running are those that it has.
@@ -86,7 +86,7 @@ func (h *host) Running(context.Context) (names []string, err error) {
 }
 
 // StartPrepared starts a guest that nobody hears before prepare is done.
-func (h *host) StartPrepared(_ context.Context, name string, prepare func(domain.Info) error) error {
+func (h *host) StartPrepared(_ context.Context, name string, prepare func(virt.Info) error) error {
 	w := h.world
 	w.mu.Lock()
 	g := w.guest(name)
@@ -94,7 +94,7 @@ func (h *host) StartPrepared(_ context.Context, name string, prepare func(domain
 	t := g.taps[h.name]
 	w.mu.Unlock()
 	if err == nil {
-		err = prepare(domain.Info{Name: name, UUID: g.uuid, State: "paused", PID: noProcess, NICs: g.nics(t)})
+		err = prepare(virt.Info{Name: name, UUID: g.uuid, State: "paused", PID: noProcess, NICs: g.nics(t)})
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

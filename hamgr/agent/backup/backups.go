@@ -35,7 +35,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -45,7 +45,7 @@ type Owner interface {
 	// AwaitEnded returns when the copy has ended that this host had of a guest as its primary.
 	AwaitEnded(ctx context.Context, domain string) error
 	// Restoring is called before a guest that is restored here hears its network. These TCP connections have ended in the last seconds.
-	Restoring(o core.Protection, nics []domain.NIC, ended [][2]netip.AddrPort)
+	Restoring(o core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort)
 	// Restored is called when a guest runs here, behind gate if that is not nil. The cluster has to
 	// hear c.
 	Restored(o core.Protection, gate *bufferqdisc.Gate, c core.Command)

@@ -12,7 +12,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -159,8 +160,8 @@ func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 		return err
 	}
 	defer release()
-	b.cards, err = b.set.node.Libvirt.Boot(ctx, specOf(b.now(), b.disks))
-	b.tried, b.ran = !errors.Is(err, domain.ErrBusy), err == nil
+	b.cards, err = domainstandby.Boot(ctx, b.set.node.Libvirt, specOf(b.now(), b.disks))
+	b.tried, b.ran = !errors.Is(err, virt.ErrBusy), err == nil
 	if err == nil && protocol.Leased(o) && b.cards == nil {
 		err = errors.New("libvirt did not report its tap devices")
 	}
@@ -194,7 +195,7 @@ func (b *diskReplica) end() error {
 	if b.tried {
 		ctx, cancel := b.untilDone(restoreTimeout)
 		defer cancel()
-		err = b.set.node.Libvirt.EndBooted(ctx, b.hello.Domain, b.hello.UUID)
+		err = domainstandby.EndBooted(ctx, b.set.node.Libvirt, b.hello.Domain, b.hello.UUID)
 	}
 	if err == nil && (b.spare || !b.ran) { // the boot can be tried again
 		if err := b.disks.Return(); err != nil { // the copy stays a primary copy, which is kept and can be booted too

@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -112,16 +113,16 @@ func (s *standby) makeRoom() error {
 }
 
 // specOf is what a standby is to be.
-func specOf(h wire.Hello, disks *storage.Disks) domain.StandbySpec {
-	spec := domain.StandbySpec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]domain.Image{}, Under: map[string]domain.Image{}, Beside: map[string]string{}, Firmware: h.Firmware}
+func specOf(h wire.Hello, disks *storage.Disks) domainstandby.Spec {
+	spec := domainstandby.Spec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]image.Image{}, Under: map[string]image.Image{}, Beside: map[string]string{}, Firmware: h.Firmware}
 	for i, d := range h.Disks {
-		if domain.IsBeside(d.Target) {
+		if image.IsFirmwareTarget(d.Target) {
 			spec.Beside[d.Target] = disks.Path(i)
 			continue
 		}
-		spec.Disks[d.Target] = domain.Image{Path: disks.Path(i), Format: disks.Format(i)}
+		spec.Disks[d.Target] = image.Image{Path: disks.Path(i), Format: disks.Format(i)}
 		if d.Backing != nil {
-			spec.Under[d.Target] = domain.Image{Path: d.Backing.File, Format: d.Backing.Format}
+			spec.Under[d.Target] = image.Image{Path: d.Backing.File, Format: d.Backing.Format}
 		}
 	}
 	return spec
@@ -164,7 +165,7 @@ func (b *Backups) DiskUse() map[string]uint64 {
 	b.mu.Unlock()
 	out := map[string]uint64{}
 	for name, dir := range dirs {
-		out[name] = domain.DiskUse(dir)
+		out[name] = image.Usage(dir)
 	}
 	return out
 }

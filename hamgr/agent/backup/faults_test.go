@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -72,7 +72,7 @@ func newSite(t *testing.T) (*site, *standby) {
 	config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: c.volume.Dir(), Log: slog.New(slog.DiscardHandler)}
 	n := node.New(config, c)
 	var err error
-	n.Libvirt, err = domain.Open(t.Context(), "test:///default")
+	n.Libvirt, err = virt.Open(t.Context(), "test:///default")
 	must(t, err)
 	c.Backups = New(n, nil)
 	t.Cleanup(func() {

@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
@@ -25,10 +26,10 @@ import (
 // memoryReplica is a guest whose QEMU waits here, with the replica of its memory mapped.
 type memoryReplica struct {
 	*standby
-	domain   *domain.Standby // nil: none was prepared
-	recorder *input.Recorder // of copies of the guest's input; nil: none
-	full     bool            // the recorder has no room for all, and that was logged
-	copied   bool            // the first copy is over
+	domain   *domainstandby.Standby // nil: none was prepared
+	recorder *input.Recorder        // of copies of the guest's input; nil: none
+	full     bool                   // the recorder has no room for all, and that was logged
+	copied   bool                   // the first copy is over
 
 	mu      sync.Mutex       // guards what follows
 	replica *storage.Replica // nil until the primary has described the memory
@@ -36,7 +37,7 @@ type memoryReplica struct {
 }
 
 func (p *memoryReplica) prepare(ctx context.Context) (err error) {
-	if p.domain, err = p.set.node.Libvirt.PrepareStandby(ctx, specOf(p.hello, p.disks)); err != nil {
+	if p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, specOf(p.hello, p.disks)); err != nil {
 		return err
 	}
 	p.cards, p.died = p.domain.NICs, p.domain.Ended()
@@ -185,10 +186,10 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 
 // makeOrdinary: without that, libvirt forgets a guest when it shuts down, or starts it from the disks that it had here in former times. So it is
 // tried again while hamgr runs; the next hamgr does it then.
-func (s *standby) makeOrdinary(d *domain.Standby) {
+func (s *standby) makeOrdinary(d *domainstandby.Standby) {
 	for {
 		err := d.Settle(context.WithoutCancel(s.ctx))
-		if err == nil || errors.Is(err, domain.ErrNoDomain) {
+		if err == nil || errors.Is(err, virt.ErrNoDomain) {
 			return
 		}
 		s.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)

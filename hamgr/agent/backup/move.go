@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
@@ -26,7 +27,7 @@ import (
 // arrival is the copy that comes.
 type arrival struct {
 	mu     sync.Mutex // held while QEMU is started or ended
-	domain *domain.Standby
+	domain *domainstandby.Standby
 	over   bool // none is started any more
 }
 
@@ -41,11 +42,11 @@ func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 		return
 	}
 	g, err := b.moving(asked, transport.PeerOf(conn))
-	var d *domain.Standby
+	var d *domainstandby.Standby
 	if err == nil {
 		d, err = g.expect(ctx, asked.RunsOn)
 	}
-	answer := node.MoveAnswer{Boots: errors.Is(err, domain.ErrBootsOnly)}
+	answer := node.MoveAnswer{Boots: errors.Is(err, domainstandby.ErrBootsOnly)}
 	if err != nil {
 		b.node.Log.Warn("cannot receive the guest by live migration", "domain", asked.Domain, "err", err)
 		answer.Refused = err.Error()
@@ -76,7 +77,7 @@ func (b *Backups) moving(asked node.MoveRequest, primary string) (*diskReplica, 
 }
 
 // expect starts the QEMU that waits. It is given up when the replica is to be used, or not any more.
-func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Standby, error) {
+func (b *diskReplica) expect(ctx context.Context, on preflight.RunsOn) (*domainstandby.Standby, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
@@ -106,7 +107,7 @@ func (b *diskReplica) expect(ctx context.Context, on domain.RunsOn) (*domain.Sta
 	}
 	ctx, stop := context.WithTimeout(ctx, standbyTimeout)
 	defer stop()
-	d, err := b.set.node.Libvirt.PrepareMove(ctx, specOf(b.now(), b.disks), on)
+	d, err := domainstandby.PrepareMove(ctx, b.set.node.Libvirt, specOf(b.now(), b.disks), on)
 	m.domain = d
 	return d, err
 }
@@ -126,7 +127,7 @@ func (b *diskReplica) awaitMerged(ctx context.Context) error {
 }
 
 // forgetMove ends the QEMU of a guest that has not come, unless the guest was taken over meanwhile.
-func (b *diskReplica) forgetMove(d *domain.Standby) {
+func (b *diskReplica) forgetMove(d *domainstandby.Standby) {
 	if b == nil || d == nil {
 		return
 	}
@@ -144,7 +145,7 @@ func (b *diskReplica) forgetMove(d *domain.Standby) {
 }
 
 // arrived is the copy to go on with; nil: none has arrived, and nothing is left of one. No other one comes.
-func (b *diskReplica) arrived(ctx context.Context) (*domain.Standby, error) {
+func (b *diskReplica) arrived(ctx context.Context) (*domainstandby.Standby, error) {
 	m := &b.moves
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -165,7 +166,7 @@ func (b *diskReplica) arrived(ctx context.Context) (*domain.Standby, error) {
 }
 
 // goOn lets a guest run that has arrived.
-func (b *diskReplica) goOn(ctx context.Context, o core.Protection, d *domain.Standby) (err error) {
+func (b *diskReplica) goOn(ctx context.Context, o core.Protection, d *domainstandby.Standby) (err error) {
 	b.cards = d.NICs
 	taps := node.Taps(d.NICs)
 	if protocol.Leased(o) {

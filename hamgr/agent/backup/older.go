@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -40,7 +40,7 @@ func (s *standby) olderDisks() []storage.Older {
 
 func (s *standby) restoredDisks(dir string) (older []storage.Older, err error) {
 	for _, d := range s.hello.Disks {
-		if domain.IsBeside(d.Target) {
+		if image.IsFirmwareTarget(d.Target) {
 			older = append(older, nothing{})
 			continue
 		}
@@ -81,12 +81,12 @@ func (s *standby) definedDisks() (older []storage.Older, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout)
 	defer cancel()
 	host := s.set.node.Libvirt
-	defined, err := host.DefinedImages(ctx, s.hello.Domain, s.hello.UUID)
+	defined, err := image.Defined(ctx, host, s.hello.Domain, s.hello.UUID)
 	if err != nil {
 		return nil, err
 	}
 	var images []mirror.Image
-	disks := slices.DeleteFunc(slices.Clone(s.hello.Disks), func(d wire.Disk) bool { return domain.IsBeside(d.Target) })
+	disks := slices.DeleteFunc(slices.Clone(s.hello.Disks), func(d wire.Disk) bool { return image.IsFirmwareTarget(d.Target) })
 	for _, d := range disks {
 		i, ok := defined[d.Target]
 		if !ok {
@@ -94,7 +94,7 @@ func (s *standby) definedDisks() (older []storage.Older, err error) {
 		}
 		images = append(images, mirror.Image{Name: d.Target, Path: i.Path, Format: i.Format})
 	}
-	open, err := host.OpenImages(s.ctx, readLimit, images...)
+	open, err := image.Open(s.ctx, host, readLimit, images...)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,8 @@ import (
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -35,13 +36,13 @@ type overlays struct {
 
 // newOverlays makes them. They read as zeroes until over: a QEMU that waits for its state only guesses their geometry.
 func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, err error) {
-	o = &overlays{ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir), snapshot: &snapshot{hello: h, under: map[int]*domain.OpenImage{}}}
+	o = &overlays{ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir), snapshot: &snapshot{hello: h, under: map[int]*image.Reader{}}}
 	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(o.dir, 0o711)); err != nil {
 		return o, err
 	}
 	var exports []nbd.Export
 	for i, d := range h.Disks {
-		if domain.IsBeside(d.Target) {
+		if image.IsFirmwareTarget(d.Target) {
 			continue
 		}
 		exports = append(exports, nbd.Export{Name: d.Target, Size: d.Size, Data: snapshotDisk{o, i}, Block: storage.Block})
@@ -107,7 +108,7 @@ func (o *overlays) over(disks *storage.Disks) (err error) {
 // copyBeside copies the UEFI variables and the TPM's state of a guest that boots.
 func (o *overlays) copyBeside() error {
 	for i, d := range o.snapshot.hello.Disks {
-		if !domain.IsBeside(d.Target) {
+		if !image.IsFirmwareTarget(d.Target) {
 			continue
 		}
 		err := o.write(d.Target, func(f *os.File) error {
@@ -121,17 +122,17 @@ func (o *overlays) copyBeside() error {
 	return nil
 }
 
-func (o *overlays) spec() domain.RehearsalSpec {
+func (o *overlays) spec() domainstandby.RehearsalSpec {
 	h := o.snapshot.hello
-	spec := domain.StandbySpec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]domain.Image{}, Beside: map[string]string{}}
+	spec := domainstandby.Spec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]image.Image{}, Beside: map[string]string{}}
 	for _, d := range h.Disks {
-		if path := filepath.Join(o.dir, d.Target); domain.IsBeside(d.Target) {
+		if path := filepath.Join(o.dir, d.Target); image.IsFirmwareTarget(d.Target) {
 			spec.Beside[d.Target] = path
 		} else {
-			spec.Disks[d.Target] = domain.Image{Path: path, Format: "qcow2"}
+			spec.Disks[d.Target] = image.Image{Path: path, Format: "qcow2"}
 		}
 	}
-	return domain.RehearsalSpec{StandbySpec: spec, Boot: h.Boot, Socket: o.socket, Dir: o.dir}
+	return domainstandby.RehearsalSpec{Spec: spec, Boot: h.Boot, Socket: o.socket, Dir: o.dir}
 }
 
 // failure is why the guest could not read its disks. That is no fault of the replica.

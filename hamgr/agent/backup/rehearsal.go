@@ -12,7 +12,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
@@ -30,7 +31,7 @@ const (
 type rehearsal struct {
 	*standby
 	disks *overlays
-	copy  *domain.Rehearsal
+	copy  *domainstandby.Rehearsal
 }
 
 // Rehearse runs a copy of a guest from this host's replica until it answers its probe, for patience at most. The result is in r. An
@@ -88,8 +89,8 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failed, err 
 			return nil, err
 		}
 	}
-	switch x.copy, err = x.set.node.Libvirt.Rehearse(ctx, x.disks.spec()); {
-	case errors.Is(err, domain.ErrNotIsolated), errors.Is(err, domain.ErrBusy):
+	switch x.copy, err = domainstandby.Rehearse(ctx, x.set.node.Libvirt, x.disks.spec()); {
+	case errors.Is(err, domainstandby.ErrNotIsolated), errors.Is(err, virt.ErrBusy):
 		return nil, err
 	case err != nil:
 		return err, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 const (
@@ -95,12 +95,12 @@ func mayBeUnique(c diskstore.Copy, s core.State) bool {
 func (b *Backups) isIdle(ctx context.Context, c diskstore.Copy) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	used, err := b.node.Libvirt.UsesAny(ctx, c.Info.Files, "")
+	used, err := image.InUse(ctx, b.node.Libvirt, c.Info.Files, "")
 	return !used && err == nil
 }
 
 func keptIn(c diskstore.Copy) apiv1.KeptDisks {
-	k := apiv1.KeptDisks{Domain: c.Domain, Dir: c.Dir, Bytes: domain.DiskUse(c.Dir)}
+	k := apiv1.KeptDisks{Domain: c.Domain, Dir: c.Dir, Bytes: image.Usage(c.Dir)}
 	for _, path := range c.Info.Files {
 		if st, err := os.Stat(path); err == nil && st.ModTime().After(k.Written) {
 			k.Written = st.ModTime()
@@ -165,7 +165,7 @@ func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former strin
 	defer cancel()
 	foreign, err := b.node.Disks().Delete(c, diskstore.Deletion{
 		State: b.node.Cluster.State,
-		InUse: func(files []string) (bool, error) { return b.node.Libvirt.UsesAny(ctx, files, former) },
+		InUse: func(files []string) (bool, error) { return image.InUse(ctx, b.node.Libvirt, files, former) },
 		Lock:  &b.dirs,
 	})
 	switch log := b.node.Log.With("domain", c.Domain, "dir", c.Dir); {

@@ -12,7 +12,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -29,13 +30,13 @@ type snapshot struct {
 	own   *storage.Disks // of a guest that is off, which has no standby; else nil
 	view  *storage.View  // replaces Snapshot for a verification
 
-	reading sync.Mutex                // held during a request; guards under
-	under   map[int]*domain.OpenImage // the backing images of overlays, by disk
+	reading sync.Mutex            // held during a request; guards under
+	under   map[int]*image.Reader // the backing images of overlays, by disk
 }
 
 // Snapshot begins one of the replica that this host has of a guest in the present generation of p.
 func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
-	s := &snapshot{under: map[int]*domain.OpenImage{}}
+	s := &snapshot{under: map[int]*image.Reader{}}
 	out := apiv1.Snapshot{ID: rand.Text(), Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent}
 	b.dirs.Lock() // no session takes the disks of a guest that is off before endSnapshots can see this one
 	defer b.dirs.Unlock()
@@ -54,7 +55,7 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 		out.Consistency = apiv1.WasOff
 	}
 	for _, d := range s.hello.Disks {
-		if !domain.IsBeside(d.Target) { // these come last
+		if !image.IsFirmwareTarget(d.Target) { // these come last
 			out.Disks = append(out.Disks, apiv1.SnapshotDisk{Target: d.Target, Size: d.Size})
 		}
 	}
@@ -179,7 +180,7 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotR
 }
 
 // backing opens the shared image under an overlay when it is first needed. Nobody writes to it while the guest is protected.
-func (s *snapshot) backing(ctx context.Context, host *domain.Host, disk int) (io.ReaderAt, error) {
+func (s *snapshot) backing(ctx context.Context, host *virt.Host, disk int) (io.ReaderAt, error) {
 	d := s.hello.Disks[disk]
 	switch {
 	case d.Backing == nil:
@@ -189,7 +190,7 @@ func (s *snapshot) backing(ctx context.Context, host *domain.Host, disk int) (io
 	case s.under[disk] != nil:
 		return s.under[disk], nil
 	}
-	images, err := host.OpenImages(context.WithoutCancel(ctx), backingReadLimit, mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
+	images, err := image.Open(context.WithoutCancel(ctx), host, backingReadLimit, mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
 	if err != nil {
 		return nil, err
 	}

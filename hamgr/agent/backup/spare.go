@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -162,7 +162,7 @@ func (b *Backups) trySpare(ctx context.Context, p core.Protection) error {
 	if err != nil {
 		return err
 	}
-	list, err := b.node.Libvirt.StartMisfits(ctx, domain.Needs{XML: h.DomainXML}, nil, free)
+	list, err := preflight.CheckBootCapacity(ctx, b.node.Libvirt, preflight.Needs{XML: h.DomainXML}, nil, free)
 	if err != nil || len(list) > 0 {
 		return cmp.Or(err, errors.New(strings.Join(list, "; ")))
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -176,16 +176,16 @@ func TestNoRoom(t *testing.T) {
 // TestBesideIsNoDisk: the guest does not get its firmware's variables and its TPM's state as disks. Nor do they keep its disks of former times, which had
 // none of these beside them, from being used.
 func TestBesideIsNoDisk(t *testing.T) {
-	s := &standby{hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Size: 4096}, {Target: domain.Variables, Size: 4096}, {Target: domain.TPMState, Size: wire.FileDisk}}}}
+	s := &standby{hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Size: 4096}, {Target: image.NVRAMTarget, Size: 4096}, {Target: image.TPMTarget, Size: wire.FileDisk}}}}
 	dir := filepath.Join(t.TempDir(), "7")
 	disks, err := storage.CreateDisks(dir, "", s.hello.Disks)
 	must(t, err)
 	defer disks.Close()
 	spec := specOf(s.hello, disks)
-	if len(spec.Disks) != 1 || spec.Disks["vda"].Path == "" || spec.Beside[domain.Variables] != disks.Path(1) || spec.Beside[domain.TPMState] != disks.Path(2) {
+	if len(spec.Disks) != 1 || spec.Disks["vda"].Path == "" || spec.Beside[image.NVRAMTarget] != disks.Path(1) || spec.Beside[image.TPMTarget] != disks.Path(2) {
 		t.Errorf("it would have %+v, and beside them %v", spec.Disks, spec.Beside)
 	}
-	for _, name := range []string{domain.Variables, domain.TPMState} {
+	for _, name := range []string{image.NVRAMTarget, image.TPMTarget} {
 		must(t, os.Remove(filepath.Join(dir, name+".raw")))
 	}
 	older, err := s.restoredDisks(dir)

@@ -17,8 +17,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/storage"
@@ -62,7 +62,7 @@ type standby struct {
 	loaded    time.Time // when QEMU had its state; zero: not known, or the guest has booted
 	delivered time.Time // when the guest had what was sent to it before; set before listen's channel is closed
 
-	cards []domain.NIC      // of the guest here, once it has some
+	cards []virt.NIC        // of the guest here, once it has some
 	died  <-chan struct{}   // closed when the paused guest does not wait any more; nil: there is none that could end
 	gate  *bufferqdisc.Gate // before the restored guest; nil: it needs none
 	over  chan struct{}     // closed when the connection's goroutine has ended

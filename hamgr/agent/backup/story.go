@@ -14,7 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -100,7 +100,7 @@ const replyLimit = 5 * time.Minute
 type replies []*packet.Conn
 
 // watchReplies sees what the guest sends from now on. Without cards, or where that is not possible, it sees nothing.
-func watchReplies(nics []domain.NIC) (r replies, err error) {
+func watchReplies(nics []virt.NIC) (r replies, err error) {
 	program, err := bpf.Assemble(slices.Concat(fromGuest, isReply))
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/bridge"
 )
@@ -147,7 +147,7 @@ func TestIsReply(t *testing.T) {
 func TestFirstReply(t *testing.T) {
 	host := bridge.NewHost(t)
 	host.Up("lo")
-	replies, err := watchReplies([]domain.NIC{{Tap: "lo"}, {Tap: "gone"}})
+	replies, err := watchReplies([]virt.NIC{{Tap: "lo"}, {Tap: "gone"}})
 	if err == nil || len(replies) != 1 {
 		t.Fatalf("%d cards, %v", len(replies), err)
 	}
@@ -166,7 +166,7 @@ func TestFirstReply(t *testing.T) {
 	if at := replies.first(t.Context()); at.Before(before) {
 		t.Errorf("the first reply was at %v, and nothing was answered before %v", at, before)
 	}
-	silent, _ := watchReplies([]domain.NIC{{Tap: "lo"}})
+	silent, _ := watchReplies([]virt.NIC{{Tap: "lo"}})
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	if at := silent.first(ctx); !at.IsZero() {

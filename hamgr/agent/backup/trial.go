@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -33,11 +34,11 @@ func (b *Backups) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	case g.Boot:
 		return b.startBoot(ctx, h, dir)
 	}
-	return try(dir, h, func(spec domain.StandbySpec) error { return b.node.Libvirt.Try(ctx, spec, g.Blocks) })
+	return try(dir, h, func(spec domainstandby.Spec) error { return domainstandby.Try(ctx, b.node.Libvirt, spec, g.Blocks) })
 }
 
 // try starts a guest from empty disks in dir, and ends it.
-func try(dir string, h wire.Hello, start func(domain.StandbySpec) error) error {
+func try(dir string, h wire.Hello, start func(domainstandby.Spec) error) error {
 	if _, err := storage.Remove(dir); err != nil { // an earlier process may have left one
 		return err
 	}
@@ -46,7 +47,7 @@ func try(dir string, h wire.Hello, start func(domain.StandbySpec) error) error {
 		return err
 	}
 	defer disks.Close() // which removes them
-	if err := start(specOf(h, disks)); !errors.Is(err, domain.ErrBusy) {
+	if err := start(specOf(h, disks)); !errors.Is(err, virt.ErrBusy) {
 		return err
 	}
 	return nil // it is the guest's former copy, which is about to end
@@ -118,5 +119,5 @@ func (s *standby) tryBoot(ctx context.Context) error {
 
 // startBoot starts a guest from empty disks in dir, paused, and ends it.
 func (b *Backups) startBoot(ctx context.Context, h wire.Hello, dir string) error {
-	return try(dir, h, func(spec domain.StandbySpec) error { return b.node.Libvirt.TryBoot(ctx, spec) })
+	return try(dir, h, func(spec domainstandby.Spec) error { return domainstandby.TryBoot(ctx, b.node.Libvirt, spec) })
 }

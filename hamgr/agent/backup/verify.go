@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -88,7 +88,7 @@ func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error
 		view.Close()
 		return other, nil
 	}
-	s := &snapshot{hello: standby.hello, view: view, under: map[int]*domain.OpenImage{}}
+	s := &snapshot{hello: standby.hello, view: view, under: map[int]*image.Reader{}}
 	s.lease = time.AfterFunc(apiv1.SnapshotLease, func() { b.endView(id) })
 	if b.views == nil {
 		b.views = map[string]*snapshot{}

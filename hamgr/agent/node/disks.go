@@ -3,7 +3,7 @@ package node
 import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -29,7 +29,7 @@ func (n *Node) RestoredDisks(o core.Protection) (string, error) {
 }
 
 // WireDisks are a guest's disks as its backup hears of them.
-func WireDisks(disks []domain.Disk) (out []wire.Disk) {
+func WireDisks(disks []image.Disk) (out []wire.Disk) {
 	for _, d := range disks {
 		disk := wire.Disk{Target: d.Target, Size: d.Size, Allocated: d.Allocated}
 		if d.Backing != nil {

@@ -12,7 +12,7 @@ import (
 // CheckGuestMemory refuses a copy of a guest for which this host lacks huge pages, memory on a NUMA node or ordinary
 // memory. total is the size of all of the guest's memory, in bytes.
 func (n *Node) CheckGuestMemory(ctx context.Context, needs apiv1.Needs, total uint64) error {
-	problems, huge, err := preflight.CheckMemoryPools(ctx, n.Libvirt.Host, needs)
+	problems, huge, err := preflight.CheckMemoryPools(ctx, n.Libvirt, needs)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 )
 
 // MergeMost bounds how long a live migration waits for the backup host to merge the disk writes that it has staged.
@@ -16,7 +16,7 @@ const MergeMost = 2 * time.Minute
 type MoveRequest struct {
 	Domain     string `json:"domain"`
 	Generation uint64 `json:"generation"`
-	domain.RunsOn
+	preflight.RunsOn
 }
 
 // MoveAnswer is the backup host's reply. Unless it is a refusal, the migration stream follows.

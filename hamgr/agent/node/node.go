@@ -15,7 +15,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -69,7 +70,7 @@ type Node struct {
 	Cluster Cluster
 	Notes   *Notes
 	Changes *Changes
-	Libvirt *domain.Host // set once, before any guest is touched
+	Libvirt *virt.Host // set once, before any guest is touched
 
 	// Copies holds an entry for each guest whose first copy is under way from this host.
 	Copies chan struct{}
@@ -147,7 +148,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // Taps are the names of the network devices of a guest on this host.
-func Taps(nics []domain.NIC) []string {
+func Taps(nics []virt.NIC) []string {
 	var names []string
 	for _, n := range nics {
 		names = append(names, n.Tap)
@@ -179,7 +180,7 @@ func (n *Node) CheckMemory(need uint64) error {
 // an eighth more than its guest's memory.
 func FreeMemory() (uint64, error) {
 	// With the page cache that the kernel would drop for a replica.
-	available, err := domain.MemoryInfo("MemAvailable")
+	available, err := preflight.MemoryInfo("MemAvailable")
 	return available / 9 * 8, err
 }
 

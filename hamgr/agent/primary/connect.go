@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/qmp/colo"
@@ -70,8 +70,8 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 			return fmt.Errorf("backup host %s: %w", o.Backup, err)
 		}
 	}
-	last := domain.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
-	if g, err := s.node.Libvirt.LookAtDisks(s.ctx, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
+	last := domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
+	if g, err := domainimage.CheckNewest(s.ctx, s.node.Libvirt, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
 		return fmt.Errorf("%s would use outdated disks: %s; %s, or run hamgr unprotect and then hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
 	}
 	s.pauseReason()
@@ -89,7 +89,7 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	}
 	s.tellSize(o)
 	if o.Mode == core.ModeRestart { // what the guest keeps beside its disks is copied as they are
-		list, err := s.node.Libvirt.Beside(s.ctx, s.info)
+		list, err := domainimage.FirmwareDisks(s.ctx, s.node.Libvirt, s.info)
 		if err != nil {
 			return s.rootCause(err)
 		}
@@ -121,15 +121,15 @@ func (s *stream) tellSize(o core.Protection) {
 // findDisks has an overlay over each disk on shared storage, so that a backup needs no copy of the whole disk.
 func (s *stream) findDisks() (err error) {
 	host, o := s.node.Libvirt, s.initial
-	if s.volumes, err = host.Disks(s.ctx, s.info); err != nil || o.CopyShared || !slices.ContainsFunc(s.volumes, domain.Disk.TakesOverlay) {
+	if s.volumes, err = domainimage.Disks(s.ctx, host, s.info); err != nil || o.CopyShared || !slices.ContainsFunc(s.volumes, domainimage.Disk.TakesOverlay) {
 		return err
 	}
 	dir := filepath.Join(s.node.DisksOf(o.Domain, o.UUID), strconv.FormatUint(o.Generation, 10))
-	if err = host.Overlay(s.ctx, o.Domain, dir, s.volumes); err == nil {
+	if err = domainimage.CreateOverlays(s.ctx, host, o.Domain, dir, s.volumes); err == nil {
 		s.info, err = host.Lookup(s.ctx, o.Domain)
 	}
 	if err == nil {
-		s.volumes, err = host.Disks(s.ctx, s.info)
+		s.volumes, err = domainimage.Disks(s.ctx, host, s.info)
 	}
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -232,7 +232,7 @@ func (m *marks) next(d *disks, c *qmp.Client) {
 }
 
 // Unmark has a guest's QEMU note nothing any more.
-func Unmark(ctx context.Context, host *domain.Host, name string) error {
+func Unmark(ctx context.Context, host *virt.Host, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
 	defer cancel()
 	return mirror.Unmark(ctx, host.Monitor(name), func(string) bool { return false })

@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -105,7 +105,7 @@ func (d *disks) lacking(a wire.Accepted) func(*qmp.Client) error {
 	case a.Since != nil:
 		return func(c *qmp.Client) error {
 			return d.read(c, nameOf(*a.Since), func(disk int, from *reader, send func(offset, length uint64) error) error {
-				if v := d.session.volumes[disk]; domain.IsBeside(v.Target) { // firmware writes before TrackWrites can begin
+				if v := d.session.volumes[disk]; domainimage.IsFirmwareTarget(v.Target) { // firmware writes before TrackWrites can begin
 					return send(0, v.Size)
 				}
 				return from.Dirty(send)
@@ -145,9 +145,9 @@ func (d *disks) copy(c *qmp.Client, rest func(*qmp.Client) error) error {
 // mirrored are the disks, but for the state of a TPM, which QEMU does not have.
 func (d *disks) mirrored() []mirror.Disk { return mirrored(d.session.volumes, d.node.SyncBandwidth) }
 
-func mirrored(volumes []domain.Disk, speed uint64) (list []mirror.Disk) {
+func mirrored(volumes []domainimage.Disk, speed uint64) (list []mirror.Disk) {
 	for _, disk := range volumes {
-		if disk.Target == domain.TPMState {
+		if disk.Target == domainimage.TPMTarget {
 			continue
 		}
 		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: speed, Top: disk.Backing != nil})
@@ -309,7 +309,7 @@ func (d *disks) Over(gone bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.session.ctx), mirrorTimeout)
 	defer cancel()
-	if err := d.node.Libvirt.CloseDetached(ctx, d.session.info, d.session.volumes); err != nil {
+	if err := domainimage.CloseDetached(ctx, d.node.Libvirt, d.session.info, d.session.volumes); err != nil {
 		d.log.Warn("could not check whether QEMU keeps a detached disk open", "err", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage/wire"
 	"pgregory.net/rapid"
 )
@@ -121,14 +121,14 @@ func TestFirstCopyWithoutZeroes(t *testing.T) {
 
 // TestWriteback: the cache of an image is written out after a write to that disk, and of no other.
 func TestWriteback(t *testing.T) {
-	disks := []domain.Disk{{Image: domain.Image{Path: "rbd:a/b"}}}
+	disks := []domainimage.Disk{{Image: domainimage.Image{Path: "rbd:a/b"}}}
 	for _, name := range []string{"idle", "busy"} {
 		f, err := os.Create(filepath.Join(t.TempDir(), name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		disks = append(disks, domain.Disk{Image: domain.Image{Path: f.Name()}})
+		disks = append(disks, domainimage.Disk{Image: domainimage.Image{Path: f.Name()}})
 	}
 	var none *writeback
 	none.put(0)
@@ -159,7 +159,7 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 	}
 	d := j.disks
 	d.queue = newDiskQueue(t.Context(), func(error) {})
-	d.tpm.begin([]domain.Disk{{Target: "vda"}, {Target: domain.TPMState, Image: domain.Image{Path: path}}})
+	d.tpm.begin([]domainimage.Disk{{Target: "vda"}, {Target: domainimage.TPMTarget, Image: domainimage.Image{Path: path}}})
 	defer d.tpm.end()
 	if err := d.Stopped(&protocol.Epoch{Number: 1}); err == nil {
 		t.Error("a TPM without a state is taken for one")
@@ -207,11 +207,11 @@ func TestTPMIsOfTheEpoch(t *testing.T) {
 // TestOlderBackup: one that would drop what is no disk is refused.
 func TestOlderBackup(t *testing.T) {
 	s := &session{}
-	s.volumes = []domain.Disk{{Target: "vda"}}
+	s.volumes = []domainimage.Disk{{Target: "vda"}}
 	if err := s.backupTakesFirmware(); err != nil {
 		t.Error(err)
 	}
-	s.volumes = append(s.volumes, domain.Disk{Target: domain.Variables})
+	s.volumes = append(s.volumes, domainimage.Disk{Target: domainimage.NVRAMTarget})
 	if s.backupTakesFirmware() == nil {
 		t.Error("the firmware's variables would be dropped")
 	}

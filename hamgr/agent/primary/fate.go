@@ -8,17 +8,17 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // fate records the events since the guest's start that help to tell why it stopped.
 type fate struct {
-	end     domain.End // how the last run ended, according to libvirt's events
-	reason  string     // libvirt's reason for a requested stop
-	panic   time.Time  // when the guest's kernel last panicked
-	reset   time.Time  // when the guest was last reset
-	leaving time.Time  // when hamgr last asked the guest to shut down for a move
+	end     virt.End  // how the last run ended, according to libvirt's events
+	reason  string    // libvirt's reason for a requested stop
+	panic   time.Time // when the guest's kernel last panicked
+	reset   time.Time // when the guest was last reset
+	leaving time.Time // when hamgr last asked the guest to shut down for a move
 }
 
 // fateLog holds a fate, and is safe for concurrent use.
@@ -42,19 +42,19 @@ func (l *fateLog) note(change func(*fate)) {
 }
 
 // record stores a libvirt event. It returns the event, with details from earlier events added.
-func (l *fateLog) record(e domain.Event) domain.Event {
+func (l *fateLog) record(e virt.Event) virt.Event {
 	switch {
-	case e.Kind == domain.Panicked:
+	case e.Kind == virt.EventPanicked:
 		l.note(func(f *fate) { f.panic = time.Now() })
 		wait.Notify(l.panics)
-	case e.Kind == domain.Reset:
+	case e.Kind == virt.EventReset:
 		l.note(func(f *fate) {
 			if f.panic.After(f.reset) {
 				e.Detail = "the guest's kernel panicked, and the guest was reset"
 			}
 			f.reset = time.Now()
 		})
-	case e.End != domain.EndNone:
+	case e.End != virt.EndNone:
 		l.note(func(f *fate) { f.end, f.reason = e.End, string(e.Kind) })
 	}
 	return e
@@ -78,30 +78,30 @@ func (g *guest) left(qemu *detector.Process) bool {
 
 // howEnded converts libvirt's verdict, but trusts a successful exit status over it. QEMU may reset the monitor
 // connection when it exits, and libvirt reports a crash if it has missed QEMU's last message.
-func howEnded(e domain.End, qemu *detector.Process) protocol.Guest {
+func howEnded(e virt.End, qemu *detector.Process) protocol.Guest {
 	switch {
-	case e == domain.EndByRequest, e == domain.EndCrash && qemu != nil && qemu.Orderly():
+	case e == virt.EndByRequest, e == virt.EndCrash && qemu != nil && qemu.Orderly():
 		return protocol.Ended
-	case e == domain.EndPanic:
+	case e == virt.EndPanic:
 		return protocol.Panicked
 	}
 	return protocol.Crashed
 }
 
-func (f fate) lastEnd() domain.End {
+func (f fate) lastEnd() virt.End {
 	switch {
-	case f.end != domain.EndNone && f.end != domain.EndCrash:
+	case f.end != virt.EndNone && f.end != virt.EndCrash:
 		return f.end
 	case f.panicked():
-		return domain.EndPanic
+		return virt.EndPanic
 	}
-	return domain.EndCrash
+	return virt.EndCrash
 }
 
 // endCauses maps libvirt's reasons to messages for users.
 var endCauses = map[string]string{
-	string(domain.SavedAway): "the guest was saved",
-	string(domain.MovedAway): "the guest was migrated to another host outside hamgr; protect it again there",
+	string(virt.EventSaved):    "the guest was saved",
+	string(virt.EventMigrated): "the guest was migrated to another host outside hamgr; protect it again there",
 }
 
 // explain adds libvirt's reason to a ShutDown command. If the guest was migrated outside hamgr, it is not off, so the
@@ -109,7 +109,7 @@ var endCauses = map[string]string{
 func (f fate) explain(c core.Command) core.Command {
 	if text := endCauses[f.reason]; c.Kind == core.ShutDown && text != "" {
 		c.Cause = text
-		if f.reason == string(domain.MovedAway) {
+		if f.reason == string(virt.EventMigrated) {
 			c.Kind = core.Unprotect
 		}
 	}
@@ -140,7 +140,7 @@ func (f fate) reboots() bool {
 
 // wasRebooting reports whether libvirt has terminated the guest because such a restart failed.
 func (f fate) wasRebooting() bool {
-	return time.Since(f.reset) < destroyDelay && (f.reason == string(domain.ShutDown) || f.reason == "shut down")
+	return time.Since(f.reset) < destroyDelay && (f.reason == string(virt.EventShutDown) || f.reason == "shut down")
 }
 
 // exitsWithin reports whether QEMU exits within the limit. This is faster than waiting for libvirt to notice.

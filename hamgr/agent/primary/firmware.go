@@ -8,13 +8,13 @@ import (
 	"os"
 	"slices"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // backupTakesFirmware returns an error if the backup is too old to restore the guest's NVRAM and TPM state.
 func (s *session) backupTakesFirmware() error {
-	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domain.Disk) bool { return domain.IsBeside(d.Target) }) {
+	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domainimage.Disk) bool { return domainimage.IsFirmwareTarget(d.Target) }) {
 		return nil
 	}
 	return fmt.Errorf("hamgr on %s is too old to replicate UEFI variables and TPM state; upgrade it", s.initial.Backup)
@@ -30,9 +30,9 @@ type tpm struct {
 }
 
 // begin is for a new session. The disk of a TPM is the last one.
-func (t *tpm) begin(disks []domain.Disk) {
+func (t *tpm) begin(disks []domainimage.Disk) {
 	t.end()
-	if last := len(disks) - 1; last >= 0 && disks[last].Target == domain.TPMState {
+	if last := len(disks) - 1; last >= 0 && disks[last].Target == domainimage.TPMTarget {
 		t.path, t.disk = disks[last].Image.Path, last
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -55,7 +55,7 @@ func (f *fullDisk) waits(now time.Time, full bool) (waits, tooLong bool) {
 func (s *stream) endWithDisk() {
 	defer s.degraded.diskFull.Store(false)
 	for f := (fullDisk{}); wait.Sleep(s.ctx, diskCheckInterval) == nil; {
-		full := domain.PauseReason(s.initial.Domain) == domain.ByDisk
+		full := virt.PauseReason(s.initial.Domain) == virt.PausedByDiskError
 		waits, tooLong := f.waits(time.Now(), full)
 		if tooLong || full && s.initial.Mode != core.ModeRestart {
 			s.end(errDisk)

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -42,7 +42,7 @@ type guestClock struct {
 	log    *slog.Logger
 	runs   func() bool                                 // whether the guest runs here
 	paused func() (all time.Duration, sessions uint64) // total checkpoint pauses
-	read   func(context.Context) (domain.Ahead, error)
+	read   func(context.Context) (virt.ClockOffset, error)
 	set    func(ctx context.Context, ahead time.Duration) error
 
 	began    time.Time
@@ -68,7 +68,7 @@ func (g *guest) newClock() *guestClock {
 			_, runs := g.runsHere()
 			return runs
 		},
-		read: func(ctx context.Context) (domain.Ahead, error) { return host.GuestClock(ctx, g.domain) },
+		read: func(ctx context.Context) (virt.ClockOffset, error) { return host.GuestClock(ctx, g.domain) },
 		set:  func(ctx context.Context, ahead time.Duration) error { return host.SetGuestClock(ctx, g.domain, ahead) },
 	}
 }
@@ -135,7 +135,7 @@ func (c *guestClock) due(now time.Time) bool {
 }
 
 // compare returns how far the guest's clock lags because of pauses, and the offset that it should have.
-func (c *guestClock) compare(is domain.Ahead) (behind, ahead time.Duration) {
+func (c *guestClock) compare(is virt.ClockOffset) (behind, ahead time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.known {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // dial is a guest's clock that loses a share of its time to checkpoints. Its agent takes 2 ms to answer.
@@ -28,8 +28,8 @@ func (d *dial) pass(t time.Duration) {
 
 func (d *dial) now() time.Duration { return d.ahead - d.pending }
 
-func (d *dial) read(context.Context) (domain.Ahead, error) {
-	return domain.Ahead{From: d.now() - time.Millisecond, To: d.now() + time.Millisecond}, d.err
+func (d *dial) read(context.Context) (virt.ClockOffset, error) {
+	return virt.ClockOffset{From: d.now() - time.Millisecond, To: d.now() + time.Millisecond}, d.err
 }
 
 func (d *dial) set(_ context.Context, ahead time.Duration) error {
@@ -127,7 +127,7 @@ func TestGuestClockOfOthers(t *testing.T) {
 func TestGuestClockAfterFailover(t *testing.T) {
 	for after, want := range map[time.Duration]time.Duration{0: 0, 5 * time.Second: 0, time.Minute: -700 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			d := &dial{ahead: -700 * time.Millisecond, err: domain.ErrNoAgent}
+			d := &dial{ahead: -700 * time.Millisecond, err: virt.ErrNoAgent}
 			c := d.keeper()
 			c.addPause(700 * time.Millisecond)
 			c.goOn(t, d, after)
@@ -145,7 +145,7 @@ func TestGuestClockWithoutAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, asked := &dial{share: 0.041, err: errors.New("it hangs")}, 0
 		c := d.keeper()
-		c.read = func(ctx context.Context) (domain.Ahead, error) { asked++; return d.read(ctx) }
+		c.read = func(ctx context.Context) (virt.ClockOffset, error) { asked++; return d.read(ctx) }
 		c.goOn(t, d, time.Hour)
 		var x Stats
 		if c.describe(&x); asked > 40 || x.ClockKept || x.ClockProblem != "it hangs" {

@@ -10,8 +10,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -30,9 +31,9 @@ type image struct {
 	Written int64  `json:"written_ns"`
 }
 
-func imagesOf(disks []domain.Disk) (list []image) {
+func imagesOf(disks []domainimage.Disk) (list []image) {
 	for _, d := range disks {
-		if !domain.IsBeside(d.Target) {
+		if !domainimage.IsFirmwareTarget(d.Target) {
 			list = append(list, imageAt(d.Target, d.Image.Path))
 		}
 	}
@@ -114,7 +115,7 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 
 // DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
 // have at its shutdown, and that its replica therefore lacks.
-func DisksRedefined(n *node.Node, o core.Protection, info domain.Info) bool {
+func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 	note, _, _ := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
 	return slices.ContainsFunc(guestxml.WritableDisks(info.Domain), func(d *libvirtxml.DomainDisk) bool {
 		i := slices.IndexFunc(note.Images, func(i image) bool { return i.Target == d.Target.Dev })
@@ -150,15 +151,15 @@ func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
 }
 
 // volumesOf returns the volumes that a session of the guest replicates.
-func volumesOf(ctx context.Context, host *domain.Host, o core.Protection) ([]domain.Disk, error) {
+func volumesOf(ctx context.Context, host *virt.Host, o core.Protection) ([]domainimage.Disk, error) {
 	info, err := host.Inspect(ctx, o.Domain)
 	if err != nil {
 		return nil, err
 	}
-	disks, err := host.Disks(ctx, info)
+	disks, err := domainimage.Disks(ctx, host, info)
 	if err != nil || o.Mode != core.ModeRestart {
 		return disks, err
 	}
-	beside, err := host.Beside(ctx, info)
+	beside, err := domainimage.FirmwareDisks(ctx, host, info)
 	return append(disks, beside...), err
 }

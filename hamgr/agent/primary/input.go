@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -90,7 +90,7 @@ func (i *inputCopies) Ready(o core.Protection) error {
 }
 
 // mayOutlive says why a guest's taps are of no use once its QEMU has ended.
-func mayOutlive(nics []domain.NIC) error {
+func mayOutlive(nics []virt.NIC) error {
 	for _, n := range nics {
 		switch {
 		case n.Filtered:
@@ -135,7 +135,7 @@ func (i *inputCopies) close() {
 }
 
 func (i *inputCopies) removed(err error) {
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		i.log.Warn("the input handler was not removed cleanly", "err", err)
 	}
 }

@@ -35,7 +35,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/mutant"
 )
 
@@ -163,17 +163,17 @@ func (j *Job) ExtendLease() (gated bool) { return j.network.extendLease() }
 
 // Event takes an event of libvirt, and returns at once. A session notices the end of its guest by itself. The end of a guest
 // without a replica is reported here.
-func (j *Job) Event(e domain.Event) {
+func (j *Job) Event(e virt.Event) {
 	e = j.fate.record(e)
 	o, f := j.Order(), j.fate.known()
-	if e.Kind == domain.Reset {
+	if e.Kind == virt.EventReset {
 		j.booted.Store(true)
 	}
 	switch {
 	case o == nil || o.Primary != j.node.Name:
-	case (e.Kind == domain.Watchdog || e.Kind == domain.Reset) && e.Detail != "":
+	case (e.Kind == virt.EventWatchdog || e.Kind == virt.EventReset) && e.Detail != "":
 		j.Tell(core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: e.Detail})
-	case e.End != domain.EndNone && o.Phase == core.Solo:
+	case e.End != virt.EndNone && o.Phase == core.Solo:
 		j.Tell(protocol.AfterSession(*o, f.meant(howEnded(f.lastEnd(), nil)), e.Detail))
 	}
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/qmp/migration"
@@ -63,15 +65,15 @@ func (m *machine) look(ending bool) protocol.Guest {
 		}
 		info, err := m.node.Libvirt.Inspect(ctx, m.domain) // QEMU may hang
 		switch {
-		case errors.Is(err, domain.ErrNoDomain): // it had no definition, so only the event tells
+		case errors.Is(err, virt.ErrNoDomain): // it had no definition, so only the event tells
 			f := m.fate.known()
 			return f.meant(howEnded(f.lastEnd(), m.qemu))
 		case err == nil && (info.Running() || m.qemu == nil && info.Lives()): // it was started again meanwhile
-			m.fate.note(func(f *fate) { f.end = domain.EndNone })
+			m.fate.note(func(f *fate) { f.end = virt.EndNone })
 			return protocol.Running
-		case err == nil && info.End == domain.EndCrash && m.fate.known().panicked():
+		case err == nil && info.End == virt.EndCrash && m.fate.known().panicked():
 			return protocol.Panicked
-		case err == nil && info.End != domain.EndNone:
+		case err == nil && info.End != virt.EndNone:
 			m.fate.note(func(f *fate) { f.reason = info.Reason })
 			return m.fate.known().meant(howEnded(info.End, m.qemu))
 		}
@@ -130,7 +132,7 @@ func (m *machine) Start(o core.Protection) error {
 // awaitOver returns when libvirt has noticed that the guest's QEMU has ended.
 func (m *machine) awaitOver(ctx context.Context) {
 	for ctx.Err() == nil {
-		if info, err := m.node.Libvirt.Inspect(ctx, m.domain); errors.Is(err, domain.ErrNoDomain) || err == nil && info.End != domain.EndNone {
+		if info, err := m.node.Libvirt.Inspect(ctx, m.domain); errors.Is(err, virt.ErrNoDomain) || err == nil && info.End != virt.EndNone {
 			return
 		}
 		_ = wait.Sleep(ctx, endPoll)
@@ -148,24 +150,24 @@ func (m *machine) start(ctx context.Context, o core.Protection) error {
 		if err != nil {
 			return err
 		}
-		return m.node.Libvirt.StartDefined(ctx, o.Domain, restored)
+		return definition.StartDefined(ctx, m.node.Libvirt, o.Domain, restored)
 	}
-	definition, err := m.node.Endpoint.Identity.Unseal(o.Domain, m.node.Cluster.State().Definitions[o.Domain])
+	xml, err := m.node.Endpoint.Identity.Unseal(o.Domain, m.node.Cluster.State().Definitions[o.Domain])
 	if err != nil {
 		return err
 	}
-	return m.node.Libvirt.Start(ctx, definition)
+	return definition.Start(ctx, m.node.Libvirt, xml)
 }
 
 // useNewestDisks corrects a definition that somebody has written since the guest ran here.
 func (m *machine) useNewestDisks(ctx context.Context, o core.Protection) error {
 	host := m.node.Libvirt
-	g, err := host.LookAtDisks(ctx, o.Domain, domain.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}, m.node.Name, false)
+	g, err := domainimage.CheckNewest(ctx, host, o.Domain, domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}, m.node.Name, false)
 	if err != nil || g.Running || g.Problem() == "" {
 		return err
 	}
 	m.log.Warn("starting the guest from its newest disks instead of those in its definition", "definition", g.Problem())
-	return host.UseNewest(ctx, g)
+	return domainimage.UseNewest(ctx, host, g)
 }
 
 // End cuts the output of a copy whose guest another node owns, and ends the copy. The network may still
@@ -192,8 +194,8 @@ func (m *machine) End() {
 
 // isOver says that a copy does not run any more, by libvirt's account. A guest that sleeps would
 // wake up, and one that has panicked may be reset.
-func isOver(info domain.Info, err error) bool {
-	return errors.Is(err, domain.ErrNoDomain) || err == nil && !info.Lives()
+func isOver(info virt.Info, err error) bool {
+	return errors.Is(err, virt.ErrNoDomain) || err == nil && !info.Lives()
 }
 
 // announced is how long after the guest's restore the network has had the third announcement of its
@@ -258,9 +260,9 @@ func (m *machine) freeOnce(ctx context.Context) error {
 }
 
 // Free takes a guest's QEMU out of a session whose hamgr is gone, so that the guest runs on.
-func Free(ctx context.Context, host *domain.Host, name string) error {
-	still, _ := host.StandsStill(ctx, name)
-	still = still && domain.PauseReason(name) != domain.Asleep
+func Free(ctx context.Context, host *virt.Host, name string) error {
+	still, _ := host.IsPaused(ctx, name)
+	still = still && virt.PauseReason(name) != virt.PausedBySleep
 	err := colo.Recover(ctx, host.Monitor(name))
 	if err == nil {
 		err = migration.Recover(ctx, host.Monitor(name))

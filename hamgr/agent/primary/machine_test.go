@@ -12,7 +12,7 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -35,38 +35,38 @@ func TestHowEnded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := howEnded(domain.EndCrash, p); got != protocol.Crashed {
+		if got := howEnded(virt.EndCrash, p); got != protocol.Crashed {
 			t.Errorf("%s: while it lives, %v", script, got)
 		}
 		in.Close()
 		check.Receive(t, p.Ended(), "the end of the process")
-		if got := howEnded(domain.EndCrash, p); got != want {
+		if got := howEnded(virt.EndCrash, p); got != want {
 			t.Errorf("%s: %v, want %v", script, got, want)
 		}
-		if got := howEnded(domain.EndPanic, p); got != protocol.Panicked {
+		if got := howEnded(virt.EndPanic, p); got != protocol.Panicked {
 			t.Errorf("%s: a panic is %v", script, got)
 		}
 		cmd.Wait()
 		p.Close()
 	}
-	if got := howEnded(domain.EndCrash, nil); got != protocol.Crashed {
+	if got := howEnded(virt.EndCrash, nil); got != protocol.Crashed {
 		t.Errorf("of no process: %v", got)
 	}
 }
 
 // TestPanicIsForgotten when the guest boots again: a later end of its QEMU is a crash, after which its backup has it.
 func TestPanicIsForgotten(t *testing.T) {
-	panicked, reset, ended := domain.Event{Kind: domain.Panicked}, domain.Event{Kind: domain.Reset}, domain.Event{Kind: domain.Crashed, End: domain.EndCrash}
+	panicked, reset, ended := virt.Event{Kind: virt.EventPanicked}, virt.Event{Kind: virt.EventReset}, virt.Event{Kind: virt.EventCrashed, End: virt.EndCrash}
 	for _, c := range []struct {
-		events []domain.Event
+		events []virt.Event
 		later  time.Duration // when the last one comes
-		want   domain.End
+		want   virt.End
 	}{
-		{[]domain.Event{ended}, 0, domain.EndCrash},
-		{[]domain.Event{panicked, ended}, time.Minute, domain.EndPanic},
-		{[]domain.Event{panicked, reset, ended}, time.Second, domain.EndPanic}, // the kernel has reset the guest, and libvirt has ended it
-		{[]domain.Event{panicked, reset, ended}, time.Minute, domain.EndCrash},
-		{[]domain.Event{panicked, {Kind: domain.Destroyed, End: domain.EndByRequest}}, 0, domain.EndByRequest},
+		{[]virt.Event{ended}, 0, virt.EndCrash},
+		{[]virt.Event{panicked, ended}, time.Minute, virt.EndPanic},
+		{[]virt.Event{panicked, reset, ended}, time.Second, virt.EndPanic}, // the kernel has reset the guest, and libvirt has ended it
+		{[]virt.Event{panicked, reset, ended}, time.Minute, virt.EndCrash},
+		{[]virt.Event{panicked, {Kind: virt.EventDestroyed, End: virt.EndByRequest}}, 0, virt.EndByRequest},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}})
@@ -92,18 +92,18 @@ func TestPanicIsForgotten(t *testing.T) {
 func TestWasRebooting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}})
-		ends := func(k domain.Kind) bool {
-			j.Event(domain.Event{Kind: k, End: domain.EndByRequest})
+		ends := func(k virt.EventKind) bool {
+			j.Event(virt.Event{Kind: k, End: virt.EndByRequest})
 			return j.fate.known().wasRebooting()
 		}
-		if ends(domain.ShutDown) {
+		if ends(virt.EventShutDown) {
 			t.Error("without a reset")
 		}
-		j.Event(domain.Event{Kind: domain.Reset})
-		if !j.fate.known().reboots() || !ends(domain.ShutDown) || ends(domain.Destroyed) {
+		j.Event(virt.Event{Kind: virt.EventReset})
+		if !j.fate.known().reboots() || !ends(virt.EventShutDown) || ends(virt.EventDestroyed) {
 			t.Error("a moment after a reset")
 		}
-		if time.Sleep(destroyDelay); j.fate.known().reboots() || ends(domain.ShutDown) {
+		if time.Sleep(destroyDelay); j.fate.known().reboots() || ends(virt.EventShutDown) {
 			t.Error("long after a reset")
 		}
 	})
@@ -112,17 +112,17 @@ func TestWasRebooting(t *testing.T) {
 // TestIsOver: what is over is left alone, and what may run, or may come to run, is ended.
 func TestIsOver(t *testing.T) {
 	for name, tc := range map[string]struct {
-		info domain.Info
+		info virt.Info
 		err  error
 		over bool
 	}{
-		"unknown to libvirt": {domain.Info{}, domain.ErrNoDomain, true},
-		"shut off":           {domain.Info{State: "shut off"}, nil, true},
-		"running":            {domain.Info{State: "running", PID: 1}, nil, false},
-		"libvirt is away":    {domain.Info{}, errors.New("libvirtd does not answer"), false},
-		"paused":             {domain.Info{State: "paused", PID: 1}, nil, false},
-		"asleep":             {domain.Info{State: "suspended by the guest", PID: 1}, nil, false},
-		"panicked, and kept": {domain.Info{State: "crashed", PID: 1}, nil, false},
+		"unknown to libvirt": {virt.Info{}, virt.ErrNoDomain, true},
+		"shut off":           {virt.Info{State: "shut off"}, nil, true},
+		"running":            {virt.Info{State: "running", PID: 1}, nil, false},
+		"libvirt is away":    {virt.Info{}, errors.New("libvirtd does not answer"), false},
+		"paused":             {virt.Info{State: "paused", PID: 1}, nil, false},
+		"asleep":             {virt.Info{State: "suspended by the guest", PID: 1}, nil, false},
+		"panicked, and kept": {virt.Info{State: "crashed", PID: 1}, nil, false},
 	} {
 		if over := isOver(tc.info, tc.err); over != tc.over {
 			t.Errorf("%s: over %t", name, over)
@@ -157,13 +157,13 @@ func TestLateCopiesEnd(t *testing.T) {
 
 // TestMayOutlive: a tap is of no use without its QEMU where libvirt does something to it then.
 func TestMayOutlive(t *testing.T) {
-	plain := domain.NIC{Tap: "vnet0"}
+	plain := virt.NIC{Tap: "vnet0"}
 	for _, tc := range []struct {
-		nics []domain.NIC
+		nics []virt.NIC
 		want bool
 	}{
-		{nil, true}, {[]domain.NIC{plain, plain}, true},
-		{[]domain.NIC{plain, {Tap: "vnet1", Filtered: true}}, false}, {[]domain.NIC{{Tap: "vnet1", OpenVSwitch: true}}, false},
+		{nil, true}, {[]virt.NIC{plain, plain}, true},
+		{[]virt.NIC{plain, {Tap: "vnet1", Filtered: true}}, false}, {[]virt.NIC{{Tap: "vnet1", OpenVSwitch: true}}, false},
 	} {
 		if err := mayOutlive(tc.nics); (err == nil) != tc.want {
 			t.Errorf("%+v: %v", tc.nics, err)

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/migration"
@@ -53,7 +54,7 @@ func (e needsRebootError) Error() string { return e.why }
 // send starts the live migration. It returns when the guest is paused for the switchover.
 func (s *writes) send(m *move) error {
 	name := s.initial.Domain
-	if why := domain.PauseReason(name); why != "" && why != domain.ByUser {
+	if why := virt.PauseReason(name); why != "" && why != virt.PausedByUser {
 		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
 	}
 	if why := s.info.Stays(); why != "" {
@@ -99,7 +100,7 @@ func (s *writes) send(m *move) error {
 // expect asks the backup host to start a QEMU for the guest, and returns the connection for the migration stream.
 func (s *writes) expect() (conn transport.Conn, err error) {
 	n, o := s.node, s.initial
-	on, err := n.Libvirt.RunsOn(s.ctx, s.info)
+	on, err := preflight.Platform(s.ctx, n.Libvirt, s.info)
 	if err != nil {
 		return conn, err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -82,7 +82,7 @@ func (n *network) begin(taps []string) error {
 	return nil
 }
 
-// devices are the guest's taps. The error is domain.ErrNoDomain if it has ended.
+// devices are the guest's taps. The error is virt.ErrNoDomain if it has ended.
 func (n *network) devices() ([]string, error) {
 	if n.taps != nil {
 		return n.taps, nil
@@ -198,7 +198,7 @@ func (n *network) Open() error {
 		return nil
 	}
 	taps, err := n.devices()
-	if errors.Is(err, domain.ErrNoDomain) {
+	if errors.Is(err, virt.ErrNoDomain) {
 		return nil // the guest has ended, and its taps with it
 	}
 	if err == nil && n.gate != nil {

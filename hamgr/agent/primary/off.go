@@ -9,8 +9,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -56,7 +57,7 @@ func (d *disks) watchExit() <-chan []image {
 				return
 			}
 		}
-		if images := imagesOf(s.volumes); domain.TakenForRunning(d.domain, s.info.PID) {
+		if images := imagesOf(s.volumes); virt.CleanupPending(d.domain, s.info.PID) {
 			found <- images
 		}
 	}()
@@ -115,7 +116,7 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 		Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
 	}
 	var err error
-	if hello.Firmware, err = domain.ReadFirmware(l.of.info.Domain); err != nil {
+	if hello.Firmware, err = domainimage.ReadFirmware(l.of.info.Domain); err != nil {
 		return err
 	}
 	conn, err := n.Endpoint.Dial(ctx, transport.Checkpoint, state.Nodes[l.of.initial.Backup].Addr)
@@ -143,7 +144,7 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 // definition returns the XML for the guest's next start. If that has different disks than the replica, it returns the
 // XML of the last run instead.
 func (l *lastWrites) definition(ctx context.Context, n *node.Node) string {
-	targets := func(i domain.Info) (list []string) {
+	targets := func(i virt.Info) (list []string) {
 		for _, disk := range guestxml.WritableDisks(i.Domain) {
 			list = append(list, disk.Target.Dev)
 		}

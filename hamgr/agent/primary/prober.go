@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -77,7 +77,7 @@ func (j *Job) newProber() *prober {
 func (j *Job) excused(o core.Protection) bool {
 	unreachable := !o.Probe.Agent && j.network.unreachable() != ""
 	rebooting := time.Since(j.fate.known().reset) < o.Probe.Interval+o.Probe.Timeout
-	paused := slices.Contains([]string{domain.Asleep, domain.ByUser, domain.ByDisk}, domain.PauseReason(j.domain))
+	paused := slices.Contains([]string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}, virt.PauseReason(j.domain))
 	return unreachable || rebooting || o.Frozen || paused
 }
 

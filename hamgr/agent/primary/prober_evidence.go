@@ -15,7 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/probe"
 	"github.com/hamgr/hamgr/internal/rtnl"
@@ -44,7 +44,7 @@ func (j *Job) probe(ctx context.Context, q core.Probe) error {
 
 // judgeAgent accepts only libvirt's own verdict on a configured agent as evidence.
 func judgeAgent(err error) error {
-	if err == nil || errors.Is(err, domain.ErrNoAgent) && !errors.Is(err, domain.ErrAgentNotConfigured) {
+	if err == nil || errors.Is(err, virt.ErrNoAgent) && !errors.Is(err, virt.ErrAgentNotConfigured) {
 		return err
 	}
 	return inconclusive(err)

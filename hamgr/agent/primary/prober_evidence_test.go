@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -39,8 +39,8 @@ func TestOnlyTheGuestsOwnFailuresAreEvidence(t *testing.T) {
 		"another route":          {judgeNetwork(timeout, working, other, nil), false},
 		"the gateway is down":    {judgeNetwork(timeout, working, route{}, errors.New("not responding")), false},
 		"never reached":          {judgeNetwork(timeout, route{}, working, nil), false},
-		"the agent is silent":    {judgeAgent(fmt.Errorf("libvirt: %w", domain.ErrNoAgent)), true},
-		"there is no channel":    {judgeAgent(domain.ErrAgentNotConfigured), false},
+		"the agent is silent":    {judgeAgent(fmt.Errorf("libvirt: %w", virt.ErrNoAgent)), true},
+		"there is no channel":    {judgeAgent(virt.ErrAgentNotConfigured), false},
 		"libvirt does not react": {judgeAgent(timeout), false},
 	} {
 		if got := c.verdict != nil && !errors.Is(c.verdict, errInconclusive); got != c.evidence {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -78,7 +78,7 @@ func (n *network) checkReach(ctx context.Context, w *reachWatch, generation uint
 		}
 		w.generation = generation
 	}
-	now, err := w.Look(ctx, domain.SwitchedOff(n.domain))
+	now, err := w.Look(ctx, virt.DisabledLinks(n.domain))
 	switch {
 	case err != nil || now != "":
 		return now, err
@@ -93,7 +93,7 @@ func (n *network) checkReach(ctx context.Context, w *reachWatch, generation uint
 
 // testBroadcasts sends test packets on the guest's bridges, and asks the other hosts whether they receive them. If none
 // does, it describes the problem. Hosts that lack such a bridge or do not respond are ignored.
-func (n *network) testBroadcasts(ctx context.Context, nics []domain.NIC) (confirmed bool, problem string) {
+func (n *network) testBroadcasts(ctx context.Context, nics []virt.NIC) (confirmed bool, problem string) {
 	ctx, cancel := context.WithTimeout(ctx, broadcastTestTimeout)
 	defer cancel()
 	bridges, err := hostnet.Call(nics)

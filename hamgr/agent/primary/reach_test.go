@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/bridge"
 )
@@ -59,7 +59,7 @@ func TestAskOthers(t *testing.T) {
 				return c.h2, nil
 			}})
 		}
-		confirmed, why := j.network.testBroadcasts(t.Context(), []domain.NIC{{Tap: "vnet0", Bridge: "br0"}})
+		confirmed, why := j.network.testBroadcasts(t.Context(), []virt.NIC{{Tap: "vnet0", Bridge: "br0"}})
 		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
 			t.Errorf("%s: %v, %q", c.what, confirmed, why)
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -22,10 +23,10 @@ type session struct {
 	end context.CancelCauseFunc
 
 	initial core.Protection // the order at the start; its phase, mode and options may change later
-	info    domain.Info
-	qemu    *detector.Process // nil if the process is unknown
-	volumes []domain.Disk     // the guest's writable disks, and in restart mode its NVRAM and TPM state
-	memory  uint64            // bytes of memory in the initial sync
+	info    virt.Info
+	qemu    *detector.Process  // nil if the process is unknown
+	volumes []domainimage.Disk // the guest's writable disks, and in restart mode its NVRAM and TPM state
+	memory  uint64             // bytes of memory in the initial sync
 
 	conn     net.Conn
 	sender   *wire.Sender

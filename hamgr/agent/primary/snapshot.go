@@ -10,8 +10,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -30,7 +31,7 @@ const (
 	snapshotTimeout = 5 * time.Second
 )
 
-// freezeAgent is the part of a guest agent that freezes file systems. It is implemented by domain.Host.
+// freezeAgent is the part of a guest agent that freezes file systems. It is implemented by virt.Host.
 type freezeAgent interface {
 	Frozen(ctx context.Context, name string) (bool, error)
 	Freeze(ctx context.Context, name string, timeout time.Duration) (int, error)
@@ -75,7 +76,7 @@ func (j *Job) Snapshot(ctx context.Context, q apiv1.SnapshotRequest) (apiv1.Snap
 				return s, fmt.Errorf("the backup host has not committed the frozen disks of %s: %w", j.domain, err)
 			}
 		}
-		firmware, err := domain.ReadFirmware(info.Domain)
+		firmware, err := domainimage.ReadFirmware(info.Domain)
 		if err != nil {
 			return s, err
 		}
@@ -144,8 +145,8 @@ func (f *freeze) begin(ctx context.Context, q apiv1.SnapshotRequest) error {
 	}
 	frozen, err := f.agent.Frozen(ctx, f.guest)
 	switch {
-	case errors.Is(err, domain.ErrNoAgent):
-		return domain.ErrNoAgent
+	case errors.Is(err, virt.ErrNoAgent):
+		return virt.ErrNoAgent
 	case frozen && f.windows: // VSS resumes writes after 10 s, but the agent's status stays until a thaw
 		return errors.New("another program has left its guest agent in the frozen state; run virsh domfsthaw")
 	case frozen || err != nil:

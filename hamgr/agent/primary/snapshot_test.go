@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // scriptedAgent behaves like qemu-ga with one file system.
@@ -46,7 +46,7 @@ func TestFreezeReportsTheRealState(t *testing.T) {
 		{name: "all is well", thawed: true},
 		{name: "blocked", agent: scriptedAgent{freezeErr: disabled, thawErr: disabled}, notFrozen: "disabled", thawed: true},
 		{name: "the thaw hook fails", agent: scriptedAgent{thawErr: hook}, warning: "hook failed", thawed: true},
-		{name: "the thaw fails", agent: scriptedAgent{thawErr: domain.ErrNoAgent, stuck: true}, warning: "still be frozen"},
+		{name: "the thaw fails", agent: scriptedAgent{thawErr: virt.ErrNoAgent, stuck: true}, warning: "still be frozen"},
 		{name: "VSS gave up", agent: scriptedAgent{thawErr: hook}, windows: true, notFrozen: "VSS", thawed: true},
 		{name: "thawed by another program", otherThaws: true, notFrozen: "too early", thawed: true},
 		{name: "frozen by another program", agent: scriptedAgent{frozen: true}},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -133,8 +133,8 @@ func (s *stats) snapshot() Stats {
 // Stats are those of the job so far, with the counters of what stands before the network now.
 func (j *Job) Stats() Stats {
 	s := j.stats.snapshot()
-	why := domain.PauseReason(j.domain)
-	s.Asleep, s.Panicked = why == domain.Asleep, why == domain.ByPanic || why == domain.ByUser && j.fate.known().panicked()
+	why := virt.PauseReason(j.domain)
+	s.Asleep, s.Panicked = why == virt.PausedBySleep, why == virt.PausedByPanic || why == virt.PausedByUser && j.fate.known().panicked()
 	j.clock.describe(&s)
 	s.Unreachable = j.network.unreachable()
 	buffer, gate := j.network.both()

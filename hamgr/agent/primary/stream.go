@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/detector/lease"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/mutant"
@@ -79,9 +79,9 @@ type progress struct {
 	seen       *core.Protection // the newest order that the parts have seen
 	confirmed  time.Time        // when the backup was last known to be the guest's backup
 
-	seenRunning bool        // libvirt has reported the guest as running, see pauseReason
-	suspended   bool        // the cluster was told that the guest's user has suspended it
-	panicked    domain.Info // the guest when its kernel panicked, see endWithPanic
+	seenRunning bool      // libvirt has reported the guest as running, see pauseReason
+	suspended   bool      // the cluster was told that the guest's user has suspended it
+	panicked    virt.Info // the guest when its kernel panicked, see endWithPanic
 }
 
 // Copy puts QEMU into COLO and sends all of the guest's memory.
@@ -222,7 +222,7 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 			if s.held {
 				return nil
 			}
-			suspended = s.pauseReason() == domain.ByUser // it may have been suspended since Run; QEMU forgets that when it resumes
+			suspended = s.pauseReason() == virt.PausedByUser // it may have been suspended since Run; QEMU forgets that when it resumes
 			return s.colo.Resume()
 		}, checkpointSink{s.checkpoint})
 		if err != nil {
@@ -278,7 +278,7 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 
 // release resumes a guest that flow control has kept paused, unless its user has suspended it meanwhile.
 func (s *stream) release() error {
-	suspended := s.pauseReason() == domain.ByUser
+	suspended := s.pauseReason() == virt.PausedByUser
 	err := s.colo.Resume()
 	if err == nil {
 		s.awaitRequest()
@@ -318,7 +318,7 @@ func (s *stream) Leave() {
 func (s *stream) disarm() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), leaveTimeout)
 	defer cancel()
-	suspended := s.pauseReason() == domain.ByUser
+	suspended := s.pauseReason() == virt.PausedByUser
 	err := s.colo.Disarm(ctx)
 	s.machine.mayBeInCOLO = err != nil
 	if err != nil && !errors.Is(err, colo.ErrStays) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -120,7 +120,7 @@ func (s *stream) endWithPanic() {
 // keepMemory does after a panic what libvirt could not do in the session.
 func (s *stream) keepMemory() {
 	s.report.Tell(core.Command{Kind: core.Trouble, Domain: s.initial.Domain, Generation: s.initial.Generation, Cause: errPanicked.Error()})
-	if err := s.node.Libvirt.KeepMemory(s.lifetime, s.panicked); err != nil {
+	if err := s.node.Libvirt.PreserveCrashMemory(s.lifetime, s.panicked); err != nil {
 		s.log.Warn("the guest's kernel panicked, and the memory for its on_crash action may be lost", "err", err)
 	}
 }
@@ -139,12 +139,12 @@ func (s *stream) awaitResumed() error {
 		why, o := s.pauseReason(), s.Order()
 		moving := o != nil && o.Moving
 		switch {
-		case why == domain.ByDisk:
+		case why == virt.PausedByDiskError:
 			return errDisk
-		case why == domain.Asleep && moving:
+		case why == virt.PausedBySleep && moving:
 			return errAsleep
 		}
-		if told := s.tellSuspended(why == domain.ByUser); told && (why == "" || moving) {
+		if told := s.tellSuspended(why == virt.PausedByUser); told && (why == "" || moving) {
 			return nil
 		}
 		if err := wait.Sleep(s.ctx, userEvery); err != nil {
@@ -177,7 +177,7 @@ func (s *stream) mayRun() error {
 	if is, err := s.node.Libvirt.RunState(s.ctx, s.initial.Domain); err != nil || is == "io-error" { // libvirt hears of that a little later
 		return errors.Join(err, errDisk)
 	}
-	if s.pauseReason() != domain.ByUser {
+	if s.pauseReason() != virt.PausedByUser {
 		return nil
 	}
 	_ = s.report.Propose(s.suspension(true)) // else the next attempt finds it
@@ -188,8 +188,8 @@ func (s *stream) mayRun() error {
 // guest that runs. If libvirt takes it for suspended then, it has not heard yet that it was restored. Nor does a panic stop the guest in a
 // session: libvirt hears of the next checkpoint that it runs.
 func (s *stream) pauseReason() string {
-	why := domain.PauseReason(s.initial.Domain)
-	if why == domain.ByPanic {
+	why := virt.PauseReason(s.initial.Domain)
+	if why == virt.PausedByPanic {
 		why = ""
 	}
 	if s.seenRunning = s.seenRunning || why == ""; !s.seenRunning {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
 	"golang.org/x/sys/unix"
 )
@@ -35,7 +35,7 @@ func (w *writeback) put(disk int) {
 }
 
 // run returns when ctx is over. Nobody may wait for that: a disk that hangs holds it, and the guest is to be taken over then.
-func (w *writeback) run(ctx context.Context, disks []domain.Disk, start func(*os.File)) {
+func (w *writeback) run(ctx context.Context, disks []domainimage.Disk, start func(*os.File)) {
 	files := make([]*os.File, len(disks))
 	for i, d := range disks {
 		if filepath.IsAbs(d.Image.Path) {

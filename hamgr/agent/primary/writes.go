@@ -10,8 +10,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -132,7 +132,7 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	}
 	s.leaving = e.Order.Moving
 	e.Order.Moving = s.move.standsStill() // until then it runs on here, also while it shuts down
-	if e.Order.Moving && s.pauseReason() == domain.ByUser {
+	if e.Order.Moving && s.pauseReason() == virt.PausedByUser {
 		_ = s.report.Propose(s.suspension(true)) // else it runs there
 	}
 	s.began, s.epoch = time.Now(), e.Number

@@ -9,7 +9,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -32,7 +32,7 @@ type Trial func(ctx context.Context, h *virt.Host, xml string) error
 
 // Tune changes a guest's definition so that its pauses are shorter from its next start on. Percent is the share of its present ones that this saves.
 // Errors: ErrNoDomain; libvirt's own.
-func Tune(ctx context.Context, h *virt.Host, name string, how TuneMode, try Trial) (t client.Tuning, percent int, err error) {
+func Tune(ctx context.Context, h *virt.Host, name string, how TuneMode, try Trial) (t apiv1.Tuning, percent int, err error) {
 	var text string
 	var runs *libvirtxml.Domain
 	err = h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
@@ -80,7 +80,7 @@ func Tune(ctx context.Context, h *virt.Host, name string, how TuneMode, try Tria
 
 // tuned is a definition with the changes that this host's QEMU takes: versions of QEMU differ in the properties of their devices, and a guest with one that is
 // not there does not start. The result has been tried. A trial takes seconds, so the search begins at the end, where the arguments for QEMU are.
-func tuned(ctx context.Context, h *virt.Host, text string, t *client.Tuning, try Trial) (better string, err error) {
+func tuned(ctx context.Context, h *virt.Host, text string, t *apiv1.Tuning, try Trial) (better string, err error) {
 	if better, t.Changes, err = guestxml.TunedXML(text, func(string) bool { return true }); err != nil || len(t.Changes) == 0 {
 		return better, err
 	}
@@ -103,7 +103,7 @@ func tuned(ctx context.Context, h *virt.Host, text string, t *client.Tuning, try
 			continue
 		}
 		if n < len(wanted) {
-			t.LeftOut = append(t.LeftOut, client.LeftOut{What: wanted[n], Why: refusal.Error()})
+			t.LeftOut = append(t.LeftOut, apiv1.LeftOut{What: wanted[n], Why: refusal.Error()})
 			wanted = slices.Delete(wanted, n, n+1)
 		}
 		if n == len(wanted) {

@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -26,7 +26,7 @@ const (
 )
 
 // Bridges are those that a guest of this host is attached to, with what is dropped there. They call others as those of Call do.
-func Bridges(ctx context.Context, nics []NIC) (list []client.Bridge, err error) {
+func Bridges(ctx context.Context, nics []NIC) (list []apiv1.Bridge, err error) {
 	list, err = Call(nics)
 	for i := range list {
 		if err == nil {
@@ -37,17 +37,17 @@ func Bridges(ctx context.Context, nics []NIC) (list []client.Bridge, err error) 
 }
 
 // Call has the bridges of a guest call the bridges of other hosts for callFor, which CompareBridges waits for.
-func Call(nics []NIC) (list []client.Bridge, err error) {
+func Call(nics []NIC) (list []apiv1.Bridge, err error) {
 	links, err := rtnl.LinkList()
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range nics {
 		tap, link := linksOf(n, links)
-		if link == nil || link.Type() != "bridge" || slices.ContainsFunc(list, func(b client.Bridge) bool { return b.Name == link.Attrs().Name }) {
+		if link == nil || link.Type() != "bridge" || slices.ContainsFunc(list, func(b apiv1.Bridge) bool { return b.Name == link.Attrs().Name }) {
 			continue
 		}
-		b := client.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: noWayOut(link, waysOut(tap.Attrs().Name, link, links)) != ""}
+		b := apiv1.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: noWayOut(link, waysOut(tap.Attrs().Name, link, links)) != ""}
 		if !n.Configured { // else the guest may be in another VLAN than the bridge
 			if b.MAC, err = call(link); err != nil {
 				return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
@@ -81,7 +81,7 @@ var errNoWay = errors.New("this host has no such bridge with an uplink")
 
 // CompareBridges says what a guest would have otherwise on this host's bridges than on those of the host where it runs, which call this one now; or only
 // which of them this host does not hear.
-func CompareBridges(ctx context.Context, q client.BridgeCheck) (list []string, err error) {
+func CompareBridges(ctx context.Context, q apiv1.BridgeCheck) (list []string, err error) {
 	links, err := rtnl.LinkList()
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func CompareBridges(ctx context.Context, q client.BridgeCheck) (list []string, e
 }
 
 // deaf says why a bridge receives nothing of what its namesake on another host sends; empty: it does.
-func deaf(ctx context.Context, bridge netlink.Link, ways []netlink.Link, host string, b client.Bridge) (string, error) {
+func deaf(ctx context.Context, bridge netlink.Link, ways []netlink.Link, host string, b apiv1.Bridge) (string, error) {
 	mac, err := net.ParseMAC(b.MAC)
 	if why := noWayOut(bridge, ways); why != "" || err != nil || slices.Equal(mac, bridge.Attrs().HardwareAddr) { // of a cloned host
 		return why, err
@@ -144,7 +144,7 @@ func deaf(ctx context.Context, bridge netlink.Link, ways []netlink.Link, host st
 }
 
 // Unheard says that other hosts, which have these bridges, too, receive nothing of what this one's send.
-func Unheard(own []client.Bridge, others []string) string {
+func Unheard(own []apiv1.Bridge, others []string) string {
 	slices.Sort(others)
 	var all []string
 	for _, b := range own {

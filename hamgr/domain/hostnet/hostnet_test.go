@@ -14,12 +14,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
-	"github.com/hamgr/hamgr/internal/rtnl"
-	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/test/bridge"
 )
 
 // forward has the firewall of this network namespace accept or drop all packets of a family that are forwarded.
@@ -177,7 +178,7 @@ func TestCompareBridges(t *testing.T) {
 	backup.Enter()
 	hears := func(what string, want int) {
 		t.Helper()
-		if deaf, err := CompareBridges(t.Context(), client.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
+		if deaf, err := CompareBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
 			t.Errorf("%s: %q, %v", what, deaf, err)
 		}
 	}
@@ -200,7 +201,7 @@ func TestCompareBridges(t *testing.T) {
 		{"no way out", func() { must(netlink.LinkSetNoMaster(named("eth2"))) }, "has no uplink"},
 	} {
 		c.do()
-		got, err := CompareBridges(t.Context(), client.BridgeCheck{Host: "h1", Bridges: theirs})
+		got, err := CompareBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs})
 		if all := strings.Join(got, "; "); err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
 			t.Errorf("%s: %q, %v", c.what, got, err)
 		}

@@ -9,7 +9,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -17,8 +17,8 @@ import (
 
 // Disk and Image are those of a guest that it can write to.
 type (
-	Disk  = client.Disk
-	Image = client.Image
+	Disk  = apiv1.Disk
+	Image = apiv1.Image
 )
 
 // Disks are the writable disks of a guest that runs here, in the order of its XML.

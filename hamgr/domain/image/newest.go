@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -48,8 +48,8 @@ func diskNotePath(h *virt.Host, name string) string {
 
 // CheckNewest compares the disks from which a guest runs, and those that its definition names, with those from which it ran last. A guest that hamgr keeps waiting, or that
 // libvirt does not know, has none. keepOlder: those that it has now are its newest, whatever was before.
-func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, here string, keepOlder bool) (g client.GuestDisks, err error) {
-	g = client.GuestDisks{Domain: name, Node: here, Disks: []client.DiskFile{}}
+func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, here string, keepOlder bool) (g apiv1.GuestDisks, err error) {
+	g = apiv1.GuestDisks{Domain: name, Node: here, Disks: []apiv1.DiskFile{}}
 	err = h.WithDomain(ctx, name, "inspect the disks of", func(d *libvirt.Domain) error {
 		now, defined, err := virt.LiveAndPersistent(d)
 		noGuest := now != nil && virt.IsStandby(now) || now == nil && defined == nil
@@ -175,7 +175,7 @@ const (
 )
 
 // judge describes the guest, and returns what is to be noted.
-func (l diskLook) judge(g *client.GuestDisks) diskNote {
+func (l diskLook) judge(g *apiv1.GuestDisks) diskNote {
 	next := diskNote{Disks: l.runs, Run: l.run.ID, Generation: l.last.Generation, Replaced: l.note.Replaced}
 	older := map[string]string{}
 	g.Running = l.run.ID != ""
@@ -218,7 +218,7 @@ func (l diskLook) judge(g *client.GuestDisks) diskNote {
 	g.Replaced = next.Replaced
 	for _, target := range slices.Sorted(maps.Keys(next.Disks)) {
 		newest := next.Disks[target]
-		f := client.DiskFile{Target: target, Newest: newest.Path, Format: newest.Format, Runs: older[target], Own: virt.GenerationOf(l.own, newest.Path) > 0}
+		f := apiv1.DiskFile{Target: target, Newest: newest.Path, Format: newest.Format, Runs: older[target], Own: virt.GenerationOf(l.own, newest.Path) > 0}
 		st, err := os.Stat(newest.Path)
 		if err == nil && st.Mode().IsRegular() {
 			f.Written = st.ModTime()
@@ -276,14 +276,14 @@ func Generation(h *virt.Host, i virt.Info) (generation uint64) {
 }
 
 // UseNewest has a guest's definition name the disks from which it ran last.
-func UseNewest(ctx context.Context, h *virt.Host, g client.GuestDisks) error {
+func UseNewest(ctx context.Context, h *virt.Host, g apiv1.GuestDisks) error {
 	text, t, err := h.ReadDefinition(ctx, g.Domain)
 	if err != nil {
 		return err
 	}
 	for _, e := range t.Devices("disk") {
 		target := e.SelectElement("target").NotNil().SelectAttrValue("dev", "")
-		at := slices.IndexFunc(g.Disks, func(d client.DiskFile) bool { return d.Target == target && d.Defined != "" })
+		at := slices.IndexFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Target == target && d.Defined != "" })
 		if at >= 0 {
 			SetSource(e, Image{Path: g.Disks[at].Newest, Format: g.Disks[at].Format}, Image{})
 			if strings.HasPrefix(g.Disks[at].Newest, "/dev/") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -72,7 +72,7 @@ func TestNewestDisks(t *testing.T) {
 			l.runs = vda(c.runs)
 		}
 		l.defined = vda(c.defined)
-		g := client.GuestDisks{Domain: "g1", Node: "h1"}
+		g := apiv1.GuestDisks{Domain: "g1", Node: "h1"}
 		next := l.judge(&g)
 		if g.RunsOlder() != c.older || (g.Problem() != "") != c.warns || g.Replaced != c.replaced || next.Disks["vda"].Path != c.newest {
 			t.Errorf("%s: %q, %+v, next %+v", what, g.Problem(), g, next)

@@ -12,7 +12,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -33,7 +33,7 @@ func Origins(h *virt.Host, i virt.Info) map[string]core.Origin {
 
 // PlanRelocation says where in dir each of a guest's disks in Images.Own goes. It has the name and the format of its origin, and never
 // replaces a file. A copy that was begun before goes on.
-func PlanRelocation(ctx context.Context, h *virt.Host, name, dir string, origins map[string]core.Origin) (plan []client.MovedDisk, err error) {
+func PlanRelocation(ctx context.Context, h *virt.Host, name, dir string, origins map[string]core.Origin) (plan []apiv1.MovedDisk, err error) {
 	i, err := h.Inspect(ctx, name)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func PlanRelocation(ctx context.Context, h *virt.Host, name, dir string, origins
 		if !h.Images.Owns(d.Image.Path) || d.Backing != nil { // an overlay is merged into its shared image
 			continue
 		}
-		m := client.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size}
+		m := apiv1.MovedDisk{Target: d.Target, From: d.Image.Path, Total: d.Size}
 		if begun := guestxml.WritableDisks(i.Domain)[n].Mirror; begun != nil && begun.Source != nil && begun.Source.File != nil && begun.Format != nil {
 			m.To, m.Format = begun.Source.File.File, begun.Format.Type
 			if filepath.Dir(m.To) != filepath.Clean(dir) {
@@ -104,7 +104,7 @@ func newImage(dir, name string, origin core.Origin, taken map[string]bool) (path
 }
 
 // Relocate copies a disk, and has the guest and its definition use the copy. After an error the guest has the disk that it had.
-func Relocate(ctx context.Context, h *virt.Host, name string, m client.MovedDisk, progress func(done, total uint64)) error {
+func Relocate(ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64)) error {
 	dest, err := (&libvirtxml.DomainDisk{
 		Driver: &libvirtxml.DomainDiskDriver{Type: m.Format}, Source: &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: m.To}},
 	}).Marshal()
@@ -128,7 +128,7 @@ func Relocate(ctx context.Context, h *virt.Host, name string, m client.MovedDisk
 }
 
 // RemoveRelocated removes the image that a guest has left, and with the last one its directory.
-func RemoveRelocated(ctx context.Context, h *virt.Host, m client.MovedDisk) {
+func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	dir := filepath.Dir(m.From)
 	if image, err := storage.Dependent(dir); err != nil || image != "" {
 		return

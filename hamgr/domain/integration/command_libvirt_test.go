@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -105,12 +105,12 @@ func TestLibvirtGuests(t *testing.T) {
 	g := b.guest("runs")
 	b.must(b.h.Define(b.ctx, firmwareGuest(t, "off")))
 	defer b.h.WithDomain(b.ctx, "off", "undefine", func(d *libvirt.Domain) error { return d.Undefine() })
-	find := func(name string) []client.HostGuest {
+	find := func(name string) []apiv1.HostGuest {
 		all, err := b.h.Guests(b.ctx)
 		b.must(err)
-		return slices.DeleteFunc(all, func(g client.HostGuest) bool { return g.Domain != name })
+		return slices.DeleteFunc(all, func(g apiv1.HostGuest) bool { return g.Domain != name })
 	}
-	if got := find("runs"); len(got) != 1 || got[0] != (client.HostGuest{Domain: "runs", UUID: g.UUID, MemoryBytes: g.MemoryBytes, Running: true}) {
+	if got := find("runs"); len(got) != 1 || got[0] != (apiv1.HostGuest{Domain: "runs", UUID: g.UUID, MemoryBytes: g.MemoryBytes, Running: true}) {
 		t.Errorf("%+v, want %+v", got, g)
 	}
 	if got := find("off"); len(got) != 1 || got[0].Running || got[0].MemoryBytes == 0 {

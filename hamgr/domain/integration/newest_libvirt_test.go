@@ -7,7 +7,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
@@ -18,7 +18,7 @@ func TestLibvirtNewestDisks(t *testing.T) {
 	b.h.Images.Own = b.dir + "/own"
 	const name = "dom-newest"
 	longAgo, at := b.image("long-ago", 1<<20), image.LastRun{} // it is about to be protected
-	look := func(keepOlder bool) client.GuestDisks {
+	look := func(keepOlder bool) apiv1.GuestDisks {
 		t.Helper()
 		g, err := image.CheckNewest(b.ctx, b.h, name, at, "h1", keepOlder)
 		b.must(err)

@@ -19,7 +19,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -30,7 +30,7 @@ import (
 // same under the same name.
 
 // File is one that a guest reads.
-type File = client.File
+type File = apiv1.File
 
 const (
 	// A file of up to sumPieces*sumPiece bytes is read as a whole, and as many pieces of a larger one: an image of a DVD must not keep

@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -37,8 +37,8 @@ func secretMisfits(c *libvirt.Connect, d *libvirtxml.Domain) ([]string, error) {
 		t.Encryption.Secret)}, nil
 }
 
-// Needs is client.Needs, as this package makes and compares them.
-type Needs = client.Needs
+// Needs is apiv1.Needs, as this package makes and compares them.
+type Needs = apiv1.Needs
 
 // NeedsOf are those of a guest that runs here. Its disks on shared storage get overlays, unless they are to be copied.
 func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -21,7 +21,7 @@ func ProtectionProblems(ctx context.Context, h *virt.Host, i virt.Info) []string
 // running adds to a list what QEMU knows.
 func running(ctx context.Context, h *virt.Host, i virt.Info, list []string, checks ...func(context.Context, *virt.Host, virt.Info) ([]string, error)) []string {
 	if !i.Running() {
-		return append(list, fmt.Sprintf("%s is %s; %s", i.Name, i.State, client.Wake(i.Name, i.State)))
+		return append(list, fmt.Sprintf("%s is %s; %s", i.Name, i.State, apiv1.Wake(i.Name, i.State)))
 	}
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()

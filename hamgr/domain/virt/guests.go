@@ -7,12 +7,12 @@ import (
 
 	"libvirt.org/go/libvirt"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // Guests are all of this host, also those that are off, but no standby.
-func (h *Host) Guests(ctx context.Context) ([]client.HostGuest, error) {
-	return CollectDomains(ctx, h, 0, func(d *libvirt.Domain) (g client.HostGuest, ok bool) {
+func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
+	return CollectDomains(ctx, h, 0, func(d *libvirt.Domain) (g apiv1.HostGuest, ok bool) {
 		state, reason, err := d.GetState()
 		if err != nil {
 			return g, false
@@ -28,7 +28,7 @@ func (h *Host) Guests(ctx context.Context) ([]client.HostGuest, error) {
 		}
 		name, nameErr := d.GetName()
 		uuid, uuidErr := d.GetUUIDString()
-		return client.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !endedStates[state]}, nameErr == nil && uuidErr == nil
+		return apiv1.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !endedStates[state]}, nameErr == nil && uuidErr == nil
 	})
 }
 

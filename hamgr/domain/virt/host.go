@@ -10,13 +10,13 @@ import (
 
 	"libvirt.org/go/libvirt"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
 var (
 	// ErrNoDomain: libvirt on this host has no domain of that name.
-	ErrNoDomain = client.ErrNoDomain
+	ErrNoDomain = apiv1.ErrNoDomain
 	// ErrClosed: the Host was closed.
 	ErrClosed = errors.New("the connection to libvirt was closed")
 )

@@ -5,15 +5,15 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
 const Sysfs = "/sys"
 
 // StartNeeds are a guest's, of a host that would boot it from disks which that has already.
-func (i Info) StartNeeds(host string) client.Needs {
-	n := client.Needs{XML: i.XML, Host: host, Around: map[string]string{}}
+func (i Info) StartNeeds(host string) apiv1.Needs {
+	n := apiv1.Needs{XML: i.XML, Host: host, Around: map[string]string{}}
 	for _, address := range guestxml.PCIDevices(i.Domain) {
 		n.Around[PCIKey(address)] = PCIModel(Sysfs, address)
 	}

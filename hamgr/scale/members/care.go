@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
@@ -21,7 +21,7 @@ type care struct {
 	g      core.ScaleGroup
 	number int
 	role   role
-	info   domain.Info // what libvirt has here under its name
+	info   virt.Info // what libvirt has here under its name
 }
 
 func (c *care) one() core.ScaleMember { return c.g.Members[c.number] }
@@ -33,7 +33,7 @@ func (c *care) at(m core.ScaleMember) hosts.Host { return c.node.Host(c.s.Nodes[
 func (c *care) now(ctx context.Context, x *member) (err error) {
 	one := c.one()
 	c.info, err = c.guests.Inspect(ctx, one.Domain)
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return err
 	}
 	there := err == nil && c.info.UUID == one.UUID
@@ -146,7 +146,7 @@ func (c *care) tell(ctx context.Context, news core.Command) error {
 }
 
 // attach has the programs at a member's taps.
-func (c *care) attach(info domain.Info) error {
+func (c *care) attach(info virt.Info) error {
 	one, err := guest(c.g, c.number, hostNumber(c.node.Name, c.s), info.NICs)
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func (c *care) change(to func(is steer.Split) steer.Split) error {
 }
 
 // tables does something with what is at the taps of a guest. The error is steer.ErrNone if that is nothing.
-func tables(nics []domain.NIC, do func(*steer.Tables) error) error {
+func tables(nics []virt.NIC, do func(*steer.Tables) error) error {
 	t, err := steer.Open(node.Taps(nics))
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // role is what this host has of a member.
@@ -120,7 +120,7 @@ func command(g core.ScaleGroup, kind core.Kind, cause string, step core.ScaleSte
 }
 
 // guest describes a member to package steer.
-func guest(g core.ScaleGroup, member int, host byte, nics []domain.NIC) (steer.Guest, error) {
+func guest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (steer.Guest, error) {
 	m := g.Members[member]
 	out := steer.Guest{Member: member, ByClient: g.ClientSide != "", Host: host}
 	if len(nics) != len(m.MACs) {

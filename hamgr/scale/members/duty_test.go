@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 func group() core.ScaleGroup {
@@ -122,7 +122,7 @@ func TestSplitAndGuest(t *testing.T) {
 	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || split(g, 0, runs).Hidden || !split(g, 0, standby).Asleep {
 		t.Errorf("%+v", s)
 	}
-	nics := []domain.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
+	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	one, err := guest(g, 1, 3, nics)
 	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 || one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
 		t.Errorf("%+v, %v", one, err)

@@ -15,8 +15,8 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // silentMost is for how long a TCP connection can be silent and still be in use: Linux looks after 2 hours whether the other end is there.
@@ -134,7 +134,7 @@ type loadMeter struct {
 const ticks = 100
 
 // busy is for how much of the time since the last look the guest's QEMU has used its CPUs, in percent of them all.
-func (l *loadMeter) busy(info domain.Info) int {
+func (l *loadMeter) busy(info virt.Info) int {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", info.PID))
 	if err != nil {
 		return 0
@@ -179,7 +179,7 @@ func (l *loadMeter) load(said core.MemberLoad) core.MemberLoad {
 }
 
 // dropped is how many packets a guest's network cards did not take in time.
-func dropped(nics []domain.NIC) (n uint64) {
+func dropped(nics []virt.NIC) (n uint64) {
 	for _, nic := range nics {
 		if l, err := netlink.LinkByName(nic.Tap); err == nil && l.Attrs().Statistics != nil {
 			n += l.Attrs().Statistics.TxDropped

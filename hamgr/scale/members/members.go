@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 const (
@@ -20,11 +20,11 @@ const (
 	shutdownEvery = 30 * time.Second
 )
 
-// Guests are those of this host (domain.Host).
+// Guests are those of this host (virt.Host).
 type Guests interface {
 	Running(ctx context.Context) ([]string, error)
-	Inspect(ctx context.Context, name string) (domain.Info, error)
-	StartPrepared(ctx context.Context, name string, prepare func(domain.Info) error) error
+	Inspect(ctx context.Context, name string) (virt.Info, error)
+	StartPrepared(ctx context.Context, name string, prepare func(virt.Info) error) error
 	Shutdown(ctx context.Context, name string) error
 	AnnounceItself(ctx context.Context, name string) error
 }
@@ -73,7 +73,7 @@ func (m *Members) Begin(g Guests) {
 }
 
 // nics are the network cards of a guest that others ask about.
-func (m *Members) nics(ctx context.Context, name string) ([]domain.NIC, error) {
+func (m *Members) nics(ctx context.Context, name string) ([]virt.NIC, error) {
 	select {
 	case <-m.ready:
 		info, err := m.guests.Inspect(ctx, name)
@@ -161,7 +161,7 @@ func (m *Members) release(ctx context.Context, uuid string, x *member) error {
 	if err == nil && info.UUID == uuid {
 		err = steer.Detach(node.Taps(info.NICs))
 	}
-	if err != nil && !errors.Is(err, domain.ErrNoDomain) {
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return err
 	}
 	m.mu.Lock()
@@ -200,7 +200,7 @@ func (m *Members) sweep(ctx context.Context) {
 }
 
 // servesAlone says that the guest behind these cards is heard, and gets all flows.
-func servesAlone(nics []domain.NIC) (alone bool, err error) {
+func servesAlone(nics []virt.NIC) (alone bool, err error) {
 	err = tables(nics, func(t *steer.Tables) error {
 		s, err := t.Split()
 		alone = !s.Hidden && !s.Asleep

@@ -8,20 +8,20 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // button is a host with one guest, which counts how often its power button was pressed.
 type button struct {
-	info    domain.Info
+	info    virt.Info
 	pressed int
 	started bool
 }
 
-func (b *button) Running(context.Context) ([]string, error)            { return nil, nil }
-func (b *button) Inspect(context.Context, string) (domain.Info, error) { return b.info, nil }
-func (b *button) StartPrepared(context.Context, string, func(domain.Info) error) error {
+func (b *button) Running(context.Context) ([]string, error)          { return nil, nil }
+func (b *button) Inspect(context.Context, string) (virt.Info, error) { return b.info, nil }
+func (b *button) StartPrepared(context.Context, string, func(virt.Info) error) error {
 	b.started = true
 	return nil
 }
@@ -37,7 +37,7 @@ func (agreeing) Propose(context.Context, core.Command) error { return nil }
 
 // TestShutDownTwice: a guest that was started again since it was shut down is asked at once, and one that takes its time is not asked each second.
 func TestShutDownTwice(t *testing.T) {
-	b := &button{info: domain.Info{Name: "fw2", UUID: "2"}}
+	b := &button{info: virt.Info{Name: "fw2", UUID: "2"}}
 	m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, agreeing{}))
 	m.guests = b
 	g := group()
@@ -68,7 +68,7 @@ func (o other) Domain(context.Context, string, uint64) (apiv1.DomainInfo, error)
 // TestRunsElsewhere: a member that somebody has moved to another host is not started a second time.
 func TestRunsElsewhere(t *testing.T) {
 	for _, moved := range []bool{true, false} {
-		b := &button{info: domain.Info{Name: "fw2", UUID: "2", State: "shut off"}}
+		b := &button{info: virt.Info{Name: "fw2", UUID: "2", State: "shut off"}}
 		m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 			Host: func(n core.Node) hosts.Host { return hosts.Local(other{runs: moved && n.Name == "h3"}) }}, agreeing{}))
 		m.guests = b

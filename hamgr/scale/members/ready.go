@@ -10,7 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // probeAfter is when a guest that was started is asked by probes, too: until then it may probe for its own addresses.
@@ -72,7 +72,7 @@ func card(all [][]netip.Addr, i int) []netip.Addr {
 }
 
 // said is what a guest has said that it has, by network card.
-func said(nics []domain.NIC) (has [][]netip.Addr, err error) {
+func said(nics []virt.NIC) (has [][]netip.Addr, err error) {
 	err = tables(nics, func(t *steer.Tables) error {
 		all, err := t.Addresses()
 		for _, n := range nics {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // prepare has the programs at the taps of a member's replica, asleep, and tells them the member's flows. So the guest misses none, and gets none
@@ -42,7 +42,7 @@ func (c *care) prepare(ctx context.Context) error {
 
 // Restoring is called before a guest that is restored here hears its network. Its own flows are known here. Until the others' are, too, what is in
 // the middle of an unknown flow belongs to the owner of its slot, and not to the one before. This host was not told yet that some TCP connections have ended.
-func (m *Members) Restoring(p core.Protection, nics []domain.NIC, ended [][2]netip.AddrPort) {
+func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
 	s := m.node.Cluster.State()
 	g, number, ok := s.MemberOf(p.UUID)
 	if !ok {
@@ -59,7 +59,7 @@ func (m *Members) Restoring(p core.Protection, nics []domain.NIC, ended [][2]net
 	if err := tables(nics, func(t *steer.Tables) error { return t.End(ended) }); err != nil && !errors.Is(err, steer.ErrNone) {
 		m.node.Log.Warn("closed connections may be counted as old flows for hours", "group", g.Name, "domain", p.Domain, "err", err)
 	}
-	c := care{Members: m, s: s, g: g.Settled(), number: number, role: runs, info: domain.Info{NICs: nics}}
+	c := care{Members: m, s: s, g: g.Settled(), number: number, role: runs, info: virt.Info{NICs: nics}}
 	if err := c.apply(context.Background()); err != nil {
 		m.node.Log.Error("a restored member of a scale group will receive other members' flows until this is fixed", "group", g.Name, "domain", p.Domain, "err", err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -70,7 +70,7 @@ func others(g core.ScaleGroup) (list []int) {
 }
 
 // straight are the rules for a group that shares its flows and has come to rest. A replacement does without: soon all frames are for the new guest.
-func straight(g core.ScaleGroup, nics []domain.NIC, now time.Time) (switches.Rules, error) {
+func straight(g core.ScaleGroup, nics []virt.NIC, now time.Time) (switches.Rules, error) {
 	if g.Replacing || !g.Announced || g.Waits(now) != "" {
 		return switches.Rules{}, nil
 	}

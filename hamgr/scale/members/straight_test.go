@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // TestStraight: switches help a group that shares its flows, on the networks that are divided, while its slots rest.
 func TestStraight(t *testing.T) {
-	nics := []domain.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
+	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
 	for what, c := range map[string]struct {
 		change func(*core.ScaleGroup)
 		want   int

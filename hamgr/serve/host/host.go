@@ -14,8 +14,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/scale/members"
@@ -87,11 +87,11 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
 	part("agent", func(ctx context.Context) error {
 		connecting, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()
-		libvirt, err := domain.Open(connecting, h.cfg.LibvirtURI)
+		libvirt, err := virt.Open(connecting, h.cfg.LibvirtURI)
 		if err != nil {
 			return err
 		}
-		libvirt.Images, libvirt.Log = domain.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
+		libvirt.Images, libvirt.Log = virt.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
 		a.Connect(libvirt)
 		agent.Rescue(ctx, libvirt, h.log)
 		part("timelines", func(ctx context.Context) error {
@@ -111,7 +111,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
 
 // join waits until this host has registered with the cluster. After joinTimeout, it releases the guests that cannot be
 // running on another host, and then continues to wait.
-func (h *host) join(ctx context.Context, n *serve.Node, libvirt *domain.Host) error {
+func (h *host) join(ctx context.Context, n *serve.Node, libvirt *virt.Host) error {
 	limited, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := n.Join(limited)
