@@ -1,8 +1,10 @@
-// Package function has the network functions: programs that keep their state on two hosts by themselves, with package vnf. Here is what any node decides about
-// them, also one without libvirt; programs/ is what hosts do for those that they have. It has no goroutines.
+// Package function adds network functions to the API. These are programs that replicate their own state with package
+// vnf. The package runs on every node, including those without libvirt, and has no goroutines. Package programs does
+// the work on the functions' hosts.
 package function
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -12,16 +14,18 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 )
 
-// AddOn is what the API has of network functions.
+// AddOn implements addon.AddOn for network functions.
 type AddOn struct{}
 
-// Routes are none: people order functions about as they do guests.
+// Routes registers nothing, because functions use the same routes as guests.
 func (AddOn) Routes(addon.Server, func(string, apiv1.Role, http.Handler, string)) {}
 
-// Where is the host where the function serves, of those on which its program runs. If it served on a host that does not answer, its state may be there.
+// Where chooses the primary among the hosts on which a function's program runs. It prefers the one that is serving, and
+// then the one that served last. If the program on that host is not responding, it returns an error, because the state
+// may still be there.
 func (AddOn) Where(st core.State, name string, running []addon.Found) (*addon.Found, error) {
 	if len(running) == 0 || slices.ContainsFunc(running, func(f addon.Found) bool { return !f.Info.Function }) {
-		return nil, nil // guests of one name
+		return nil, nil // these are guests with the same name, not a function
 	}
 	if i := slices.IndexFunc(running, func(f addon.Found) bool { return f.Info.Serves }); i >= 0 {
 		return &running[i], nil
@@ -33,30 +37,35 @@ func (AddOn) Where(st core.State, name string, running []addon.Found) (*addon.Fo
 	if i := slices.IndexFunc(running, func(f addon.Found) bool { return f.Node == last.Primary }); i >= 0 {
 		return &running[i], nil
 	}
-	return best, apiv1.Failure(apiv1.CodeConflict, "start its program there, or run hamgr node remove "+last.Primary+" if that host is permanently down", "%s last ran on %s, where its program is not responding", name, last.Primary)
+	return best, apiv1.Failure(apiv1.CodeConflict,
+		"start its program there, or run hamgr node remove "+last.Primary+" if that host is permanently down",
+		"%s last ran on %s, where its program is not responding", name, last.Primary)
 }
 
-// Order is for a function. It is started anew where its state is lost: without hamgr its service would be, too.
+// Order completes the protection policy of a function. By default, a function whose state is lost is restarted empty,
+// as its service would be without hamgr.
 func (AddOn) Order(q apiv1.ProtectRequest, d apiv1.DomainInfo, p *core.Protection) error {
 	switch {
 	case !d.Function:
 		return nil
 	case q.Mode != "" && q.Mode != core.Buffer || q.CopyShared:
-		return apiv1.Failure(apiv1.CodeBadRequest, "omit --mode and --copy-shared", "%s is a network function, which replicates its own state", p.Domain)
+		return apiv1.Failure(apiv1.CodeBadRequest, "omit --mode and --copy-shared",
+			"%s is a network function, which replicates its own state", p.Domain)
 	}
-	if p.Function = true; p.OnLoss == "" {
-		p.OnLoss = core.OnLossRestart
-	}
+	p.Function, p.OnLoss = true, cmp.Or(p.OnLoss, core.OnLossRestart)
 	return nil
 }
 
 var (
-	entriesDesc     = addon.Desc("function_entries", "Number of entries in the network function's replicated tables.", "domain")
-	requestsDesc    = addon.Desc("function_requests_total", "Requests and packets that the network function has handled.", "domain")
-	acknowledgeDesc = addon.Desc("function_acknowledge_seconds", "Time that the network function's latest response waited for the backup host.", "domain")
+	entriesDesc = addon.Desc("function_entries",
+		"Number of entries in the network function's replicated tables.", "domain")
+	requestsDesc = addon.Desc("function_requests_total",
+		"Requests and packets that the network function has handled.", "domain")
+	acknowledgeDesc = addon.Desc("function_acknowledge_seconds",
+		"Time that the network function's latest response waited for the backup host.", "domain")
 )
 
-// Metrics are those of the functions that serve here.
+// Metrics reports the statistics of the functions that are serving on this host.
 func (AddOn) Metrics(_ core.State, here hosts.Host, gauge addon.Gauge, counter addon.Counter) {
 	for name, x := range here.Stats() {
 		if f := x.Function; f != nil {

@@ -1,7 +1,8 @@
-// Package scale has the scale groups: guests that serve one network function together. Here is what people order of them and see, on any node, also one
-// without libvirt. members/ is what hosts do for the members that they have.
+// Package scale is the API for scale groups, which are sets of guests that serve one network function together. It runs
+// on every node, including those without libvirt, and has no goroutines.
 //
-// hamgr/core/scale*.go decides who serves, bufferqdisc/steer has the programs at the taps, and hamgr/switches tells switches. It has no goroutines.
+// Package members does the work on the members' hosts. hamgr/core decides which members are active, bufferqdisc/steer
+// distributes the flows, and hamgr/switches programs switches.
 package scale
 
 import (
@@ -24,59 +25,69 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// checksTimeout is for all the questions before a group is made.
+// checksTimeout limits all the queries to hosts before a group is created.
 const checksTimeout = 15 * time.Second
 
-// AddOn is what the API has of scale groups. Their members are guests, with no names but those.
+// AddOn adds scale groups to the API. It implements addon.AddOn.
 type AddOn struct{}
 
-// Where is addon.AddOn's.
+// Where does nothing, because members are ordinary guests, which the API finds itself.
 func (AddOn) Where(core.State, string, []addon.Found) (*addon.Found, error) { return nil, nil }
 
-// Order is addon.AddOn's.
+// Order does nothing, because members are protected like any other guest.
 func (AddOn) Order(apiv1.ProtectRequest, apiv1.DomainInfo, *core.Protection) error { return nil }
 
-// Routes are what people order and see.
+// Routes registers the routes for scale groups.
 func (AddOn) Routes(a addon.Server, add func(string, apiv1.Role, http.Handler, string)) {
 	s := server{a}
-	add("GET /v1/scale-groups", apiv1.Viewer, s.Answer(s.all), "[]ScaleGroup: List the scale groups with their statistics.")
+	add("GET /v1/scale-groups", apiv1.Viewer, s.Answer(s.list),
+		"[]ScaleGroup: List the scale groups with their statistics.")
 	add("GET /v1/scale-groups/{group}", apiv1.Viewer, s.Answer(s.get), "ScaleGroup: Get a scale group.")
-	add("POST /v1/scale-groups", apiv1.Operator, s.OnLeader(addon.Taking(s.create)), "ScaleCreateRequest -> ScaleGroup: Create a scale group. Its members start in the background.")
-	add("PATCH /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(addon.Taking(s.order)), "ScaleRequest -> ScaleGroup: Start a change to a scale group.")
-	add("DELETE /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(s.remove), "core.ScaleGroup: Delete a scale group. Its last member keeps running.")
+	add("POST /v1/scale-groups", apiv1.Operator, s.OnLeader(addon.Taking(s.create)),
+		"ScaleCreateRequest -> ScaleGroup: Create a scale group. Its members start in the background.")
+	add("PATCH /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(addon.Taking(s.order)),
+		"ScaleRequest -> ScaleGroup: Start a change to a scale group.")
+	add("DELETE /v1/scale-groups/{group}", apiv1.Operator, s.OnLeader(s.remove),
+		"core.ScaleGroup: Delete a scale group. Its last member keeps running.")
 }
 
 type server struct{ addon.Server }
 
-// groupName keeps names of scale groups easy to type, and to tell from options.
+// groupName matches names that are easy to type, and cannot be mistaken for flags.
 var groupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// create makes a scale group. All that can be checked is checked before a guest is started.
+// create creates a scale group. It checks everything that it can before any guest is started.
 func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), checksTimeout)
 	defer cancel()
 	st := s.State()
-	g := core.ScaleGroup{Name: q.Group, ScaleOptions: core.ScaleOptions{ClientSide: q.ClientSide, Least: q.Least, Most: q.Most}}
+	g := core.ScaleGroup{
+		Name: q.Group, ScaleOptions: core.ScaleOptions{ClientSide: q.ClientSide, Least: q.Least, Most: q.Most},
+	}
 	var err error
 	if g.Watch, err = watchTime(q.WatchSeconds); err != nil {
 		return nil, err
 	}
 	switch {
 	case !groupName.MatchString(q.Group):
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use letters and digits, with . _ or - between them", "%q is not a valid name for a scale group", q.Group)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use letters and digits, with . _ or - between them",
+			"%q is not a valid name for a scale group", q.Group)
 	case len(q.Members) < 2 || len(q.Members) > core.ScaleMembersMost:
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "list the active guest first, then its clones", "a scale group needs 2 to %d members, got %d", core.ScaleMembersMost, len(q.Members))
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "list the active guest first, then its clones",
+			"a scale group needs 2 to %d members, got %d", core.ScaleMembersMost, len(q.Members))
 	case st.ScaleGroups[q.Group].Name != "":
-		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr scale status "+shell.Arg(q.Group)+" to see it", "scale group %s already exists", q.Group)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr scale status "+shell.Arg(q.Group)+" to see it",
+			"scale group %s already exists", q.Group)
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Own)) {
 		if !slices.Contains(q.Members, name) {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name of a member", "own addresses were given for %s, which is not a member of %s", name, q.Group)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name of a member",
+				"own addresses were given for %s, which is not a member of %s", name, q.Group)
 		}
 	}
 	var cards [][]core.NetworkCard
 	for i, name := range q.Members {
-		m, its, err := s.member(ctx, st, name, i == 0)
+		m, its, err := s.findMember(ctx, st, name, i == 0)
 		if err != nil {
 			return nil, err
 		}
@@ -85,10 +96,12 @@ func (s server) create(r *http.Request, q apiv1.ScaleCreateRequest) (any, error)
 		}
 		g.Members, cards = append(g.Members, m), append(cards, its)
 	}
-	if err := fitTogether(g, cards); err != nil {
+	if err := checkInterfaces(g, cards); err != nil {
 		return nil, err
 	}
-	return s.done(g.Name, s.Agree(ctx, core.Command{Kind: core.ScaleCreate, Domain: g.Name, Cause: s.ByUser(r), Scale: &core.ScaleStep{Group: &g}}))
+	return s.statusUnless(g.Name, s.Agree(ctx, core.Command{
+		Kind: core.ScaleCreate, Domain: g.Name, Cause: s.ByUser(r), Scale: &core.ScaleStep{Group: &g},
+	}))
 }
 
 func watchTime(seconds *int) (time.Duration, error) {
@@ -96,7 +109,9 @@ func watchTime(seconds *int) (time.Duration, error) {
 		return apiv1.DefaultScaleWatch * time.Second, nil
 	}
 	if *seconds < 1 || *seconds > 86400 {
-		return 0, apiv1.Failure(apiv1.CodeBadRequest, "the default is 5m, because Linux tracks an idle UDP flow for 2 minutes", "invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
+		return 0, apiv1.Failure(apiv1.CodeBadRequest,
+			"the default is 5m, because Linux tracks an idle UDP flow for 2 minutes",
+			"invalid watch time of %d s: it must be between 1 second and 1 day", *seconds)
 	}
 	return time.Duration(*seconds) * time.Second, nil
 }
@@ -105,16 +120,20 @@ func ownAddresses(name string, list []string) (out []string, err error) {
 	for _, text := range list {
 		a, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 192.0.2.7 or 2001:db8::7", "%q is not a valid address for %s", text, name)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use an address such as 192.0.2.7 or 2001:db8::7",
+				"%q is not a valid address for %s", text, name)
 		}
 		out = append(out, a.String())
 	}
 	return out, nil
 }
 
-// member finds a domain that runs on one host, or is defined on one and off. The first member has to run.
-func (s server) member(ctx context.Context, st core.State, name string, runs bool) (m core.ScaleMember, cards []core.NetworkCard, err error) {
-	if runs {
+// findMember locates a guest and returns its interfaces. The guest must be running on exactly one host or, unless
+// mustRun is set, be defined on exactly one.
+func (s server) findMember(
+	ctx context.Context, st core.State, name string, mustRun bool,
+) (m core.ScaleMember, cards []core.NetworkCard, err error) {
+	if mustRun {
 		host, info, err := s.Find(ctx, st, name)
 		return core.ScaleMember{Domain: name, UUID: info.UUID, Node: host}, info.Cards, err
 	}
@@ -127,27 +146,34 @@ func (s server) member(ctx context.Context, st core.State, name string, runs boo
 			unknown = append(unknown, f.Node+": "+f.Err.Error())
 		}
 	}
-	if running := slices.DeleteFunc(slices.Clone(here), func(f addon.Found) bool { return !f.Info.Running }); len(running) > 0 {
+	running := slices.DeleteFunc(slices.Clone(here), func(f addon.Found) bool { return !f.Info.Running })
+	if len(running) > 0 {
 		here = running
 	}
 	switch {
 	case len(here) > 1:
-		return m, nil, apiv1.Failure(apiv1.CodeConflict, "rename or undefine one of them", "%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
+		return m, nil, apiv1.Failure(apiv1.CodeConflict, "rename or undefine one of them",
+			"%s is defined on both %s and %s", name, here[0].Node, here[1].Node)
 	case len(here) == 0 && len(unknown) > 0:
-		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
+		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list",
+			"guest %q was not found; these hosts could not be checked: %s", name, strings.Join(unknown, "; "))
 	case len(here) == 0:
-		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "clone the active guest on any host, with the same IP addresses and different MAC addresses (virt-clone does that)", "guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
+		return m, nil, apiv1.Failure(apiv1.CodeNotFound, "clone the active guest on any host, with the same IP "+
+			"addresses and different MAC addresses (virt-clone does that)",
+			"guest %q was not found on %s", name, strings.Join(st.Hosts(), ", "))
 	}
 	return core.ScaleMember{Domain: name, UUID: here[0].Info.UUID, Node: here[0].Node}, here[0].Info.Cards, nil
 }
 
-// fitTogether refuses what would look right and lose packets.
-func fitTogether(g core.ScaleGroup, cards [][]core.NetworkCard) error {
+// checkInterfaces rejects network configurations that would lose packets, and fills in the members' MACs. cards holds
+// the interfaces of each member.
+func checkInterfaces(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 	first, macs := g.Members[0], map[string]string{}
 	for i := range g.Members {
 		m := &g.Members[i]
 		if len(cards[i]) == 0 {
-			return apiv1.Failure(apiv1.CodeRefused, "it needs one on each network of "+first.Domain, "%s has no network card, or its host runs an older hamgr", m.Domain)
+			return apiv1.Failure(apiv1.CodeRefused, "it needs one on each network of "+first.Domain,
+				"%s has no network card, or its host runs an older hamgr", m.Domain)
 		}
 		if slices.ContainsFunc(g.Members[:i], func(other core.ScaleMember) bool { return other.UUID == m.UUID }) {
 			return apiv1.Failure(apiv1.CodeConflict, "list each guest once", "%s is listed twice", m.Domain)
@@ -156,34 +182,43 @@ func fitTogether(g core.ScaleGroup, cards [][]core.NetworkCard) error {
 			mac := strings.ToLower(card.MAC)
 			switch other := macs[mac]; {
 			case card.Network == "":
-				return apiv1.Failure(apiv1.CodeRefused, "attach it to a bridge or a libvirt network", "%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do", m.Domain, card.MAC)
+				return apiv1.Failure(apiv1.CodeRefused, "attach it to a bridge or a libvirt network",
+					"%s has a network card (%s) that bypasses the host's kernel, as macvtap, SR-IOV and vhost-user do",
+					m.Domain, card.MAC)
 			case other != "":
-				return apiv1.Failure(apiv1.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)", "%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
+				return apiv1.Failure(apiv1.CodeRefused, "give the clone its own MAC addresses (virt-clone does that)",
+					"%s and %s have the same MAC address, %s", other, m.Domain, card.MAC)
 			case len(cards[i]) != len(cards[0]) || card.Network != cards[0][k].Network:
-				return apiv1.Failure(apiv1.CodeRefused, "both need the same networks in the same order", "%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
+				return apiv1.Failure(apiv1.CodeRefused, "both need the same networks in the same order",
+					"%s is on %s, and %s on %s", first.Domain, networks(cards[0]), m.Domain, networks(cards[i]))
 			}
 			macs[mac] = m.Domain
 			m.MACs = append(m.MACs, mac)
 		}
 	}
-	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], func(c core.NetworkCard) bool { return c.Network == g.ClientSide }) {
-		return apiv1.Failure(apiv1.CodeBadRequest, "choose one of its networks: "+networks(cards[0]), "%s is not on %s", first.Domain, g.ClientSide)
+	onClientSide := func(c core.NetworkCard) bool { return c.Network == g.ClientSide }
+	if g.ClientSide != "" && !slices.ContainsFunc(cards[0], onClientSide) {
+		return apiv1.Failure(apiv1.CodeBadRequest, "choose one of its networks: "+networks(cards[0]),
+			"%s is not on %s", first.Domain, g.ClientSide)
 	}
-	return ownFit(g)
+	return checkOwnAddresses(g)
 }
 
-// ownFit refuses addresses that two guests have, and a NAT whose servers could not answer it: a copy is heard at its own addresses alone.
-func ownFit(g core.ScaleGroup) error {
+// checkOwnAddresses rejects an own address that two members share, and a NAT member without one. A hidden member is
+// reachable only at its own addresses, so servers could not reply to it.
+func checkOwnAddresses(g core.ScaleGroup) error {
 	owner := map[string]string{}
 	for _, m := range g.Members {
 		for _, a := range m.Own {
 			if other := owner[a]; other != "" {
-				return apiv1.Failure(apiv1.CodeBadRequest, "give each member a different address", "%s is given as an own address of both %s and %s", a, other, m.Domain)
+				return apiv1.Failure(apiv1.CodeBadRequest, "give each member a different address",
+					"%s is given as an own address of both %s and %s", a, other, m.Domain)
 			}
 			owner[a] = m.Domain
 		}
 		if g.ClientSide != "" && len(m.Own) == 0 {
-			return apiv1.Failure(apiv1.CodeBadRequest, fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
+			return apiv1.Failure(apiv1.CodeBadRequest,
+				fmt.Sprintf("add --own %s=ADDRESS, and the same for each other guest", shell.Arg(m.Domain)),
 				"%s uses NAT, and hamgr does not know the outside address to which servers reply", m.Domain)
 		}
 	}
@@ -198,48 +233,57 @@ func networks(cards []core.NetworkCard) string {
 	return strings.Join(names, ", ")
 }
 
-// order says who is to serve.
+// order changes the set of active members. Without a list or a count, only the visible member stays active.
 func (s server) order(r *http.Request, q apiv1.ScaleRequest) (any, error) {
-	g, err := s.named(r)
+	g, err := s.groupOf(r)
 	if err != nil {
 		return nil, err
 	}
-	c := core.Command{Kind: core.ScaleOrder, Domain: g.Name, Generation: g.Version, Cause: s.ByUser(r), Scale: &core.ScaleStep{Replacing: q.Replace}}
+	c := core.Command{
+		Kind: core.ScaleOrder, Domain: g.Name, Generation: g.Version, Cause: s.ByUser(r),
+		Scale: &core.ScaleStep{Replacing: q.Replace},
+	}
 	switch {
 	case q.DeadlineSeconds < 0:
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 4h", "the deadline is %d s in the past", -q.DeadlineSeconds)
-	case q.More != 0: // which member is decided as for --auto
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 4h",
+			"the deadline is %d s in the past", -q.DeadlineSeconds)
+	case q.More != 0: // the cluster chooses the member, as it does for autoscaling
 		c.Kind = map[int]core.Kind{1: core.ScaleGrow, -1: core.ScaleShrink}[q.More]
 		if c.Kind == "" || len(q.Serve) > 0 || q.Replace {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use 1 or -1, without a list of members", "cannot change the number of members by %d in this request", q.More)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "use 1 or -1, without a list of members",
+				"cannot change the number of members by %d in this request", q.More)
 		}
-		return s.done(g.Name, s.Agree(r.Context(), c))
+		return s.statusUnless(g.Name, s.Agree(r.Context(), c))
 	case q.DeadlineSeconds > 0:
 		c.Scale.Deadline = time.Now().Add(time.Duration(q.DeadlineSeconds) * time.Second)
 	}
 	for _, name := range q.Serve {
 		i := slices.IndexFunc(g.Members, func(m core.ScaleMember) bool { return m.Domain == name })
 		if i < 0 {
-			return nil, apiv1.Failure(apiv1.CodeNotFound, "run hamgr scale status "+shell.Arg(g.Name)+" to list the members", "%s is not a member of %s", name, g.Name)
+			return nil, apiv1.Failure(apiv1.CodeNotFound,
+				"run hamgr scale status "+shell.Arg(g.Name)+" to list the members",
+				"%s is not a member of %s", name, g.Name)
 		}
 		c.Scale.Serve = append(c.Scale.Serve, i)
 	}
 	if len(c.Scale.Serve) == 0 {
 		c.Scale.Serve = []int{g.Heard}
 	}
-	return s.done(g.Name, s.Agree(r.Context(), c))
+	return s.statusUnless(g.Name, s.Agree(r.Context(), c))
 }
 
 func (s server) remove(r *http.Request, _ json.RawMessage) (any, error) {
-	g, err := s.named(r)
+	g, err := s.groupOf(r)
 	if err != nil {
 		return nil, err
 	}
-	return g, s.Agree(r.Context(), core.Command{Kind: core.ScaleRemove, Domain: g.Name, Cause: s.ByUser(r), Scale: &core.ScaleStep{}})
+	return g, s.Agree(r.Context(), core.Command{
+		Kind: core.ScaleRemove, Domain: g.Name, Cause: s.ByUser(r), Scale: &core.ScaleStep{},
+	})
 }
 
-// named is the group that a request is about.
-func (s server) named(r *http.Request) (core.ScaleGroup, error) {
+// groupOf returns the group that a request's path names.
+func (s server) groupOf(r *http.Request) (core.ScaleGroup, error) {
 	name := r.PathValue("group")
 	g, ok := s.State().ScaleGroups[name]
 	if !ok {
@@ -248,25 +292,26 @@ func (s server) named(r *http.Request) (core.ScaleGroup, error) {
 	return g, nil
 }
 
-func (s server) all(*http.Request, json.RawMessage) (any, error) {
+func (s server) list(*http.Request, json.RawMessage) (any, error) {
 	st := s.State()
 	return s.status(st, slices.Sorted(maps.Keys(st.ScaleGroups))...), nil
 }
 
 func (s server) get(r *http.Request, _ json.RawMessage) (any, error) {
-	g, err := s.named(r)
-	return s.done(g.Name, err)
+	g, err := s.groupOf(r)
+	return s.statusUnless(g.Name, err)
 }
 
-// done is a group after a change, if that was no error.
-func (s server) done(name string, err error) (apiv1.ScaleGroup, error) {
+// statusUnless returns a group's status, unless err is set.
+func (s server) statusUnless(name string, err error) (apiv1.ScaleGroup, error) {
 	if err != nil {
 		return apiv1.ScaleGroup{}, err
 	}
 	return s.status(s.State(), name)[0], nil
 }
 
-// status has the hosts of the members say what they measure. One that does not answer in time is left out.
+// status describes groups, with statistics from their members' hosts. Those of a host that does not reply in time are
+// omitted.
 func (s server) status(st core.State, names ...string) []apiv1.ScaleGroup {
 	var on []string
 	for _, name := range names {
@@ -274,7 +319,9 @@ func (s server) status(st core.State, names ...string) []apiv1.ScaleGroup {
 			on = append(on, st.MemberNode(m))
 		}
 	}
-	stats := hosts.Ask(s.Reached(st, on), func(host string) (map[string]apiv1.ScaleStats, error) { return s.Host(host).ScaleStats(), nil })
+	stats := hosts.Ask(s.Reached(st, on), func(host string) (map[string]apiv1.ScaleStats, error) {
+		return s.Host(host).ScaleStats(), nil
+	})
 	out := []apiv1.ScaleGroup{}
 	for _, name := range names {
 		out = append(out, describe(st, st.ScaleGroups[name], stats))
@@ -282,8 +329,8 @@ func (s server) status(st core.State, names ...string) []apiv1.ScaleGroup {
 	return out
 }
 
-// describe is a group as people see it. New flows come to the host of the member that is heard, so they go where that host's tables send them. For a moment
-// after a change, these are the tables from before.
+// describe builds a group's status from stats, which is indexed by host and guest. New flows arrive at the visible
+// member's host, so the shares come from that host's tables. These briefly lag behind the cluster state.
 func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv1.ScaleStats) apiv1.ScaleGroup {
 	out := apiv1.ScaleGroup{ScaleGroup: g, Waits: g.Waits(time.Now())}
 	slots, heard := g.Slots, g.Members[g.Heard]
@@ -299,7 +346,7 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv
 		for slot, owner := range slots {
 			if owner == i {
 				one.Share += 100
-				one.Draining = one.Draining && g.Slots[slot] == i // else it still gets new flows that others are to get
+				one.Draining = one.Draining && g.Slots[slot] == i // not while it still receives new flows
 			}
 		}
 		one.Share /= core.ScaleSlots
@@ -312,15 +359,19 @@ func describe(st core.State, g core.ScaleGroup, stats map[string]map[string]apiv
 }
 
 var (
-	memberDesc    = addon.Desc("scale_member_info", "Always 1. The labels are the host and state of a scale group member.", "group", "domain", "node", "state")
-	shareDesc     = addon.Desc("scale_new_flows_ratio", "Fraction of new flows that go to the member.", "group", "domain")
-	flowsDesc     = addon.Desc("scale_flows", "Number of flows that the member serves.", "domain")
-	oldFlowsDesc  = addon.Desc("scale_old_flows", "Number of the member's flows that would go to another member if they were new.", "domain")
+	memberDesc = addon.Desc("scale_member_info",
+		"Always 1. The labels are the host and state of a scale group member.", "group", "domain", "node", "state")
+	shareDesc = addon.Desc("scale_new_flows_ratio",
+		"Fraction of new flows that go to the member.", "group", "domain")
+	flowsDesc    = addon.Desc("scale_flows", "Number of flows that the member serves.", "domain")
+	oldFlowsDesc = addon.Desc("scale_old_flows",
+		"Number of the member's flows that would go to another member if they were new.", "domain")
 	deliveredDesc = addon.Desc("scale_delivered_packets_total", "Packets delivered to the member.", "domain")
-	sentOnDesc    = addon.Desc("scale_sent_on_packets_total", "Packets that arrived at the member's host and were forwarded to another member.", "domain")
+	sentOnDesc    = addon.Desc("scale_sent_on_packets_total",
+		"Packets that arrived at the member's host and were forwarded to another member.", "domain")
 )
 
-// Metrics are those of all groups, and of the members that run here.
+// Metrics reports the state of all groups, and the statistics of the members on this host.
 func (AddOn) Metrics(s core.State, here hosts.Host, gauge addon.Gauge, counter addon.Counter) {
 	for _, g := range s.ScaleGroups {
 		for _, m := range describe(s, g, nil).Members {

@@ -14,59 +14,61 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// lifetime is for how long the address of a function with a backup stays without this process. The backup takes over sooner, and must not find it
-// in use. The address of a function that is alone stays for ever.
-const lifetime = 15 * time.Second
+// addressLifetime is how long the service address of a function with a backup host outlives this daemon. It expires so
+// that it does not conflict with the backup host's. Without a backup host, the address is permanent.
+const addressLifetime = 15 * time.Second
 
-// place is where a function is reached: an address of this host. The zero place is none.
-type place struct {
-	address netip.Prefix
-	device  string // empty: the one in the address's network
+// serviceAddress is the address at which clients reach a function. The zero value means none.
+type serviceAddress struct {
+	prefix netip.Prefix
+	device string // if empty, the interface that is in the address's network
 }
 
-// move takes one place away, if it is another one, and sees to the next.
-func move(from, to place, forever bool) error {
+// moveAddress removes from, if it differs from to, and then adds or renews to.
+func moveAddress(from, to serviceAddress, forever bool) error {
 	h, err := rtnl.Open()
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	if from != to && from.address.IsValid() {
-		err = remove(h, from)
+	if from != to && from.prefix.IsValid() {
+		err = removeAddress(h, from)
 	}
-	if err == nil && to.address.IsValid() {
-		err = add(h, to, forever)
+	if err == nil && to.prefix.IsValid() {
+		err = addAddress(h, to, forever)
 	}
 	return err
 }
 
-// add gives a place to this host, and tells the network if it is new there.
-func add(h *rtnl.Handle, p place, forever bool) error {
+// addAddress adds or renews an address, and announces it to the network if it is new on this host.
+func addAddress(h *rtnl.Handle, p serviceAddress, forever bool) error {
 	link, had, err := p.find(h)
 	if err != nil {
 		return err
 	}
-	addr := &netlink.Addr{IPNet: ipNet(p.address), Flags: unix.IFA_F_NODAD}
+	addr := &netlink.Addr{IPNet: ipNet(p.prefix), Flags: unix.IFA_F_NODAD}
 	if !forever {
-		addr.ValidLft, addr.PreferedLft = int(lifetime.Seconds()), int(lifetime.Seconds())
+		addr.ValidLft, addr.PreferedLft = int(addressLifetime.Seconds()), int(addressLifetime.Seconds())
 	}
 	if err := h.AddrReplace(link, addr); err != nil {
-		return fmt.Errorf("%s: add address %s: %w", link.Attrs().Name, p.address, err)
+		return fmt.Errorf("%s: add address %s: %w", link.Attrs().Name, p.prefix, err)
 	}
 	if had {
 		return nil
 	}
-	return steer.AnnounceAt(link.Attrs().Index, link.Attrs().HardwareAddr, []netip.Addr{p.address.Addr()})
+	return steer.AnnounceAt(link.Attrs().Index, link.Attrs().HardwareAddr, []netip.Addr{p.prefix.Addr()})
 }
 
-// remove takes a place away, if it is there.
-func remove(h *rtnl.Handle, p place) error {
+// removeAddress removes an address, if this host has it.
+func removeAddress(h *rtnl.Handle, p serviceAddress) error {
 	link, had, err := p.find(h)
 	if err != nil || !had {
 		return err
 	}
-	if err := h.AddrDel(link, &netlink.Addr{IPNet: ipNet(p.address)}); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("%s: remove address %s, which now belongs to another host: %w", link.Attrs().Name, p.address, err)
+	err = h.AddrDel(link, &netlink.Addr{IPNet: ipNet(p.prefix)})
+	if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
+		return fmt.Errorf("%s: remove address %s, which now belongs to another host: %w",
+			link.Attrs().Name, p.prefix, err)
 	}
 	return nil
 }
@@ -75,13 +77,14 @@ func ipNet(a netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: a.Addr().AsSlice(), Mask: net.CIDRMask(a.Bits(), a.Addr().BitLen())}
 }
 
-// find is the interface for a place: the one of its name, or the one that has another address of the same network. had: it has this one already.
-func (p place) find(h *rtnl.Handle) (at netlink.Link, had bool, err error) {
+// find returns the interface for the address: the named one, or else the one that has another address in the same
+// network. had reports whether the interface already has the address.
+func (p serviceAddress) find(h *rtnl.Handle) (at netlink.Link, had bool, err error) {
 	var links []netlink.Link
 	if p.device == "" {
 		links, err = h.LinkList()
 	} else if at, err = h.LinkByName(p.device); err != nil {
-		err = fmt.Errorf("this host has no network interface %s for the address %s: %w", p.device, p.address, err)
+		err = fmt.Errorf("this host has no network interface %s for the address %s: %w", p.device, p.prefix, err)
 	} else {
 		links = append(links, at)
 	}
@@ -93,15 +96,16 @@ func (p place) find(h *rtnl.Handle) (at netlink.Link, had bool, err error) {
 		fits, had := p.device != "", false
 		for _, x := range list {
 			ip, _ := netip.AddrFromSlice(x.IP)
-			own := ip.Unmap() == p.address.Addr().Unmap()
-			had, fits = had || own, fits || !own && p.address.Contains(ip.Unmap())
+			own := ip.Unmap() == p.prefix.Addr().Unmap()
+			had, fits = had || own, fits || !own && p.prefix.Contains(ip.Unmap())
 		}
 		if fits {
 			return link, had, nil
 		}
 	}
 	if err == nil {
-		err = fmt.Errorf("no network interface of this host is in the network of %s; specify the interface (vnf.Config.Device)", p.address)
+		err = fmt.Errorf("no network interface of this host is in the network of %s; "+
+			"specify the interface (vnf.Config.Device)", p.prefix)
 	}
 	return nil, false, err
 }

@@ -12,89 +12,93 @@ import (
 )
 
 const (
-	// absence is for how long a program may be away that nobody else can stand in for. It is being restarted, or upgraded.
-	absence = 10 * time.Second
-	// unheard is for how long a service keeps its address while its output waits for a backup that is gone. The managers decide sooner.
-	unheard = time.Second
+	// restartGrace is how long a program may be disconnected before it is given up, if no peer can take over. It may be
+	// restarting for an upgrade.
+	restartGrace = 10 * time.Second
+	// blockedGrace is how long a function keeps its service address while its output is held for a disconnected backup.
+	// The managers normally decide sooner.
+	blockedGrace = time.Second
 )
 
-// program is what a host knows of a function's program there.
+// program is a snapshot of what a host knows about a function's local program.
 type program struct {
-	here  bool          // it is connected
-	known bool          // it has been since this process began
-	away  time.Duration // for how long it has not been, or, if it never was, for how long this process has waited for it
-	lone  time.Duration // for how long its output has waited for a backup that is gone
-	mute  time.Duration // for how long it has not followed its newest order
-	anew  bool          // it was restarted while nobody else had its entries, and people have not heard of that
+	connected       bool
+	known           bool          // it has connected since this daemon started
+	absentFor       time.Duration // the time since it disconnected, or since this daemon started
+	blockedFor      time.Duration // how long its output has been held for a disconnected backup
+	orderIgnoredFor time.Duration // how long it has failed to confirm its latest order
+	lostState       bool          // it was restarted while it had the only copy; not reported yet
 	talk.Function
 }
 
-// serves says that it answers, and may be heard.
+// serves reports whether the program is serving, and should have the service address.
 func (p program) serves() bool {
-	return p.here && p.Serves && (p.lone == 0 || p.lone < unheard)
+	return p.connected && p.Serves && (p.blockedFor == 0 || p.blockedFor < blockedGrace)
 }
 
-// A function counts generations by twos: after an even one, which the managers have given, comes that of a side that goes on alone after the end of
-// the protection.
-func orderOf(generation uint64) uint64    { return 2 * generation }
-func releasedBy(generation uint64) uint64 { return 2*generation + 1 }
+// A program's generations are twice the cluster's. That leaves the following odd number for the final order, which lets
+// the primary continue alone after the protection has ended.
+func orderGeneration(generation uint64) uint64   { return 2 * generation }
+func releaseGeneration(generation uint64) uint64 { return 2*generation + 1 }
 
-// duty is what a host has the program do, and what it tells the managers, if anything. It decides nothing about who may serve. Without a
-// generation the program goes on as it is.
+// duty returns the order for the program on node, and the command to report to the managers. Either may be empty. An
+// order without a generation lets the program continue as it is. Who may serve is decided by the cluster, never here.
 func duty(node string, s core.State, name string, x program) (h talk.Host, c core.Command) {
 	p, protected := s.Protections[name]
 	if !protected {
-		return afterwards(node, s.Ended, name), c
+		return orderAfterUnprotect(node, s.Ended, name), c
 	}
-	h.Generation, h.Master = orderOf(p.Generation), p.Primary == node
+	h.Generation, h.Master = orderGeneration(p.Generation), p.Primary == node
 	c = core.Command{Domain: name, Generation: p.Generation}
 	switch {
-	case p.Backup == node && !x.here && (x.known || x.away > absence):
-		c.Kind, c.Backup, c.Cause = core.GoSolo, node, notThere(name, node)
+	case p.Backup == node && !x.connected && (x.known || x.absentFor > restartGrace):
+		c.Kind, c.Backup, c.Cause = core.GoSolo, node, notRunningCause(name, node)
 	case !h.Master:
 	case p.Phase == core.Solo, p.Phase == core.Syncing:
-		c = alone(p, x, c)
+		c = reportUnprotected(p, x, c)
 	case p.Phase == core.Protected:
-		c = guarded(p, x, c)
+		c = reportProtected(p, x, c)
 	case p.Phase == core.Recovering:
 		h.Empty, h.Heir = p.ColdStart, !p.ColdStart
-		if c = taken(p, x, c); c.Kind == core.GiveBack || c.Kind == core.MarkLost {
-			h = talk.Host{} // it must not begin without its state
+		c = reportRecovering(p, x, c)
+		if c.Kind == core.GiveBack || c.Kind == core.MarkLost {
+			h = talk.Host{} // it must not start serving without its state
 		}
 	case p.Phase == core.Lost:
-		h, c = lost(p, x, c)
+		h, c = reportLost(p, x, c)
 	}
 	return h, c
 }
 
-// afterwards is for a function that is protected no more: it goes on where it was.
-func afterwards(node string, ended map[string]core.Ended, name string) (h talk.Host) {
+// orderAfterUnprotect returns the order for a function whose protection has ended. It keeps serving on its last
+// primary.
+func orderAfterUnprotect(node string, ended map[string]core.Ended, name string) (h talk.Host) {
 	if e, ok := ended[name]; ok && e.UUID == UUID(name) {
-		h.Generation, h.Master = releasedBy(e.Generation), e.Primary == node
+		h.Generation, h.Master = releaseGeneration(e.Generation), e.Primary == node
 	}
 	return h
 }
 
-func notThere(name, node string) string {
+func notRunningCause(name, node string) string {
 	return fmt.Sprintf("the program of %s is not running on %s", name, node)
 }
 
-func restarted(p core.Protection) string {
+func restartedCause(p core.Protection) string {
 	return fmt.Sprintf("the program of %s was restarted on %s", p.Domain, p.Primary)
 }
 
-// reported says that the program follows the newest order, and how that went.
+// reported reports whether the program has received the current order, and has responded with one of the events.
 func reported(p core.Protection, x program, events ...vnf.Event) bool {
-	return x.here && x.Generation == orderOf(p.Generation) && slices.Contains(events, vnf.Event(x.Event))
+	return x.connected && x.Generation == orderGeneration(p.Generation) && slices.Contains(events, vnf.Event(x.Event))
 }
 
-// alone is for a side that nobody can stand in for.
-func alone(p core.Protection, x program, c core.Command) core.Command {
+// reportUnprotected completes c for a primary whose function has no complete replica.
+func reportUnprotected(p core.Protection, x program, c core.Command) core.Command {
 	switch {
-	case !x.here && x.away > absence:
-		c.Kind, c.Cause, c.Stopped = core.MarkLost, notThere(p.Domain, p.Primary), true
-	case x.anew:
-		c.Kind, c.Cause = core.Trouble, restarted(p)+" and lost its state, because it had no replica"
+	case !x.connected && x.absentFor > restartGrace:
+		c.Kind, c.Cause, c.Stopped = core.MarkLost, notRunningCause(p.Domain, p.Primary), true
+	case x.lostState:
+		c.Kind, c.Cause = core.Trouble, restartedCause(p)+" and lost its state, because it had no replica"
 	case reported(p, x, vnf.Hangs):
 		c.Kind, c.Cause = core.Trouble, x.Error
 	case p.Phase != core.Syncing:
@@ -106,14 +110,14 @@ func alone(p core.Protection, x program, c core.Command) core.Command {
 	return c
 }
 
-// guarded is for a side whose backup has everything.
-func guarded(p core.Protection, x program, c core.Command) core.Command {
+// reportProtected completes c for a primary whose backup host has a complete replica.
+func reportProtected(p core.Protection, x program, c core.Command) core.Command {
 	switch {
-	case !x.here && !x.known && x.away < absence: // hamgr has just begun, and perhaps the whole host
-	case !x.here:
-		c.Kind, c.CannotEmit, c.Cause = core.FailOver, true, notThere(p.Domain, p.Primary)
+	case !x.connected && !x.known && x.absentFor < restartGrace: // this daemon, or the whole host, has just started
+	case !x.connected:
+		c.Kind, c.CannotEmit, c.Cause = core.FailOver, true, notRunningCause(p.Domain, p.Primary)
 	case !x.Whole:
-		c.Kind, c.CannotEmit, c.Cause = core.FailOver, true, restarted(p)
+		c.Kind, c.CannotEmit, c.Cause = core.FailOver, true, restartedCause(p)
 	case reported(p, x, vnf.Hangs):
 		c.Kind, c.CannotEmit, c.Cause = core.FailOver, true, x.Error
 	case reported(p, x, vnf.Lost, vnf.Refused):
@@ -124,29 +128,31 @@ func guarded(p core.Protection, x program, c core.Command) core.Command {
 	return c
 }
 
-// taken is for a side that is to take over, or to begin anew.
-func taken(p core.Protection, x program, c core.Command) core.Command {
+// reportRecovering completes c for a host that has been told to take over, or to restart the function empty.
+func reportRecovering(p core.Protection, x program, c core.Command) core.Command {
 	failed := func(why string) core.Command { return protocol.NotRestored(p, why, true) }
 	switch {
 	case reported(p, x, vnf.Serving, vnf.Hangs):
 		c.Kind = core.Restored
-	case !x.here && x.away > absence:
-		return failed(notThere(p.Domain, p.Primary))
-	case !x.here:
-	case x.Generation == orderOf(p.Generation) && x.Error != "":
+	case !x.connected && x.absentFor > restartGrace:
+		return failed(notRunningCause(p.Domain, p.Primary))
+	case !x.connected:
+	case x.Generation == orderGeneration(p.Generation) && x.Error != "":
 		return failed(x.Error)
-	case x.mute > absence: // it may still serve one day, so nobody else may
-		return protocol.NotRestored(p, fmt.Sprintf("the program of %s is not responding on %s; restart it there", p.Domain, p.Primary), false)
+	case x.orderIgnoredFor > restartGrace: // it could still start serving, so no other host may
+		why := fmt.Sprintf("the program of %s is not responding on %s; restart it there", p.Domain, p.Primary)
+		return protocol.NotRestored(p, why, false)
 	}
 	return c
 }
 
-// lost is for a host that was only out of reach: the program may have served all the time. Else the managers have it begin anew.
-func lost(p core.Protection, x program, c core.Command) (talk.Host, core.Command) {
-	if x.here && x.Whole && x.Serves {
+// reportLost completes c for the primary of a lost function. If the host was only unreachable, the program may have
+// been serving all along. Otherwise the managers restart it empty.
+func reportLost(p core.Protection, x program, c core.Command) (talk.Host, core.Command) {
+	if x.connected && x.Whole && x.Serves {
 		c.Kind = core.Restored
-	} else if x.here && p.Former != "" {
-		c = protocol.NotRestored(p, restarted(p), true)
+	} else if x.connected && p.Former != "" {
+		c = protocol.NotRestored(p, restartedCause(p), true)
 	}
 	return talk.Host{}, c
 }

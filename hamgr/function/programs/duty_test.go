@@ -12,12 +12,12 @@ import (
 // TestDuty: what h1 does about a function of generation 4, for all that its program there can have come to.
 func TestDuty(t *testing.T) {
 	follows := func(e vnf.Event) program {
-		return program{here: true, known: true, Function: talk.Function{Generation: 8, Event: string(e), Error: "why", Whole: true, Serves: true}}
+		return program{connected: true, known: true, Function: talk.Function{Generation: 8, Event: string(e), Error: "why", Whole: true, Serves: true}}
 	}
-	fresh := program{here: true, known: true}
-	crashed := program{known: true, away: time.Millisecond}
-	gone := program{known: true, away: time.Minute}
-	hamgrBegins := program{away: time.Millisecond}
+	fresh := program{connected: true, known: true}
+	crashed := program{known: true, absentFor: time.Millisecond}
+	gone := program{known: true, absentFor: time.Minute}
+	hamgrBegins := program{absentFor: time.Millisecond}
 	main := core.Owner{Primary: "h1", Backup: "h2"}
 	for _, c := range []struct {
 		what  string
@@ -76,7 +76,7 @@ func TestAfterwards(t *testing.T) {
 		{"h1", "web1", talk.Host{}},
 		{"h1", "nat", talk.Host{}},
 	} {
-		if got, _ := duty(c.node, core.State{Ended: ended}, c.name, program{here: true}); got != c.want {
+		if got, _ := duty(c.node, core.State{Ended: ended}, c.name, program{connected: true}); got != c.want {
 			t.Errorf("%s on %s: %+v, want %+v", c.name, c.node, got, c.want)
 		}
 	}

@@ -1,14 +1,14 @@
-// Package programs looks after the network functions of this host.
-// It compares what the cluster has agreed on with what each says of itself, gives it orders, and has the service's address where the function
-// serves.
+// Package programs manages the network functions on this host. It compares the cluster state with the status that each
+// function's program reports, sends the program its orders, and keeps the service address on the host that is serving.
 //
-//	functions.go  the programs, and the goroutine that looks after them
-//	about.go      what the host answers about them
-//	duty.go       what is to be done for one; it asks nobody
-//	meet.go       how the two sides of a function find each other
-//	address.go    the addresses of services
+//	functions.go  the connections to the programs, and the reconcile loop
+//	queries.go    answers host queries about functions
+//	duty.go       pure functions that decide what to order and what to report
+//	peer.go       connects the two instances of a function
+//	address.go    adds and removes service addresses
 //
-// One goroutine follows the agreed state, and one measures. Each program's connection has one that reads and one that writes, and there is one more while the managers are told something.
+// One goroutine follows the cluster state, and one records the history. Each program's connection has a reader and a
+// writer. Reports to the managers, requests to the peer and address changes run in short-lived goroutines.
 package programs
 
 import (
@@ -32,19 +32,20 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// space is for the UUIDs of functions.
-var space = uuid.MustParse("7c0e2f3a-5b64-4a8e-9a3b-0f5f6b1f1c55")
+// uuidSpace is the namespace for the UUIDs of functions.
+var uuidSpace = uuid.MustParse("7c0e2f3a-5b64-4a8e-9a3b-0f5f6b1f1c55")
 
-// UUID is that of a function, on all hosts.
-func UUID(name string) string { return uuid.NewSHA1(space, []byte(name)).String() }
+// UUID derives a function's UUID from its name, so that it is the same on all hosts.
+func UUID(name string) string { return uuid.NewSHA1(uuidSpace, []byte(name)).String() }
 
 const (
-	lookEvery = time.Second
-	// soon is for what is about to change without a word: a lease that comes, a host that answers.
-	soon = 20 * time.Millisecond
+	reconcileInterval = time.Second
+	// retryInterval is used while waiting for a change that sends no notification, such as a new lease.
+	retryInterval = 20 * time.Millisecond
 )
 
-// Functions are those of this host, which asks them before its agent.
+// Functions manages the network functions on this host. It also answers host queries, and passes those about guests to
+// the agent.
 type Functions struct {
 	agent hosts.Host // answers about guests
 
@@ -53,43 +54,45 @@ type Functions struct {
 	changed chan struct{}
 
 	hour     history.Hour
-	measured map[string]apiv1.Stats // in its last step
+	measured map[string]apiv1.Stats // the statistics at the previous step of hour
 
-	mu  sync.Mutex // guards what follows; never held while waiting
-	all map[string]*one
+	mu  sync.Mutex // guards all and its instances; never held while waiting
+	all map[string]*instance
 }
 
-// one is what this process knows of a function. Only Run's goroutine places its address.
-type one struct {
-	conn    *conn // nil: its program is not connected
-	last    talk.Function
-	known   bool      // it has been connected
-	left    time.Time // when it was not any more
-	lone    time.Time // since when its output waits for a backup that is gone
-	sent    talk.Host // the newest order
+// instance is this process's state for one function.
+type instance struct {
+	conn            *conn         // nil while the program is not connected
+	last            talk.Function // the program's latest status
+	known           bool          // the program has sent a status since this process started
+	disconnectedAt  time.Time
+	blockedSince    time.Time // since when its output has been held for a disconnected backup
+	justConnected   bool      // the program has connected since the previous round
+	stateGeneration uint64    // the latest generation in which it may have had entries
+	lostState       bool      // it was restarted while it had the only copy, which has not been reported yet
+
+	sent    talk.Host // the latest order
 	sentAt  time.Time
-	greeted bool      // it has heard that somebody has to protect it
-	kept    uint64    // the generation in which it was known to have entries
-	busy    bool      // the managers are being told something
-	begins  bool      // its program has connected since the last look
-	anew    bool      // that program was restarted while nobody else had its entries, and people have not heard of it
-	told    core.Kind // the last remark for people, and its generation
-	toldOf  uint64
-	pair    meeting
+	greeted bool // it has been told that it is waiting for hamgr protect
+	peer    peerInfo
 
-	place   place     // what it has here
-	placed  time.Time // when that was seen to last
-	moving  bool      // that is being changed
-	problem string    // of that
+	busy               bool      // a report to the managers is in progress
+	reportedKind       core.Kind // the latest Trouble report, with its generation
+	reportedGeneration uint64
+
+	address      serviceAddress // the service address on this host, if any
+	addressSetAt time.Time      // when it was last added or renewed
+	addressBusy  bool           // it is being changed
+	problem      string         // the error of the latest change
 }
 
-// conn is a program's connection.
+// conn is the connection to a program.
 type conn struct {
 	io.ReadWriteCloser
-	orders chan talk.Host // the newest one that has not been sent
+	orders chan talk.Host // holds the latest order until it is written
 }
 
-// send does not wait for the program. The caller holds Functions.mu.
+// send queues an order without blocking, and replaces one that has not been written yet. The caller holds Functions.mu.
 func (c *conn) send(h talk.Host) {
 	select {
 	case <-c.orders:
@@ -98,8 +101,8 @@ func (c *conn) send(h talk.Host) {
 	c.orders <- h
 }
 
-// pass gives the program its orders, one after the other, until the connection ends.
-func (c *conn) pass() {
+// writeOrders writes the queued orders to the program until the connection ends.
+func (c *conn) writeOrders() {
 	for out := json.NewEncoder(c); ; {
 		h, more := <-c.orders
 		if !more || out.Encode(h) != nil {
@@ -108,96 +111,100 @@ func (c *conn) pass() {
 	}
 }
 
-// New has nothing until Run.
+// New returns a Functions that passes queries about guests to the given host. Call Run to start it.
 func New(n *node.Node, guests hosts.Host) *Functions {
-	return &Functions{agent: guests, node: n, began: time.Now(), changed: make(chan struct{}, 1), all: map[string]*one{}}
+	return &Functions{
+		agent: guests, node: n, began: time.Now(), changed: make(chan struct{}, 1), all: map[string]*instance{},
+	}
 }
 
-func (f *Functions) pulse() {
-	wait.Notify(f.changed)
-}
+// wake makes Run start its next round.
+func (f *Functions) wake() { wait.Notify(f.changed) }
 
-// ErrTwice is for a second program of a function on one host.
+// ErrTwice is returned when a second program for the same function connects on one host.
 var ErrTwice = errors.New("a program for this function is already connected")
 
-// ServeFunction follows what a program of this host says, until its connection ends.
+// ServeFunction reads the status messages of a local program until its connection ends.
 func (f *Functions) ServeFunction(name string, c io.ReadWriteCloser) (err error) {
 	defer func() {
 		f.node.Log.Warn("the program of a network function disconnected", "function", name, "err", err)
 	}()
 	f.mu.Lock()
-	x := f.one(name)
+	x := f.instance(name)
 	if x.conn != nil {
 		f.mu.Unlock()
 		return ErrTwice
 	}
 	x.conn, x.last, x.sent, x.greeted = &conn{c, make(chan talk.Host, 1)}, talk.Function{}, talk.Host{}, false
-	x.begins = true
-	go x.conn.pass()
+	x.justConnected = true
+	go x.conn.writeOrders()
 	f.mu.Unlock()
-	defer f.left(x)
+	defer f.disconnect(x)
 	for in := json.NewDecoder(c); ; {
 		var said talk.Function
 		if err := in.Decode(&said); err != nil {
 			return err
 		}
-		f.hear(x, said)
+		f.updateStatus(x, said)
 	}
 }
 
-func (f *Functions) hear(x *one, said talk.Function) {
+// updateStatus stores a status message, and wakes Run unless only the statistics have changed.
+func (f *Functions) updateStatus(x *instance, said talk.Function) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	news := !x.known || said.Generation != x.last.Generation || said.Event != x.last.Event || said.Serves != x.last.Serves || said.Peer != x.last.Peer || said.Error != x.last.Error || said.Waits != x.last.Waits
 	switch {
 	case !said.Waits:
-		x.lone = time.Time{}
-	case x.lone.IsZero():
-		x.lone = time.Now()
+		x.blockedSince = time.Time{}
+	case x.blockedSince.IsZero():
+		x.blockedSince = time.Now()
 	}
+	old, first := x.last, !x.known
 	x.last, x.known = said, true
-	if news {
-		f.pulse()
+	progressed := said.Generation != old.Generation || said.Event != old.Event || said.Error != old.Error
+	switched := said.Serves != old.Serves || said.Peer != old.Peer || said.Waits != old.Waits
+	if first || progressed || switched {
+		f.wake()
 	}
 }
 
-func (f *Functions) left(x *one) {
+func (f *Functions) disconnect(x *instance) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	x.conn.Close()
 	close(x.conn.orders)
-	x.conn, x.left = nil, time.Now()
-	f.pulse()
+	x.conn, x.disconnectedAt = nil, time.Now()
+	f.wake()
 }
 
-// one is for callers that hold mu.
-func (f *Functions) one(name string) *one {
+// instance returns a function's instance, and creates it if necessary. The caller holds mu.
+func (f *Functions) instance(name string) *instance {
 	x := f.all[name]
 	if x == nil {
-		x = &one{left: f.began}
+		x = &instance{disconnectedAt: f.began}
 		f.all[name] = x
 	}
 	return x
 }
 
-// Run looks after the functions until ctx ends. They go on without it.
+// Run manages the functions until ctx ends. Their programs keep running afterwards.
 func (f *Functions) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer f.close()
 	work.Go(func() { f.hour.Follow(ctx, f.measure) })
 	f.node.Follow(ctx, f.changed, func(s core.State) time.Duration {
-		again := lookEvery
-		for _, name := range f.concerned(s) {
-			if f.look(ctx, s, name, &work) {
-				again = soon
+		again := reconcileInterval
+		for _, name := range f.names(s) {
+			if f.reconcile(ctx, s, name, &work) {
+				again = retryInterval
 			}
 		}
 		return again
 	})
 }
 
-// close ends the connections, so that those in Serve return.
+// close closes all connections, which makes the calls of ServeFunction return.
 func (f *Functions) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -208,104 +215,108 @@ func (f *Functions) close() {
 	}
 }
 
-func (f *Functions) concerned(s core.State) []string {
+// names returns the functions whose program has connected here, or that the cluster has assigned to this host.
+func (f *Functions) names(s core.State) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	names := slices.Collect(maps.Keys(f.all))
 	for name, p := range s.Protections {
 		if p.Function && f.all[name] == nil && (p.Primary == f.node.Name || p.Backup == f.node.Name) {
-			f.one(name)
+			f.instance(name)
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// look does what is to be done for one function now. again says that more is about to come.
-func (f *Functions) look(ctx context.Context, s core.State, name string, work *sync.WaitGroup) (again bool) {
+// reconcile runs one round for a function. again asks for the next round after retryInterval.
+func (f *Functions) reconcile(ctx context.Context, s core.State, name string, work *sync.WaitGroup) (again bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	x := f.all[name]
 	if p, protected := s.Protections[name]; protected && !p.Function {
-		return false // a guest has its name
+		return false // the name belongs to a guest
 	}
 	p := x.program(time.Now())
-	if x.begins && p.here { // what its program says first shows whether it is another one
-		x.begins = false
+	if x.justConnected && p.connected { // the first status shows whether the program was restarted
+		x.justConnected = false
 		o := s.Protections[name]
-		x.anew = !p.Whole && o.Primary == f.node.Name && o.Phase != core.Protected && (x.kept > 0 || o.OutputFenced)
+		hadState := x.stateGeneration > 0 || o.OutputFenced
+		x.lostState = hadState && !p.Whole && o.Primary == f.node.Name && o.Phase != core.Protected
 	}
-	p.anew = x.anew
+	p.lostState = x.lostState
 	h, c := duty(f.node.Name, s, name, p)
 	if x.last.Whole {
-		x.kept = max(x.kept, x.last.Generation)
+		x.stateGeneration = max(x.stateGeneration, x.last.Generation)
 	}
 	if c.Kind != "" && !x.busy && !x.repeats(c) {
 		x.busy = true
-		work.Go(func() { f.tell(ctx, x, c) })
+		work.Go(func() { f.report(ctx, x, c) })
 	}
-	if p.here {
-		again = f.order(ctx, s, name, x, h, work)
+	if p.connected {
+		again = f.sendOrder(ctx, s, name, x, h, work)
 	}
-	f.settle(s, name, x, p, work)
+	f.reconcileAddress(s, name, x, p, work)
 	return again || x.busy
 }
 
-// here says that the program is connected, and has said what it is. The caller holds mu.
-func (x *one) here() bool { return x.conn != nil && x.last.Certificate != "" }
+// connected reports whether the program is connected and has sent its first status. The caller holds mu.
+func (x *instance) connected() bool { return x.conn != nil && x.last.Certificate != "" }
 
-// program is for callers that hold mu.
-func (x *one) program(now time.Time) program {
-	p := program{here: x.here(), known: x.known, Function: x.last}
-	if !p.here {
-		p.away = now.Sub(x.left)
+// program returns the input for duty. The caller holds mu.
+func (x *instance) program(now time.Time) program {
+	p := program{connected: x.connected(), known: x.known, Function: x.last}
+	if !p.connected {
+		p.absentFor = now.Sub(x.disconnectedAt)
 	}
-	if !x.lone.IsZero() {
-		p.lone = max(1, now.Sub(x.lone))
+	if !x.blockedSince.IsZero() {
+		p.blockedFor = max(1, now.Sub(x.blockedSince))
 	}
 	if x.sent.Generation > x.last.Generation {
-		p.mute = now.Sub(x.sentAt)
+		p.orderIgnoredFor = now.Sub(x.sentAt)
 	}
 	return p
 }
 
-// repeats says that people have heard it.
-func (x *one) repeats(c core.Command) bool {
-	return c.Kind == core.Trouble && !x.anew && x.told == c.Kind && x.toldOf == c.Generation
+// repeats reports whether c is a Trouble that has already been reported.
+func (x *instance) repeats(c core.Command) bool {
+	return c.Kind == core.Trouble && !x.lostState && x.reportedKind == c.Kind && x.reportedGeneration == c.Generation
 }
 
-// tellTimeout bounds how long the managers are told something. It is told again if it still holds.
-const tellTimeout = 5 * time.Second
+// reportTimeout limits one report to the managers. The next round repeats it if it still applies.
+const reportTimeout = 5 * time.Second
 
-func (f *Functions) tell(ctx context.Context, x *one, c core.Command) {
-	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
+func (f *Functions) report(ctx context.Context, x *instance, c core.Command) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	c.Time = time.Now()
 	err := f.node.Tell(ctx, c)
-	if core.Refused(err) { // it was decided on an old state, which this host is about to hear of
-		_ = wait.Sleep(ctx, soon)
+	if core.Refused(err) { // it was based on an old state, so give the new one time to arrive
+		_ = wait.Sleep(ctx, retryInterval)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	x.busy = false
 	if err == nil && c.Kind == core.Trouble {
-		x.told, x.toldOf, x.anew = c.Kind, c.Generation, false
+		x.reportedKind, x.reportedGeneration, x.lostState = c.Kind, c.Generation, false
 	}
-	f.pulse()
+	f.wake()
 }
 
-// order sends the order that the program does not follow yet. To begin to serve takes this host's lease: without one, what it knows may be old. The
-// caller holds mu.
-func (f *Functions) order(ctx context.Context, s core.State, name string, x *one, h talk.Host, work *sync.WaitGroup) (again bool) {
-	met := x.pair.in(h.Generation)
-	h.Peer = met.peer
+// sendOrder sends h to the program, unless the program already has it. An order to start serving requires this host's
+// lease, without which its state may be outdated; again then asks for a retry. The caller holds mu.
+func (f *Functions) sendOrder(
+	ctx context.Context, s core.State, name string, x *instance, h talk.Host, work *sync.WaitGroup,
+) (again bool) {
+	met := x.peer.forGeneration(h.Generation)
+	h.Peer = met.certificate
 	switch {
-	case h.Generation == 0: // it goes on as it is
+	case h.Generation == 0: // there is no order, so the program continues as it is
 		if _, protected := s.Protections[name]; protected || x.greeted || x.last.Generation > 0 {
 			return false
 		}
-		x.greeted = true // that it waits for somebody
-	case h.Generation < x.last.Generation: // this state is old
+		x.greeted = true // the empty order tells it that it is not protected yet
+	case h.Generation < x.last.Generation: // this host's state is outdated
 		return false
 	case h.Generation == x.last.Generation && (h.Master || h.Peer == x.last.Peer):
 		return false
@@ -316,37 +327,40 @@ func (f *Functions) order(ctx context.Context, s core.State, name string, x *one
 	}
 	if p := s.Protections[name]; h.Master && p.Backup != "" {
 		if met.address == "" {
-			f.meet(ctx, s, name, x, h.Generation, work)
+			f.connectPeer(ctx, s, name, x, h.Generation, work)
 			return false
 		}
 		h.Backup = met.address
 	}
 	x.sent, x.sentAt = h, time.Now()
-	if h.Master { // it may serve before it says so
-		x.kept = max(x.kept, h.Generation)
+	if h.Master { // it may start serving before its next status arrives
+		x.stateGeneration = max(x.stateGeneration, h.Generation)
 	}
 	x.conn.send(h)
 	return false
 }
 
-// settle has the service's address here while the function serves here. The caller holds mu.
-func (f *Functions) settle(s core.State, name string, x *one, p program, work *sync.WaitGroup) {
-	want := place{p.Address, p.Device}
+// reconcileAddress keeps the service address on this host for as long as the function is serving here. The caller holds
+// mu.
+func (f *Functions) reconcileAddress(s core.State, name string, x *instance, p program, work *sync.WaitGroup) {
+	want := serviceAddress{p.Address, p.Device}
 	if !p.serves() {
-		want = place{}
+		want = serviceAddress{}
 	}
-	if x.moving || want == x.place && (want == place{} || time.Since(x.placed) < lookEvery) {
+	upToDate := want == x.address && (want == serviceAddress{} || time.Since(x.addressSetAt) < reconcileInterval)
+	if x.addressBusy || upToDate {
 		return
 	}
-	x.moving = true
-	old, forever := x.place, s.Protections[name].Backup == ""
+	x.addressBusy = true
+	old, forever := x.address, s.Protections[name].Backup == ""
 	work.Go(func() {
-		err := move(old, want, forever)
+		err := moveAddress(old, want, forever)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		x.moving, x.place, x.placed = false, want, time.Now()
+		x.addressBusy, x.address, x.addressSetAt = false, want, time.Now()
 		before := x.problem
-		if x.problem = ""; err != nil {
+		x.problem = ""
+		if err != nil {
 			x.problem = err.Error()
 		}
 		if err != nil && x.problem != before {

@@ -142,7 +142,7 @@ func (w *world) lead() {
 		}
 		w.mu.Unlock()
 		v.Unfit = func(p core.Protection, n string) (string, bool) {
-			if err := w.at(n).misfit(p.Domain, talk.Function{}); err != nil {
+			if err := w.at(n).checkProgram(p.Domain, talk.Function{}); err != nil {
 				return err.Error(), true
 			}
 			return "", true

@@ -1,0 +1,91 @@
+package programs
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// peerInfo identifies a function's instance on the other host, for one generation. Functions.mu guards it.
+type peerInfo struct {
+	generation  uint64
+	certificate string // the fingerprint of its certificate
+	address     string // where it listens; empty if unknown, or if it is the master
+	busy        bool   // a request to its host is in progress
+}
+
+// forGeneration returns m if it belongs to the given generation, and an empty peerInfo otherwise.
+func (m peerInfo) forGeneration(generation uint64) peerInfo {
+	if m.generation != generation {
+		return peerInfo{}
+	}
+	return m
+}
+
+// meetTimeout limits one attempt. It leaves the other host time to learn of the new generation.
+const meetTimeout = 2 * time.Second
+
+// connectPeer starts exchanging certificates with the backup host, and learning where its program listens. The caller
+// holds mu.
+func (f *Functions) connectPeer(
+	ctx context.Context, s core.State, name string, x *instance, generation uint64, work *sync.WaitGroup,
+) {
+	if x.peer.busy {
+		return
+	}
+	x.peer = peerInfo{busy: true}
+	host, own := s.Nodes[s.Protections[name].Backup], x.last.Certificate
+	work.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, meetTimeout)
+		defer cancel()
+		q := apiv1.FunctionMeeting{Generation: generation, Certificate: own}
+		peer, err := f.node.Host(host).MeetFunction(ctx, name, q)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		x.peer = peerInfo{}
+		if err == nil {
+			address := net.JoinHostPort(host.Addr, strconv.Itoa(int(peer.Port)))
+			x.peer = peerInfo{generation: generation, certificate: peer.Certificate, address: address}
+		} else {
+			f.node.Log.Info("the peer of a network function is not ready",
+				"function", name, "host", host.Name, "err", err)
+		}
+		f.wake()
+	})
+}
+
+// MeetFunction tells the local program to accept the master with the given certificate. It waits until the program is
+// ready for that, and returns the program's port and certificate.
+func (f *Functions) MeetFunction(ctx context.Context, name string, q apiv1.FunctionMeeting) (
+	apiv1.FunctionMeeting, error,
+) {
+	generation, peer := q.Generation, q.Certificate
+	f.mu.Lock()
+	x := f.instance(name)
+	if generation >= x.peer.generation {
+		x.peer = peerInfo{generation: generation, certificate: peer}
+	}
+	f.mu.Unlock()
+	f.wake()
+	for {
+		here := f.status(name)
+		switch {
+		case here != nil && here.Generation == generation && here.Peer == peer:
+			return apiv1.FunctionMeeting{Generation: generation, Certificate: here.Certificate, Port: here.Port}, nil
+		case here != nil && here.Generation > generation:
+			return q, fmt.Errorf("%s is at generation %d here, which is newer than %d",
+				name, here.Generation, generation)
+		}
+		if wait.Sleep(ctx, retryInterval/4) != nil {
+			return q, fmt.Errorf("the program of %s on %s has not received generation %d yet",
+				name, f.node.Name, generation)
+		}
+	}
+}
