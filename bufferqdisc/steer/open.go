@@ -3,6 +3,7 @@ package steer
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net/netip"
 	"slices"
 	"time"
@@ -62,7 +63,7 @@ func (t *Tables) Split() (Split, error) {
 	s, err := t.maps.read()
 	return Split{
 		Owner: s.Owner, Prev: s.Prev, Silent: time.Duration(s.Silent),
-		Hidden: s.Hidden != 0, Informed: s.Informed != 0, Asleep: s.Asleep != 0,
+		Hidden: s.Hidden, Informed: s.Informed, Asleep: s.Asleep,
 	}, err
 }
 
@@ -79,9 +80,11 @@ const closeLinger = 5 * time.Second
 
 // Flows lists this member's flows that had a packet within the duration idle. A backup host needs all flows once, and
 // afterwards only those that were active since its previous update.
-func (t *Tables) Flows(idle time.Duration) (list []Known, err error) {
+func (t *Tables) Flows(idle time.Duration) ([]Known, error) { return t.flowsOf(t.member, idle) }
+
+func (t *Tables) flowsOf(member int, idle time.Duration) (list []Known, err error) {
 	at := coarseNow()
-	err = t.eachFlow(t.member, idle, at, func(n name, r record) { list = append(list, r.known(n, at)) })
+	err = t.eachFlow(member, idle, at, func(n name, r record) { list = append(list, r.known(n, at)) })
 	return list, err
 }
 
@@ -92,13 +95,10 @@ func (t *Tables) Old(idle time.Duration) (list []Known, err error) {
 	if err != nil {
 		return nil, err
 	}
-	at := coarseNow()
-	err = t.eachFlow(t.member, idle, at, func(n name, r record) {
-		if int(s.Owner[r.Slot%Slots]) != t.member && r.Flags&byGuest == 0 {
-			list = append(list, r.known(n, at))
-		}
-	})
-	return list, err
+	list, err = t.Flows(idle)
+	return slices.DeleteFunc(list, func(k Known) bool {
+		return k.ByGuest || int(s.Owner[k.Slot%Slots]) == t.member
+	}), err
 }
 
 // Counts returns the number of flows that Flows would list.
@@ -205,9 +205,7 @@ func (t *Tables) End(connections [][2]netip.AddrPort) error {
 
 // ForgetMember deletes all flows of a member that no longer serves any.
 func (t *Tables) ForgetMember(member int) error {
-	var list []Known
-	at := coarseNow()
-	err := t.eachFlow(member, 1<<62, at, func(n name, r record) { list = append(list, r.known(n, at)) })
+	list, err := t.flowsOf(member, math.MaxInt64)
 	return errors.Join(err, t.Forget(list))
 }
 

@@ -31,10 +31,12 @@ type (
 	}
 	// state is the kernel's form of Split.
 	state struct {
-		Owner, Prev                      [Slots]uint8
-		Hidden, Asleep, Member, Informed uint8
-		Group                            [4]uint8
-		Silent                           uint64
+		Owner, Prev    [Slots]uint8
+		Hidden, Asleep bool
+		Member         uint8
+		Informed       bool
+		Group          [4]uint8
+		Silent         uint64
 	}
 	// packets holds the counters that Tables.Packets returns.
 	packets struct{ Direct, Detoured, Dropped uint64 }
@@ -154,15 +156,9 @@ func (m *bpfMaps) read() (s state, err error) {
 
 // set replaces the flow distribution with a single write. All taps use it from their next packet on.
 func (m *bpfMaps) set(member int, group [4]uint8, s Split) error {
-	v := state{Owner: s.Owner, Prev: s.Prev, Member: uint8(member), Group: group, Silent: uint64(s.Silent)}
-	if s.Hidden {
-		v.Hidden = 1
-	}
-	if s.Asleep {
-		v.Asleep = 1
-	}
-	if s.Informed {
-		v.Informed = 1
+	v := state{
+		Owner: s.Owner, Prev: s.Prev, Member: uint8(member), Group: group, Silent: uint64(s.Silent),
+		Hidden: s.Hidden, Asleep: s.Asleep, Informed: s.Informed,
 	}
 	if err := m.state.Put(uint32(0), v); err != nil {
 		return fmt.Errorf("write the flow distribution: %w", err)

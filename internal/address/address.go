@@ -191,8 +191,9 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 		if _, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
 			return "", fmt.Errorf("ask on %s for %s: %w", dev, addr, err)
 		}
-		for end := time.Now().Add(probeTimeout / probeCount); ctx.Err() == nil; {
-			n, err := readBefore(c, b, end)
+		_ = c.SetReadDeadline(time.Now().Add(probeTimeout / probeCount)) // if the socket is broken, so is the read
+		for ctx.Err() == nil {
+			n, _, err := c.ReadFrom(b)
 			if err != nil { // no answer in time
 				break
 			}
@@ -202,13 +203,6 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 		}
 	}
 	return "", context.Cause(ctx)
-}
-
-func readBefore(c *packet.Conn, b []byte, end time.Time) (n int, err error) {
-	if err = c.SetReadDeadline(end); err == nil {
-		n, _, err = c.ReadFrom(b)
-	}
-	return n, err
 }
 
 // arpSender returns the sender's MAC and IP address from an ARP frame.

@@ -33,7 +33,7 @@ type program struct {
 
 // serves reports whether the program is serving, and should have the service address.
 func (p program) serves() bool {
-	return p.connected && p.Serves && (p.blockedFor == 0 || p.blockedFor < blockedGrace)
+	return p.connected && p.Serves && p.blockedFor < blockedGrace
 }
 
 // A program's generations are twice the cluster's. That leaves the following odd number for the final order, which lets

@@ -270,7 +270,7 @@ func (x *instance) program(now time.Time) program {
 		p.absentFor = now.Sub(x.disconnectedAt)
 	}
 	if !x.blockedSince.IsZero() {
-		p.blockedFor = max(1, now.Sub(x.blockedSince))
+		p.blockedFor = now.Sub(x.blockedSince)
 	}
 	if x.sent.Generation > x.last.Generation {
 		p.orderIgnoredFor = now.Sub(x.sentAt)

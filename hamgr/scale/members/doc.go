@@ -1,14 +1,15 @@
-// Package members carries out on this host what the managers have agreed on for scale groups: it starts members unheard, keeps the programs
-// at their taps (package steer), counts the old flows that are left, announces who is heard, and shuts members down.
+// Package members applies the cluster's decisions about scale groups to this host. It starts members hidden, maintains
+// the BPF programs on their taps (package steer), counts their remaining old flows, announces the visible member, and
+// shuts members down. The visible member is the one that answers ARP for the group's addresses (core.ScaleGroup.Heard).
 //
-//	members.go  the members of this host, each looked after by one goroutine at a time
-//	duty.go     decisions: what this host has to do about a member, and what the managers hear of it
-//	care.go     carries them out
-//	straight.go what hosts tell each other and the switches, so that new flows come straight to their member
-//	handover.go the order of that
-//	ready.go    whether a copy answers, so that it can get flows
-//	measure.go  what members have to do
-//	standby.go  members that have their backup here: their flows are known here before they are
+//	members.go    the reconcile loop, which runs at most one goroutine per member
+//	duty.go       decides what to do for a member, and what to report to the managers
+//	reconcile.go  carries out those decisions
+//	switches.go   programs switches to send new flows directly to their member, and exchanges flows between hosts
+//	handover.go   the order of those steps when slots move
+//	ready.go      checks that a started member responds, before it receives flows
+//	measure.go    measures a member's flows and load
+//	standby.go    prepares the standby of a protected member, so that its flows are known before a failover
 //
-// The kernel keeps programs and tables when hamgr ends. A new process finds them at the taps.
+// The kernel keeps the programs and tables when the daemon exits, and a new daemon finds them on the taps.
 package members

@@ -10,19 +10,19 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// role is what this host has of a member.
+// role is this host's relation to a member.
 type role string
 
 const (
 	none    role = ""
-	runs    role = "runs"    // the guest itself
-	standby role = "standby" // its replica
+	active  role = "runs"    // the guest is on this host
+	standby role = "standby" // this host is the guest's backup host
 )
 
-// roleOf says what a host has of a member.
+// roleOf returns a host's role for a member.
 func roleOf(host string, s core.State, m core.ScaleMember) role {
 	if s.MemberNode(m) == host {
-		return runs
+		return active
 	}
 	if p, ok := s.Protections[m.Domain]; ok && p.UUID == m.UUID && p.Backup == host {
 		return standby
@@ -30,8 +30,8 @@ func roleOf(host string, s core.State, m core.ScaleMember) role {
 	return none
 }
 
-// split is what the taps of a member have to know.
-func split(g core.ScaleGroup, member int, r role) (s steer.Split) {
+// splitFor returns the flow distribution for a member's taps.
+func splitFor(g core.ScaleGroup, member int, r role) (s steer.Split) {
 	for i := range s.Owner {
 		s.Owner[i], s.Prev[i] = uint8(g.Slots[i]), uint8(g.Before[i])
 	}
@@ -41,25 +41,25 @@ func split(g core.ScaleGroup, member int, r role) (s steer.Split) {
 	return s
 }
 
-// informed says that a host knows the flows of all members, though its own is not heard: it was told of them for these slots, or its member was heard
-// until now.
+// informed returns the new value of steer.Split.Informed. A host knows the flows of all members if its own member was
+// visible until now, or if it was informed and the slots have not moved since.
 func informed(is, want steer.Split) bool {
 	return want.Hidden && !is.Hidden && !is.Asleep || is.Informed && is.Owner == want.Owner
 }
 
-// duty is what a host has to do about a member: what is true, in this order, until something fails.
+// duty lists the steps to take for a member. They run in the order of the fields, until one fails.
 type duty struct {
-	start    bool         // it is to run
-	stop     bool         // it is to shut itself down
-	learn    bool         // its tables get the flows of the others, whose next packets come to it
-	apply    bool         // its tables say what was agreed on
-	answer   bool         // it answers at all addresses of the member that is heard
-	announce bool         // the network hears that it has these addresses now
-	measure  bool         // its flows and its load are counted, and reportOf decides
-	tell     core.Command // the managers hear this; without a kind it is nothing
+	start    bool         // start the guest
+	stop     bool         // ask the guest to shut down
+	learn    bool         // import the other members' flows, whose next packets will arrive here
+	apply    bool         // write the flow distribution to its tables
+	answer   bool         // check that it responds at all addresses of the visible member
+	announce bool         // announce its addresses to the network
+	measure  bool         // measure its flows and load, and replace report with the result of reportOf
+	report   core.Command // propose this command, unless it is empty
 }
 
-// dutyOf decides by what was agreed on, and by whether the guest runs here.
+// dutyOf decides what to do for a member, from the group's state and whether the guest is running here.
 func dutyOf(g core.ScaleGroup, number int, running bool) duty {
 	m, wanted := g.Members[number], slices.Contains(g.Serve, number)
 	is := func(kind core.Kind, phase core.MemberPhase, what string) core.Command {
@@ -67,50 +67,55 @@ func dutyOf(g core.ScaleGroup, number int, running bool) duty {
 	}
 	switch {
 	case m.Phase == core.MemberStarting && running:
-		return duty{apply: true, answer: true, tell: is(core.ScaleStarted, core.MemberRuns, "runs")}
+		return duty{apply: true, answer: true, report: is(core.ScaleStarted, core.MemberRuns, "runs")}
 	case m.Phase == core.MemberStarting:
 		return duty{start: true}
 	case m.Phase == core.MemberStopping && running:
 		return duty{stop: true}
 	case m.Phase == core.MemberStopping, m.Phase == core.MemberOff && m.Missing && !running:
-		return duty{tell: is(core.ScaleStopped, core.MemberOff, "was shut down")}
+		return duty{report: is(core.ScaleStopped, core.MemberOff, "was shut down")}
 	case m.Phase == core.MemberOff && !running:
 		return duty{}
 	case m.Phase == core.MemberOff && wanted:
-		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStarting, "was started manually")}
+		return duty{apply: true, report: is(core.ScaleMemberIs, core.MemberStarting, "was started manually")}
 	case m.Phase == core.MemberOff && m.Missing && g.Replacing:
-		return duty{apply: true, tell: is(core.ScaleMemberIs, core.MemberStopping, "is still running, but its flows go to other members")}
-	case m.Phase == core.MemberOff: // nobody has ordered its end, and it stays, unheard
+		const cause = "is still running, but its flows go to other members"
+		return duty{apply: true, report: is(core.ScaleMemberIs, core.MemberStopping, cause)}
+	case m.Phase == core.MemberOff: // nobody has asked to stop it, so it keeps running, hidden
 		return duty{apply: true}
 	case !running:
-		return duty{tell: is(core.ScaleLost, core.MemberOff, "has stopped")}
+		return duty{report: is(core.ScaleLost, core.MemberOff, "has stopped")}
 	case g.Heard == number && !g.Announced:
-		return duty{learn: true, apply: true, announce: true, tell: is(core.ScaleAnnounced, "", "answers for the group's addresses")}
+		announced := is(core.ScaleAnnounced, "", "answers for the group's addresses")
+		return duty{learn: true, apply: true, announce: true, report: announced}
 	}
 	return duty{apply: true, measure: true}
 }
 
-// measured is what was found of a member that serves.
+// measured is the result of measuring a running member.
 type measured struct {
-	drained bool // it has had no old flow for some looks
-	idle    bool // it has done nothing with the new flows that it gets
-	load    core.MemberLoad
+	drained     bool // it has had no old flows for several rounds
+	notHandling bool // it has dropped all the new flows that it has recently received
+	load        core.MemberLoad
 }
 
-var loads = map[core.MemberLoad]string{core.MemberBusy: " is overloaded", core.MemberIdle: " is mostly idle", "": " has a normal load"}
+var loadCauses = map[core.MemberLoad]string{
+	core.MemberBusy: " is overloaded", core.MemberIdle: " is mostly idle", "": " has a normal load",
+}
 
-// reportOf is what the managers have to hear of that. Without a kind it is nothing.
+// reportOf returns the command that reports a measurement, or an empty one if there is nothing to report.
 func reportOf(g core.ScaleGroup, number int, found measured) core.Command {
-	m := g.Members[number]
+	m, step := g.Members[number], core.ScaleStep{Member: number}
 	switch {
 	case m.Draining && found.drained:
-		return command(g, core.ScaleDrained, "the last old flow of "+m.Domain+" has ended", core.ScaleStep{Member: number})
+		return command(g, core.ScaleDrained, "the last old flow of "+m.Domain+" has ended", step)
 	case m.Draining:
-	case found.idle: // others get them until it has booted
-		return command(g, core.ScaleMemberIs, m.Domain+" is not handling the new flows that it receives", core.ScaleStep{Member: number, Phase: core.MemberStarting})
+	case found.notHandling: // other members take its slots until it has finished booting
+		step.Phase = core.MemberStarting
+		return command(g, core.ScaleMemberIs, m.Domain+" is not handling the new flows that it receives", step)
 	case g.Most > 0 && found.load != m.Load:
-		g.Version = 0 // it holds in all
-		return command(g, core.ScaleBusy, m.Domain+loads[found.load], core.ScaleStep{Member: number, Load: found.load})
+		g.Version, step.Load = 0, found.load // a load is valid for any version of the group
+		return command(g, core.ScaleBusy, m.Domain+loadCauses[found.load], step)
 	}
 	return core.Command{}
 }
@@ -119,12 +124,13 @@ func command(g core.ScaleGroup, kind core.Kind, cause string, step core.ScaleSte
 	return core.Command{Kind: kind, Domain: g.Name, Generation: g.Version, Cause: cause, Scale: &step}
 }
 
-// guest describes a member to package steer.
-func guest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (steer.Guest, error) {
+// steerGuest describes a member for package steer.
+func steerGuest(g core.ScaleGroup, member int, host byte, nics []virt.NIC) (steer.Guest, error) {
 	m := g.Members[member]
 	out := steer.Guest{Member: member, ByClient: g.ClientSide != "", Host: host}
 	if len(nics) != len(m.MACs) {
-		return out, fmt.Errorf("%s has %d interfaces with a tap, and had %d when %s was created", m.Domain, len(nics), len(m.MACs), g.Name)
+		return out, fmt.Errorf("%s has %d interfaces with a tap, and had %d when %s was created",
+			m.Domain, len(nics), len(m.MACs), g.Name)
 	}
 	own, err := addresses(m.Own)
 	if err != nil {

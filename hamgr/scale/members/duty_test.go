@@ -38,13 +38,13 @@ func TestRoleOf(t *testing.T) {
 			}
 		}
 	}
-	check(map[string]role{"h1": runs})
+	check(map[string]role{"h1": active})
 	s.Protections = map[string]core.Protection{"fw1": {Order: core.Order{UUID: "1"}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}}
-	check(map[string]role{"h3": runs, "h2": standby})
+	check(map[string]role{"h3": active, "h2": standby})
 	s.Protections["fw1"] = core.Protection{Order: core.Order{UUID: "another"}, Owner: core.Owner{Primary: "h3", Backup: "h2"}}
-	check(map[string]role{"h1": runs})
+	check(map[string]role{"h1": active})
 	s = core.State{Ended: map[string]core.Ended{"fw1": {UUID: "1", Primary: "h3"}}}
-	check(map[string]role{"h3": runs})
+	check(map[string]role{"h3": active})
 }
 
 // TestDuty: a host starts, adopts, announces and shuts down what it is told, and reports what it was not.
@@ -81,8 +81,8 @@ func TestDuty(t *testing.T) {
 			c.change(&g)
 		}
 		got := dutyOf(g, 1, c.running)
-		said := got.tell
-		if got.tell = (core.Command{}); got != c.want || said.Kind != c.kind || c.kind != "" && (said.Scale.Phase != c.becomes || said.Scale.Member != 1 || said.Generation != g.Version) {
+		said := got.report
+		if got.report = (core.Command{}); got != c.want || said.Kind != c.kind || c.kind != "" && (said.Scale.Phase != c.becomes || said.Scale.Member != 1 || said.Generation != g.Version) {
 			t.Errorf("%s: %+v, and the managers hear %+v", c.what, got, said)
 		}
 	}
@@ -101,8 +101,8 @@ func TestReport(t *testing.T) {
 	}{
 		{"all is well", false, 2, measured{}, ""},
 		{"its old flows have ended", true, 2, measured{drained: true}, core.ScaleDrained},
-		{"it still has some", true, 2, measured{idle: true, load: core.MemberBusy}, ""},
-		{"it has not booted", false, 2, measured{idle: true, load: core.MemberIdle}, core.ScaleMemberIs},
+		{"it still has some", true, 2, measured{notHandling: true, load: core.MemberBusy}, ""},
+		{"it has not booted", false, 2, measured{notHandling: true, load: core.MemberIdle}, core.ScaleMemberIs},
 		{"it is overloaded", false, 2, measured{load: core.MemberBusy}, core.ScaleBusy},
 		{"and nobody asked", false, 0, measured{load: core.MemberBusy}, ""},
 	} {
@@ -118,12 +118,12 @@ func TestReport(t *testing.T) {
 // TestSplitAndGuest: the tables get what was agreed on.
 func TestSplitAndGuest(t *testing.T) {
 	g := group()
-	s := split(g, 1, runs)
-	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || split(g, 0, runs).Hidden || !split(g, 0, standby).Asleep {
+	s := splitFor(g, 1, active)
+	if !s.Hidden || s.Asleep || s.Owner[7] != 0 || s.Owner[8] != 1 || s.Prev[8] != 0 || splitFor(g, 0, active).Hidden || !splitFor(g, 0, standby).Asleep {
 		t.Errorf("%+v", s)
 	}
 	nics := []virt.NIC{{Tap: "vnet0", Bridge: "br0", Network: "lan"}, {Tap: "vnet1", Bridge: "br1", Network: "wan"}}
-	one, err := guest(g, 1, 3, nics)
+	one, err := steerGuest(g, 1, 3, nics)
 	if err != nil || one.Member != 1 || one.Host != 3 || len(one.NICs) != 2 || one.NICs[1].MAC.String() != "52:54:00:00:01:02" || one.NICs[1].Members[0].String() != "52:54:00:00:01:01" {
 		t.Errorf("%+v, %v", one, err)
 	}
@@ -131,14 +131,14 @@ func TestSplitAndGuest(t *testing.T) {
 		t.Errorf("%+v", one)
 	}
 	g.ClientSide = "lan"
-	if one, err = guest(g, 1, 3, nics); err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
+	if one, err = steerGuest(g, 1, 3, nics); err != nil || !one.ByClient || !one.NICs[0].Divided || one.NICs[1].Divided {
 		t.Errorf("a NAT: %+v, %v", one, err)
 	}
-	before := makeup(g)
-	if slices.Reverse(g.Members); makeup(g) == before {
+	before := groupFingerprint(g)
+	if slices.Reverse(g.Members); groupFingerprint(g) == before {
 		t.Error("the programs at the taps stay when members get other numbers")
 	}
-	if _, err := guest(g, 1, 3, nics[:1]); err == nil {
+	if _, err := steerGuest(g, 1, 3, nics[:1]); err == nil {
 		t.Error("one of its cards is missing")
 	}
 }

@@ -10,91 +10,102 @@ import (
 	"github.com/hamgr/hamgr/hamgr/switches"
 )
 
-// handover has switches send new flows straight to the members that serve them. It belongs to the host of the member that is heard, where
-// they come otherwise. Switches and taps disagree for a moment whenever slots move, and no member may take flows of others for new ones. So
-// there is an order:
+// handover programs the switches to send new flows directly to the members that own their slots. It runs on the host of
+// the visible member, which would otherwise receive all flows and forward them.
 //
-//	before slots move   the switches forget the group; this host hears which flows they have sent to others; its taps get the new slots
-//	afterwards          the others' hosts hear of the flows of all members; the switches get the new rules
+// Switches and taps briefly disagree whenever slots move, and no member may mistake another's flow for a new one. The
+// steps therefore have a fixed order:
 //
-// A switch that does not answer stops nothing: the taps correct what it does, and its rules end by themselves.
+//  1. The group's rules are removed from the switches.
+//  2. This host imports the flows that the switches have sent to other members.
+//  3. This host's taps get the new slots.
+//  4. The other members' hosts import the flows of all members.
+//  5. The new rules are installed in the switches.
+//
+// An unreachable switch blocks nothing. The taps forward what it misdirects, and its rules expire.
 type handover struct {
-	has      *switches.Rules // what the switches have; nil: nobody knows
-	since    time.Time       // they were asked last
-	trouble  error           // and this is why it was in vain
-	informed bool            // this host has heard of the others' flows since
+	installed   *switches.Rules // the rules in the switches; nil if unknown
+	lastRequest time.Time       // when the switches were last contacted
+	err         error           // why that attempt failed
+	informed    bool            // this host has imported the others' flows since the rules were removed
 }
 
-// around is what a handover works with.
-type around struct {
+// handoverEnv holds the inputs and actions of a handover.
+type handoverEnv struct {
 	switches switches.Switch
-	group    string                                      // as the switches know it
-	heard    int                                         // the member that is heard, which is here
-	others   []int                                       // those that get flows by the rules
-	inform   func(ctx context.Context, member int) error // a member's host hears of the flows of all others
-	follow   func(ctx context.Context) error             // the taps here go by what was agreed on
+	group    string                                      // the group's name in the switches
+	heard    int                                         // the visible member, which is on this host
+	others   []int                                       // the members that the rules send flows to
+	inform   func(ctx context.Context, member int) error // makes a member's host import the others' flows
+	follow   func(ctx context.Context) error             // applies the cluster state to this host's taps
 }
 
 const (
-	// forgetting is for how long packets may go by rules that a switch has no more. Open vSwitch looks through its cache twice a second.
-	forgetting = 500 * time.Millisecond
-	renewEvery = switches.Lifetime / 3
-	retryEvery = 10 * time.Second
+	// switchCacheDelay is how long a removed rule can still direct packets. Open vSwitch revalidates its cache twice a
+	// second.
+	switchCacheDelay = 500 * time.Millisecond
+	renewEvery       = switches.Lifetime / 3
+	retryEvery       = 10 * time.Second
 )
 
-// step does what can be done now towards these rules. It is called about once a second.
-func (h *handover) step(ctx context.Context, now time.Time, a around, want switches.Rules) error {
-	passed := now.Sub(h.since)
-	mayAsk := h.trouble == nil || passed >= retryEvery
-	if h.has == nil && mayAsk || h.has != nil && len(h.has.Rules) > 0 && !reflect.DeepEqual(*h.has, want) {
+// step takes the next steps towards installing the rules want. It is called about once a second.
+func (h *handover) step(ctx context.Context, now time.Time, a handoverEnv, want switches.Rules) error {
+	passed := now.Sub(h.lastRequest)
+	mayAsk := h.err == nil || passed >= retryEvery
+	unknown := h.installed == nil
+	outdated := !unknown && len(h.installed.Rules) > 0 && !reflect.DeepEqual(*h.installed, want)
+	if unknown && mayAsk || outdated {
 		h.informed = false
-		if h.replace(ctx, now, a, switches.Rules{}); h.trouble == nil {
+		h.replace(ctx, now, a, switches.Rules{})
+		if h.err == nil {
 			return nil
 		}
 	}
-	if h.has != nil && !h.informed && passed < forgetting {
+	if h.installed != nil && !h.informed && passed < switchCacheDelay {
 		return nil
 	}
 	var missed error
 	if !h.informed {
 		missed = a.inform(ctx, a.heard)
-		h.informed = missed == nil && h.has != nil // else the switches may go on with it
+		h.informed = missed == nil && h.installed != nil // unknown rules may still divert new flows
 	}
 	if err := a.follow(ctx); err != nil {
 		return err
 	}
 	switch {
-	case h.has == nil: // it is tried again
+	case h.installed == nil: // the removal is retried later
 	case len(want.Rules) == 0:
-		h.trouble = nil
-	case len(h.has.Rules) == 0 && mayAsk || passed >= renewEvery:
-		h.give(ctx, now, a, want)
+		h.err = nil
+	case len(h.installed.Rules) == 0 && mayAsk || passed >= renewEvery:
+		h.install(ctx, now, a, want)
 	}
-	if err := errors.Join(h.trouble, missed); err != nil {
+	if err := errors.Join(h.err, missed); err != nil {
 		return fmt.Errorf("new flows may take an indirect path: %w", err)
 	}
 	return nil
 }
 
-// give has the switches send flows by these rules for some time.
-func (h *handover) give(ctx context.Context, now time.Time, a around, want switches.Rules) {
-	h.since = now
-	if len(h.has.Rules) == 0 {
-		if h.trouble = a.switches.Check(ctx, want); h.trouble != nil {
+// install installs or renews the rules, once the hosts of all their members know the other members' flows.
+func (h *handover) install(ctx context.Context, now time.Time, a handoverEnv, want switches.Rules) {
+	h.lastRequest = now
+	if len(h.installed.Rules) == 0 {
+		h.err = a.switches.Check(ctx, want)
+		if h.err != nil {
 			return
 		}
 	}
 	for _, member := range a.others {
-		if h.trouble = a.inform(ctx, member); h.trouble != nil {
+		h.err = a.inform(ctx, member)
+		if h.err != nil {
 			return
 		}
 	}
 	h.replace(ctx, now, a, want)
 }
 
-func (h *handover) replace(ctx context.Context, now time.Time, a around, r switches.Rules) {
-	h.since, h.has = now, &r
-	if h.trouble = a.switches.Replace(ctx, a.group, r); h.trouble != nil {
-		h.has = nil
+func (h *handover) replace(ctx context.Context, now time.Time, a handoverEnv, r switches.Rules) {
+	h.lastRequest, h.installed, h.err = now, &r, a.switches.Replace(ctx, a.group, r)
+	if h.err != nil {
+		h.installed = nil
 	}
 }

@@ -158,7 +158,7 @@ func (n *network) Replace(_ context.Context, _ string, r switches.Rules) error {
 	if err := n.answer(); err != nil {
 		return err
 	}
-	n.former, n.rules, n.until = n.rules, r, n.now.Add(forgetting)
+	n.former, n.rules, n.until = n.rules, r, n.now.Add(switchCacheDelay)
 	n.talk()
 	return nil
 }
@@ -183,14 +183,14 @@ func (n *network) inform(_ context.Context, member int) error {
 	return nil
 }
 
-func (n *network) around() around {
+func (n *network) around() handoverEnv {
 	follow := func(context.Context) error {
 		n.talk()
 		n.apply(0)
 		n.talk()
 		return nil
 	}
-	return around{switches: n, group: "fw", others: []int{1, 2}, inform: n.inform, follow: follow}
+	return handoverEnv{switches: n, group: "fw", others: []int{1, 2}, inform: n.inform, follow: follow}
 }
 
 // decide lets the managers move slots: to other members when the last old flow of those has ended, and back at any time.

@@ -19,36 +19,38 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// silentMost is for how long a TCP connection can be silent and still be in use: Linux looks after 2 hours whether the other end is there.
-const silentMost = 2*time.Hour + 15*time.Minute
+// maxTCPIdle is how long a TCP connection can be idle and still be in use. Linux sends keepalives after two hours.
+const maxTCPIdle = 2*time.Hour + 15*time.Minute
 
 const (
-	// enoughLooks is more than one: a flow that changes its table is missed by a look.
-	enoughLooks = 2
-	// A copy that has got so many new flows and done nothing with any has not booted. The one that is heard may be flooded, and goes on.
-	enoughFlows = 10
-	newFlows    = 15 * time.Second
+	// drainedRounds is how many consecutive rounds must find no old flow. One is not enough, because a listing can miss
+	// a flow that moves between BPF maps.
+	drainedRounds = 2
+	// A hidden member that has dropped minRefusedFlows new flows within newFlowWindow, and handled none, has not
+	// finished booting. The visible member is exempt, because it may be the target of a flood.
+	minRefusedFlows = 10
+	newFlowWindow   = 15 * time.Second
 )
 
-// measure notes what a member has to do, and how many flows it has in slots of others.
-func (c *care) measure(x *member) (found measured, err error) {
+// measure updates a member's statistics, and evaluates its load and its remaining old flows.
+func (c *reconciler) measure(x *member) (found measured, err error) {
 	var s apiv1.ScaleStats
-	err = tables(c.info.NICs, func(t *steer.Tables) error {
+	err = withTables(c.info.NICs, func(t *steer.Tables) error {
 		if err := x.forget(t, c.g, c.number); err != nil {
 			return err
 		}
-		flows, err := t.Flows(silentMost)
+		flows, err := t.Flows(maxTCPIdle)
 		if err != nil {
 			return err
 		}
 		s = tally(flows, c.g, c.number)
-		s.Slots = c.g.Slots // apply has just had the tables say so
+		s.Slots = c.g.Slots // apply has just written them to the tables
 		if c.number != c.g.Heard && slices.Contains(c.g.Slots, c.number) {
-			taken, refused, err := t.Answers(newFlows)
+			taken, refused, err := t.Answers(newFlowWindow)
 			if err != nil {
 				return err
 			}
-			found.idle = taken == 0 && refused >= enoughFlows
+			found.notHandling = taken == 0 && refused >= minRefusedFlows
 		}
 		s.Delivered, s.SentOn, _, err = t.Packets()
 		return err
@@ -56,20 +58,21 @@ func (c *care) measure(x *member) (found measured, err error) {
 	if err != nil {
 		return found, err
 	}
-	s.CPU, s.Dropped = x.load.busy(c.info), dropped(c.info.NICs)
-	if x.drained++; s.Old > 0 || !c.one().Draining {
+	s.CPU, s.Dropped = x.load.cpuPercent(c.info), dropped(c.info.NICs)
+	x.drained++
+	if s.Old > 0 || !c.self().Draining {
 		x.drained = 0
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.load.note(s, x.stats.Dropped)
 	s.Problem, x.stats = x.stats.Problem, s
-	found.drained, found.load = x.drained >= enoughLooks, x.load.load(c.one().Load)
+	found.drained, found.load = x.drained >= drainedRounds, x.load.load(c.self().Load)
 	return found, nil
 }
 
-// tally tells a member's flows by who would get them today. What has no end in its protocol has ended when it was silent for as long as flows
-// are watched before a split.
+// tally counts a member's flows, and the old ones among them, whose slot now belongs to another member. A flow other
+// than TCP has no explicit end, so it counts as ended once it has been idle for the group's watch time.
 func tally(flows []steer.Known, g core.ScaleGroup, number int) (s apiv1.ScaleStats) {
 	for _, f := range flows {
 		if f.Proto != unix.IPPROTO_TCP && f.Idle > g.Watch {
@@ -84,12 +87,12 @@ func tally(flows []steer.Known, g core.ScaleGroup, number int) (s apiv1.ScaleSta
 	return s
 }
 
-// ScaleStats are those of the members here, by domain.
+// ScaleStats returns the statistics of the members on this host, by guest name.
 func (m *Members) ScaleStats() map[string]apiv1.ScaleStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := map[string]apiv1.ScaleStats{}
-	for _, x := range m.here {
+	for _, x := range m.byUUID {
 		if x.domain != "" {
 			all[x.domain] = x.stats
 		}
@@ -97,7 +100,7 @@ func (m *Members) ScaleStats() map[string]apiv1.ScaleStats {
 	return all
 }
 
-// hostNumber is another one for each host.
+// hostNumber returns a number that is unique to the host, for steer.Guest.Host.
 func hostNumber(name string, s core.State) byte {
 	return byte(slices.Index(slices.Sorted(maps.Keys(s.Nodes)), name))
 }
@@ -114,37 +117,38 @@ func addresses(texts []string) (out []netip.Addr, err error) {
 }
 
 const (
-	// A member is overloaded when its virtual CPUs are that busy, in percent, or its network card loses packets, for busyFor. It has little to do
-	// when they are idle for idleFor: with one member less, the others would still not be busy.
+	// A member is overloaded if, for busyFor, its CPU usage is at least busyAbove percent or its interfaces drop
+	// packets. It is idle if its CPU usage is at most idleBelow percent for idleFor, which is low enough that the other
+	// members would not be overloaded without it.
 	busyAbove, idleBelow = 90, 30
 	busyFor, idleFor     = 30 * time.Second, 5 * time.Minute
 )
 
-// loadMeter finds out what a guest has to do.
+// loadMeter tracks a guest's load.
 type loadMeter struct {
-	at   time.Time
-	used time.Duration
-	last int
+	at   time.Time     // the time of the previous sample
+	used time.Duration // QEMU's total CPU time at that sample
+	last int           // the latest CPU usage, in percent
 
-	found core.MemberLoad // at the last look
-	since time.Time       // when it was found first
+	found core.MemberLoad // the load at the latest sample
+	since time.Time       // since when it has been that
 }
 
-// ticks is how many units of a process's times a second has: USER_HZ, which is the same on all of Linux's architectures that KVM has.
-const ticks = 100
+// userHZ is the number of clock ticks per second in /proc/PID/stat. It is the same on all architectures with KVM.
+const userHZ = 100
 
-// busy is for how much of the time since the last look the guest's QEMU has used its CPUs, in percent of them all.
-func (l *loadMeter) busy(info virt.Info) int {
+// cpuPercent returns QEMU's CPU usage since the previous call, in percent of all the guest's vCPUs.
+func (l *loadMeter) cpuPercent(info virt.Info) int {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", info.PID))
 	if err != nil {
 		return 0
 	}
-	_, rest, _ := strings.Cut(string(text), ") ") // the name before may contain anything
+	_, rest, _ := strings.Cut(string(text), ") ") // skips the command name, which may contain spaces
 	var user, system int64
 	if f := strings.Fields(rest); len(f) > 12 {
 		_, _ = fmt.Sscan(f[11]+" "+f[12], &user, &system)
 	}
-	now, used := time.Now(), time.Duration(user+system)*time.Second/ticks
+	now, used := time.Now(), time.Duration(user+system)*time.Second/userHZ
 	if passed := now.Sub(l.at); !l.at.IsZero() && passed > 0 && used >= l.used {
 		l.last = int(100 * (used - l.used) / passed / time.Duration(max(1, guestxml.CPUs(info.Domain))))
 	}
@@ -152,7 +156,7 @@ func (l *loadMeter) busy(info virt.Info) int {
 	return l.last
 }
 
-// note keeps since when a member has been overloaded, or has had little to do.
+// note classifies a sample, and records since when the member has been in that class.
 func (l *loadMeter) note(s apiv1.ScaleStats, droppedBefore uint64) {
 	found := core.MemberLoad("")
 	switch {
@@ -166,19 +170,19 @@ func (l *loadMeter) note(s apiv1.ScaleStats, droppedBefore uint64) {
 	}
 }
 
-// load is what has held for long enough to be said.
-func (l *loadMeter) load(said core.MemberLoad) core.MemberLoad {
+// load returns the load to report. That is the reported one until another has lasted long enough.
+func (l *loadMeter) load(reported core.MemberLoad) core.MemberLoad {
 	lasts := time.Since(l.since)
 	switch {
 	case l.found == core.MemberBusy && lasts >= busyFor, l.found == core.MemberIdle && lasts >= idleFor:
 		return l.found
-	case l.found != said && lasts >= busyFor:
+	case l.found != reported && lasts >= busyFor:
 		return ""
 	}
-	return said
+	return reported
 }
 
-// dropped is how many packets a guest's network cards did not take in time.
+// dropped returns the number of packets that the guest's taps have dropped because it did not read them in time.
 func dropped(nics []virt.NIC) (n uint64) {
 	for _, nic := range nics {
 		if l, err := netlink.LinkByName(nic.Tap); err == nil && l.Attrs().Statistics != nil {

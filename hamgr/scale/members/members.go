@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	lookEvery = time.Second
-	// shutdownEvery is the time between two requests to shut down: some guests miss one while they boot.
-	shutdownEvery = 30 * time.Second
+	reconcileInterval = time.Second
+	// shutdownInterval is how often a shutdown request is repeated. Some guests miss one while they boot.
+	shutdownInterval = 30 * time.Second
 )
 
-// Guests are those of this host (virt.Host).
+// Guests is the access to this host's libvirt that the package needs.
 type Guests interface {
 	Running(ctx context.Context) ([]string, error)
 	Inspect(ctx context.Context, name string) (virt.Info, error)
@@ -29,50 +29,51 @@ type Guests interface {
 	AnnounceItself(ctx context.Context, name string) error
 }
 
-// Members are the guests of this host that are in scale groups.
+// Members manages the guests and standbys on this host that belong to scale groups.
 type Members struct {
 	node   *node.Node
-	guests Guests        // of this host
-	ready  chan struct{} // closed when these are known
+	guests Guests
+	ready  chan struct{} // closed when guests is set
 
-	splits sync.Mutex // held from reading what tables say until it is changed
+	splitMu sync.Mutex // makes reading and updating a steer.Split atomic
 
-	mu   sync.Mutex // guards what follows; never held while waiting
-	here map[string]*member
+	mu     sync.Mutex // guards byUUID; never held while waiting
+	byUUID map[string]*member
 }
 
-// member is what this process knows of one. Its goroutine, of which there is one at a time, uses the rest without a lock.
+// member is this process's state for one member.
 type member struct {
-	busy  bool  // its goroutine runs; under Members.mu, as are stats, deaf and slots
-	deaf  bool  // it was restored here, and the flows of the others are not known
-	slots []int // as they were then
-	stats apiv1.ScaleStats
+	// Members.mu guards these fields.
+	busy          bool  // its goroutine is running
+	needsFlows    bool  // it was restored here, and the other members' flows have not been imported yet
+	restoredSlots []int // the group's slots at that restore; nil once they have changed
+	stats         apiv1.ScaleStats
 
-	group   string
-	domain  string
-	fitted  string    // the makeup of the group that this process has fitted its taps for
-	asked   time.Time // to shut down
-	drained int       // looks in a row that found no old flow
-	load    loadMeter
-
-	handover   handover  // while it is heard
-	inSwitches string    // the name of its group there
-	stopping   time.Time // it was found to be shut down
-	forgotten  [core.ScaleMembersMost]bool
+	// The member's goroutine uses these fields without a lock.
+	group       string
+	domain      string
+	attachedFor string    // the groupFingerprint for which this process has attached the programs
+	shutdownAt  time.Time // when it was last asked to shut down
+	drained     int       // the number of consecutive rounds that found no old flow
+	load        loadMeter
+	handover    handover                    // used while it is the visible member
+	switchGroup string                      // its group's name in the switches
+	stopping    time.Time                   // when it was first seen in the phase MemberStopping
+	forgotten   [core.ScaleMembersMost]bool // by number, the members whose flows were deleted from its tables
 }
 
-// New has nothing until Begin.
+// New returns a Members. Call Begin before Run.
 func New(n *node.Node) *Members {
-	return &Members{node: n, ready: make(chan struct{}), here: map[string]*member{}}
+	return &Members{node: n, ready: make(chan struct{}), byUUID: map[string]*member{}}
 }
 
-// Begin is called once, before any guest is touched. Questions about members have waited for it.
+// Begin provides the access to libvirt. Call it once. Queries about members block until then.
 func (m *Members) Begin(g Guests) {
 	m.guests = g
 	close(m.ready)
 }
 
-// nics are the network cards of a guest that others ask about.
+// nics returns a guest's network interfaces, for a query from another host. It waits for Begin.
 func (m *Members) nics(ctx context.Context, name string) ([]virt.NIC, error) {
 	select {
 	case <-m.ready:
@@ -83,24 +84,25 @@ func (m *Members) nics(ctx context.Context, name string) ([]virt.NIC, error) {
 	}
 }
 
-// Run looks after the members of this host until ctx ends. They go on without it.
+// Run manages the members on this host until ctx ends. They keep running afterwards.
 func (m *Members) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	var once sync.Once
 	m.node.Follow(ctx, nil, func(s core.State) time.Duration {
 		once.Do(func() { work.Go(func() { m.sweep(ctx) }) })
-		m.look(ctx, s, &work)
-		return lookEvery
+		m.reconcileAll(ctx, s, &work)
+		return reconcileInterval
 	})
 }
 
-// look gives each member of this host a goroutine, unless the last one is still at work. So it does for guests that are in no group any more.
-func (m *Members) look(ctx context.Context, s core.State, work *sync.WaitGroup) {
+// reconcileAll starts a goroutine for each member on this host, unless its previous one is still running. It also
+// cleans up after guests that are no longer members here.
+func (m *Members) reconcileAll(ctx context.Context, s core.State, work *sync.WaitGroup) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	todo := map[*member]func() error{}
-	for uuid, x := range m.here {
+	for uuid, x := range m.byUUID {
 		todo[x] = func() error { return m.release(ctx, uuid, x) }
 	}
 	for _, g := range s.ScaleGroups {
@@ -109,16 +111,16 @@ func (m *Members) look(ctx context.Context, s core.State, work *sync.WaitGroup) 
 			if r == none {
 				continue
 			}
-			x := m.here[one.UUID]
+			x := m.byUUID[one.UUID]
 			if x == nil {
 				x = &member{}
-				m.here[one.UUID] = x
+				m.byUUID[one.UUID] = x
 			}
 			if !x.busy {
 				x.group, x.domain = g.Name, one.Domain
 			}
-			c := care{Members: m, s: s, g: g, number: number, role: r}
-			todo[x] = func() error { return c.withSwitches(ctx, x) }
+			c := reconciler{Members: m, s: s, g: g, number: number, role: r}
+			todo[x] = func() error { return c.reconcileWithSwitches(ctx, x) }
 		}
 	}
 	for x, do := range todo {
@@ -129,7 +131,7 @@ func (m *Members) look(ctx context.Context, s core.State, work *sync.WaitGroup) 
 	}
 }
 
-// done notes how a look at a member has ended.
+// done records the result of a member's goroutine, and logs a new problem.
 func (m *Members) done(x *member, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,15 +140,15 @@ func (m *Members) done(x *member, err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		problem = err.Error()
 	}
-	if problem != x.stats.Problem {
-		if x.stats.Problem = problem; err != nil && !errors.As(err, new(notReady)) {
-			m.node.Log.Warn("a member of a scale group needs attention", "group", x.group, "domain", x.domain, "err", err)
-		}
+	if problem != x.stats.Problem && err != nil && !errors.As(err, new(notReady)) {
+		m.node.Log.Warn("a member of a scale group needs attention", "group", x.group, "domain", x.domain, "err", err)
 	}
+	x.stats.Problem = problem
 }
 
-// makeup is what the programs at the taps have of a group. Another one may follow under the same name at once.
-func makeup(g core.ScaleGroup) string {
+// groupFingerprint summarizes the properties of a group that are built into the BPF programs. The name is not enough,
+// because a different group can replace it under the same name.
+func groupFingerprint(g core.ScaleGroup) string {
 	text := g.Name + " " + g.ClientSide
 	for _, m := range g.Members {
 		text += fmt.Sprint(" ", m.UUID, m.MACs, m.Own)
@@ -154,7 +156,7 @@ func makeup(g core.ScaleGroup) string {
 	return text
 }
 
-// release takes the programs off a guest that is in no group any more.
+// release removes the programs and switch rules of a guest that is no longer a member here.
 func (m *Members) release(ctx context.Context, uuid string, x *member) error {
 	m.forgetGroup(ctx, x)
 	info, err := m.guests.Inspect(ctx, x.domain)
@@ -166,12 +168,13 @@ func (m *Members) release(ctx context.Context, uuid string, x *member) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.here, uuid)
+	delete(m.byUUID, uuid)
 	return nil
 }
 
-// sweep looks once at what an earlier process has left at the taps of guests that are in no group any more. One that is heard and gets all flows needs
-// no programs. Another one would be heard without them beside the guest that serves: the managers may have lost their state.
+// sweep runs once, and checks for programs that an earlier daemon left on guests that are now in no group. It removes
+// them from a visible guest that receives all flows. It keeps them on any other, because the managers may have lost
+// their state, and that guest would then conflict with the active one's addresses.
 func (m *Members) sweep(ctx context.Context) {
 	names, err := m.guests.Running(ctx)
 	if err != nil {
@@ -181,7 +184,7 @@ func (m *Members) sweep(ctx context.Context) {
 	for _, name := range names {
 		info, err := m.guests.Inspect(ctx, name)
 		if err != nil {
-			continue // it has ended meanwhile, or is looked at when it is in a group
+			continue // it has stopped; if it is a member, reconcileAll handles it
 		}
 		if _, _, member := m.node.Cluster.State().MemberOf(info.UUID); member {
 			continue
@@ -194,14 +197,15 @@ func (m *Members) sweep(ctx context.Context) {
 			err = steer.Detach(node.Taps(info.NICs))
 		}
 		if err != nil || !alone {
-			m.node.Log.Warn("a guest has the BPF programs of an unknown scale group; shut it down and start it again, or recreate the group", "domain", name, "err", err)
+			m.node.Log.Warn("a guest has the BPF programs of an unknown scale group; shut it down and start it again, "+
+				"or recreate the group", "domain", name, "err", err)
 		}
 	}
 }
 
-// servesAlone says that the guest behind these cards is heard, and gets all flows.
+// servesAlone reports whether the guest with these interfaces is visible and receives all flows.
 func servesAlone(nics []virt.NIC) (alone bool, err error) {
-	err = tables(nics, func(t *steer.Tables) error {
+	err = withTables(nics, func(t *steer.Tables) error {
 		s, err := t.Split()
 		alone = !s.Hidden && !s.Asleep
 		for i := range s.Owner {

@@ -41,12 +41,12 @@ func TestShutDownTwice(t *testing.T) {
 	m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, agreeing{}))
 	m.guests = b
 	g := group()
-	x := &member{fitted: makeup(g)}
+	x := &member{attachedFor: groupFingerprint(g)}
 	look := func(state string, phase core.MemberPhase, want int) {
 		t.Helper()
 		b.info.State, g.Members[1].Phase = state, phase
-		c := care{Members: m, g: g, number: 1, role: runs}
-		if err := c.now(t.Context(), x); err != nil || b.pressed != want {
+		c := reconciler{Members: m, g: g, number: 1, role: active}
+		if err := c.reconcile(t.Context(), x); err != nil || b.pressed != want {
 			t.Errorf("%s, %s: asked %d times, want %d, %v", phase, state, b.pressed, want, err)
 		}
 	}
@@ -75,8 +75,8 @@ func TestRunsElsewhere(t *testing.T) {
 		g := group()
 		g.Members[1].Phase = core.MemberStarting
 		s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}, "h3": {Name: "h3"}}}
-		c := care{Members: m, s: s, g: g, number: 1, role: runs}
-		if err := c.now(t.Context(), &member{fitted: makeup(g)}); err != nil || b.started == moved {
+		c := reconciler{Members: m, s: s, g: g, number: 1, role: active}
+		if err := c.reconcile(t.Context(), &member{attachedFor: groupFingerprint(g)}); err != nil || b.started == moved {
 			t.Errorf("moved %v: started %v, %v", moved, b.started, err)
 		}
 	}

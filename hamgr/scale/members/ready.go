@@ -13,28 +13,31 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// probeAfter is when a guest that was started is asked by probes, too: until then it may probe for its own addresses.
+// probeAfter is how long after its start a guest may be sent ARP probes. Before that, it may be probing for its own
+// addresses; see steer.Ask.
 const probeAfter = time.Minute
 
-// quiet is for how long a network can be without a word of who serves there. Then it is taken to have no address there.
-const quiet = 5 * time.Minute
+// silentNetworkTimeout is how long to wait for the visible member to claim an address on a network. After that, it is
+// assumed to have none there.
+const silentNetworkTimeout = 5 * time.Minute
 
-// notReady says what a member lacks that was started and is to get flows.
+// notReady says why a starting member cannot receive flows yet. It is expected, and is not logged.
 type notReady struct{ string }
 
 func (n notReady) Error() string { return n.string }
 
-// answers returns nil once a copy answers for all addresses at which the member that is heard was seen: before, flows that it got would be lost.
-func (c *care) answers(ctx context.Context) error {
-	heard, one := c.g.Members[c.g.Heard], c.one()
+// checkReady returns nil once a hidden member responds at all shared addresses that the visible member has claimed.
+// Flows that it received before that would be lost. checkReady also asks the guest for the missing addresses.
+func (c *reconciler) checkReady(ctx context.Context) error {
+	heard, one := c.g.Members[c.g.Heard], c.self()
 	if c.number == c.g.Heard || heard.Phase == core.MemberOff {
 		return nil
 	}
-	all, err := c.at(heard).Addresses(ctx, heard.Domain)
+	all, err := c.hostOf(heard).Addresses(ctx, heard.Domain)
 	if err != nil {
 		return err
 	}
-	has, err := said(c.info.NICs)
+	has, err := claimedAddresses(c.info.NICs)
 	if err != nil {
 		return err
 	}
@@ -45,12 +48,12 @@ func (c *care) answers(ctx context.Context) error {
 			continue
 		}
 		var ask []netip.Addr
-		for _, a := range card(all, i) {
+		for _, a := range addressesOfNIC(all, i) {
 			if !slices.Contains(has[i], a) && !slices.Contains(heard.Own, a.String()) {
 				ask, missing = append(ask, a), append(missing, a.String())
 			}
 		}
-		if len(card(all, i)) == 0 && up < quiet {
+		if len(addressesOfNIC(all, i)) == 0 && up < silentNetworkTimeout {
 			return notReady{fmt.Sprintf("%s has not announced its addresses on %s yet", heard.Domain, n.Network)}
 		}
 		if err := steer.Ask(n.Tap, ask, up > probeAfter); err != nil {
@@ -63,17 +66,17 @@ func (c *care) answers(ctx context.Context) error {
 	return nil
 }
 
-// card is what a host has said of one; it may know of fewer.
-func card(all [][]netip.Addr, i int) []netip.Addr {
+// addressesOfNIC returns all[i], or nil if the host has reported fewer interfaces.
+func addressesOfNIC(all [][]netip.Addr, i int) []netip.Addr {
 	if i >= len(all) {
 		return nil
 	}
 	return all[i]
 }
 
-// said is what a guest has said that it has, by network card.
-func said(nics []virt.NIC) (has [][]netip.Addr, err error) {
-	err = tables(nics, func(t *steer.Tables) error {
+// claimedAddresses returns, by interface, the addresses that a guest has claimed in ARP or neighbour discovery.
+func claimedAddresses(nics []virt.NIC) (has [][]netip.Addr, err error) {
+	err = withTables(nics, func(t *steer.Tables) error {
 		all, err := t.Addresses()
 		for _, n := range nics {
 			has = append(has, all[n.Tap])
@@ -83,11 +86,11 @@ func said(nics []virt.NIC) (has [][]netip.Addr, err error) {
 	return has, err
 }
 
-// Addresses is what a member that runs here has said that it has, by network card.
+// Addresses returns, by interface, the addresses that a member on this host has claimed.
 func (m *Members) Addresses(ctx context.Context, name string) ([][]netip.Addr, error) {
 	nics, err := m.nics(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return said(nics)
+	return claimedAddresses(nics)
 }

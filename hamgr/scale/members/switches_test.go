@@ -28,7 +28,7 @@ func TestStraight(t *testing.T) {
 		g := group()
 		g.Members[0].Own = []string{"192.0.2.6"}
 		c.change(&g)
-		r, err := straight(g, nics, time.Now())
+		r, err := switchRules(g, nics, time.Now())
 		if err != nil || len(r.Rules) != c.want {
 			t.Errorf("%s: %+v, %v", what, r, err)
 		}
@@ -39,10 +39,10 @@ func TestStraight(t *testing.T) {
 			t.Errorf("%s: %+v", what, r)
 		}
 	}
-	if _, err := straight(group(), nics[:1], time.Now()); err == nil {
+	if _, err := switchRules(group(), nics[:1], time.Now()); err == nil {
 		t.Error("one of its cards is missing")
 	}
-	if got := others(group()); !slices.Equal(got, []int{1}) {
+	if got := hiddenOwners(group()); !slices.Equal(got, []int{1}) {
 		t.Errorf("%v get flows by a switch", got)
 	}
 }
@@ -65,21 +65,21 @@ func TestSilentSwitch(t *testing.T) {
 	n.dead = false
 	for range 13 {
 		n.now = n.now.Add(time.Second)
-		if err := h.step(t.Context(), n.now, n.around(), n.want()); n.now.Sub(h.since) == 0 && err != nil {
+		if err := h.step(t.Context(), n.now, n.around(), n.want()); n.now.Sub(h.lastRequest) == 0 && err != nil {
 			t.Error(err)
 		}
 	}
 	if len(n.rules.Rules) != 2 {
 		t.Errorf("it has %v", n.rules)
 	}
-	told := h.since
+	told := h.lastRequest
 	for range 25 {
 		n.now = n.now.Add(time.Second)
 		if err := h.step(t.Context(), n.now, n.around(), n.want()); err != nil {
 			t.Error(err)
 		}
 	}
-	if h.since.Equal(told) {
+	if h.lastRequest.Equal(told) {
 		t.Error("its rules are not renewed, and end")
 	}
 }

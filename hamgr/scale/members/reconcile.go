@@ -1,0 +1,232 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+// reconciler runs one round of work for one member, based on one version of the cluster state.
+type reconciler struct {
+	*Members
+	s      core.State
+	g      core.ScaleGroup
+	number int // the member's index in g
+	role   role
+	info   virt.Info // the local libvirt domain with the member's name
+}
+
+// self returns the member's entry in the group.
+func (c *reconciler) self() core.ScaleMember { return c.g.Members[c.number] }
+
+// hostOf returns the host that a member is on.
+func (c *reconciler) hostOf(m core.ScaleMember) hosts.Host {
+	return c.node.Host(c.s.Nodes[c.s.MemberNode(m)])
+}
+
+// reconcile inspects the member's guest or standby, and does what the cluster state requires.
+func (c *reconciler) reconcile(ctx context.Context, x *member) (err error) {
+	one := c.self()
+	c.info, err = c.guests.Inspect(ctx, one.Domain)
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		return err
+	}
+	there := err == nil && c.info.UUID == one.UUID
+	// Existing programs may belong to another group, or to another version of hamgr.
+	if there && c.info.PID != 0 && x.attachedFor != groupFingerprint(c.g) {
+		if err := c.attach(c.info); err != nil {
+			return err
+		}
+		x.attachedFor = groupFingerprint(c.g)
+	}
+	running := there && c.info.Running()
+	p, protected := c.s.Protections[one.Domain]
+	switch {
+	case c.role == standby && there:
+		return c.prepareStandby(ctx)
+	case c.role == standby: // the standby does not exist at the moment
+		return nil
+	case running:
+		if err := c.catchUpAfterRestore(ctx, x); err != nil {
+			return err
+		}
+	case protected && p.UUID == one.UUID: // it is being restored, or its protection is about to end
+		return nil
+	}
+	return c.perform(ctx, x, dutyOf(c.g, c.number, running))
+}
+
+// perform carries out a duty.
+func (c *reconciler) perform(ctx context.Context, x *member, d duty) (err error) {
+	if d.stop && time.Since(x.shutdownAt) < shutdownInterval {
+		return nil
+	}
+	x.shutdownAt = time.Time{}
+	switch {
+	case d.start:
+		return c.start(ctx)
+	case d.stop:
+		x.shutdownAt = time.Now()
+		return c.guests.Shutdown(ctx, c.self().Domain)
+	case d.learn:
+		c.importFlowsBestEffort(ctx)
+	}
+	if d.apply {
+		err = c.apply(ctx)
+	}
+	if err == nil && d.answer {
+		err = c.checkReady(ctx)
+	}
+	if err == nil && d.announce {
+		err = c.announce(ctx)
+	}
+	if err == nil && d.measure {
+		var found measured
+		found, err = c.measure(x)
+		d.report = reportOf(c.g, c.number, found)
+	}
+	if err != nil {
+		return err
+	}
+	return c.report(ctx, d.report)
+}
+
+// start starts the guest, unless it is running on another host. Two instances would write to the same disks.
+func (c *reconciler) start(ctx context.Context) error {
+	one, why := c.self(), ""
+	if host := c.runsElsewhere(ctx); host != "" {
+		why = fmt.Sprintf("%s is already running on %s, and was not started again", one.Domain, host)
+	} else if err := c.guests.StartPrepared(ctx, one.Domain, c.attach); err != nil {
+		why = fmt.Sprintf("%s could not be started: %v", one.Domain, err)
+	} else {
+		return nil // a later round reports it once it has booted
+	}
+	return c.report(ctx, command(c.g, core.ScaleLost, why, core.ScaleStep{Member: c.number, Phase: core.MemberOff}))
+}
+
+// askTimeout limits the query to each host, which may first have to test its QEMU. An unreachable host does not keep a
+// guest from starting.
+const askTimeout = 15 * time.Second
+
+// runsElsewhere returns another host that is running the member, or "". Someone may have migrated it there with virsh.
+func (c *reconciler) runsElsewhere(ctx context.Context) string {
+	for name, host := range c.s.Nodes {
+		if name == c.node.Name {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		d, err := c.node.Host(host).Domain(ctx, c.self().Domain, 0)
+		cancel()
+		if err == nil && d.UUID == c.self().UUID && (d.Running || d.State == "paused") { // paused holds its disks too
+			return name
+		}
+	}
+	return ""
+}
+
+// requestTimeout limits a request to the managers or to another host. The next round repeats it if necessary.
+const requestTimeout = 5 * time.Second
+
+// report proposes a command, unless it is empty. A rejection is not an error: the command was based on an old state,
+// and the next round decides again.
+func (c *reconciler) report(ctx context.Context, news core.Command) error {
+	if news.Kind == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	news.Time = time.Now()
+	if err := c.node.Tell(ctx, news); err != nil && !core.Refused(err) {
+		return err
+	}
+	return nil
+}
+
+// attach attaches the BPF programs to the member's taps.
+func (c *reconciler) attach(info virt.Info) error {
+	one, err := steerGuest(c.g, c.number, hostNumber(c.node.Name, c.s), info.NICs)
+	if err != nil {
+		return err
+	}
+	return steer.Attach(one, splitFor(c.effectiveGroup(), c.number, c.role))
+}
+
+// apply writes the group's flow distribution to the member's tables. It attaches the programs if they are missing, as
+// they are after a failover or a restart of the guest.
+//
+// The programs hide a visible guest when they see another member announce its addresses. That means that this host has
+// been cut off, so the guest stays hidden until the host has a lease again.
+func (c *reconciler) apply(ctx context.Context) error {
+	want, yielded := splitFor(c.effectiveGroup(), c.number, c.role), false
+	err := c.updateSplit(func(is steer.Split) steer.Split {
+		want.Informed = informed(is, want)
+		yielded = is.Hidden && !want.Hidden && !is.Asleep && c.g.Announced
+		if yielded && !c.node.Leased(c.s) {
+			want.Hidden = true
+		}
+		return want
+	})
+	if errors.Is(err, steer.ErrNone) {
+		return c.attach(c.info)
+	}
+	if err == nil && yielded && !want.Hidden {
+		return c.announce(ctx)
+	}
+	return err
+}
+
+// updateSplit atomically replaces the member's flow distribution with the result of to, if that differs.
+func (c *reconciler) updateSplit(to func(is steer.Split) steer.Split) error {
+	return withTables(c.info.NICs, func(t *steer.Tables) error {
+		c.splitMu.Lock()
+		defer c.splitMu.Unlock()
+		is, err := t.Split()
+		if err != nil {
+			return err
+		}
+		if want := to(is); want != is {
+			return t.Set(want)
+		}
+		return nil
+	})
+}
+
+// withTables opens a guest's tables and calls do. It returns steer.ErrNone if the guest has no programs.
+func withTables(nics []virt.NIC, do func(*steer.Tables) error) error {
+	t, err := steer.Open(node.Taps(nics))
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	return do(t)
+}
+
+// announce tells the guest's networks that the addresses which it has claimed now belong to its MACs.
+func (c *reconciler) announce(ctx context.Context) error {
+	has, err := claimedAddresses(c.info.NICs)
+	if err != nil {
+		return err
+	}
+	for i, n := range c.info.NICs {
+		mac, err := net.ParseMAC(n.MAC)
+		if err == nil {
+			err = steer.Announce(n.Tap, mac, has[i])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// The guest may have addresses that it has not claimed yet, because nobody has asked for them.
+	if err := c.guests.AnnounceItself(ctx, c.self().Domain); err != nil {
+		c.node.Log.Warn("could not ask a guest to announce itself", "domain", c.self().Domain, "err", err)
+	}
+	return nil
+}
