@@ -114,7 +114,7 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 # UNIT lists the packages whose short tests need no root, no test hosts and no browser, apart from NEEDS_ROOT.
 NEEDS_ROOT := ^TestConnContext$$
 UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/guestfile ./cmd/internal/member \
-	./detector/judge ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/apiv1 \
+	./detector/judge ./hamgr/agent/jobs ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/apiv1 \
 	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts/... \
 	./hamgr/identity ./hamgr/internal/history ./hamgr/probe ./hamgr/saved ./hamgr/scale ./hamgr/trace \
 	./internal/safetext ./internal/shell ./qmp ./storage/nbd ./storage/qcow2 ./storage/wire ./test/conditions
@@ -131,7 +131,7 @@ reference: ## regenerate docs/reference from the code
 # old files is shown and counts for nothing.
 RELEASED := 5c5411b5827c1df3de019bbddb950dca851924b4
 LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-PURE     := ./hamgr/core ./hamgr/agent/protocol ./detector/judge ./detector/lease ./storage/wire
+PURE     := ./hamgr/core ./hamgr/agent/jobs ./hamgr/agent/protocol ./detector/judge ./detector/lease ./storage/wire
 
 lint: deps ## lint code changed since the baseline release, and run the race detector
 	@new=--new-from-rev=$(RELEASED); \

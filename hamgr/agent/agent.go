@@ -15,9 +15,11 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/backup"
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -43,7 +45,8 @@ type Agent struct {
 
 	early atomic.Pointer[virt.Host] // see Connect
 
-	relocations sync.Map // *relocation by domain
+	rehearsals jobs.Registry[apiv1.Rehearsal]
+	moves      jobs.Registry[move]
 
 	lookingAtDisks atomic.Bool // a goroutine is in careForDisks
 	disksSeen      time.Time   // when that began last; of watchCopies
@@ -56,8 +59,6 @@ type Agent struct {
 	told     core.State // the one that has been acted on last
 	guests   map[string]*primary.Job
 	settling map[string]bool // copies that an earlier process has left are being looked at
-
-	rehearsal *rehearsal // the last one; nil: none
 }
 
 // New makes an Agent; Run starts it.
@@ -111,6 +112,8 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	moves.Close()
 	serving.Wait() // it may still restore a guest, which then has a job
 	a.work.Wait()
+	a.rehearsals.Close()
+	a.moves.Close()
 	for _, job := range a.jobs() {
 		<-job.Done()
 	}

@@ -3,95 +3,91 @@ package agent
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 const (
-	// A guest that continues answers at once. One that boots may check its file systems first.
-	continuesWithin, bootsWithin = 30 * time.Second, 5 * time.Minute
-	// rehearsalAnswer is how long a question waits for the end of a rehearsal.
-	rehearsalAnswer = 5 * time.Second
+	// resumeTimeout is the default time for a resumed guest to pass its probe.
+	resumeTimeout = 30 * time.Second
+	// bootTimeout is the default time for a booted guest, which may check its file systems first.
+	bootTimeout = 5 * time.Minute
+	// rehearsalWait is how long a request waits for the end of a rehearsal before it returns the progress.
+	rehearsalWait = 5 * time.Second
 )
 
-// rehearsal goes on when nobody asks how far it is. The last one of a host is kept.
-type rehearsal struct {
-	begun  apiv1.Rehearsal
-	done   chan struct{}
-	result apiv1.Rehearsal // valid once done is closed, as is err
-	err    error
-}
+type rehearsalJob = jobs.Job[apiv1.Rehearsal]
 
-// Rehearse begins a rehearsal of this host's replica of a guest, or says how far it is.
+// Rehearse starts a rehearsal of this host's replica of a guest, or follows the one with the ID in q. A host runs one
+// rehearsal at a time.
 func (a *Agent) Rehearse(ctx context.Context, name string, q apiv1.RehearsalRequest) (apiv1.Rehearsal, error) {
 	if err := a.up(ctx); err != nil {
 		return apiv1.Rehearsal{}, err
 	}
-	r, err := a.rehearsalOf(name, q)
+	job, err := a.findRehearsal(name, q)
 	if err != nil {
 		return apiv1.Rehearsal{}, err
 	}
-	select {
-	case <-r.done:
-		return r.result, hosts.Refused(r.err)
-	case <-time.After(rehearsalAnswer):
-		return r.begun, nil
-	case <-ctx.Done():
-		return r.begun, context.Cause(ctx)
+	r, finished, err := job.Wait(ctx, rehearsalWait)
+	r.ID, r.Done = job.ID, finished && err == nil
+	if !finished {
+		return r, context.Cause(ctx)
 	}
+	return r, hosts.Refused(err)
 }
 
-func (a *Agent) rehearsalOf(name string, q apiv1.RehearsalRequest) (*rehearsal, error) {
+// findRehearsal returns the job that a request refers to, and starts one if the request has no ID.
+func (a *Agent) findRehearsal(name string, q apiv1.RehearsalRequest) (*rehearsalJob, error) {
 	p := a.node.Cluster.State().Protections[name]
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	switch last := a.rehearsal; {
-	case q.ID != "" && last != nil && last.begun.ID == q.ID:
-		return last, nil
+	switch job := a.rehearsals.Get(name, q.ID); {
+	case job != nil:
+		return job, nil
 	case q.ID != "":
-		return nil, apiv1.Failure(apiv1.CodeConflict, "if it finished, hamgr events shows the result", "%s no longer has a record of this rehearsal of %s", a.node.Name, name)
-	case last != nil && !last.over():
-		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when that rehearsal has finished", "%s is rehearsing %s", a.node.Name, last.begun.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "if it finished, hamgr events shows the result",
+			"%s no longer has a record of this rehearsal of %s", a.node.Name, name)
 	case p.Phase != core.Protected || p.Backup != a.node.Name:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "try again in a moment", "%s has no complete replica of %s now", a.node.Name, name)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again in a moment",
+			"%s has no complete replica of %s now", a.node.Name, name)
 	}
-	r := &rehearsal{done: make(chan struct{}), begun: apiv1.Rehearsal{ID: rand.Text(), Domain: name, Node: a.node.Name, Boots: p.Mode == core.ModeRestart, Probe: p.Probe.URL}}
-	a.rehearsal = r
-	a.work.Go(func() { a.rehearse(r, p, time.Duration(q.TimeoutS)*time.Second) })
-	return r, nil
+	r := apiv1.Rehearsal{Domain: name, Node: a.node.Name, Boots: p.Mode == core.ModeRestart, Probe: p.Probe.URL}
+	job, err := a.rehearsals.Start(a.ctx, jobs.Spec{Guest: name, Key: a.node.Name}, r,
+		func(ctx context.Context, job *rehearsalJob) error {
+			return a.rehearse(ctx, job, p, time.Duration(q.TimeoutS)*time.Second)
+		})
+	if errors.Is(err, jobs.ErrRunning) {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when that rehearsal has finished",
+			"%s is rehearsing %s", a.node.Name, job.Guest)
+	}
+	return job, err
 }
 
-func (r *rehearsal) over() bool {
-	select {
-	case <-r.done:
-		return true
-	default:
-		return false
+// rehearse runs a rehearsal and reports the result to the cluster, which raises or clears an alarm. An error means
+// that the rehearsal showed nothing about the guest.
+func (a *Agent) rehearse(ctx context.Context, job *rehearsalJob, p core.Protection, timeout time.Duration) error {
+	r, defaultTimeout := job.State(), resumeTimeout
+	if r.Boots {
+		defaultTimeout = bootTimeout
 	}
-}
-
-// rehearse tells the cluster the result, which begins or ends an alarm.
-func (a *Agent) rehearse(r *rehearsal, p core.Protection, patience time.Duration) {
-	defer close(r.done)
-	r.result = r.begun
-	patience = cmp.Or(patience, map[bool]time.Duration{true: bootsWithin, false: continuesWithin}[r.begun.Boots])
-	if err := a.backups.Rehearse(a.ctx, p, patience, &r.result); err != nil {
-		r.err = fmt.Errorf("%s was not rehearsed: %w", p.Domain, err)
-		return
+	if err := a.backups.Rehearse(ctx, p, cmp.Or(timeout, defaultTimeout), &r); err != nil {
+		return fmt.Errorf("%s was not rehearsed: %w", p.Domain, err)
 	}
-	r.result.Done = true
-	c := core.Command{Kind: core.RehearsalPassed, Domain: p.Domain, Generation: p.Generation, Backup: a.node.Name, Cause: r.result.String()}
-	if r.result.Failed != "" {
-		c.Kind, c.Cause = core.RehearsalFailed, "it failed its rehearsal on "+a.node.Name+": "+r.result.Failed
+	job.Update(func(state *apiv1.Rehearsal) { *state = r })
+	c := core.Command{
+		Kind: core.RehearsalPassed, Domain: p.Domain, Generation: p.Generation, Backup: a.node.Name, Cause: r.String(),
 	}
-	ctx, cancel := context.WithTimeout(a.ctx, settleTimeout)
+	if r.Failed != "" {
+		c.Kind, c.Cause = core.RehearsalFailed, "it failed its rehearsal on "+a.node.Name+": "+r.Failed
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	if err := a.node.Tell(ctx, c); err != nil {
-		a.node.Log.Warn("could not report the result of a rehearsal to the cluster", "result", r.result.String(), "err", err)
+		a.node.Log.Warn("could not report the result of a rehearsal to the cluster", "result", r.String(), "err", err)
 	}
+	return nil
 }

@@ -2,46 +2,50 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
-	"sync"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// moveID identifies a move of a guest's disks.
-type moveID struct {
+// moveTarget describes what a move of a guest's disks is meant to do. It matches a request without an ID to its job.
+type moveTarget struct {
 	dir        string // the destination
 	protection uint64 // Ended.Index of the guest's last protection; a later one can put its disks back into disk_dir
 }
 
-// relocation is the move of one guest's disks out of disk_dir. It continues whether or not a client follows it.
-type relocation struct {
-	id moveID
-
-	mu    sync.Mutex // guards what follows
-	state apiv1.DiskMove
-	err   error
+// move is the state of a job that moves one guest's disks out of disk_dir.
+type move struct {
+	target moveTarget
+	disks  []apiv1.MovedDisk
+	// closed is set once the result has been returned or superseded. From then on only the job's ID finds it.
+	closed bool
 }
 
-func (r *relocation) change(f func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f()
-}
+type moveJob = jobs.Job[move]
 
-// MoveDisks starts moving the disks of an unprotected guest out of disk_dir, or returns the progress of that move. The
-// result of a move is returned once, and only to a request for the same directory.
+// MoveDisks starts moving the disks of an unprotected guest out of disk_dir, or returns the progress of the move with
+// the ID in q. A request without an ID follows a running move to the same directory, and receives its result once.
 func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequest) (m apiv1.DiskMove, err error) {
 	if err := a.up(ctx); err != nil {
 		return m, err
 	}
+	if job := a.moves.Get(name, q.ID); job != nil {
+		return a.moveResult(job)
+	}
+	if q.ID != "" {
+		advice := fmt.Sprintf("run hamgr disks %s --move %s again", shell.Arg(name), shell.Arg(q.Dir))
+		return m, apiv1.Failure(apiv1.CodeConflict, advice,
+			"%s no longer has a record of this move of the disks of %s", a.node.Name, name)
+	}
 	s := a.node.Cluster.State()
-	id := moveID{dir: filepath.Clean(q.Dir), protection: s.Ended[name].Index}
+	target := moveTarget{dir: filepath.Clean(q.Dir), protection: s.Ended[name].Index}
 	origins := s.Ended[name].Origins
 	p, protected := s.Protections[name]
 	if protected {
@@ -50,70 +54,80 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 	if !q.Plan {
 		if protected {
 			advice := fmt.Sprintf("run hamgr unprotect %s --disks %s", shell.Arg(name), shell.Arg(q.Dir))
-			return m, apiv1.Failure(apiv1.CodeConflict, advice, "cannot move the disks of %s while it is protected", name)
+			return m, apiv1.Failure(apiv1.CodeConflict, advice,
+				"cannot move the disks of %s while it is protected", name)
 		}
-		if m, found, err := a.followMove(name, id); found {
-			return m, err
+		if job := a.openMove(name, target); job != nil {
+			return a.followMove(job, target)
 		}
-		if err := a.awaitSettled(ctx, name, s.Index); err != nil { // its mirrors have ended then
+		if err := a.awaitSettled(ctx, name, s.Index); err != nil { // The protection's disk mirrors must have ended.
 			return m, err
 		}
 	}
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
 	m.Disks, err = image.PlanRelocation(ctx, a.node.Libvirt, name, q.Dir, origins)
-	if m.Done = len(m.Disks) == 0; err != nil || m.Done || q.Plan {
+	m.Done = len(m.Disks) == 0
+	if err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
 	}
-	r := &relocation{id: id, state: m}
-	r.state.Disks = slices.Clone(m.Disks)
-	if other, lost := a.relocations.LoadOrStore(name, r); !lost {
-		a.work.Go(func() { a.relocate(r, name, m.Disks) })
-	} else if other := other.(*relocation); other.id != id {
-		return apiv1.DiskMove{}, moveInProgress(name, other.id.dir)
+	job, err := a.moves.Start(a.ctx, jobs.Spec{Guest: name, Key: name}, move{target: target, disks: m.Disks}, a.relocate)
+	if errors.Is(err, jobs.ErrClosed) {
+		return apiv1.DiskMove{}, err
 	}
-	return m, nil
+	return a.followMove(job, target)
 }
 
-// followMove returns the state of the move with that id. It discards the result of any other move, and returns an error
-// while another move is in progress.
-func (a *Agent) followMove(name string, id moveID) (m apiv1.DiskMove, found bool, err error) {
-	value, exists := a.relocations.Load(name)
-	if !exists {
-		return m, false, nil
+// openMove returns a guest's running move, or a finished one for target whose result nobody has received. It closes
+// the finished moves for other targets, because the new move supersedes them.
+func (a *Agent) openMove(name string, target moveTarget) *moveJob {
+	for _, job := range a.moves.All() {
+		switch state, finished, _ := job.Result(); {
+		case job.Guest != name || state.closed:
+		case !finished || state.target == target:
+			return job
+		default:
+			job.Update(func(m *move) { m.closed = true })
+		}
 	}
-	r := value.(*relocation)
-	r.change(func() { m, m.Disks, err = r.state, slices.Clone(r.state.Disks), r.err })
-	over := m.Done || err != nil
-	if over {
-		a.relocations.CompareAndDelete(name, r)
-	}
-	switch {
-	case r.id == id:
-		return m, true, hosts.Refused(err)
-	case over:
-		return apiv1.DiskMove{}, false, nil
-	}
-	return apiv1.DiskMove{}, true, moveInProgress(name, r.id.dir)
+	return nil
 }
 
-func moveInProgress(name, dir string) error {
-	advice := fmt.Sprintf("run hamgr disks %s --move %s to wait for that move", shell.Arg(name), shell.Arg(dir))
-	return apiv1.Failure(apiv1.CodeConflict, advice, "the disks of %s are already being moved to %s", name, dir)
+// followMove answers a request without an ID. It refuses the request if the job has another target.
+func (a *Agent) followMove(job *moveJob, target moveTarget) (apiv1.DiskMove, error) {
+	if other := job.State().target; other != target {
+		advice := fmt.Sprintf("run hamgr disks %s --move %s to wait for that move",
+			shell.Arg(job.Guest), shell.Arg(other.dir))
+		return apiv1.DiskMove{}, apiv1.Failure(apiv1.CodeConflict, advice,
+			"the disks of %s are already being moved to %s", job.Guest, other.dir)
+	}
+	return a.moveResult(job)
 }
 
-func (a *Agent) relocate(r *relocation, name string, plan []apiv1.MovedDisk) {
-	for i, d := range plan {
-		err := image.Relocate(a.ctx, a.node.Libvirt, name, d, func(done, total uint64) {
-			r.change(func() { r.state.Disks[i].Copied, r.state.Disks[i].Total = done, total })
+// moveResult returns the progress or the result of a move, and closes the move if it has finished.
+func (a *Agent) moveResult(job *moveJob) (apiv1.DiskMove, error) {
+	state, finished, err := job.Result()
+	job.Update(func(m *move) { m.closed = m.closed || finished })
+	return apiv1.DiskMove{
+		ID: job.ID, Domain: job.Guest, Node: a.node.Name, Disks: state.disks, Done: finished && err == nil,
+	}, hosts.Refused(err)
+}
+
+// relocate moves the disks one after another, and stops at the first failure.
+func (a *Agent) relocate(ctx context.Context, job *moveJob) error {
+	for i, d := range job.State().disks {
+		err := image.Relocate(ctx, a.node.Libvirt, job.Guest, d, func(done, total uint64) {
+			job.Update(func(m *move) {
+				m.disks = slices.Clone(m.disks)
+				m.disks[i].Copied, m.disks[i].Total = done, total
+			})
 		})
-		if err == nil {
-			_, err = a.Disks(a.ctx, name, &apiv1.DisksRequest{}) // some versions of libvirt leave its definition as it was
+		if err == nil { // Some versions of libvirt leave the old path in the definition.
+			_, err = a.Disks(ctx, job.Guest, &apiv1.DisksRequest{})
 		}
 		if err != nil {
-			r.change(func() { r.err = fmt.Errorf("move disk %s of %s to %s: %w", d.Target, name, d.To, err) })
-			return
+			return fmt.Errorf("move disk %s of %s to %s: %w", d.Target, job.Guest, d.To, err)
 		}
-		image.RemoveRelocated(a.ctx, a.node.Libvirt, d)
+		image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	}
-	r.change(func() { r.state.Done = true })
+	return nil
 }

@@ -1,19 +1,21 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// TestMoveReportsOnlyItsOwnResult stores the earlier move directly, because libvirt's test driver has no block jobs.
+// TestMoveReportsOnlyItsOwnResult starts the earlier move directly, because libvirt's test driver has no block jobs.
 // The requested directory does not exist, so the error of a new move shows that one was planned.
 func TestMoveReportsOnlyItsOwnResult(t *testing.T) {
 	host, err := virt.Open(t.Context(), "test:///default")
@@ -24,28 +26,82 @@ func TestMoveReportsOnlyItsOwnResult(t *testing.T) {
 	const newMove = "0 disks, there is no directory"
 	failure := errors.New("the earlier move failed")
 	for name, c := range map[string]struct {
-		id   moveID
+		id   moveTarget
 		done bool
 		err  error
 		want string
 	}{
-		"same move, done":            {id: moveID{dir: dir}, done: true, want: "1 disks, <nil>"},
-		"same move, failed":          {id: moveID{dir: dir}, err: failure, want: failure.Error()},
-		"other directory, done":      {id: moveID{dir: "/A"}, done: true, want: newMove},
-		"other directory, failed":    {id: moveID{dir: "/A"}, err: failure, want: newMove},
-		"other directory, running":   {id: moveID{dir: "/A"}, want: "already being moved to /A"},
-		"before the last protection": {id: moveID{dir: dir, protection: 7}, done: true, want: newMove},
+		"same move, done":            {id: moveTarget{dir: dir}, done: true, want: "1 disks, <nil>"},
+		"same move, failed":          {id: moveTarget{dir: dir}, err: failure, want: failure.Error()},
+		"other directory, done":      {id: moveTarget{dir: "/A"}, done: true, want: newMove},
+		"other directory, failed":    {id: moveTarget{dir: "/A"}, err: failure, want: newMove},
+		"other directory, running":   {id: moveTarget{dir: "/A"}, want: "already being moved to /A"},
+		"before the last protection": {id: moveTarget{dir: dir, protection: 7}, done: true, want: newMove},
 	} {
-		config := node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-		a := New(node.New(config, noCluster{}))
-		a.node.Libvirt, a.ctx = host, t.Context()
-		close(a.ready)
-		state := apiv1.DiskMove{Domain: "test", Done: c.done, Disks: []apiv1.MovedDisk{{To: c.id.dir + "/vda.qcow2"}}}
-		a.relocations.Store("test", &relocation{id: c.id, state: state, err: c.err})
+		a := readyAgent(t, host)
+		startMove(t, a, c.id, c.done || c.err != nil, c.err)
 
 		m, err := a.MoveDisks(t.Context(), "test", apiv1.DiskMoveRequest{Dir: dir + "/"})
 		if got := fmt.Sprintf("%d disks, %v", len(m.Disks), err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func readyAgent(t *testing.T, host *virt.Host) *Agent {
+	config := node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+	a := New(node.New(config, noCluster{}))
+	a.node.Libvirt, a.ctx = host, t.Context()
+	close(a.ready)
+	return a
+}
+
+// startMove starts a move of the guest "test" that finishes with err, or runs until the test ends.
+func startMove(t *testing.T, a *Agent, target moveTarget, finishes bool, err error) *moveJob {
+	state := move{target: target, disks: []apiv1.MovedDisk{{To: target.dir + "/vda.qcow2"}}}
+	job, startErr := a.moves.Start(t.Context(), jobs.Spec{Guest: "test", Key: "test"}, state,
+		func(ctx context.Context, _ *moveJob) error {
+			if !finishes {
+				<-ctx.Done()
+			}
+			return err
+		})
+	check.Must(t, startErr)
+	if finishes {
+		<-job.Done()
+	}
+	return job
+}
+
+// TestAnIDReturnsOnlyItsOwnJob has a failed move followed by a successful one to the same directory.
+func TestAnIDReturnsOnlyItsOwnJob(t *testing.T) {
+	a, target := readyAgent(t, nil), moveTarget{dir: "/A"}
+	failed := startMove(t, a, target, true, errors.New("disk full"))
+	succeeded := startMove(t, a, target, true, nil)
+	rehearsal, err := a.rehearsals.Start(t.Context(), jobs.Spec{Guest: "test"}, apiv1.Rehearsal{},
+		func(context.Context, *rehearsalJob) error { return nil })
+	check.Must(t, err)
+
+	const unknown = "no longer has a record"
+	for _, c := range []struct{ kind, guest, id, want string }{
+		{"move", "test", failed.ID, "false, disk full"},
+		{"move", "test", succeeded.ID, "true, <nil>"},
+		{"move", "test", failed.ID, "false, disk full"}, // A second client follows the same move.
+		{"move", "other", succeeded.ID, unknown},
+		{"move", "test", rehearsal.ID, unknown},
+		{"rehearsal", "test", rehearsal.ID, "true, <nil>"},
+		{"rehearsal", "other", rehearsal.ID, unknown},
+	} {
+		var got string
+		if c.kind == "move" {
+			m, err := a.MoveDisks(t.Context(), c.guest, apiv1.DiskMoveRequest{ID: c.id, Dir: target.dir})
+			got = fmt.Sprintf("%t, %v", m.Done, err)
+		} else {
+			r, err := a.Rehearse(t.Context(), c.guest, apiv1.RehearsalRequest{ID: c.id})
+			got = fmt.Sprintf("%t, %v", r.Done, err)
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%s %s of %s: got %q, want %q", c.kind, c.id, c.guest, got, c.want)
 		}
 	}
 }

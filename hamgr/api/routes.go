@@ -78,7 +78,7 @@ func (s *Server) routes() []route {
 		{"GET /v1/state", onlyHosts, s.decided(maxRequest, s.unsealingState(s.lead(true, s.saveState))), "object: Export the cluster state. The response contains secrets."},
 		{"POST /v1/state/restore", onlyHosts, s.decided(maxState, s.sealingState(s.lead(false, taking(s.restoreState)))), "RestoreRequest -> RestoreResult: Restore an exported cluster state."},
 
-		{"POST /v1/guests/{domain}/disk-move", onlyHosts, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request until the move is done."},
+		{"POST /v1/guests/{domain}/disk-move", onlyHosts, s.afterCatchUp(taking(s.moveDisks)), "DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request with the ID of the response until the move is done."},
 		{"POST /v1/guests/{domain}/snapshots", onlyHosts, s.afterCatchUp(taking(s.snapshot)), "SnapshotRequest -> Snapshot: Take a snapshot of a guest's replica. It contains secrets, and expires when it is no longer read. ?here: Look only on this host."},
 		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(taking(s.reportBackup)), "BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
 		{"POST /v1/snapshots/{id}", onlyHosts, answer(taking(s.readSnapshot)), "SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds the snapshot."},

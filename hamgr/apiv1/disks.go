@@ -90,12 +90,14 @@ func (g GuestDisks) Advice() string {
 
 // DiskMoveRequest has the disks of a guest that runs from hamgr's disk_dir moved to another directory of its host.
 type DiskMoveRequest struct {
+	ID   string `json:"id,omitempty"` // from an earlier response, to follow that move
 	Dir  string `json:"dir"`
 	Plan bool   `json:"plan,omitempty"` // only say where they would go
 }
 
 // DiskMove is how far that is.
 type DiskMove struct {
+	ID     string      `json:"id,omitempty"` // empty for a plan, if nothing needs to move, and from older hosts
 	Domain string      `json:"domain"`
 	Node   string      `json:"node"`
 	Disks  []MovedDisk `json:"disks"`

@@ -111,6 +111,7 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (apiv1.DiskMove,
 	if err != nil || m.Done {
 		return m, err
 	}
+	q.ID = m.ID
 	bar := a.Progress(guest + ": moving its disks to " + dir)
 	defer bar.End()
 	for last, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {

@@ -31,6 +31,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -62,11 +63,12 @@ type Backups struct {
 	stories *stories
 	work    sync.WaitGroup // restores, and ends of standbys
 
-	mu        sync.Mutex // guards all, starting and snapshots; never held while waiting
-	all       map[string]*standby
-	starting  map[string]*start    // standbys that are being started
-	snapshots map[string]*snapshot // by ID
-	views     map[string]*snapshot // of verifications
+	mu       sync.Mutex // guards all and starting; never held while waiting
+	all      map[string]*standby
+	starting map[string]*start // standbys that are being started
+
+	snapshots jobs.Registry[*snapshot]
+	views     jobs.Registry[*snapshot] // of verifications
 
 	trial chan struct{} // one slot, taken by Try
 
@@ -81,7 +83,7 @@ type Backups struct {
 
 // New makes an empty set.
 func New(n *node.Node, o Owner) *Backups {
-	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, snapshots: map[string]*snapshot{}, trial: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
+	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
 }
 
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -26,7 +26,6 @@ const maxSnapshots = 16
 type snapshot struct {
 	*storage.Snapshot
 	hello wire.Hello
-	lease *time.Timer
 	own   *storage.Disks // of a guest that is off, which has no standby; else nil
 	view  *storage.View  // replaces Snapshot for a verification
 
@@ -37,7 +36,7 @@ type snapshot struct {
 // Snapshot begins one of the replica that this host has of a guest in the present generation of p.
 func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	s := &snapshot{under: map[int]*image.Reader{}}
-	out := apiv1.Snapshot{ID: rand.Text(), Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent}
+	out := apiv1.Snapshot{Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent}
 	b.dirs.Lock() // no session takes the disks of a guest that is off before endSnapshots can see this one
 	defer b.dirs.Unlock()
 	disks, err := b.disksOf(p, s)
@@ -45,7 +44,7 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 		s.Snapshot, err = disks.Snapshot()
 	}
 	if err == nil {
-		err = b.addSnapshot(out.ID, s)
+		out.ID, err = b.addSnapshot(s)
 	}
 	if err != nil {
 		s.close()
@@ -81,30 +80,35 @@ func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks,
 	return s.own, err
 }
 
-func (b *Backups) addSnapshot(id string, s *snapshot) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.snapshots) >= maxSnapshots {
-		return fmt.Errorf("%d backups are already reading from %s", maxSnapshots, b.node.Name)
+// anyGuest is the guest of every snapshot's job, because a request to read a snapshot has only its ID.
+const anyGuest = ""
+
+// addSnapshot starts the job that keeps s open, and returns its ID. The caller holds b.dirs.
+func (b *Backups) addSnapshot(s *snapshot) (id string, err error) {
+	if len(b.snapshots.Running()) >= maxSnapshots {
+		return "", fmt.Errorf("%d backups are already reading from %s", maxSnapshots, b.node.Name)
 	}
-	b.snapshots[id] = s
-	s.lease = time.AfterFunc(apiv1.SnapshotLease, func() { b.endSnapshots(func(other *snapshot) bool { return other == s }) })
+	spec := jobs.Spec{Guest: anyGuest, Lease: apiv1.SnapshotLease}
+	job, err := b.snapshots.Start(context.Background(), spec, s, keepOpen)
+	if err != nil {
+		return "", err
+	}
+	return job.ID, nil
+}
+
+// keepOpen is the job of a snapshot. It closes the snapshot when the job is stopped or its lease expires.
+func keepOpen(ctx context.Context, job *jobs.Job[*snapshot]) error {
+	<-ctx.Done()
+	job.State().close()
 	return nil
 }
 
-// endSnapshots returns when nothing more can be read from them.
-func (b *Backups) endSnapshots(which func(*snapshot) bool) {
-	var ended []*snapshot
-	b.mu.Lock()
-	for id, s := range b.snapshots {
-		if which(s) {
-			delete(b.snapshots, id)
-			ended = append(ended, s)
+// endSnapshots ends the snapshots that match, and returns when nothing more can be read from them.
+func (b *Backups) endSnapshots(match func(*snapshot) bool) {
+	for _, job := range b.snapshots.Running() {
+		if match(job.State()) {
+			job.Stop()
 		}
-	}
-	b.mu.Unlock()
-	for _, s := range ended {
-		s.close()
 	}
 }
 
@@ -114,9 +118,6 @@ func (b *Backups) endSnapshotsOf(name string) {
 }
 
 func (s *snapshot) close() {
-	if s.lease != nil {
-		s.lease.Stop()
-	}
 	if s.Snapshot != nil {
 		s.Close()
 	}
@@ -138,19 +139,19 @@ func (s *snapshot) close() {
 
 // ReadSnapshot returns blocks or their checksums, one after another.
 func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
-	b.mu.Lock()
-	s := b.snapshots[id]
-	b.mu.Unlock()
-	switch {
-	case s == nil:
+	job := b.snapshots.Get(anyGuest, id)
+	if job == nil {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v", b.node.Name, apiv1.SnapshotLease)
+	}
+	s := job.State()
+	switch {
 	case len(q.Blocks) > apiv1.MaxBlocks || q.Sums > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a read is limited to one disk, %d blocks and %d checksums", apiv1.MaxBlocks, apiv1.MaxSums)
 	case q.End:
-		b.endSnapshots(func(other *snapshot) bool { return other == s })
+		job.Stop()
 		return nil, nil
 	}
-	s.lease.Reset(apiv1.SnapshotLease)
+	job.Renew()
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)

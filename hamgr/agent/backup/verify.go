@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
@@ -14,27 +14,27 @@ import (
 // Checksums returns checksums of this host's replica of a guest, read from the device, for the guest's host to compare.
 // The error has the code CodeConflict while the replica is not ready for that yet.
 func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
-	id := fmt.Sprintf("verify/%s/%d", name, q.Generation)
-	b.mu.Lock()
-	s := b.views[id]
-	b.mu.Unlock()
-	if q.End {
-		b.endView(id)
+	key := fmt.Sprintf("%s/%d", name, q.Generation)
+	job := b.views.WithKey(key)
+	switch {
+	case q.End && job != nil:
+		job.Stop()
 		return nil, nil
-	}
-	if q.Damaged {
+	case q.End:
+		return nil, nil
+	case q.Damaged:
 		return nil, b.failReplica(name, q.Generation)
-	}
-	if s == nil {
+	case job == nil:
 		var err error
-		if s, err = b.openView(id, name, q.Generation); err != nil {
+		if job, err = b.openView(key, name, q.Generation); err != nil {
 			return nil, err
 		}
 	}
+	s := job.State()
 	if q.Count > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks) {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "ask for at most %d checksums of an existing disk", apiv1.MaxSums)
 	}
-	s.lease.Reset(apiv1.SnapshotLease)
+	job.Renew()
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	under, err := s.backing(ctx, b.node.Libvirt, q.Disk)
@@ -70,7 +70,7 @@ func (b *Backups) failReplica(name string, generation uint64) error {
 }
 
 // openView opens the files of a verification. They are closed when it ends, or when it has not read for a while.
-func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error) {
+func (b *Backups) openView(key, name string, generation uint64) (*jobs.Job[*snapshot], error) {
 	standby, err := b.replicaIn(name, generation)
 	if err != nil {
 		return nil, err
@@ -82,27 +82,12 @@ func (b *Backups) openView(id, name string, generation uint64) (*snapshot, error
 	if err != nil {
 		return nil, fmt.Errorf("open the replica of %s: %w", name, err)
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if other := b.views[id]; other != nil {
-		view.Close()
-		return other, nil
-	}
 	s := &snapshot{hello: standby.hello, view: view, under: map[int]*image.Reader{}}
-	s.lease = time.AfterFunc(apiv1.SnapshotLease, func() { b.endView(id) })
-	if b.views == nil {
-		b.views = map[string]*snapshot{}
+	spec := jobs.Spec{Guest: name, Key: key, Lease: apiv1.SnapshotLease}
+	job, err := b.views.Start(context.Background(), spec, s, keepOpen)
+	if errors.Is(err, jobs.ErrRunning) { // A concurrent request has opened the files.
+		view.Close()
+		return job, nil
 	}
-	b.views[id] = s
-	return s, nil
-}
-
-func (b *Backups) endView(id string) {
-	b.mu.Lock()
-	s := b.views[id]
-	delete(b.views, id)
-	b.mu.Unlock()
-	if s != nil {
-		s.close()
-	}
+	return job, err
 }

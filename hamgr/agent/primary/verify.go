@@ -3,13 +3,13 @@ package primary
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -39,90 +39,77 @@ var (
 type verifier struct {
 	*guest
 	disks *disks
-	work  sync.WaitGroup
-
-	mu     sync.Mutex // guards what follows, and the progress of last
-	last   *verification
-	closed bool
+	runs  jobs.Registry[apiv1.Verification]
 }
 
 // verification is one run. It continues when nobody asks for its progress.
 type verification struct {
-	order    core.Protection
-	session  *session
-	queue    *diskQueue
-	rate     uint64 // bytes per second
-	stop     context.CancelCauseFunc
-	done     chan struct{}
-	progress apiv1.Verification
+	*verifyJob
+	order   core.Protection
+	session *session
+	queue   *diskQueue
+	rate    uint64 // bytes per second
 }
+
+type verifyJob = jobs.Job[apiv1.Verification]
 
 // Verify starts, follows or stops a verification of the guest's replica. Any goroutine may call it.
 func (j *Job) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verification, error) {
-	run, err := j.verifier.find(q)
+	job, err := j.verifier.find(q)
 	if err != nil {
 		return apiv1.Verification{}, err
 	}
 	if q.Stop {
-		run.stop(errVerifyStopped)
+		job.Cancel(errVerifyStopped)
 	}
-	select {
-	case <-run.done:
-	case <-time.After(verifyAnswerAfter):
-	case <-ctx.Done():
-	}
-	return j.verifier.update(run, func(*apiv1.Verification) {}), nil
+	progress, finished, _ := job.Wait(ctx, verifyAnswerAfter) // A failure is in progress.Incomplete.
+	progress.ID, progress.Done = job.ID, finished
+	return progress, nil
 }
 
 // find returns the run that a request refers to, and starts it if necessary.
-func (v *verifier) find(q apiv1.VerifyRequest) (*verification, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	switch {
-	case q.ID != "" && v.last != nil && v.last.progress.ID == q.ID:
-		return v.last, nil
+func (v *verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
+	switch job, running := v.runs.Get(v.domain, q.ID), v.runs.WithKey(v.domain); {
+	case job != nil:
+		return job, nil
 	case q.ID != "":
 		return nil, apiv1.Failure(apiv1.CodeConflict, "hamgr status shows the last result",
 			"the verification of %s on %s was interrupted", v.domain, v.node.Name)
-	case v.last != nil && !v.last.progress.Done:
-		return v.last, nil
+	case running != nil:
+		return running, nil
 	case q.Stop:
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "no verification of %s is running", v.domain)
 	}
-	return v.startLocked(cmp.Or(q.MiBPerSecond<<20, v.node.VerifyRate))
+	return v.start(cmp.Or(q.MiBPerSecond<<20, v.node.VerifyRate))
 }
 
-func (v *verifier) startLocked(rate uint64) (*verification, error) {
+// start starts a run, or returns the one that a concurrent request has started.
+func (v *verifier) start(rate uint64) (*verifyJob, error) {
+	notReady := apiv1.Failure(apiv1.CodeConflict, "try again when it is protected",
+		"%s has no complete replica of its disks now, or is being moved", v.domain)
 	o, queue := v.Order(), v.disks.serving.Load()
-	ready := o != nil && o.Phase == core.Protected && !o.Moving
-	if !ready || queue == nil || v.closed {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it is protected",
-			"%s has no complete replica of its disks now, or is being moved", v.domain)
+	if o == nil || o.Phase != core.Protected || o.Moving || queue == nil {
+		return nil, notReady
 	}
-	run := &verification{order: *o, session: queue.session, queue: queue, rate: rate, done: make(chan struct{})}
-	run.progress = apiv1.Verification{ID: rand.Text(), Domain: v.domain, Node: v.node.Name}
-	run.progress.Backup = o.Backup
-	for i := range mirrored(run.session.volumes, 0) {
-		run.progress.Total += run.session.volumes[i].Size
+	progress := apiv1.Verification{Domain: v.domain, Node: v.node.Name}
+	progress.Backup = o.Backup
+	for i := range mirrored(queue.session.volumes, 0) {
+		progress.Total += queue.session.volumes[i].Size
 	}
-	ctx, stop := context.WithCancelCause(v.lifetime)
-	run.stop, v.last = stop, run
-	v.work.Go(func() { v.interrupt(ctx, run) })
-	v.work.Go(func() { v.run(ctx, run) })
-	return run, nil
-}
-
-// update changes the progress of a run and returns a copy.
-func (v *verifier) update(run *verification, change func(*apiv1.Verification)) apiv1.Verification {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	change(&run.progress)
-	return run.progress
+	job, err := v.runs.Start(v.lifetime, jobs.Spec{Guest: v.domain, Key: v.domain}, progress,
+		func(ctx context.Context, job *verifyJob) error {
+			v.run(ctx, &verification{job, *o, queue.session, queue, rate})
+			return nil
+		})
+	if errors.Is(err, jobs.ErrClosed) {
+		return nil, notReady
+	}
+	return job, nil
 }
 
 // interrupt stops a run as soon as its session ends or the guest is to move, because both need QEMU's block layer.
 func (v *verifier) interrupt(ctx context.Context, run *verification) {
-	defer run.stop(errVerifyInterrupted)
+	defer run.Cancel(errVerifyInterrupted)
 	for {
 		o, changed := v.current()
 		if o == nil || o.Moving || o.Generation != run.order.Generation {
@@ -139,17 +126,19 @@ func (v *verifier) interrupt(ctx context.Context, run *verification) {
 }
 
 func (v *verifier) run(ctx context.Context, run *verification) {
-	defer close(run.done)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { v.interrupt(ctx, run) })
 	v.log.Info("verifying the replica", "backup", run.order.Backup)
 	err := v.compare(ctx, run)
 	if err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
-	run.stop(nil)
+	run.Cancel(nil)
 	if errors.Is(err, verify.ErrNotRepaired) {
 		v.failReplica(run)
 	}
-	result := v.update(run, func(p *apiv1.Verification) {
+	result := run.Update(func(p *apiv1.Verification) {
 		p.Time = time.Now()
 		if err != nil {
 			p.Incomplete = err.Error()
@@ -157,13 +146,12 @@ func (v *verifier) run(ctx context.Context, run *verification) {
 	})
 	v.log.Info("verification ended", "result", result.String())
 	v.report(run, result.Verification)
-	v.update(run, func(p *apiv1.Verification) { p.Done = true })
 }
 
 // compare has QEMU export the guest's disks, and compares one after another.
 func (v *verifier) compare(ctx context.Context, run *verification) error {
 	defer v.closeReplica(run)
-	stall := time.AfterFunc(verifyStepTimeout, func() { run.stop(errVerifyStalled) })
+	stall := time.AfterFunc(verifyStepTimeout, func() { run.Cancel(errVerifyStalled) })
 	defer stall.Stop()
 	v.disks.exporting.Lock()
 	defer v.disks.exporting.Unlock()
@@ -187,7 +175,7 @@ func (v *verifier) compare(ctx context.Context, run *verification) error {
 		}
 		for i, disk := range disks {
 			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, volumes[i].Target))
-			v.update(run, func(p *apiv1.Verification) { p.Repaired += repaired })
+			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })
 			if err != nil {
 				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)
 			}
@@ -202,7 +190,7 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 	stepBegan := time.Now()
 	return verify.Observer{
 		Compared: func(bytes, used uint64) error {
-			v.update(run, func(p *apiv1.Verification) { p.Bytes += bytes })
+			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
 			cost := used + (bytes-used)/emptyDiscount
 			err := node.Sleep(ctx, time.Duration(cost)*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
 			stepBegan = time.Now()
@@ -211,7 +199,7 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 		Mismatched: func(blocks []uint64) error {
 			v.log.Warn("the replica differs from the guest's disk", "backup", run.order.Backup, "disk", target,
 				"first_offset", blocks[0]*verify.BlockSize, "blocks", len(blocks))
-			now := v.update(run, func(p *apiv1.Verification) { p.Mismatched += len(blocks) })
+			now := run.Update(func(p *apiv1.Verification) { p.Mismatched += len(blocks) })
 			if now.Mismatched == len(blocks) {
 				now.Time, now.Incomplete = time.Now(), "it has not finished yet"
 				v.report(run, now.Verification)
@@ -272,12 +260,9 @@ func (v *verifier) schedule(ctx context.Context) {
 			continue
 		}
 		if run, err := v.find(apiv1.VerifyRequest{}); err == nil {
-			<-run.done // Each step of a run has a time limit, and the run ends with ctx.
+			<-run.Done() // Each step of a run has a time limit, and the run ends with ctx.
 		}
 		v.node.Verifying.Unlock()
 	}
-	v.mu.Lock()
-	v.closed = true
-	v.mu.Unlock()
-	v.work.Wait()
+	v.runs.Close()
 }
