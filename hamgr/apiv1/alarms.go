@@ -2,16 +2,16 @@ package apiv1
 
 import "time"
 
-// Alarm is one that has begun and is not over.
+// Alarm is an active alarm.
 type Alarm struct {
 	ID       string    `json:"id"`
 	Type     string    `json:"type"`
-	Severity string    `json:"severity"` // X.733's
+	Severity string    `json:"severity"` // as defined in ITU-T X.733
 	Since    time.Time `json:"since"`
 	Host     string    `json:"host,omitempty"`
-	Guest    string    `json:"guest,omitempty"` // or scale group
+	Guest    string    `json:"guest,omitempty"` // the guest or the scale group
 	Cause    string    `json:"cause,omitempty"`
-	Stale    bool      `json:"stale,omitempty"` // it comes from the last known state, and may be over
+	Stale    bool      `json:"stale,omitempty"` // set if it comes from the last known state, and may have ended
 }
 
 // AlarmTest says whether a receiver has accepted a test from one manager.
@@ -29,37 +29,40 @@ type AlarmReceiver struct {
 	Problem  string `json:"problem,omitempty"` // why the last delivery failed
 }
 
-// HostEvent is what a monitor says of a host, as OPNFV Doctor has it.
+// HostEvent is an external monitor's report about a host, in the format of OPNFV Doctor.
 type HostEvent struct {
-	Time    string           `json:"time,omitempty"` // ISO 8601; without a zone it is UTC or the host's. Empty: now
-	Type    string           `json:"type"`           // such as compute.host.down
+	// Time is in ISO 8601, and defaults to now. A time without a zone is read as UTC or as the host's local time,
+	// whichever is closer to now.
+	Time    string           `json:"time,omitempty"`
+	Type    string           `json:"type"` // such as compute.host.down
 	Details HostEventDetails `json:"details"`
 }
 
-// HostEventDetails are those that hamgr reads.
+// HostEventDetails contains the details of a HostEvent that hamgr reads.
 type HostEventDetails struct {
-	Hostname string `json:"hostname"`                   // its name in hamgr, also with a domain, or its address
-	Status   string `json:"status,omitempty"`           // down, or up: it is well again. Empty: down
-	Monitor  string `json:"monitor,omitempty"`          // who has noticed it
-	ID       string `json:"monitor_event_id,omitempty"` // the same when the same is sent again
-	Cause    string `json:"cause,omitempty"`            // for people
+	// Hostname is the host's name in hamgr, optionally with a DNS domain, or its address.
+	Hostname string `json:"hostname"`
+	Status   string `json:"status,omitempty"`           // "down" (the default), or "up" after a recovery
+	Monitor  string `json:"monitor,omitempty"`          // the name of the monitor
+	ID       string `json:"monitor_event_id,omitempty"` // identifies repetitions of the same event
+	Cause    string `json:"cause,omitempty"`            // free text for operators
 }
 
-// HostEventResult says what was done for a HostEvent.
+// HostEventResult reports how hamgr has handled a HostEvent.
 type HostEventResult struct {
 	Type     string `json:"type"`
 	Hostname string `json:"hostname"`
 	Done     string `json:"done"`          // one of the Event constants
-	Why      string `json:"why,omitempty"` // that was all
+	Why      string `json:"why,omitempty"` // why hamgr did not do more
 }
 
-// What can be done for a HostEvent.
+// The values of HostEventResult.Done.
 const (
-	EventIgnored  = "ignored"      // it has no effect
-	EventStranger = "unknown-host" // so has it; people are told once
-	EventNoted    = "noted"        // people are told
-	EventDrained  = "drained"      // and the host is drained
-	EventDead     = "dead"         // and its guests fail over at once
+	EventIgnored  = "ignored"      // the event had no effect
+	EventStranger = "unknown-host" // the host is not in the cluster; operators are notified once
+	EventNoted    = "noted"        // operators are notified
+	EventDrained  = "drained"      // operators are notified, and the host is drained
+	EventDead     = "dead"         // as EventDrained, but the guests fail over immediately
 
-	EventUndrained = "undrained" // it is over, and the host is used again
+	EventUndrained = "undrained" // the problem is over, and the host is back in service
 )

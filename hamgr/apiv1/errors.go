@@ -9,7 +9,7 @@ import (
 
 // Error is a failure as the API reports it.
 type Error struct {
-	Code    string `json:"code"`             // one of the Code constants, or the name of a refusal of core
+	Code    string `json:"code"`             // one of the Code constants, or a refusal by package core
 	Message string `json:"message"`          // what failed, on what, and why
 	Advice  string `json:"advice,omitempty"` // what to do about it
 
@@ -17,22 +17,22 @@ type Error struct {
 	NoResponse bool `json:"-"`
 }
 
-// Error is the message alone; the advice goes on a line of its own.
+// Error returns the message without the advice, which callers print on a line of its own.
 func (e *Error) Error() string { return e.Message }
 
 // The codes of Error.
 const (
 	CodeFailed      = "failed"
-	CodeRefused     = "refused"         // the domain or the backup cannot do it
-	CodeForbidden   = "forbidden"       // the user may only look
-	CodeBadRequest  = "bad-request"     // the request contradicts itself
-	CodeNotFound    = "not-found"       // no such domain, node or protection
-	CodeConflict    = "conflict"        // not in the state that it is in
-	CodeUnreachable = "unreachable"     // nobody took the request: it had no effect
-	CodeUnknown     = "outcome-unknown" // it was taken, the answer did not come
-	CodeNotLeader   = "not-leader"      // a forwarded request reached a node that does not lead
-	CodeLeads       = "leads"           // the node is to hand over first
-	CodeNoRoom      = "no-room"         // a failure would leave guests without a place
+	CodeRefused     = "refused"         // the guest or the backup host does not support the request
+	CodeForbidden   = "forbidden"       // the caller's role does not permit the request
+	CodeBadRequest  = "bad-request"     // the request is invalid
+	CodeNotFound    = "not-found"       // no such guest, node, protection or route
+	CodeConflict    = "conflict"        // not possible in the current state
+	CodeUnreachable = "unreachable"     // the request was not delivered, and had no effect
+	CodeUnknown     = "outcome-unknown" // the request was sent, but no response arrived
+	CodeNotLeader   = "not-leader"      // a forwarded request reached a node that is not the leader
+	CodeLeads       = "leads"           // the node must transfer its leadership first
+	CodeNoRoom      = "no-room"         // a host failure would leave guests without a replica
 )
 
 // codes maps each error code to its HTTP status and its exit code. The statuses are numbers because this package
@@ -65,33 +65,35 @@ var codes = map[string]struct{ HTTP, Exit int }{
 	"unknown-group":     {404, 3},
 }
 
-// refusals carry the sentinels of core, and ErrNoDomain, over HTTP.
+// refusals maps error codes to sentinel errors, so that errors.Is works on an error that has crossed the network.
 var refusals = map[string]error{
 	CodeNotFound: ErrNoDomain,
 
 	"stale-generation": core.ErrStaleGeneration, "wrong-phase": core.ErrWrongPhase,
 	"unknown-domain": core.ErrUnknownDomain, "unknown-node": core.ErrUnknownNode,
-	"name-taken": core.ErrNodeNameTaken, "node-busy": core.ErrNodeBusy, "already-protected": core.ErrAlreadyProtected, "bad-command": core.ErrBadCommand,
+	"name-taken": core.ErrNodeNameTaken, "node-busy": core.ErrNodeBusy,
+	"already-protected": core.ErrAlreadyProtected, "bad-command": core.ErrBadCommand,
 	"unfenced": core.ErrUnfenced, "replica-lost": core.ErrReplicaLost, "older-host": core.ErrOlderHost,
 	"unknown-group": core.ErrUnknownScaleGroup,
 }
 
-// Status is the HTTP status that the error is answered with.
+// Status returns the HTTP status for the error.
 func (e *Error) Status() int { return codes[e.Code].HTTP }
 
-// ExitCode is the CLI's exit code for the error: 1 failed or refused, 2 usage, 3 not
-// found, 4 conflict, 5 unreachable. A newer node may have other codes.
+// ExitCode returns the command line's exit code for the error: 2 for a usage error, 3 for not found, 4 for a conflict
+// and 5 for unreachable. It returns 1 for all other codes, including unknown ones from a newer node.
 func (e *Error) ExitCode() int { return max(1, codes[e.Code].Exit) }
 
-// Unwrap gives back the sentinel that a refusal was, for errors.Is.
+// Unwrap returns the sentinel error that corresponds to the code, or nil.
 func (e *Error) Unwrap() error { return refusals[e.Code] }
 
-// Failure makes an Error.
+// Failure returns an Error with the given code and advice, and a formatted message.
 func Failure(code, advice, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...), Advice: advice}
 }
 
-// AsError gives any error its code.
+// AsError converts err to an Error. It returns the Error in err's chain if its code is known. Otherwise it uses the
+// code of a wrapped sentinel error, or CodeFailed.
 func AsError(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok && codes[e.Code].HTTP != 0 {
 		return e

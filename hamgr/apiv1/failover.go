@@ -8,39 +8,43 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Failover is the story of a guest that has changed its host: what happened when.
+// Failover is the timeline of a guest's failover or planned move to another host.
 type Failover struct {
 	Domain     string   `json:"domain"`
-	Generation uint64   `json:"generation"` // its number, as hamgr events has it
+	Generation uint64   `json:"generation"` // identifies the failover, as in hamgr events
 	From       string   `json:"from"`
 	To         string   `json:"to"`
 	Cause      string   `json:"cause,omitempty"`
-	Result     string   `json:"result,omitempty"` // what the new host said of it; empty: nothing yet
-	Moments    []Moment `json:"moments"`          // in their order
+	Result     string   `json:"result,omitempty"` // the new host's report; empty until it arrives
+	Moments    []Moment `json:"moments"`          // in the order of the steps
 }
 
-// Moment is when something has happened, by the clock of the host that saw it.
+// Moment is one step of a failover. Its time is from the clock of the host that observed it.
 type Moment struct {
 	What string    `json:"what"`
 	Time time.Time `json:"time"`
 }
 
-// The moments that there may be of a failover. Which there are depends on its cause and on the mode.
+// The values of Moment.What. Which of them occur depends on the failover's cause and the guest's mode.
 const (
-	Ordered       = "ordered"        // of a planned move: somebody asked for it
-	LastHeartbeat = "last heartbeat" // of the host that failed
-	Decided       = "decided"        // by the managers, most of whom suspect the host then; a planned move: the guest stands still at its last checkpoint
-	Received      = "order received" // by the new host
-	Loaded        = "state loaded"   // its QEMU has the devices' state
-	Running       = "running"        // the guest, at its new host
-	Delivered     = "packets delivered"
-	Replied       = "first reply" // of the guest at its new host, over TCP
+	Ordered       = "ordered"        // a user requested the planned move
+	LastHeartbeat = "last heartbeat" // the last heartbeat of the failed host
+	// Decided is when a majority of the managers suspected the host and decided to fail over. In a planned move, the
+	// guest is paused at its last checkpoint by then.
+	Decided   = "decided"
+	Received  = "order received"    // the new host learned of the decision
+	Loaded    = "state loaded"      // QEMU on the new host loaded the device state
+	Running   = "running"           // the guest resumed on the new host
+	Delivered = "packets delivered" // the copies of incoming packets were replayed
+	Replied   = "first reply"       // the guest sent its first TCP reply from the new host
 )
 
-// silence is how the detector says for how long a host has not been heard, on one path or on two.
-var silence = regexp.MustCompile(`^no heartbeat from \S+ for ([0-9a-zµ.]+)(?:, on its second path for ([0-9a-zµ.]+))?;`)
+// heartbeatSilence matches the failure detector's message, and captures how long the host was silent on each network
+// path.
+var heartbeatSilence = regexp.MustCompile(
+	`^no heartbeat from \S+ for ([0-9a-zµ.]+)(?:, on its second path for ([0-9a-zµ.]+))?;`)
 
-// Failovers are those of a guest that events tell of, the oldest first.
+// Failovers reconstructs a guest's failovers from the cluster's events, oldest first.
 func Failovers(events []core.Event, domain string) []Failover {
 	out := []Failover{}
 	var ordered core.Event
@@ -57,7 +61,7 @@ func Failovers(events []core.Event, domain string) []Failover {
 			if ordered.Generation > 0 && ordered.Generation+1 == e.Generation {
 				f.Add(Ordered, ordered.Time)
 			}
-			if heard := lastHeard(e); !heard.IsZero() {
+			if heard := lastHeartbeat(e); !heard.IsZero() {
 				f.Add(LastHeartbeat, heard)
 			}
 			f.Add(Decided, e.Time)
@@ -70,8 +74,10 @@ func Failovers(events []core.Event, domain string) []Failover {
 	return out
 }
 
-func lastHeard(e core.Event) time.Time {
-	found := silence.FindStringSubmatch(e.Cause)
+// lastHeartbeat derives the time of the failed host's last heartbeat from the event's cause. It returns the zero time
+// if the cause does not contain it.
+func lastHeartbeat(e core.Event) time.Time {
+	found := heartbeatSilence.FindStringSubmatch(e.Cause)
 	if found == nil {
 		return time.Time{}
 	}
@@ -85,14 +91,16 @@ func lastHeard(e core.Event) time.Time {
 	return e.Time.Add(-silent)
 }
 
-// order is that of the moments.
-var order = []string{Ordered, LastHeartbeat, Decided, Received, Loaded, Running, Delivered, Replied}
+// momentOrder is the order of the steps. Moments are not sorted by time, because the hosts' clocks may differ.
+var momentOrder = []string{Ordered, LastHeartbeat, Decided, Received, Loaded, Running, Delivered, Replied}
 
-// Add notes a moment in its place. One that is not known is left out.
+// Add inserts a moment in order. It ignores a zero time, and a step that is already recorded.
 func (f *Failover) Add(what string, at time.Time) {
 	if at.IsZero() || slices.ContainsFunc(f.Moments, func(m Moment) bool { return m.What == what }) {
 		return
 	}
 	f.Moments = append(f.Moments, Moment{what, at})
-	slices.SortFunc(f.Moments, func(a, b Moment) int { return slices.Index(order, a.What) - slices.Index(order, b.What) })
+	slices.SortFunc(f.Moments, func(a, b Moment) int {
+		return slices.Index(momentOrder, a.What) - slices.Index(momentOrder, b.What)
+	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Stats is what a primary has measured since its job began. Times in milliseconds.
+// Stats contains a primary's measurements of one guest since its job started. Times are in milliseconds.
 type Stats struct {
 	Epochs    uint64  `json:"epochs"`
 	PauseP50  float64 `json:"pause_ms_p50"`
@@ -15,14 +15,15 @@ type Stats struct {
 	CommitP50 float64 `json:"commit_ms_p50"`
 	CommitP99 float64 `json:"commit_ms_p99"`
 	DirtyP50  int64   `json:"dirty_pages_p50"`
-	OutputP50 float64 `json:"output_ms_p50,omitempty"` // from when the guest has sent something until it left the host; where epochs end when output waits
+	// OutputP50 and OutputP99 measure how long the guest's packets are held. They are only set if epochs end on output.
+	OutputP50 float64 `json:"output_ms_p50,omitempty"`
 	OutputP99 float64 `json:"output_ms_p99,omitempty"`
-	Stood     float64 `json:"stood_percent"` // the share of its time for which the guest has stood still for checkpoints
-	Lost      float64 `json:"lost_percent"`  // the same, but for when the guest had nothing to do
-	Rate      float64 `json:"bytes_per_s"`   // what checkpoints take of the network
+	Stood     float64 `json:"stood_percent"` // share of time paused for checkpoints
+	Lost      float64 `json:"lost_percent"`  // as Stood, without the guest's idle time
+	Rate      float64 `json:"bytes_per_s"`   // network traffic of the checkpoints
 
-	// The guest's clock stands still with it. ClockKept says that the guest gets that time back through its agent, and
-	// ClockBehind what it lacks at the moment. ClockProblem is why it does not.
+	// The guest's clock stops while it is paused. ClockKept is set if hamgr corrects the clock through the guest agent.
+	// ClockBehind is the current lag, and ClockProblem says why the clock is not corrected.
 	ClockKept    bool    `json:"clock_kept"`
 	ClockBehind  float64 `json:"clock_behind_ms,omitempty"`
 	ClockProblem string  `json:"clock_problem,omitempty"`
@@ -30,105 +31,103 @@ type Stats struct {
 	Pages       uint64 `json:"pages"`
 	ZeroPages   uint64 `json:"zero_pages"`
 	BytesSent   uint64 `json:"bytes_sent"`
-	Session     bool   `json:"session,omitempty"`  // checkpoints are made, or begun or ended at the moment
-	Asleep      bool   `json:"asleep,omitempty"`   // the guest has suspended itself to memory
-	Panicked    bool   `json:"panicked,omitempty"` // the guest stands still since its kernel panicked, by its on_crash
+	Session     bool   `json:"session,omitempty"`  // checkpointing is active, starting or ending
+	Asleep      bool   `json:"asleep,omitempty"`   // the guest has suspended itself to RAM
+	Panicked    bool   `json:"panicked,omitempty"` // on_crash paused the guest after a panic
 	SyncPercent int    `json:"sync_percent"`
 
 	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
 	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
 
-	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the first copy of the disks, in the last session
-	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the disks take on the backup, as that says
+	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the last session's initial disk sync
+	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the backup host reports as used
 	Backend     string `json:"buffer_backend,omitempty"`
-	// Output: Held is now, by the buffer or for want of a lease. The plug's kernel does not
-	// count the bytes of what was over its limit.
+	// These count outgoing packets. Held ones are currently blocked, by the buffer or because the host has no lease.
+	// With the plug backend, the kernel does not count the bytes of packets that exceeded its limit.
 	Held          uint64 `json:"held_packets"`
 	HeldBytes     uint64 `json:"held_bytes"`
 	Released      uint64 `json:"released_packets"`
 	ReleasedBytes uint64 `json:"released_bytes"`
 	Dropped       uint64 `json:"dropped_packets"`
 	DroppedBytes  uint64 `json:"dropped_bytes"`
-	Leased        bool   `json:"leased,omitempty"` // mode checkpoint: the output is open by this host's lease
+	Leased        bool   `json:"leased,omitempty"` // in mode checkpoint: a lease lets output pass
 
-	// Packets of the guest's input: copied to the backup, and there kept now, dropped for
-	// want of room, not arrived; given to this guest when it was restored here, of which
-	// heard are those that came after its old host was gone.
-	InputCopied   uint64 `json:"input_copied"`
-	InputKept     uint64 `json:"input_kept"`
-	InputDropped  uint64 `json:"input_dropped"`
-	InputMissing  uint64 `json:"input_missing"`
-	InputReplayed uint64 `json:"input_replayed"`
-	InputHeard    uint64 `json:"input_heard"`
-	InputProblem  string `json:"input_problem,omitempty"` // why copies are missing now
-	// InputLapse is why there would be no copies of what comes between the end of QEMU, on a
-	// host that lives, and the guest's restore.
+	// These count incoming packets, which are copied to the backup host so that they survive a failover.
+	InputCopied   uint64 `json:"input_copied"`            // sent to the backup host
+	InputKept     uint64 `json:"input_kept"`              // currently stored there
+	InputDropped  uint64 `json:"input_dropped"`           // dropped there for lack of space
+	InputMissing  uint64 `json:"input_missing"`           // lost on the way
+	InputReplayed uint64 `json:"input_replayed"`          // delivered when the guest was restored on this host
+	InputHeard    uint64 `json:"input_heard"`             // of those, received after the old host failed
+	InputProblem  string `json:"input_problem,omitempty"` // why copies are currently missing
+	// InputLapse explains why packets would not be copied between a crash of QEMU, on a host that stays up, and the
+	// guest's restore.
 	InputLapse string `json:"input_lapse,omitempty"`
 
-	Unreachable string `json:"unreachable,omitempty"` // why other hosts cannot reach the guest here, and what helps
+	Unreachable string `json:"unreachable,omitempty"` // why other hosts cannot reach the guest, and the remedy
 
-	Function *FunctionStats `json:"function,omitempty"` // of a network function, which has no checkpoints
+	Function *FunctionStats `json:"function,omitempty"` // set for a network function, which has no checkpoints
 }
 
-// DomainInfo is what the managers ask an agent of a domain.
+// DomainInfo is a host's description of one of its guests, which the managers need in order to protect it.
 type DomainInfo struct {
 	Name        string   `json:"name"`
 	UUID        string   `json:"uuid"`
 	Running     bool     `json:"running"`
 	State       string   `json:"state"`
 	MemoryBytes uint64   `json:"memory_bytes"`
-	Disks       bool     `json:"disks"`                  // it has writable ones
-	SharedDisks []string `json:"shared_disks,omitempty"` // of these, what other hosts reach, too, each with what it is on
-	OnlyCopied  bool     `json:"only_copied,omitempty"`  // one of these can only be protected as a copy
-	OwnNetworks []string `json:"own_networks,omitempty"` // of libvirt, which each host routes by itself
-	Problems    []string `json:"problems"`               // why it cannot be protected
-	ForBoot     []string `json:"problems_for_restart"`   // why not in mode restart either; nil: an older host, which does not say
-	Warnings    []string `json:"warnings,omitempty"`     // what is worse than it could be while it is protected
+	Disks       bool     `json:"disks"`                  // the guest has writable disks
+	SharedDisks []string `json:"shared_disks,omitempty"` // those on shared storage, each with its location
+	OnlyCopied  bool     `json:"only_copied,omitempty"`  // one of them cannot use an overlay, and must be copied
+	OwnNetworks []string `json:"own_networks,omitempty"` // libvirt networks that each host routes separately
+	Problems    []string `json:"problems"`               // why the guest cannot be protected
+	ForBoot     []string `json:"problems_for_restart"`   // the same for mode restart; nil from older hosts
+	Warnings    []string `json:"warnings,omitempty"`     // drawbacks that do not prevent protection
 
-	Origins map[string]core.Origin `json:"origins,omitempty"` // its images that hamgr has not made, by target
+	Origins map[string]core.Origin `json:"origins,omitempty"` // the images that hamgr did not create, by target
 
 	HugePages core.HugePages `json:"huge_pages,omitzero"` // the part of MemoryBytes that is in huge pages
 
-	WhenOff *OffProblems `json:"when_off,omitempty"` // nil: it is not off, or an older host does not say
+	WhenOff *OffProblems `json:"when_off,omitempty"` // nil unless the guest is off, and from older hosts
 
-	SlowDevices []core.SlowDevice `json:"slow_devices"` // nil: an older host, which does not say
+	SlowDevices []core.SlowDevice `json:"slow_devices"` // nil from older hosts
 
 	Cards []core.NetworkCard `json:"cards,omitempty"`
 
-	Function bool `json:"function,omitempty"` // it is no domain, but the program of a network function
-	Serves   bool `json:"serves,omitempty"`   // of a function: here, and not on another host
+	Function bool `json:"function,omitempty"` // this is a network function's program, not a guest
+	Serves   bool `json:"serves,omitempty"`   // the function is active on this host
 }
 
 // NoESPWarning starts the warning of a host that cannot encrypt the copies of a guest's incoming packets.
 const NoESPWarning = "the guest will be degraded, because ESP encryption is unavailable"
 
-// OffProblems are DomainInfo's for a guest that is off, as far as its definition shows them.
+// OffProblems replaces DomainInfo.Problems and ForBoot for a guest that is off. It has what the definition alone shows.
 type OffProblems struct {
 	Problems []string `json:"problems"`
 	ForBoot  []string `json:"problems_for_restart"`
 }
 
-// FunctionStats are of the program of a network function, since it was started.
+// FunctionStats contains the measurements of a network function's program since it was started.
 type FunctionStats struct {
-	Address string  `json:"address,omitempty"` // at which it serves
-	Problem string  `json:"problem,omitempty"` // with that
-	Entries int     `json:"entries"`           // of its tables, now
-	Bytes   int     `json:"bytes"`             // of these
-	Turns   uint64  `json:"turns"`             // requests and packets
-	DelayMS float64 `json:"delay_ms"`          // until the backup has acknowledged what was sent last
+	Address string  `json:"address,omitempty"` // the service address
+	Problem string  `json:"problem,omitempty"` // what is wrong with that address
+	Entries int     `json:"entries"`           // the current number of table entries
+	Bytes   int     `json:"bytes"`             // the size of those entries
+	Turns   uint64  `json:"turns"`             // the requests and packets handled
+	DelayMS float64 `json:"delay_ms"`          // how long the backup took for its last acknowledgement
 }
 
-// HostGuest is a guest that a host has, whether anybody protects it or not.
+// HostGuest is a guest on one host, whether it is protected or not.
 type HostGuest struct {
 	Domain      string `json:"domain"`
 	Node        string `json:"node"`
 	UUID        string `json:"uuid"`
 	MemoryBytes uint64 `json:"memory_bytes"`
-	Running     bool   `json:"running"` // or paused
+	Running     bool   `json:"running"` // also true while it is paused
 	Protected   bool   `json:"protected"`
 }
 
-// CheckResult is one line of hamgr check. One that is OK and has advice is a warning.
+// CheckResult is one row in the output of hamgr check. A result that is OK and has advice is a warning.
 type CheckResult struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
@@ -136,28 +135,29 @@ type CheckResult struct {
 	Advice string `json:"advice,omitempty"`
 }
 
-// LogStatus is how far a node has got with the cluster's log.
+// LogStatus describes a node's copy of the Raft log.
 type LogStatus struct {
-	Last     uint64            `json:"last"`     // the end of its log; 0: it has none, 1: it has begun one and nothing more
-	Applied  uint64            `json:"applied"`  // up to where it has followed
-	Managers map[string]string `json:"managers"` // those it was configured with
+	Last     uint64            `json:"last"`     // the last index; 0 without a log, 1 right after bootstrap
+	Applied  uint64            `json:"applied"`  // the last index that it has applied
+	Managers map[string]string `json:"managers"` // the managers in its configuration file
 
 	LastTerm uint64            `json:"last_term,omitempty"` // of the last log entry
 	Voters   map[string]string `json:"voters,omitempty"`    // the managers at the end of its log, with their addresses
 	Leader   string            `json:"leader,omitempty"`    // the leader that it follows
 }
 
-// History is what hosts have measured in the last hour, in steps, the oldest first. nil: nothing was measured. Of several guests it has
-// the highest delay and share, and the sum of the bytes.
+// History contains the measurements of the last hour, one per step and oldest first. A step without a measurement is
+// nil. For several guests, it has the maximum of Output and Stood, and the sum of Rate.
 type History struct {
-	End    time.Time  `json:"end"` // of the last step
-	Step   int        `json:"step_s"`
-	Output []*float64 `json:"output_ms"`     // how long output has waited for its checkpoint; where that is not measured, how long a commit took
-	Stood  []*float64 `json:"stood_percent"` // the share of its time for which the guest has stood still for checkpoints
-	Rate   []*float64 `json:"bytes_per_s"`   // what checkpoints took of the network
+	End  time.Time `json:"end"` // the end of the last step
+	Step int       `json:"step_s"`
+	// Output is how long outgoing packets were held, or the commit latency if that is not measured.
+	Output []*float64 `json:"output_ms"`
+	Stood  []*float64 `json:"stood_percent"` // the share of time paused for checkpoints
+	Rate   []*float64 `json:"bytes_per_s"`   // the network traffic of the checkpoints
 }
 
-// Wake is the command that has a guest run which is in another state of DomainInfo's.
+// Wake returns the virsh command that makes a guest run, given its DomainInfo.State.
 func Wake(guest, state string) string {
 	do := "start"
 	switch state {
@@ -169,5 +169,6 @@ func Wake(guest, state string) string {
 	return "virsh " + do + " " + shell.Arg(guest)
 }
 
-// GuestRow names the first row of a guest's check. A hamgr that knows only the check of a node answers with that, and without this row.
+// GuestRow returns the name of the first CheckResult for a guest. An older node ignores the guest in the request and
+// checks itself, which a client can tell by the absence of this row.
 func GuestRow(domain string) string { return "guest " + domain }

@@ -7,81 +7,81 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
-// ErrNoDomain is for a name that libvirt on a host does not know.
+// ErrNoDomain means that libvirt on a host has no guest with the given name.
 var ErrNoDomain = errors.New("no such domain")
 
-// GuestNeeds is what a guest needs of a host that is to take it, as hosts tell each other.
+// GuestNeeds describes what a guest requires from its backup host. Hosts send it to each other.
 type GuestNeeds struct {
 	Domain      string `json:"domain"`
 	UUID        string `json:"uuid"`
 	MemoryBytes uint64 `json:"memory_bytes"`
 	Needs
-	Function *talk.Function `json:"function,omitempty"` // it is none, but a network function: what its program says
-	Boot     bool           `json:"boot,omitempty"`     // its disks alone are to be copied, and it would start anew
-	Try      bool           `json:"-"`                  // also start a standby, and end it
+	Function *talk.Function `json:"function,omitempty"` // set for a network function, as its program reports it
+	Boot     bool           `json:"boot,omitempty"`     // only the disks are replicated; a failover boots it
+	Try      bool           `json:"-"`                  // also start a test standby briefly
 
-	Sent json.RawMessage `json:"-"` // as another host has said it: a newer one may know more
+	Sent json.RawMessage `json:"-"` // the JSON as received, which may have fields from a newer version
 }
 
-// Booted is what a guest needs that would be booted from copies of its disks.
+// Booted returns the requirements of the same guest if it is booted from its disks instead of being resumed.
 func (g GuestNeeds) Booted() GuestNeeds {
 	g.Boot, g.QEMUVersion, g.HostCPU, g.Blocks, g.Sent = true, "", "", nil, nil
 	return g
 }
 
-// Needs is what only libvirt, QEMU and the disks of a host can compare.
+// Needs is the part of GuestNeeds that a host compares with its libvirt, QEMU and storage.
 type Needs struct {
-	XML         string `json:"xml"`                // libvirt's, of the guest that runs
-	QEMUVersion string `json:"qemu_version"`       // under the guest; empty: it is to be started anew, and any will do
-	HostCPU     string `json:"host_cpu,omitempty"` // libvirt's XML of its host's CPU, if the guest has the same
-	Disks       []Disk `json:"disks,omitempty"`    // to be replicated
-	Files       []File `json:"files,omitempty"`    // that it reads
-	Host        string `json:"host,omitempty"`     // where it runs
+	XML         string `json:"xml"`                // the running guest's domain XML
+	QEMUVersion string `json:"qemu_version"`       // empty if any version will do, because the guest is booted
+	HostCPU     string `json:"host_cpu,omitempty"` // the XML of the host's CPU, if the guest uses that model
+	Disks       []Disk `json:"disks,omitempty"`    // the disks to replicate
+	Files       []File `json:"files,omitempty"`    // the files that the guest only reads
+	Host        string `json:"host,omitempty"`     // the host that runs the guest
 
-	Blocks []Block           `json:"blocks,omitempty"` // of its memory
-	Around map[string]string `json:"around,omitempty"` // what that host has for it besides
+	Blocks []Block           `json:"blocks,omitempty"` // the guest's RAM blocks
+	Around map[string]string `json:"around,omitempty"` // that host's hooks and network filters for the guest
 
 	SpecialMemory bool   `json:"special_memory,omitempty"` // it has NUMA cells, DIMMs, huge pages or locked memory
 	HugePageSize  uint64 `json:"huge_page_size,omitempty"` // the default of its host in bytes, with SpecialMemory
 	PinnedCPUs    []uint `json:"pinned_cpus,omitempty"`    // the CPUs of its host that it is pinned to
 }
 
-// GuestChange has the replica of a guest be one of the guest as it is now.
+// GuestChange updates a replica after the guest's configuration has changed.
 type GuestChange struct {
 	Generation uint64 `json:"generation"` // of the replica
 	XML        string `json:"xml"`        // as in Needs
 }
 
-// Block is one RAM block of a guest. Its JSON has these names.
+// Block is one RAM block of a guest. The field names are also its JSON keys.
 type Block struct {
 	Name string
 	Size uint64 // in bytes
 }
 
-// Disk is a disk that its guest can write to.
+// Disk is a writable disk of a guest.
 type Disk struct {
-	Target    string `json:"target"`            // its name in the domain's XML, such as vda
-	Size      uint64 `json:"size"`              // what the guest sees, in bytes
-	Allocated uint64 `json:"allocated"`         // the most that a copy takes now, in bytes
-	Node      string `json:"-"`                 // of QEMU's block graph, for as long as this QEMU lives
-	Image     Image  `json:"-"`                 // that QEMU writes to
-	Shared    string `json:"-"`                 // what that image is on, if other hosts reach it, too; else empty
-	Network   bool   `json:"-"`                 // QEMU itself reaches it over a network
-	Backing   *Image `json:"backing,omitempty"` // of an overlay. A copy has only what lies over it
+	Target    string `json:"target"`            // the name in the domain XML, such as vda
+	Size      uint64 `json:"size"`              // the virtual size in bytes
+	Allocated uint64 `json:"allocated"`         // an upper bound on the bytes that a copy needs now
+	Node      string `json:"-"`                 // the block node's name, valid until QEMU exits
+	Image     Image  `json:"-"`                 // the image that QEMU writes to
+	Shared    string `json:"-"`                 // the shared storage that holds Image; empty if it is local
+	Network   bool   `json:"-"`                 // QEMU accesses Image through a network protocol
+	Backing   *Image `json:"backing,omitempty"` // the base of an overlay; only the overlay is copied
 }
 
-// Image is a file or a device that has a disk, in one of QEMU's formats.
+// Image is a file or block device that holds a disk in one of QEMU's formats.
 type Image struct {
-	Path   string `json:"path"` // or what QEMU has instead for an image on the network
+	Path   string `json:"path"` // for a network image, QEMU's name for it
 	Format string `json:"format"`
-	Inode  uint64 `json:"inode,omitempty"` // of the file, if there is one: the same on each host that reaches it
+	Inode  uint64 `json:"inode,omitempty"` // if it is a file; the same on all hosts that share it
 }
 
-// TakesOverlay says that a disk is to have one. A standby could not open an image that needs a secret of the guest's
-// definition: the overlay does not have it.
+// TakesOverlay reports whether the disk gets a local overlay while it is protected. A network image does not: it may
+// need a secret from the guest's definition, which an overlay cannot hold, so a standby could not open it.
 func (d Disk) TakesOverlay() bool { return d.Shared != "" && !d.Network }
 
-// Overlaid is a disk as it will be when it has an overlay.
+// Overlaid returns the disk as it will be once it has its overlay. A disk that takes none is returned unchanged.
 func (d Disk) Overlaid() Disk {
 	if !d.TakesOverlay() {
 		return d
@@ -91,30 +91,30 @@ func (d Disk) Overlaid() Disk {
 	return d
 }
 
-// File is one that a guest reads, and what its host knows of it.
+// File describes a file that a guest only reads, such as an ISO image, so that hosts can compare their copies.
 type File struct {
-	Path     string `json:"path"`               // or POOL/VOLUME
-	Optional bool   `json:"optional,omitempty"` // libvirt starts the guest without it
+	Path     string `json:"path"`               // a path, or POOL/VOLUME
+	Optional bool   `json:"optional,omitempty"` // libvirt starts the guest even if the file is missing
 	Size     int64  `json:"size,omitempty"`
 	Inode    uint64 `json:"inode,omitempty"`
-	Modified int64  `json:"modified,omitempty"` // in ns since 1970
-	Sum      string `json:"sum,omitempty"`      // of its contents; empty: not known, or of no importance
+	Modified int64  `json:"modified,omitempty"` // in nanoseconds since 1970
+	Sum      string `json:"sum,omitempty"`      // a checksum of the contents; empty if unknown or irrelevant
 
-	Template bool `json:"-"` // a guest has its own copy: only the size is the same
+	Template bool `json:"-"` // each guest gets its own copy, so only the size must match
 }
 
-// Bridge is one of a guest's host, as that has tried it a moment ago.
+// Bridge describes a bridge on a guest's host, as that host has just tested it.
 type Bridge struct {
 	Name    string `json:"name"`
 	MTU     int    `json:"mtu"`
-	Filters string `json:"filters,omitempty"` // what the host drops there
-	MAC     string `json:"mac,omitempty"`     // that it calls others of its network by; empty: it does not
-	Routed  bool   `json:"routed,omitempty"`  // it has no port to the outside
+	Filters string `json:"filters,omitempty"` // the traffic that the host drops on this bridge
+	MAC     string `json:"mac,omitempty"`     // the source address of its probes; empty if it sends none
+	Routed  bool   `json:"routed,omitempty"`  // the bridge has no uplink port
 }
 
-// BridgeCheck has a host compare its bridges with those of a guest's host, which call it now.
+// BridgeCheck asks a host to compare its bridges with those of a guest's host, which are currently sending probes.
 type BridgeCheck struct {
 	Host    string   `json:"host"`
 	Bridges []Bridge `json:"bridges"`
-	Hear    bool     `json:"hear,omitempty"` // only whether they are heard
+	Hear    bool     `json:"hear,omitempty"` // only check whether the probes arrive
 }

@@ -2,29 +2,29 @@ package apiv1
 
 import "net/netip"
 
-// Paths is what gets through from a host to others.
+// Paths is the result of testing the network from one node to others.
 type Paths struct {
 	From    string `json:"from"`
-	Address string `json:"address,omitempty"` // why others may not reach the host at its address for good
+	Address string `json:"address,omitempty"` // why the node's own address may not be permanently reachable
 	To      []Path `json:"to"`
 }
 
-// Path is what gets through to one address of another host. Nothing on it has hamgr's port closed, and packets of all sizes arrive, if TCP and Identity are empty and
-// Most is MTU.
+// Path is the result for one address of another node. The path is healthy if TCP and Identity are empty and Most equals
+// MTU: hamgr's port is open, and packets of all sizes arrive.
 type Path struct {
 	To       string `json:"to"`
-	Second   bool   `json:"second,omitempty"`   // it is second_addr, where there are only heartbeats
-	TCP      string `json:"tcp,omitempty"`      // why there is no connection
-	Identity string `json:"identity,omitempty"` // why there is one, and the other end is not that host
-	Device   string `json:"device"`             // through which the packets leave
-	MTU      int    `json:"mtu"`                // of that device
-	Most     int    `json:"most"`               // the size of the largest packet that the host has answered over UDP; 0: none
+	Second   bool   `json:"second,omitempty"`   // the address is second_addr, which only carries heartbeats
+	TCP      string `json:"tcp,omitempty"`      // why no TCP connection could be made
+	Identity string `json:"identity,omitempty"` // why the peer could not be authenticated as that node
+	Device   string `json:"device"`             // the outgoing network interface
+	MTU      int    `json:"mtu"`                // the MTU of that interface
+	Most     int    `json:"most"`               // the largest UDP probe that was answered, in bytes; 0 if none was
 }
 
 // Connection is a TCP connection of a guest.
 type Connection struct {
 	Guest netip.AddrPort `json:"guest"`
 	Peer  netip.AddrPort `json:"peer"`
-	MAC   string         `json:"mac"` // of the guest's card
+	MAC   string         `json:"mac"` // the Ethernet address of the guest's interface
 	Via   string         `json:"via"` // the Ethernet address of the peer, or of the router
 }

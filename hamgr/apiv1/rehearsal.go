@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// RehearsalRequest begins a rehearsal, or asks how far one is.
+// RehearsalRequest starts a rehearsal, or asks for its progress.
 type RehearsalRequest struct {
-	ID       string `json:"id,omitempty"`        // of the first answer; empty: begin one
-	Node     string `json:"node,omitempty"`      // likewise
-	TimeoutS int    `json:"timeout_s,omitempty"` // for the answer to the guest's probe; 0: 30 s, and 5 minutes for a guest that boots
+	// ID and Node are those of the first response. Without them, a new rehearsal starts.
+	ID   string `json:"id,omitempty"`
+	Node string `json:"node,omitempty"`
+	// TimeoutS is how many seconds the guest may take to pass its probe. The default is 30, or 300 if it is booted.
+	TimeoutS int `json:"timeout_s,omitempty"`
 }
 
 // Rehearsal is a test start of a guest from its replica, in an isolated network.
@@ -17,18 +19,21 @@ type Rehearsal struct {
 	ID     string    `json:"id"`
 	Domain string    `json:"domain"`
 	Node   string    `json:"node"`
-	Boots  bool      `json:"boots,omitempty"` // its replica has no memory
+	Boots  bool      `json:"boots,omitempty"` // the replica has no memory, so the guest is booted
 	Probe  string    `json:"probe,omitempty"`
-	Of     time.Time `json:"replica_of,omitzero"`
+	Of     time.Time `json:"replica_of,omitzero"` // the time of the replica's state
 
 	Done       bool    `json:"done"`
-	Failed     string  `json:"failed,omitempty"`      // why the guest would not serve after a failover
-	AnsweredMS float64 `json:"answered_ms,omitempty"` // from its start until its probe was answered
+	Failed     string  `json:"failed,omitempty"`      // why the guest would not work after a failover
+	AnsweredMS float64 `json:"answered_ms,omitempty"` // the time from its start until it passed its probe
 }
 
-// String is the result, on one line.
+// String returns the result as one line.
 func (r Rehearsal) String() string {
-	verb := map[bool]string{true: "booted", false: "resumed"}[r.Boots]
+	verb := "resumed"
+	if r.Boots {
+		verb = "booted"
+	}
 	did := fmt.Sprintf("%s %s from its replica of %s on %s", r.Domain, verb, r.Of.Format(time.RFC3339), r.Node)
 	switch {
 	case r.Failed != "":

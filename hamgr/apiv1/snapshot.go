@@ -37,19 +37,19 @@ func (q SnapshotRequest) Timeout() time.Duration {
 
 // The values of SnapshotRequest.Freeze.
 const (
-	FreezeAuto = "auto" // if it has an agent
-	FreezeOn   = "on"   // without one there is no snapshot
+	FreezeAuto = "auto" // freeze if the guest has an agent
+	FreezeOn   = "on"   // fail if the guest has no agent
 	FreezeOff  = "off"
 )
 
 // The values of Snapshot.Consistency.
 const (
-	CrashConsistent = "crash"  // as after a power cut
-	Frozen          = "frozen" // its file systems were
-	WasOff          = "off"    // the guest was
+	CrashConsistent = "crash"  // as after a power failure
+	Frozen          = "frozen" // the guest's file systems were frozen
+	WasOff          = "off"    // the guest was shut down
 )
 
-// SnapshotLease is how long a snapshot lasts that nobody reads.
+// SnapshotLease is how long a snapshot is kept after its last read.
 const SnapshotLease = 2 * time.Minute
 
 // Snapshot is a guest's disks as of one checkpoint, on the host that has its replica.
@@ -61,8 +61,8 @@ type Snapshot struct {
 	Time   time.Time `json:"time"`
 
 	Consistency string  `json:"consistency"`
-	FrozenMS    float64 `json:"frozen_ms,omitempty"`  // for how long
-	NotFrozen   string  `json:"not_frozen,omitempty"` // why
+	FrozenMS    float64 `json:"frozen_ms,omitempty"`  // how long the guest was frozen
+	NotFrozen   string  `json:"not_frozen,omitempty"` // why it was not frozen
 
 	Disks    []SnapshotDisk `json:"disks"`
 	XML      string         `json:"xml"` // the guest's definition, with its secrets
@@ -76,25 +76,25 @@ type Snapshot struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// SnapshotDisk is one that the guest writes to.
+// SnapshotDisk is a writable disk in a Snapshot.
 type SnapshotDisk struct {
 	Target string `json:"target"`
 	Size   uint64 `json:"size"` // bytes
 }
 
-// Firmware is what a guest keeps beside its disks, as the files that its host has.
+// Firmware contains a guest's firmware state, in the format of the files on its host.
 type Firmware struct {
-	Variables []byte `json:"nvram,omitempty"` // of UEFI
+	Variables []byte `json:"nvram,omitempty"` // the UEFI variables
 	TPM       []byte `json:"tpm,omitempty"`
 }
 
-// SnapshotRead asks for blocks of 64 KiB, or for their checksums of 16 bytes. One that asks for neither renews the lease.
+// SnapshotRead asks for blocks of 64 KiB, or for their 16-byte checksums. A request for neither only renews the lease.
 type SnapshotRead struct {
 	Disk   int      `json:"disk"`             // index in Snapshot.Disks
-	Blocks []uint64 `json:"blocks,omitempty"` // MaxBlocks at most
-	First  uint64   `json:"first,omitempty"`  // the checksums of Sums blocks from this one on
-	Sums   uint64   `json:"sums,omitempty"`   // MaxSums at most
-	End    bool     `json:"end,omitempty"`    // instead: the snapshot ends
+	Blocks []uint64 `json:"blocks,omitempty"` // the blocks to read, at most MaxBlocks
+	First  uint64   `json:"first,omitempty"`  // the first block whose checksum is returned
+	Sums   uint64   `json:"sums,omitempty"`   // the number of checksums, at most MaxSums
+	End    bool     `json:"end,omitempty"`    // end the snapshot instead of reading
 
 	// Allocation asks for one byte per block instead of the checksums: 0 if the block is certainly empty, otherwise
 	// 1. Older hosts ignore it.
@@ -107,7 +107,7 @@ const (
 	MaxSums   = 4096
 )
 
-// Octets are an answer that is not JSON.
+// Octets is a response of raw bytes instead of JSON.
 type Octets []byte
 
 // BackupReport tells the cluster the result of a backup, so that it can raise or clear the backup alarm.

@@ -6,43 +6,45 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Tuning is what hamgr tune changes in a guest's definition, so that checkpoints stop the guest for a shorter time from its next start on.
+// Tuning lists the changes that hamgr tune makes to a guest's definition. They shorten the guest's checkpoint pauses
+// from its next start.
 type Tuning struct {
 	Domain  string    `json:"domain"`
-	Node    string    `json:"node"`    // which has the definition
-	Running bool      `json:"running"` // so the changes count when it was shut down and started again
+	Node    string    `json:"node"`    // the host that has the definition
+	Running bool      `json:"running"` // if so, the changes need a full shutdown and start
 	Changes []Change  `json:"changes"`
-	Done    bool      `json:"done"`                 // they are made; otherwise they could be
-	Left    []string  `json:"left,omitempty"`       // what was not taken back, as somebody has changed it since
-	LeftOut []LeftOut `json:"left_out,omitempty"`   // changes that this host's QEMU does not take
-	Waits   bool      `json:"next_start,omitempty"` // the running guest still has devices that its definition has otherwise
+	Done    bool      `json:"done"`                 // the changes were applied, not only proposed
+	Left    []string  `json:"left,omitempty"`       // changes not reverted, because they were edited since
+	LeftOut []LeftOut `json:"left_out,omitempty"`   // changes that this host's QEMU rejects
+	Waits   bool      `json:"next_start,omitempty"` // the running guest still has the old devices
 
-	PauseMS    float64 `json:"pause_ms,omitempty"` // the median now; 0: it is not protected
-	Saves      int     `json:"saves_percent,omitempty"`
-	ExpectedMS float64 `json:"expected_ms,omitempty"` // the same with the changes; 0: not known
-	Gain       string  `json:"gain,omitempty"`        // in a sentence; empty: there is nothing to gain
-	Advice     string  `json:"advice,omitempty"`      // what helps besides, inside the guest
+	PauseMS    float64 `json:"pause_ms,omitempty"`      // the current median pause; 0 if the guest is not protected
+	Saves      int     `json:"saves_percent,omitempty"` // the share of the pause that the changes save
+	ExpectedMS float64 `json:"expected_ms,omitempty"`   // the median pause after the changes; 0 if unknown
+	Gain       string  `json:"gain,omitempty"`          // the benefit as a sentence; empty if there is none
+	Advice     string  `json:"advice,omitempty"`        // what else can be done inside the guest
 }
 
-// Change is one of a definition's.
+// Change is one change to a guest's definition.
 type Change struct {
 	What string `json:"what" xml:"what"`
-	Was  string `json:"was" xml:"was"` // XML; empty: it is added
-	Is   string `json:"is" xml:"is"`   // XML; empty: it is taken out
+	Was  string `json:"was" xml:"was"` // the old XML; empty if the element is added
+	Is   string `json:"is" xml:"is"`   // the new XML; empty if the element is removed
 }
 
-// LeftOut is a change that was not made, as QEMU would not start with it.
+// LeftOut is a change that was skipped, because QEMU would not start with it.
 type LeftOut struct {
 	What string `json:"what"`
-	Why  string `json:"why"` // as QEMU says it
+	Why  string `json:"why"` // QEMU's error message
 }
 
-// TuneRequest has a definition changed.
+// TuneRequest applies the tuning to a guest's definition.
 type TuneRequest struct {
-	Undo bool `json:"undo,omitempty"` // take back what was changed before
+	Undo bool `json:"undo,omitempty"` // revert the earlier changes instead
 }
 
-// Expect is for who knows the guest's pauses, and which share of them the changes save, in percent. Both are 0 where that is not known.
+// Expect fills in the expected benefit, from the current median pause in milliseconds and the percentage that the
+// changes save. Either is 0 if it is unknown.
 func (t *Tuning) Expect(pause float64, percent int) {
 	t.PauseMS, t.Saves = pause, percent
 	by := ""

@@ -8,29 +8,30 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// ProtectRequest asks for a protection.
+// ProtectRequest starts protecting a guest.
 type ProtectRequest struct {
 	Domain  string `json:"domain"`
-	Backup  string `json:"backup,omitempty"`   // the only node allowed; empty: chosen
-	EpochMS int    `json:"epoch_ms,omitempty"` // between two checkpoints; 0: the node's default
-	// MaxPause is the share of its time, in percent, for which the guest may stand still: epochs end when output waits. 0: the default, or,
-	// with EpochMS, epochs of that length.
+	Backup  string `json:"backup,omitempty"`   // the only permitted backup host; by default hamgr chooses
+	EpochMS int    `json:"epoch_ms,omitempty"` // the time between checkpoints; 0 for the node's default
+	// MaxPause is the percentage of time for which the guest may be paused. Within that limit, an epoch ends as soon as
+	// output is waiting. If it is 0, the default applies, unless EpochMS asks for epochs of a fixed length.
 	MaxPause int             `json:"max_pause_percent,omitempty"`
-	Mode     core.Mode       `json:"mode,omitempty"`    // empty: buffer
-	Input    *bool           `json:"input,omitempty"`   // copy the guest's input to the backup; none: yes
-	OnLoss   core.LossPolicy `json:"on_loss,omitempty"` // empty: stop
+	Mode     core.Mode       `json:"mode,omitempty"`    // the default is buffer
+	Input    *bool           `json:"input,omitempty"`   // copy incoming packets; the default is true
+	OnLoss   core.LossPolicy `json:"on_loss,omitempty"` // the default is stop
 
-	Probe *ProbeRequest `json:"probe,omitempty"` // none: the service is not asked
+	Probe *ProbeRequest `json:"probe,omitempty"` // nil for no health probe
 
-	CopyShared bool `json:"copy_shared,omitempty"` // also disks on shared storage
+	CopyShared bool `json:"copy_shared,omitempty"` // also replicate disks on shared storage
 
-	AntiAffinity string `json:"anti_affinity,omitempty"` // group of guests of which no two are to be on one host; empty: none
+	AntiAffinity string `json:"anti_affinity,omitempty"` // a group of guests that must run on different hosts
 
-	After          []string `json:"after,omitempty"`            // protected guests after which it starts
-	AfterTimeoutMS int      `json:"after_timeout_ms,omitempty"` // how long it waits for them; 0: five minutes
-	Prefer         string   `json:"prefer,omitempty"`           // its home; empty: where it was protected, or moved to
+	After          []string `json:"after,omitempty"`            // protected guests that must start first
+	AfterTimeoutMS int      `json:"after_timeout_ms,omitempty"` // how long to wait for them; 0 for five minutes
+	// Prefer is the preferred host. The default is the host where the guest was protected, or was last moved to.
+	Prefer string `json:"prefer,omitempty"`
 
-	LoseNewer bool `json:"lose_newer_writes,omitempty"` // also a guest that runs from older disks than its newest
+	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
 }
 
 // The defaults of a ProtectRequest.
@@ -38,96 +39,102 @@ const (
 	MaxPause      = 10 // percent
 	ProbeInterval = 2 * time.Second
 	ProbeFailures = 3
-	// RestartAfter is longer than most guests need to reboot, during which they do not answer either.
+	// RestartAfter is longer than most guests need to reboot, during which their probe fails too.
 	RestartAfter    = 2 * time.Minute
 	RestartsPerHour = 3
-	// ProbeEpochs is how many epochs an answer may take: each of its packets waits for the end of one, and for the commit of that.
+	// ProbeEpochs is how many epochs a probe may take. Each packet of the response waits for the end of an epoch and
+	// for its commit.
 	ProbeEpochs = 8
 )
 
-// ProbeTimeout is the default for a guest with this epoch.
+// ProbeTimeout returns the default probe timeout for a guest with the given epoch length.
 func ProbeTimeout(epoch time.Duration) time.Duration { return max(time.Second, ProbeEpochs*epoch) }
 
-// Protected is the answer to a ProtectRequest.
+// Protected is the response to a ProtectRequest.
 type Protected struct {
 	core.Protection
-	Warning string `json:"warning,omitempty"` // why it may be of little use, and what to do
+	Warning string `json:"warning,omitempty"` // why the protection may be less effective, and the remedy
 }
 
-// ProbeRequest asks for a probe of the guest's service; what is 0 has a default.
+// ProbeRequest configures a health probe of the guest's service. Fields that are zero get their defaults.
 type ProbeRequest struct {
 	URL        string `json:"url"` // tcp://host:port, http://host:port/path, or agent
 	IntervalMS int    `json:"interval_ms,omitempty"`
 	TimeoutMS  int    `json:"timeout_ms,omitempty"`
-	Failures   int    `json:"failures,omitempty"` // in a row, until it counts
+	Failures   int    `json:"failures,omitempty"` // consecutive failures before the probe counts as failed
 
-	OnFailure      string `json:"on_failure,omitempty"`        // alarm or restart; empty: alarm
-	RestartAfterMS int    `json:"restart_after_ms,omitempty"`  // for so long it has not answered
-	Restarts       int    `json:"restarts_per_hour,omitempty"` // at most
+	OnFailure      string `json:"on_failure,omitempty"`        // alarm (the default) or restart
+	RestartAfterMS int    `json:"restart_after_ms,omitempty"`  // how long the probe must fail before a restart
+	Restarts       int    `json:"restarts_per_hour,omitempty"` // the maximum number of restarts per hour
 }
 
-// ChangeRequest changes a protection while it is in force. What is not in it stays as it is; the rest means what it does in a
-// ProtectRequest.
+// ChangeRequest changes the policy of a protected guest. Omitted fields keep their values. The others have the same
+// meaning as in ProtectRequest.
 type ChangeRequest struct {
-	EpochMS      int             `json:"epoch_ms,omitempty"` // with MaxPause: one of them without the other has the other's default
+	// EpochMS and MaxPause belong together: setting only one resets the other to its default.
+	EpochMS      int             `json:"epoch_ms,omitempty"`
 	MaxPause     int             `json:"max_pause_percent,omitempty"`
 	Mode         core.Mode       `json:"mode,omitempty"`
 	OnLoss       core.LossPolicy `json:"on_loss,omitempty"`
-	Probe        *ProbeRequest   `json:"probe,omitempty"`         // without a URL: the service is not asked any more
-	AntiAffinity *string         `json:"anti_affinity,omitempty"` // empty: it is in no group any more
-	SoloSeconds  *int            `json:"solo_s,omitempty"`        // for how long it is to run without a replica; 0: no more
+	Probe        *ProbeRequest   `json:"probe,omitempty"`         // an empty URL removes the probe
+	AntiAffinity *string         `json:"anti_affinity,omitempty"` // an empty string removes the guest from its group
+	SoloSeconds  *int            `json:"solo_s,omitempty"`        // how long to run without a replica; 0 ends that
 
-	After          *[]string `json:"after,omitempty"` // empty: it waits for none any more
+	After          *[]string `json:"after,omitempty"` // an empty list removes the dependencies
 	AfterTimeoutMS int       `json:"after_timeout_ms,omitempty"`
-	Prefer         *string   `json:"prefer,omitempty"` // empty: none any more
+	Prefer         *string   `json:"prefer,omitempty"` // an empty string removes the preference
 }
 
-// FailoverRequest moves a domain to its backup.
+// FailoverRequest moves a guest to another host.
 type FailoverRequest struct {
-	To  string `json:"to,omitempty"`  // the host; if it is not the backup, it gets the replica first. Empty: the backup
-	Now bool   `json:"now,omitempty"` // from the last checkpoint, whatever its primary does
-	// LoseNewer has a lost guest booted from an older copy of its disks (core.Spare). What was written since is missing.
+	// To is the destination, by default the backup host. Any other host receives a replica first.
+	To  string `json:"to,omitempty"`
+	Now bool   `json:"now,omitempty"` // resume from the last checkpoint without waiting for the primary
+	// LoseNewer boots a lost guest from a stale replica (core.Spare). All later writes are lost.
 	LoseNewer bool `json:"lose_newer_writes,omitempty"`
 }
 
-// DrainRequest has a node emptied.
+// DrainRequest moves all protected guests off a host.
 type DrainRequest struct {
-	UntilRestart bool `json:"until_restart,omitempty"` // it is used again when its hamgr is started again; otherwise after undrain
+	// UntilRestart returns the host to service when hamgr restarts on it. Otherwise it stays drained until hamgr
+	// undrain.
+	UntilRestart bool `json:"until_restart,omitempty"`
 }
 
-// NodeStatus is a node and what is known of its health.
+// NodeStatus is a node with its health, as the responding node sees it.
 type NodeStatus struct {
 	core.Node
 	Manager     bool   `json:"manager"`
 	State       string `json:"state"` // alive, silent, deaf, second-path, process-down, unknown
 	LastHeardMS *int64 `json:"last_heard_ms,omitempty"`
 	Leader      bool   `json:"leader,omitempty"`
-	Suspicions  uint64 `json:"suspicions"` // how often the answering node has begun to suspect it
-	// Stays is why a host that is drained cannot be emptied now.
+	Suspicions  uint64 `json:"suspicions"` // how often the responding node has suspected it
+	// Stays lists the reasons why a drained host cannot be emptied now.
 	Stays []string `json:"stays,omitempty"`
 	Stale bool     `json:"stale,omitempty"` // it comes from the last known state
-	*Room          // nil: it has not said, or has no guests
+	*Room          // nil for a witness, and if the host has not responded
 }
 
-// Room is what a host has, and has left for replicas.
+// Room is a host's total capacity, and the capacity that is free for replicas.
 type Room struct {
 	MemoryTotal uint64 `json:"memory_total_bytes"`
-	MemoryFree  uint64 `json:"memory_free_bytes"` // for the memory of guests
-	DiskTotal   uint64 `json:"disk_total_bytes"`  // of the file system with disk_dir
+	MemoryFree  uint64 `json:"memory_free_bytes"` // available to guests and replicas
+	DiskTotal   uint64 `json:"disk_total_bytes"`  // of the file system that contains disk_dir
 	DiskFree    uint64 `json:"disk_free_bytes"`
 
 	Kept []KeptDisks `json:"kept_disks,omitempty"`
 }
 
-// KeptDisks are a guest's, of former times, that no guest of the host uses. hamgr does not delete them, as they may have what no other copy has.
+// KeptDisks describes old disks of a guest that nothing on the host uses. hamgr keeps them, because they may contain
+// data that no other copy has.
 type KeptDisks struct {
 	Domain  string    `json:"domain"`
 	Dir     string    `json:"dir"`
 	Bytes   uint64    `json:"bytes"`
-	Written time.Time `json:"written"` // the last time
+	Written time.Time `json:"written"` // the time of the last write
 }
 
-// ProtectionStatus is a protection and its primary's measurements, when it answers.
+// ProtectionStatus is a protection with its primary's measurements. Stats is nil if the primary has not responded.
 type ProtectionStatus struct {
 	core.Protection
 	Stats *Stats `json:"stats,omitempty"`
@@ -137,18 +144,20 @@ type ProtectionStatus struct {
 
 // Status is the cluster as one node sees it.
 type Status struct {
-	Node        string             `json:"node"`   // who says so
+	Node        string             `json:"node"`   // the responding node
 	Leader      string             `json:"leader"` // empty while none is known
-	Index       uint64             `json:"index"`  // of the newest decision it knows
+	Index       uint64             `json:"index"`  // the last log index that it has applied
 	Nodes       []NodeStatus       `json:"nodes"`
 	Protections []ProtectionStatus `json:"protections"`
 	Unprotected []Unprotected      `json:"unprotected,omitempty"`
-	OlderDisks  []OlderDisks       `json:"older_disks,omitempty"`  // guests without protection that go back in time
-	ScaleGroups []string           `json:"scale_groups,omitempty"` // their names
-	Warning     string             `json:"warning,omitempty"`      // of Managers
-	Network     []core.Unfit       `json:"network,omitempty"`      // what is wrong between the nodes, and what helps
-	Limits      []core.Limit       `json:"limits,omitempty"`       // failures that would be too much, though guests are protected
-	Shortages   []core.Shortage    `json:"shortages,omitempty"`    // failures after which guests would find no place for a new replica
+	// OlderDisks lists the unprotected guests that use outdated disks.
+	OlderDisks  []OlderDisks `json:"older_disks,omitempty"`
+	ScaleGroups []string     `json:"scale_groups,omitempty"` // the names of the scale groups
+	Warning     string       `json:"warning,omitempty"`      // as in Managers
+	Network     []core.Unfit `json:"network,omitempty"`      // network faults between nodes, with remedies
+	Limits      []core.Limit `json:"limits,omitempty"`       // failures that protected guests would not survive
+	// Shortages lists the host failures after which there would be no capacity for new replicas.
+	Shortages []core.Shortage `json:"shortages,omitempty"`
 
 	// Stale is set if the host has no current state. Without a leader, the other fields show its last known state.
 	Stale *Stale `json:"stale,omitempty"`
@@ -158,115 +167,117 @@ type Status struct {
 	EventsSince time.Time `json:"events_since,omitzero"`
 }
 
-// Unprotected is a guest that runs again after it was shut down, which has ended its protection.
+// Unprotected is a running guest whose protection ended when it was last shut down.
 type Unprotected struct {
 	Domain   string    `json:"domain"`
 	Node     string    `json:"node"`
-	ShutDown time.Time `json:"shut_down"` // or saved
+	ShutDown time.Time `json:"shut_down"` // when it was shut down or saved
 }
 
-// OlderDisks is a guest that runs from older disks than its newest, or will from its next start on.
+// OlderDisks is a guest that runs from outdated disks, or will after its next start.
 type OlderDisks struct {
 	Domain  string `json:"domain"`
 	Node    string `json:"node"`
 	Problem string `json:"problem"`
 }
 
-// String is for its operator.
+// String describes the problem to an operator.
 func (o OlderDisks) String() string { return fmt.Sprintf("%s on %s: %s", o.Domain, o.Node, o.Problem) }
 
-// String is for those who look for what takes room.
+// String tells an operator what uses the space, and how to free it.
 func (k KeptDisks) String() string {
 	return fmt.Sprintf("holds unused disks of %s that may contain data found nowhere else (%d MiB, last written %s); "+
 		"if you do not need them, remove %s",
 		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339), k.Dir)
 }
 
-// Managers are who votes in the cluster.
+// Managers lists the nodes that vote in the cluster.
 type Managers struct {
 	Managers []NodeStatus `json:"managers"`
-	Majority int          `json:"majority"`          // so many of them decide
-	Warning  string       `json:"warning,omitempty"` // what an operator should know about them
+	Majority int          `json:"majority"`          // the number of votes that a decision needs
+	Warning  string       `json:"warning,omitempty"` // a weakness of this set of managers
 
-	Automatic bool `json:"automatic,omitempty"` // the cluster chooses them
+	Automatic bool `json:"automatic,omitempty"` // the cluster chooses its managers automatically
 
 	Stale *Stale `json:"stale,omitempty"` // as in Status
 }
 
-// RecoverRequest names hosts that are gone for good.
+// RecoverRequest recovers a cluster that has lost its quorum. Without lists the nodes that are permanently lost.
 type RecoverRequest struct {
 	Without []string `json:"without"`
 }
 
-// RestoreRequest asks for what a saved state orders, in a cluster that protects nothing.
+// RestoreRequest restores the protections of a saved state, in a cluster that protects nothing.
 type RestoreRequest struct {
-	File    json.RawMessage `json:"file"`              // package saved
-	Without []string        `json:"without,omitempty"` // nodes that are gone for good, by the operator's word
+	File    json.RawMessage `json:"file"`              // in the format of package saved
+	Without []string        `json:"without,omitempty"` // nodes that the operator declares permanently lost
 }
 
-// RestoreResult says what came of each guest of a saved state.
+// RestoreResult reports the outcome for each guest of a saved state.
 type RestoreResult struct {
 	Restored []core.Protection `json:"restored"`
 	Left     []LeftGuest       `json:"left"`
-	Drained  []string          `json:"drained,omitempty"` // nodes that were drained when the state was saved, and are used now
+	// Drained: nodes that were drained in the saved state, but are in service now.
+	Drained []string `json:"drained,omitempty"`
 }
 
-// LeftGuest is a guest that is left as it is, and why.
+// LeftGuest is a guest whose protection was not restored, with the reason.
 type LeftGuest struct {
 	Domain string `json:"domain"`
 	Why    string `json:"why"`
 }
 
-// Role says what a user may do.
+// Role determines what a remote user may do.
 type Role string
 
-// The roles of users. Administrators of the cluster are root on a node.
+// The roles of users. Administering the cluster itself requires root on a node.
 const (
-	Viewer   Role = "viewer"   // may look
-	Operator Role = "operator" // may also protect and move guests, and drain nodes
-	Monitor  Role = "monitor"  // may say that a host fails, and nothing else
+	Viewer   Role = "viewer"   // has read-only access
+	Operator Role = "operator" // can also protect and move guests, and drain hosts
+	Monitor  Role = "monitor"  // can only report host events
 )
 
-// Roles are all there are.
+// Roles lists all roles.
 var Roles = []Role{Viewer, Operator, Monitor}
 
-// User may use the API from a machine that is no node.
+// User is a remote user, who authenticates with a client certificate.
 type User struct {
 	Name string `json:"name"`
 	Role Role   `json:"role"`
 
-	// Certificate is the fingerprint of the one that is to count, in a request.
+	// Certificate is the fingerprint of the user's certificate. It is only set in a request.
 	Certificate string `json:"certificate,omitempty"`
 
 	// Expires is when the certificate expires. It is missing for users created by an older version.
 	Expires time.Time `json:"expires,omitzero"`
 }
 
-// ID is the name in the user's certificate.
+// ID returns the name in the user's certificate.
 func (u User) ID() string { return string(u.Role) + "/" + u.Name }
 
-// ChaosOrder has a host do something of hamgr's catalogue of failures to itself, and undo it.
+// ChaosOrder makes a host inject a fault from hamgr's catalogue, and revert it afterwards.
 type ChaosOrder struct {
 	Fault   string   `json:"fault"`
-	Guest   string   `json:"guest,omitempty"`    // to which it is done, if not to the whole host
-	LastsMS int64    `json:"lasts_ms,omitempty"` // until it is undone, for what can be
-	Named   []string `json:"named"`              // the guests that may suffer
+	Guest   string   `json:"guest,omitempty"`    // the target, unless the fault affects the whole host
+	LastsMS int64    `json:"lasts_ms,omitempty"` // the time until the fault is reverted, if it can be
+	Named   []string `json:"named"`              // the guests that the fault is allowed to affect
 
-	Campaign string `json:"campaign"` // that has claimed the host
+	Campaign string `json:"campaign"` // the campaign that has claimed the host
 }
 
-// ChaosClaim is made again and again while failures are done on purpose: two who do so would not know of each other's.
+// ChaosClaim reserves a host for one chaos campaign, so that two campaigns cannot combine their faults. A campaign
+// renews its claim for as long as it runs.
 type ChaosClaim struct {
-	Campaign string `json:"campaign"`       // any name that nobody else has
-	Over     bool   `json:"over,omitempty"` // others may begin
+	Campaign string `json:"campaign"`       // any unique name
+	Over     bool   `json:"over,omitempty"` // release the claim
 }
 
-// Chaos is what a host does to itself, and what would suffer there.
+// Chaos reports the injected fault on a host, and the guests that a fault would affect.
 type Chaos struct {
 	Node   string            `json:"node"`
-	Guests []string          `json:"guests"`           // that run there, protected or not, or have a replica or another copy there
-	Fault  string            `json:"fault,omitempty"`  // in force
-	Failed string            `json:"failed,omitempty"` // why the last one was not done
-	Stuck  string            `json:"stuck,omitempty"`  // why the last one is not undone
-	Lacks  map[string]string `json:"lacks,omitempty"`  // failures that this host cannot do, and why
+	Guests []string          `json:"guests"`           // all guests that run on the host, or have a copy on it
+	Fault  string            `json:"fault,omitempty"`  // the active fault
+	Failed string            `json:"failed,omitempty"` // why the last fault could not be injected
+	Stuck  string            `json:"stuck,omitempty"`  // why the last fault could not be reverted
+	Lacks  map[string]string `json:"lacks,omitempty"`  // the faults that this host cannot inject, with the reasons
 }

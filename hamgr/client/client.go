@@ -16,47 +16,48 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
 const (
 	dialTimeout = time.Second
-	maxAnswer   = 16 << 20
+	maxResponse = 16 << 20
 )
 
-// Client talks to one node. It keeps no connection between two calls: one that was left
-// open to a host that has died since would swallow the next request without a word.
+// Client sends requests to one node. It opens a new connection for each request, because a request on an idle
+// connection to a host that has since failed would hang without an error.
 type Client struct {
-	User string // who asks, for the cluster's events
-	// OnStale, if set, is called with the warning of each answer that comes from the last known state.
+	User string // the caller's name, which is recorded in the cluster's events
+	// OnStale, if set, is called with the warning of each response that comes from the last known state.
 	OnStale func(warning string)
 
 	base  string
-	plain bool // at an http URL
+	plain bool // the URL is http, not https
 	http  *http.Client
-	hosts *Hosts // nil: the client never switches to another host
+	hosts *Hosts // nil if the client never switches to another host
 }
 
-// NewSocketClient talks to the node whose unix socket this is.
+// NewSocketClient returns a client for the local node's unix socket.
 func NewSocketClient(path string) *Client {
 	return newClient("http://hamgr", func(ctx context.Context, _ string) (net.Conn, error) {
 		return transport.DialSocket(ctx, path)
 	})
 }
 
-// NewClient talks to the node at a URL such as https://10.0.0.1:7400, as whoever load gives. At an http URL somebody else has to be
-// who talks to a node. An *Error of load's is what a call fails with.
+// NewClient returns a client for the node at a URL such as https://10.0.0.1:7400. It authenticates with the identity
+// that load returns. If load fails with an *apiv1.Error, the request fails with that error. An http URL needs no
+// identity, and is for a proxy that authenticates on the client's behalf.
 func NewClient(url string, load func() (*identity.Identity, error)) *Client {
 	url = strings.TrimSuffix(url, "/")
-	at, node := strings.CutPrefix(url, "https://")
-	if !node {
+	addr, secure := strings.CutPrefix(url, "https://")
+	if !secure {
 		c := newClient(url, transport.DialPlain)
 		c.plain = true
 		return c
 	}
-	return newClient("http://"+at, func(ctx context.Context, hostPort string) (net.Conn, error) {
+	// The URL uses http because the dialer already provides TLS.
+	return newClient("http://"+addr, func(ctx context.Context, hostPort string) (net.Conn, error) {
 		i, err := load()
 		if err != nil {
 			return nil, err
@@ -65,16 +66,16 @@ func NewClient(url string, load func() (*identity.Identity, error)) *Client {
 	})
 }
 
-// NewPeerClient is for nodes among themselves: it talks to the one at a management address.
+// NewPeerClient returns a client with which one node calls another at its management address.
 func NewPeerClient(self *transport.Endpoint, addr string) *Client {
 	return newClient("http://hamgr", func(ctx context.Context, _ string) (net.Conn, error) {
 		return self.Dial(ctx, transport.API, addr)
 	})
 }
 
-// newClient sets no proxy: the environment's is not for the management network.
+// newClient ignores the proxy settings in the environment, which are not meant for the management network.
 func newClient(base string, dial func(ctx context.Context, hostPort string) (net.Conn, error)) *Client {
-	t := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, hostPort string) (net.Conn, error) {
+	connect := func(ctx context.Context, _, hostPort string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		conn, err := dial(ctx, hostPort)
@@ -82,17 +83,18 @@ func newClient(base string, dial func(ctx context.Context, hostPort string) (net
 			return nil, notSent{err}
 		}
 		return conn, nil
-	}}
+	}
+	t := &http.Transport{DisableKeepAlives: true, DialContext: connect}
 	return &Client{base: base, http: &http.Client{Transport: t, Timeout: apiv1.CallTimeout}}
 }
 
-// notSent marks the failure of a request that never left: there was no connection for it.
+// notSent marks a failure to connect, after which the request cannot have taken effect.
 type notSent struct{ error }
 
 func (e notSent) Unwrap() error { return e.error }
 
-// Do sends a request with in as its JSON, and decodes the answer into out unless that is
-// nil. Errors: *Error, or ctx's if that was cancelled.
+// Do sends a request with in as its JSON body, and decodes the response into out unless that is nil. A failed request
+// returns an *apiv1.Error, or the error of ctx if that was cancelled.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
 	if c.hosts != nil && !hostSpecific(path) {
 		return c.hosts.do(ctx, c, method, path, in, out)
@@ -101,18 +103,23 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) error
 	return err
 }
 
-// Get asks for one thing.
-func Get[T any](ctx context.Context, c *Client, path string) (answer T, err error) {
-	err = c.Do(ctx, http.MethodGet, path, nil, &answer)
-	return answer, err
+// Get sends a GET request and returns the decoded response.
+func Get[T any](ctx context.Context, c *Client, path string) (T, error) {
+	return send[T](ctx, c, http.MethodGet, path, nil)
 }
 
-// SendOn is Do for a node that sends on what it was asked, and also returns the leader's index.
+// send is Do with a typed response.
+func send[T any](ctx context.Context, c *Client, method, path string, in any) (response T, err error) {
+	err = c.Do(ctx, method, path, in, &response)
+	return response, err
+}
+
+// SendOn is Do for a node that forwards a request. It also returns the leader's log index after the request.
 func (c *Client) SendOn(ctx context.Context, method, path string, in, out any) (index uint64, err error) {
 	return c.do(ctx, method, path, in, out, true)
 }
 
-func (c *Client) do(ctx context.Context, method, path string, in, out any, hop bool) (index uint64, err error) {
+func (c *Client) do(ctx context.Context, method, path string, in, out any, forwarded bool) (index uint64, err error) {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return 0, fmt.Errorf("%s %s: %w", method, path, err)
@@ -123,21 +130,21 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set(apiv1.OrderedBy, c.User)
-	if hop {
+	if forwarded {
 		req.Header.Set(apiv1.Forwarded, "1")
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = unanswered(ctx, method, err)
+		err = noResponse(ctx, method, err)
 		if e, ok := errors.AsType[*apiv1.Error](err); ok && c.plain && e.Code == apiv1.CodeUnknown {
 			e.Advice += "; if this is hamgr's own port, use https://"
 		}
 		return 0, err
 	}
 	defer resp.Body.Close()
-	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxAnswer)+bytes.MinRead))
-	if _, err := answer.ReadFrom(io.LimitReader(resp.Body, maxAnswer)); err != nil {
-		return 0, unanswered(ctx, method, err)
+	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxResponse)+bytes.MinRead))
+	if _, err := answer.ReadFrom(io.LimitReader(resp.Body, maxResponse)); err != nil {
+		return 0, noResponse(ctx, method, err)
 	}
 	data := answer.Bytes()
 	if resp.StatusCode != http.StatusOK {
@@ -155,25 +162,27 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, hop b
 		return index, nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return index, apiv1.Failure(apiv1.CodeFailed, "check that the address belongs to a hamgr host with a compatible version",
+		return index, apiv1.Failure(apiv1.CodeFailed,
+			"check that the address belongs to a hamgr host with a compatible version",
 			"%s %s: invalid response: %v", method, c.base+path, err)
 	}
 	return index, nil
 }
 
-// unanswered tells a request that was never sent from one whose outcome is unknown.
-func unanswered(ctx context.Context, method string, err error) error {
+// noResponse converts a transport error. The code shows whether the request was never sent, or its outcome is unknown.
+func noResponse(ctx context.Context, method string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
-	if request, ok := errors.AsType[*url.Error](err); ok { // it has the method and the URL, which say nothing that the caller does not know
+	if request, ok := errors.AsType[*url.Error](err); ok { // Drop the method and the URL, which the caller knows.
 		err = request.Err
 	}
 	if e, ok := errors.AsType[*apiv1.Error](err); ok {
-		return e // whoever gives the identity knows better what is wrong with it
+		return e // It comes from the function that loads the identity, and is more specific.
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return apiv1.Failure(apiv1.CodeForbidden, "use sudo", "permission denied: only root and members of the group hamgr can use hamgr")
+		return apiv1.Failure(apiv1.CodeForbidden, "use sudo",
+			"permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
 		return hostFailure(apiv1.CodeUnreachable,
@@ -194,101 +203,3 @@ func decodeError(status string, data []byte) *apiv1.Error {
 	}
 	return body.Error
 }
-
-// Propose hands a command to the leader. Refusals of core.Apply come back as its errors,
-// to be matched with errors.Is.
-func (c *Client) Propose(ctx context.Context, cmd core.Command) error {
-	return c.Do(ctx, http.MethodPost, "/v1/propose", cmd, nil)
-}
-
-// Status asks for the cluster as that node sees it.
-func (c *Client) Status(ctx context.Context) (apiv1.Status, error) {
-	return Get[apiv1.Status](ctx, c, "/v1/status")
-}
-
-// Nodes asks for the nodes.
-func (c *Client) Nodes(ctx context.Context) ([]apiv1.NodeStatus, error) {
-	return Get[[]apiv1.NodeStatus](ctx, c, "/v1/nodes")
-}
-
-// Events asks for the decisions after the index since; with wait it returns as soon as
-// there is one, or after that time, of which no more than 30 s count.
-func (c *Client) Events(ctx context.Context, since uint64, wait time.Duration) ([]core.Event, error) {
-	path := fmt.Sprintf("/v1/events?since=%d", since)
-	if wait > 0 {
-		path += "&wait=" + wait.String()
-	}
-	return Get[[]core.Event](ctx, c, path)
-}
-
-// CheckGuest says what keeps a running domain of any node from being protected, and what makes its checkpoints slow.
-func (c *Client) CheckGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
-	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain))
-	if err == nil && (len(rows) == 0 || rows[0].Name != apiv1.GuestRow(domain)) {
-		return nil, c.tooOld(ctx, "check")
-	}
-	return rows, err
-}
-
-// guestPart is something of a guest that its host describes with an A, and changes for a Q. command and to name it in errors.
-type guestPart[Q, A any] struct{ command, path, to string }
-
-// ask only looks if q is nil.
-func (p guestPart[Q, A]) ask(ctx context.Context, c *Client, domain, query string, q *Q) (answer A, err error) {
-	if domain == "" {
-		return answer, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "%s: the guest's name is empty", p.command)
-	}
-	method := http.MethodGet
-	if q != nil {
-		method = http.MethodPost
-	}
-	err = c.Do(ctx, method, "/v1/guests/"+url.PathEscape(domain)+p.path+query, q, &answer)
-	if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound && strings.HasPrefix(e.Message, "there is no "+method) {
-		err = c.tooOld(ctx, p.to)
-	}
-	return answer, err
-}
-
-// tooOld is the error of a node that does not know a request.
-func (c *Client) tooOld(ctx context.Context, to string) error {
-	s, err := c.Status(ctx)
-	if err != nil {
-		return err
-	}
-	return apiv1.Failure(apiv1.CodeFailed, "upgrade hamgr on "+s.Node+" first", "hamgr on %s is too old to %s a guest", s.Node, to)
-}
-
-// Managers asks for them.
-func (c *Client) Managers(ctx context.Context) (apiv1.Managers, error) {
-	return Get[apiv1.Managers](ctx, c, "/v1/managers")
-}
-
-// AddManager gives a node a vote, RemoveManager takes it away; both return the new ones.
-func (c *Client) AddManager(ctx context.Context, node string) (m apiv1.Managers, err error) {
-	err = c.Do(ctx, http.MethodPost, managerPath(node), nil, &m)
-	return m, err
-}
-
-// RemoveManager is AddManager's opposite.
-func (c *Client) RemoveManager(ctx context.Context, node string) (m apiv1.Managers, err error) {
-	err = c.Do(ctx, http.MethodDelete, managerPath(node), nil, &m)
-	return m, err
-}
-
-// ChooseManagers has the cluster choose its managers by itself, until somebody adds or removes one.
-func (c *Client) ChooseManagers(ctx context.Context) (m apiv1.Managers, err error) {
-	err = c.Do(ctx, http.MethodPost, "/v1/managers", nil, &m)
-	return m, err
-}
-
-// LogStatus asks how far a node's part in a cluster has got.
-func (c *Client) LogStatus(ctx context.Context) (apiv1.LogStatus, error) {
-	return Get[apiv1.LogStatus](ctx, c, "/v1/log-status")
-}
-
-// ReportLostLog tells the leader that n starts without its log.
-func (c *Client) ReportLostLog(ctx context.Context, n core.Node) error {
-	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(n.Name)+"/lost-log", n, nil)
-}
-
-func managerPath(node string) string { return "/v1/managers/" + url.PathEscape(node) }

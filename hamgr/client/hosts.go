@@ -172,7 +172,8 @@ func (h *Hosts) probeUntilDead(ctx context.Context, c *Client) {
 		probe, cancel := context.WithTimeout(ctx, h.probeInterval)
 		e, ok := errors.AsType[*apiv1.Error](c.Do(probe, http.MethodGet, "/healthz", nil, nil))
 		cancel()
-		if failures++; !ok || !e.NoResponse {
+		failures++
+		if !ok || !e.NoResponse {
 			failures = 0
 		}
 	}

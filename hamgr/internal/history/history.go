@@ -1,5 +1,5 @@
-// Package history keeps what a host measures of its guests for an hour, and puts together what several hosts have. It has no goroutines of
-// its own.
+// Package history keeps a host's measurements of its guests for one hour, and merges those of several hosts. It starts
+// no goroutines.
 package history
 
 import (
@@ -14,52 +14,53 @@ import (
 )
 
 const (
-	// Step is the time between two samples. All hosts begin one when their clocks show a multiple of it.
+	// Step is the time between two samples. Steps start at multiples of it on the wall clock, so they align across
+	// hosts.
 	Step = 10 * time.Second
-	// steps are an hour.
+	// steps is the number of steps in an hour.
 	steps = 360
 )
 
-// Sample is what was measured of a guest in a step.
+// Sample contains the measurements of one guest during one step.
 type Sample struct {
-	Output float32 // ms
-	Stood  float32 // percent
-	Rate   float32 // bytes a second
+	Output float32 // how long outgoing packets were held, in milliseconds
+	Stood  float32 // the percentage of time paused for checkpoints
+	Rate   float32 // checkpoint traffic in bytes per second
 }
 
-// and is the sample of two guests together, or of one that two hosts have had.
-func (a Sample) and(b Sample) Sample {
+// combine merges the samples of two guests, or of one guest that has run on two hosts during the step.
+func (a Sample) combine(b Sample) Sample {
 	return Sample{max(a.Output, b.Output), max(a.Stood, b.Stood), a.Rate + b.Rate}
 }
 
-// samples are those of a guest, by the number of their step since 1970.
+// samples maps the number of a step, counted from 1970, to its sample.
 type samples map[int32]Sample
 
-func number(t time.Time) int32 { return int32(t.Unix() / int64(Step/time.Second)) }
+func stepNumber(t time.Time) int32 { return int32(t.Unix() / int64(Step/time.Second)) }
 
-// Hour has the samples of a host's guests. The zero value is ready. A guest takes some 10 KB.
+// Hour stores the samples of a host's guests, in about 10 KB per guest. The zero value is ready to use.
 type Hour struct {
 	mu     sync.Mutex // guards guests
 	guests map[string]samples
 }
 
-// after the end of a step it is measured: a timer may fire a little early.
-const after = 100 * time.Millisecond
+// timerSlack delays each measurement until after the end of its step, because a timer may fire slightly early.
+const timerSlack = 100 * time.Millisecond
 
-// Follow has f measure at the end of each step, until ctx ends.
+// Follow calls f at the end of each step and stores the samples, until ctx ends.
 func (h *Hour) Follow(ctx context.Context, f func() map[string]Sample) {
 	for {
 		ends := time.Now().Truncate(Step).Add(Step)
-		if wait.For(ctx, time.Until(ends)+after) != nil {
+		if wait.Sleep(ctx, time.Until(ends)+timerSlack) != nil {
 			return
 		}
 		h.Note(ends, f())
 	}
 }
 
-// Note keeps the samples of the step that has ended at a time, and forgets what is older than an hour.
+// Note stores the samples of the step that ended at end, and discards those that are more than an hour old.
 func (h *Hour) Note(end time.Time, measured map[string]Sample) {
-	now := number(end)
+	now := stepNumber(end)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.guests == nil {
@@ -77,7 +78,7 @@ func (h *Hour) Note(end time.Time, measured map[string]Sample) {
 	})
 }
 
-// Of is the hour before a time, of one guest, or of all together if the name is empty.
+// Of returns the hour before end for one guest, or for all guests combined if name is empty.
 func (h *Hour) Of(name string, end time.Time) apiv1.History {
 	all := samples{}
 	h.mu.Lock()
@@ -87,14 +88,14 @@ func (h *Hour) Of(name string, end time.Time) apiv1.History {
 			all.add(s)
 		}
 	}
-	return all.before(end)
+	return all.hourBefore(end)
 }
 
-// Merge is the hour before a time, by what several hosts have.
+// Merge combines the histories of several hosts into the hour before end.
 func Merge(end time.Time, hosts []apiv1.History) apiv1.History {
 	all := samples{}
 	for _, h := range hosts {
-		one, first := samples{}, number(h.End)-int32(len(h.Output))+1
+		one, first := samples{}, stepNumber(h.End)-int32(len(h.Output))+1
 		for i := range min(len(h.Output), len(h.Stood), len(h.Rate)) {
 			if h.Output[i] != nil && h.Stood[i] != nil && h.Rate[i] != nil {
 				one[first+int32(i)] = Sample{float32(*h.Output[i]), float32(*h.Stood[i]), float32(*h.Rate[i])}
@@ -102,18 +103,18 @@ func Merge(end time.Time, hosts []apiv1.History) apiv1.History {
 		}
 		all.add(one)
 	}
-	return all.before(end)
+	return all.hourBefore(end)
 }
 
 func (s samples) add(more samples) {
 	for step, x := range more {
-		s[step] = x.and(s[step])
+		s[step] = x.combine(s[step])
 	}
 }
 
-// before is the hour before a time. The clocks of other hosts may be ahead.
-func (s samples) before(end time.Time) apiv1.History {
-	last := number(end)
+// hourBefore returns the hour before end. It omits later samples, which come from hosts whose clocks are ahead.
+func (s samples) hourBefore(end time.Time) apiv1.History {
+	last := stepNumber(end)
 	h := apiv1.History{End: time.Unix(int64(last)*int64(Step/time.Second), 0).UTC(), Step: int(Step / time.Second),
 		Output: make([]*float64, steps), Stood: make([]*float64, steps), Rate: make([]*float64, steps)}
 	for i := range h.Output {
@@ -124,7 +125,7 @@ func (s samples) before(end time.Time) apiv1.History {
 	return h
 }
 
-// rounded has two digits after the point: more only make the answer longer.
+// rounded rounds to two decimal places, to keep the response short.
 func rounded(x float32) *float64 {
 	r := math.Round(100*float64(x)) / 100
 	return &r

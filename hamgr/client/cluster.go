@@ -1,0 +1,99 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// Propose submits a command to the leader. If core.Apply refuses it, errors.Is matches the error with Apply's.
+func (c *Client) Propose(ctx context.Context, cmd core.Command) error {
+	return c.Do(ctx, http.MethodPost, "/v1/propose", cmd, nil)
+}
+
+// Status returns the status of the cluster, as the responding node sees it.
+func (c *Client) Status(ctx context.Context) (apiv1.Status, error) {
+	return Get[apiv1.Status](ctx, c, "/v1/status")
+}
+
+// Nodes lists the hosts and witnesses.
+func (c *Client) Nodes(ctx context.Context) ([]apiv1.NodeStatus, error) {
+	return Get[[]apiv1.NodeStatus](ctx, c, "/v1/nodes")
+}
+
+// Events lists the events after the log index since. If there are none, it waits up to wait for one. The server waits
+// for at most 30 seconds.
+func (c *Client) Events(ctx context.Context, since uint64, wait time.Duration) ([]core.Event, error) {
+	path := fmt.Sprintf("/v1/events?since=%d", since)
+	if wait > 0 {
+		path += "&wait=" + wait.String()
+	}
+	return Get[[]core.Event](ctx, c, path)
+}
+
+// Managers lists the nodes that vote.
+func (c *Client) Managers(ctx context.Context) (apiv1.Managers, error) {
+	return Get[apiv1.Managers](ctx, c, "/v1/managers")
+}
+
+// AddManager gives a node a vote, and returns the new set of managers.
+func (c *Client) AddManager(ctx context.Context, node string) (apiv1.Managers, error) {
+	return send[apiv1.Managers](ctx, c, http.MethodPost, managerPath(node), nil)
+}
+
+// RemoveManager takes a node's vote away, and returns the new set of managers.
+func (c *Client) RemoveManager(ctx context.Context, node string) (apiv1.Managers, error) {
+	return send[apiv1.Managers](ctx, c, http.MethodDelete, managerPath(node), nil)
+}
+
+// ChooseManagers lets the cluster choose its managers automatically, until one is added or removed manually.
+func (c *Client) ChooseManagers(ctx context.Context) (apiv1.Managers, error) {
+	return send[apiv1.Managers](ctx, c, http.MethodPost, "/v1/managers", nil)
+}
+
+// LogStatus returns the state of the responding node's Raft log.
+func (c *Client) LogStatus(ctx context.Context) (apiv1.LogStatus, error) {
+	return Get[apiv1.LogStatus](ctx, c, "/v1/log-status")
+}
+
+// ReportLostLog tells the leader that n is starting without its Raft log, and so must lose its vote.
+func (c *Client) ReportLostLog(ctx context.Context, n core.Node) error {
+	return c.Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(n.Name)+"/lost-log", n, nil)
+}
+
+func managerPath(node string) string { return "/v1/managers/" + url.PathEscape(node) }
+
+// ErrCannotCheckPlan means that the leader runs an older version, or that the caller has read-only access.
+var ErrCannotCheckPlan = errors.New("the cluster cannot check the plan")
+
+// CheckPlanStep returns the error with which a step would fail now, or ErrCannotCheckPlan. It changes nothing.
+func (c *Client) CheckPlanStep(ctx context.Context, step apiv1.PlanStep) (result apiv1.PlanStepResult, err error) {
+	const path = "/v1/plan-check"
+	err = c.Do(ctx, http.MethodPost, path, step, &result)
+	if e, ok := errors.AsType[*apiv1.Error](err); ok {
+		if e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeNotFound && strings.Contains(e.Message, "POST "+path) {
+			return result, ErrCannotCheckPlan
+		}
+	}
+	return result, err
+}
+
+// ScaleGroups lists all scale groups.
+func (c *Client) ScaleGroups(ctx context.Context) ([]apiv1.ScaleGroup, error) {
+	return Get[[]apiv1.ScaleGroup](ctx, c, "/v1/scale-groups")
+}
+
+// ScaleGroup returns the scale group with the given name.
+func (c *Client) ScaleGroup(ctx context.Context, name string) (apiv1.ScaleGroup, error) {
+	return Get[apiv1.ScaleGroup](ctx, c, ScalePath(name))
+}
+
+// ScalePath returns the URL path of a scale group.
+func ScalePath(name string) string { return "/v1/scale-groups/" + url.PathEscape(name) }
