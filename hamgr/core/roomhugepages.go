@@ -30,7 +30,8 @@ func (s State) AsHugePages(h HugePages) HugePages {
 }
 
 // CheckSpecialMemory returns an error if the node's hamgr cannot hold a replica of a guest with NUMA cells, DIMMs, huge
-// pages or locked memory. An older version would fail with an obscure message, or restore the guest with ordinary pages.
+// pages or locked memory. An older version would fail with an obscure message, or restore the guest with ordinary
+// pages.
 func (n Node) CheckSpecialMemory() error {
 	if n.Level() < Since["Protection.huge_pages"] {
 		return errors.New("its hamgr is too old for a guest with NUMA cells, DIMMs, huge pages or locked memory; " +

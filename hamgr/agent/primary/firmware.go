@@ -12,24 +12,29 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// backupTakesFirmware returns an error if the backup is too old to restore the guest's NVRAM and TPM state.
+// backupTakesFirmware returns an error if the backup host is too old to restore the guest's NVRAM and TPM state.
 func (s *session) backupTakesFirmware() error {
-	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, func(d domainimage.Disk) bool { return domainimage.IsFirmwareTarget(d.Target) }) {
+	isFirmware := func(d domainimage.Disk) bool { return domainimage.IsFirmwareTarget(d.Target) }
+	if s.accepted.Beside || !slices.ContainsFunc(s.volumes, isFirmware) {
 		return nil
 	}
 	return fmt.Errorf("hamgr on %s is too old to replicate UEFI variables and TPM state; upgrade it", s.initial.Backup)
 }
 
-// tpm sends the state of the guest's emulated TPM to the backup. swtpm replaces its file before it answers the guest's command. So a
-// look at the end of an epoch, after the output's end, finds every state that the guest has acknowledged.
+// tpm replicates the state file of the guest's emulated TPM as a pseudo disk.
+//
+// swtpm replaces the file before it responds to the guest. Checking the file at the end of an epoch, after the epoch's
+// output has been cut off, therefore finds every state that this output may depend on.
 type tpm struct {
-	path    string // empty: the guest has none
-	disk    int    // its place among the session's disks
-	version uint64
-	sent    *os.File // the last version. It is open, as a newer one could have its inode otherwise
+	path    string // empty if the guest has no TPM
+	disk    int    // the index of the pseudo disk in the session
+	version uint64 // counts the states that were sent
+
+	// sent is the file that was sent last. It stays open so that its replacement cannot reuse its inode.
+	sent *os.File
 }
 
-// begin is for a new session. The disk of a TPM is the last one.
+// begin prepares for a new session. If the guest has a TPM, its pseudo disk is the last of disks.
 func (t *tpm) begin(disks []domainimage.Disk) {
 	t.end()
 	if last := len(disks) - 1; last >= 0 && disks[last].Target == domainimage.TPMTarget {
@@ -44,13 +49,13 @@ func (t *tpm) end() {
 	*t = tpm{}
 }
 
-// send gives put what is new: nothing if the file is the one that was sent.
+// send passes the state to put, unless the file is still the one that was sent last.
 func (t *tpm) send(put func(wire.DiskWrite) error) error {
 	if t.path == "" {
 		return nil
 	}
 	f, err := os.Open(t.path)
-	if errors.Is(err, fs.ErrNotExist) && t.sent != nil { // libvirt removes it with a guest that it does not keep
+	if errors.Is(err, fs.ErrNotExist) && t.sent != nil { // libvirt removes the file when a transient guest stops.
 		return nil
 	}
 	if err != nil {
@@ -58,8 +63,8 @@ func (t *tpm) send(put func(wire.DiskWrite) error) error {
 	}
 	if t.sent != nil {
 		now, err := f.Stat()
-		last, e := t.sent.Stat()
-		if errors.Join(err, e) == nil && os.SameFile(now, last) {
+		last, lastErr := t.sent.Stat()
+		if errors.Join(err, lastErr) == nil && os.SameFile(now, last) {
 			return f.Close()
 		}
 		t.sent.Close()

@@ -77,7 +77,8 @@ func machineProblems(d *libvirtxml.Domain) []string {
 		problem{!slices.Contains([]string{"x86_64", "i686", ""}, m.Arch),
 			fmt.Sprintf("its architecture is %s; hamgr supports x86_64", m.Arch)},
 		problem{strings.HasPrefix(m.Machine, "microvm"), "its machine type is microvm; use pc or q35"},
-		problem{d.LaunchSecurity != nil, "its memory is encrypted, so it cannot be replicated; remove <launchSecurity>"},
+		problem{d.LaunchSecurity != nil,
+			"its memory is encrypted, so it cannot be replicated; remove <launchSecurity>"},
 	)
 }
 

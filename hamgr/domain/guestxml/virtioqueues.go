@@ -58,7 +58,8 @@ func fewerQueues(d *libvirtxml.Domain) (changes []change, legacy bool) {
 	if slices.ContainsFunc(d.Devices.RNGs, isKeptRNG) {
 		add("no ioeventfd for the random number device", "virtio-rng-pci.ioeventfd=off")
 	}
-	if counts[diskDevice] > 0 && valueOrZero(d.VCPU).Value > 1 && !slices.ContainsFunc(d.Devices.Disks, hasQueueSettings) {
+	if counts[diskDevice] > 0 && valueOrZero(d.VCPU).Value > 1 &&
+		!slices.ContainsFunc(d.Devices.Disks, hasQueueSettings) {
 		add("one for each disk", diskDevice+".num-queues=1")
 	}
 	return changes, legacy

@@ -66,8 +66,9 @@ func CheckMemoryPools(ctx context.Context, h *virt.Host, n Needs) (problems []st
 	}
 	pages := HugePagesOf(d)
 	if size := cmp.Or(n.HugePageSize, DefaultHugePageSize()); guestxml.HugePages(d, size) != pages {
-		problems = append(problems, fmt.Sprintf("its default huge page size is %d KiB, but the guest's pages have %d KiB; "+
-			"set <page size> in the guest's <hugepages>, and restart the guest", DefaultHugePageSize()>>10, size>>10))
+		problems = append(problems, fmt.Sprintf("its default huge page size is %d KiB, but the guest's pages have "+
+			"%d KiB; set <page size> in the guest's <hugepages>, and restart the guest",
+			DefaultHugePageSize()>>10, size>>10))
 	}
 	if len(problems) > 0 || pages.Bytes() == 0 && len(guestxml.PinnedNodes(d)) == 0 {
 		return problems, pages.Bytes(), nil
@@ -109,7 +110,8 @@ func bootMemoryProblems(d *libvirtxml.Domain, others []string, free uint64) []st
 func memoryMisfits(sys string, needs memoryNeeds, free uint64) []string {
 	list := poolProblems(sys, "booting it needs", needs)
 	if bytes := needs.byPool()[guestxml.MemoryKind{}]; bytes > free {
-		list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free", bytes>>20, free>>20))
+		list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free",
+			bytes>>20, free>>20))
 	}
 	return list
 }
@@ -168,6 +170,9 @@ func freeHugePages(sys string, kind guestxml.MemoryKind) uint64 {
 	return free
 }
 
+// availableFields are the fields of a NUMA node's meminfo that count as available.
+var availableFields = []string{"MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"}
+
 // availableOnNodes returns the free and the reclaimable memory of some NUMA nodes, in bytes. A strictly bound guest
 // that needs more would trigger the OOM killer, however much memory the other nodes have.
 //
@@ -186,7 +191,7 @@ func availableOnNodes(sys, nodes string) (bytes uint64, known bool) {
 			var name string
 			var kib uint64
 			_, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib)
-			if err == nil && slices.Contains([]string{"MemFree:", "Active(file):", "Inactive(file):", "SReclaimable:"}, name) {
+			if err == nil && slices.Contains(availableFields, name) {
 				bytes += kib << 10
 			}
 		}

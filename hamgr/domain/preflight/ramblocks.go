@@ -80,12 +80,13 @@ func compareBlocks(guest []apiv1.Block, here map[string]RAMBlock) error {
 			continue
 		}
 		if !exists && b.Name == guestxml.MainRAM {
-			return errors.New("the guest's machine type keeps all of its NUMA cells in one RAM block, which cannot be " +
-				"replicated; choose a machine type of version 5.1 or newer (virsh edit), and restart the guest")
+			return errors.New("the guest's machine type keeps all of its NUMA cells in one RAM block, " +
+				"which cannot be replicated; choose a machine type of version 5.1 or newer (virsh edit), " +
+				"and restart the guest")
 		}
 		return fmt.Errorf("QEMU allocates %d KiB for %s, but the guest has %d KiB; install the same QEMU and firmware "+
-			"packages (such as ovmf, seabios, ipxe-qemu) on both hosts, and restart the guest if it predates the upgrade",
-			local.Size>>10, b.Name, b.Size>>10)
+			"packages (such as ovmf, seabios, ipxe-qemu) on both hosts, "+
+			"and restart the guest if it predates the upgrade", local.Size>>10, b.Name, b.Size>>10)
 	}
 	return nil
 }

@@ -15,8 +15,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// Boot defines another host's guest with the replica's disks, and boots it. It returns the guest's interfaces, or nil if
-// libvirt does not report them in time. The guest is never started paused, because it would stay so if the daemon died.
+// Boot defines another host's guest with the replica's disks, and boots it. It returns the guest's interfaces, or nil
+// if libvirt does not report them in time. The guest is never started paused, because it would stay so if the daemon
+// died.
 //
 // After any error except virt.ErrBusy, the caller must call EndBooted.
 func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {

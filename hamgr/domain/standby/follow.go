@@ -22,9 +22,9 @@ type change struct {
 	apply func(*libvirt.Domain) error // updates the standby; nil if a waiting QEMU cannot be updated
 }
 
-// Follow applies to the standby what the user has changed in the running guest, such as a CD-ROM, a bridge, an I/O limit
-// or a password. This works through libvirt, because a waiting QEMU still responds. It also works if the standby has
-// become the guest meanwhile.
+// Follow applies to the standby what the user has changed in the running guest, such as a CD-ROM, a bridge, an I/O
+// limit or a password. This works through libvirt, because a waiting QEMU still responds. It also works if the standby
+// has become the guest meanwhile.
 //
 // first, last and now are the guest's Info.XML at the standby's start, at the previous call and now. lacks names the
 // changes that could not be applied.

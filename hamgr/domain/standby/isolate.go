@@ -44,7 +44,8 @@ var isolatedOptions = map[string]bool{
 
 // isolate disconnects a definition from everything outside of the virtual machine, or returns ErrNotIsolated.
 func isolate(t guestxml.Tree) error {
-	if loader := t.FindElement("os/loader[@type='pflash']"); loader != nil && loader.SelectAttrValue("readonly", "") != "yes" {
+	loader := t.FindElement("os/loader[@type='pflash']")
+	if loader != nil && loader.SelectAttrValue("readonly", "") != "yes" {
 		return fmt.Errorf("%w: its firmware writes to its own image", ErrNotIsolated)
 	}
 	for _, e := range t.SelectElement("devices").NotNil().ChildElements() {

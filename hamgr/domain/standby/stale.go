@@ -21,7 +21,8 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 		name string
 		mark *virt.Mark
 	}
-	list, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (stale, bool) {
+	const active = libvirt.CONNECT_LIST_DOMAINS_ACTIVE
+	list, err := virt.CollectDomains(ctx, h, active, func(d *libvirt.Domain) (stale, bool) {
 		name, nameErr := d.GetName()
 		m, err := virt.LiveMark(d)
 		return stale{name, m}, nameErr == nil && err == nil && m != nil && m.State == virt.MarkWaiting

@@ -238,8 +238,8 @@ func (s *Standby) activate(ctx context.Context, start time.Time, write func(io.W
 	}
 	s.Timing.Stream = time.Since(start) - s.Timing.Taps
 
-	// QEMU's reply is used because libvirt may be busy. Without a reply, a QEMU that failed to load the state exits. One
-	// that is still alive when ctx ends must have loaded it.
+	// QEMU's reply is used because libvirt may be busy. Without a reply, a QEMU that failed to load the state exits.
+	// One that is still alive when ctx ends must have loaded it.
 	if colo.Runs(s.stream.reply) || wait.Until(ctx, virt.PollInterval, s.hasExited) != nil {
 		return nil
 	}
