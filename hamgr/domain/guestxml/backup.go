@@ -37,11 +37,14 @@ func (t Tree) Missing(has Contents) (missing []string) {
 		add("the UEFI variables")
 	}
 	for _, tpm := range t.Devices("tpm") {
-		if !has.TPM {
+		if !has.TPM || tpm.FindElement("backend[@type='emulator']/source") != nil {
 			add("the TPM state")
 		} else if tpm.FindElement("backend/encryption") != nil {
 			add("the libvirt secret that decrypts the TPM state")
 		}
+	}
+	for _, path := range t.FindElements("devices/memory/source/path") {
+		add("the persistent memory in %s", textOf(path))
 	}
 	for _, share := range t.Devices("filesystem") {
 		add("the shared directory %s", share.SelectElement("source").NotNil().SelectAttrValue("dir", "of the host"))

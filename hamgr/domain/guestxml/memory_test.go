@@ -109,3 +109,13 @@ func TestMemoryAndFirmwareProblems(t *testing.T) {
 		})
 	}
 }
+
+// Guests that an earlier release has protected can still have this state.
+func TestBackupReportsStateInHostFiles(t *testing.T) {
+	text, _ := domainWith(t, `<devices><tpm><backend type='emulator'><source type='dir' path='/x'/></backend></tpm>`+
+		`<memory model='nvdimm'><source><path>/y</path></source></memory></devices>`)
+	_, got, err := ForBackup(text, "", false, Contents{TPM: true})
+	if want := []string{"the TPM state", "the persistent memory in /y"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q and error %v, want %q", got, err, want)
+	}
+}
