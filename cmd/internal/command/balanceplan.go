@@ -99,15 +99,15 @@ func (p balancePlan) firstWithoutMemory(moves []core.Homecoming) (guest, why str
 		g := p.guests[h.Domain]
 		replicaInMemory := g.Mode != core.ModeRestart
 		if left, known := free[h.To]; known && (g.Backup != h.To || !replicaInMemory) {
-			if left < g.Memory {
+			if left < g.OrdinaryMemory() {
 				return h.Domain, fmt.Sprintf("%s would have %d MiB of free memory, and it needs %d MiB",
-					h.To, left>>20, g.Memory>>20)
+					h.To, left>>20, g.OrdinaryMemory()>>20)
 			}
-			free[h.To] -= g.Memory
+			free[h.To] -= g.OrdinaryMemory()
 		}
-		release(h.From, g.Memory)
+		release(h.From, g.OrdinaryMemory())
 		if replicaInMemory && g.Backup != h.To {
-			release(g.Backup, g.Memory)
+			release(g.Backup, g.OrdinaryMemory())
 		}
 	}
 	return "", ""
