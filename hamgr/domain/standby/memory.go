@@ -21,12 +21,14 @@ import (
 // exist twice.
 func useSharedMemory(t guestxml.Tree) {
 	backing := guestxml.Build("memoryBacking", &libvirtxml.DomainMemoryBacking{
-		MemorySource:     &libvirtxml.DomainMemorySource{Type: "memfd"},
-		MemoryAccess:     &libvirtxml.DomainMemoryAccess{Mode: "shared"},
-		MemoryAllocation: &libvirtxml.DomainMemoryAllocation{Mode: "ondemand"},
+		MemorySource: &libvirtxml.DomainMemorySource{Type: "memfd"},
+		MemoryAccess: &libvirtxml.DomainMemoryAccess{Mode: "shared"},
 	})
 	for _, e := range findAll(t, "memoryBacking/hugepages", "memoryBacking/locked") {
 		backing.AddChild(e.Copy())
+	}
+	if backing.SelectElement("hugepages") == nil { // libvirt rejects this mode for huge pages.
+		backing.CreateElement("allocation").CreateAttr("mode", "ondemand")
 	}
 	guestxml.Put(t.Element, "memoryBacking", backing)
 	for _, cell := range t.FindElements("cpu/numa/cell[@memAccess='private']") {

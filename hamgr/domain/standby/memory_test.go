@@ -32,6 +32,9 @@ func TestStandbyMemory(t *testing.T) {
 		if b.MemorySource.Type != "memfd" || b.MemoryLocked == nil || b.MemoryHugePages.Hugepages[0].Size != 1 {
 			t.Errorf("got %s, want locked huge pages in a memfd", text)
 		}
+		if b.MemoryAllocation != nil {
+			t.Errorf("got %s, want no allocation mode, which libvirt rejects for huge pages", text)
+		}
 		if d.CPU.Numa.Cell[0].MemAccess != "" || d.Devices.Memorydevs[1].Access != "" {
 			t.Errorf("got %s, want no private mappings", text)
 		}
