@@ -115,13 +115,13 @@ func (m member) IsLeader() bool {
 }
 
 // run has nodes send alarms until the test ends.
-func (c *agreed) run(noteEvery time.Duration, receivers []config.Receiver, names ...string) *logs {
+func (c *agreed) run(memoInterval time.Duration, receivers []config.Receiver, names ...string) *logs {
 	l := &logs{}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, name := range names {
 		a := New(config.Config{Alarms: receivers, Node: name}, member{c, name}, func(host string) bool { return host != "h1" }, slog.New(slog.NewTextHandler(l, nil)))
-		a.noteEvery, a.tune = noteEvery, hasty
+		a.memoInterval, a.tune = memoInterval, hasty
 		wg.Go(func() { a.Run(ctx) })
 	}
 	c.Cleanup(func() { cancel(); wg.Wait() })

@@ -21,68 +21,76 @@ import (
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
-// format is how one type of receivers that speak HTTP wants its alarms.
+// format describes the HTTP requests for one type of receiver.
 type format struct {
 	method, path string
-	content      string                    // JSON's if empty
-	list         bool                      // a request has a list of bodies
-	token        string                    // the header for the token: Authorization if empty
-	known        bool                      // 409 says that the receiver has it already, or that the host is on maintenance there
-	acts         bool                      // it takes a host out of service, so it is not told late of one that is back
-	perHost      bool                      // it knows one alarm for each type and host, whatever guests there are
-	body         func(Notice, sources) any // nil: the receiver has no use for the notice
+	contentType  string // defaults to JSON
+	tokenHeader  string // defaults to Authorization
+	list         bool   // the request body is a list of alarms
+	conflicts    bool   // status 409 means a duplicate, or a host that the receiver has in maintenance mode
+	acts         bool   // the receiver takes a failed host out of service, so it must not get an outdated host alarm
+	perHost      bool   // the receiver keeps one alarm per type and host, not one per guest
+
+	// body converts a notice. It returns nil if the receiver has no use for the notice.
+	body func(Notice, destination) any
 }
 
-// sources is what formats tell beside the notice.
-type sources struct {
+// destination is a receiver, with the names that identify the sender to it.
+type destination struct {
 	config.Receiver
 	Cluster, Node string
-	allTo         string // the configured recipients of a mail receiver; To is one of them
+	allRecipients string // the configured recipients of a mail receiver; To is one of them
 }
 
 var formats = map[string]format{
 	"doctor":            {method: http.MethodPut, path: "/events", list: true, acts: true, body: doctor},
 	"doctor-southbound": {method: http.MethodPost, path: "/events", acts: true, body: southbound},
-	"vitrage":           {method: http.MethodPost, path: "/v1/event", token: "X-Auth-Token", perHost: true, body: vitrage},
-	"masakari":          {method: http.MethodPost, path: "/v1/notifications", token: "X-Auth-Token", known: true, acts: true, body: masakari},
-	"alertmanager":      {method: http.MethodPost, path: "/api/v2/alerts", list: true, body: alertmanager},
-	"cloudevents":       {method: http.MethodPost, content: "application/cloudevents+json", body: cloudEvent},
-	"webhook":           {method: http.MethodPost, body: webhook},
-	"chat":              {method: http.MethodPost, body: chat},
-	"discord":           {method: http.MethodPost, body: discord},
-	"teams":             {method: http.MethodPost, body: teams},
+	"vitrage": {
+		method: http.MethodPost, path: "/v1/event", tokenHeader: "X-Auth-Token", perHost: true, body: vitrage,
+	},
+	"masakari": {
+		method: http.MethodPost, path: "/v1/notifications", tokenHeader: "X-Auth-Token",
+		conflicts: true, acts: true, body: masakari,
+	},
+	"alertmanager": {method: http.MethodPost, path: "/api/v2/alerts", list: true, body: alertmanager},
+	"cloudevents":  {method: http.MethodPost, contentType: "application/cloudevents+json", body: cloudEvent},
+	"webhook":      {method: http.MethodPost, body: webhook},
+	"chat":         {method: http.MethodPost, body: chat},
+	"discord":      {method: http.MethodPost, body: discord},
+	"teams":        {method: http.MethodPost, body: teams},
 }
 
-// The kinds of failures. All others are of a receiver that is away, or not set up yet: they end some day.
+// Delivery errors that retrying may never resolve. Any other error means that the receiver is down or not set up yet,
+// and is retried indefinitely.
 var (
-	errRefused = errors.New("the receiver rejected the alarm")          // and would do so again
-	errFailed  = errors.New("the receiver failed to process the alarm") // and may do so again, while it takes others
+	// errRefused is permanent for this alarm.
+	errRefused = errors.New("the receiver rejected the alarm")
+	// errFailed may be permanent for this alarm, while the receiver still accepts others.
+	errFailed = errors.New("the receiver failed to process the alarm")
 )
 
-// errBusy is of a receiver that says for how long it wants to be left alone, as chats do.
-type errBusy struct {
+// retryAfterError is the error of a receiver that limits its rate, as chat services do.
+type retryAfterError struct {
 	error
 	wait time.Duration
 }
 
-// longestWait is for receivers that ask for more.
-const longestWait = 5 * time.Minute
+// maxRetryAfter caps the delay that a receiver can request.
+const maxRetryAfter = 5 * time.Minute
 
 // wants reports whether the receiver's format has a message for a notice.
-func (s sources) wants(n Notice) bool {
+func (s destination) wants(n Notice) bool {
 	f, listed := formats[s.Type]
 	return !listed || f.body(n, s) != nil
 }
 
-// deliver tells a receiver, in one request where it takes lists.
-func (s sources) deliver(ctx context.Context, list ...Notice) error {
-	if send := map[string]func(context.Context, Notice) error{"syslog": s.syslog, "mail": s.mail}[s.Type]; send != nil {
-		for _, n := range list {
-			if err := send(ctx, n); err != nil {
-				return err
-			}
-		}
-		return nil
+// deliver sends notices to the receiver, in a single request if its format allows that.
+func (s destination) deliver(ctx context.Context, list ...Notice) error {
+	switch s.Type {
+	case "syslog":
+		return sendEach(ctx, list, s.syslog)
+	case "mail":
+		return sendEach(ctx, list, s.mail)
 	}
 	f := formats[s.Type]
 	var bodies []any
@@ -97,15 +105,21 @@ func (s sources) deliver(ctx context.Context, list ...Notice) error {
 	if f.list {
 		return s.send(ctx, f, bodies)
 	}
-	for _, body := range bodies {
-		if err := s.send(ctx, f, body); err != nil {
+	return sendEach(ctx, bodies, func(ctx context.Context, body any) error { return s.send(ctx, f, body) })
+}
+
+// sendEach sends the items in order, and stops at the first error.
+func sendEach[T any](ctx context.Context, items []T, send func(context.Context, T) error) error {
+	for _, item := range items {
+		if err := send(ctx, item); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s sources) send(ctx context.Context, f format, body any) error {
+// send makes one HTTP request.
+func (s destination) send(ctx context.Context, f format, body any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errRefused, err)
@@ -118,7 +132,7 @@ func (s sources) send(ctx context.Context, f format, body any) error {
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Content-Type", cmp.Or(f.content, "application/json"))
+	req.Header.Set("Content-Type", cmp.Or(f.contentType, "application/json"))
 	if err := s.authorize(req, f); err != nil {
 		return err
 	}
@@ -127,17 +141,18 @@ func (s sources) send(ctx context.Context, f format, body any) error {
 		return err
 	}
 	resp, err := client.Do(req)
-	if u, ok := errors.AsType[*url.Error](err); ok { // without the URL, which may have a secret in its path
+	if u, ok := errors.AsType[*url.Error](err); ok { // drop the URL, whose path may contain a secret
 		err = u.Err
 	}
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	return s.judge(resp, f)
+	return s.checkResponse(resp, f)
 }
 
-func (s sources) judge(resp *http.Response, f format) error {
+// checkResponse converts an HTTP status to one of the delivery errors, or to nil.
+func (s destination) checkResponse(resp *http.Response, f format) error {
 	code := resp.StatusCode
 	answer := fmt.Errorf("the receiver responded with %s", resp.Status)
 	switch to, _ := resp.Location(); {
@@ -145,8 +160,8 @@ func (s sources) judge(resp *http.Response, f format) error {
 		return nil
 	case code < 400 && to != nil:
 		return fmt.Errorf("%w and redirects to %s://%s", answer, to.Scheme, to.Host)
-	case code == http.StatusConflict && f.known:
-		return onMaintenance(resp.Body)
+	case code == http.StatusConflict && f.conflicts:
+		return masakariConflict(resp.Body)
 	case code == http.StatusBadRequest && s.Type == "webhook":
 		return fmt.Errorf("%w: %s; a chat service may need type chat, discord or teams", errRefused, resp.Status)
 	case slices.Contains([]int{400, 405, 406, 409, 410, 413, 415, 422}, code):
@@ -155,13 +170,14 @@ func (s sources) judge(resp *http.Response, f format) error {
 		return fmt.Errorf("%w: %s", errFailed, resp.Status)
 	}
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil {
-		return errBusy{answer, min(time.Duration(seconds)*time.Second, longestWait)}
+		return retryAfterError{answer, min(time.Duration(seconds)*time.Second, maxRetryAfter)}
 	}
 	return answer
 }
 
-// authorize reads the token anew each time: some are good for an hour only. If the URL names a user, it is that user's password.
-func (s sources) authorize(req *http.Request, f format) error {
+// authorize adds the token to a request. It reads the file every time, because some tokens expire after an hour. If the
+// URL contains a user name, the token is that user's password.
+func (s destination) authorize(req *http.Request, f format) error {
 	if s.TokenFile == "" {
 		return nil
 	}
@@ -172,8 +188,8 @@ func (s sources) authorize(req *http.Request, f format) error {
 		return fmt.Errorf("token_file: %w", err)
 	case token == "" || strings.ContainsAny(token, "\r\n"):
 		return fmt.Errorf("token_file: %s must contain one line with the token", s.TokenFile)
-	case f.token != "":
-		req.Header.Set(f.token, token)
+	case f.tokenHeader != "":
+		req.Header.Set(f.tokenHeader, token)
 	case req.URL.User != nil:
 		req.SetBasicAuth(req.URL.User.Username(), token)
 	default:
@@ -182,15 +198,21 @@ func (s sources) authorize(req *http.Request, f format) error {
 	return nil
 }
 
-// client keeps no connection: one that was left open to a receiver that has died since would cost the next alarm its time.
-func (s sources) client() (*http.Client, error) {
+// client returns a client without keep-alive, because an idle connection to a receiver that has since failed would
+// delay the next alarm.
+func (s destination) client() (*http.Client, error) {
 	trust, err := s.tls()
 	if err != nil {
 		return nil, err
 	}
 	return &http.Client{
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: trust, DialContext: dialer.DialContext},
-		// An alarm that becomes a GET on its way has told nobody, and a token or a password is for this receiver alone.
+		Transport: &http.Transport{
+			Proxy:             http.ProxyFromEnvironment,
+			DisableKeepAlives: true,
+			TLSClientConfig:   trust,
+			DialContext:       dialer.DialContext,
+		},
+		// A redirect that turns the request into a GET drops the alarm, and credentials must not reach another server.
 		CheckRedirect: func(req *http.Request, via []*http.Request) error {
 			if req.Method != via[0].Method || s.TokenFile != "" || via[0].URL.User != nil || len(via) > 3 {
 				return http.ErrUseLastResponse
@@ -202,7 +224,8 @@ func (s sources) client() (*http.Client, error) {
 
 var dialer = net.Dialer{Timeout: 2 * time.Second}
 
-func (s sources) tls() (*tls.Config, error) {
+// tls returns a configuration that trusts ca_file, or nil to use the system's certificates.
+func (s destination) tls() (*tls.Config, error) {
 	if s.CAFile == "" {
 		return nil, nil
 	}

@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// repeatEvery is how often Alertmanager is told of what lasts, and believedFor how long it believes it without another word.
+	// repeatEvery is how often active alarms are resent to Alertmanager.
 	repeatEvery = 20 * time.Second
-	believedFor = 4 * time.Minute
-
-	// endedFor is for how long it is told of what is over. While its clock is behind, an end is in its future, and it ignores that.
+	// alertLifetime is how long Alertmanager keeps an alert that is not resent.
+	alertLifetime = 4 * time.Minute
+	// endedFor is how long a resolved alarm is resent. If Alertmanager's clock is behind, it ignores the resolution at
+	// first, because the time is in its future.
 	endedFor = 15 * time.Minute
 )
 
-// alert is one of Prometheus Alertmanager's. Its labels are its identity, so they have nothing that may change while it lasts.
+// alert is an alert of Prometheus Alertmanager. Its labels identify it, so they must not change while it is active.
 type alert struct {
 	Labels      map[string]string `json:"labels"`
 	Annotations map[string]string `json:"annotations"`
@@ -29,11 +30,13 @@ type alert struct {
 	EndsAt      time.Time         `json:"endsAt"`
 }
 
-func alertmanager(n Notice, s sources) any {
+func alertmanager(n Notice, s destination) any {
 	a := alert{
-		Labels:      map[string]string{"alertname": n.Type, "severity": strings.ToLower(n.Severity), "cluster": s.Cluster},
+		Labels: map[string]string{
+			"alertname": n.Type, "severity": strings.ToLower(n.Severity), "cluster": s.Cluster,
+		},
 		Annotations: map[string]string{"summary": n.text()},
-		StartsAt:    n.Time, EndsAt: time.Now().Add(believedFor),
+		StartsAt:    n.Time, EndsAt: time.Now().Add(alertLifetime),
 	}
 	for _, part := range n.subject() {
 		a.Labels[part[0]] = part[1]
@@ -43,24 +46,30 @@ func alertmanager(n Notice, s sources) any {
 			a.Annotations[key] = value
 		}
 	}
-	if n.Stage == Ends { // it knows when it began
+	if n.Stage == Ends { // Alertmanager remembers the start
 		a.StartsAt, a.EndsAt = time.Time{}, n.Time
 	}
 	return a
 }
 
-// cloudEvent is one of CloudEvents 1.0, in its structured mode. Sent twice, it has the same id.
-func cloudEvent(n Notice, s sources) any {
+// cloudEvent formats a notice as CloudEvents 1.0 in structured mode. The id is stable, so that receivers can detect
+// duplicates.
+func cloudEvent(n Notice, s destination) any {
 	return map[string]any{
-		"specversion": "1.0", "id": n.ID + "/" + string(n.Stage) + "/" + strconv.FormatInt(n.Time.UnixMicro(), 10),
-		"source": "/hamgr/" + url.PathEscape(s.Cluster), "type": n.Type + "." + string(n.Stage), "subject": n.ID,
-		"time": n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), "datacontenttype": "application/json", "data": told{s.Cluster, n},
+		"specversion":     "1.0",
+		"id":              n.ID + "/" + string(n.Stage) + "/" + strconv.FormatInt(n.Time.UnixMicro(), 10),
+		"source":          "/hamgr/" + url.PathEscape(s.Cluster),
+		"type":            n.Type + "." + string(n.Stage),
+		"subject":         n.ID,
+		"time":            n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"),
+		"datacontenttype": "application/json",
+		"data":            clusterNotice{s.Cluster, n},
 	}
 }
 
-// doctor is an event of Doctor's sample inspector. It takes each compute.host.down for the death of a host, whatever the status says:
-// so nothing else has that type.
-func doctor(n Notice, _ sources) any {
+// doctor formats a notice for OPNFV Doctor's sample inspector. The inspector treats every compute.host.down as a host
+// failure and ignores the status, so that type is never sent for anything else.
+func doctor(n Notice, _ destination) any {
 	if n.event.Kind != "" {
 		a, _ := From(n.event)
 		return a
@@ -68,20 +77,21 @@ func doctor(n Notice, _ sources) any {
 	if n.repeated || n.Type == Test {
 		return n.plain()
 	}
-	return nil // it is told of events alone, and never that a host is back
+	return nil // Doctor receives only cluster events, and never the recovery of a host
 }
 
-// southbound is the body of Doctor's southbound specification.
-func southbound(n Notice, s sources) any {
+// southbound wraps a Doctor event as Doctor's southbound specification requires.
+func southbound(n Notice, s destination) any {
 	if a := doctor(n, s); a != nil {
 		return map[string]any{"event": a}
 	}
 	return nil
 }
 
-// masakari is a notification for OpenStack Masakari, which is told of hosts alone: guests are hamgr's to look after. With the status
-// NORMAL it evacuates the host's instances, which would run twice if the host were only cut off. With UNKNOWN it just notes it.
-func masakari(n Notice, s sources) any {
+// masakari formats a notice for OpenStack Masakari. Only host alarms are sent, because hamgr recovers the guests
+// itself. With the status NORMAL, Masakari evacuates the host's instances, which would then run twice if the host were
+// only partitioned. So NORMAL requires fencing. With UNKNOWN, Masakari only records the failure.
+func masakari(n Notice, s destination) any {
 	if n.Type != HostDown && n.Type != Test {
 		return nil
 	}
@@ -93,22 +103,25 @@ func masakari(n Notice, s sources) any {
 		payload = map[string]string{"event": "STARTED", "host_status": "NORMAL", "cluster_status": "ONLINE"}
 	}
 	return map[string]any{"notification": map[string]any{
-		"type": "COMPUTE_HOST", "hostname": n.Host, "generated_time": n.Time.UTC().Format("2006-01-02T15:04:05"), "payload": payload,
+		"type": "COMPUTE_HOST", "hostname": n.Host, "payload": payload,
+		"generated_time": n.Time.UTC().Format("2006-01-02T15:04:05"),
 	}}
 }
 
-// onMaintenance reads why Masakari answers 409. Either it has the notification already, or it ignores the host: each that it has evacuated
-// stays on maintenance until somebody ends that.
-func onMaintenance(answer io.Reader) error {
+// masakariConflict interprets the body of a 409 response. A duplicate notification is not an error. The other cause is
+// that Masakari has evacuated the host before, and ignores it until an operator ends its maintenance mode.
+func masakariConflict(answer io.Reader) error {
 	text, _ := io.ReadAll(io.LimitReader(answer, 1<<12))
 	if !strings.Contains(string(text), "maintenance") {
 		return nil
 	}
-	return fmt.Errorf("%w: the host is on maintenance in Masakari, which ignores it until you run: openstack segment host update --on_maintenance False SEGMENT HOST", errRefused)
+	return fmt.Errorf("%w: the host is on maintenance in Masakari, which ignores it until you run: "+
+		"openstack segment host update --on_maintenance False SEGMENT HOST", errRefused)
 }
 
-// vitrage is an event for OpenStack Vitrage, where the same type with the status "up" clears an alarm. A message would never be cleared.
-func vitrage(n Notice, _ sources) any {
+// vitrage formats a notice for OpenStack Vitrage, which clears an alarm when it receives the same type with the status
+// "up". One-off messages are omitted, because nothing would ever clear them.
+func vitrage(n Notice, _ destination) any {
 	if n.Stage == Message && n.Type != Test {
 		return nil
 	}
@@ -118,24 +131,25 @@ func vitrage(n Notice, _ sources) any {
 	return a
 }
 
-// told is a notice with the cluster that it comes from.
-type told struct {
+// clusterNotice is a notice with the name of its cluster.
+type clusterNotice struct {
 	Cluster string `json:"cluster"`
 	Notice
 }
 
-// webhook has the text for people besides, which Slack shows.
-func webhook(n Notice, s sources) any {
+// webhook is the generic JSON format. It includes a text field, which Slack displays.
+func webhook(n Notice, s destination) any {
 	return struct {
-		told
+		clusterNotice
 		Text string `json:"text"`
-	}{told{s.Cluster, n}, slackText(n, s)}
+	}{clusterNotice{s.Cluster, n}, chatText(n, s, slackEscapes)}
 }
 
-// The incoming webhooks of team chats. Each takes its own fields alone: Google Chat refuses others, and Mattermost takes "type" for its own.
+// The formats below are for the incoming webhooks of chat services. They contain no extra fields, because Google Chat
+// rejects unknown fields, and Mattermost gives "type" a meaning of its own.
 
-// longestMessage is below what any of the chats takes; Discord takes the least, 2000 characters.
-const longestMessage = 1900
+// maxChatMessage is below the limit of every supported service. Discord has the lowest, 2000 characters.
+const maxChatMessage = 1900
 
 // An alarm can quote a guest or a monitor, so its text must not be able to mention people or to disguise a link.
 var (
@@ -144,29 +158,32 @@ var (
 	mention         = regexp.MustCompile(`\B@`)
 )
 
-func slackText(n Notice, s sources) string    { return chatText(n, s, slackEscapes) }
-func markdownText(n Notice, s sources) string { return chatText(n, s, markdownEscapes) }
-
-func chatText(n Notice, s sources, escapes *strings.Replacer) string {
+// chatText returns the text of a notice, escaped and truncated for a chat service.
+func chatText(n Notice, s destination, escapes *strings.Replacer) string {
 	text := escapes.Replace(safetext.Block(s.Cluster + ": " + n.text()))
 	text = strings.ReplaceAll(text, "](", "] (")
 	runes := []rune(mention.ReplaceAllString(text, "@\u200b")) // a zero-width space
-	return string(runes[:min(len(runes), longestMessage)])
+	return string(runes[:min(len(runes), maxChatMessage)])
 }
 
-// chat is for Slack, and for those that take its format: Mattermost, Rocket.Chat and Google Chat.
-func chat(n Notice, s sources) any { return map[string]any{"text": slackText(n, s)} }
+// chat formats a notice for Slack and compatible services: Mattermost, Rocket.Chat and Google Chat.
+func chat(n Notice, s destination) any { return map[string]any{"text": chatText(n, s, slackEscapes)} }
 
-// discord notifies nobody whose name is in the text.
-func discord(n Notice, s sources) any {
-	return map[string]any{"content": markdownText(n, s), "allowed_mentions": map[string]any{"parse": []string{}}}
+// discord formats a notice for Discord, with all mentions disabled.
+func discord(n Notice, s destination) any {
+	return map[string]any{
+		"content":          chatText(n, s, markdownEscapes),
+		"allowed_mentions": map[string]any{"parse": []string{}},
+	}
 }
 
-// teams is for a workflow of Microsoft Teams, which shows Adaptive Cards alone.
-func teams(n Notice, s sources) any {
+// teams formats a notice for a Microsoft Teams workflow, which displays only Adaptive Cards.
+func teams(n Notice, s destination) any {
 	card := map[string]any{
 		"type": "AdaptiveCard", "$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "version": "1.4",
-		"body": []any{map[string]any{"type": "TextBlock", "text": markdownText(n, s), "wrap": true}},
+		"body": []any{map[string]any{"type": "TextBlock", "text": chatText(n, s, markdownEscapes), "wrap": true}},
 	}
-	return map[string]any{"type": "message", "attachments": []any{map[string]any{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
+	return map[string]any{"type": "message", "attachments": []any{
+		map[string]any{"contentType": "application/vnd.microsoft.card.adaptive", "content": card},
+	}}
 }

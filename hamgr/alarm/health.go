@@ -24,25 +24,26 @@ func (f *failures) note(receiver string, err error) {
 	f.byReceiver.Store(receiver, describe(err))
 }
 
+// of returns why the last delivery to a receiver failed, or "" if it succeeded.
 func (f *failures) of(receiver string) string {
 	value, _ := f.byReceiver.Load(receiver)
 	text, _ := value.(string)
 	return text
 }
 
-// describe makes an error fit for display. It may quote the receiver's response.
+// describe sanitizes an error for display, because it may quote the receiver's response.
 func describe(err error) string { return safetext.Line(err.Error(), 300) }
 
 // label names the receiver for operators. It leaves out the parts of the URL that may be secret.
-func (s sources) label() string {
-	if s.allTo != s.To && s.allTo != "" {
+func (s destination) label() string {
+	if s.allRecipients != s.To && s.allRecipients != "" {
 		return s.Name() + " to " + firstAddress(s.To)
 	}
 	return s.Name()
 }
 
-// audience says whom the receiver notifies. It leaves out the server, because hosts may use different relays.
-func (s sources) audience() string {
+// audience describes whom the receiver notifies. It omits the server, because hosts may use different relays.
+func (s destination) audience() string {
 	if s.Type == "mail" {
 		return "mail to " + firstAddress(s.To)
 	}
@@ -53,7 +54,9 @@ func (s sources) audience() string {
 func (a *Alarms) Receivers() []apiv1.AlarmReceiver {
 	list := []apiv1.AlarmReceiver{}
 	for _, s := range a.senders() {
-		list = append(list, apiv1.AlarmReceiver{Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key())})
+		list = append(list, apiv1.AlarmReceiver{
+			Name: s.label(), Audience: s.audience(), Problem: a.failures.of(s.key()),
+		})
 	}
 	return list
 }

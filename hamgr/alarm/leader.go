@@ -16,55 +16,64 @@ import (
 )
 
 const (
-	// backAfter is for how long a host that was dead has to be heard until that is over.
-	backAfter = 10 * time.Second
-	// neededAfter is for how long protected guests must depend on a host until people are told: another one may only have been restarted.
+	// hostUpAfter is how long a failed host must send heartbeats again before its alarm is resolved.
+	hostUpAfter = 10 * time.Second
+	// neededAfter delays the alarms about quorum and capacity, because another host may only be restarting.
 	neededAfter = 30 * time.Second
-	// awayAfter is for how long a host must be silent, which had no guest to fail over; and one that was shut down, as for a reboot.
-	awayAfter, rebootedAfter = 2 * time.Minute, 15 * time.Minute
+	// awayAfter is how long a host without protected guests must be unreachable before an alarm is raised.
+	awayAfter = 2 * time.Minute
+	// rebootedAfter replaces awayAfter for a host that was shut down cleanly, as it is for a reboot.
+	rebootedAfter = 15 * time.Minute
 	// waitingAfter is how long a guest may be down and wait for another guest before an alarm is raised.
 	waitingAfter = 10 * time.Second
-	// freshFor is how old an event may be that is told by the first leader of all, who has no memo.
-	freshFor = 30 * time.Second
-	// eventsUnnoted is after how many events there is a new memo, whatever they were: the state keeps only some hundred.
-	eventsUnnoted = 100
+	// maxEventAge limits which past events the cluster's first leader sends, since it has no memo to start from.
+	maxEventAge = 30 * time.Second
+	// maxEventsPerMemo forces a new memo after that many events, because the state keeps only a few hundred.
+	maxEventsPerMemo = 100
 )
 
-// leader makes alarms of what the cluster agrees on, while this node leads.
+// leader derives alarms from the cluster state while this node is the leader. The methods whose names start with add,
+// and tell, hostIsBack and memo, require the lock.
 type leader struct {
-	senders   []*sender
-	alive     func(host string) bool
-	network   func() ([]core.Unfit, bool)           // see Alarms
-	limits    func(core.State) []core.Limit         // nil: not known
-	shortages func(core.State) []core.Shortage      // likewise
-	waits     func(core.State) map[string]core.Wait // likewise
+	senders []*sender
+	alive   func(host string) bool
 
-	mu        sync.Mutex           // guards what follows
-	since     map[string]time.Time // when it began, of alarms that have to last for a while; by their identity
-	index     uint64               // of the state that was looked at last
-	noted     uint64               // and of that of the last memo
-	told      map[string]Notice
-	backSince map[string]time.Time
-	news      bool // since the last memo
+	// These are the optional functions of Alarms.
+	network   func() ([]core.Unfit, bool)
+	limits    func(core.State) []core.Limit
+	shortages func(core.State) []core.Shortage
+	waits     func(core.State) map[string]core.Wait
+
+	mu         sync.Mutex           // guards the fields below
+	since      map[string]time.Time // by alarm ID: when the condition of a delayed alarm was first seen
+	index      uint64               // the Raft index of the last state that follow has processed
+	memoIndex  uint64               // the value of index in the last memo
+	active     map[string]Notice    // by alarm ID: the alarms that were raised and are not resolved yet
+	aliveSince map[string]time.Time // by host: since when a failed host has been sending heartbeats again
+	dirty      bool                 // the last memo is out of date
 }
 
-// newLeader goes on where the last one has stopped. What it may have told since its memo is told again.
-func newLeader(s core.State, senders []*sender, alive func(string) bool, limits func(core.State) []core.Limit, log *slog.Logger) *leader {
-	l := &leader{senders: senders, alive: alive, limits: limits, told: map[string]Notice{}, backSince: map[string]time.Time{}}
-	m, ok := readMemo(s)
-	if l.news = !ok; l.news {
+// newLeader continues from the previous leader's memo. Alarms that were delivered after that memo are sent again.
+func newLeader(
+	s core.State, senders []*sender, alive func(string) bool, limits func(core.State) []core.Limit, log *slog.Logger,
+) *leader {
+	m, found := readMemo(s)
+	if !found {
 		for _, e := range s.Events {
-			if time.Since(e.Time) > freshFor {
+			if time.Since(e.Time) > maxEventAge {
 				m.Index = e.Index
 			}
 		}
 	}
-	l.index, l.noted = m.Index, m.Index
+	l := &leader{
+		senders: senders, alive: alive, limits: limits, index: m.Index, memoIndex: m.Index, dirty: !found,
+		active: map[string]Notice{}, aliveSince: map[string]time.Time{},
+	}
 	for _, n := range m.Lasting {
-		l.told[n.ID] = n
+		l.active[n.ID] = n
 	}
 	for _, to := range senders {
-		to.lasting, to.delivered = l.lasting, l.delivered
+		to.lasting, to.delivered = l.lasting, l.markDirty
 		behind, ok := m.Behind[to.key()]
 		if !ok {
 			behind, ok = m.Behind[to.sharedKey()]
@@ -72,8 +81,8 @@ func newLeader(s core.State, senders []*sender, alive func(string) bool, limits 
 		if !ok {
 			behind = m.Index + 1
 		}
-		missed, all := s.EventsAfter(behind - min(behind, 1))
-		if !all {
+		missed, complete := s.EventsAfter(behind - min(behind, 1))
+		if !complete {
 			log.Warn("a receiver has missed alarms; resending the active ones", "receiver", to.Name())
 			for _, n := range m.Lasting {
 				n.repeated = true
@@ -90,7 +99,7 @@ func newLeader(s core.State, senders []*sender, alive func(string) bool, limits 
 	return l
 }
 
-// follow tells what has changed since the last state.
+// follow queues a notice for each new event, and for each alarm that was raised or resolved since the last call.
 func (l *leader) follow(s core.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,14 +118,14 @@ func (l *leader) follow(s core.State) {
 	l.addAway(now, since, s)
 	l.addWaiting(now, since, s)
 	l.since = since
-	for _, n := range sorted(l.told) {
-		if !n.lasts(s, now, l.back) {
+	for _, n := range sorted(l.active) {
+		if !n.lasts(s, now, l.hostIsBack) {
 			n.Stage, n.Time, n.Cause, n.Index, n.event = Ends, time.Now().UTC(), "", s.Index, core.Event{}
 			l.tell(n)
 		}
 	}
 	for _, n := range sorted(now) {
-		if old, known := l.told[n.ID]; !known || n.Type == Network && n.Cause != old.Cause {
+		if old, known := l.active[n.ID]; !known || n.Type == Network && n.Cause != old.Cause {
 			if n.Time.IsZero() {
 				n.Time = time.Now().UTC()
 			}
@@ -125,19 +134,23 @@ func (l *leader) follow(s core.State) {
 	}
 }
 
-// addNetwork adds one alarm for each node at which something is wrong with the network. Until this leader has looked, that is what the last one has told.
-// The lock is held.
+// addInherited keeps the active alarms of a type that this leader cannot evaluate yet.
+func (l *leader) addInherited(now map[string]Notice, alarmType string) {
+	for id, n := range l.active {
+		if n.Type == alarmType {
+			now[id] = n
+		}
+	}
+}
+
+// addNetwork adds one alarm for each node that has network faults.
 func (l *leader) addNetwork(now map[string]Notice) {
 	faults, known := []core.Unfit(nil), false
 	if l.network != nil {
 		faults, known = l.network()
 	}
 	if !known {
-		for id, n := range l.told {
-			if n.Type == Network {
-				now[id] = n
-			}
-		}
+		l.addInherited(now, Network)
 	}
 	for _, f := range faults {
 		n := Notice{Type: Network, Stage: Begins, Host: f.Node, Cause: f.Why}.identified()
@@ -148,7 +161,7 @@ func (l *leader) addNetwork(now map[string]Notice) {
 	}
 }
 
-// NetworkFaults are those of the alarms that last, as the leader has noted them in the state.
+// NetworkFaults returns the network faults of the active alarms in the last memo.
 func NetworkFaults(s core.State) (faults []core.Unfit) {
 	m, _ := readMemo(s)
 	for _, n := range m.Lasting {
@@ -159,9 +172,11 @@ func NetworkFaults(s core.State) (faults []core.Unfit) {
 	return faults
 }
 
-// addNeeded adds hosts whose failure protected guests would not survive. That a witness is silent says the same. The lock is held.
+// addNeeded adds the hosts whose failure protected guests would not survive. It adds none while the witness alarm is
+// active, which already implies that.
 func (l *leader) addNeeded(now map[string]Notice, since map[string]time.Time, s core.State) {
-	if l.limits == nil || slices.ContainsFunc(slices.Collect(maps.Values(now)), func(n Notice) bool { return n.Type == Witness }) {
+	isWitness := func(n Notice) bool { return n.Type == Witness }
+	if l.limits == nil || slices.ContainsFunc(slices.Collect(maps.Values(now)), isWitness) {
 		return
 	}
 	for _, limit := range l.limits(s) {
@@ -174,14 +189,10 @@ func (l *leader) addNeeded(now map[string]Notice, since map[string]time.Time, s 
 	}
 }
 
-// addRoom adds hosts after whose failure guests would find no place. Until this leader looks, that is what the last one has told. The lock is held.
+// addRoom adds the hosts after whose failure guests would find no backup host.
 func (l *leader) addRoom(now map[string]Notice, since map[string]time.Time, s core.State) {
 	if l.shortages == nil {
-		for id, n := range l.told {
-			if n.Type == Room {
-				now[id] = n
-			}
-		}
+		l.addInherited(now, Room)
 		return
 	}
 	for _, short := range l.shortages(s) {
@@ -189,15 +200,10 @@ func (l *leader) addRoom(now map[string]Notice, since map[string]time.Time, s co
 	}
 }
 
-// addWaiting adds the guests that are down and wait for another guest. Until this leader can tell, the alarms of the
-// previous leader stay. The lock is held.
+// addWaiting adds the guests that are down and waiting for another guest.
 func (l *leader) addWaiting(now map[string]Notice, since map[string]time.Time, s core.State) {
 	if l.waits == nil {
-		for id, n := range l.told {
-			if n.Type == Waiting {
-				now[id] = n
-			}
-		}
+		l.addInherited(now, Waiting)
 		return
 	}
 	for name, w := range l.waits(s) {
@@ -207,10 +213,10 @@ func (l *leader) addWaiting(now map[string]Notice, since map[string]time.Time, s
 	}
 }
 
-// addAway adds hosts that do not answer, though no failover has reported them. The lock is held.
+// addAway adds the unreachable hosts that no failover has reported.
 func (l *leader) addAway(now map[string]Notice, since map[string]time.Time, s core.State) {
 	for name, n := range s.Nodes {
-		_, down := l.told[Notice{Type: HostDown, Host: name}.identified().ID]
+		_, down := l.active[Notice{Type: HostDown, Host: name}.identified().ID]
 		if n.Witness || n.Drained || down || l.alive(name) {
 			continue
 		}
@@ -222,34 +228,32 @@ func (l *leader) addAway(now map[string]Notice, since map[string]time.Time, s co
 	}
 }
 
-// addAfter adds an alarm that has lasted for so long. since has what the next call needs. The lock is held.
-func (l *leader) addAfter(long time.Duration, now map[string]Notice, since map[string]time.Time, n Notice) {
+// addAfter adds an alarm once its condition has lasted for the delay. It records the start in since, for the next call.
+func (l *leader) addAfter(delay time.Duration, now map[string]Notice, since map[string]time.Time, n Notice) {
 	n.Stage = Begins
 	n = n.identified()
-	if since[n.ID] = l.since[n.ID]; since[n.ID].IsZero() {
-		since[n.ID] = time.Now()
-	}
-	if _, known := l.told[n.ID]; known || time.Since(since[n.ID]) >= long {
+	since[n.ID] = cmp.Or(l.since[n.ID], time.Now())
+	if _, known := l.active[n.ID]; known || time.Since(since[n.ID]) >= delay {
 		now[n.ID] = n
 	}
 }
 
-// tell queues a notice for all. The lock is held.
+// tell updates the active alarms with a notice, and queues the notice for all receivers.
 func (l *leader) tell(n Notice) {
-	old, known := l.told[n.ID]
+	old, known := l.active[n.ID]
 	moved := known && old.Host != n.Host
 	switch n.Stage {
 	case Begins:
 		if known {
-			n.Time = old.Time // it has only another cause
+			n.Time = old.Time // only the cause has changed
 		} else {
-			delete(l.backSince, n.Host)
+			delete(l.aliveSince, n.Host)
 		}
-		l.told[n.ID] = n
+		l.active[n.ID] = n
 	case Ends:
-		delete(l.told, n.ID)
+		delete(l.active, n.ID)
 	}
-	l.news = true
+	l.dirty = true
 	for _, s := range l.senders {
 		if moved && formats[s.Type].perHost {
 			old.Stage, old.Time, old.event = Ends, time.Now().UTC(), core.Event{}
@@ -259,60 +263,64 @@ func (l *leader) tell(n Notice) {
 	}
 }
 
-// back says that a host which was dead has been heard for a while. The lock is held.
-func (l *leader) back(host string) bool {
+// hostIsBack reports whether a failed host has been sending heartbeats for hostUpAfter.
+func (l *leader) hostIsBack(host string) bool {
 	if !l.alive(host) {
-		delete(l.backSince, host)
+		delete(l.aliveSince, host)
 		return false
 	}
-	if l.backSince[host].IsZero() {
-		l.backSince[host] = time.Now()
-	}
-	return time.Since(l.backSince[host]) >= backAfter
+	l.aliveSince[host] = cmp.Or(l.aliveSince[host], time.Now())
+	return time.Since(l.aliveSince[host]) >= hostUpAfter
 }
 
-// lasting is what has begun and not ended, the oldest first.
+// lasting returns the active alarms, oldest first.
 func (l *leader) lasting() []Notice {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return sorted(l.told)
+	return sorted(l.active)
 }
 
-// delivered has a new memo written.
-func (l *leader) delivered() {
+// markDirty requests a new memo.
+func (l *leader) markDirty() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.news = true
+	l.dirty = true
 }
 
-// toNote is the next memo, if it says something new.
-func (l *leader) toNote(s core.State) (m memo, needed bool) {
+// nextMemo returns a new memo if the last one is out of date.
+func (l *leader) nextMemo(s core.State) (m memo, needed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if events, _ := s.EventsAfter(l.noted); !l.news && len(events) < eventsUnnoted {
+	if events, _ := s.EventsAfter(l.memoIndex); !l.dirty && len(events) < maxEventsPerMemo {
 		return m, false
 	}
-	l.news, l.noted = false, l.index
+	l.dirty, l.memoIndex = false, l.index
 	return l.memo(s), true
 }
 
 func sorted(alarms map[string]Notice) []Notice {
-	return slices.SortedFunc(maps.Values(alarms), func(a, b Notice) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
+	return slices.SortedFunc(maps.Values(alarms), func(a, b Notice) int {
+		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID))
+	})
 }
 
-// memo is what a leader leaves to the next one, in core.State.Alarms.
+// memo is the delivery progress that a leader stores in core.State.Alarms for its successor.
 type memo struct {
-	Index   uint64            `json:"index"`            // all that was to be told up to there was told, but for Behind
-	Behind  map[string]uint64 `json:"behind,omitempty"` // by receiver: the index of the first alarm that it has not taken
-	Lasting []Notice          `json:"lasting,omitempty"`
+	// Index is the Raft index up to which all alarms were delivered, except to the receivers in Behind.
+	Index uint64 `json:"index"`
+	// Behind contains, by receiver key, the index of the first alarm that the receiver has not accepted.
+	Behind map[string]uint64 `json:"behind,omitempty"`
+	// Lasting contains the active alarms.
+	Lasting []Notice `json:"lasting,omitempty"`
 }
 
 func readMemo(s core.State) (m memo, ok bool) {
 	return m, len(s.Alarms) > 0 && json.Unmarshal([]byte(s.Alarms), &m) == nil
 }
 
-// key names a receiver without telling its URL, which may have a secret. A password is short enough to be guessed from the sum.
-func (s sources) key() string {
+// key identifies a receiver without revealing its URL, which may contain a secret. The password is not hashed, because
+// it could be recovered by brute force.
+func (s destination) key() string {
 	at := s.URL
 	if u, err := url.Parse(at); err == nil && u.User != nil {
 		u.User = nil
@@ -322,24 +330,26 @@ func (s sources) key() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// sharedKey is the key under which older releases note all recipients of a mail receiver together.
-func (s sources) sharedKey() string {
-	s.To = s.allTo
+// sharedKey is the single key that older releases use for all recipients of a mail receiver.
+func (s destination) sharedKey() string {
+	s.To = s.allRecipients
 	return s.key()
 }
 
-// memo is taken with the leader's lock held.
+// memo returns the current delivery progress.
 func (l *leader) memo(s core.State) memo {
 	m := memo{Index: l.index, Behind: map[string]uint64{}}
-	lasting := maps.Clone(l.told)
+	lasting := maps.Clone(l.active)
 	for _, to := range l.senders {
 		for i, n := range to.queue.waiting() {
 			if i == 0 {
 				m.Behind[to.key()] = n.Index
 			}
 			later, _ := s.EventsAfter(n.Index)
-			switch { // the next leader finds what has no event, or an old one, by comparing with what lasted
-			case n.event.Kind != "" && len(later) < eventsUnnoted:
+			// The next leader replays recent events. It detects any other undelivered change by comparing the state
+			// with Lasting, so such a change is undone here.
+			switch {
+			case n.event.Kind != "" && len(later) < maxEventsPerMemo:
 			case n.event.Kind == "" && n.Stage == Begins:
 				delete(lasting, n.ID)
 			case n.Stage == Ends:

@@ -56,7 +56,7 @@ func TestNextLeader(t *testing.T) {
 
 // TestNetworkAlarm: what the leader finds wrong with the network is an alarm until it is mended. A new leader has to look first.
 func TestNetworkAlarm(t *testing.T) {
-	l := &leader{told: map[string]Notice{}, backSince: map[string]time.Time{}}
+	l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
 	var faults []core.Unfit
 	known := false
 	l.network = func() ([]core.Unfit, bool) { return faults, known }
@@ -124,7 +124,7 @@ func TestRepeats(t *testing.T) {
 
 // queued follows a leader whose receiver nobody runs, and returns what it is to be told.
 func queued(c *agreed, alive func(string) bool) (*leader, *sender) {
-	s := newSender(sources{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}}, slog.New(slog.DiscardHandler))
 	l := newLeader(c.State(), []*sender{s}, alive, nil, slog.New(slog.DiscardHandler))
 	return l, s
 }
@@ -158,19 +158,19 @@ func TestEnds(t *testing.T) {
 		step("compute.host.down/h1 begins", "hamgr.protection.solo/web1 begins")
 		up["h1"] = true
 		step()
-		time.Sleep(backAfter / 2)
+		time.Sleep(hostUpAfter / 2)
 		up["h1"] = false // it was heard for a moment
 		step()
 		up["h1"] = true
 		step()
-		m, _ := l.toNote(c.State())
+		m, _ := l.nextMemo(c.State())
 		if m.Index == 0 || len(m.Lasting) != 2 {
 			t.Errorf("%+v", m)
 		}
 		c.note(m)
 		l, s = queued(c, func(host string) bool { return up[host] })
 		step()
-		time.Sleep(backAfter)
+		time.Sleep(hostUpAfter)
 		step("compute.host.down/h1 ends")
 		c.about("web1", core.Command{Kind: core.Restored})
 		c.about("web1", core.Command{Kind: core.MarkLost, Cause: "h2 is silent"})
@@ -218,13 +218,13 @@ func TestLate(t *testing.T) {
 		if s.late(down) {
 			t.Error("it is down, and Doctor is not told")
 		}
-		time.Sleep(backAfter)
+		time.Sleep(hostUpAfter)
 		l.follow(c.State())
 		if !s.late(down) {
 			t.Errorf("%s is back, and Doctor is to take it out of service", down.Host)
 		}
 		for _, n := range s.queue.waiting() {
-			if body, ok := doctor(n, sources{}).(Alarm); ok && n.Stage == Ends && body.Type == HostDown {
+			if body, ok := doctor(n, destination{}).(Alarm); ok && n.Stage == Ends && body.Type == HostDown {
 				t.Errorf("Doctor takes this for another death: %+v", body)
 			}
 		}
@@ -238,13 +238,13 @@ func TestForgotten(t *testing.T) {
 	c.about("web1", core.Command{Kind: core.GoSolo})
 	l.follow(c.State())
 	texts(s)
-	m, _ := l.toNote(c.State())
+	m, _ := l.nextMemo(c.State())
 	c.note(m)
 	for range 300 {
 		c.about("web1", core.Command{Kind: core.Trouble})
 	}
 	_, s = queued(c, func(string) bool { return false })
-	if n, ok := s.queue.first(); !ok || n.ID != "hamgr.protection.solo/web1" || doctor(n, sources{}) == nil {
+	if n, ok := s.queue.first(); !ok || n.ID != "hamgr.protection.solo/web1" || doctor(n, destination{}) == nil {
 		t.Errorf("%+v", n)
 	}
 }
@@ -262,7 +262,7 @@ func TestForgottenEnd(t *testing.T) {
 		c.about("web1", core.Command{Kind: core.Trouble})
 		l.follow(c.State())
 	}
-	m, _ := l.toNote(c.State())
+	m, _ := l.nextMemo(c.State())
 	c.note(m)
 	_, s = queued(c, func(string) bool { return false })
 	if got := texts(s); !slices.Contains(got, "hamgr.protection.solo/web1 ends") {
@@ -311,10 +311,10 @@ func TestSolo(t *testing.T) {
 func TestHostIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		alive := map[string]bool{"h1": true}
-		l := &leader{told: map[string]Notice{}, backSince: map[string]time.Time{}, alive: func(host string) bool { return alive[host] }}
+		l := &leader{active: map[string]Notice{}, aliveSince: map[string]time.Time{}, alive: func(host string) bool { return alive[host] }}
 		s := core.State{Nodes: map[string]core.Node{"h1": {}, "h2": {}, "h3": {Drained: true}, "h4": {Leaving: true}, "w1": {Witness: true}, "h5": {}}}
 		down := Notice{Type: HostDown, Stage: Begins, Host: "h5"}.identified()
-		l.told[down.ID] = down
+		l.active[down.ID] = down
 		expect := func(after time.Duration, want ...string) {
 			t.Helper()
 			time.Sleep(after)
@@ -376,7 +376,7 @@ func TestNeeded(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 		}
-		m, _ := l.toNote(c.State())
+		m, _ := l.nextMemo(c.State())
 		text, err := json.Marshal(m)
 		if err != nil {
 			t.Fatal(err)

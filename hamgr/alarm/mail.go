@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	longestSubject = 150
-	// mailAgain is the pause after a server has refused a login, or has deferred a mail. Many servers lock out
+	maxSubject = 150
+	// mailRetryDelay is the pause after a server has refused a login, or has deferred a mail. Many servers lock out
 	// clients that keep trying.
-	mailAgain = time.Minute
+	mailRetryDelay = time.Minute
 )
 
 // perRecipient splits a mail receiver into one receiver for each address, so that an unknown or full mailbox neither
@@ -52,9 +52,9 @@ func firstAddress(list string) string {
 
 // mail sends one message for a notice. The default sender is the first configured recipient. Servers that verify
 // senders reject that address once its mailbox is closed, so the recipient's own address is tried next.
-func (s sources) mail(ctx context.Context, n Notice) error {
+func (s destination) mail(ctx context.Context, n Notice) error {
 	own := firstAddress(s.To)
-	from := cmp.Or(s.From, firstAddress(s.allTo), own)
+	from := cmp.Or(s.From, firstAddress(s.allRecipients), own)
 	err := s.mailFrom(ctx, from, n)
 	if errors.Is(err, errRefused) && s.From == "" && from != own {
 		return s.mailFrom(ctx, own, n)
@@ -62,7 +62,7 @@ func (s sources) mail(ctx context.Context, n Notice) error {
 	return err
 }
 
-func (s sources) mailFrom(ctx context.Context, from string, n Notice) error {
+func (s destination) mailFrom(ctx context.Context, from string, n Notice) error {
 	m, err := s.message(from, n)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errRefused, err)
@@ -78,12 +78,12 @@ func (s sources) mailFrom(ctx context.Context, from string, n Notice) error {
 	case answered && refusal.ErrorCode() >= 500:
 		return fmt.Errorf("%w: %w", errRefused, err)
 	case answered || strings.Contains(err.Error(), "AUTH"):
-		return errBusy{err, mailAgain}
+		return retryAfterError{err, mailRetryDelay}
 	}
 	return err
 }
 
-func (s sources) message(from string, n Notice) (*mail.Msg, error) {
+func (s destination) message(from string, n Notice) (*mail.Msg, error) {
 	m := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	to, err := netmail.ParseAddressList(s.To)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s sources) message(from string, n Notice) (*mail.Msg, error) {
 		state = "TEST"
 	}
 	subject := []rune(fmt.Sprintf("[%s] %s: %s", s.Cluster, cmp.Or(state, n.Severity), n.text()))
-	m.Subject(string(subject[:min(len(subject), longestSubject)]))
+	m.Subject(string(subject[:min(len(subject), maxSubject)]))
 	m.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834: no out-of-office replies
 	var body strings.Builder
 	fmt.Fprintf(&body, "%s\n\n", n.text())
@@ -115,12 +115,12 @@ func (s sources) message(from string, n Notice) (*mail.Msg, error) {
 	return m, nil
 }
 
-// submit sends a message over a connection of its own. It dials itself, because the library leaves the connection
+// submit sends a message over a new connection. It dials the connection itself, because the library leaves connections
 // open after some errors, and because the name for EHLO depends on the local address.
 //
-// A password is sent over verified TLS only. Without a password, TLS is opportunistic, as between mail servers
-// (RFC 7435): the certificate of a local relay is usually self-signed.
-func (s sources) submit(ctx context.Context, m *mail.Msg, login loginMethod) error {
+// A password is sent only over verified TLS. Without a password, TLS is opportunistic, as between mail servers
+// (RFC 7435), because the certificate of a local relay is usually self-signed.
+func (s destination) submit(ctx context.Context, m *mail.Msg, login loginMethod) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return errors.New("the URL of the mail server is invalid") // err would repeat the password
@@ -171,7 +171,7 @@ func (s sources) submit(ctx context.Context, m *mail.Msg, login loginMethod) err
 	return c.DialAndSendWithContext(ctx, m)
 }
 
-func (s sources) password(user *url.Userinfo) (string, error) {
+func (s destination) password(user *url.Userinfo) (string, error) {
 	if s.TokenFile == "" {
 		password, _ := user.Password()
 		return password, nil

@@ -81,7 +81,7 @@ func TestMail(t *testing.T) {
 	n := Notice{Type: Lost, Stage: Begins, Time: time.Now(), Host: "h1", Guest: "büro\r\nBcc: other@example.org", Cause: "no heartbeat"}.identified()
 	send := func(r config.Receiver) error {
 		r.Type = "mail"
-		return sources{Receiver: r, Cluster: "site", Node: "h2"}.deliver(t.Context(), n)
+		return destination{Receiver: r, Cluster: "site", Node: "h2"}.deliver(t.Context(), n)
 	}
 	const to = "Ops <ops@example.org>, me@example.org"
 	box, addr, authority := mailServer(t, true)
@@ -99,7 +99,7 @@ func TestMail(t *testing.T) {
 	if login := check.Receive(t, box.logins, "a login"); login != "me@example.org:secret" {
 		t.Error(login)
 	}
-	if err := send(config.Receiver{URL: "smtp://me:wrong@" + addr, To: to, CAFile: authority}); !errors.As(err, new(errBusy)) {
+	if err := send(config.Receiver{URL: "smtp://me:wrong@" + addr, To: to, CAFile: authority}); !errors.As(err, new(retryAfterError)) {
 		t.Errorf("a wrong password is tried again at once: %v", err)
 	}
 	if err := send(config.Receiver{URL: "smtp://" + addr, To: "nobody@example.org"}); !errors.Is(err, errRefused) {

@@ -8,9 +8,9 @@ import (
 
 func TestUntrustedTextStaysText(t *testing.T) {
 	n := Notice{Type: Problem, Host: "h2", Cause: "fan <!channel> <https://example.invalid|here> @all [here](https://example.invalid) \x1b[2J ops@example.com"}
-	s := sources{Cluster: "c", Node: "h1"}
+	s := destination{Cluster: "c", Node: "h1"}
 	for name, payload := range map[string]any{
-		"chat": chat(n, s), "discord": discord(n, s), "teams": teams(n, s), "webhook": slackText(n, s),
+		"chat": chat(n, s), "discord": discord(n, s), "teams": teams(n, s), "webhook": chatText(n, s, slackEscapes),
 	} {
 		text := fmt.Sprint(payload)
 		for _, markup := range []string{"<!", "<https", "@all", "](", "\x1b"} {

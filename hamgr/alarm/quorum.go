@@ -14,8 +14,8 @@ import (
 // election or a restart of hamgr takes.
 const quorumAfter = 30 * time.Second
 
-// watchQuorum raises an alarm while this node has no leader. There is nobody to agree with on who sends it, so every
-// remaining node sends its own.
+// watchQuorum raises an alarm while this node has no leader. Without a leader the nodes cannot agree on a sender, so
+// each node sends its own alarm.
 func (a *Alarms) watchQuorum(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -25,7 +25,7 @@ func (a *Alarms) watchQuorum(ctx context.Context) {
 		wg.Go(func() { s.run(ctx) })
 	}
 	var w quorumWatch
-	for wait.For(ctx, a.lookEvery) == nil {
+	for wait.Sleep(ctx, a.pollInterval) == nil {
 		n, changed := w.step(a.config.Node, a.QuorumLost(), time.Now(), a.quorumAfter)
 		a.quorum.Store(w.active)
 		if !changed {
@@ -46,7 +46,8 @@ type quorumWatch struct {
 	active *Notice   // nil while no alarm is raised
 }
 
-// step takes the reason why there is no leader, or "" if there is one. It returns a notice when the alarm begins or ends.
+// step takes the reason why there is no leader, or "" if there is one. It returns a notice when the alarm is raised or
+// resolved.
 func (w *quorumWatch) step(node, reason string, now time.Time, after time.Duration) (n Notice, changed bool) {
 	if reason == "" {
 		active := w.active

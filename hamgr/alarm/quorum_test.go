@@ -42,7 +42,7 @@ func TestQuorumAlarm(t *testing.T) {
 	var reason atomic.Value
 	reason.Store("no leader; start h2 or h3")
 	a.QuorumLost = func() string { return reason.Load().(string) }
-	a.lookEvery, a.quorumAfter = time.Millisecond, 0
+	a.pollInterval, a.quorumAfter = time.Millisecond, 0
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { a.Run(ctx) })

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// Cluster is what alarms need of the managers; a cluster.Cluster has it.
+// Cluster is the part of cluster.Cluster that Alarms uses.
 type Cluster interface {
 	IsLeader() bool
 	State() core.State
@@ -24,10 +24,10 @@ type Cluster interface {
 }
 
 const (
-	// lookEvery is how often it is looked for what no decision says, such as a host that is back.
-	lookEvery = time.Second
-	// noteEvery is how often the next leader gets a new memo at most: each is an entry in the cluster's log.
-	noteEvery      = 10 * time.Second
+	// pollInterval is how often the leader checks for changes that have no event, such as the recovery of a host.
+	pollInterval = time.Second
+	// memoInterval is the minimum time between two memos, each of which is an entry in the Raft log.
+	memoInterval   = 10 * time.Second
 	clusterTimeout = 2 * time.Second
 )
 
@@ -39,40 +39,42 @@ type Alarms struct {
 	cluster Cluster
 	alive   func(host string) bool
 
-	// Limits are failures that protected guests would not survive, as the leader knows (core.Limits); Network has what is wrong between the nodes, as it finds
-	// out; known: it has looked. They are set before Run; nil: nobody looks.
-	Limits  func(core.State) []core.Limit
+	// The functions below are optional, and must be set before Run.
+
+	// Limits returns the host failures that protected guests would not survive (core.Limits).
+	Limits func(core.State) []core.Limit
+	// Network returns the network faults between the nodes. known is false until this leader has checked the network.
 	Network func() (faults []core.Unfit, known bool)
-	// Shortages are failures after which guests would find no place (core.Shortages); likewise.
+	// Shortages returns the host failures after which guests would find no backup host (core.Shortages).
 	Shortages func(core.State) []core.Shortage
-	// Waits returns the guests that are down and waiting (core.Waits). It may be nil.
+	// Waits returns the guests that are down and waiting (core.Waits).
 	Waits func(core.State) map[string]core.Wait
-	// QuorumLost says why this node has no leader, or returns "" if it has one. It may be nil.
+	// QuorumLost returns why this node has no leader, or "" if it has one.
 	QuorumLost func() string
 
-	noteEvery   time.Duration
-	lookEvery   time.Duration
-	quorumAfter time.Duration
-	tune        func(*sender) // for tests
+	memoInterval time.Duration
+	pollInterval time.Duration
+	quorumAfter  time.Duration
+	tune         func(*sender) // for tests
 
 	leader   atomic.Pointer[leader] // nil while another node leads
 	quorum   atomic.Pointer[Notice] // nil unless this node has raised its quorum alarm
 	failures failures
 }
 
-// New makes the alarms of a node. alive says whether it hears a host.
+// New returns the alarms of a node. alive reports whether the node receives the heartbeats of a host.
 func New(c config.Config, cluster Cluster, alive func(host string) bool, log *slog.Logger) *Alarms {
 	return &Alarms{
 		config: c, cluster: cluster, alive: alive, log: log,
-		noteEvery: noteEvery, lookEvery: lookEvery, quorumAfter: quorumAfter, tune: func(*sender) {},
+		memoInterval: memoInterval, pollInterval: pollInterval, quorumAfter: quorumAfter, tune: func(*sender) {},
 	}
 }
 
-// Run tells the receivers until ctx ends.
+// Run delivers alarms until ctx is done.
 func (a *Alarms) Run(ctx context.Context) {
 	changed, stop := a.cluster.Watch()
 	defer stop()
-	tick := time.NewTicker(a.lookEvery)
+	tick := time.NewTicker(a.pollInterval)
 	defer tick.Stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -92,12 +94,13 @@ func (a *Alarms) Run(ctx context.Context) {
 	}
 }
 
-// lead tells the receivers for as long as this node leads.
+// lead delivers the cluster's alarms for as long as this node is the leader.
 func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan time.Time) {
-	limited, enough := context.WithTimeout(ctx, clusterTimeout)
+	limited, stop := context.WithTimeout(ctx, clusterTimeout)
 	s, err := a.cluster.LatestState(limited)
-	if enough(); err != nil {
-		return // it is tried again soon
+	stop()
+	if err != nil {
+		return // Run retries at the next tick
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -109,7 +112,7 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	for _, s := range senders {
 		wg.Go(func() { s.run(ctx) })
 	}
-	wg.Go(func() { a.note(ctx, l) })
+	wg.Go(func() { a.writeMemos(ctx, l) })
 	a.leader.Store(l)
 	defer a.leader.Store(nil)
 	for a.cluster.IsLeader() {
@@ -123,11 +126,13 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	}
 }
 
-// senders are new ones for all receivers, with empty queues.
+// senders creates a sender with an empty queue for each receiver.
 func (a *Alarms) senders() (out []*sender) {
 	for _, r := range a.config.Receivers() {
 		for _, one := range perRecipient(r) {
-			s := newSender(sources{Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allTo: r.To}, a.log)
+			s := newSender(destination{
+				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,
+			}, a.log)
 			s.outcome = func(err error) { a.failures.note(s.key(), err) }
 			a.tune(s)
 			out = append(out, s)
@@ -136,10 +141,10 @@ func (a *Alarms) senders() (out []*sender) {
 	return out
 }
 
-// note has the cluster agree on how far the receivers have been told, when that has changed.
-func (a *Alarms) note(ctx context.Context, l *leader) {
-	for wait.For(ctx, a.noteEvery) == nil {
-		m, needed := l.toNote(a.cluster.State())
+// writeMemos stores the delivery progress in the cluster state whenever it has changed.
+func (a *Alarms) writeMemos(ctx context.Context, l *leader) {
+	for wait.Sleep(ctx, a.memoInterval) == nil {
+		m, needed := l.nextMemo(a.cluster.State())
 		if !needed {
 			continue
 		}
@@ -149,8 +154,8 @@ func (a *Alarms) note(ctx context.Context, l *leader) {
 			err = a.cluster.Propose(limited, core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
 			cancel()
 		}
-		if err != nil { // also while a host runs an older hamgr
-			l.delivered()
+		if err != nil { // the proposal also fails while a host runs an older hamgr
+			l.markDirty()
 		}
 	}
 }

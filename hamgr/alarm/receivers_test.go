@@ -150,7 +150,7 @@ func matches(text, words string) bool {
 func TestAlertEnds(t *testing.T) {
 	began, _ := Of(event(core.CopyFound, "started by libvirt"))
 	over, _ := Of(event(core.CopyGone, ""))
-	s := sources{Cluster: "prod"}
+	s := destination{Cluster: "prod"}
 	a, b := alertmanager(began, s).(alert), alertmanager(over, s).(alert)
 	if fmt.Sprint(a.Labels) != fmt.Sprint(b.Labels) || !a.EndsAt.After(time.Now()) || !b.EndsAt.Equal(noon) || !b.StartsAt.IsZero() {
 		t.Errorf("%+v\n%+v", a, b)
@@ -161,7 +161,7 @@ func TestAlertEnds(t *testing.T) {
 func TestMasakariFenced(t *testing.T) {
 	n, _ := Of(hostDown())
 	for fenced, want := range map[bool]string{false: "host_status:UNKNOWN", true: "host_status:NORMAL"} {
-		if got := fmt.Sprint(masakari(n, sources{Receiver: config.Receiver{Fenced: fenced}})); !strings.Contains(got, want) {
+		if got := fmt.Sprint(masakari(n, destination{Receiver: config.Receiver{Fenced: fenced}})); !strings.Contains(got, want) {
 			t.Errorf("fenced %t: %s", fenced, got)
 		}
 	}
@@ -172,7 +172,7 @@ func TestMaintenance(t *testing.T) {
 	explanation := "Notification received from host h1 of type 'COMPUTE_HOST' is duplicate."
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, explanation, http.StatusConflict) }))
 	defer srv.Close()
-	s := newSender(sources{Receiver: config.Receiver{Type: "masakari", URL: srv.URL}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "masakari", URL: srv.URL}}, slog.New(slog.DiscardHandler))
 	n, _ := Of(hostDown())
 	if err := s.try(t.Context(), n); err != nil {
 		t.Errorf("it has the alarm: %v", err)
@@ -185,8 +185,8 @@ func TestMaintenance(t *testing.T) {
 
 // TestPerHost: Vitrage clears an alarm with the last guest that has it on a host.
 func TestPerHost(t *testing.T) {
-	s := newSender(sources{Receiver: config.Receiver{Type: "vitrage", URL: "http://x"}}, slog.New(slog.DiscardHandler))
-	l := &leader{senders: []*sender{s}, told: map[string]Notice{}, backSince: map[string]time.Time{}}
+	s := newSender(destination{Receiver: config.Receiver{Type: "vitrage", URL: "http://x"}}, slog.New(slog.DiscardHandler))
+	l := &leader{senders: []*sender{s}, active: map[string]Notice{}, aliveSince: map[string]time.Time{}}
 	s.lasting = l.lasting
 	tell := func(kind core.Kind, guest, host string) (sent []string) {
 		e := event(kind, "")
@@ -243,15 +243,15 @@ func TestAnswers(t *testing.T) {
 		{config.Receiver{Type: "chat", URL: "http://me:pass%2Fword@" + host + "/moved"}, "/moved me pass/word", "the receiver responded with 301"},
 		{config.Receiver{Type: "chat", URL: "http://me@" + host + "/x", TokenFile: file(t, "word\n")}, "/x me word", ""},
 	} {
-		s := newSender(sources{Receiver: c.receiver}, slog.New(slog.DiscardHandler))
+		s := newSender(destination{Receiver: c.receiver}, slog.New(slog.DiscardHandler))
 		err := s.try(t.Context(), Notice{Type: Test})
 		if got := list[len(list)-1]; got != c.asked || err == nil && c.err != "" || err != nil && (c.err == "" || !strings.HasPrefix(err.Error(), c.err)) {
 			t.Errorf("%s was asked %q: %v", c.receiver.URL, got, err)
 		}
-		if busy, ok := errors.AsType[errBusy](err); ok != strings.HasSuffix(c.receiver.URL, "busy") || ok && busy.wait != 28*time.Second {
+		if busy, ok := errors.AsType[retryAfterError](err); ok != strings.HasSuffix(c.receiver.URL, "busy") || ok && busy.wait != 28*time.Second {
 			t.Errorf("%s is left alone for %v", c.receiver.URL, busy.wait)
 		}
-		if strings.Contains(s.Name()+s.key(), "me") || s.key() != (sources{Receiver: config.Receiver{Type: c.receiver.Type, URL: strings.NewReplacer("me:pass%2Fword@", "", "me@", "").Replace(c.receiver.URL)}}).key() {
+		if strings.Contains(s.Name()+s.key(), "me") || s.key() != (destination{Receiver: config.Receiver{Type: c.receiver.Type, URL: strings.NewReplacer("me:pass%2Fword@", "", "me@", "").Replace(c.receiver.URL)}}).key() {
 			t.Errorf("%s tells a password", s.Name())
 		}
 	}
@@ -290,7 +290,7 @@ func TestBusy(t *testing.T) {
 		}
 	})))
 	defer srv.Close()
-	s := newSender(sources{Receiver: config.Receiver{Type: "chat", URL: srv.URL}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "chat", URL: srv.URL}}, slog.New(slog.DiscardHandler))
 	hasty(s)
 	s.tell(t.Context(), Notice{Type: Test})
 	if len(asked) != 2 || asked[1].Sub(asked[0]) < time.Second {
@@ -350,7 +350,7 @@ func TestSecrets(t *testing.T) {
 	if strings.Contains(l.String(), "secret") || strings.Contains(l.String(), "abc") {
 		t.Error(l)
 	}
-	s := newSender(sources{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}}, slog.New(slog.DiscardHandler))
+	s := newSender(destination{Receiver: config.Receiver{Type: "webhook", URL: srv.URL + "/secret"}}, slog.New(slog.DiscardHandler))
 	if err := s.try(t.Context(), Notice{}); err == nil || !strings.Contains(err.Error(), x509.UnknownAuthorityError{}.Error()) || strings.Contains(err.Error(), "secret") {
 		t.Errorf("a certificate that nobody trusts: %v", err)
 	}
@@ -391,7 +391,7 @@ func TestSyslog(t *testing.T) {
 // TestTooMany: a queue that is full forgets what has ended in between, and says so. The last word of each alarm stays.
 func TestTooMany(t *testing.T) {
 	l := &logs{}
-	s := newSender(sources{}, slog.New(slog.NewTextHandler(l, nil))) // nobody runs it
+	s := newSender(destination{}, slog.New(slog.NewTextHandler(l, nil))) // nobody runs it
 	add := func(kind core.Kind, domain string) {
 		e := event(kind, "x")
 		e.Domain = domain

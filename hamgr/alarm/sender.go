@@ -13,7 +13,7 @@ import (
 
 // sender tells one receiver, in order.
 type sender struct {
-	sources
+	destination
 	log   *slog.Logger
 	queue *queue
 
@@ -29,9 +29,9 @@ type sender struct {
 	repeatEvery time.Duration
 }
 
-func newSender(s sources, log *slog.Logger) *sender {
+func newSender(s destination, log *slog.Logger) *sender {
 	return &sender{
-		sources: s, log: log.With("receiver", s.label()), queue: newQueue(),
+		destination: s, log: log.With("receiver", s.label()), queue: newQueue(),
 		lasting: func() []Notice { return nil }, delivered: func() {}, outcome: func(error) {},
 		tryTimeout: 10 * time.Second, firstWait: 50 * time.Millisecond, maxWait: 2 * time.Second, patience: 30 * time.Second, repeatEvery: repeatEvery,
 	}
@@ -106,7 +106,8 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 			s.outcome(nil)
 		}
 	}()
-	for next := s.firstWait; ; next = min(2*next, s.maxWait) {
+	backoff := wait.Backoff{Min: s.firstWait, Max: s.maxWait}
+	for {
 		err := s.try(ctx, n)
 		switch {
 		case ctx.Err() != nil:
@@ -122,16 +123,16 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 			s.outcome(err)
 			return
 		}
-		pause := next
-		if busy, ok := errors.AsType[errBusy](err); ok {
-			pause = max(next, busy.wait)
+		pause := backoff.Next()
+		if busy, ok := errors.AsType[retryAfterError](err); ok {
+			pause = max(pause, busy.wait)
 		}
 		if !said && pause >= s.maxWait {
 			s.log.Warn("a receiver is unavailable; its alarms are queued", "err", err)
 			s.outcome(err)
 			said = true
 		}
-		if wait.For(ctx, pause) != nil {
+		if wait.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

@@ -15,30 +15,32 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-// syslogSeverities are those of RFC 5424, for the facility daemon.
+// syslogSeverities maps alarm severities to those of RFC 5424.
 var syslogSeverities = map[string]int{"CRITICAL": 2, "MAJOR": 3, "MINOR": 4, "WARNING": 4}
 
-// closeWait is for how long a syslog server that has everything may take to close the connection; not all do.
+// closeWait is how long to wait for the server to close the connection, which confirms the delivery. Not all servers
+// close it.
 const closeWait = time.Second
 
-// syslogLine is a message of RFC 5424. Its id is the alarm's type.
-func (s sources) syslogLine(n Notice) string {
+// syslogLine formats a notice as an RFC 5424 message of the facility daemon. The message ID is the alarm's type.
+func (s destination) syslogLine(n Notice) string {
 	severity, known := syslogSeverities[n.Severity]
 	if n.Stage == Ends || !known {
 		severity = 5 // notice
 	}
-	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity, n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type,
-		safetext.Line(n.text(), safetext.MaxCause))
+	return fmt.Sprintf("<%d>1 %s %s hamgr - %s - %s", 3*8+severity,
+		n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type, safetext.Line(n.text(), safetext.MaxCause))
 }
 
-func (s sources) syslog(ctx context.Context, n Notice) error {
+// syslog sends one notice over a new connection.
+func (s destination) syslog(ctx context.Context, n Notice) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return err
 	}
 	port := cmp.Or(u.Port(), map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[u.Scheme])
 	line := s.syslogLine(n)
-	if u.Scheme != "udp" { // RFC 6587 and RFC 5425: its length goes before
+	if u.Scheme != "udp" { // RFC 6587 and RFC 5425 prefix each message with its length
 		line = fmt.Sprintf("%d %s", len(line), line)
 	}
 	conn, err := s.dial(ctx, u.Scheme, net.JoinHostPort(u.Hostname(), port))
@@ -66,7 +68,7 @@ func (s sources) syslog(ctx context.Context, n Notice) error {
 	return err
 }
 
-func (s sources) dial(ctx context.Context, scheme, addr string) (net.Conn, error) {
+func (s destination) dial(ctx context.Context, scheme, addr string) (net.Conn, error) {
 	if scheme != "tls" {
 		return dialer.DialContext(ctx, scheme, addr)
 	}

@@ -177,7 +177,8 @@ func parseManifest(text []byte) (b Backup, err error) {
 		return b, damage(err)
 	}
 	if b.Format != format {
-		return b, fmt.Errorf("the backup has format %d, but this version of hamgr reads only format %d", b.Format, format)
+		return b, fmt.Errorf("the backup has format %d, but this version of hamgr reads only format %d",
+			b.Format, format)
 	}
 	if b.Checksum != "" || len(b.Files) > 0 {
 		zeroed := bytes.Replace(text, []byte(b.Checksum), []byte(zeroChecksum), 1)

@@ -46,13 +46,15 @@ func (b Backup) OpenChain(ctx context.Context) (*Chain, error) {
 		return nil, err
 	}
 	for c.broken == nil && b.hasParent() {
-		if b, c.broken = b.parent(); c.broken == nil {
+		b, c.broken = b.parent()
+		if c.broken == nil {
 			c.broken = c.add(ctx, b)
 		}
 	}
 	return c, nil
 }
 
+// add takes a shared lock on a backup, and appends it to the chain.
 func (c *Chain) add(ctx context.Context, b Backup) error {
 	if len(c.all) > 2*MaxChain || slices.ContainsFunc(c.all, func(o Backup) bool { return o.Dir == b.Dir }) {
 		return damage(fmt.Errorf("the chain of %s contains a cycle or is too long", c.Dir))
@@ -65,10 +67,9 @@ func (c *Chain) add(ctx context.Context, b Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	// Other errors mean that the file system has no locks. Prune refuses to run there.
-	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK) {
-		if err := wait.For(ctx, lockPoll); err != nil {
-			return fmt.Errorf("%s is locked by a prune: %w", b.Dir, err)
-		}
+	locked := func() bool { return !errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK) }
+	if err := wait.Until(ctx, lockPoll, locked); err != nil {
+		return fmt.Errorf("%s is locked by a prune: %w", b.Dir, err)
 	}
 	if _, err := os.Lstat(f.Name()); err != nil {
 		return fmt.Errorf("%s has just been pruned: %w", b.Dir, err)
@@ -111,6 +112,7 @@ func (b Backup) parent() (Backup, error) {
 	return p, nil
 }
 
+// preceding returns the newest backup with images that is older than b and in the same directory.
 func (b Backup) preceding() (previous Backup, ok bool) {
 	l, _ := List(filepath.Dir(b.Dir), b.Domain) // the caller reports the missing parent
 	for _, o := range l.Backups {

@@ -45,6 +45,7 @@ type copier struct {
 	workers sync.WaitGroup
 }
 
+// copyDisk writes the image and the checksum file of disk i.
 func (p *partial) copyDisk(ctx context.Context, i int) error {
 	d := &p.Disks[i]
 	parent, err := p.parentSums(*d)
@@ -129,11 +130,11 @@ func (c *copier) run(ctx context.Context, take func(*batch) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.batches = make(chan *batch, batchesAhead)
-	var planned error
+	var planErr error
 	c.workers.Go(func() {
 		defer close(c.batches)
-		for first := uint64(0); first < c.disk.blocks() && planned == nil; first += apiv1.MaxSums {
-			planned = c.plan(ctx, first, int(min(apiv1.MaxSums, c.disk.blocks()-first)))
+		for first := uint64(0); first < c.disk.blocks() && planErr == nil; first += apiv1.MaxSums {
+			planErr = c.plan(ctx, first, int(min(apiv1.MaxSums, c.disk.blocks()-first)))
 		}
 	})
 	for b := range c.batches {
@@ -145,7 +146,7 @@ func (c *copier) run(ctx context.Context, take func(*batch) error) error {
 			return err
 		}
 	}
-	return planned
+	return planErr
 }
 
 // plan splits n blocks into batches and starts to fetch them.
@@ -201,6 +202,7 @@ func readSums(from Source, disk int, first uint64, n int) ([]sum, error) {
 	return parseSums(data), nil
 }
 
+// start queues a batch and fetches it in the background. It blocks while batchesAhead batches are queued.
 func (c *copier) start(ctx context.Context, b *batch) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -49,8 +49,8 @@ func (b Backup) parseDefinition(xml string) (*libvirtxml.Domain, error) {
 		return nil, err
 	}
 	if d.Name != b.Domain || d.UUID != b.UUID || uuid.Validate(d.UUID) != nil {
-		return nil, fmt.Errorf("it defines the guest %.80q with UUID %.40q, but the manifest names %.80q with UUID %.40q",
-			d.Name, d.UUID, b.Domain, b.UUID)
+		return nil, fmt.Errorf("it defines the guest %.80q with UUID %.40q, "+
+			"but the manifest names %.80q with UUID %.40q", d.Name, d.UUID, b.Domain, b.UUID)
 	}
 	return d, nil
 }

@@ -62,7 +62,9 @@ func List(dir, domain string) (Listing, error) {
 			l.Unreadable = append(l.Unreadable, Unreadable{path, err})
 		}
 	}
-	slices.SortFunc(l.Backups, func(a, b Backup) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir)) })
+	slices.SortFunc(l.Backups, func(a, b Backup) int {
+		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir))
+	})
 	return l, nil
 }
 

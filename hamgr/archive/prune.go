@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -153,14 +154,13 @@ func (p Policy) choose(backups []Backup, links map[string]link) map[string][]str
 	keep := map[string][]string{}
 	for _, groups := range []map[string][]Backup{all, good} {
 		for _, group := range groups {
-			for dir, reasons := range p.reasons(group) {
-				keep[dir] = reasons
-			}
+			maps.Copy(keep, p.reasons(group))
 		}
 	}
 	return keep
 }
 
+// intact reports whether neither a backup nor any of its ancestors is damaged.
 func intact(dir string, links map[string]link) bool {
 	for range len(links) + 1 { // more steps would be a cycle
 		if dir == "" {
@@ -174,6 +174,7 @@ func intact(dir string, links map[string]link) bool {
 	return false
 }
 
+// keepAncestors adds a reason to keep each ancestor of b, if b itself is kept.
 func keepAncestors(b Backup, keep map[string][]string, links map[string]link) {
 	if len(keep[b.Dir]) == 0 {
 		return

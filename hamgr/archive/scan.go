@@ -122,6 +122,7 @@ func (r *diskReader) scan(ctx context.Context, s scan) error {
 	return nil
 }
 
+// scanTable scans the blocks that one qcow2 table maps, starting at the block first.
 func (r *diskReader) scanTable(ctx context.Context, s scan, first uint64) error {
 	found, err := r.locate(first)
 	if err != nil {

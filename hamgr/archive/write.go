@@ -51,6 +51,7 @@ type partial struct {
 	progress *progress
 }
 
+// write creates a hidden directory, lets fill write the disks into it, and publishes it as a backup.
 func write(ctx context.Context, dir string, from Source, o Options, fill func(*partial) error) (Backup, error) {
 	p := &partial{from: from, parent: o.Since, define: o.Define, Backup: Backup{
 		Format: format, Domain: from.Domain, UUID: from.UUID, Time: from.Time, Consistency: from.Consistency,

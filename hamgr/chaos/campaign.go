@@ -18,35 +18,37 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// Campaign lets hosts and guests fail.
+// Campaign injects faults into hosts and guests, one at a time.
 type Campaign struct {
 	Options
 	Cluster Cluster
-	Say     func(text string) // what happens, a line each
+	Say     func(text string) // receives one line of progress at a time
 
-	faults []catalogue.Fault
-	random *rand.Rand
-	deck   []Step
-	asking map[string]*asker
+	faults    []catalogue.Fault
+	random    *rand.Rand
+	deck      []Step               // the remaining steps of the current round
+	workloads map[string]*workload // by guest
 }
 
-// pace is how a campaign looks at the cluster. A test has another.
+// pace contains the polling interval, the settling time and the timeout of API calls. Tests shorten them.
 var pace = struct{ look, settle, call time.Duration }{
-	look:   300 * time.Millisecond,
-	settle: 2 * time.Second, // for which all must be well: a host that was told to reboot says so within a second
+	look: 300 * time.Millisecond,
+	// The cluster must stay healthy for this long, because a host may take a second to announce its reboot.
+	settle: 2 * time.Second,
 	call:   3 * time.Second,
 }
 
 func (c *Campaign) prepare() (err error) {
 	if c.For <= 0 || c.Patience <= 0 {
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default for both is 10m", "--for %v and --timeout %v: both must be positive", c.For, c.Patience)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default for both is 10m",
+			"--for %v and --timeout %v: both must be positive", c.For, c.Patience)
 	}
 	c.random = rand.New(rand.NewPCG(c.Seed, 0))
-	c.faults, err = c.known()
+	c.faults, err = c.selectedFaults()
 	return err
 }
 
-// DryRun says what would be done, in which order, and what would be left out.
+// DryRun returns the faults that Run would inject, in order, and those that it would skip.
 func (c *Campaign) DryRun(ctx context.Context) (Plan, error) {
 	if err := c.prepare(); err != nil {
 		return Plan{}, err
@@ -58,8 +60,8 @@ func (c *Campaign) DryRun(ctx context.Context) (Plan, error) {
 	return v.plan(deck(c.faults, c.Options, c.random), c.Options), nil
 }
 
-// Run does failures until the time is over, ctx ends, or something does not get well again; the report says which. When it returns, what
-// was cut is connected again, unless the report says otherwise. An error says that nothing was done.
+// Run injects faults until the time is up, ctx is done, or the cluster fails to recover. When it returns, all faults
+// have been reverted, unless the report says otherwise. If it returns an error, it has injected no fault.
 func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 	if err := c.prepare(); err != nil {
 		return nil, err
@@ -69,81 +71,86 @@ func (c *Campaign) Run(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if why := v.unwell(c.Guests); why != "" {
-		return nil, apiv1.Failure(apiv1.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy", "it is not safe to inject faults now: %s", why)
+	if why := v.unhealthy(c.Guests); why != "" {
+		return nil, apiv1.Failure(apiv1.CodeRefused, "run hamgr status --wait to wait until the cluster is healthy",
+			"it is not safe to inject faults now: %s", why)
 	}
 	r := &Report{Began: time.Now(), Seed: c.Seed, Failures: []Done{}, Left: []Skipped{}}
-	c.asking = map[string]*asker{}
+	c.workloads = map[string]*workload{}
 	defer func() {
-		for _, a := range c.asking { // if one of them does not answer, the others end as well
+		for _, a := range c.workloads { // those that are left after an early return
 			a.stop()
 		}
 	}()
 	for _, g := range c.Guests {
-		a, err := ask(ctx, c.Probes[g])
+		a, err := startWorkload(ctx, c.Probes[g])
 		if err != nil {
-			return nil, apiv1.Failure(apiv1.CodeRefused, "check that the service is running, and that this host can reach its network", "%s does not respond at %s: %v", g, c.Probes[g], err)
+			return nil, apiv1.Failure(apiv1.CodeRefused,
+				"check that the service is running, and that this host can reach its network",
+				"%s does not respond at %s: %v", g, c.Probes[g], err)
 		}
-		c.asking[g] = a
+		c.workloads[g] = a
 	}
-	usual := c.calm(ctx)
-	c.Say(fmt.Sprintf("Injecting faults until %s. Each is reported when the cluster has recovered, which can take minutes if a guest needs a new replica.",
+	baseline := c.measureBaseline(ctx)
+	c.Say(fmt.Sprintf("Injecting faults until %s. Each is reported when the cluster has recovered, "+
+		"which can take minutes if a guest needs a new replica.",
 		time.Now().Add(c.For).Local().Format(time.TimeOnly)))
-	c.failures(ctx, r)
+	c.injectAll(ctx, r)
 	r.Ended, r.Interrupted = time.Now(), ctx.Err() != nil
 	for _, g := range c.Guests {
-		counts := c.asking[g].stop()
-		delete(c.asking, g)
-		r.Guests = append(r.Guests, r.summary(Guest{Domain: g, Probe: c.Probes[g], Usual: usual[g], Counts: counts}))
+		counts := c.workloads[g].stop()
+		delete(c.workloads, g)
+		r.Guests = append(r.Guests, r.summary(Guest{Domain: g, Probe: c.Probes[g], Usual: baseline[g], Counts: counts}))
 	}
 	return r, nil
 }
 
-// claimEvery is how often hosts are told that this campaign goes on.
-const claimEvery = 8 * time.Second
+// claimInterval is how often a campaign renews its claim on the hosts.
+const claimInterval = 8 * time.Second
 
-// claim keeps the hosts for this campaign until it ends.
+// claim keeps other campaigns off the hosts until release is called. Errors are ignored, because a host may be down,
+// and a claim that is not renewed expires.
 func (c *Campaign) claim(ctx context.Context, s apiv1.Status) (release func()) {
-	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	each := func(ctx context.Context, do func(ctx context.Context, node string)) {
+	detached, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	each := func(ctx context.Context, call func(ctx context.Context, node string)) {
 		ctx, cancel := context.WithTimeout(ctx, pace.call)
 		defer cancel()
 		var all sync.WaitGroup
 		for _, n := range s.Nodes {
-			all.Go(func() { do(ctx, n.Name) })
+			all.Go(func() { call(ctx, n.Name) })
 		}
 		all.Wait()
 	}
 	var keeping sync.WaitGroup
 	keeping.Go(func() {
-		for wait.For(lasting, claimEvery) == nil {
-			each(lasting, func(ctx context.Context, node string) { _, _ = c.Cluster.Host(ctx, node) }) // a host may be away
+		for wait.Sleep(detached, claimInterval) == nil {
+			each(detached, func(ctx context.Context, node string) { _, _ = c.Cluster.Host(ctx, node) })
 		}
 	})
 	return func() {
 		cancel()
 		keeping.Wait()
-		each(context.WithoutCancel(ctx), func(ctx context.Context, node string) { _ = c.Cluster.Release(ctx, node) }) // or the claim ends by itself
+		each(context.WithoutCancel(ctx), func(ctx context.Context, node string) { _ = c.Cluster.Release(ctx, node) })
 	}
 }
 
-// calm measures for how long nobody has an answer while nothing fails.
-func (c *Campaign) calm(ctx context.Context) map[string]time.Duration {
-	for _, a := range c.asking {
+// measureBaseline returns each guest's longest time without a response while no fault is active.
+func (c *Campaign) measureBaseline(ctx context.Context) map[string]time.Duration {
+	for _, a := range c.workloads {
 		a.mark(false)
 	}
-	_ = wait.For(ctx, pace.settle)
-	usual := map[string]time.Duration{}
-	for g, a := range c.asking {
-		_, usual[g] = a.mark(false)
+	_ = wait.Sleep(ctx, pace.settle)
+	baseline := map[string]time.Duration{}
+	for g, a := range c.workloads {
+		_, baseline[g] = a.mark(false)
 	}
-	return usual
+	return baseline
 }
 
-// failures does them one after another.
-func (c *Campaign) failures(ctx context.Context, r *Report) {
+// injectAll injects one fault after another, and adds the results to the report.
+func (c *Campaign) injectAll(ctx context.Context, r *Report) {
 	for end := time.Now().Add(c.For); time.Now().Before(end); {
-		v, err := c.allWell(ctx)
+		v, err := c.awaitHealthy(ctx)
 		if err != nil {
 			r.Problem = err.Error()
 		}
@@ -155,7 +162,7 @@ func (c *Campaign) failures(ctx context.Context, r *Report) {
 			r.Problem = "no fault can be injected safely"
 			return
 		}
-		d := c.do(ctx, v, s)
+		d := c.runStep(ctx, v, s)
 		r.Failures = append(r.Failures, d)
 		c.Say(d.line())
 		if d.Problem != "" && ctx.Err() == nil {
@@ -165,7 +172,8 @@ func (c *Campaign) failures(ctx context.Context, r *Report) {
 	}
 }
 
-// next takes the first step from the deck that may be done. What may not is noted once.
+// next returns the next step that is safe, and starts a new round when the deck is empty. Each skipped step is reported
+// once.
 func (c *Campaign) next(v view, r *Report) (Step, bool) {
 	for shuffled := false; ; {
 		if len(c.deck) == 0 {
@@ -180,19 +188,20 @@ func (c *Campaign) next(v view, r *Report) (Step, bool) {
 		if why == nil {
 			return s, true
 		}
-		if !slices.ContainsFunc(r.Left, func(x Skipped) bool { return x.Fault == s.Fault && x.Host == s.Host && x.Why == why.Why }) {
+		reported := func(x Skipped) bool { return x.Fault == s.Fault && x.Host == s.Host && x.Why == why.Why }
+		if !slices.ContainsFunc(r.Left, reported) {
 			r.Left = append(r.Left, Skipped{s, *why})
 		}
 	}
 }
 
-// allWell waits until it is.
-func (c *Campaign) allWell(ctx context.Context) (v view, err error) {
+// awaitHealthy waits until it is safe to inject a fault, or ctx is done. It fails after c.Patience.
+func (c *Campaign) awaitHealthy(ctx context.Context) (v view, err error) {
 	for end := time.Now().Add(c.Patience); ; {
 		v, err = look(ctx, c.Cluster)
 		why := ""
 		if err == nil {
-			why = v.unwell(c.Guests)
+			why = v.unhealthy(c.Guests)
 		}
 		switch {
 		case ctx.Err() != nil || err == nil && why == "":
@@ -200,14 +209,15 @@ func (c *Campaign) allWell(ctx context.Context) (v view, err error) {
 		case time.Now().After(end):
 			return v, errors.New(cmp.Or(why, fmt.Sprint(err)))
 		}
-		_ = wait.For(ctx, pace.look)
+		_ = wait.Sleep(ctx, pace.look)
 	}
 }
 
-// do does one failure, and waits until all is well again. Interrupted, it waits until the failure is undone.
-func (c *Campaign) do(ctx context.Context, v view, s Step) Done {
+// runStep injects one fault, and waits until the cluster has recovered. If ctx is done, it waits only until the fault
+// has been reverted.
+func (c *Campaign) runStep(ctx context.Context, v view, s Step) Done {
 	d := Done{Step: s, Began: time.Now(), Felt: []Felt{}}
-	for _, a := range c.asking {
+	for _, a := range c.workloads {
 		a.mark(true)
 	}
 	before := map[string]uint64{}
@@ -215,17 +225,17 @@ func (c *Campaign) do(ctx context.Context, v view, s Step) Done {
 		p, _ := v.Guest(g)
 		before[g] = p.Generation
 	}
-	lasting := context.WithoutCancel(ctx)
-	if err := c.begin(lasting, s); err != nil {
+	detached := context.WithoutCancel(ctx)
+	if err := c.inject(detached, s); err != nil {
 		d.Missed = err.Error()
 	} else {
-		c.await(ctx, v, &d)
+		c.awaitRecovery(ctx, v, &d)
 	}
 	d.Took = time.Since(d.Began)
 	for _, g := range c.Guests {
-		seen, outage := c.asking[g].mark(false)
+		seen, outage := c.workloads[g].mark(false)
 		f := Felt{Guest: g, Outage: outage, Counts: seen}
-		if list, err := c.Cluster.Failovers(lasting, g); err == nil {
+		if list, err := c.Cluster.Failovers(detached, g); err == nil {
 			f.Failovers = slices.DeleteFunc(list, func(x apiv1.Failover) bool { return x.Generation <= before[g] })
 		}
 		d.Felt = append(d.Felt, f)
@@ -233,7 +243,7 @@ func (c *Campaign) do(ctx context.Context, v view, s Step) Done {
 	return d
 }
 
-func (c *Campaign) begin(ctx context.Context, s Step) (err error) {
+func (c *Campaign) inject(ctx context.Context, s Step) (err error) {
 	switch {
 	case s.fault.Order != "":
 		err = c.Cluster.Move(ctx, s.Guest, s.fault.Order == catalogue.MoveNow)
@@ -246,13 +256,14 @@ func (c *Campaign) begin(ctx context.Context, s Step) (err error) {
 		}
 		err = c.Cluster.Begin(ctx, s.Host, order)
 	}
-	if e := (*apiv1.Error)(nil); errors.As(err, &e) && e.Code == apiv1.CodeUnknown {
-		return nil // it was taken, and the host was gone before its answer
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeUnknown {
+		return nil // the fault took the host down before it could respond
 	}
 	return err
 }
 
-// switchPower runs the user's command. Ctrl-C does not reach it: it would leave the host without power.
+// switchPower runs the user's power command in its own process group, because Ctrl-C could otherwise leave the host
+// powered off.
 func (c *Campaign) switchPower(ctx context.Context, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Patience)
 	defer cancel()
@@ -264,26 +275,25 @@ func (c *Campaign) switchPower(ctx context.Context, host string) error {
 	return nil
 }
 
-// await waits for the end of a failure, and then until all is well.
-func (c *Campaign) await(ctx context.Context, before view, d *Done) {
-	lasting := context.WithoutCancel(ctx)
-	var well time.Time // since when
-	for end := d.Began.Add(c.Patience); ; _ = wait.For(lasting, pace.look) {
-		over, why := c.over(lasting, before, d)
-		if over && (ctx.Err() != nil || d.Problem != "") {
+// awaitRecovery waits until the fault has ended and the cluster has stayed healthy for pace.settle.
+func (c *Campaign) awaitRecovery(ctx context.Context, before view, d *Done) {
+	detached := context.WithoutCancel(ctx)
+	var healthySince time.Time
+	for end := d.Began.Add(c.Patience); ; _ = wait.Sleep(detached, pace.look) {
+		ended, why := c.faultEnded(detached, before, d)
+		if ended && (ctx.Err() != nil || d.Problem != "") {
 			d.Interrupted = d.Problem == ""
 			return
 		}
-		if over {
-			if why = c.unwellNow(lasting); why == "" && well.IsZero() {
-				well = time.Now()
-			}
+		if ended {
+			why = c.unhealthyNow(detached)
+			healthySince = cmp.Or(healthySince, time.Now())
 		}
 		if why != "" {
-			well = time.Time{}
+			healthySince = time.Time{}
 		}
 		switch {
-		case !well.IsZero() && time.Since(well) >= pace.settle:
+		case !healthySince.IsZero() && time.Since(healthySince) >= pace.settle:
 			return
 		case time.Now().After(end):
 			d.Problem = why
@@ -292,18 +302,18 @@ func (c *Campaign) await(ctx context.Context, before view, d *Done) {
 	}
 }
 
-func (c *Campaign) unwellNow(ctx context.Context) string {
+func (c *Campaign) unhealthyNow(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, pace.call)
 	defer cancel()
 	s, err := c.Cluster.Status(ctx)
 	if err != nil {
 		return err.Error()
 	}
-	return unwell(s, c.Guests)
+	return unhealthy(s, c.Guests)
 }
 
-// over says that a failure has ended, or why not.
-func (c *Campaign) over(ctx context.Context, before view, d *Done) (bool, string) {
+// faultEnded reports whether the fault has ended, and otherwise why not. It records in d what the host has reported.
+func (c *Campaign) faultEnded(ctx context.Context, before view, d *Done) (bool, string) {
 	ctx, cancel := context.WithTimeout(ctx, pace.call)
 	defer cancel()
 	if d.fault.Then == catalogue.Reboots {
@@ -331,7 +341,7 @@ func (c *Campaign) over(ctx context.Context, before view, d *Done) (bool, string
 	return true, ""
 }
 
-// runID is made at each start of a host's hamgr.
+// runID returns the ID that a host's hamgr generates each time it starts.
 func runID(s apiv1.Status, node string) string {
 	for _, n := range s.Nodes {
 		if n.Name == node {

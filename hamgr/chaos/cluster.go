@@ -10,34 +10,36 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Cluster is what a campaign needs of hamgr.
+// Cluster is the part of hamgr's API that a campaign uses.
 type Cluster interface {
 	Status(ctx context.Context) (apiv1.Status, error)
-	// IfDead says what would become of guests if a host died.
+	// IfDead predicts, for each host, what would happen to the guests if that host failed.
 	IfDead(ctx context.Context) ([]core.HostDeath, error)
-	// Host says who would suffer there, and what is in force. For a campaign it claims the host, too.
+	// Host returns the guests that a fault on the host would affect, and its active fault. During a campaign, it also
+	// claims the host.
 	Host(ctx context.Context, node string) (apiv1.Chaos, error)
 	// Release ends that claim.
 	Release(ctx context.Context, node string) error
-	// Begin has a host do a failure to itself.
+	// Begin asks a host to inject a fault into itself.
 	Begin(ctx context.Context, node string, order apiv1.ChaosOrder) error
-	// Move has a guest go to its backup.
+	// Move moves a guest to its backup host. With now, the guest continues from its last checkpoint.
 	Move(ctx context.Context, guest string, now bool) error
+	// Failovers returns the records of a guest's failovers.
 	Failovers(ctx context.Context, guest string) ([]apiv1.Failover, error)
 }
 
-// API is the cluster of a node's API.
+// API implements Cluster through a node's HTTP API.
 type API struct {
 	*client.Client
-	Campaign string // its name; empty for who only looks
+	Campaign string // the campaign's name; if it is empty, no host is claimed
 }
 
-// IfDead is Cluster's.
+// IfDead implements Cluster.
 func (a API) IfDead(ctx context.Context) ([]core.HostDeath, error) {
 	return client.Get[[]core.HostDeath](ctx, a.Client, "/v1/if-dead")
 }
 
-// Host is Cluster's.
+// Host implements Cluster.
 func (a API) Host(ctx context.Context, node string) (h apiv1.Chaos, err error) {
 	if a.Campaign == "" {
 		err = a.Do(ctx, http.MethodGet, chaosPath(node), nil, &h)
@@ -47,23 +49,24 @@ func (a API) Host(ctx context.Context, node string) (h apiv1.Chaos, err error) {
 	return h, err
 }
 
-// Release is Cluster's.
+// Release implements Cluster.
 func (a API) Release(ctx context.Context, node string) error {
 	return a.Do(ctx, http.MethodPut, chaosPath(node), apiv1.ChaosClaim{Campaign: a.Campaign, Over: true}, nil)
 }
 
-// Begin is Cluster's.
+// Begin implements Cluster.
 func (a API) Begin(ctx context.Context, node string, order apiv1.ChaosOrder) error {
 	order.Campaign = a.Campaign
 	return a.Do(ctx, http.MethodPost, chaosPath(node), order, nil)
 }
 
-// Move is Cluster's.
+// Move implements Cluster.
 func (a API) Move(ctx context.Context, guest string, now bool) error {
-	return a.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(guest)+"/failover", apiv1.FailoverRequest{Now: now}, nil)
+	return a.Do(ctx, http.MethodPost, "/v1/protections/"+url.PathEscape(guest)+"/failover",
+		apiv1.FailoverRequest{Now: now}, nil)
 }
 
-// Failovers is Cluster's.
+// Failovers implements Cluster.
 func (a API) Failovers(ctx context.Context, guest string) ([]apiv1.Failover, error) {
 	return client.Get[[]apiv1.Failover](ctx, a.Client, "/v1/protections/"+url.PathEscape(guest)+"/failovers")
 }

@@ -1,9 +1,11 @@
-// Package chaos lets the hosts of protected guests fail on purpose, one after another, and counts what the guests' clients lose: "hamgr chaos".
+// Package chaos implements "hamgr chaos". It injects faults into the hosts of protected guests, one at a time, and
+// counts the requests and connections that the guests' clients lose.
 //
-//	asker     asks a guest's service all the time, from the host of the command
-//	view      what is known of the cluster at a moment, and what must not fail then
-//	campaign  does the failures, each when all is well again
-//	report    what came of them: for people, as a page and as JSON
+//	workload.go  simulates clients of a guest's service, from the host that runs the command
+//	view.go      a snapshot of the cluster, and the rules for which faults are safe
+//	plan.go      the options, and the order of the faults
+//	campaign.go  injects each fault once the cluster has recovered from the previous one
+//	report.go    the results, as text and JSON; page.go renders them as HTML
 //
-// A host does a failure to itself and undoes it (package catalogue), so nothing here has to be there for that.
+// Each host injects and reverts its faults itself (package catalogue), so a fault ends even if the command is gone.
 package chaos

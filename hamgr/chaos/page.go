@@ -12,7 +12,7 @@ import (
 //go:embed page.html
 var page string
 
-// Page writes the report as a page that needs nothing else. picture draws a failover as an SVG element.
+// Page writes the report as a self-contained HTML page. picture draws a failover as an SVG element.
 func (r *Report) Page(w io.Writer, picture func(apiv1.Failover) string) error {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"moment":  func(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") },
@@ -27,7 +27,7 @@ func (r *Report) Page(w io.Writer, picture func(apiv1.Failover) string) error {
 	return t.Execute(w, r)
 }
 
-// Worst is the longest outage of any guest.
+// Worst returns the longest outage of any guest.
 func (r *Report) Worst() (worst time.Duration) {
 	for _, g := range r.Guests {
 		worst = max(worst, g.Worst)
@@ -35,10 +35,10 @@ func (r *Report) Worst() (worst time.Duration) {
 	return worst
 }
 
-// Happened says that there were failures.
+// Happened reports whether any fault was injected.
 func (r *Report) Happened() bool { return len(r.done()) > 0 }
 
-// Slowest is the longest outage with a failover in it, whose story is shown first; 0: there was none.
+// Slowest returns the longest outage that involved a failover, or 0 if there was none. The page expands that failover.
 func (r *Report) Slowest() (slowest time.Duration) {
 	for _, d := range r.Failures {
 		for _, f := range d.Felt {

@@ -11,39 +11,39 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// Options of a campaign.
+// Options configures a campaign.
 type Options struct {
-	Guests   []string          // that may suffer
-	Probes   map[string]string // where each of them is asked
-	For      time.Duration     // after that no other failure begins
-	Patience time.Duration     // until when after a failure all must be well again
-	Seed     uint64            // of the order, and of how long failures last
-	Only     []string          // names of failures; empty: all
-	Power    string            // Sysrq, or a command that takes {}'s power away and gives it back; empty: hosts keep their power
+	Guests   []string          // the guests that faults may affect
+	Probes   map[string]string // by guest: the URL of its service
+	For      time.Duration     // no new fault starts after this time
+	Patience time.Duration     // how long the cluster may take to recover from a fault
+	Seed     uint64            // determines the order and the duration of the faults
+	Only     []string          // the names of the faults to use; empty means all
+	Power    string            // Sysrq, or a command that power-cycles the host {}; empty disables power faults
 	Here     string            // the node on which the command runs
 }
 
-// Sysrq has a host boot at once by itself.
+// Sysrq is the value of Options.Power with which a host resets itself immediately.
 const Sysrq = "sysrq"
 
 const powerCut = "power-cut"
 
-// Step is one failure.
+// Step is one fault of a campaign.
 type Step struct {
 	Fault string         `json:"fault"`
 	What  string         `json:"what"`
-	Guest string         `json:"guest"` // to which it is done, or whose host it is
+	Guest string         `json:"guest"` // the guest that the fault targets, directly or through a host
 	On    catalogue.Role `json:"on"`
-	Host  string         `json:"host,omitempty"` // as things stand
+	Host  string         `json:"host,omitempty"` // the host that currently has the role On
 	Lasts time.Duration  `json:"lasts_ns,omitempty"`
 
 	fault catalogue.Fault
 }
 
-// leaves says that the host is not heard of meanwhile.
-func (s Step) leaves() bool { return s.fault.Then != "" || s.fault.Vars["at"] != "" }
+// disconnects reports whether the host is unreachable during the fault.
+func (s Step) disconnects() bool { return s.fault.Then != "" || s.fault.Vars["at"] != "" }
 
-// byCommand says that the host has no part in it.
+// byCommand reports whether the user's power command injects the fault, rather than the host.
 func (s Step) byCommand(o Options) bool { return s.Fault == powerCut && o.Power != Sysrq }
 
 func (s Step) String() string {
@@ -57,17 +57,17 @@ func (s Step) String() string {
 	return text
 }
 
-// Names are those of all failures.
+// Names returns the names of all faults.
 func Names() (names []string) {
-	all, _ := catalogue.ForUsers() // a test reads it, too
+	all, _ := catalogue.ForUsers() // a test verifies that the catalogue loads
 	for _, f := range all {
 		names = append(names, f.Name)
 	}
 	return names
 }
 
-// known are the failures that there are for these options.
-func (o Options) known() (list []catalogue.Fault, err error) {
+// selectedFaults returns the faults that the options enable.
+func (o Options) selectedFaults() (list []catalogue.Fault, err error) {
 	all, err := catalogue.ForUsers()
 	if err != nil {
 		return nil, err
@@ -81,7 +81,8 @@ func (o Options) known() (list []catalogue.Fault, err error) {
 	for _, name := range o.Only {
 		switch {
 		case !slices.Contains(names, name):
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "available faults: "+strings.Join(names, ", "), "unknown fault %q", name)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "available faults: "+strings.Join(names, ", "),
+				"unknown fault %q", name)
 		case name == powerCut && o.Power == "":
 			return nil, apiv1.Failure(apiv1.CodeBadRequest, "pass --power too", "power faults are disabled")
 		}
@@ -89,13 +90,15 @@ func (o Options) known() (list []catalogue.Fault, err error) {
 	return list, nil
 }
 
-// deck has each failure once for each role of a host and each guest, in a random order; but those of guests' own hosts come first, as they prove
-// the most.
+// deck returns one step for each fault, host role and guest, in random order. Faults on the guests' primaries come
+// first, because they test the most.
 func deck(faults []catalogue.Fault, o Options, random *rand.Rand) (list []Step) {
 	for _, f := range faults {
 		for _, on := range f.On {
 			for _, guest := range o.Guests {
-				list = append(list, Step{Fault: f.Name, What: f.What, Guest: guest, On: on, Lasts: f.Lasting(random), fault: f})
+				list = append(list, Step{
+					Fault: f.Name, What: f.What, Guest: guest, On: on, Lasts: f.Lasting(random), fault: f,
+				})
 			}
 		}
 	}
@@ -105,7 +108,7 @@ func deck(faults []catalogue.Fault, o Options, random *rand.Rand) (list []Step) 
 	return list
 }
 
-// at is the step with the host that it is about now.
+// at returns the step with the host that currently has its role.
 func (s Step) at(v view) Step {
 	p, err := v.Guest(s.Guest)
 	if err != nil {
@@ -126,23 +129,24 @@ func (s Step) at(v view) Step {
 	return s
 }
 
-// Skipped is a step that was left out, or would be.
+// Skipped is a step that is unsafe or impossible, with the reason.
 type Skipped struct {
 	Step
 	refusal
 }
 
-// Plan is what a campaign would do as things stand. Later failures depend on where the guests are by then.
+// Plan lists what a campaign would do in the current state. The actual hosts may differ, because faults move the
+// guests.
 type Plan struct {
-	Unwell string    `json:"unwell,omitempty"` // why nothing may fail at the moment
+	Unwell string    `json:"unwell,omitempty"` // why no fault is safe at present
 	Steps  []Step    `json:"steps"`
 	Left   []Skipped `json:"left_out"`
 	Risks  []string  `json:"risks"` // what could go wrong
 }
 
-// plan sorts a deck into what may be done now and what may not.
+// plan divides the steps into safe and skipped ones, and removes duplicates.
 func (v view) plan(steps []Step, o Options) Plan {
-	p := Plan{Unwell: v.unwell(o.Guests), Steps: []Step{}, Left: []Skipped{}, Risks: v.risks(o.Guests)}
+	p := Plan{Unwell: v.unhealthy(o.Guests), Steps: []Step{}, Left: []Skipped{}, Risks: v.risks(o.Guests)}
 	same := func(a Step) func(Step) bool {
 		return func(b Step) bool {
 			return a.Fault == b.Fault && a.Host == b.Host && (a.Guest == b.Guest || !a.fault.Guest)
@@ -161,9 +165,10 @@ func (v view) plan(steps []Step, o Options) Plan {
 	return p
 }
 
-// risks are what could go wrong with guests.
+// risks describes what could go wrong with the guests during a campaign.
 func (v view) risks(guests []string) []string {
-	list := []string{"After most faults, a guest has no replica for a while. If its host really fails during that time, the guest's memory is lost."}
+	list := []string{"After most faults, a guest has no replica for a while. " +
+		"If its host really fails during that time, the guest's memory is lost."}
 	for _, name := range guests {
 		p, err := v.Guest(name)
 		if err != nil {

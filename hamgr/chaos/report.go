@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// Report is what came of a campaign.
+// Report is the result of a campaign.
 type Report struct {
 	Began       time.Time `json:"began"`
 	Ended       time.Time `json:"ended"`
@@ -18,52 +18,47 @@ type Report struct {
 	Guests      []Guest   `json:"guests"`
 	Failures    []Done    `json:"failures"`
 	Left        []Skipped `json:"left_out"`
-	Problem     string    `json:"problem,omitempty"` // why it has ended before its time
+	Problem     string    `json:"problem,omitempty"` // why the campaign ended early
 	Interrupted bool      `json:"interrupted,omitempty"`
 }
 
-// Done is a failure that was done.
+// Done is the result of one step.
 type Done struct {
 	Step
 	Began   time.Time     `json:"began"`
-	Took    time.Duration `json:"took_ns"`           // until all was well again
-	Missed  string        `json:"missed,omitempty"`  // why it was not done
-	Problem string        `json:"problem,omitempty"` // what was not well again in time
+	Took    time.Duration `json:"took_ns"`           // until the cluster had recovered
+	Missed  string        `json:"missed,omitempty"`  // why the fault could not be injected
+	Problem string        `json:"problem,omitempty"` // what did not recover in time
 	Felt    []Felt        `json:"felt"`
 
-	Interrupted bool `json:"interrupted,omitempty"` // it was undone, and nobody has waited until all was well
+	Interrupted bool `json:"interrupted,omitempty"` // the fault was reverted, but recovery was not awaited
 }
 
-// Felt is what the clients of a guest have seen of a failure.
+// Felt is what the clients of a guest observed during one fault.
 type Felt struct {
 	Guest     string           `json:"guest"`
-	Outage    time.Duration    `json:"outage_ns"` // the longest time without an answer to anybody
+	Outage    time.Duration    `json:"outage_ns"` // the longest time in which no client got a response
 	Failovers []apiv1.Failover `json:"failovers,omitempty"`
 	Counts
 }
 
-// Guest is what the clients of a guest have seen of them all.
+// Guest is what the clients of a guest observed during the whole campaign.
 type Guest struct {
 	Domain string        `json:"domain"`
 	Probe  string        `json:"probe"`
-	Usual  time.Duration `json:"usual_ns"` // the longest time without an answer while nothing failed
+	Usual  time.Duration `json:"usual_ns"` // the longest time without a response before the first fault
 	Median time.Duration `json:"median_outage_ns"`
 	Worst  time.Duration `json:"worst_outage_ns"`
-	Text   string        `json:"text"` // all this in a line
+	Text   string        `json:"text"` // a one-line summary
 	Counts
 }
 
-// done are the failures that happened.
-func (r *Report) done() (list []Done) {
-	for _, d := range r.Failures {
-		if d.Missed == "" {
-			list = append(list, d)
-		}
-	}
-	return list
+// done returns the steps whose fault was injected.
+func (r *Report) done() []Done {
+	return slices.DeleteFunc(slices.Clone(r.Failures), func(d Done) bool { return d.Missed != "" })
 }
 
-// summary completes what is known of a guest.
+// summary adds the outage statistics and the summary line to a guest's result.
 func (r *Report) summary(g Guest) Guest {
 	var outages []time.Duration
 	for _, d := range r.done() {
@@ -73,7 +68,8 @@ func (r *Report) summary(g Guest) Guest {
 			}
 		}
 	}
-	g.Text = fmt.Sprintf("%s: %s in %s: %s lost, %s broken", g.Domain, count(uint64(len(outages)), "failure"), span(r.Ended.Sub(r.Began)),
+	g.Text = fmt.Sprintf("%s: %s in %s: %s lost, %s broken", g.Domain,
+		count(uint64(len(outages)), "failure"), span(r.Ended.Sub(r.Began)),
 		count(g.Lost, "request"), count(g.Broken, "connection"))
 	if len(outages) > 0 {
 		slices.Sort(outages)
@@ -99,7 +95,7 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%.0f min", d.Minutes())
 }
 
-// line is for people who watch.
+// line formats the result of a step as a line of progress.
 func (d Done) line() string {
 	text := d.Began.Local().Format(time.TimeOnly) + "  " + d.String()
 	if d.Missed != "" {
@@ -120,21 +116,22 @@ func (d Done) line() string {
 	return text + fmt.Sprintf("; recovered after %.0f s", d.Took.Seconds())
 }
 
-// OK says that nobody has lost anything, and that all was well again in time.
+// OK reports whether no request or connection was lost, and the cluster always recovered in time.
 func (r *Report) OK() bool {
 	return r.Problem == "" && !slices.ContainsFunc(r.Guests, func(g Guest) bool { return g.Lost+g.Broken > 0 })
 }
 
-// Write says it to people.
+// Write prints the report as text.
 func (r *Report) Write(w io.Writer) {
 	for _, g := range r.Guests {
 		fmt.Fprintln(w, g.Text)
 		fmt.Fprintf(w, "  Between faults, the longest time without a response was %s.\n", seconds(g.Usual))
 		if g.Calm > 0 {
-			fmt.Fprintf(w, "  The service also failed %d times between faults, so some of the errors may be unrelated to them.\n", g.Calm)
+			fmt.Fprintf(w, "  The service also failed %d times between faults, "+
+				"so some of the errors may be unrelated to them.\n", g.Calm)
 		}
 	}
-	leftOut(w, r.Left)
+	writeSkipped(w, r.Left)
 	switch {
 	case r.Interrupted:
 		fmt.Fprintln(w, "The campaign was interrupted.")
@@ -143,27 +140,28 @@ func (r *Report) Write(w io.Writer) {
 	}
 }
 
-// Write says to people what would be done.
+// Write prints the plan as text.
 func (p Plan) Write(w io.Writer, o Options) {
 	if p.Unwell != "" {
 		fmt.Fprintf(w, "It is not safe to inject faults now: %s\n\n", p.Unwell)
 	}
 	if len(p.Steps) > 0 {
-		fmt.Fprintf(w, "These faults would be injected one at a time, each after the cluster has recovered, for %s (seed %d):\n", span(o.For), o.Seed)
+		fmt.Fprintf(w, "These faults would be injected one at a time, each after the cluster has recovered, "+
+			"for %s (seed %d):\n", span(o.For), o.Seed)
 	} else {
 		fmt.Fprintln(w, "No fault would be injected.")
 	}
 	for _, s := range p.Steps {
 		fmt.Fprintf(w, "  %-60s  %s\n", s, s.What)
 	}
-	leftOut(w, p.Left)
+	writeSkipped(w, p.Left)
 	fmt.Fprintln(w, "\nWhat could go wrong:")
 	for _, risk := range p.Risks {
 		fmt.Fprintln(w, " ", strings.ReplaceAll(risk, "\n", " "))
 	}
 }
 
-func leftOut(w io.Writer, list []Skipped) {
+func writeSkipped(w io.Writer, list []Skipped) {
 	if len(list) > 0 {
 		fmt.Fprintln(w, "\nSkipped as unsafe or impossible:")
 	}

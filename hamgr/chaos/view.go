@@ -17,21 +17,23 @@ import (
 
 const alive = "alive"
 
-// view is what is known of the cluster at a moment.
+// view is a snapshot of the cluster.
 type view struct {
 	apiv1.Status
-	deaths map[string][]core.GuestDeath // by host
-	hosts  map[string]apiv1.Chaos
-	silent map[string]error // hosts that say nothing of themselves, and why
+	deaths      map[string][]core.GuestDeath // by host: what its failure would do to each guest
+	hosts       map[string]apiv1.Chaos       // by host: its guests and its active fault
+	unreachable map[string]error             // by host: why it could not be queried
 }
 
-// lookLimit is for all that is asked.
-const lookLimit = 10 * time.Second
+// snapshotTimeout bounds all requests of look together.
+const snapshotTimeout = 10 * time.Second
 
+// look takes a snapshot. A host that cannot be queried is recorded in the view. That is an error only if the host
+// denies access, or another campaign has claimed it.
 func look(ctx context.Context, c Cluster) (v view, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	v = view{deaths: map[string][]core.GuestDeath{}, hosts: map[string]apiv1.Chaos{}, silent: map[string]error{}}
+	v = view{deaths: map[string][]core.GuestDeath{}, hosts: map[string]apiv1.Chaos{}, unreachable: map[string]error{}}
 	if v.Status, err = c.Status(ctx); err != nil {
 		return v, err
 	}
@@ -49,22 +51,24 @@ func look(ctx context.Context, c Cluster) (v view, err error) {
 			h, err := c.Host(ctx, n.Name)
 			mu.Lock()
 			defer mu.Unlock()
-			if v.hosts[n.Name] = h; err != nil {
-				v.silent[n.Name] = err
+			v.hosts[n.Name] = h
+			if err != nil {
+				v.unreachable[n.Name] = err
 			}
 		})
 	}
 	all.Wait()
-	for _, err := range v.silent {
-		if e := (*apiv1.Error)(nil); errors.As(err, &e) && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeConflict) {
-			return v, err // it says why better than we could
+	for _, err := range v.unreachable {
+		e, ok := errors.AsType[*apiv1.Error](err)
+		if ok && (e.Code == apiv1.CodeForbidden || e.Code == apiv1.CodeConflict) {
+			return v, err
 		}
 	}
 	return v, nil
 }
 
-// unwell says why nothing may fail now; empty: all is well.
-func unwell(s apiv1.Status, guests []string) string {
+// unhealthy returns why it is not safe to inject a fault now, or "" if it is.
+func unhealthy(s apiv1.Status, guests []string) string {
 	if err := s.Known(); err != nil {
 		return err.Error()
 	}
@@ -99,29 +103,31 @@ func unwell(s apiv1.Status, guests []string) string {
 	return ""
 }
 
-// unwell is also about what hosts do to themselves.
-func (v view) unwell(guests []string) string {
+// unhealthy also checks that each host has responded, and has no active fault.
+func (v view) unhealthy(guests []string) string {
 	for _, n := range v.Nodes {
 		h := v.hosts[n.Name]
 		switch {
-		case v.silent[n.Name] != nil:
-			return fmt.Sprintf("%s did not report which guests a fault would affect: %v", n.Name, v.silent[n.Name])
+		case v.unreachable[n.Name] != nil:
+			return fmt.Sprintf("%s did not report which guests a fault would affect: %v",
+				n.Name, v.unreachable[n.Name])
 		case h.Stuck != "":
 			return fmt.Sprintf("a fault was not reverted on %s: %s", n.Name, h.Stuck)
 		case h.Fault != "":
-			return fmt.Sprintf("%s is still active on %s; run systemctl stop %s there to end it", h.Fault, n.Name, catalogue.Unit)
+			return fmt.Sprintf("%s is still active on %s; run systemctl stop %s there to end it",
+				h.Fault, n.Name, catalogue.Unit)
 		}
 	}
-	return unwell(v.Status, guests)
+	return unhealthy(v.Status, guests)
 }
 
-// refusal is why a failure is not done.
+// refusal is the reason for skipping a step, with advice.
 type refusal struct {
 	Why  string `json:"why"`
 	Help string `json:"help,omitempty"`
 }
 
-// refuse says why a step must not be done now; nil: it may.
+// refuse returns why a step must be skipped, or nil if it is safe.
 func (v view) refuse(s Step, o Options) *refusal {
 	i := slices.IndexFunc(v.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == s.Host })
 	h := v.hosts[s.Host]
@@ -140,26 +146,37 @@ func (v view) refuse(s Step, o Options) *refusal {
 	}
 	for _, d := range v.deaths[s.Host] {
 		if !d.Survives && slices.Contains(o.Guests, d.Domain) {
-			return &refusal{Why: fmt.Sprintf("%s might not survive it: %s", d.Domain, d.Outcome), Help: "hamgr explain " + shell.Arg(d.Domain)}
+			return &refusal{
+				Why:  fmt.Sprintf("%s might not survive it: %s", d.Domain, d.Outcome),
+				Help: "hamgr explain " + shell.Arg(d.Domain),
+			}
 		}
 	}
 	return nil
 }
 
-// refuseHost is for what a whole host feels.
+// refuseHost adds the rules for faults that affect a whole host.
 func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
-	if n.Name == o.Here && s.leaves() {
-		if s.On == catalogue.Primary { // what failover is for would never be tried
-			return &refusal{"this command is running there, and so is " + s.Guest, "run it on a host that does not have " + s.Guest}
+	if n.Name == o.Here && s.disconnects() {
+		if s.On == catalogue.Primary { // the campaign would never test a failover
+			return &refusal{
+				Why:  "this command is running there, and so is " + s.Guest,
+				Help: "run it on a host that does not have " + s.Guest,
+			}
 		}
 		return &refusal{"this command is running there", "run it on another host as well"}
 	}
 	if n.Witness {
 		return &refusal{Why: "it is the witness"}
 	}
-	others := slices.DeleteFunc(slices.Clone(v.hosts[n.Name].Guests), func(g string) bool { return slices.Contains(o.Guests, g) })
+	others := slices.DeleteFunc(slices.Clone(v.hosts[n.Name].Guests), func(g string) bool {
+		return slices.Contains(o.Guests, g)
+	})
 	if len(others) > 0 {
-		return &refusal{"it would also affect " + strings.Join(others, ", "), "include these guests in the campaign, or move them to another host"}
+		return &refusal{
+			Why:  "it would also affect " + strings.Join(others, ", "),
+			Help: "include these guests in the campaign, or move them to another host",
+		}
 	}
 	managers, left := 0, 0
 	for _, m := range v.Nodes {
@@ -171,7 +188,10 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 		}
 	}
 	if left < core.Majority(managers) {
-		return &refusal{fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers), "hamgr manager add"}
+		return &refusal{
+			Why:  fmt.Sprintf("the managers would lose quorum: %d of %d would be left", left, managers),
+			Help: "hamgr manager add",
+		}
 	}
 	return nil
 }

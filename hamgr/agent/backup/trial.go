@@ -15,8 +15,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Try says why a standby of a guest does not start here, or why the guest could not be booted here now, if that is what its host needs; nil: it does, or
-// there is one. Nothing of the guest is copied, and nothing stays. The copies of its disks that are here are not touched.
+// Try test-starts a guest on this host, and returns the reason if that fails. It starts a standby, or a paused boot if
+// g.Boot is set. The trial uses empty disks, copies nothing and leaves nothing behind, so existing copies of the
+// guest's disks are not touched. A standby that already exists counts as success.
 func (b *Backups) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	ctx, end, err := b.beginTrial(ctx, g.Domain)
 	if err != nil {
@@ -34,26 +35,29 @@ func (b *Backups) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	case g.Boot:
 		return b.startBoot(ctx, h, dir)
 	}
-	return try(dir, h, func(spec domainstandby.Spec) error { return domainstandby.Try(ctx, b.node.Libvirt, spec, g.Blocks) })
+	return try(dir, h, func(spec domainstandby.Spec) error {
+		return domainstandby.Try(ctx, b.node.Libvirt, spec, g.Blocks)
+	})
 }
 
-// try starts a guest from empty disks in dir, and ends it.
+// try calls start with empty disks in dir, and removes the disks afterwards.
 func try(dir string, h wire.Hello, start func(domainstandby.Spec) error) error {
-	if _, err := storage.Remove(dir); err != nil { // an earlier process may have left one
+	if _, err := storage.Remove(dir); err != nil { // left by an earlier process
 		return err
 	}
 	disks, err := storage.CreateDisks(dir, "", h.Disks)
 	if err != nil {
 		return err
 	}
-	defer disks.Close() // which removes them
+	defer disks.Close() // this removes them
 	if err := start(specOf(h, disks)); !errors.Is(err, virt.ErrBusy) {
 		return err
 	}
-	return nil // it is the guest's former copy, which is about to end
+	return nil // the name is taken by the guest's previous copy, which is about to be terminated
 }
 
-// beginTrial waits until no other trial runs on this host. The context of the trial ends when somebody starts the guest here in earnest.
+// beginTrial waits until no other trial runs on this host. The returned context is cancelled if a real standby of the
+// guest is started here.
 func (b *Backups) beginTrial(ctx context.Context, name string) (trial context.Context, end func(), err error) {
 	select {
 	case b.trial <- struct{}{}:
@@ -67,16 +71,21 @@ func (b *Backups) beginTrial(ctx context.Context, name string) (trial context.Co
 		<-b.trial
 		return nil, nil, err
 	}
-	return trial, func() { release(); cancel(); <-b.trial }, nil
+	return trial, func() {
+		release()
+		cancel()
+		<-b.trial
+	}, nil
 }
 
-// start is a standby that is being started.
+// start is the reservation of a standby that is being started.
 type start struct {
-	over   chan struct{}
-	cancel func() // of a trial, which others do not wait for
+	over   chan struct{} // closed when the reservation is released
+	cancel func()        // set only for a trial, which other starts cancel
 }
 
-// reserve waits until nobody else starts a standby of a guest here, and ends a trial.
+// reserve waits until no other standby of a guest is being started here, and cancels a trial that is in the way. A
+// trial passes its own cancel function.
 func (b *Backups) reserve(ctx context.Context, name string, cancel func()) (release func(), err error) {
 	ctx, stop := context.WithTimeout(ctx, standbyTimeout)
 	defer stop()
@@ -106,9 +115,11 @@ func (b *Backups) reserve(ctx context.Context, name string, cancel func()) (rele
 	}
 }
 
-// bootableFor is for how long a trial that went well counts. After one that failed, people may have mended what is missing.
+// bootableFor is how long a successful trial boot is cached. A failure is not cached, because an operator may fix its
+// cause at any time.
 const bootableFor = 110 * time.Second
 
+// tryBoot test-starts the guest of a replica in restart mode, with the guest's current definition.
 func (s *standby) tryBoot(ctx context.Context) error {
 	err := s.set.startBoot(ctx, s.now(), filepath.Join(s.diskDir(), diskstore.TrialDir))
 	if err == nil {
@@ -117,7 +128,7 @@ func (s *standby) tryBoot(ctx context.Context) error {
 	return err
 }
 
-// startBoot starts a guest from empty disks in dir, paused, and ends it.
+// startBoot starts a paused guest from empty disks in dir, and terminates it.
 func (b *Backups) startBoot(ctx context.Context, h wire.Hello, dir string) error {
 	return try(dir, h, func(spec domainstandby.Spec) error { return domainstandby.TryBoot(ctx, b.node.Libvirt, spec) })
 }

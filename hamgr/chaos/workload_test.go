@@ -58,9 +58,9 @@ func (s *service) set(status int, reset bool) {
 	s.status, s.reset = status, reset
 }
 
-func asking(t *testing.T, url string) *asker {
+func asking(t *testing.T, url string) *workload {
 	t.Helper()
-	a, err := ask(t.Context(), url)
+	a, err := startWorkload(t.Context(), url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestOutage(t *testing.T) {
 	s.after(t, 20)
 	a.mark(true)
 	s.mu.Lock()
-	s.after(t, lasting) // each of them waits, or is new
+	s.after(t, persistentConns) // each of them waits, or is new
 	from := time.Now()
 	s.after(t, 10)
 	away := time.Since(from)
@@ -137,7 +137,7 @@ func TestHeldConnections(t *testing.T) {
 	}()
 	a := asking(t, "tcp://"+l.Addr().String())
 	a.mark(true)
-	for range 4 * lasting { // those that stay are among the first
+	for range 4 * persistentConns { // those that stay are among the first
 		check.Receive(t, conns, "a connection").Close()
 	}
 	for range 20 {
@@ -153,10 +153,10 @@ func TestHeldConnections(t *testing.T) {
 func TestNobodyAnswers(t *testing.T) {
 	s := serve(t)
 	s.Close()
-	if _, err := ask(t.Context(), s.URL+"/"); err == nil {
+	if _, err := startWorkload(t.Context(), s.URL+"/"); err == nil {
 		t.Error("it asks a service that is not there")
 	}
-	if _, err := ask(t.Context(), "ftp://127.0.0.1/"); err == nil {
+	if _, err := startWorkload(t.Context(), "ftp://127.0.0.1/"); err == nil {
 		t.Error("it asks over FTP")
 	}
 }
