@@ -36,6 +36,7 @@ type Agent struct {
 	node    *node.Node
 	backups *backup.Backups
 	probes  probeCache
+	qemu    qemuVersions
 	hour    history.Hour
 	ready   chan struct{} // closed when libvirt answers
 	ctx     context.Context

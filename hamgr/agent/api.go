@@ -207,6 +207,9 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	if err == nil && !g.Boot {
 		err = a.node.CheckGuestMemory(ctx, g.Needs, g.MemoryBytes)
 	}
+	if err == nil && !g.Boot {
+		err = a.checkNewerQEMU(ctx, g)
+	}
 	if err != nil || !g.Try {
 		return err
 	}
@@ -243,6 +246,7 @@ func (a *Agent) Stats() map[string]apiv1.Stats {
 	for _, job := range a.jobs() {
 		out[job.Domain()] = job.Stats()
 	}
+	a.addQEMUVersions(out)
 	return out
 }
 
@@ -381,7 +385,7 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 
 // Room is what this host has, and has left for replicas. What cannot be found out is 0.
 func (a *Agent) Room() *apiv1.Room {
-	r := &apiv1.Room{}
+	r := &apiv1.Room{QEMUVersion: a.installedQEMU()}
 	r.MemoryTotal, _ = preflight.MemoryInfo("MemTotal")
 	r.MemoryFree, _ = node.FreeMemory()
 	var fs unix.Statfs_t

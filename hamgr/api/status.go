@@ -49,6 +49,7 @@ func (s *Server) ownStatus() apiv1.Status {
 		out.Protections = append(out.Protections, p)
 	}
 	s.markWaiting(st, out.Protections)
+	markOutdated(out.Nodes, out.Protections)
 	return out
 }
 

@@ -66,6 +66,9 @@ type Stats struct {
 
 	Unreachable string `json:"unreachable,omitempty"` // why other hosts cannot reach the guest, and the remedy
 
+	QEMUVersion  string `json:"qemu_version,omitempty"`  // the version that the guest is running on
+	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started
+
 	Function *FunctionStats `json:"function,omitempty"` // set for a network function, which has no checkpoints
 }
 

@@ -38,6 +38,9 @@ type Needs struct {
 	Files       []File `json:"files,omitempty"`    // the files that the guest only reads
 	Host        string `json:"host,omitempty"`     // the host that runs the guest
 
+	// AwaitsTrial means that the guest's host waits for a trial load, so the backup host may have a newer QEMU.
+	AwaitsTrial bool `json:"awaits_trial,omitempty"`
+
 	Blocks []Block           `json:"blocks,omitempty"` // the guest's RAM blocks
 	Around map[string]string `json:"around,omitempty"` // that host's hooks and network filters for the guest
 

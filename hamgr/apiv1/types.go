@@ -122,6 +122,8 @@ type Room struct {
 	DiskTotal   uint64 `json:"disk_total_bytes"`  // of the file system that contains disk_dir
 	DiskFree    uint64 `json:"disk_free_bytes"`
 
+	QEMUVersion string `json:"qemu_version,omitempty"` // the installed version; running guests may have an older one
+
 	Kept []KeptDisks `json:"kept_disks,omitempty"`
 }
 
@@ -140,6 +142,8 @@ type ProtectionStatus struct {
 	Stats *Stats `json:"stats,omitempty"`
 	// Waiting is set while the guest is down and cannot be started yet. It says what the guest waits for.
 	Waiting string `json:"waiting,omitempty"`
+	// OutdatedQEMU is set if the guest runs an older QEMU than one that is installed. It says how to update the guest.
+	OutdatedQEMU string `json:"outdated_qemu,omitempty"`
 }
 
 // Status is the cluster as one node sees it.

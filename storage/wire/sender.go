@@ -26,6 +26,8 @@ type Hello struct {
 	Disks       []Disk `json:"disks,omitempty"`      // that are to be copied
 	Boot        bool   `json:"boot,omitempty"`       // nothing else is copied: the guest would be booted from them
 
+	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
+
 	Session string   `json:"session,omitempty"` // its name; no other has had it
 	Known   []Moment `json:"known,omitempty"`   // the primary knows what was written to all disks since each of these
 
@@ -232,7 +234,7 @@ func (s *Sender) WaitCommit(ctx context.Context) (c Committed, err error) {
 	err = s.during(ctx, func() error {
 		p, err := s.answer(TypeCommit)
 		if err == nil {
-			_, err = binary.Decode(p, binary.BigEndian, &c)
+			_, err = binary.Decode(append(p, 0), binary.BigEndian, &c) // older hosts omit Unproven
 		}
 		return err
 	})
@@ -258,6 +260,8 @@ type Committed struct {
 	Kept    uint64 // now
 	Dropped uint64 // for want of room
 	Missing uint64 // that did not arrive
+
+	Unproven bool // the standby has a newer QEMU than the guest, and the trial load has not passed yet
 }
 
 // Forget tells the backup for each NIC up to which packet it needs no copies any more: a

@@ -48,6 +48,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 		{"last rehearsal", describeRehearsal(p)},
 		{"verified", describeVerification(p)},
 		{"last backup", describeLastBackup(p)},
+		{"QEMU", p.OutdatedQEMU},
 		{"warning", p.CopyProblem()},
 		{"warning", p.OlderDisks},
 		{"warning", p.Degraded},

@@ -222,6 +222,9 @@ func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
 // guestNotes returns the lines below the table that are about one protected guest.
 func guestNotes(p apiv1.ProtectionStatus) []string {
 	notes := p.Remarks()
+	if p.OutdatedQEMU != "" {
+		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
+	}
 	if x := p.Stats; x != nil && x.ClockProblem != "" && clockLoss(*x) >= clockLossWarning {
 		notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
 			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*x)))

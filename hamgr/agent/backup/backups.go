@@ -70,7 +70,8 @@ type Backups struct {
 	snapshots jobs.Registry[*snapshot]
 	views     jobs.Registry[*snapshot] // of verifications
 
-	trial chan struct{} // one slot, taken by Try
+	trial      chan struct{} // one slot, taken by Try
+	rehearsing chan struct{} // one slot, see awaitRehearsalSlot
 
 	dirs      sync.Mutex  // held while directories of disks are moved or removed
 	tidying   atomic.Bool // a goroutine is in tidyDisks, which uses what follows
@@ -83,7 +84,7 @@ type Backups struct {
 
 // New makes an empty set.
 func New(n *node.Node, o Owner) *Backups {
-	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
+	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), rehearsing: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
 }
 
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,

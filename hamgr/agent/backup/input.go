@@ -66,6 +66,7 @@ func (p *memoryReplica) accepted(a *wire.Accepted) {
 
 // committed says how many copies are here.
 func (p *memoryReplica) committed(c *wire.Committed) {
+	c.Unproven = p.trialLoad.pending
 	if p.recorder == nil {
 		return
 	}

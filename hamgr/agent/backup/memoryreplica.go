@@ -31,6 +31,8 @@ type memoryReplica struct {
 	full     bool                   // the recorder has no room for all, and that was logged
 	copied   bool                   // the first copy is over
 
+	trialLoad trialLoad
+
 	mu      sync.Mutex       // guards what follows
 	replica *storage.Replica // nil until the primary has described the memory
 	arrived time.Time        // its last checkpoint
@@ -39,6 +41,9 @@ type memoryReplica struct {
 func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	if p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, specOf(p.hello, p.disks)); err != nil {
 		return err
+	}
+	if err := p.planTrialLoad(); err != nil {
+		return errors.Join(err, p.end())
 	}
 	p.cards, p.died = p.domain.NICs, p.domain.Ended()
 	p.recordInput()
@@ -107,6 +112,9 @@ func (p *memoryReplica) commit(epoch, records uint64) error {
 		return fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
 	}
 	if err := p.replica.Commit(p.hello.Generation, epoch, records); err != nil {
+		return err
+	}
+	if err := p.advanceTrialLoad(); err != nil {
 		return err
 	}
 	p.mu.Lock()

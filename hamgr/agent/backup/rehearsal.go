@@ -41,9 +41,6 @@ func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time
 	if s == nil || s.hello.Generation != p.Generation {
 		return fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
 	}
-	if err := b.node.CheckMemory(p.Memory); err != nil {
-		return fmt.Errorf("not enough free space for a second copy: %w", err)
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { // a failover needs the memory and the processors
@@ -53,6 +50,14 @@ func (b *Backups) Rehearse(ctx context.Context, p core.Protection, patience time
 		case <-ctx.Done():
 		}
 	}()
+	release, err := b.awaitRehearsalSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := b.node.CheckMemory(p.Memory); err != nil {
+		return fmt.Errorf("not enough free space for a second copy: %w", err)
+	}
 	x := &rehearsal{standby: s}
 	defer x.end()
 	failed, err := x.start(ctx, r)

@@ -162,7 +162,7 @@ func (s *stream) dial() (err error) {
 	hello := wire.Hello{
 		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.initial.Primary, Generation: s.initial.Generation,
 		RaftIndex: state.Index, DomainXML: s.info.XML, QEMUVersion: s.info.QEMUVersion, MemoryBytes: s.info.MemoryBytes,
-		Disks: node.WireDisks(s.volumes), Boot: s.initial.Mode == core.ModeRestart,
+		Disks: node.WireDisks(s.volumes), Boot: s.initial.Mode == core.ModeRestart, AwaitsTrial: true,
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, helloTimeout+hello.AllocationTime())
 	defer cancel()

@@ -110,7 +110,7 @@ func (p *Primary) session(o core.Protection) error {
 	return err
 }
 
-// checkpoints makes the first copy, reports the guest as protected after the first commit, and runs epochs until one fails.
+// checkpoints makes the first copy, reports the guest as protected after the first proven commit, and runs epochs until one fails.
 func (p *Primary) checkpoints(o core.Protection) error {
 	if err := p.Stream.Connect(o); err != nil {
 		return err
@@ -123,14 +123,15 @@ func (p *Primary) checkpoints(o core.Protection) error {
 	if err := p.Stream.Copy(); err != nil {
 		return err
 	}
-	if err := p.epoch(1); err != nil {
-		return err
-	}
+	var synced Answer // nil until the guest has been reported as protected
 	// Epochs continue while the cluster decides. A refusal ends the session.
-	synced := p.Cluster.Tell(core.Command{Kind: core.Synced, Domain: o.Domain, Generation: o.Generation})
-	for n := uint64(2); synced.Refused() == nil; n++ {
-		if err := p.epoch(n); err != nil {
+	for n := uint64(1); synced == nil || synced.Refused() == nil; n++ {
+		e := &Epoch{Number: n}
+		if err := p.epoch(e); err != nil {
 			return err
+		}
+		if synced == nil && !e.Answer.Unproven {
+			synced = p.Cluster.Tell(core.Command{Kind: core.Synced, Domain: o.Domain, Generation: o.Generation})
 		}
 	}
 	return synced.Refused()
@@ -138,7 +139,7 @@ func (p *Primary) checkpoints(o core.Protection) error {
 
 // epoch is the life of one epoch: the guest runs, is paused for its checkpoint, and resumes while the backup commits it. Only after
 // the commit do the parts release what belongs to the epoch.
-func (p *Primary) epoch(n uint64) error {
+func (p *Primary) epoch(e *Epoch) error {
 	if err := p.Stream.Run(); err != nil {
 		return err
 	}
@@ -146,7 +147,7 @@ func (p *Primary) epoch(n uint64) error {
 	if now == nil {
 		return errOver
 	}
-	e := &Epoch{Number: n, Order: *now}
+	e.Order = *now
 	for _, part := range p.Parts {
 		part.Stopping(e)
 	}

@@ -83,7 +83,7 @@ func TestLibvirtTry(t *testing.T) {
 		{"boot program of another size", replica, func(d *libvirtxml.Domain) {
 			d.Devices.Interfaces[0].ROM = &libvirtxml.DomainROM{Enabled: "no"}
 		}, "virtio-net-pci.rom"},
-		{"another QEMU under the same name", replica, func(*libvirtxml.Domain) { version = "10.0.2" }, "but the guest runs on 10.0.2"},
+		{"another QEMU under the same name", replica, func(*libvirtxml.Domain) { version = "99.0.2" }, "but the guest runs on 99.0.2"},
 		{"as it is", boot, func(*libvirtxml.Domain) {}, ""},
 		{"huge pages", boot, func(d *libvirtxml.Domain) {
 			d.MemoryBacking = &libvirtxml.DomainMemoryBacking{MemoryHugePages: &libvirtxml.DomainMemoryHugepages{}}
@@ -146,7 +146,7 @@ func TestLibvirtMisfits(t *testing.T) {
 	}{
 		{"as it is", func(*libvirtxml.Domain, *preflight.Needs) {}, ""},
 		{"started anew", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "" }, ""},
-		{"another QEMU", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "10.0.2" }, "but the guest runs on 10.0.2; install the same"},
+		{"another QEMU", func(_ *libvirtxml.Domain, n *preflight.Needs) { n.QEMUVersion = "99.0.2" }, "but the guest runs on 99.0.2, and cannot move to an older"},
 		{"by another name", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Emulator = wrapper }, ""},
 		{"nowhere", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Devices.Emulator = "/opt/qemu" }, "the guest uses /opt/qemu, which does not work there"},
 		{"no KVM", func(d *libvirtxml.Domain, _ *preflight.Needs) { d.Type = "kvm" }, "it lacks KVM"},

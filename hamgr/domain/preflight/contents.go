@@ -175,7 +175,7 @@ func fileMisfits(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Need
 			}
 			continue
 		}
-		same, err := virt.Bounded(reading, "read "+path, func() (bool, error) { return checksums.same(f, path) })
+		same, err := virt.Bounded(reading, "read "+path, func() (bool, error) { return checksums.same(allowFirmwareUpdate(d, f), path) })
 		if err == nil && !same {
 			list = append(list, fmt.Sprintf("its %s differs from the file that the guest uses; copy it from %s", path, from(n, f, path)))
 		}

@@ -45,7 +45,7 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 	if busy, err := jobs(ctx, h, i); err != nil || len(busy) > 0 { // such as a backup
 		return n, cmp.Or(err, errors.New(strings.Join(busy, "; ")))
 	}
-	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion}
+	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
 	if n.Disks, err = image.Disks(ctx, h, i); err != nil {
 		return n, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
 )
 
 // emulatorMisfits asks libvirt for the program that the guest runs under. It may be another one than libvirt's own, such as kvm-spice, which is the
@@ -32,8 +33,8 @@ func emulatorMisfits(c *libvirt.Connect, d *libvirtxml.Domain, version string) (
 		if err != nil {
 			return nil, fmt.Errorf("get the QEMU version from libvirt: %w", err)
 		}
-		if v := fmt.Sprintf("%d.%d.%d", number/1e6, number/1e3%1e3, number%1e3); version != "" && v != version {
-			return []string{otherVersion(v, version)}, nil
+		if err := qemuversion.Check(qemuversion.Format(number), version); err != nil {
+			return []string{err.Error()}, nil
 		}
 	}
 	_, err = virt.FindEmulator(c, cmp.Or(wanted, own), arch, machine, kind)
@@ -46,19 +47,6 @@ func emulatorMisfits(c *libvirt.Connect, d *libvirtxml.Domain, version string) (
 			wanted, strings.TrimSpace(why.Message), own)}, nil
 	}
 	return nil, err
-}
-
-// CheckRunningQEMU returns an error if the QEMU of the named domain cannot take over from a QEMU of guestVersion.
-func CheckRunningQEMU(ctx context.Context, h *virt.Host, name, guestVersion string) error {
-	here, err := h.QEMUVersion(ctx, name)
-	if err == nil && here != guestVersion {
-		return errors.New(otherVersion(here, guestVersion))
-	}
-	return err
-}
-
-func otherVersion(here, guest string) string {
-	return fmt.Sprintf("QEMU is version %s, but the guest runs on %s; install the same version on both hosts, and restart the guest if it predates the upgrade", here, guest)
 }
 
 // RunsOn is what a guest runs on, as far as a host that it moves to has to know.
@@ -92,18 +80,9 @@ func CheckLiveMigration(ctx context.Context, h *virt.Host, text string, on RunsO
 			return "", err
 		}
 		here, err := c.GetVersion()
-		if there := versionNumber(on.QEMUVersion); here < there {
+		if qemuversion.Newer(on.QEMUVersion, qemuversion.Format(here)) {
 			list = append(list, fmt.Sprintf("its QEMU is older than version %s, which the guest runs on", on.QEMUVersion))
 		}
 		return strings.Join(list, "; "), err
 	})
-}
-
-// versionNumber is a version of QEMU as libvirt counts; 0: it is none.
-func versionNumber(text string) uint32 {
-	var major, minor, micro uint32
-	if _, err := fmt.Sscanf(text, "%d.%d.%d", &major, &minor, &micro); err != nil {
-		return 0
-	}
-	return major*1e6 + minor*1e3 + micro
 }

@@ -193,12 +193,3 @@ func TestWithoutFile(t *testing.T) {
 		t.Errorf("gone: %q", gone)
 	}
 }
-
-// TestVersionNumber: versions are compared as numbers, as libvirt has them.
-func TestVersionNumber(t *testing.T) {
-	for text, want := range map[string]uint32{"7.2.22": 7002022, "10.0.2": 10000002, "11.1.3": 11001003, "": 0} {
-		if got := versionNumber(text); got != want {
-			t.Errorf("%q: %d, want %d", text, got, want)
-		}
-	}
-}

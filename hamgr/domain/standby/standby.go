@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -61,6 +62,8 @@ type Standby struct {
 	RAMFiles map[string]string
 	// RAMPath is the only one of RAMFiles for a guest without NUMA cells, and otherwise empty.
 	RAMPath string
+	// QEMUVersion may be newer than the guest's version. It is empty if the Spec has none.
+	QEMUVersion string
 
 	host  *virt.Host
 	uuid  string
@@ -166,8 +169,11 @@ func (s *Standby) awaitStart(ctx context.Context, muted map[string]bool) error {
 func (s *Standby) listenForRestore(
 	ctx context.Context, version string, def *libvirtxml.Domain, muted map[string]bool,
 ) (err error) {
-	if version != "" { // Another version may reject the guest's state, which would only show at the failover.
-		if err := preflight.CheckRunningQEMU(ctx, s.host, s.Name, version); err != nil {
+	if version != "" {
+		if s.QEMUVersion, err = s.host.QEMUVersion(ctx, s.Name); err != nil {
+			return err
+		}
+		if err := qemuversion.Check(s.QEMUVersion, version); err != nil {
 			return err
 		}
 	}
