@@ -4,8 +4,19 @@
 - name: Check that the group has hosts
   ansible.builtin.import_playbook: group.yml
 
-- name: Update and reboot each host in turn
+- name: Plan the order of the hosts
   hosts: "{{ hamgr_group | default('hamgr') }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Find out what each host needs
+      ansible.builtin.import_role:
+        name: hamgr.hamgr.hamgr
+        tasks_from: plan
+
+- name: Update and reboot each host in turn
+  hosts: hamgr_reboot_order
   become: true
   serial: 1
   any_errors_fatal: true

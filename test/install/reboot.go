@@ -20,6 +20,9 @@ make news 1 all && dpkg -i news.deb && make news 2 all && make qemu-system-x86 9
 for p in news qemu-system-x86; do dpkg-deb -f $p.deb; echo "Filename: ./$p.deb"; echo "Size: $(stat -c %s $p.deb)"; echo "SHA256: $(sha256sum $p.deb | cut -d' ' -f1)"; echo; done >Packages
 rm -f /etc/apt/sources.list.d/* && echo 'deb [trusted=yes] file:/srv/updates ./' >/etc/apt/sources.list`
 
+// holdQEMU keeps the playbook from installing the empty QEMU package of offerUpdates. test/versions updates a real one.
+var holdQEMU = []string{"-e", "hamgr_update_qemu=false"}
+
 // rollingReboot updates and reboots three hosts with two guests each. No client may lose its connection, and each guest has to return.
 func rollingReboot(ctx context.Context, out, pack string) error {
 	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
@@ -47,7 +50,7 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 		clients = append(clients, b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
 	}
 	say("ansible-playbook hamgr.hamgr.reboot")
-	_, err = a.play(ctx, "reboot")
+	_, err = a.play(ctx, "reboot", holdQEMU...)
 	for i, c := range clients {
 		r := c.Stop()
 		say(fmt.Sprintf("the client of g%d: %d requests, %d lost", i+1, r.Requests, r.Lost+r.RolledBack))
@@ -103,7 +106,7 @@ func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 		}
 	}
 	say("the same again, which finds nothing to do")
-	if changed, err := a.play(ctx, "reboot"); err != nil || changed > 0 {
+	if changed, err := a.play(ctx, "reboot", holdQEMU...); err != nil || changed > 0 {
 		return fmt.Errorf("%d changes: %w", changed, err)
 	}
 	say("a guest without protection stops the playbook")

@@ -59,11 +59,16 @@ func (s *scenario) installWithAnsible(ctx context.Context) error {
 		}
 	}
 	for _, command := range []string{"ansible-galaxy collection install --offline ./ansible", "ansible-playbook -i hosts.yml hamgr.hamgr.site"} {
-		if _, err := s.run(ctx, "client", "cd "+shared+" && HOME=/root LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=1 "+command); err != nil {
+		if _, err := s.ansible(ctx, command); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// ansible runs a command of Ansible on the client.
+func (s *scenario) ansible(ctx context.Context, command string) (string, error) {
+	return s.run(ctx, "client", "cd "+shared+" && HOME=/root LC_ALL=C.UTF-8 ANSIBLE_PIPELINING=1 "+command)
 }
 
 // installByHand is for emulated machines, where a playbook would take longer than all the rest.

@@ -22,17 +22,19 @@ type target struct {
 	name  string // for -only, and of its directory
 	title string // in the table
 	lab.Distribution
-	kind lab.Kind
+	kind       lab.Kind
+	updateFrom string // the suite to whose QEMU the hosts are updated; empty for the usual scenario
 }
 
 // A QEMU before 11.1 takes checkpoints with KVM only. So its release is tested a second time, on emulated machines.
 var targets = []target{
-	{"12", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.Stock},
-	{"13", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.Stock},
-	{"13-backports", "Debian 13 with all backports", lab.Distribution{Suite: "trixie", Backports: lab.Installed}, lab.Stock},
-	{"testing", "Debian testing", lab.Distribution{Suite: "testing"}, lab.Stock},
-	{"12-kvm", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.KVM},
-	{"13-kvm", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.KVM},
+	{"12", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.Stock, ""},
+	{"13", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.Stock, ""},
+	{"13-backports", "Debian 13 with all backports", lab.Distribution{Suite: "trixie", Backports: lab.Installed}, lab.Stock, ""},
+	{"testing", "Debian testing", lab.Distribution{Suite: "testing"}, lab.Stock, ""},
+	{"qemu-update", "Debian testing", lab.Distribution{Suite: "testing"}, lab.Stock, "unstable"},
+	{"12-kvm", "Debian 12", lab.Distribution{Suite: "bookworm"}, lab.KVM, ""},
+	{"13-kvm", "Debian 13", lab.Distribution{Suite: "trixie", Backports: lab.Downloaded}, lab.KVM, ""},
 }
 
 // sources are what is tested.
@@ -46,7 +48,7 @@ func main() {
 	var s sources
 	flag.StringVar(&s.pack, "package", "", "hamgr's .deb")
 	flag.StringVar(&s.collection, "collection", "ansible", "directory of the Ansible collection")
-	only := flag.String("only", "", "regular expression for the names of targets: 12, 13, 13-backports, testing, 12-kvm, 13-kvm")
+	only := flag.String("only", "", "regular expression for the names of targets: 12, 13, 13-backports, testing, qemu-update, 12-kvm, 13-kvm")
 	out := flag.String("out", "out/versions", "directory for the table and the logs")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

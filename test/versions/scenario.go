@@ -50,6 +50,8 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 	steps := []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.defineGuest, s.tune, s.emulatedModes}
 	if t.kind == lab.KVM {
 		steps = []func(context.Context) error{s.installByHand, s.awaitManagers, s.defineGuest, s.tune, s.kvmMode}
+	} else if t.updateFrom != "" {
+		steps = []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.offerUpdates, s.defineGuest, s.tune, s.rollingUpdate}
 	} else if t.Backports == lab.Downloaded {
 		steps = append(steps, s.upgrade)
 	}
@@ -103,8 +105,12 @@ func (s *scenario) awaitManagers(ctx context.Context) error {
 func (s *scenario) defineGuest(ctx context.Context) error {
 	g := testbed.G1(256)
 	cmdline := image.CommandLine(image.NIC{IP: g.IP}) + " ledger.disks=vda"
+	firmware := ""
+	if s.updateFrom != "" { // an update of ovmf replaces a file that the guest uses
+		firmware = "firmware=efi,firmware.feature0.name=secure-boot,firmware.feature0.enabled=no,"
+	}
 	_, err := s.run(ctx, s.at, fmt.Sprintf("virt-install --name g1 --osinfo debian11 --memory %d --vcpus 1 --disk size=0.25 --network bridge=br0,mac=%s "+
-		"--boot 'kernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon virtio,stats.period=10 --import --noautoconsole --noreboot", g.MemoryMiB, g.MAC, shared, cmdline))
+		"--boot '%[5]skernel=%[3]s/vmlinuz,initrd=%[3]s/initrd,kernel_args=\"%s\"' --memballoon virtio,stats.period=10 --import --noautoconsole --noreboot", g.MemoryMiB, g.MAC, shared, cmdline, firmware))
 	return err
 }
 

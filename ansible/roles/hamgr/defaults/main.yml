@@ -11,5 +11,6 @@ hamgr_guests: {}
 hamgr_guests_prune: false
 hamgr_reboot: needed
 hamgr_reboot_unprotected: false
+hamgr_reboot_solo: false
 hamgr_update: true
-hamgr_update_qemu: false
+hamgr_update_qemu: auto

@@ -41,12 +41,15 @@ argument_specs:
       hamgr_reboot_unprotected:
         type: bool
         description: Also reboots hosts that run unprotected guests, which stops those guests.
+      hamgr_reboot_solo:
+        type: bool
+        description: Updates a host's QEMU even if some guests find no other backup host, and so run without a replica.
       hamgr_update:
         type: bool
         description: Makes the reboot playbook install package updates.
       hamgr_update_qemu:
-        type: bool
-        description: Also updates QEMU. Guests in buffer or checkpoint mode must then be shut down and started before an updated host can hold their replica.
+        type: raw
+        description: Whether to update QEMU and the guests' firmware too (auto, true or false). With auto, they are updated if hamgr on every host can replicate to a newer QEMU.
   check:
     short_description: Validates the inventory before anything is installed
     options: *options
@@ -55,6 +58,9 @@ argument_specs:
     options: *options
   guests:
     short_description: Protects the guests listed in hamgr_guests
+    options: *options
+  plan:
+    short_description: Shows the order of a rolling reboot and its effect on the guests, and creates the group hamgr_reboot_order
     options: *options
   reboot:
     short_description: Updates and reboots the host if necessary, moving its guests away and back

@@ -1,35 +1,37 @@
 ---
-- name: Check the variables
-  ansible.builtin.assert:
-    that: hamgr_reboot in ['needed', 'always']
-    fail_msg: "hamgr_reboot is {{ hamgr_reboot }}; it must be needed or always"
-    quiet: true
-
-- name: Check whether the host needs a reboot
-  ansible.builtin.script: "updates.sh {{ 'check' if hamgr_update | bool else 'installed' }} {{ 'qemu' if hamgr_update_qemu | bool else '' }}"
-  register: hamgr_needs
-  changed_when: false
-  check_mode: false
+- name: Find out what the host needs
+  ansible.builtin.import_tasks: needs.yml
 
 - name: Show the reasons
   ansible.builtin.debug:
-    msg: "{{ hamgr_needs.stdout_lines | select('match', 'needs: ') | list or ['no reboot is needed'] }}"
+    msg: "{{ hamgr_host.reasons or ['no reboot is needed'] }}"
 
 - name: Reboot the host
-  when: (hamgr_reboot == 'always' or hamgr_needs.stdout is search('(?m)^needs. ')) and not ansible_check_mode
+  when: hamgr_host.reboots | bool and not ansible_check_mode
   block:
     - name: Wait until the cluster is healthy
       ansible.builtin.include_tasks: settled.yml
+      vars:
+        hamgr_stranded: "{{ (hamgr_first_status.stdout | from_json | hamgr.hamgr.reboot_step).stranded }}"
 
     - name: List the guests
       ansible.builtin.command: hamgr status --all -o json
       register: hamgr_guests_before
+      until: hamgr_guests_before.rc == 0 and (not hamgr_rolling | bool or (hamgr_guests_before.stdout | from_json | hamgr.hamgr.reboot_step).rolling)
+      retries: 30
+      delay: 2
       changed_when: false
 
+    # A guest may be here only because it is waiting to return to an earlier host, so the earlier record wins.
     - name: Record where the guests run
       ansible.builtin.set_fact:
         hamgr_here: "{{ hamgr_seen.node }}"
+        hamgr_step: "{{ hamgr_seen | hamgr.hamgr.reboot_step }}"
         hamgr_protected: "{{ hamgr_seen.protections | selectattr('phase', 'equalto', 'protected') | list }}"
+        hamgr_origins: >-
+          {{ hamgr_seen.protections | selectattr('phase', 'equalto', 'protected') | selectattr('primary', 'equalto', hamgr_seen.node) | list
+          | items2dict(key_name='domain', value_name='primary')
+          | combine(ansible_play_hosts_all | map('extract', hostvars) | selectattr('hamgr_origins', 'defined') | map(attribute='hamgr_origins') | list) }}
         hamgr_exposed: >-
           {{ hamgr_seen.guests | default([]) | selectattr('node', 'equalto', hamgr_seen.node) | selectattr('running', 'defined') | selectattr('running')
           | map(attribute='domain') | difference(hamgr_seen.protections | map(attribute='domain') | list) }}
@@ -44,14 +46,36 @@
           or pass -e hamgr_reboot_unprotected=true
         quiet: true
 
+    - name: Keep guests away from hosts where they would find no backup host
+      ansible.builtin.include_tasks: move.yml
+      vars:
+        hamgr_moves: "{{ hamgr_step.detours }}"
+      when: hamgr_step.detours | length > 0 and not hamgr_reboot_solo | bool
+
+    # An update cannot be undone. Before this host gives up the old QEMU, the new one must have accepted the guests.
     - name: Drain and update the host
+      vars:
+        hamgr_proves: "{{ hamgr_step.behind and hamgr_host.qemu | length > 0 and not hamgr_reboot_solo | bool }}"
       block:
         - name: Drain the host
-          ansible.builtin.command: "hamgr drain --until-restart --timeout {{ hamgr_patience | int }}s"
+          ansible.builtin.command: >-
+            hamgr drain --until-restart --timeout {{ hamgr_patience | int }}s {{ '--wait -o json' if hamgr_proves | bool else '' }}
+          register: hamgr_drained
           changed_when: true
 
+        - name: Verify that the guests are protected without this host
+          ansible.builtin.assert:
+            that: hamgr_unexpected | length == 0
+            fail_msg: >-
+              {{ hamgr_here }} was not updated, because no other host accepted a replica of {{ hamgr_unexpected | join(', ') }};
+              see hamgr explain and hamgr events, or pass -e hamgr_reboot_solo=true to update it anyway
+            quiet: true
+          vars:
+            hamgr_unexpected: "{{ (hamgr_drained.stdout | from_json).not_protected | default([]) | difference(hamgr_step.exposed) }}"
+          when: hamgr_proves | bool
+
         - name: Install the updates
-          ansible.builtin.script: "updates.sh install {{ 'qemu' if hamgr_update_qemu | bool else '' }}"
+          ansible.builtin.script: "updates.sh install {{ 'qemu' if hamgr_with_qemu | bool else '' }}"
           when: hamgr_update | bool
       rescue:
         - name: Undrain the host
@@ -70,21 +94,29 @@
     - name: Wait until the host has rejoined the cluster
       ansible.builtin.command: "hamgr status --wait --timeout {{ hamgr_patience | int }}s -o json"
       register: hamgr_back
-      until: hamgr_back.rc != 5 # 5 means that hamgr has not started yet
+      until: >- # 5 means that hamgr has not started yet
+        hamgr_back.rc != 5 and
+        (hamgr_back.rc != 0 or not hamgr_rolling | bool or (hamgr_back.stdout | from_json | hamgr.hamgr.reboot_step).rolling)
       retries: 60
       delay: 2
       changed_when: false
       failed_when: hamgr_back.rc != 0
 
-    - name: Move the guests back, one at a time
-      ansible.builtin.command:
-        argv: [sh, -c, 'hamgr move --yes --keep-home --timeout "$3" -- "$1" "$2" && hamgr status --wait --timeout "$3" -- "$1"', sh, "{{ item }}", "{{ hamgr_here }}", "{{ hamgr_patience | int }}s"]
-      loop: >-
-        {{ hamgr_protected | selectattr('primary', 'equalto', hamgr_here) | map(attribute='domain')
-        | difference((hamgr_back.stdout | from_json).protections | selectattr('primary', 'equalto', hamgr_here) | map(attribute='domain') | list) | sort }}
-      register: hamgr_returned
-      when: not (hamgr_returned.rc | default(0)) # stop at the first failure
-      changed_when: true
+    - name: Decide which guests can move back
+      ansible.builtin.set_fact:
+        hamgr_returns: "{{ hamgr_back.stdout | from_json | hamgr.hamgr.reboot_returns(hamgr_origins) }}"
+
+    - name: Move the guests back
+      ansible.builtin.include_tasks: move.yml
+      vars:
+        hamgr_moves: "{{ hamgr_returns.moves }}"
+
+    - name: Show the guests that cannot move back yet
+      ansible.builtin.debug:
+        msg: >-
+          not moved back until a second host has the new QEMU: {{ hamgr_returns.waiting | join(', ') }};
+          if this run updates no other host, run hamgr balance after the next update
+      when: hamgr_returns.waiting | length > 0
 
     - name: Wait until all guests are protected again
       ansible.builtin.include_tasks: settled.yml

@@ -64,4 +64,4 @@ hamgr_kinds:
 
 # What an inventory can set. Almost the same name is a typing error.
 hamgr_variables: [hamgr_package, hamgr_group, hamgr_node, hamgr_addr, hamgr_managers, hamgr_witness, hamgr_settings, hamgr_patience, hamgr_nodes,
-                  hamgr_guests, hamgr_guests_prune, hamgr_reboot, hamgr_reboot_unprotected, hamgr_update, hamgr_update_qemu]
+                  hamgr_guests, hamgr_guests_prune, hamgr_reboot, hamgr_reboot_unprotected, hamgr_reboot_solo, hamgr_update, hamgr_update_qemu]
