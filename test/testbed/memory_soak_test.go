@@ -165,9 +165,10 @@ func TestMemoryBlocksPowerOff(t *testing.T) {
 	wantText(t, "RAM blocks", blocks, "ram-node0 4 KiB", "ram-node1 2 MiB", "memdimm0 4 KiB")
 }
 
-// TestLockedMemory fails over a guest with locked memory in mode checkpoint.
+// TestLockedMemory fails over a guest with locked memory in mode checkpoint. Its hosts have their own kernels, because
+// a container may not be allowed to raise its limit of locked memory.
 func TestLockedMemory(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	b := own(t, Options{Hosts: 3, Kind: lab.UML}, 3)
 	startWith(t, b, b.g1(128), "<memoryBacking><locked/></memoryBacking>", "")
 	fillMemory(t, b, 24)
 	tell(t, b, "h1", "protect", "g1", "--mode", "checkpoint")
