@@ -18,28 +18,32 @@ import (
 	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// memoryReplica is a guest whose QEMU waits here, with the replica of its memory mapped.
+// memoryReplica implements guest for the modes that replicate memory. It writes each checkpoint directly into the RAM
+// files of a paused QEMU, so that a failover only has to load the device state.
 type memoryReplica struct {
 	*standby
-	domain   *domainstandby.Standby // nil: none was prepared
-	recorder *input.Recorder        // of copies of the guest's input; nil: none
-	full     bool                   // the recorder has no room for all, and that was logged
-	copied   bool                   // the first copy is over
+	domain        *domainstandby.Standby // nil until prepare has started it
+	recorder      *input.Recorder        // holds the copies of the guest's incoming packets; nil if there are none
+	full          bool                   // the recorder has dropped packets, and that was logged
+	firstCopyDone bool                   // pages are now staged in checkpoints instead of written directly
 
 	trialLoad trialLoad
 
-	mu      sync.Mutex       // guards what follows
-	replica *storage.Replica // nil until the primary has described the memory
-	arrived time.Time        // its last checkpoint
+	mu         sync.Mutex       // guards what follows
+	replica    *storage.Replica // nil until the primary has sent the memory layout
+	lastCommit time.Time
 }
 
+// prepare starts the paused QEMU, and begins to record the guest's input.
 func (p *memoryReplica) prepare(ctx context.Context) (err error) {
-	if p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, specOf(p.hello, p.disks)); err != nil {
+	p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, specOf(p.hello, p.disks))
+	if err != nil {
 		return err
 	}
 	if err := p.planTrialLoad(); err != nil {
@@ -50,25 +54,26 @@ func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	if len(p.hello.Disks) == 0 {
 		return nil
 	}
-	if err = p.writeHello(); err != nil { // without its memory, the guest can still be booted from its disks
-		err = errors.Join(err, p.end())
+	// With its definition stored, the guest can still be booted from the disks if this host loses the memory.
+	if err := p.writeHello(); err != nil {
+		return errors.Join(err, p.end())
 	}
-	return err
+	return nil
 }
 
-// take stages what is the guest's memory and devices.
+// take handles a frame about the guest's memory, device state or input.
 func (p *memoryReplica) take(f wire.Frame) (err error) {
 	if p.replica == nil && f.Type != wire.TypeLayout {
 		return fmt.Errorf("%w: frame type %d before the guest's memory is described", wire.ErrCorrupt, f.Type)
 	}
 	switch f.Type {
 	case wire.TypeLayout:
-		err = p.describe(f.Layout)
+		err = p.createReplica(f.Layout)
 	case wire.TypeBegin:
-		p.copied = true
+		p.firstCopyDone = true
 		err = p.replica.Begin(p.hello.Generation, f.Epoch)
 	case wire.TypePages:
-		if p.copied {
+		if p.firstCopyDone {
 			err = p.replica.AddPages(f.Payload)
 		} else {
 			err = p.replica.WritePages(f.Payload)
@@ -83,8 +88,8 @@ func (p *memoryReplica) take(f wire.Frame) (err error) {
 	return err
 }
 
-// describe makes the replica for the memory that the primary describes.
-func (p *memoryReplica) describe(layout wire.Layout) error {
+// createReplica allocates the replica for the guest's memory layout. It tells the primary if that fails.
+func (p *memoryReplica) createReplica(layout wire.Layout) error {
 	var blocks []apiv1.Block
 	for _, b := range layout.Blocks {
 		blocks = append(blocks, apiv1.Block(b))
@@ -106,7 +111,7 @@ func (p *memoryReplica) describe(layout wire.Layout) error {
 	return r.Attach(p.disks)
 }
 
-// commit applies the memory and the disks together.
+// commit applies the staged memory and disk writes atomically.
 func (p *memoryReplica) commit(epoch, records uint64) error {
 	if p.replica == nil {
 		return fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
@@ -119,21 +124,24 @@ func (p *memoryReplica) commit(epoch, records uint64) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.arrived = time.Now()
+	p.lastCommit = time.Now()
 	return nil
 }
 
+// memory returns the replica, or nil if it does not exist yet. Any goroutine may call it.
 func (p *memoryReplica) memory() *storage.Replica {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.replica
 }
 
-// run lets the guest run from the last committed checkpoint. Its taps come up behind the gate, if it needs one.
+// run restores the guest from the last committed checkpoint, and describes that for the log. If the guest's output
+// depends on a lease, the gate is installed before its taps come up.
 func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
 	start := time.Now()
 	if protocol.Leased(o) {
-		if p.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(p.domain.NICs), p.set.node.LeaseOf(o.Domain)); err != nil {
+		p.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(p.domain.NICs), p.set.node.LeaseOf(o.Domain))
+		if err != nil {
 			return "", err
 		}
 	}
@@ -152,7 +160,7 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 		}
 	}
 	promote := p.disks.Keep
-	if p.moving.Load() { // the previous host can still take the guest back, so it pays to wait for the device
+	if p.moving.Load() { // In a planned move, the previous host can take the guest back if the flush fails.
 		promote = p.disks.Sync
 	}
 	if err := promote(); err != nil {
@@ -164,26 +172,31 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 	}
 	took := p.domain.Timing
 	p.loaded = activated.Add(took.Taps + took.Stream)
-	p.set.node.Trace.Write(trace.Event{Kind: trace.Restored, Domain: p.hello.Domain, Generation: p.hello.Generation, Epoch: epoch})
+	p.set.node.Trace.Write(trace.Event{
+		Kind: trace.Restored, Domain: p.hello.Domain, Generation: p.hello.Generation, Epoch: epoch,
+	})
 	return fmt.Sprintf("restored epoch %d in %d ms", epoch, time.Since(start).Milliseconds()), nil
 }
 
+// restoreImage returns the parts of the last commit that are not already in QEMU's RAM files.
 func restoreImage(r *storage.Replica) colo.RestoreImage {
-	image := colo.RestoreImage{Configuration: r.Layout().Configuration, Pages: r.OtherPages, DeviceState: r.DeviceState(), Run: true}
+	image := colo.RestoreImage{
+		Configuration: r.Layout().Configuration, Pages: r.OtherPages, DeviceState: r.DeviceState(), Run: true,
+	}
 	for _, b := range r.Layout().Blocks {
 		image.Blocks = append(image.Blocks, colo.Block{Name: b.Name, Size: b.Size})
 	}
 	return image
 }
 
-// settle makes the restored guest an ordinary domain, and frees what it does not need any more.
+// settle makes a guest that has been running since the given time an ordinary domain, and frees the replica.
 func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	p.mu.Lock()
-	stood := since.Sub(p.arrived)
+	downtime := since.Sub(p.lastCommit)
 	p.mu.Unlock()
-	p.set.owner.Stood(o.Domain, stood)
+	p.set.owner.Stood(o.Domain, downtime)
 	p.log.Info("the guest is running", "took", fmt.Sprintf("%+v", p.domain.Timing))
-	p.keepDisks() // before a definition would start the guest from them
+	p.keepDisks() // This must precede the persistent definition, which lets libvirt boot from these disks.
 	if err := p.set.node.Libvirt.FinishSleep(p.ctx, o.Domain); err != nil {
 		p.log.Warn("failed to complete the guest's suspend to RAM; if it hangs, run virsh reset", "err", err)
 	}
@@ -192,8 +205,8 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	p.freeReplica()
 }
 
-// makeOrdinary: without that, libvirt forgets a guest when it shuts down, or starts it from the disks that it had here in former times. So it is
-// tried again while hamgr runs; the next hamgr does it then.
+// makeOrdinary makes a restored guest a persistent domain. Otherwise libvirt would forget the guest when it shuts down,
+// or would start it from outdated disks. It therefore retries until this daemon stops, and the next one continues.
 func (s *standby) makeOrdinary(d *domainstandby.Standby) {
 	for {
 		err := d.Settle(context.WithoutCancel(s.ctx))
@@ -201,13 +214,13 @@ func (s *standby) makeOrdinary(d *domainstandby.Standby) {
 			return
 		}
 		s.log.Warn("failed to make the restored guest a persistent domain; retrying", "err", err)
-		if node.Sleep(s.ctx, settleAgain) != nil {
+		if wait.Sleep(s.ctx, settleAgain) != nil {
 			return
 		}
 	}
 }
 
-// end ends the paused guest and frees the replica of its memory.
+// end destroys the paused QEMU and frees the replica of the memory.
 func (p *memoryReplica) end() (err error) {
 	if p.domain != nil {
 		err = p.domain.Discard()

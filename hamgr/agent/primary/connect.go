@@ -17,12 +17,13 @@ import (
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
 	"libvirt.org/go/libvirtxml"
 )
 
-// checkpoints is QEMU in its session: a *colo.Session.
+// checkpoints is the part of *colo.Session that the stream uses. Tests replace it.
 type checkpoints interface {
 	Ready() error
 	SetQuiet(quiet bool)
@@ -32,6 +33,7 @@ type checkpoints interface {
 	Disarm(ctx context.Context) error
 }
 
+// Connect starts a session that replicates memory and disks. It returns once the backup host has a standby.
 func (s *stream) Connect(o core.Protection) error {
 	if err := s.connect(o, guestxml.Problems); err != nil {
 		return err
@@ -42,7 +44,7 @@ func (s *stream) Connect(o core.Protection) error {
 	return nil
 }
 
-// open begins a new session, and hands it to the parts.
+// open resets the stream's state for a new session, and shares the session with the network, the input and the disks.
 func (s *stream) open(o core.Protection) {
 	s.stats.session(true)
 	s.session = &session{initial: o}
@@ -51,28 +53,21 @@ func (s *stream) open(o core.Protection) {
 	s.network.session, s.input.session, s.disks.session = s.session, s.session, s.session
 }
 
-// connect is for a guest that has none of these problems.
+// connect does what all modes need to start a session: it checks the guest, finds its disks and taps, and connects to
+// the backup host. problems returns the reasons why the session's mode cannot protect a guest.
 func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []string) error {
 	s.open(o)
 	s.watches.Go(s.endWithGeneration)
-	if err := node.Sleep(s.ctx, time.Until(s.notBefore)); err != nil {
+	if err := wait.Sleep(s.ctx, time.Until(s.notBefore)); err != nil {
 		return s.rootCause(err)
 	}
 	var err error
-	if s.info, err = s.node.Libvirt.Lookup(s.ctx, o.Domain); err != nil {
+	s.info, err = s.node.Libvirt.Lookup(s.ctx, o.Domain)
+	if err != nil {
 		return s.rootCause(err)
 	}
-	if list := problems(s.info.Domain); len(list) > 0 { // somebody has changed it since hamgr protect
-		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(list, "; "))
-	}
-	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(s.info.Domain) {
-		if err := s.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
-			return fmt.Errorf("backup host %s: %w", o.Backup, err)
-		}
-	}
-	last := domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
-	if g, err := domainimage.CheckNewest(s.ctx, s.node.Libvirt, o.Domain, last, s.node.Name, false); err == nil && g.RunsOlder() { // its replica would take the place of the newest ones
-		return fmt.Errorf("%s would use outdated disks: %s; %s, or run hamgr unprotect and then hamgr protect --lose-newer-writes", o.Domain, g.Problem(), g.Advice())
+	if err := s.checkGuest(o, problems(s.info.Domain)); err != nil {
+		return err
 	}
 	s.pauseReason()
 	if err := s.machine.watchQEMU(s.info.PID); err != nil {
@@ -87,8 +82,8 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	if err := s.findDisks(); err != nil {
 		return s.rootCause(err)
 	}
-	s.tellSize(o)
-	if o.Mode == core.ModeRestart { // what the guest keeps beside its disks is copied as they are
+	s.reportSize(o)
+	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
 		list, err := domainimage.FirmwareDisks(s.ctx, s.node.Libvirt, s.info)
 		if err != nil {
 			return s.rootCause(err)
@@ -108,33 +103,59 @@ func (s *stream) connect(o core.Protection, problems func(*libvirtxml.Domain) []
 	return nil
 }
 
-// tellSize corrects what the cluster has noted of the guest.
-func (s *stream) tellSize(o core.Protection) {
+// checkGuest returns an error if the guest cannot be replicated as it is now. It may have changed since it was
+// protected. problems are those that were found in its definition.
+func (s *stream) checkGuest(o core.Protection, problems []string) error {
+	if len(problems) > 0 {
+		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(problems, "; "))
+	}
+	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(s.info.Domain) {
+		if err := s.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
+			return fmt.Errorf("backup host %s: %w", o.Backup, err)
+		}
+	}
+	last := domainimage.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
+	disks, err := domainimage.CheckNewest(s.ctx, s.node.Libvirt, o.Domain, last, s.node.Name, false)
+	if err == nil && disks.RunsOlder() { // A replica of these disks would replace the newest copy.
+		return fmt.Errorf("%s would use outdated disks: %s; %s, "+
+			"or run hamgr unprotect and then hamgr protect --lose-newer-writes",
+			o.Domain, disks.Problem(), disks.Advice())
+	}
+	return nil
+}
+
+// reportSize updates the guest's memory and disks in the cluster state, if they have changed.
+func (s *stream) reportSize(o core.Protection) {
 	state := s.node.Cluster.State()
 	now := core.Order{Memory: s.info.MemoryBytes, Disks: len(s.volumes) > 0}
 	now.HugePages = state.AsHugePages(preflight.HugePagesOf(s.info.Domain))
 	if (now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages) && state.Knows(core.Resized) {
-		s.report.Tell(core.Command{Kind: core.Resized, Domain: o.Domain, Generation: o.Generation, Protection: &core.Protection{Order: now}})
+		s.report.Tell(core.Command{
+			Kind: core.Resized, Domain: o.Domain, Generation: o.Generation, Protection: &core.Protection{Order: now},
+		})
 	}
 }
 
-// findDisks has an overlay over each disk on shared storage, so that a backup needs no copy of the whole disk.
+// findDisks sets s.volumes to the guest's writable disks. It first puts an overlay on each disk on shared storage, so
+// that the backup host needs only a copy of the overlay.
 func (s *stream) findDisks() (err error) {
 	host, o := s.node.Libvirt, s.initial
-	if s.volumes, err = domainimage.Disks(s.ctx, host, s.info); err != nil || o.CopyShared || !slices.ContainsFunc(s.volumes, domainimage.Disk.TakesOverlay) {
+	s.volumes, err = domainimage.Disks(s.ctx, host, s.info)
+	if err != nil || o.CopyShared || !slices.ContainsFunc(s.volumes, domainimage.Disk.TakesOverlay) {
 		return err
 	}
 	dir := filepath.Join(s.node.DisksOf(o.Domain, o.UUID), strconv.FormatUint(o.Generation, 10))
-	if err = domainimage.CreateOverlays(s.ctx, host, o.Domain, dir, s.volumes); err == nil {
-		s.info, err = host.Lookup(s.ctx, o.Domain)
+	if err := domainimage.CreateOverlays(s.ctx, host, o.Domain, dir, s.volumes); err != nil {
+		return err
 	}
+	s.info, err = host.Lookup(s.ctx, o.Domain)
 	if err == nil {
 		s.volumes, err = domainimage.Disks(s.ctx, host, s.info)
 	}
 	return err
 }
 
-// awaitTurn waits until this host has time for one more first copy.
+// awaitTurn waits for one of this host's limited slots for initial syncs.
 func (s *stream) awaitTurn() error {
 	select {
 	case s.node.Copies <- struct{}{}:
@@ -145,6 +166,7 @@ func (s *stream) awaitTurn() error {
 	}
 }
 
+// endTurn releases the slot of awaitTurn, if the stream holds one.
 func (s *stream) endTurn() {
 	if s.hasTurn {
 		s.hasTurn = false
@@ -152,10 +174,12 @@ func (s *stream) endTurn() {
 	}
 }
 
+// dial connects to the backup host, and waits until it has accepted the session.
 func (s *stream) dial() (err error) {
 	n := s.node
 	state := n.Cluster.State()
-	if s.conn, err = n.Endpoint.Dial(s.ctx, transport.Checkpoint, state.Nodes[s.initial.Backup].Addr); err != nil {
+	s.conn, err = n.Endpoint.Dial(s.ctx, transport.Checkpoint, state.Nodes[s.initial.Backup].Addr)
+	if err != nil {
 		return err
 	}
 	s.sender = wire.NewSender(s.conn)
@@ -172,7 +196,8 @@ func (s *stream) dial() (err error) {
 	if s.initial.Input && !hello.Boot {
 		hello.InputNICs = len(s.info.NICs)
 	}
-	if s.accepted, err = s.sender.Hello(ctx, hello); err != nil {
+	s.accepted, err = s.sender.Hello(ctx, hello)
+	if err != nil {
 		return err
 	}
 	var cache uint64
@@ -182,7 +207,7 @@ func (s *stream) dial() (err error) {
 	return s.sender.Compact(s.accepted, cache)
 }
 
-// endWithGeneration ends a session whose generation is no longer the cluster's.
+// endWithGeneration ends the session when the cluster moves on to another generation.
 func (s *stream) endWithGeneration() {
 	for {
 		now, changed := s.current()
@@ -198,18 +223,18 @@ func (s *stream) endWithGeneration() {
 	}
 }
 
-// endWithQEMU ends a session at once when QEMU has died; QEMU's monitor may take longer to notice.
+// endWithQEMU ends the session as soon as QEMU dies. Waiting for an error from its monitor could take longer.
 func (s *stream) endWithQEMU() {
 	select {
 	case <-s.ctx.Done():
 	case <-s.exited():
-		if !s.left(s.qemu) { // else there may be something left to commit
+		if !s.left(s.qemu) { // After an orderly exit, the last writes may still have to be committed.
 			s.end(protocol.ErrDied)
 		}
 	}
 }
 
-// HandOver asks the cluster until it answers, while the guest is paused.
+// HandOver proposes a planned move while the guest is paused, and retries for up to handOverTimeout.
 func (s *stream) HandOver(c core.Command) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), handOverTimeout)
 	defer cancel()
@@ -220,12 +245,12 @@ func (s *stream) HandOver(c core.Command) error {
 	return err
 }
 
-// Hangs says that QEMU may be in its session still.
+// Hangs reports whether QEMU may still be in COLO mode after the session has ended.
 func (s *stream) Hangs() bool {
 	return s.machine.mayBeInCOLO
 }
 
-// Close hangs up, and waits for all that the session has begun.
+// Close disconnects from the backup host, and waits for the session's goroutines.
 func (s *stream) Close() {
 	s.end(nil)
 	s.endTurn()
