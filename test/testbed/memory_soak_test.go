@@ -49,6 +49,10 @@ func startWith(t *testing.T, b *Bed, g image.Guest, elements, devices string) {
 	must(t, b.makeDisks(t.Context(), "h1", g))
 	onHost(t, b, "h1", "virsh -q define /opt/hamgr/guest/g1.xml && virsh -q start g1")
 	must(t, b.WaitPing(t.Context(), guestAddr))
+	until(t, b, func() error { // The guest's kernel answers pings before its server listens.
+		_, err := b.Memory(t.Context(), "/checksum")
+		return err
+	})
 }
 
 // fillMemory has g1 allocate memory, and keep rewriting a part of it.
