@@ -26,6 +26,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Agent makes one host match the cluster's state.
@@ -49,11 +50,11 @@ type Agent struct {
 	rehearsals jobs.Registry[apiv1.Rehearsal]
 	moves      jobs.Registry[move]
 
-	lookingAtDisks atomic.Bool // a goroutine is in careForDisks
+	lookingAtDisks atomic.Bool // a goroutine is in checkNewestDisks
 	disksSeen      time.Time   // when that began last; of watchCopies
 
-	defining atomic.Bool // a goroutine is in careForDefinitions, which uses what follows
-	noted    map[string]notedFor
+	defining atomic.Bool // a goroutine is in reconcileDefinitions, which uses what follows
+	noted    map[string]protectionVersion
 	askAgain map[string]time.Time // by UUID
 
 	mu       sync.Mutex // guards what follows; never held while waiting
@@ -67,7 +68,7 @@ func New(n *node.Node) *Agent {
 	a := &Agent{
 		node: n, ready: make(chan struct{}),
 		guests: map[string]*primary.Job{}, settling: map[string]bool{}, orders: map[string]trace.Event{},
-		noted: map[string]notedFor{}, askAgain: map[string]time.Time{},
+		noted: map[string]protectionVersion{}, askAgain: map[string]time.Time{},
 	}
 	a.backups = backup.New(a.node, a)
 	return a
@@ -232,7 +233,7 @@ func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) err
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for !a.settled(name, index) {
-		if node.Sleep(ctx, 10*time.Millisecond) != nil {
+		if wait.Sleep(ctx, 10*time.Millisecond) != nil {
 			return fmt.Errorf("%s is still cleaning up an earlier protection of %s; try again in a moment", a.node.Name, name)
 		}
 	}
@@ -285,7 +286,7 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.traceOrders(s)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.noteOff(a.told, s)
+	a.recordOffGuests(a.told, s)
 	a.told = s
 	if adopt {
 		a.settleLeftovers(s)

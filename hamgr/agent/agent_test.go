@@ -243,7 +243,7 @@ func TestUsedSince(t *testing.T) {
 	look := func() bool {
 		here, err := b.a.node.Libvirt.List(t.Context())
 		b.must(err)
-		b.a.careForDefinitions(s, here)
+		b.a.reconcileDefinitions(s, here)
 		b.a.work.Wait()
 		_, there := here["web1"]
 		return there
@@ -265,7 +265,7 @@ func TestDefinedOnce(t *testing.T) {
 		here, err := b.a.node.Libvirt.List(t.Context())
 		b.must(err)
 		s := core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}}, Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: owner}}}
-		b.a.careForDefinitions(s, here)
+		b.a.reconcileDefinitions(s, here)
 		b.a.work.Wait()
 		here, err = b.a.node.Libvirt.List(t.Context())
 		b.must(err)

@@ -73,8 +73,8 @@ func (a *Agent) careForCopies(ctx context.Context, s core.State) error {
 	if err != nil {
 		return err
 	}
-	a.careForDefinitions(s, here)
-	a.careForDisks(s, here)
+	a.reconcileDefinitions(s, here)
+	a.checkNewestDisks(s, here)
 	cut, err := virt.IsolatedGuests()
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 		here.Marked = seen.Marked
 	}
 	if p.Primary == a.node.Name && p.Phase == core.Off {
-		if wait, err := a.lookAtOff(ctx, p, &here); wait || err != nil {
+		if wait, err := a.inspectOffGuest(ctx, p, &here); wait || err != nil {
 			return err
 		}
 	}

@@ -17,25 +17,26 @@ import (
 )
 
 const (
-	// ownerTimeout bounds the question whether a guest's host is there.
+	// ownerTimeout limits the check whether a guest's current host is reachable.
 	ownerTimeout = 5 * time.Second
-	// askAgain is the time between two attempts to remove a definition.
-	askAgain = 10 * time.Second
+	// removalRetry is the time between two attempts to remove a definition.
+	removalRetry = 10 * time.Second
 )
 
-// errOwnerAway: the definition here may be all that is left of a guest.
-var errOwnerAway = errors.New("the guest's host is unreachable")
+// errOwnerUnreachable keeps a definition, because it may be all that is left of the guest.
+var errOwnerUnreachable = errors.New("the guest's host is unreachable")
 
-// notedFor is for which order the definition of a guest was noted.
-type notedFor struct {
+// protectionVersion identifies the state of a protection in which a guest's definition was last recorded.
+type protectionVersion struct {
 	uuid       string
 	generation uint64
 	phase      core.Phase
 }
 
-// careForDefinitions sees to it that libvirt has a guest once, where it is, after it has moved: see protocol.DefinitionOf. It works beside
-// the caller, as the hosts that it asks may be out of reach.
-func (a *Agent) careForDefinitions(s core.State, here map[string]virt.Summary) {
+// reconcileDefinitions removes the libvirt definitions of guests that have moved to other hosts, so that each guest is
+// defined only where it runs. protocol.DefinitionOf has the rules. here lists this host's domains by name. The work
+// runs in the background, because it asks hosts that may be unreachable.
+func (a *Agent) reconcileDefinitions(s core.State, here map[string]virt.Summary) {
 	if !a.defining.CompareAndSwap(false, true) {
 		return
 	}
@@ -43,8 +44,9 @@ func (a *Agent) careForDefinitions(s core.State, here map[string]virt.Summary) {
 		defer a.defining.Store(false)
 		var errs []error
 		for name, p := range s.Protections {
-			if do, _ := protocol.DefinitionOf(a.node.Name, p.UUID, false, s); do == protocol.NoteIt && here[name].Active {
-				errs = append(errs, a.noteDefinition(name, p))
+			do, _ := protocol.DefinitionOf(a.node.Name, p.UUID, false, s)
+			if do == protocol.NoteIt && here[name].Active {
+				errs = append(errs, a.recordDefinition(name, p))
 			}
 		}
 		names := map[string]string{}
@@ -56,11 +58,11 @@ func (a *Agent) careForDefinitions(s core.State, here map[string]virt.Summary) {
 				continue
 			}
 			delete(a.askAgain, uuid)
-			_, err := a.tidyDefinition(a.ctx, s, names[uuid], uuid)
+			_, err := a.removeStaleDefinition(a.ctx, s, names[uuid], uuid)
 			if err != nil {
-				a.askAgain[uuid] = time.Now().Add(askAgain)
+				a.askAgain[uuid] = time.Now().Add(removalRetry)
 			}
-			if !errors.Is(err, errOwnerAway) {
+			if !errors.Is(err, errOwnerUnreachable) {
 				errs = append(errs, err)
 			}
 		}
@@ -70,9 +72,10 @@ func (a *Agent) careForDefinitions(s core.State, here map[string]virt.Summary) {
 	})
 }
 
-// noteDefinition does it once for each order: hamgr itself changes the disks when it begins to protect a guest.
-func (a *Agent) noteDefinition(name string, p core.Protection) error {
-	now := notedFor{p.UUID, p.Generation, p.Phase}
+// recordDefinition records the definition of a guest that runs here. It does so again for each generation and phase,
+// because hamgr itself changes the disks when it starts protecting a guest.
+func (a *Agent) recordDefinition(name string, p core.Protection) error {
+	now := protectionVersion{p.UUID, p.Generation, p.Phase}
 	if a.noted[name] == now {
 		return nil
 	}
@@ -83,15 +86,16 @@ func (a *Agent) noteDefinition(name string, p core.Protection) error {
 	return err
 }
 
-// tidyDefinition removes a definition that this host has noted, if the guest is elsewhere, and says whether it is gone. name is empty if
-// there is none. Errors: errOwnerAway.
-func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid string) (gone bool, err error) {
+// removeStaleDefinition removes a recorded definition if the guest now belongs to another host, and reports whether the
+// definition is gone. name is empty if libvirt no longer has it. The error is errOwnerUnreachable if the guest's host
+// does not respond.
+func (a *Agent) removeStaleDefinition(ctx context.Context, s core.State, name, uuid string) (gone bool, err error) {
 	host := a.node.Libvirt
 	if name == "" {
 		return true, definition.CleanUp(ctx, host, uuid)
 	}
-	noted, made := definition.IsRecorded(host, uuid)
-	if !noted || a.mayHaveDiverged(uuid) {
+	recorded, made := definition.IsRecorded(host, uuid)
+	if !recorded || a.mayHaveDiverged(uuid) {
 		return false, nil
 	}
 	switch do, owner := protocol.DefinitionOf(a.node.Name, uuid, made, s); do {
@@ -101,8 +105,8 @@ func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid str
 		if used, err := a.isUsed(ctx, name); err != nil || used {
 			return false, errors.Join(err, definition.Forget(host, uuid))
 		}
-		if err := a.askOwner(ctx, s.Nodes[owner], name); err != nil {
-			return false, fmt.Errorf("%w: %s: %w", errOwnerAway, owner, err)
+		if err := a.pingOwner(ctx, s.Nodes[owner], name); err != nil {
+			return false, fmt.Errorf("%w: %s: %w", errOwnerUnreachable, owner, err)
 		}
 	case protocol.RemoveIt:
 	default:
@@ -115,7 +119,8 @@ func (a *Agent) tidyDefinition(ctx context.Context, s core.State, name, uuid str
 	return gone, err
 }
 
-// isUsed says that somebody has started a guest here after its protection, or has migrated it here. A copy that hamgr has yet to end is none of that.
+// isUsed reports whether a user has started the guest on this host, or migrated it here, since its protection ended. A
+// copy that hamgr has yet to terminate does not count.
 func (a *Agent) isUsed(ctx context.Context, name string) (bool, error) {
 	if a.backups.Has(name) || !a.settled(name, 1) {
 		return false, nil
@@ -125,14 +130,15 @@ func (a *Agent) isUsed(ctx context.Context, name string) (bool, error) {
 		return false, err
 	}
 	if !i.Running() && !i.Sleeps() {
-		return slices.Contains([]string{"shut down", "saved", "migrated"}, i.Reason), nil // hamgr destroys
+		// hamgr terminates its copies with destroy, so these reasons show that a user has stopped the guest.
+		return slices.Contains([]string{"shut down", "saved", "migrated"}, i.Reason), nil
 	}
 	marked, err := bufferqdisc.Left(node.Taps(i.NICs))
 	return !marked, err
 }
 
-// askOwner returns no error if the host that has a guest is there. Whether its user has deleted the guest since does not matter.
-func (a *Agent) askOwner(ctx context.Context, owner core.Node, name string) error {
+// pingOwner returns nil if the guest's current host responds, even if the guest has since been deleted there.
+func (a *Agent) pingOwner(ctx context.Context, owner core.Node, name string) error {
 	if owner.Name == "" {
 		return errors.New("it is not a node of this cluster")
 	}
@@ -144,8 +150,8 @@ func (a *Agent) askOwner(ctx context.Context, owner core.Node, name string) erro
 	return nil
 }
 
-// freeName sees to it that libvirt can have a guest here: no other one has its name, and it has no other name. What hamgr has left of former
-// guests goes.
+// freeName ensures that libvirt on this host can define the guest: no other domain has its name or its UUID. It removes
+// conflicting definitions that hamgr has left behind, and returns an error with advice for any others.
 func (a *Agent) freeName(ctx context.Context, g apiv1.GuestNeeds) error {
 	here, err := a.node.Libvirt.List(ctx)
 	if err != nil {
@@ -155,11 +161,12 @@ func (a *Agent) freeName(ctx context.Context, g apiv1.GuestNeeds) error {
 		if (name == g.Domain) == (d.UUID == g.UUID) {
 			continue
 		}
-		gone, err := a.tidyDefinition(ctx, a.agreed(), name, d.UUID)
+		gone, err := a.removeStaleDefinition(ctx, a.agreed(), name, d.UUID)
 		if gone {
 			continue
 		}
-		what, keep := fmt.Sprintf("%s has another domain named %s (UUID %s)", a.node.Name, g.Domain, d.UUID), "rename it (virsh domrename)"
+		what := fmt.Sprintf("%s has another domain named %s (UUID %s)", a.node.Name, g.Domain, d.UUID)
+		keep := "rename it (virsh domrename)"
 		if d.UUID == g.UUID {
 			keep = "redefine it without its <uuid>"
 			what = fmt.Sprintf("%s has %s under another name, %s (UUID %s)", a.node.Name, g.Domain, name, d.UUID)
@@ -170,7 +177,8 @@ func (a *Agent) freeName(ctx context.Context, g apiv1.GuestNeeds) error {
 		if d.Active {
 			return fmt.Errorf("%s, and that domain is running; shut it down, then remove it or %s", what, keep)
 		}
-		return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID, a.node.Name, keep)
+		return fmt.Errorf("%s; if it is not needed, run virsh undefine --nvram %s on %s, otherwise %s", what, d.UUID,
+			a.node.Name, keep)
 	}
 	return nil
 }

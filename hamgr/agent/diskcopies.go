@@ -59,7 +59,9 @@ func (a *Agent) storedCopies(name string, s core.State) (copies []apiv1.DiskCopy
 			return nil, err
 		}
 		for _, c := range stored {
-			copies = append(copies, apiv1.DiskCopy{DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir})
+			copies = append(copies, apiv1.DiskCopy{
+				DiskCopy: c.DiskCopy, Problem: c.Problem, Written: c.Info.Until, Dir: c.Dir,
+			})
 		}
 	}
 	return copies, nil

@@ -13,30 +13,33 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// disksEvery is the time between two looks at the disks from which guests run. One that was defined anew or started is looked at at once.
-const disksEvery = 10 * time.Second
+// diskCheckInterval is the time between two checks of the guests' disks. A guest that is defined or started is checked
+// immediately.
+const diskCheckInterval = 10 * time.Second
 
-// careForDisks sees to it that people know when a guest goes back in time, or will at its next start: see image.CheckNewest. It works beside the caller, as a QEMU may
+// checkNewestDisks reports the guests that run from outdated disks, or will after their next start. image.CheckNewest
+// detects that. here lists this host's domains by name. The work runs in the background, because a QEMU process may
 // hang.
-func (a *Agent) careForDisks(s core.State, here map[string]virt.Summary) {
-	if time.Since(a.disksSeen) < disksEvery || !a.lookingAtDisks.CompareAndSwap(false, true) {
+func (a *Agent) checkNewestDisks(s core.State, here map[string]virt.Summary) {
+	if time.Since(a.disksSeen) < diskCheckInterval || !a.lookingAtDisks.CompareAndSwap(false, true) {
 		return
 	}
 	a.disksSeen = time.Now()
 	a.work.Go(func() {
 		defer a.lookingAtDisks.Store(false)
-		names := slices.Concat(slices.Collect(maps.Keys(here)), slices.Collect(maps.Keys(s.Protections)), slices.Collect(maps.Keys(s.Ended)))
+		names := slices.Concat(
+			slices.Collect(maps.Keys(here)),
+			slices.Collect(maps.Keys(s.Protections)),
+			slices.Collect(maps.Keys(s.Ended)),
+		)
 		slices.Sort(names)
 		for _, name := range slices.Compact(names) {
-			d := here[name]
-			p, e := s.Protections[name], s.Ended[name]
-			mine := p.UUID == d.UUID && p.Primary == a.node.Name && p.Phase != core.Recovering
-			left := e.OlderOn == a.node.Name || d.UUID != "" && (e.Primary == a.node.Name || d.Active) // perhaps with another UUID, as it was defined anew
-			if !mine && (!left || p.UUID != "" || e.UUID == "") {
+			if !a.needsDiskCheck(here[name], s.Protections[name], s.Ended[name]) {
 				continue
 			}
-			if err := a.lookAtDisks(a.ctx, s, name); err != nil && a.ctx.Err() == nil {
-				a.node.Log.Warn("could not check whether the guest has its newest disks; retrying", "domain", name, "err", err)
+			if err := a.reportDisks(a.ctx, s, name); err != nil && a.ctx.Err() == nil {
+				a.node.Log.Warn("could not check whether the guest has its newest disks; retrying", "domain", name,
+					"err", err)
 			}
 		}
 		image.PruneRecords(a.node.Libvirt, names)
@@ -44,35 +47,49 @@ func (a *Agent) careForDisks(s core.State, here map[string]virt.Summary) {
 	})
 }
 
-// lookAtDisks tells the cluster what is new about one guest.
-func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) error {
+// needsDiskCheck reports whether this host is the guest's primary, or still has the guest after its protection has
+// ended.
+func (a *Agent) needsDiskCheck(d virt.Summary, p core.Protection, e core.Ended) bool {
+	isPrimary := p.UUID == d.UUID && p.Primary == a.node.Name && p.Phase != core.Recovering
+	ended := p.UUID == "" && e.UUID != ""
+	// The UUIDs are not compared, because the guest may have been defined again.
+	stillHere := e.OlderOn == a.node.Name || d.UUID != "" && (e.Primary == a.node.Name || d.Active)
+	return isPrimary || ended && stillHere
+}
+
+// reportDisks checks one guest's disks, and proposes a command if the result differs from the cluster state.
+func (a *Agent) reportDisks(ctx context.Context, s core.State, name string) error {
 	g, err := a.disksOf(ctx, s, name, false)
-	if errors.Is(err, virt.ErrNoDomain) { // it has none any more
+	if errors.Is(err, virt.ErrNoDomain) { // A deleted guest has no outdated disks.
 		err = nil
 	}
 	if err != nil || !s.KnowsDisks() {
 		return err
 	}
 	p, e := s.Protections[name], s.Ended[name]
-	known, generation, noted := p.OlderDisks, p.Generation, p.DisksSince >= p.Generation
+	// recorded is true if the cluster already keeps the newer disks from being deleted.
+	known, generation, recorded := p.OlderDisks, p.Generation, p.DisksSince >= p.Generation
 	if p.UUID == "" {
-		known, generation, noted = e.OlderDisks, e.Generation, e.DisksSince > e.Generation
-		if e.OlderOn != "" && e.OlderOn != a.node.Name && g.Problem() == "" { // it runs there
+		known, generation, recorded = e.OlderDisks, e.Generation, e.DisksSince > e.Generation
+		if e.OlderOn != "" && e.OlderOn != a.node.Name && g.Problem() == "" { // The report is about another host.
 			return nil
 		}
 	}
-	c := core.Command{Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name}, Cause: "its definition points to its newest disks"}
+	c := core.Command{
+		Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name},
+		Cause: "its definition points to its newest disks",
+	}
 	now := ""
 	if problem := g.Problem(); problem != "" {
 		now = core.CleanText(problem + "; " + g.Advice())
 		c.Kind, c.Cause = core.DisksOlder, now
 	}
-	c.LeavesNewer = g.Replaced || g.RunsOlder() && !noted
+	c.LeavesNewer = g.Replaced || g.RunsOlder() && !recorded
 	if now == known && !c.LeavesNewer {
 		return nil
 	}
 	err = a.node.Propose(ctx, c)
-	if core.Refused(err) { // the guest is another host's by now, or was protected again
+	if core.Refused(err) { // The guest has since moved to another host, or was protected again.
 		return nil
 	}
 	if err != nil || !g.Replaced {
@@ -81,17 +98,22 @@ func (a *Agent) lookAtDisks(ctx context.Context, s core.State, name string) erro
 	return image.AcknowledgeReplaced(ctx, a.node.Libvirt, name)
 }
 
+// disksOf compares a guest's disks with those of its last run that the cluster knows of. With keepOlder, it accepts the
+// current disks as the newest.
 func (a *Agent) disksOf(ctx context.Context, s core.State, name string, keepOlder bool) (apiv1.GuestDisks, error) {
-	last := image.LastRun{Host: s.Protections[name].Primary, UUID: s.Protections[name].UUID, Generation: s.Protections[name].Generation}
+	p := s.Protections[name]
+	last := image.LastRun{Host: p.Primary, UUID: p.UUID, Generation: p.Generation}
 	if last.Host == "" {
 		e := s.Ended[name]
-		last = image.LastRun{Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off}
+		last = image.LastRun{
+			Host: e.Primary, UUID: e.UUID, Generation: e.Generation, Released: e.ShutDown.IsZero() && !e.Lost && !e.Off,
+		}
 	}
 	return image.CheckNewest(ctx, a.node.Libvirt, name, last, a.node.Name, keepOlder)
 }
 
-// Disks says from which files a guest of this host ran last. With q, its definition names these from now on, or those that it names are its newest. Errors:
-// virt.ErrNoDomain.
+// Disks returns the files that a guest on this host last ran from. With q, it points the definition at those files, or
+// with q.KeepOlder accepts the files in the definition as the newest.
 func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (apiv1.GuestDisks, error) {
 	if err := a.up(ctx); err != nil {
 		return apiv1.GuestDisks{}, err

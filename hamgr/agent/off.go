@@ -13,17 +13,20 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// lookAtOff asks libvirt anew about a guest of this host that the cluster takes for off, as the list of domains may be from before the
-// shutdown. wait: the cluster must not hear of a start yet, because the job of the last run still sends its writes.
-func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol.Local) (wait bool, err error) {
+// inspectOffGuest examines a guest of this host that the cluster considers off, and updates here. It asks libvirt
+// again, because the caller's list of domains may predate the shutdown. If wait is true, a start must not be reported
+// yet, for example because the job of the previous run is still sending writes.
+func (a *Agent) inspectOffGuest(ctx context.Context, p core.Protection, here *protocol.Local) (wait bool, err error) {
 	info, err := a.node.Libvirt.Inspect(ctx, p.Domain)
 	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
 		return false, err
 	}
 	here.UUID, here.Stray = info.UUID, info.Lives()
-	if booted := a.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == "saved"); booted && p.Autostart {
+	// Notes do not survive a reboot of the host, so a guest without one has not been seen since the host booted.
+	booted := a.node.Notes.List()[p.Domain].UUID != p.UUID && (info.NeverRan() || info.Reason == "saved")
+	if booted && p.Autostart {
 		here.Booted = true
-	} else if booted { // an autostart that is switched on later waits for the next boot
+	} else if booted { // If autostart is enabled later, it must only take effect at the next boot.
 		a.node.Notes.Alone(p)
 	}
 	switch {
@@ -31,7 +34,10 @@ func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol
 	case here.Stray:
 		primary.TrackWrites(ctx, a.node, p)
 	case p.Spare.Complete && (primary.ImagesChanged(a.node, p) || primary.DisksRedefined(a.node, p, info)):
-		c := core.Command{Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node}}
+		// The disks have changed while the guest was off, so the replica is no longer complete.
+		c := core.Command{
+			Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
+		}
 		if err := a.node.Propose(ctx, c); !core.Refused(err) {
 			return true, err
 		}
@@ -47,23 +53,29 @@ func (a *Agent) lookAtOff(ctx context.Context, p core.Protection, here *protocol
 	return !a.settled(p.Domain, 1), nil
 }
 
-// noteOff notes a guest that was protected while it is off. Notes end with the host, so a guest without one was off when that booted.
-func (a *Agent) noteOff(before, now core.State) {
+// recordOffGuests writes a note for each guest that has just been protected while it is off. Without a note,
+// inspectOffGuest would assume that the host has just booted, and autostart the guest.
+func (a *Agent) recordOffGuests(before, now core.State) {
 	for name, p := range now.Protections {
-		if p.Phase == core.Off && p.Primary == a.node.Name && before.Index > 0 && before.Protections[name].UUID != p.UUID {
+		isNew := before.Index > 0 && before.Protections[name].UUID != p.UUID
+		if isNew && p.Phase == core.Off && p.Primary == a.node.Name {
 			a.node.Notes.Alone(p)
 		}
 	}
 }
 
-// describeOff adds what the definition of a guest that is off says. What only its QEMU knows is checked when it runs.
+// describeOff adds to d what the definition of a guest that is off shows. Anything that needs a running QEMU is checked
+// when the guest starts.
 func describeOff(i virt.Info, d *apiv1.DomainInfo) {
 	for _, disk := range guestxml.WritableDisks(i.Domain) {
-		if d.Disks = true; disk.Source != nil && disk.Source.Network != nil {
-			d.SharedDisks, d.OnlyCopied = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol)), true
+		d.Disks = true
+		if disk.Source != nil && disk.Source.Network != nil {
+			d.SharedDisks = append(d.SharedDisks, fmt.Sprintf("%s (%s)", disk.Target.Dev, disk.Source.Network.Protocol))
+			d.OnlyCopied = true
 		}
 	}
 	d.WhenOff = &apiv1.OffProblems{
-		Problems: guestxml.AdmissionProblems(i.XML, i.Domain), ForBoot: guestxml.BootAdmissionProblems(i.XML, i.Domain),
+		Problems: guestxml.AdmissionProblems(i.XML, i.Domain),
+		ForBoot:  guestxml.BootAdmissionProblems(i.XML, i.Domain),
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -25,7 +25,7 @@ const (
 // mergeOverlays has guests that are not protected any more write to their images on shared storage again, with all
 // that they have written since (image.CreateOverlays). One after another does: the storage is the same.
 func (a *Agent) mergeOverlays(ctx context.Context) {
-	for node.Sleep(ctx, mergeEvery) == nil {
+	for wait.Sleep(ctx, mergeEvery) == nil {
 		overlays, _ := filepath.Glob(filepath.Join(a.node.DiskDir, "*", "*", "*.qcow2")) // the pattern is right
 		for _, path := range overlays {
 			a.mergeOverlay(ctx, path)

@@ -30,7 +30,8 @@ func (a *Agent) encryptionWarnings() []string {
 	}
 	esp.Lock()
 	defer esp.Unlock()
-	if esp.works = esp.works || input.ProbeESP() == nil; esp.works {
+	esp.works = esp.works || input.ProbeESP() == nil
+	if esp.works {
 		return nil
 	}
 	return []string{apiv1.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +

@@ -9,29 +9,31 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// readyEvery is the time between two looks at a guest for which others may wait.
-const readyEvery = 500 * time.Millisecond
+// readyInterval is the time between two checks of a guest that other guests depend on.
+const readyInterval = 500 * time.Millisecond
 
-// reportReady tells the cluster when a guest of this host runs and answers its probe, if others start after it.
+// reportReady tells the cluster when a guest on this host runs and passes its probe, so that the guests that depend on
+// it can start. It returns when ctx ends.
 func (a *Agent) reportReady(ctx context.Context) {
 	a.node.Follow(ctx, nil, func(s core.State) time.Duration {
 		var all sync.WaitGroup
 		for _, p := range s.Guests().Unreported(a.node.Name) {
 			all.Go(func() {
 				if a.isReady(ctx, p) {
-					_ = a.node.Propose(ctx, core.Command{Kind: core.Ready, Domain: p.Domain, Generation: p.Generation}) // or at the next look
+					// After a failure, the next check proposes the command again.
+					_ = a.node.Propose(ctx, core.Command{Kind: core.Ready, Domain: p.Domain, Generation: p.Generation})
 				}
 			})
 		}
 		all.Wait()
-		return readyEvery
+		return readyInterval
 	})
 }
 
 func (a *Agent) isReady(ctx context.Context, p core.Protection) bool {
-	look, cancel := context.WithTimeout(ctx, stillTimeout)
+	inspecting, cancel := context.WithTimeout(ctx, stillTimeout)
 	defer cancel()
-	if info, err := a.node.Libvirt.Inspect(look, p.Domain); err != nil || info.UUID != p.UUID || !info.Running() {
+	if info, err := a.node.Libvirt.Inspect(inspecting, p.Domain); err != nil || info.UUID != p.UUID || !info.Running() {
 		return false
 	}
 	return p.Probe.URL == "" || primary.ProbeFrom(a.node, p.Domain)(ctx, p.Probe) == nil

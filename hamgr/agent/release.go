@@ -20,9 +20,9 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Release takes back what hamgr has changed for a guest of this host, while no agent runs here: the guest has its network again, and its
-// autostart if that was on. One that is off is started if the caller wants it, or if libvirt would have started it with this host. It has to run
-// nowhere else: the caller knows that (invariant I2).
+// Release reverts hamgr's changes c to a guest on this host, while no agent is running. It unblocks the guest's network
+// and restores its autostart setting. A guest that is off is started if start is set, or if libvirt would have started
+// it when the host booted. The caller must ensure that the guest runs nowhere else (invariant I2).
 func Release(ctx context.Context, host *virt.Host, name string, c protocol.Change, start bool) error {
 	info, err := host.Inspect(ctx, name)
 	if err != nil {
@@ -35,14 +35,17 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 	if err != nil {
 		return err
 	}
-	late := c.Autostart && !all[name].Autostart // libvirt has not seen to it
+	autostartSuppressed := c.Autostart && !all[name].Autostart
 	switch taps := node.Taps(info.NICs); {
 	case info.Lives():
-		err = errors.Join(primary.Free(ctx, host, name), bufferqdisc.Clear(taps), input.Clear(taps), virt.Reconnect(info.UUID), primary.Unmark(ctx, host, name))
-	case start, late && info.NeverRan():
+		err = errors.Join(
+			primary.Free(ctx, host, name), bufferqdisc.Clear(taps), input.Clear(taps),
+			virt.Reconnect(info.UUID), primary.Unmark(ctx, host, name),
+		)
+	case start, autostartSuppressed && info.NeverRan():
 		err = definition.StartDefined(ctx, host, name, "")
 	}
-	if late {
+	if autostartSuppressed {
 		err = errors.Join(err, host.SetAutostart(ctx, name, true))
 	}
 	if err != nil {
@@ -51,8 +54,9 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 	return nil
 }
 
-// ReleaseSure is for a host whose hamgr cannot run, or reaches no cluster. Its guests that surely run nowhere else do without hamgr. Nobody here
-// knows that of the others, which are returned: an operator does.
+// ReleaseSure releases the guests that have no copy on another host, and so cannot be running elsewhere. It is for a
+// host whose daemon cannot start or cannot reach the cluster. It returns the other guests, which only an operator can
+// release.
 func ReleaseSure(ctx context.Context, host *virt.Host, dataDir string, log *slog.Logger) (waiting []string) {
 	changes, err := node.ReadChanges(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -69,7 +73,7 @@ func ReleaseSure(ctx context.Context, host *virt.Host, dataDir string, log *slog
 	return waiting
 }
 
-// Held are the guests that run here, and whose network a hamgr that is gone has left held or cut off.
+// Held lists the running guests whose network is still blocked or disconnected by a daemon that has exited.
 func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 	running, err := host.Running(ctx)
 	if err != nil {
@@ -98,11 +102,12 @@ func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 	return names, nil
 }
 
-// ReleaseAdvice is for guests that wait for hamgr, or run elsewhere by now.
+// ReleaseAdvice tells an operator how to release guests that are waiting for hamgr.
 func ReleaseAdvice(names []string) string {
 	var args []string
 	for _, name := range names {
 		args = append(args, shell.Arg(name))
 	}
-	return "if the guest is not running on another host, start it here and restore its network with: hamgr release " + strings.Join(args, " ")
+	return "if the guest is not running on another host, start it here and restore its network with: " +
+		"hamgr release " + strings.Join(args, " ")
 }

@@ -70,7 +70,8 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 	if err != nil || m.Done || q.Plan {
 		return m, hosts.Refused(err)
 	}
-	job, err := a.moves.Start(a.ctx, jobs.Spec{Guest: name, Key: name}, move{target: target, disks: m.Disks}, a.relocate)
+	spec := jobs.Spec{Guest: name, Key: name}
+	job, err := a.moves.Start(a.ctx, spec, move{target: target, disks: m.Disks}, a.relocate)
 	if errors.Is(err, jobs.ErrClosed) {
 		return apiv1.DiskMove{}, err
 	}

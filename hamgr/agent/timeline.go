@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -195,8 +196,8 @@ func (t *timelines) report(ctx context.Context, s core.State, uuid string) error
 	return t.node.Releases.Remove(uuid)
 }
 
-// mayHaveDiverged reports whether this host's copy of a guest may have writes that no other copy has. It reads the state
-// last, because a release is pending until the state contains it.
+// mayHaveDiverged reports whether this host's copy of a guest may have writes that no other copy has. It reads the
+// state last, because a release is pending until the state contains it.
 func (a *Agent) mayHaveDiverged(uuid string) bool {
 	if a.node.Releases.Pending(uuid) {
 		return true
@@ -213,7 +214,7 @@ func (t *timelines) awaitApplied(ctx context.Context, c core.Command) error {
 		if protected && p.DisksSince >= c.DisksSince || !protected && s.Ended[c.Domain].DisksSince > c.Generation {
 			break
 		}
-		if err := node.Sleep(ctx, node.Pause); err != nil {
+		if err := wait.Sleep(ctx, node.Pause); err != nil {
 			return fmt.Errorf("wait for the report on %s to be applied: %w", c.Domain, err)
 		}
 	}

@@ -82,18 +82,22 @@ func (s *Server) checkRoute(who identity.Credential, standing identity.Standing,
 		return nil
 	case identity.Witness:
 		if leader, _ := s.Cluster.Leader(); rt.pattern == definitionRoute && leader != who.Name {
-			return apiv1.Failure(apiv1.CodeForbidden, "", "%s is a witness and not the leader, so it has no use for definitions", who.Name)
+			return apiv1.Failure(apiv1.CodeForbidden, "",
+				"%s is a witness and not the leader, so it has no use for definitions", who.Name)
 		}
 		unknown := rt.pattern == "" // answered with "not found", which tells the caller that this node is older
 		if unknown || rt.allows(apiv1.Operator) || rt.least == anyNode {
 			return nil
 		}
-		return apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness, and a witness may not do this", who.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "run the command on a host",
+			"%s is a witness, and a witness may not do this", who.Name)
 	case identity.Unregistered:
-		if rt.allows(apiv1.Viewer) || slices.Contains([]string{logStatusRoute, proposeRoute, lostLogRoute}, rt.pattern) {
+		registration := []string{logStatusRoute, proposeRoute, lostLogRoute}
+		if rt.allows(apiv1.Viewer) || slices.Contains(registration, rt.pattern) {
 			return nil
 		}
-		return apiv1.Failure(apiv1.CodeForbidden, "try again when it has", "%s has not registered with the cluster yet", who.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "try again when it has",
+			"%s has not registered with the cluster yet", who.Name)
 	case identity.Unconfirmed:
 		if rt.pattern == logStatusRoute {
 			return nil
@@ -120,7 +124,8 @@ func peekCommand(w http.ResponseWriter, r *http.Request, rt route) (c core.Comma
 }
 
 func registersItself(c core.Command, who identity.Credential) bool {
-	return c.Kind == core.RegisterNode && c.Node != nil && c.Node.Name == who.Name && c.Node.Certificate == who.Fingerprint
+	return c.Kind == core.RegisterNode && c.Node != nil &&
+		c.Node.Name == who.Name && c.Node.Certificate == who.Fingerprint
 }
 
 // checkRegistration refuses a witness that registers as a host. A registration also makes its certificate valid, so
@@ -134,7 +139,8 @@ func (s *Server) checkRegistration(n core.Node, witnessCertificate bool) error {
 		return fmt.Errorf("%w: %w", core.ErrBadCommand, WitnessAsHost(n.Name))
 	}
 	if s.Cluster.IsLeader() && standing < identity.Unregistered {
-		return apiv1.Failure(apiv1.CodeForbidden, "join again with a new token", "the certificate of %s is not valid", n.Name)
+		return apiv1.Failure(apiv1.CodeForbidden, "join again with a new token",
+			"the certificate of %s is not valid", n.Name)
 	}
 	return nil
 }

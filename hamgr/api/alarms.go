@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// receiversLast is how long the managers' answers about their receivers are reused.
+	// receiversLast is how long the managers' lists of receivers are cached.
 	receiversLast = 2 * time.Second
-	// receiversTimeout bounds the question for them, which delays hamgr status.
+	// receiversTimeout limits the request for those lists, which delays hamgr status.
 	receiversTimeout = time.Second
 	// alarmTestTimeout is longer than a manager waits for its receivers.
 	alarmTestTimeout = 8 * time.Second
@@ -157,7 +157,8 @@ func (s *Server) testAlarms(r *http.Request, in json.RawMessage) (any, error) {
 			continue
 		}
 		for _, audience := range missingReceivers(name, receivers) {
-			list = append(list, apiv1.AlarmTest{Node: name, Receiver: audience, Problem: "not configured; " + copyReceivers})
+			problem := "not configured; " + copyReceivers
+			list = append(list, apiv1.AlarmTest{Node: name, Receiver: audience, Problem: problem})
 		}
 	}
 	return list, nil

@@ -22,6 +22,7 @@ func (s *Server) checkCapacity(ctx context.Context, st core.State, p core.Protec
 	if len(shortages) == 0 {
 		return nil
 	}
-	return apiv1.Failure(apiv1.CodeNoRoom, "add memory or a host, or protect a guest in mode restart, whose replica takes no memory",
+	return apiv1.Failure(apiv1.CodeNoRoom,
+		"add memory or a host, or protect a guest in mode restart, whose replica takes no memory",
 		"%s", strings.Join(shortages, "; "))
 }

@@ -14,38 +14,43 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
-// chaosLimit is for what a host says of itself, and for the start of a failure.
-const chaosLimit = 10 * time.Second
+// chaosTimeout limits each chaos request, including the injection of a fault.
+const chaosTimeout = 10 * time.Second
 
-// doer is what does the failures of the catalogue to this host.
-type doer struct {
+// injector injects the catalogue's faults on this host, and reports the active one. Tests replace it.
+type injector struct {
 	begin func(ctx context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error
 	now   func(ctx context.Context) (catalogue.State, error)
 }
 
-// thisHost does them in earnest.
-var thisHost = doer{begin: func(ctx context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error {
-	return f.Begin(ctx, s, lasts)
-}, now: catalogue.Now}
+// realInjector runs the catalogue's scripts.
+var realInjector = injector{
+	begin: func(ctx context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error {
+		return f.Begin(ctx, s, lasts)
+	},
+	now: catalogue.Now,
+}
 
-// claimLasts is for how long a claim counts that is not made again.
-const claimLasts = 30 * time.Second
+// claimLease is how long a claim lasts unless it is renewed.
+const claimLease = 30 * time.Second
 
-// claim is whose failures this host does.
+// claim records which chaos campaign has reserved this host.
 type claim struct {
 	mu            sync.Mutex // guards what follows
 	campaign, who string
 	until         time.Time
 }
 
-// take refuses everybody but the first, until that is over.
+// take acquires, renews or releases the claim for the user who. It fails while another campaign holds the claim.
 func (c *claim) take(q apiv1.ChaosClaim, who string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Now().Before(c.until) && c.campaign != q.Campaign {
-		return apiv1.Failure(apiv1.CodeConflict, "wait until it finishes, or for 30 seconds if it was killed", "another hamgr chaos campaign is running, started by %s", c.who)
+		return apiv1.Failure(apiv1.CodeConflict, "wait until it finishes, or for 30 seconds if it was killed",
+			"another hamgr chaos campaign is running, started by %s", c.who)
 	}
-	if c.campaign, c.who, c.until = q.Campaign, who, time.Now().Add(claimLasts); q.Over {
+	c.campaign, c.who, c.until = q.Campaign, who, time.Now().Add(claimLease)
+	if q.Over {
 		c.until = time.Time{}
 	}
 	return nil
@@ -61,11 +66,11 @@ func (s *Server) claimChaos(r *http.Request, q apiv1.ChaosClaim) (any, error) {
 	return s.chaos(r, nil)
 }
 
-// atNode has a node answer for itself: this one, or the one to which the request is sent on.
+// atNode runs h on the node that the request's path names. If that is another node, it forwards the request.
 func (s *Server) atNode(h handler) http.HandlerFunc {
 	return answer(func(r *http.Request, in json.RawMessage) (any, error) {
 		name := r.PathValue("node")
-		ctx, cancel := context.WithTimeout(r.Context(), chaosLimit)
+		ctx, cancel := context.WithTimeout(r.Context(), chaosTimeout)
 		defer cancel()
 		if name == s.Node {
 			return h(r.WithContext(ctx), in)
@@ -74,20 +79,21 @@ func (s *Server) atNode(h handler) http.HandlerFunc {
 		if !ok || r.Header.Get(apiv1.Forwarded) != "" {
 			return nil, unknownNode(name)
 		}
-		there := s.peer(n.Addr)
-		there.User = s.user(r)
+		peer := s.peer(n.Addr)
+		peer.User = s.user(r)
 		var out json.RawMessage
-		_, err := there.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
+		_, err := peer.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
 		return out, err
 	})
 }
 
+// chaos reports this host's active fault, the guests that a fault would affect, and the unsupported faults.
 func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
-	guests, err := s.guestsHere(r.Context())
+	guests, err := s.affectedGuests(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	now, err := s.doer.now(r.Context())
+	now, err := s.injector.now(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +101,10 @@ func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := apiv1.Chaos{Node: s.Node, Guests: guests, Fault: now.Fault, Failed: now.Failed, Stuck: now.Stuck, Lacks: map[string]string{}}
+	out := apiv1.Chaos{
+		Node: s.Node, Guests: guests,
+		Fault: now.Fault, Failed: now.Failed, Stuck: now.Stuck, Lacks: map[string]string{},
+	}
 	for _, f := range list {
 		if err := f.Lacks(s.site("")); err != nil {
 			out.Lacks[f.Name] = err.Error()
@@ -104,8 +113,8 @@ func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
 	return out, nil
 }
 
-// guestsHere are all that something on this host is of.
-func (s *Server) guestsHere(ctx context.Context) ([]string, error) {
+// affectedGuests lists the guests that run on this host, or have a replica or another copy on it.
+func (s *Server) affectedGuests(ctx context.Context) ([]string, error) {
 	seen, err := s.Host.Sightings(ctx)
 	if err != nil {
 		return nil, err
@@ -124,7 +133,7 @@ func (s *Server) guestsHere(ctx context.Context) ([]string, error) {
 	return append([]string{}, slices.Sorted(maps.Keys(names))...), nil
 }
 
-// beginChaos has this host do a failure to itself, if nobody suffers who was not named.
+// beginChaos injects a fault on this host, unless it would affect a guest that the request does not list.
 func (s *Server) beginChaos(r *http.Request, q apiv1.ChaosOrder) (any, error) {
 	list, err := catalogue.ForUsers()
 	if err != nil {
@@ -136,29 +145,34 @@ func (s *Server) beginChaos(r *http.Request, q apiv1.ChaosOrder) (any, error) {
 	case q.Campaign == "":
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a campaign needs a name")
 	case i < 0:
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "see hamgr chaos --help for the list of faults", "unknown host fault %q", q.Fault)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "see hamgr chaos --help for the list of faults",
+			"unknown host fault %q", q.Fault)
 	case lasts < list[i].Lasts[0] || lasts > list[i].Lasts[1]:
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
+			"the duration of %s must be between %v and %v, got %v", q.Fault, list[i].Lasts[0], list[i].Lasts[1], lasts)
 	}
-	suffer := []string{q.Guest}
+	affected := []string{q.Guest}
 	if !list[i].Guest {
-		if suffer, err = s.guestsHere(r.Context()); err != nil {
+		if affected, err = s.affectedGuests(r.Context()); err != nil {
 			return nil, err
 		}
 	}
-	if others := slices.DeleteFunc(suffer, func(name string) bool { return slices.Contains(q.Named, name) }); len(others) > 0 {
-		return nil, apiv1.Failure(apiv1.CodeRefused, "include these guests in the campaign, or move them to another host", "%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
+	others := slices.DeleteFunc(affected, func(name string) bool { return slices.Contains(q.Named, name) })
+	if len(others) > 0 {
+		return nil, apiv1.Failure(apiv1.CodeRefused,
+			"include these guests in the campaign, or move them to another host",
+			"%s on %s would also affect %s", q.Fault, s.Node, strings.Join(others, ", "))
 	}
 	if err := s.claim.take(apiv1.ChaosClaim{Campaign: q.Campaign}, s.user(r)); err != nil {
 		return nil, err
 	}
-	if err := s.doer.begin(r.Context(), list[i], s.site(q.Guest), lasts); err != nil {
+	if err := s.injector.begin(r.Context(), list[i], s.site(q.Guest), lasts); err != nil {
 		return nil, apiv1.Failure(apiv1.CodeRefused, "", "%s on %s: %v", q.Fault, s.Node, err)
 	}
 	return nil, nil
 }
 
-// site is what scripts of the catalogue need to know on this host.
+// site returns the parameters that the catalogue's scripts need on this host.
 func (s *Server) site(guest string) catalogue.Site {
 	n := s.Cluster.State().Nodes[s.Node]
 	site := catalogue.Site{Domain: guest, Addr: n.Addr, Second: n.Second}

@@ -21,7 +21,7 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 	w.nodes["h2"].agent.seen = []core.GuestReport{{Domain: "db7", Running: true}, {Domain: "gone"}}
 	var began []string
 	for name, n := range w.nodes {
-		n.server.doer = doer{now: func(context.Context) (catalogue.State, error) { return catalogue.State{Fault: "reboot"}, nil },
+		n.server.injector = injector{now: func(context.Context) (catalogue.State, error) { return catalogue.State{Fault: "reboot"}, nil },
 			begin: func(_ context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error {
 				began = append(began, name+" "+f.Name+" "+s.Domain+" "+lasts.String()+" "+s.Addr)
 				return nil
@@ -63,7 +63,7 @@ func TestChaosIsTheHostsOwn(t *testing.T) {
 func TestOneCampaign(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
 	began := 0
-	w.nodes["h2"].server.doer = doer{now: func(context.Context) (catalogue.State, error) { return catalogue.State{}, nil },
+	w.nodes["h2"].server.injector = injector{now: func(context.Context) (catalogue.State, error) { return catalogue.State{}, nil },
 		begin: func(context.Context, catalogue.Fault, catalogue.Site, time.Duration) error { began++; return nil }}
 	claims := func(campaign string, over bool) error {
 		return w.client("h1").Do(t.Context(), http.MethodPut, "/v1/nodes/h2/chaos", apiv1.ChaosClaim{Campaign: campaign, Over: over}, nil)

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net/netip"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/hosts/rpc"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
@@ -177,4 +179,21 @@ func (a unsealingAgent) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
 // Differences implements Agent.
 func (a unsealingAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
 	return a.host.Differences(ctx, g)
+}
+
+// Hosts returns the client for the node at a management address. It has the methods of [hosts.At].
+//
+// Deprecated: Use [hosts.At] with [rpc.Over].
+type Hosts func(addr string) *client.Client
+
+func (h Hosts) at(n core.Node) hosts.Host { return rpc.Over(h(n.Addr)) }
+
+// Needs calls [hosts.At.Needs].
+func (h Hosts) Needs(ctx context.Context, s core.State, p core.Protection) (json.RawMessage, error) {
+	return hosts.At(h.at).Needs(ctx, s, p)
+}
+
+// CanTake calls [hosts.At.CanTake].
+func (h Hosts) CanTake(ctx context.Context, n core.Node, needs json.RawMessage) error {
+	return hosts.At(h.at).CanTake(ctx, n, needs)
 }

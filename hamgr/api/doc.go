@@ -1,10 +1,10 @@
-// Package api implements the server side of hamgr's HTTP API. The request and response types, and a client, are in
-// package client, which does not depend on libvirt.
+// Package api implements the server side of hamgr's HTTP API. The request and response types are in
+// package apiv1, and the Go client is in package client.
 //
 // Every node serves the API on a unix socket and on the management network. Requests that change the cluster run on
 // the leader; other nodes forward them once. Responses are JSON. A failed request returns
 // {"error": {"code", "message", "advice"}} with a matching HTTP status.
 //
 // docs/reference/openapi.yaml describes every route, its required role and its schemas. "make reference" generates
-// that file from the table in routes.go.
+// that file from the table in routes.go and from the fields of hosts.Host.
 package api

@@ -7,8 +7,9 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -119,14 +120,13 @@ func (s *Server) failOverFrom(ctx context.Context, host, cause string) {
 
 // eachGuest calls f for all protections, some at once.
 func eachGuest(st core.State, f func(core.Protection)) {
-	room := make(chan struct{}, guestsAtOnce)
-	var all sync.WaitGroup
+	var all errgroup.Group
+	all.SetLimit(guestsAtOnce)
 	for _, p := range st.Protections {
-		all.Go(func() {
-			room <- struct{}{}
-			defer func() { <-room }()
+		all.Go(func() error {
 			f(p)
+			return nil
 		})
 	}
-	all.Wait()
+	_ = all.Wait() // No function returns an error.
 }

@@ -81,7 +81,7 @@ func (s *Server) lead(twice bool, h handler) handler {
 				}
 				why = name + " was the last leader: " + err.Error()
 			}
-			if wait.For(ctx, leaderPoll) != nil {
+			if wait.Sleep(ctx, leaderPoll) != nil {
 				return nil, s.noLeader(why)
 			}
 		}
@@ -197,7 +197,7 @@ func (s *Server) byUser(r *http.Request) string { return "asked by " + s.user(r)
 // watchLeader ends the wait for a leader that has been replaced: a host that lost its
 // power in the middle of a request does not even refuse it.
 func (s *Server) watchLeader(ctx context.Context, name string, deposed context.CancelCauseFunc) {
-	for wait.For(ctx, leaderPoll) == nil {
+	for wait.Sleep(ctx, leaderPoll) == nil {
 		if now, _ := s.Cluster.Leader(); now != "" && now != name {
 			deposed(apiv1.Failure(apiv1.CodeUnknown, "run hamgr status to see whether it took effect", "%s accepted the request, but %s became the leader before it answered", name, now))
 			return

@@ -58,7 +58,7 @@ func (s *Server) afterKeyDeletion(remove handler) handler {
 		name, st := r.PathValue("node"), s.Cluster.State()
 		for st.Nodes[name].Addr != "" && st.Managers[name] == "" && s.stateOf(name) == alive {
 			status, err := AskCAKeyStatus(ctx, s.peer(st.Nodes[name].Addr))
-			if err != nil || !status.Present || wait.For(ctx, leaderPoll) != nil {
+			if err != nil || !status.Present || wait.Sleep(ctx, leaderPoll) != nil {
 				break
 			}
 		}

@@ -20,8 +20,8 @@ const (
 	// requestTimeout is far longer than hamgr's client waits. It ends the requests of callers that stop reading.
 	requestTimeout = 2 * time.Minute
 
-	// maxUserConnections applies to each local or remote user. It leaves room beside waitsMost waiting requests.
-	maxUserConnections = waitsMost + 64
+	// maxUserConnections applies to each local or remote user. It leaves room beside maxWaiting waiting requests.
+	maxUserConnections = maxWaiting + 64
 	// maxNodeConnections applies to each node, and to root on the local socket.
 	maxNodeConnections = 4096
 	// maxReadOnlyBody applies to GET requests of users. hamgr's client sends "null".
@@ -78,7 +78,8 @@ func (l *connectionLimit) remove(conn net.Conn) {
 		return
 	}
 	delete(l.owners, conn)
-	if l.counts[owner]--; l.counts[owner] == 0 {
+	l.counts[owner]--
+	if l.counts[owner] == 0 {
 		delete(l.counts, owner)
 	}
 }

@@ -286,7 +286,7 @@ func (s *Server) waitUntilFollowed(ctx context.Context, n core.Node, index uint6
 		if err == nil && at.Applied >= index {
 			return nil
 		}
-		if wait.For(ctx, leaderPoll) != nil {
+		if wait.Sleep(ctx, leaderPoll) != nil {
 			if err != nil {
 				return err
 			}

@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// notReady says why this node cannot take requests, or nothing.
+// notReady says why this node cannot serve requests. It returns an empty string if the node is ready.
 func (s *Server) notReady() string {
 	st := s.Cluster.State()
 	if st.Index == 0 {
@@ -21,15 +21,16 @@ func (s *Server) notReady() string {
 	return ""
 }
 
-// works is for whoever wants to know whether this process works: it does if it answers.
-func works() string { return "" }
+// alwaysLive is the liveness check. It reports no problem, because a process that responds is alive.
+func alwaysLive() string { return "" }
 
-// probed answers monitors and load balancers as they expect it: the status says all, and a line of text why.
-func probed(trouble func() string) http.HandlerFunc {
+// healthEndpoint returns a handler for monitors and load balancers. It responds with 200 and "ok", or with 503 and the
+// text that problem returns.
+func healthEndpoint(problem func() string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")
-		text := trouble()
+		text := problem()
 		if text != "" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}

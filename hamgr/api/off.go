@@ -13,7 +13,8 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// findToProtect is find, and also takes a guest that is off. All hosts must have answered then, or it might run on one of them.
+// findToProtect is like find, but also accepts a guest that is off. In that case every host must have responded,
+// because the guest could be running on one that has not.
 func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {
 	node, info, err := s.find(ctx, st, name)
 	if !isCode(err, apiv1.CodeConflict) || !st.Knows(core.ShutDown) {
@@ -21,10 +22,11 @@ func (s *Server) findToProtect(ctx context.Context, st core.State, name string) 
 	}
 	all, skipped := s.ask(ctx, st, name)
 	all = slices.DeleteFunc(all, func(f found) bool { return isCode(f.Err, apiv1.CodeNotFound) })
-	if len(skipped) > 0 || slices.ContainsFunc(all, func(f found) bool { return f.Err != nil || f.Info.WhenOff == nil }) {
+	notKnownOff := func(f found) bool { return f.Err != nil || f.Info.WhenOff == nil }
+	if len(skipped) > 0 || slices.ContainsFunc(all, notKnownOff) {
 		return node, info, err
 	}
-	if last, known := st.Ended[name]; known { // other hosts may have its definitions of former times
+	if last, known := st.Ended[name]; known { // Ignore the definitions that earlier failovers left on other hosts.
 		all = slices.DeleteFunc(all, func(f found) bool { return f.Info.UUID == last.UUID && f.Node != last.Primary })
 	}
 	if len(all) != 1 {
@@ -36,23 +38,28 @@ func (s *Server) findToProtect(ctx context.Context, st core.State, name string) 
 	return all[0].Node, all[0].Info, nil
 }
 
-// assignedWithin bounds the wait for the backup of a guest that has just been started.
-const assignedWithin = 8 * time.Second
+// assignmentTimeout limits the wait until a guest that has just started has a backup host.
+const assignmentTimeout = 8 * time.Second
 
-// protectAgain answers a request for a guest that has been off as earlier releases did, in which a shutdown ended the protection:
-// scripts protect a guest after each start. Options other than the defaults are changed.
+// protectAgain handles a request to protect a guest that is still protected from before its last shutdown. In earlier
+// releases a shutdown ended the protection, so scripts protect a guest after every start. Options in the request that
+// differ from the defaults are applied as changes.
 func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Protection) (any, error) {
 	otherInput := q.Input != nil && *q.Input != p.Input
-	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary) // after a failover the two have changed places
+	// After a failover, the pinned backup host and the primary have changed places.
+	otherBackup := q.Backup != "" && q.Backup != p.Pinned && (p.Pinned == "" || q.Backup != p.Primary)
 	otherCopy := q.CopyShared && !p.CopyShared
 	if otherInput || otherBackup || otherCopy || p.Phase == core.Lost {
+		// These cannot be changed in place. order returns the error for a guest that is already protected.
 		_, err := s.order(q, s.Cluster.State())
 		return nil, err
 	}
-	if err := s.askAboutOlderDisks(r, p, q.LoseNewer); err != nil {
+	if err := s.acceptOlderDisks(r, p, q.LoseNewer); err != nil {
 		return nil, err
 	}
-	change := apiv1.ChangeRequest{EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS}
+	change := apiv1.ChangeRequest{
+		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
+	}
 	if len(q.After) > 0 {
 		change.After = &q.After
 	}
@@ -77,44 +84,51 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 			return nil, err
 		}
 	}
-	if p = s.awaitBackup(r.Context(), p); p.Backup == "" && p.Phase != core.Off {
+	p = s.awaitBackup(r.Context(), p)
+	if p.Backup == "" && p.Phase != core.Off {
 		e, _ := core.Explain(s.Cluster.State(), s.View(), p.Domain)
-		return nil, apiv1.Failure(apiv1.CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain), "%s is %s: %s", p.Domain, p.Phase, e.Next)
+		return nil, apiv1.Failure(apiv1.CodeRefused, "hamgr will retry; see hamgr explain "+shell.Arg(p.Domain),
+			"%s is %s: %s", p.Domain, p.Phase, e.Next)
 	}
 	return apiv1.Protected{Protection: p}, nil
 }
 
-// askAboutOlderDisks refuses a guest that was started from older disks than its newest, unless somebody accepts that.
-func (s *Server) askAboutOlderDisks(r *http.Request, p core.Protection, loseNewer bool) error {
+// acceptOlderDisks refuses a guest that was started from outdated disks, unless loseNewer is set. In that case it
+// records those disks as the newest.
+func (s *Server) acceptOlderDisks(r *http.Request, p core.Protection, loseNewer bool) error {
 	if p.Phase == core.Protected || s.stateOf(p.Primary) != alive {
 		return nil
 	}
-	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}, loseNewer)
+	info := apiv1.DomainInfo{Name: p.Domain, Disks: p.Disks}
+	disks, err := s.newestDisks(r.Context(), s.Cluster.State(), p.Primary, info, loseNewer)
 	if err != nil || !disks.RunsOlder() {
 		return err
 	}
-	c := core.Command{Kind: core.DisksNewest, Domain: p.Domain, Generation: p.Generation, LeavesNewer: true, Cause: s.byUser(r)}
-	if err := s.agree(r.Context(), c); err != nil { // first, so that nobody deletes the newer ones
+	c := core.Command{
+		Kind: core.DisksNewest, Domain: p.Domain, Generation: p.Generation, LeavesNewer: true, Cause: s.byUser(r),
+	}
+	if err := s.agree(r.Context(), c); err != nil { // This comes first, so that no host deletes the newer disks.
 		return err
 	}
 	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	return err
 }
 
-// awaitBackup returns the protection once it has a backup, or at once if the guest is off.
+// awaitBackup waits until the guest has a backup host, and returns its protection. It does not wait if the guest is
+// off.
 func (s *Server) awaitBackup(ctx context.Context, p core.Protection) core.Protection {
-	ctx, cancel := context.WithTimeout(ctx, assignedWithin)
+	ctx, cancel := context.WithTimeout(ctx, assignmentTimeout)
 	defer cancel()
 	off := s.isOff(ctx, p)
-	for {
+	_ = wait.Until(ctx, leaderPoll, func() bool { // After a timeout, the caller finds no backup host in p.
 		p = s.Cluster.State().Protections[p.Domain]
-		if off || p.Backup != "" || wait.For(ctx, leaderPoll) != nil {
-			return p
-		}
-	}
+		return off || p.Backup != ""
+	})
+	return p
 }
 
-// isOff asks the host, too, which reports a start a moment late.
+// isOff reports whether the guest is off. It also asks the guest's host, because the cluster learns of a start with a
+// short delay.
 func (s *Server) isOff(ctx context.Context, p core.Protection) bool {
 	if p.Phase != core.Off || s.stateOf(p.Primary) != alive {
 		return p.Phase == core.Off
@@ -123,23 +137,30 @@ func (s *Server) isOff(ctx context.Context, p core.Protection) bool {
 	return err != nil || !info.Running
 }
 
-// start has a guest that is off started on its host. If that is down, the guest is booted from its replica.
+// start starts a guest that is off. If its host is down, the guest is booted from its replica instead.
 func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	view := s.View()
 	dead, why := view.Dead(p.Primary)
 	switch {
 	case !dead:
-		if _, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil { // it may have died a moment ago, and the guest would be lost with it
+		// The host may have just failed. The guest would then be considered lost instead of off.
+		if _, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil {
 			return nil, fmt.Errorf("%s is off on %s: %w", p.Domain, p.Primary, err)
 		}
 		return s.ordered(r, core.Command{Kind: core.Start, Domain: p.Domain, Generation: p.Generation})
-	case view.HostSilence(p.Primary) == 0: // anybody may have started the guest there
-		return nil, apiv1.Failure(apiv1.CodeConflict, "start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there", "%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
+	case view.HostSilence(p.Primary) == 0: // Only the daemon is down, so the guest may have been started there.
+		return nil, apiv1.Failure(apiv1.CodeConflict,
+			"start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there",
+			"%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
 	case p.Spare.Node == "" || !p.Spare.Complete && !q.LoseNewer:
-		return nil, apiv1.Failure(apiv1.CodeConflict, p.OffAdvice(), "%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
+		return nil, apiv1.Failure(apiv1.CodeConflict, p.OffAdvice(),
+			"%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
 	case s.stateOf(p.Spare.Node) != alive:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list", "%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
+		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list",
+			"%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
 	}
-	// The disks on its host stay: nobody here knows what was written to them since that host was last heard.
-	return s.ordered(r, core.Command{Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true})
+	// LeavesNewer keeps the disks on the old host, which may have been written to since its last heartbeat.
+	return s.ordered(r, core.Command{
+		Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true,
+	})
 }

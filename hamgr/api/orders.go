@@ -120,7 +120,7 @@ func (s *Server) awaitSpare(ctx context.Context, p core.Protection) core.Protect
 	defer cancel()
 	for {
 		dead, _ := s.View().Dead(p.Primary)
-		if !dead || p.SpareAdvice() != "" || wait.For(ctx, 100*time.Millisecond) != nil {
+		if !dead || p.SpareAdvice() != "" || wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return p
 		}
 		p = s.Cluster.State().Protections[p.Domain]

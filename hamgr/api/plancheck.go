@@ -33,7 +33,9 @@ func (s *Server) checkPlanStep(r *http.Request, step apiv1.PlanStep) (any, error
 	return apiv1.PlanStepResult{}, err
 }
 
-func (s *Server) checkProtectStep(ctx context.Context, st core.State, q apiv1.ProtectRequest, reserved map[string]uint64) (any, error) {
+func (s *Server) checkProtectStep(
+	ctx context.Context, st core.State, q apiv1.ProtectRequest, reserved map[string]uint64,
+) (any, error) {
 	after := q.After
 	q.After = nil // earlier steps may protect these guests; the caller has checked the names
 	p, err := s.order(q, st)
@@ -61,7 +63,9 @@ func (s *Server) checkProtectStep(ctx context.Context, st core.State, q apiv1.Pr
 }
 
 // backupAfter chooses a backup host as if the reserved memory were already in use.
-func (s *Server) backupAfter(ctx context.Context, st core.State, p core.Protection, reserved map[string]uint64) (string, error) {
+func (s *Server) backupAfter(
+	ctx context.Context, st core.State, p core.Protection, reserved map[string]uint64,
+) (string, error) {
 	p.Backup = ""
 	alive := s.askCandidates(ctx, st, p)
 	v := s.View()
@@ -73,7 +77,8 @@ func (s *Server) backupAfter(ctx context.Context, st core.State, p core.Protecti
 	v.Dead = func(string) (bool, string) { return false, "" }
 	backup, why := core.ChooseBackup(st, v, p)
 	if backup == "" {
-		return "", apiv1.Failure(apiv1.CodeRefused, "add memory or a host, or use mode restart, which needs no memory for the replica",
+		return "", apiv1.Failure(apiv1.CodeRefused,
+			"add memory or a host, or use mode restart, which needs no memory for the replica",
 			"no backup host for %s after the other guests of the plan are protected: %s", p.Domain, why)
 	}
 	return backup, nil

@@ -49,8 +49,10 @@ func (s *Server) sealForCaller(ctx context.Context, guest, definition string) (s
 		return text, err
 	}
 	who, _ := credential(ctx)
-	if leader, _ := s.Cluster.Leader(); leader != who.Name || s.Cluster.State().Index == 0 {
-		return "", apiv1.Failure(apiv1.CodeForbidden, "run the command on a host", "%s is a witness and may not read definitions", who.Name)
+	leader, _ := s.Cluster.Leader()
+	if leader != who.Name || s.Cluster.State().Index == 0 {
+		return "", apiv1.Failure(apiv1.CodeForbidden, "run the command on a host",
+			"%s is a witness and may not read definitions", who.Name)
 	}
 	return text, nil
 }
@@ -78,7 +80,8 @@ func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, er
 	vouched := q.XML == "" || identity.IsSealed(q.XML) || q.XML == st.Definitions[q.Domain]
 	if !vouched && s.fromWitness(r.Context()) {
 		if text, err := s.sealForCaller(r.Context(), q.Domain, q.XML); err != nil || identity.IsSealed(text) {
-			return nil, apiv1.Failure(apiv1.CodeRefused, "", "a witness may only pass on a definition that a host has encrypted")
+			return nil, apiv1.Failure(apiv1.CodeRefused, "",
+				"a witness may only pass on a definition that a host has encrypted")
 		}
 	}
 	q.Try = r.URL.Query().Has("try")
@@ -118,7 +121,8 @@ func (s *Server) sealingState(restore handler) handler {
 				return text, nil
 			}
 			if err != nil {
-				return "", apiv1.Failure(apiv1.CodeRefused, "use a file that was saved on a host", "the saved state is encrypted for another cluster: %v", err)
+				return "", apiv1.Failure(apiv1.CodeRefused, "use a file that was saved on a host",
+					"the saved state is encrypted for another cluster: %v", err)
 			}
 			return s.seal(guest, plain)
 		})

@@ -64,11 +64,11 @@ type Server struct {
 	peer       func(addr string) *client.Client // of the node at a management address; tests replace it
 	leaderWait time.Duration                    // leaderWait if 0
 	startWait  time.Duration                    // startWait if 0
-	doer       doer                             // thisHost if it has nothing
+	injector   injector                         // realInjector if it has nothing
 	claim      claim
 	denials    logs.Throttle
 
-	waiting atomic.Int64 // requests that wait (enter)
+	waiting atomic.Int64 // requests that wait (acquireWaitSlot)
 	looks   shared[apiv1.Status]
 	stats   sharedBy[map[string]apiv1.Stats]
 	copies  sharedBy[[]string] // copiesOn
@@ -89,8 +89,8 @@ func (s *Server) Handler() http.Handler {
 	if s.peer == nil {
 		s.peer = func(addr string) *client.Client { return client.NewPeerClient(s.Endpoint, addr) }
 	}
-	if s.doer.begin == nil {
-		s.doer = thisHost
+	if s.injector.begin == nil {
+		s.injector = realInjector
 	}
 	s.rooms.lasts = roomLasts
 	s.receivers.lasts = receiversLast
@@ -199,7 +199,7 @@ func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 			managers.Advice = stale.Reason
 		}
 	}
-	for _, l := range s.look().Limits {
+	for _, l := range s.recentStatus().Limits {
 		managers.Advice = cmp.Or(managers.Advice, l.Do, "see hamgr explain")
 		l.Do = ""
 		managers.Detail += "; " + l.String()

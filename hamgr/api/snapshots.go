@@ -83,13 +83,16 @@ func (s *Server) reportBackup(r *http.Request, q apiv1.BackupReport) (any, error
 		}
 		overdueAfter = time.Duration(*seconds) * time.Second
 	}
-	c := core.Command{Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, OverdueAfter: overdueAfter}
+	c := core.Command{
+		Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, OverdueAfter: overdueAfter,
+	}
 	if q.Error != "" {
 		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
 	}
 	return nil, s.agree(r.Context(), c)
 }
 
+// readSnapshot passes a read on to the host that holds the snapshot, which is this one by default.
 func (s *Server) readSnapshot(r *http.Request, q apiv1.SnapshotRead) (any, error) {
 	node := cmp.Or(r.URL.Query().Get("node"), s.Node)
 	if _, known := s.Cluster.State().Nodes[node]; !known {

@@ -10,17 +10,17 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// remembering is a Cluster that can report its last known state while it has no leader.
-type remembering interface {
+// lastKnownCluster is a Cluster that can report its last known state while it has no leader.
+type lastKnownCluster interface {
 	LastKnown() core.State
 	Stale() *apiv1.Stale
 }
 
-var _ remembering = (*cluster.Cluster)(nil)
+var _ lastKnownCluster = (*cluster.Cluster)(nil)
 
 // stale says why this node has no current state. It returns nil if the state is current.
 func (s *Server) stale() *apiv1.Stale {
-	if c, ok := s.Cluster.(remembering); ok {
+	if c, ok := s.Cluster.(lastKnownCluster); ok {
 		return c.Stale()
 	}
 	return nil
@@ -36,7 +36,7 @@ func (s *Server) leaderless() *apiv1.Stale {
 
 // lastKnown returns the state for read requests. Without a leader it may be outdated, so no decision may rely on it.
 func (s *Server) lastKnown() core.State {
-	if c, ok := s.Cluster.(remembering); ok {
+	if c, ok := s.Cluster.(lastKnownCluster); ok {
 		return c.LastKnown()
 	}
 	return s.Cluster.State()
@@ -75,7 +75,8 @@ func (s *Server) orStale(h handler, fallback staleHandler) http.HandlerFunc {
 		stale := s.leaderless()
 		if stale == nil || stale.Needed == 0 || r.Header.Get(apiv1.Forwarded) != "" {
 			out, err := onLeader(r, in)
-			if stale = s.leaderless(); stale == nil || !isCode(err, apiv1.CodeUnreachable) {
+			stale = s.leaderless()
+			if stale == nil || !isCode(err, apiv1.CodeUnreachable) {
 				return out, err
 			}
 		}
@@ -88,7 +89,8 @@ func (s *Server) explainStale(r *http.Request, st core.State, stale *apiv1.Stale
 	name := r.PathValue("domain")
 	p, known := st.Protections[name]
 	if !known {
-		return nil, apiv1.Failure(apiv1.CodeUnreachable, "see hamgr status", "%s is not protected in the last state that %s knows; %s",
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "see hamgr status",
+			"%s is not protected in the last state that %s knows; %s",
 			name, s.Node, stale.Reason)
 	}
 	e := core.Explanation{

@@ -9,38 +9,46 @@ import (
 )
 
 const (
-	maxAfter      = 32
-	maxAfterLimit = 24 * time.Hour
+	maxAfter      = 32             // the most dependencies of one guest
+	maxAfterLimit = 24 * time.Hour // the longest wait for them
 )
 
-// checkAfter is for a start order that somebody gives now. A dependency that loses its protection later is not waited for.
+// checkAfter validates the dependencies that a user sets for a guest. They must be protected now. If one is unprotected
+// later, the guest no longer waits for it.
 func checkAfter(st core.State, p core.Protection) error {
 	if len(p.After) > maxAfter {
-		return apiv1.Failure(apiv1.CodeBadRequest, "chain the dependencies, so that some of these guests start after each other", "%s cannot start after %d guests: the limit is %d", p.Domain, len(p.After), maxAfter)
+		return apiv1.Failure(apiv1.CodeBadRequest,
+			"chain the dependencies, so that some of these guests start after each other",
+			"%s cannot start after %d guests: the limit is %d", p.Domain, len(p.After), maxAfter)
 	}
 	if err := st.CheckStartOrder(p); err != nil {
-		return apiv1.Failure(apiv1.CodeBadRequest, "clear one of the dependencies with hamgr protect GUEST --after ''", "%v", err)
+		return apiv1.Failure(apiv1.CodeBadRequest, "clear one of the dependencies with hamgr protect GUEST --after ''",
+			"%v", err)
 	}
 	for _, name := range p.After {
 		if other, protected := st.Protections[name]; !protected || other.Function {
-			return apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" first", "%s cannot start after %.80q, which is not a protected guest", p.Domain, name)
+			return apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" first",
+				"%s cannot start after %.80q, which is not a protected guest", p.Domain, name)
 		}
 	}
 	return nil
 }
 
+// checkAfterLimit validates how long a guest waits for its dependencies. Zero selects the default.
 func checkAfterLimit(limit time.Duration) error {
 	if limit != 0 && (limit < time.Second || limit > maxAfterLimit) {
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 5m", "invalid after-timeout %v: it must be between 1s and %v", limit, maxAfterLimit)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 5m",
+			"invalid after-timeout %v: it must be between 1s and %v", limit, maxAfterLimit)
 	}
 	return nil
 }
 
-// checkPrefer is likewise for a preferred host.
+// checkPrefer validates a guest's preferred host. An empty name means that there is no preference.
 func checkPrefer(st core.State, host string) error {
-	if n, known := st.Nodes[host]; host != "" && !known {
+	switch n, known := st.Nodes[host]; {
+	case host != "" && !known:
 		return unknownNode(host)
-	} else if n.Witness {
+	case n.Witness:
 		return apiv1.Failure(apiv1.CodeConflict, "choose a host", "%s is a witness, and cannot host guests", host)
 	}
 	return nil

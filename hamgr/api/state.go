@@ -95,7 +95,7 @@ func (s *Server) planRestore(ctx context.Context, before, now core.State, withou
 		if c, left = core.PlanRestore(before, now, seen, without...); len(left) == 0 || time.Now().After(end) {
 			return c, left, nil
 		}
-		if wait.For(ctx, dyingPoll) != nil {
+		if wait.Sleep(ctx, dyingPoll) != nil {
 			return c, nil, ctx.Err()
 		}
 	}

@@ -137,7 +137,7 @@ func (s *Server) events(r *http.Request, _ json.RawMessage) (any, error) {
 		return nil, err
 	}
 	list := []core.Event{}
-	err = s.until(r, func() (bool, error) {
+	err = s.pollUntil(r, func() (bool, error) {
 		list = append(list, s.lastKnown().HistoryAfter(since)...)
 		return len(list) > 0, nil
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// askDisksTimeout limits a question to a host about a guest's disks.
+// askDisksTimeout limits a request to a host about a guest's disks.
 const askDisksTimeout = 5 * time.Second
 
 // keepCopy chooses the copy that a guest with diverged disks continues from. It deletes nothing.
@@ -29,17 +29,19 @@ func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
 	case len(p.Diverged) == 0 && q.Host == p.Primary:
 		return p, nil
 	case len(p.Diverged) == 0:
-		return nil, apiv1.Failure(apiv1.CodeConflict, list, "the disks of %s have not diverged, so there is nothing to choose", p.Domain)
+		return nil, apiv1.Failure(apiv1.CodeConflict, list,
+			"the disks of %s have not diverged, so there is nothing to choose", p.Domain)
 	case q.Host == p.Primary:
 		return s.ordered(r, choice)
 	case !slices.Contains(p.Diverged, q.Host):
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "choose "+p.Primary+" or "+strings.Join(p.Diverged, " or "),
 			"%s has no diverged copy on %q", p.Domain, q.Host)
 	}
-	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // before the other copy is stopped
+	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // Check this before the other copy is stopped.
 		return nil, err
 	}
-	if p.Phase == core.Lost && !p.Stopped { // as with --lose-newer-writes, the operator vouches that it is not running
+	// As with --lose-newer-writes, the operator vouches that a lost guest is not running.
+	if p.Phase == core.Lost && !p.Stopped {
 		choice.Kind = core.CopySwitched
 	}
 	return s.ordered(r, choice)
@@ -48,7 +50,8 @@ func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
 // canRunOwnCopy checks that a host still has the definition of the guest, and the disks that the guest ran from there.
 func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host string) error {
 	if state := s.stateOf(host); state != alive {
-		return apiv1.Failure(apiv1.CodeConflict, "try again when "+host+" is back", "cannot use the copy of %s on %s: the host is %s",
+		return apiv1.Failure(apiv1.CodeConflict, "try again when "+host+" is back",
+			"cannot use the copy of %s on %s: the host is %s",
 			p.Domain, host, state)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
@@ -58,7 +61,8 @@ func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host stri
 		return fmt.Errorf("list the copies of %s on %s: %w", p.Domain, host, err)
 	}
 	if !slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool { return c.Defined }) {
-		return apiv1.Failure(apiv1.CodeConflict, "define it there again with its UUID and those disks, or choose "+p.Primary,
+		return apiv1.Failure(apiv1.CodeConflict,
+			"define it there again with its UUID and those disks, or choose "+p.Primary,
 			"cannot use the copy of %s on %s: its definition or one of its disks is missing", p.Domain, host)
 	}
 	return nil
@@ -72,12 +76,15 @@ func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
 	dead, why := s.View().Dead(p.Primary)
 	switch {
 	case dead && p.Phase == core.Protected:
-		return apiv1.Failure(apiv1.CodeConflict, "wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
+		return apiv1.Failure(apiv1.CodeConflict,
+			"wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
 			"the copy of %s on %s may be all that is left of it: %s", p.Domain, p.Backup, why)
 	case len(p.Diverged) > 0:
-		return apiv1.Failure(apiv1.CodeConflict, "choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
+		return apiv1.Failure(apiv1.CodeConflict,
+			"choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
 			"cannot unprotect %s: %s", p.Domain, p.Divergence())
-	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering: // unprotect gives it to Former
+	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering:
+		// There is no other copy, or unprotecting returns the guest to its former primary.
 		return nil
 	case p.Spare.NotBooted != "":
 		return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" first. "+force,
@@ -95,7 +102,8 @@ func (s *Server) hasOwnDisks(ctx context.Context, p core.Protection) bool {
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
 	defer cancel()
 	g, err := s.host(p.Primary).Disks(ctx, p.Domain, nil)
-	return err == nil && len(g.Disks) > 0 && !slices.ContainsFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Gone })
+	gone := slices.ContainsFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Gone })
+	return err == nil && len(g.Disks) > 0 && !gone
 }
 
 // mayRemoveNode refuses to remove a reachable host that holds a copy which a guest may still need. An unreachable host
@@ -105,7 +113,8 @@ func (s *Server) mayRemoveNode(st core.State, host string) error {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
-		if why := st.Protections[name].NeedsCopyOn(host, s.stateOf(st.Protections[name].Primary) == alive); why != "" {
+		p := st.Protections[name]
+		if why := p.NeedsCopyOn(host, s.stateOf(p.Primary) == alive); why != "" {
 			return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+shell.Arg(name)+" and resolve that first",
 				"cannot remove %s: it holds %s", host, why)
 		}

@@ -15,7 +15,8 @@ const maxVerifyRate = 1 << 20
 func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 	state := s.Cluster.State()
 	if q.MiBPerSecond > maxVerifyRate {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the rate of %d MiB/s is above the limit of %d", q.MiBPerSecond, maxVerifyRate)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
+			"the rate of %d MiB/s is above the limit of %d", q.MiBPerSecond, maxVerifyRate)
 	}
 	if q.Node == "" {
 		p, err := s.protection(r)
@@ -29,17 +30,16 @@ func (s *Server) verify(r *http.Request, q apiv1.VerifyRequest) (any, error) {
 		case !p.Disks:
 			return nil, apiv1.Failure(apiv1.CodeRefused, "", "%s has no writable disks to verify", p.Domain)
 		case p.Phase == core.Off:
-			return nil, apiv1.Failure(apiv1.CodeConflict, "start it first", "%s is off, and only a running guest can be verified", p.Domain)
+			return nil, apiv1.Failure(apiv1.CodeConflict, "start it first",
+				"%s is off, and only a running guest can be verified", p.Domain)
 		case p.Phase != core.Protected:
-			return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr status --wait "+shell.Arg(p.Domain)+" to wait for the replica",
+			return nil, apiv1.Failure(apiv1.CodeConflict,
+				"run hamgr status --wait "+shell.Arg(p.Domain)+" to wait for the replica",
 				"%s is %s and has no complete replica", p.Domain, p.Phase)
 		}
 		q.Node = p.Primary
 	}
-	if q.Node == s.Node {
-		return s.Host.Verify(r.Context(), r.PathValue("domain"), q)
-	}
-	if _, known := state.Nodes[q.Node]; !known {
+	if _, known := state.Nodes[q.Node]; !known && q.Node != s.Node {
 		return nil, unknownNode(q.Node)
 	}
 	return s.host(q.Node).Verify(r.Context(), r.PathValue("domain"), q)

@@ -168,10 +168,10 @@ func TestDeadHost(t *testing.T) {
 func TestTooManyHostEvents(t *testing.T) {
 	w := newMonitored(t, config.HostEvents{"compute.host.down": config.Move})
 	w.tell(t, doctors("h1", "down", "", 0))
-	for i := range eventsAMinute + 5 {
+	for i := range maxEventsPerMinute + 5 {
 		w.tell(t, doctors("h2", "down", fmt.Sprint(i), 0))
 	}
-	if n := len(w.reports()); n != eventsAMinute {
+	if n := len(w.reports()); n != maxEventsPerMinute {
 		t.Errorf("%d events were noted", n)
 	}
 	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != apiv1.EventUndrained {
@@ -194,7 +194,7 @@ func TestBadHostEvents(t *testing.T) {
 		`[{"type": "t", "details": {"hostname": "h2", "status": "bad"}}]`:              `details.status: "bad" is neither down nor up`,
 		`[{"time": "noon", "type": "t", "details": {"hostname": "h2"}}]`:               `time: "noon" is not in the format`,
 		`[{"type": "t", "details": {"hostname": "` + strings.Repeat("x", 300) + `"}}]`: "details.hostname:",
-		`[` + strings.Repeat(good+",", eventsAtOnce) + good + `]`:                      "101 events are too many",
+		`[` + strings.Repeat(good+",", maxEventsPerRequest) + good + `]`:               "101 events are too many",
 	} {
 		resp, err := check.Web.Post(w.nodes["h1"].http.URL+"/v1/events", "", strings.NewReader(in))
 		if err != nil {
@@ -248,7 +248,7 @@ func FuzzHostEvents(f *testing.F) {
 		if !json.Valid([]byte(in)) {
 			return
 		}
-		list, err := hostEvents(json.RawMessage(strings.TrimSpace(in)), time.Unix(1e9, 0))
+		list, err := parseHostEvents(json.RawMessage(strings.TrimSpace(in)), time.Unix(1e9, 0))
 		if err != nil {
 			if isCode(err, apiv1.CodeBadRequest) {
 				return
@@ -256,8 +256,8 @@ func FuzzHostEvents(f *testing.F) {
 			t.Fatal(err)
 		}
 		for _, e := range list {
-			text := e.inWords("somebody")
-			if e.Type == "" || e.hostname == "" || text != printable(text) || len([]rune(text)) > 2*longestName+longestCause+50 {
+			text := e.describe("somebody")
+			if e.Type == "" || e.hostname == "" || text != printable(text) || len([]rune(text)) > 2*maxEventField+maxEventCause+50 {
 				t.Errorf("%+v: %q", e, text)
 			}
 			if again, err := json.Marshal(e.Report); err != nil || json.Unmarshal(again, new(core.Report)) != nil {

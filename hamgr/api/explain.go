@@ -1,0 +1,100 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+// explain runs on the leader, and uses the same view as the leader's decisions. It asks the candidates again, because
+// the operator may just have repaired one. The hosts that would receive the next replica also start a test standby.
+func (s *Server) explain(r *http.Request, _ json.RawMessage) (any, error) {
+	p, err := s.protection(r)
+	if err != nil {
+		return nil, err
+	}
+	asked := s.View().Unfit // Taken first, because answers expire while slower hosts are asked.
+	if p.Phase != core.Solo && p.Phase != core.Syncing && p.Phase != core.Protected {
+		e, err := core.Explain(s.Cluster.State(), s.View(), p.Domain)
+		e.Network = s.Network.Faults()
+		return e, err
+	}
+	reached := s.askCandidates(r.Context(), s.Cluster.State(), p)
+	v := s.View()
+	tried := map[string]trial{}
+	v.Unfit = func(q core.Protection, node string) (string, bool) {
+		if why := tried[node].why; why != "" && q.Domain == p.Domain {
+			return why, true
+		}
+		return asked(q, node)
+	}
+	for { // A failed trial changes the forecast, so repeat until all hosts in it have been tried.
+		e, err := core.Explain(s.Cluster.State(), v, p.Domain)
+		if err != nil {
+			return e, err
+		}
+		candidates := e.NextBackups()
+		if slices.Contains(reached, p.Backup) {
+			candidates = append(candidates, p.Backup)
+		}
+		if s.tryStandbys(r.Context(), p, candidates, tried) {
+			continue
+		}
+		for _, node := range candidates {
+			for _, what := range tried[node].differs {
+				e.Differ = append(e.Differ, core.Unfit{Node: node, Why: what})
+			}
+		}
+		e.Differ = append(e.Differ, s.bridgesDiffer(r.Context(), s.Cluster.State(), p, candidates...)...)
+		e.Network = s.Network.Faults()
+		return e, nil
+	}
+}
+
+// ifDead predicts how the failure of each host would affect the guests. It uses what the leader already knows, and asks
+// no host.
+func (s *Server) ifDead(*http.Request, json.RawMessage) (any, error) {
+	return core.IfHostsDie(s.Cluster.State(), s.View()), nil
+}
+
+// trialTimeout limits the wait for hosts that start a test standby. A timeout does not disqualify a host, because a
+// slow host can still be a good backup host.
+const trialTimeout = 20 * time.Second
+
+// trial is the result of starting a test standby on a host. Only explain needs trials: a real sync also starts with a
+// standby, and moves on to the next host if that fails.
+type trial struct {
+	why     string   // why the standby did not start; empty if it did
+	differs []string // configuration that differs on the host
+}
+
+// tryStandbys concurrently runs a trial on each named host that is not in tried, and adds the results to tried. It
+// reports whether it has added any.
+func (s *Server) tryStandbys(ctx context.Context, p core.Protection, names []string, tried map[string]trial) bool {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	needs, err := hosts.Wanted(ctx, s.host(p.Primary), s.Cluster.State(), p)
+	if err != nil { // askCandidates has already recorded this error for each host.
+		return false
+	}
+	needs.Try = true
+	untried := slices.DeleteFunc(slices.Clone(names), func(host string) bool {
+		_, done := tried[host]
+		return done
+	})
+	answers := hosts.Ask(untried, func(host string) (trial, error) {
+		differs, err := s.host(host).Differences(ctx, needs)
+		if err != nil && ctx.Err() == nil {
+			return trial{err.Error(), differs}, nil
+		}
+		return trial{differs: differs}, nil
+	})
+	maps.Copy(tried, answers)
+	return len(answers) > 0
+}

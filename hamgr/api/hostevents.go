@@ -1,0 +1,301 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+const (
+	// duplicateWindow is how long events with the same monitor_event_id count as duplicates. It must be limited,
+	// because the monitors of OPNFV Doctor reuse one ID forever.
+	duplicateWindow = 10 * time.Minute
+	// unknownHostInterval is the minimum time between two notifications about hosts that are not in the cluster.
+	unknownHostInterval = 24 * time.Hour
+	// maxEventsPerMinute limits the recorded reports, because the cluster keeps only a few hundred events in total.
+	maxEventsPerMinute = 30
+)
+
+// takeHostEvents handles reports from external monitors, which can notice a failing host before its heartbeats stop.
+func (s *Server) takeHostEvents(r *http.Request, in json.RawMessage) (any, error) {
+	events, err := parseHostEvents(in, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), candidatesTimeout) // limits the requests to other hosts
+	defer cancel()
+	out := []apiv1.HostEventResult{}
+	for _, e := range events {
+		done, why, err := s.handleHostEvent(ctx, r, e)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, apiv1.HostEventResult{Type: e.Type, Hostname: e.hostname, Done: done, Why: why})
+	}
+	return out, nil
+}
+
+// handleHostEvent applies the configured policy to one event, and returns the fields of its apiv1.HostEventResult. It
+// is safe to repeat, which happens if the leader changes during the request.
+func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEvent) (done, why string, err error) {
+	st, now := s.Cluster.State(), time.Now()
+	e.Host, e.Taken = resolveNode(e.hostname, st), now.UTC()
+	if why := s.ignoreReason(st, e, now); why != "" {
+		return apiv1.EventIgnored, why, nil
+	}
+	text := e.describe(s.user(r))
+	if e.Host == "" {
+		return s.reportUnknownHost(r, st, e, text)
+	}
+	done = apiv1.EventNoted
+	if policy := s.HostEvents.For(e.Type); policy != config.Warn && !e.Over {
+		reason := s.mustStay(ctx, st, e, now)
+		switch {
+		case reason != "":
+			why = "its guests are not moved: " + reason
+			text += "; " + why
+		case policy == config.Move:
+			done, text = apiv1.EventDrained, text+"; its guests are moving to other hosts"
+		default:
+			done, text = apiv1.EventDead, text+"; its guests fail over"
+		}
+	}
+	e.Drains = done != apiv1.EventNoted
+	err = s.proposeReport(r, e, text)
+	if errors.Is(err, core.ErrNodeBusy) { // Another host has just been drained, so decide again.
+		return s.handleHostEvent(ctx, r, e)
+	}
+	switch {
+	case err != nil:
+	case done == apiv1.EventDead:
+		s.failOverFrom(r.Context(), e.Host, e.describe(s.user(r)))
+	case st.Nodes[e.Host].Reported && !s.Cluster.State().Nodes[e.Host].Reported:
+		done = apiv1.EventUndrained
+	}
+	return done, why, err
+}
+
+func (s *Server) proposeReport(r *http.Request, e hostEvent, text string) error {
+	c := core.Command{Kind: core.HostReported, Report: &e.Report, Cause: text}
+	if e.Over {
+		c.Kind = core.ReportOver
+	}
+	return s.agree(r.Context(), c)
+}
+
+// reportUnknownHost handles an event about a host that is not in the cluster, or has another name in it. Operators are
+// only notified occasionally, because the monitor may watch many unrelated hosts.
+func (s *Server) reportUnknownHost(
+	r *http.Request, st core.State, e hostEvent, text string,
+) (done, why string, err error) {
+	why = fmt.Sprintf("there is no host %s in this cluster; see hamgr node list", e.hostname)
+	last, known := st.LastReport(e.Report)
+	if !e.Over && (!known || time.Since(last.Taken).Abs() >= unknownHostInterval) {
+		err = s.proposeReport(r, e, text+"; "+why)
+	}
+	return apiv1.EventStranger, why, err
+}
+
+// ignoreReason says why an event must be ignored. It returns an empty string if the event is to be handled.
+func (s *Server) ignoreReason(st core.State, e hostEvent, now time.Time) string {
+	last, known := st.LastReport(e.Report)
+	recent := known && now.Sub(last.Taken).Abs() < duplicateWindow // An earlier leader's clock may differ.
+	switch {
+	case isOwnAlarm(e):
+		return "it is one of hamgr's own alarms"
+	case s.HostEvents.For(e.Type) == config.Ignore:
+		return "host_events in the configuration ignores this type"
+	case recentReports(st, now) >= maxEventsPerMinute && (!e.Over || !st.Nodes[e.Host].Reported):
+		// The recovery of a drained host is exempt, because that host would otherwise stay drained.
+		return fmt.Sprintf("rate limit reached: %d events in the last minute", maxEventsPerMinute)
+	case e.Host == "":
+	case e.Over && (!known || last.Over):
+		if r, failing := st.Failing(e.Host, now); failing && r.Monitor != "" {
+			return fmt.Sprintf("the report came from %s; "+
+				"clear it with hamgr node report %s --recovered --type %s --monitor %s", r.Monitor, e.Host,
+				shell.Arg(r.Type), shell.Arg(r.Monitor))
+		}
+		return "there is no active report to clear"
+	case recent && e.Time.Before(last.Time):
+		return "the same monitor has sent a newer event"
+	case recent && e.ID == last.ID && e.Over == last.Over:
+		return "already reported at " + last.Taken.Format(time.RFC3339)
+	case !e.Over && e.Host != s.Node && s.Liveness()[e.Host].State == silent:
+		return e.Host + " is unreachable, and hamgr has already handled its guests"
+	}
+	return ""
+}
+
+// isOwnAlarm recognises hamgr's own alarms when a receiver sends them back. Handling them would create a loop.
+func isOwnAlarm(e hostEvent) bool {
+	return e.Monitor == "hamgr" || strings.HasPrefix(e.Type, "hamgr.") || strings.HasPrefix(e.ID, "hamgr-")
+}
+
+// recentReports counts the reports that the cluster has recorded in the last minute.
+func recentReports(st core.State, now time.Time) (n int) {
+	for _, e := range st.Events {
+		if (e.Kind == core.HostReported || e.Kind == core.ReportOver) && now.Sub(e.Time).Abs() < time.Minute {
+			n++
+		}
+	}
+	return n
+}
+
+const (
+	maxEventsPerRequest = 100
+	maxEventField       = 253 // the maximum length of a DNS name
+	maxEventCause       = 300
+)
+
+// hostEvent is a validated event.
+type hostEvent struct {
+	core.Report // handleHostEvent sets Host and Taken
+	hostname    string
+	cause       string
+}
+
+// parseHostEvents accepts a list of events, as Doctor's monitors send it, or {"event": {}} or {"events": []}, as in
+// Doctor's southbound specification. One invalid event fails the whole request, so that a misconfigured monitor is
+// noticed.
+func parseHostEvents(in json.RawMessage, now time.Time) ([]hostEvent, error) {
+	var list []apiv1.HostEvent
+	if in[0] != '[' {
+		var wrapped struct {
+			Event  *apiv1.HostEvent
+			Events []apiv1.HostEvent
+		}
+		if err := decode(in, &wrapped); err != nil {
+			return nil, err
+		}
+		list = wrapped.Events
+		if wrapped.Event != nil {
+			list = append(list, *wrapped.Event)
+		}
+		if list == nil {
+			return nil, apiv1.Failure(apiv1.CodeBadRequest,
+				`send [{"type": "compute.host.down", "details": {"hostname": "h1", "status": "down"}}]`,
+				"the request contains no event")
+		}
+	} else if err := decode(in, &list); err != nil {
+		return nil, err
+	}
+	if len(list) > maxEventsPerRequest {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "send them in several requests",
+			"%d events are too many: the limit is %d per request", len(list), maxEventsPerRequest)
+	}
+	var out []hostEvent
+	for i, e := range list {
+		report, err := parseReport(e, now)
+		if err != nil {
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "event %d of %d: %v", i+1, len(list), err)
+		}
+		out = append(out, hostEvent{report, e.Details.Hostname, e.Details.Cause})
+	}
+	return out, nil
+}
+
+func parseReport(e apiv1.HostEvent, now time.Time) (r core.Report, err error) {
+	d := e.Details
+	fields := []struct{ key, text string }{
+		{"type", e.Type}, {"details.hostname", d.Hostname},
+		{"details.monitor", d.Monitor}, {"details.monitor_event_id", d.ID},
+	}
+	for _, f := range fields {
+		if len(f.text) > maxEventField || printable(f.text) != f.text {
+			return r, fmt.Errorf("%s: %.40q is too long, or contains unprintable characters", f.key, f.text)
+		}
+	}
+	switch {
+	case e.Type == "":
+		return r, errors.New("type is missing")
+	case d.Hostname == "":
+		return r, errors.New("details.hostname is missing")
+	case d.Status != "" && d.Status != "up" && d.Status != "down":
+		return r, fmt.Errorf("details.status: %.40q is neither down nor up", d.Status)
+	}
+	r = core.Report{Type: e.Type, Monitor: d.Monitor, ID: d.ID, Over: d.Status == "up"}
+	r.Time, err = eventTime(e.Time, now)
+	return r, err
+}
+
+// eventTime parses an event's time and returns it in UTC. Doctor's monitors send local time without a zone, and others
+// send UTC without one. For such a time, eventTime chooses the reading that is closer to now.
+func eventTime(text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return now.UTC(), nil
+	}
+	text = strings.Replace(text, " ", "T", 1)
+	if t, err := time.Parse(time.RFC3339, text); err == nil {
+		_, err = t.UTC().MarshalText() // In UTC, the year may be outside the range that JSON can encode.
+		return t.UTC(), err
+	}
+	const local = "2006-01-02T15:04:05"
+	utc, err := time.Parse(local, text)
+	if err != nil {
+		return utc, fmt.Errorf("time: %.40q is not in the format 2026-01-02T12:00:00Z", text)
+	}
+	here, err := time.ParseInLocation(local, text, now.Location())
+	if err == nil && now.Sub(here).Abs() < now.Sub(utc).Abs() {
+		return here.UTC(), nil
+	}
+	return utc, nil
+}
+
+// printable removes the characters that could manipulate a terminal.
+func printable(text string) string {
+	return strings.Map(func(c rune) rune {
+		if c == unicode.ReplacementChar || !unicode.IsPrint(c) {
+			return -1
+		}
+		return c
+	}, text)
+}
+
+// describe returns the event as text for operators. by is the user who sent it.
+func (e hostEvent) describe(by string) string {
+	text := e.Type
+	if e.Over {
+		text += " is over"
+	}
+	if e.Monitor != "" {
+		text += " from " + e.Monitor
+	}
+	text += " (" + by + ")"
+	if cause := []rune(printable(strings.Join(strings.Fields(e.cause), " "))); len(cause) > 0 {
+		text += ": " + string(cause[:min(len(cause), maxEventCause)])
+	}
+	return text
+}
+
+// resolveNode returns the name of the node with the given name, DNS name or address, or an empty string.
+func resolveNode(name string, st core.State) string {
+	if addr, err := netip.ParseAddr(name); err == nil {
+		for _, n := range st.Nodes {
+			if text := addr.Unmap().String(); text == n.Addr || text == n.Second {
+				return n.Name
+			}
+		}
+		return ""
+	}
+	short, _, _ := strings.Cut(name, ".")
+	if _, known := st.Nodes[short]; known {
+		return short
+	}
+	for other := range st.Nodes {
+		if strings.EqualFold(other, short) {
+			return other
+		}
+	}
+	return ""
+}

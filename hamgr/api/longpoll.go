@@ -1,0 +1,207 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+// This file implements long polling. With the parameter wait, a request is held until its result is final. With since
+// as well, it also returns when the result differs from the one that the client already has.
+
+const (
+	// waitLimit is the longest time that a request is held. A client that wants to wait longer repeats the request.
+	waitLimit = 30 * time.Second
+	// maxWaiting is the number of requests that a node holds at the same time.
+	maxWaiting = 256
+	// pollInterval is for changes that do not go through Raft, such as heartbeats and the progress of a sync. It is
+	// slightly longer than the status is cached.
+	pollInterval = moment + moment/4
+)
+
+// recentStatus returns the response to GET /v1/status from a short-lived cache, which all waiting requests share.
+func (s *Server) recentStatus() apiv1.Status {
+	return s.looks.get(s.Cluster.State().Index, func() apiv1.Status {
+		ctx, cancel := context.WithTimeout(context.Background(), lookTimeout+hosts.QuickTimeout)
+		defer cancel()
+		r := http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/v1/status"}, Header: http.Header{}}
+		out, _ := s.status(r.WithContext(ctx), nil)
+		return out.(apiv1.Status)
+	})
+}
+
+// waitQuery returns the duration in the parameter wait, up to waitLimit. It returns waitLimit if the parameter has no
+// value, and 0 if it is absent.
+func waitQuery(r *http.Request) (wait time.Duration, err error) {
+	q := r.URL.Query()
+	if text := q.Get("wait"); text != "" {
+		if wait, err = time.ParseDuration(text); err != nil {
+			return 0, apiv1.Failure(apiv1.CodeBadRequest, "", "wait=%.80s is not a duration such as 10s", text)
+		}
+	} else if q.Has("wait") {
+		wait = waitLimit
+	}
+	return min(wait, waitLimit), nil
+}
+
+// acquireWaitSlot reserves one of the maxWaiting slots, or fails immediately if none is free.
+func (s *Server) acquireWaitSlot() (release func(), err error) {
+	if s.waiting.Add(1) > maxWaiting {
+		s.waiting.Add(-1)
+		return nil, apiv1.Failure(apiv1.CodeUnreachable, "try again later, or without wait",
+			"%d requests are already waiting on %s", maxWaiting, s.Node)
+	}
+	return func() { s.waiting.Add(-1) }, nil
+}
+
+// pollUntil calls check until it reports done, fails, or the request's wait has expired. Without the parameter wait, it
+// calls check once. An expired wait is not an error.
+func (s *Server) pollUntil(r *http.Request, check func() (done bool, err error)) error {
+	wait, err := waitQuery(r)
+	if err != nil {
+		return err
+	}
+	if wait > 0 {
+		release, err := s.acquireWaitSlot()
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), wait)
+	defer cancel()
+	changed, stop := s.Cluster.Watch()
+	defer stop()
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for {
+		done, err := check()
+		if done || err != nil || ctx.Err() != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-tick.C:
+		}
+	}
+}
+
+// evaluator derives a response from the cluster's status, and reports whether that response is final. Each request has
+// its own evaluator, because the response can depend on earlier statuses.
+type evaluator func(apiv1.Status) (answer apiv1.Stamped, final bool, err error)
+
+// longPoll returns a handler that evaluates the status until the response is final, or differs from the one that the
+// parameter since identifies.
+func (s *Server) longPoll(newEvaluator func(*http.Request) (evaluator, error)) handler {
+	return func(r *http.Request, _ json.RawMessage) (any, error) {
+		evaluate, err := newEvaluator(r)
+		if err != nil {
+			return nil, err
+		}
+		since := r.URL.Query().Get("since")
+		var answer apiv1.Stamped
+		err = s.pollUntil(r, func() (final bool, err error) {
+			answer, final, err = evaluate(s.recentStatus())
+			return final || err == nil && since != "" && answer.Stamp() != since, err
+		})
+		return answer, err
+	}
+}
+
+// health evaluates the health of the cluster or of one guest. The response is final once it has settled.
+func (s *Server) health(r *http.Request) (evaluator, error) {
+	q := r.URL.Query()
+	domain := q.Get("domain")
+	if q.Has("domain") && domain == "" {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "omit domain to check the whole cluster",
+			"the guest's name is empty")
+	}
+	watch := apiv1.WatchHealth(domain, apiv1.SettledAfter)
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
+		h, err := watch(st)
+		return h, h.Settled, err
+	}, nil
+}
+
+// guest evaluates the status of one guest. The response is never final.
+func (s *Server) guest(r *http.Request) (evaluator, error) {
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
+		p, err := st.Guest(r.PathValue("domain"))
+		return apiv1.GuestOf(p), false, err
+	}, nil
+}
+
+// firstCopy follows an initial sync. The parameters generation and backup identify it, and come from the response to
+// the protect request.
+func (s *Server) firstCopy(r *http.Request) (evaluator, error) {
+	q := r.URL.Query()
+	generation, err := number(r, "generation", "use the values returned by the protect request")
+	if err != nil {
+		return nil, err
+	}
+	var watch func(apiv1.ProtectionStatus) apiv1.FirstCopy
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
+		p, err := st.Guest(r.PathValue("domain"))
+		if err != nil {
+			return nil, false, err
+		}
+		if watch == nil {
+			began := p.Protection
+			if generation > 0 {
+				began.Generation, began.Backup = generation, q.Get("backup")
+			}
+			watch = apiv1.WatchFirstCopy(began)
+		}
+		c := watch(p)
+		return c, c.State != apiv1.Copying, nil
+	}, nil
+}
+
+// drained follows a drain. The response is final when the host is empty or the drain is stuck.
+func (s *Server) drained(r *http.Request) (evaluator, error) {
+	node := r.PathValue("node")
+	watch := apiv1.WatchDrained(node, r.URL.Query().Has("until-restart"), func(st apiv1.Status) []string {
+		if !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
+			return nil // caching by an unchecked name would let a caller fill the memory
+		}
+		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
+	})
+	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
+		d, err := watch(st)
+		if err == nil && !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
+			err = unknownNode(node)
+		}
+		return d, d.Empty || d.Stuck, err
+	}, nil
+}
+
+// copiesTimeout limits all requests of one call to copiesOn.
+const copiesTimeout = 5 * time.Second
+
+// copiesOn lists the copies that a node still runs of guests that have moved away. A host must not shut down before
+// these are terminated: libvirt would shut such a copy down as if it were the guest, and might start it again at boot.
+// A host that is down has no copies.
+func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
+	down := func(n apiv1.NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }
+	if slices.ContainsFunc(st.Nodes, down) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
+	defer cancel()
+	for _, p := range st.Protections {
+		if p.Function { // A network function's program stays on the host as a backup.
+			continue
+		}
+		if apiv1.IsCopy(s.host(node).Domain(ctx, p.Domain, st.Index)) {
+			left = append(left, "a copy of "+p.Domain)
+		}
+	}
+	return left
+}
