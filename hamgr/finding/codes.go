@@ -1,0 +1,44 @@
+package finding
+
+// Code identifies the kind of a finding. Code and tests should match on it, because messages may be reworded.
+type Code string
+
+// The hypervisor and the CPU.
+const (
+	KVMMissing   Code = "kvm-missing"
+	QEMUMissing  Code = "qemu-missing"  // there is no working QEMU for the guest's architecture or <emulator>
+	QEMUVersion  Code = "qemu-version"  // this host's QEMU cannot load the state of the guest's QEMU
+	MachineType  Code = "machine-type"  // QEMU does not support the guest's machine type
+	CPUModel     Code = "cpu-model"     // this host's CPU cannot run the guest's CPU model
+	Pinning      Code = "pinning"       // the guest is pinned to CPUs or NUMA nodes that this host lacks
+	HostSetting  Code = "host-setting"  // a setting of libvirt or the kernel is unsuitable for protected guests
+	SetupDiffers Code = "setup-differs" // a hook, network filter or similar differs from that on the guest's host
+)
+
+// Memory and devices.
+const (
+	Memory        Code = "memory"
+	HugePages     Code = "huge-pages"
+	DeviceMissing Code = "device-missing" // a PCI or USB device is absent, or is another model
+	DeviceInUse   Code = "device-in-use"
+	TPM           Code = "tpm" // swtpm, or the secret that encrypts the TPM state, is missing
+)
+
+// Storage.
+const (
+	FileMissing   Code = "file-missing" // firmware, a read-only disk, or the storage pool that contains it
+	FileDiffers   Code = "file-differs"
+	SharedStorage Code = "shared-storage" // an image on shared storage is inaccessible, or is another file here
+	DiskSpace     Code = "disk-space"
+	DiskDir       Code = "disk-dir" // disk_dir is unsuitable for replicas
+)
+
+// The network, and other domains.
+const (
+	NetworkMissing    Code = "network-missing" // a bridge, network, port group or network filter is absent or inactive
+	BridgeUnreachable Code = "bridge-unreachable"
+	BridgeFilters     Code = "bridge-filters"
+	BridgeMTU         Code = "bridge-mtu"
+	UUIDInUse         Code = "uuid-in-use"
+	MACInUse          Code = "mac-in-use"
+)
