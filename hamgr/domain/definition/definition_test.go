@@ -7,7 +7,7 @@ import (
 
 // TestWordsOf: what libvirt adds to a definition is not its user's change. What the user changes is.
 func TestWordsOf(t *testing.T) {
-	running, err := wordsOf(runningWords)
+	running, err := digestXML(runningWords)
 	must(t, err)
 	for _, c := range []struct {
 		what, old, new string
@@ -19,7 +19,7 @@ func TestWordsOf(t *testing.T) {
 		{"a title", "<memory", "<title>mine</title><memory", false},
 		{"another watchdog", "action='reset'", "action='poweroff'", false},
 	} {
-		defined, err := wordsOf(strings.Replace(definedWordsOfIt, c.old, c.new, 1))
+		defined, err := digestXML(strings.Replace(definedWordsOfIt, c.old, c.new, 1))
 		if err != nil || (defined == running) != c.same {
 			t.Errorf("%s: the same: %v, %v", c.what, defined == running, err)
 		}

@@ -14,45 +14,71 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// InstallFirmwareFiles puts what the replica of a guest has beside its disks where libvirt looks for it. The guest is defined here: else its files could be
-// taken for what is left of one that is gone.
-func InstallFirmwareFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, from map[string]string) error {
+// These functions write a guest's UEFI variables and TPM state to the paths where libvirt expects them. The guest must
+// be off. It must also be defined already, or CleanUp could mistake the files for leftovers. The variables are given to
+// QEMU's user; libvirt itself gives the TPM state to swtpm's user.
+
+// InstallFirmware writes the UEFI variables and the TPM state that f contains.
+func InstallFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, f wire.Firmware) error {
+	if path := guestxml.TPMFile(guestxml.TPMDir, d); path != "" && f.TPM != nil {
+		if err := image.WriteTPMState(path, f.TPM); err != nil {
+			return fmt.Errorf("write the TPM state: %w", err)
+		}
+	}
+	path := guestxml.VariablesFile(d)
+	if path == "" || f.Variables == nil {
+		return nil
+	}
+	err := PreserveNVRAM(h, d)
+	if err == nil {
+		err = image.WriteStateFile(path, f.Variables)
+	}
+	if err != nil {
+		return fmt.Errorf("write the UEFI variables: %w", err)
+	}
+	return h.ChownToQEMU(ctx, d, []string{path})
+}
+
+// InstallFirmwareFiles writes the UEFI variables and the TPM state from their replicas. replicas has the paths of those
+// under the keys image.NVRAMTarget and image.TPMTarget.
+func InstallFirmwareFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, replicas map[string]string) error {
 	if err := PreserveNVRAM(h, d); err != nil {
 		return fmt.Errorf("set aside the existing firmware variables: %w", err)
 	}
-	if err := putVariables(d, from[image.NVRAMTarget]); err != nil {
+	if err := installNVRAM(d, replicas[image.NVRAMTarget]); err != nil {
 		return fmt.Errorf("install the firmware variables: %w", err)
 	}
-	if err := putTPM(guestxml.TPMFile(guestxml.TPMDir, d), from[image.TPMTarget]); err != nil {
+	if err := installTPM(guestxml.TPMFile(guestxml.TPMDir, d), replicas[image.TPMTarget]); err != nil {
 		return fmt.Errorf("install the TPM state: %w", err)
 	}
-	if file := guestxml.VariablesFile(d); file != "" {
-		return h.ChownToQEMU(ctx, d, []string{file}) // libvirt itself gives the TPM's state to swtpm's user
+	if path := guestxml.VariablesFile(d); path != "" {
+		return h.ChownToQEMU(ctx, d, []string{path})
 	}
 	return nil
 }
 
-// putVariables replaces those that are here of former times.
-func putVariables(d *libvirtxml.Domain, from string) error {
-	file := guestxml.VariablesFile(d)
-	if file == "" {
+// installNVRAM copies the replica, which is always raw, and converts it if the guest expects qcow2.
+func installNVRAM(d *libvirtxml.Domain, replica string) error {
+	path := guestxml.VariablesFile(d)
+	if path == "" {
 		return nil
 	}
-	data, err := os.ReadFile(from)
+	data, err := os.ReadFile(replica)
 	if err == nil && d.OS.NVRam.Format == "qcow2" {
 		data, err = storage.Qcow2(data)
 	}
 	if err != nil {
 		return err
 	}
-	return image.WriteStateFile(file, data)
+	return image.WriteStateFile(path, data)
 }
 
-func putTPM(file, from string) error {
-	if file == "" {
+// installTPM extracts the TPM state from its replica, which is a disk of a fixed size, and writes it to path.
+func installTPM(path, replica string) error {
+	if path == "" {
 		return nil
 	}
-	f, err := os.Open(from)
+	f, err := os.Open(replica)
 	if err != nil {
 		return err
 	}
@@ -61,26 +87,5 @@ func putTPM(file, from string) error {
 	if err != nil {
 		return err
 	}
-	return image.WriteTPMState(file, data)
-}
-
-// InstallFirmware puts these files where libvirt looks for them. The guest is defined here, and is off.
-func InstallFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, f wire.Firmware) error {
-	if file := guestxml.TPMFile(guestxml.TPMDir, d); file != "" && f.TPM != nil {
-		if err := image.WriteTPMState(file, f.TPM); err != nil {
-			return fmt.Errorf("write the TPM state: %w", err)
-		}
-	}
-	file := guestxml.VariablesFile(d)
-	if file == "" || f.Variables == nil {
-		return nil
-	}
-	err := PreserveNVRAM(h, d)
-	if err == nil {
-		err = image.WriteStateFile(file, f.Variables)
-	}
-	if err != nil {
-		return fmt.Errorf("write the UEFI variables: %w", err)
-	}
-	return h.ChownToQEMU(ctx, d, []string{file})
+	return image.WriteTPMState(path, data)
 }

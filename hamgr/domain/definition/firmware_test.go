@@ -49,8 +49,8 @@ func TestPutBeside(t *testing.T) {
 		writes, err := wire.FileWrites(0, 2, []byte("a secret"))
 		must(t, err)
 		write(in("tpm.raw"), writes[0].Data)
-		must(t, putVariables(d, in("nvram.raw")))
-		must(t, putTPM(state, in("tpm.raw")))
+		must(t, installNVRAM(d, in("nvram.raw")))
+		must(t, installTPM(state, in("tpm.raw")))
 		has(variables, "boots from the disk")
 		has(variables, c.format)
 		has(state, "a secret")
@@ -62,7 +62,7 @@ func TestPutBeside(t *testing.T) {
 			t.Errorf("the TPM's state is in %s", state)
 		}
 		write(in("tpm.raw"), writes[0].Data[:20])
-		if err := putTPM(state, in("tpm.raw")); err == nil {
+		if err := installTPM(state, in("tpm.raw")); err == nil {
 			t.Error("half a state was taken for one")
 		}
 		has(state, "a secret")
@@ -73,12 +73,12 @@ func TestPutBeside(t *testing.T) {
 func TestKeepVariables(t *testing.T) {
 	const uuid = "6f1e0a4c-98f6-40c2-bc7a-8ceeb54e746e"
 	for _, c := range []struct {
-		note definitionNote
+		note record
 		kept bool
 	}{
-		{definitionNote{}, true},
-		{definitionNote{Says: "all that the guest is"}, false},
-		{definitionNote{NVRAM: "it"}, false},
+		{record{}, true},
+		{record{Digest: "all that the guest is"}, false},
+		{record{NVRAM: "it"}, false},
 	} {
 		dir := t.TempDir()
 		h, file := &virt.Host{Images: virt.Images{Own: filepath.Join(dir, "own")}, Log: slog.Default()}, filepath.Join(dir, "g1_VARS.fd")
@@ -86,7 +86,7 @@ func TestKeepVariables(t *testing.T) {
 		if c.note.NVRAM != "" {
 			c.note.NVRAM = file
 		}
-		must(t, writeNote(h, uuid, c.note))
+		must(t, saveRecord(h, uuid, c.note))
 		if err := PreserveNVRAM(h, d); err != nil {
 			t.Errorf("there are none: %v", err)
 		}

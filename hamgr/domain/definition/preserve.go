@@ -3,7 +3,6 @@ package definition
 import (
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 
@@ -11,101 +10,76 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// MakePersistent has a definition outlive the guest. The user's own one stays, unless it would start the guest
-// from a disk of former times. So would memory that libvirt has saved here before.
-func MakePersistent(h *virt.Host, c *libvirt.Connect, d *libvirt.Domain) error {
-	if saved, err := d.HasManagedSaveImage(0); err != nil {
-		return err
-	} else if saved {
-		if err := PreserveSavedMemory(h, d); err != nil {
-			return err
-		}
-		if err := d.ManagedSaveRemove(0); err != nil {
-			return err
-		}
-	}
-	text, err := virt.DomainXML(d, libvirt.DOMAIN_XML_SECURE|libvirt.DOMAIN_XML_MIGRATABLE)
-	if err != nil {
-		return err
-	}
-	if defined, err := d.IsPersistent(); err != nil {
-		return err
-	} else if defined {
-		there, err := virt.ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
-		if err != nil {
-			return err
-		}
-		now, err := guestxml.Parse(text)
-		if err != nil || maps.Equal(image.FilesByTarget(there), image.FilesByTarget(now)) {
-			return err
-		}
-	}
-	if text, err = virt.UserXML(text); err != nil {
-		return err
-	}
-	return virt.DefineXML(c, text)
-}
+// A host may have an older copy of a guest, with saved memory and UEFI variables of its own. Those are replaced when
+// the guest takes over here. They may be the user's only copy, so hamgr first keeps them under a name with a timestamp.
+// That is unnecessary if the definition has a record: the files are then from an earlier run of the protected guest
+// itself.
 
-// An older copy of a guest may be defined here, with memory that libvirt has saved and the variables of its firmware. When the guest runs here, its own
-// take their place. Unless they are what the guest itself has left here, they are kept beside, under a name with their time.
+// managedSaveDir is where libvirt stores the memory of domains for virsh managedsave.
+const managedSaveDir = "/var/lib/libvirt/qemu/save"
 
-// savedDir is where libvirt saves the memory of its domains (virsh managedsave).
-const savedDir = "/var/lib/libvirt/qemu/save"
-
-// PreserveSavedMemory is called before saved memory is removed. virsh restore takes what it keeps.
+// PreserveSavedMemory keeps a domain's saved memory before libvirt removes it. virsh restore accepts the kept file.
 func PreserveSavedMemory(h *virt.Host, d *libvirt.Domain) error {
-	saved, err := d.HasManagedSaveImage(0)
-	if err != nil || !saved {
+	if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
 		return err
 	}
-	name, err := d.GetName()
-	if err != nil {
+	name, nameErr := d.GetName()
+	uuid, uuidErr := d.GetUUIDString()
+	if err := errors.Join(nameErr, uuidErr); err != nil {
 		return err
 	}
-	uuid, err := d.GetUUIDString()
-	if err != nil {
-		return err
-	}
-	return keepAside(h, uuid, filepath.Join(savedDir, name+".save"), os.Link)
+	return preserveFile(h, uuid, filepath.Join(managedSaveDir, name+".save"), os.Link)
 }
 
-// PreserveNVRAM is called before those of a replica are written to the same file.
+// discardSavedMemory makes sure that the domain's next start does not resume from saved memory.
+func discardSavedMemory(h *virt.Host, d *libvirt.Domain) error {
+	if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
+		return err
+	}
+	if err := PreserveSavedMemory(h, d); err != nil {
+		return err
+	}
+	return d.ManagedSaveRemove(0)
+}
+
+// PreserveNVRAM keeps a copy of a domain's UEFI variables before a replica overwrites them.
 func PreserveNVRAM(h *virt.Host, d *libvirtxml.Domain) error {
-	file := guestxml.VariablesFile(d)
-	if file == "" || file == loadRecord(h, d.UUID).NVRAM {
+	path := guestxml.VariablesFile(d)
+	if path == "" || path == loadRecord(h, d.UUID).NVRAM { // That file was created for an earlier standby.
 		return nil
 	}
-	return keepAside(h, d.UUID, file, func(file, kept string) error {
-		data, err := os.ReadFile(file)
+	return preserveFile(h, d.UUID, path, func(from, to string) error {
+		data, err := os.ReadFile(from)
 		if err != nil {
 			return err
 		}
-		return durable.Replace(kept, data)
+		return durable.Replace(to, data)
 	})
 }
 
-func keepAside(h *virt.Host, uuid, file string, as func(file, kept string) error) error {
-	if noted, _ := IsRecorded(h, uuid); noted {
+// preserveFile calls duplicate to keep a guest's file under a name that ends with its modification time.
+func preserveFile(h *virt.Host, uuid, path string, duplicate func(from, to string) error) error {
+	if recorded, _ := IsRecorded(h, uuid); recorded {
 		return nil
 	}
-	info, err := os.Stat(file)
+	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
-	kept := file + info.ModTime().Format(".20060102-150405")
+	kept := path + info.ModTime().Format(".20060102-150405")
 	if _, err := os.Lstat(kept); !errors.Is(err, fs.ErrNotExist) {
-		return err // it was kept before
+		return err // If err is nil, this version of the file has been kept already.
 	}
-	if err := as(file, kept); err != nil {
+	if err := duplicate(path, kept); err != nil {
 		return err
 	}
-	h.Log.Warn("renamed a file of an older copy of the guest, to keep it", "file", file, "kept", kept)
+	h.Log.Warn("renamed a file of an older copy of the guest, to keep it", "file", path, "kept", kept)
 	return nil
 }

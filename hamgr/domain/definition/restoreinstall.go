@@ -52,7 +52,8 @@ func (p *RestorePlan) Lock() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+	if errors.Is(err, unix.EWOULDBLOCK) {
 		return nil, errors.Join(fmt.Errorf("another restore of %s is in progress", p.from.Name), f.Close())
 	}
 	return f, nil
@@ -82,7 +83,8 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 		}
 	}()
 	if p.from.Firmware.Variables != nil && p.tree.FindElement("os/nvram") != nil {
-		if files[image.NVRAMTarget], err = p.writeVariables(); err != nil {
+		files[image.NVRAMTarget], err = p.writeVariables()
+		if err != nil {
 			return r, fmt.Errorf("write the UEFI variables: %w", err)
 		}
 	}
@@ -228,7 +230,9 @@ func (p *RestorePlan) rollBack(r Replaced, variables string) error {
 
 // define replaces the definition. After an error it asks libvirt whether the old definition is still in effect.
 func (p *RestorePlan) define(ctx context.Context, text string) error {
-	err := p.host.WithConnection(ctx, "define "+p.from.Name, func(c *libvirt.Connect) error { return virt.DefineXML(c, text) })
+	err := p.host.WithConnection(ctx, "define "+p.from.Name, func(c *libvirt.Connect) error {
+		return virt.DefineXML(c, text)
+	})
 	if err == nil {
 		return nil
 	}

@@ -19,41 +19,6 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
-// for Variables replaces the path of the UEFI variables. The cache and discard settings of the disks are preserved.
-func WithImages(xml string, files map[string]string) (string, error) {
-	text, err := virt.UserXML(xml)
-	if err != nil {
-		return "", err
-	}
-	t, err := guestxml.ReadTree(text)
-	if err != nil {
-		return "", err
-	}
-	t.RemoveAttr("id")
-	for _, e := range t.Devices("disk") {
-		file := files[e.SelectElement("target").NotNil().SelectAttrValue("dev", "")]
-		if file == "" {
-			continue
-		}
-		before := e.SelectElement("driver").NotNil().Copy()
-		image.SetSource(e, image.Image{Path: file, Format: "qcow2"}, image.Image{})
-		for _, setting := range []string{"cache", "discard"} {
-			if value := before.SelectAttrValue(setting, ""); value != "" {
-				e.SelectElement("driver").CreateAttr(setting, value)
-			} else {
-				e.SelectElement("driver").RemoveAttr(setting)
-			}
-		}
-	}
-	if nvram := t.FindElement("os/nvram"); nvram != nil && files[image.NVRAMTarget] != "" {
-		nvram.RemoveAttr("type")
-		nvram.Child = nil
-		nvram.SetText(files[image.NVRAMTarget])
-	}
-	return t.String(), nil
-}
-
 // nvramDir is libvirt's directory for UEFI variables.
 const nvramDir = "/var/lib/libvirt/qemu/nvram"
 
@@ -88,15 +53,18 @@ type RestorePlan struct {
 func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePlan, error) {
 	p := &RestorePlan{from: from, host: h, nvramDir: nvramDir, tpmDir: guestxml.TPMDir}
 	var err error
-	if p.tree, err = readRestored(from); err != nil {
+	p.tree, err = readRestored(from)
+	if err != nil {
 		return nil, fmt.Errorf("the definition in the backup is invalid: %w", err)
 	}
-	if p.current, err = replaceable(ctx, h, from.Name, from.UUID); err != nil {
+	p.current, err = replaceable(ctx, h, from.Name, from.UUID)
+	if err != nil {
 		return nil, err
 	}
 	var granted []guestxml.Access
 	currentVariables := ""
-	if p.Replaces = p.current != ""; p.Replaces {
+	p.Replaces = p.current != ""
+	if p.Replaces {
 		current, err := guestxml.ReadTree(p.current)
 		if err != nil {
 			return nil, err
@@ -112,11 +80,7 @@ func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePl
 		p.nvramDir = filepath.Dir(currentVariables)
 	}
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
-	if nvram := p.tree.FindElement("os/nvram"); nvram != nil {
-		nvram.RemoveAttr("type")
-		nvram.Child = nil
-		nvram.SetText(currentVariables)
-	}
+	setNVRAMPath(p.tree, currentVariables)
 	p.detachAbsent()
 	return p, p.review(granted)
 }
@@ -147,7 +111,7 @@ func readRestored(from FromBackup) (guestxml.Tree, error) {
 	for _, target := range from.Targets {
 		count := 0
 		for _, disk := range t.Devices("disk") {
-			if disk.SelectElement("target").NotNil().SelectAttrValue("dev", "") == target {
+			if virt.TargetDev(disk) == target {
 				count++
 			}
 		}
@@ -167,7 +131,7 @@ func replaceable(ctx context.Context, h *virt.Host, name, uuid string) (string, 
 			if err := checkReplaceable(d, name, uuid); err != nil {
 				return err
 			}
-			text, err = virt.DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
+			text, err = virt.DomainXML(d, virt.PersistentXML)
 			return err
 		})
 		if !errors.Is(err, virt.ErrNoDomain) {
@@ -209,7 +173,7 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string) error {
 // start the guest with them. It warns about other missing files.
 func (p *RestorePlan) detachAbsent() {
 	for _, disk := range p.tree.Devices("disk") {
-		target := disk.SelectElement("target").NotNil().SelectAttrValue("dev", "")
+		target := virt.TargetDev(disk)
 		path := disk.SelectElement("source").NotNil().SelectAttrValue("file", "")
 		if slices.Contains(p.from.Targets, target) || !isAbsent(path) {
 			continue
@@ -284,10 +248,11 @@ func isPublic(path string) bool {
 	return err == nil && closed == "" && st.Mode().IsRegular() && st.Mode()&0o004 != 0
 }
 
-// ClosedDir is the outermost directory on the way to a path that not everybody can pass through; empty: there
-// is none.
+// ClosedDir returns the outermost directory on the way to path that not every user may traverse, or "" if there is
+// none.
 func ClosedDir(path string) (closed string, err error) {
-	if path, err = filepath.EvalSymlinks(path); err != nil {
+	path, err = filepath.EvalSymlinks(path)
+	if err != nil {
 		return "", err
 	}
 	for ; ; path = filepath.Dir(path) {

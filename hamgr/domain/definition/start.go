@@ -3,6 +3,7 @@ package definition
 import (
 	"context"
 	"fmt"
+	"maps"
 
 	"libvirt.org/go/libvirt"
 
@@ -12,8 +13,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Start defines and starts a domain that is not active here. What hamgr changed in the XML
-// of a standby is changed back. Errors: ErrBusy; libvirt's own.
+// Start defines a guest from XML and boots it. Errors: virt.ErrBusy.
 func Start(ctx context.Context, h *virt.Host, xml string) error {
 	def, err := guestxml.Parse(xml)
 	if err != nil {
@@ -25,43 +25,85 @@ func Start(ctx context.Context, h *virt.Host, xml string) error {
 	if err := h.Define(ctx, xml); err != nil {
 		return err
 	}
-	if err := ejectMissing(ctx, h, def.Name); err != nil {
+	if err := ejectMissingMedia(ctx, h, def.Name); err != nil {
 		return err
 	}
 	return ColdBoot(ctx, h, def.Name)
 }
 
-// ColdBoot boots a defined domain instead of resuming a managed save image, which would be outdated.
+// ColdBoot boots a defined domain. It does not resume from saved memory (virsh managedsave), which would be outdated.
 func ColdBoot(ctx context.Context, h *virt.Host, name string) error {
-	return h.StartDomain(ctx, name, libvirt.DOMAIN_START_FORCE_BOOT, func(d *libvirt.Domain) error { return PreserveSavedMemory(h, d) })
+	return h.StartDomain(ctx, name, libvirt.DOMAIN_START_FORCE_BOOT, func(d *libvirt.Domain) error {
+		return PreserveSavedMemory(h, d)
+	})
 }
 
-// StartDefined starts a domain that ran here last from the definition that libvirt has here, if that names the disks in
-// dir; "": any. If its memory was saved when the host was shut down, it goes on with that: Settle removes any older one.
-// Errors: ErrNoDomain; ErrBusy; libvirt's own.
-func StartDefined(ctx context.Context, h *virt.Host, name, dir string) error {
-	here, err := h.Inspect(ctx, name)
+// StartDefined starts a guest that last ran on this host, from its existing definition. If newestDir is not empty, the
+// definition must use a disk in that directory. If libvirt saved the guest's memory when the host shut down, the guest
+// resumes from it; MakePersistent has removed any older saved memory. Errors: virt.ErrNoDomain, virt.ErrBusy.
+func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) error {
+	info, err := h.Inspect(ctx, name)
 	if err != nil {
 		return err
 	}
-	if dir != "" && !image.HasDiskIn(here.Domain, dir) {
-		return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: correct the paths with virsh edit %s, then start it", name, dir, shell.Arg(name))
+	if newestDir != "" && !image.HasDiskIn(info.Domain, newestDir) {
+		return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+
+			"correct the paths with virsh edit %s, then start it", name, newestDir, shell.Arg(name))
 	}
-	if err := h.CheckNameFree(ctx, here.Domain); err != nil {
+	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
 	}
-	if err := ejectMissing(ctx, h, name); err != nil {
+	if err := ejectMissingMedia(ctx, h, name); err != nil {
 		return err
 	}
 	return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil)
 }
 
-// ejectMissing is withoutMissing for a guest that is about to be started from its definition here.
-func ejectMissing(ctx context.Context, h *virt.Host, name string) error {
+// ejectMissingMedia applies image.EjectMissing to a guest's persistent definition.
+func ejectMissingMedia(ctx context.Context, h *virt.Host, name string) error {
 	text, t, err := h.ReadDefinition(ctx, name)
-	if err != nil || !image.EjectMissing(t) {
+	if err != nil {
 		return err
 	}
-	h.Log.Warn("the image in the guest's CD drive is missing on this host; starting the guest without it", "domain", name)
+	ejected := image.EjectMissing(t)
+	if !ejected {
+		return nil
+	}
+	h.Log.Warn("the image in the guest's CD drive is missing on this host; starting the guest without it",
+		"domain", name)
 	return h.Redefine(ctx, name, text, t.String())
+}
+
+// MakePersistent defines a guest that has just taken over on this host, so that it can be started again. An existing
+// definition is kept if it uses the same disks. Saved memory from an earlier run is removed, because it does not match
+// the disks any more.
+func MakePersistent(h *virt.Host, c *libvirt.Connect, d *libvirt.Domain) error {
+	if err := discardSavedMemory(h, d); err != nil {
+		return err
+	}
+	xml, err := virt.DomainXML(d, virt.MigratableXML)
+	if err != nil {
+		return err
+	}
+	if current, err := definesSameDisks(d, xml); err != nil || current {
+		return err
+	}
+	xml, err = virt.UserXML(xml)
+	if err != nil {
+		return err
+	}
+	return virt.DefineXML(c, xml)
+}
+
+// definesSameDisks reports whether a domain has a persistent definition with the same writable files as runningXML.
+func definesSameDisks(d *libvirt.Domain, runningXML string) (bool, error) {
+	if persistent, err := d.IsPersistent(); err != nil || !persistent {
+		return false, err
+	}
+	defined, err := virt.ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
+	if err != nil {
+		return false, err
+	}
+	running, err := guestxml.Parse(runningXML)
+	return err == nil && maps.Equal(image.FilesByTarget(defined), image.FilesByTarget(running)), err
 }

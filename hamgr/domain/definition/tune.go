@@ -14,100 +14,106 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// hamgr tune replaces elements of a guest's definition. It notes what was there and what is there now in the metadata, which go with the guest to other
-// hosts, and takes back only what still says what it has written.
-
-// Tuning is what is done with a definition.
+// TuneMode selects what Tune does.
 type TuneMode int
 
-// The kinds of Tuning.
+// The values of TuneMode.
 const (
-	TunePreview TuneMode = iota // it is only said what would be changed
-	TuneApply                   //
-	TuneUndo                    // what was changed is taken back
+	TunePreview TuneMode = iota // only report what would be changed
+	TuneApply                   // make the changes
+	TuneUndo                    // revert earlier changes, except in elements that have been edited since
 )
 
 // Trial starts QEMU with a definition and stops it again. It is implemented by standby.TryTuned.
 type Trial func(ctx context.Context, h *virt.Host, xml string) error
 
-// Tune changes a guest's definition so that its pauses are shorter from its next start on. Percent is the share of its present ones that this saves.
-// Errors: ErrNoDomain; libvirt's own.
-func Tune(ctx context.Context, h *virt.Host, name string, how TuneMode, try Trial) (t apiv1.Tuning, percent int, err error) {
-	var text string
-	var runs *libvirtxml.Domain
+// Tune implements hamgr tune. It changes a guest's definition so that its checkpoint pauses are shorter after its next
+// start. The old and new elements are kept in the guest's metadata, so the changes can be undone on any host. percent
+// estimates by how much tuning shortens the guest's current pauses. Errors: virt.ErrNoDomain.
+func Tune(ctx context.Context, h *virt.Host, name string, mode TuneMode,
+	try Trial,
+) (result apiv1.Tuning, percent int, err error) {
+	result.Domain = name
+	var original, updated string
+	var current *libvirtxml.Domain // the running guest, or its definition if it is off
 	err = h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
-		if defined, err := d.IsPersistent(); err != nil {
-			return err
-		} else if !defined {
-			return errors.New("it is a transient domain; make it persistent with virsh define")
+		persistent, err := d.IsPersistent()
+		if err == nil && !persistent {
+			err = errors.New("it is a transient domain; make it persistent with virsh define")
 		}
-		if text, err = virt.DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE); err != nil {
-			return err
+		if err == nil {
+			original, err = virt.DomainXML(d, virt.PersistentXML)
 		}
-		if t.Running, err = d.IsActive(); err != nil {
-			return err
+		if err == nil {
+			result.Running, err = d.IsActive()
 		}
-		runs, err = virt.ParseDomain(d, 0) // or would, if it is off
+		if err == nil {
+			current, err = virt.ParseDomain(d, 0)
+		}
 		return err
 	})
-	t.Domain = name
 	if err != nil {
-		return t, 0, err
+		return result, 0, err
 	}
-	better := ""
-	switch how {
-	case TuneUndo:
-		better, t.Changes, t.Left, err = guestxml.UntunedXML(text)
-	case TuneApply:
-		better, err = tuned(ctx, h, text, &t, try)
-	default:
-		better, t.Changes, err = guestxml.TunedXML(text, func(string) bool { return true })
+	if mode == TuneUndo {
+		updated, result.Changes, result.Left, err = guestxml.UntunedXML(original)
+	} else {
+		updated, result.Changes, err = guestxml.TunedXML(original, func(string) bool { return true })
 	}
-	if err == nil && how != TunePreview && better != text {
-		err = h.Redefine(ctx, name, text, better)
-		t.Done = err == nil && len(t.Changes) > 0
+	if err == nil && mode == TuneApply && len(result.Changes) > 0 {
+		updated, err = dropUnsupported(ctx, h, original, &result, try)
+	}
+	if err == nil && mode != TunePreview && updated != original {
+		err = h.Redefine(ctx, name, original, updated)
+		result.Done = err == nil && len(result.Changes) > 0
 	}
 	if err != nil {
-		return t, 0, err
+		return result, 0, err
 	}
-	more, percent := guestxml.Better(runs)
-	t.Waits = more > len(t.LeftOut) && len(t.Changes) == 0
-	if !guestxml.IsWindows(runs) {
-		t.Advice = guestxml.MoreInFlight
+	pending, percent := guestxml.Better(current)
+	result.Waits = pending > len(result.LeftOut) && len(result.Changes) == 0
+	if !guestxml.IsWindows(current) {
+		result.Advice = guestxml.MoreInFlight
 	}
-	return t, percent, nil
+	return result, percent, nil
 }
 
-// tuned is a definition with the changes that this host's QEMU takes: versions of QEMU differ in the properties of their devices, and a guest with one that is
-// not there does not start. The result has been tried. A trial takes seconds, so the search begins at the end, where the arguments for QEMU are.
-func tuned(ctx context.Context, h *virt.Host, text string, t *apiv1.Tuning, try Trial) (better string, err error) {
-	if better, t.Changes, err = guestxml.TunedXML(text, func(string) bool { return true }); err != nil || len(t.Changes) == 0 {
-		return better, err
-	}
+// dropUnsupported returns the definition with those of result.Changes that this host's QEMU accepts, and moves the
+// others to result.LeftOut. Device properties differ between versions of QEMU, and an unknown one prevents the start.
+//
+// It tries ever shorter prefixes of the changes until QEMU starts, drops the change that follows that prefix, and
+// repeats. A trial takes seconds, and the changes most likely to fail, which are QEMU arguments, come last.
+func dropUnsupported(ctx context.Context, h *virt.Host, original string, result *apiv1.Tuning,
+	try Trial,
+) (updated string, err error) {
 	var wanted []string
-	for _, c := range t.Changes {
+	for _, c := range result.Changes {
 		wanted = append(wanted, c.What)
 	}
 	wanted = slices.Compact(wanted)
-	for n, refusal := len(wanted), error(nil); ; { // refusal is QEMU's answer to one change more than n
-		if better, t.Changes, err = guestxml.TunedXML(text, func(what string) bool { return slices.Contains(wanted[:n], what) }); err != nil {
+	var refusal error // QEMU's error for the first n+1 changes
+	for n := len(wanted); ; {
+		inPrefix := func(what string) bool { return slices.Contains(wanted[:n], what) }
+		updated, result.Changes, err = guestxml.TunedXML(original, inPrefix)
+		if err != nil {
 			return "", err
 		}
-		switch err := try(ctx, h, better); {
-		case err != nil && ctx.Err() != nil: // that says nothing about a change
+		err = try(ctx, h, updated)
+		switch {
+		case err != nil && ctx.Err() != nil: // A timeout says nothing about the changes.
 			return "", fmt.Errorf("the changes could not be tested; try again when the host is less busy: %w", err)
 		case err != nil && n == 0:
-			return "", fmt.Errorf("the changes cannot be tested, because QEMU does not start with the current definition either: %w", err)
+			return "", fmt.Errorf("the changes cannot be tested, "+
+				"because QEMU does not start with the current definition either: %w", err)
 		case err != nil:
 			n, refusal = n-1, err
 			continue
-		}
-		if n < len(wanted) {
-			t.LeftOut = append(t.LeftOut, apiv1.LeftOut{What: wanted[n], Why: refusal.Error()})
+		case n < len(wanted):
+			result.LeftOut = append(result.LeftOut, apiv1.LeftOut{What: wanted[n], Why: refusal.Error()})
 			wanted = slices.Delete(wanted, n, n+1)
 		}
 		if n == len(wanted) {
-			return better, nil
+			return updated, nil
 		}
 		n = len(wanted)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -16,32 +17,41 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A replica has no zeroes. How much else is in a thin volume, or in a file that was given all of its size, its kind alone could tell, each in another
-// way. So some of its blocks are read.
+// Replicas are sparse, so a replica needs space only for the blocks of a disk that are not zero. QEMU knows that amount
+// for a sparse file, but not for a block device or a preallocated file. Each kind of thin volume reports it in another
+// way, so hamgr estimates it by reading a sample of blocks instead.
 
 const (
-	samples = 512
-	// sampleLimit has a slow disk answer with fewer, but not with less than samplesLeast.
-	sampleLimit  = 500 * time.Millisecond
-	samplesLeast = 32
-	// golden spreads them evenly, and in step with nothing that a file system does: 1/φ.
-	golden = 0.6180339887498949
+	// Up to maxSamples blocks are read. On a slow disk, sampling stops after sampleTime, but not before minSamples.
+	maxSamples = 512
+	minSamples = 32
+	sampleTime = 500 * time.Millisecond
+	// slowSyncBytes is the amount of unallocated space in a volume from which users are warned. Reading it takes five
+	// minutes at the default rate limit.
+	slowSyncBytes = 128 << 30
 )
 
-// longRead is how much of a volume may be empty before people are told what takes so long: five minutes at the usual limit.
-const longRead = 128 << 30
-
-// SparseVolumeWarnings has the volumes of which little is in use. QEMU reads all of them for the first copy.
-func SparseVolumeWarnings(disks []Disk) (warnings []string) {
-	for _, d := range disks {
-		if strings.HasPrefix(d.Image.Path, "/dev/") && d.Backing == nil && d.Size-d.Allocated >= longRead {
-			warnings = append(warnings, fmt.Sprintf("its replica needs space only for allocated data (about %d of %d GiB of %s), but the initial sync reads the whole volume, which is slow", d.Allocated>>30, d.Size>>30, d.Target))
+// allocated returns the space that a replica of the whole backing chain may need. Data that an upper image hides is
+// counted too, because QEMU does not report it. estimate is called for the images whose usage QEMU does not know.
+func (i imageInfo) allocated(estimate func(path string) (uint64, error)) (total uint64) {
+	for layer := &i; layer != nil; layer = layer.Backing {
+		preallocated := filepath.IsAbs(layer.File) && layer.Actual >= layer.Size
+		if !isDevice(layer.File) && !preallocated {
+			total += layer.Actual
+			continue
 		}
+		used, err := estimate(layer.File)
+		if err != nil {
+			return i.Size
+		}
+		total += used
 	}
-	return warnings
+	return min(total, i.Size)
 }
 
-// estimateAllocated estimates how much of a volume or a file is not zero, in bytes. It may be wrong by a few hundredths of the whole.
+func isDevice(path string) bool { return strings.HasPrefix(path, "/dev/") }
+
+// estimateAllocated estimates how many bytes of a file or device are not zero, to within a few percent of its size.
 func estimateAllocated(ctx context.Context, path string) (uint64, error) {
 	return virt.Bounded(ctx, "read "+path, func() (uint64, error) {
 		f, err := os.Open(path)
@@ -49,32 +59,49 @@ func estimateAllocated(ctx context.Context, path string) (uint64, error) {
 			return 0, err
 		}
 		defer f.Close()
-		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // nothing but what is asked for
+		_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) // Disable readahead.
 		size, err := f.Seek(0, io.SeekEnd)
 		if err != nil {
 			return 0, err
 		}
-		return sample(f, uint64(size), time.Now().Add(sampleLimit))
+		return sampleNonZero(f, uint64(size), time.Now().Add(sampleTime))
 	})
 }
 
-func sample(f io.ReaderAt, size uint64, until time.Time) (uint64, error) {
+// sampleNonZero extrapolates the number of non-zero bytes from a sample. The sampled positions are multiples of the
+// golden ratio, which spreads them evenly without following any regular pattern of a file system.
+func sampleNonZero(f io.ReaderAt, size uint64, deadline time.Time) (uint64, error) {
 	blocks := (size + wire.SumBlock - 1) / wire.SumBlock
-	n := min(blocks, samples)
-	var read, used uint64
-	for b := make([]byte, wire.SumBlock); read < n && (read < samplesLeast || time.Now().Before(until)); read++ {
-		block := read
-		if n < blocks {
-			_, at := math.Modf(float64(read) * golden)
-			block = uint64(at * float64(blocks))
+	samples := min(blocks, maxSamples)
+	buf := make([]byte, wire.SumBlock)
+	var sampled, nonZero uint64
+	for ; sampled < samples && (sampled < minSamples || time.Now().Before(deadline)); sampled++ {
+		block := sampled
+		if samples < blocks {
+			_, fraction := math.Modf(float64(sampled) * (math.Phi - 1))
+			block = uint64(fraction * float64(blocks))
 		}
-		got, err := f.ReadAt(b, int64(block*wire.SumBlock))
+		n, err := f.ReadAt(buf, int64(block*wire.SumBlock))
 		if err != nil && !errors.Is(err, io.EOF) {
 			return 0, err
 		}
-		if !wire.IsZero(b[:got]) {
-			used++
+		if !wire.IsZero(buf[:n]) {
+			nonZero++
 		}
 	}
-	return uint64(float64(size) * float64(used) / float64(max(read, 1))), nil
+	return uint64(float64(size) * float64(nonZero) / float64(max(sampled, 1))), nil
+}
+
+// SparseVolumeWarnings returns a warning for each large block device that is mostly empty. QEMU reads such a device
+// completely during the initial sync.
+func SparseVolumeWarnings(disks []Disk) (warnings []string) {
+	for _, d := range disks {
+		if isDevice(d.Image.Path) && d.Backing == nil && d.Size-d.Allocated >= slowSyncBytes {
+			warnings = append(warnings, fmt.Sprintf(
+				"its replica needs space only for allocated data (about %d of %d GiB of %s), "+
+					"but the initial sync reads the whole volume, which is slow",
+				d.Allocated>>30, d.Size>>30, d.Target))
+		}
+	}
+	return warnings
 }

@@ -41,18 +41,17 @@ func runBlockJob(ctx context.Context, h *virt.Host, name string, job blockJob) e
 		}
 		return job.start(d)
 	})
-	for err == nil {
-		pivoted := false
-		err = h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) (err error) {
+	if err != nil {
+		return err
+	}
+	return wait.Poll(ctx, blockJobPoll, func() (bool, error) {
+		var pivoted bool
+		err := h.WithDomain(ctx, name, job.operation, func(d *libvirt.Domain) (err error) {
 			pivoted, err = job.pivot(d)
 			return err
 		})
-		if err != nil || pivoted {
-			break
-		}
-		err = wait.For(ctx, blockJobPoll)
-	}
-	return err
+		return err == nil && pivoted, err
+	})
 }
 
 // pivot completes the job if its destination has caught up with the guest's writes.

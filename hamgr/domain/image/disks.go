@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
+	"maps"
+	"slices"
 	"strings"
 
-	"libvirt.org/go/libvirtxml"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -15,125 +16,151 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// Disk and Image are those of a guest that it can write to.
 type (
-	Disk  = apiv1.Disk
+	// Disk is a writable disk of a guest.
+	Disk = apiv1.Disk
+	// Image is the file or device that stores a disk.
 	Image = apiv1.Image
 )
 
-// Disks are the writable disks of a guest that runs here, in the order of its XML.
-func Disks(ctx context.Context, h *virt.Host, i virt.Info) ([]Disk, error) {
-	disks := guestxml.WritableDisks(i.Domain)
-	if len(disks) == 0 {
+// Disks returns the writable disks of a guest that runs on this host, in the order of its XML.
+func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err error) {
+	writable := guestxml.WritableDisks(i.Domain)
+	if len(writable) == 0 {
 		return nil, nil
 	}
-	drives, err := drives(ctx, h, i.Name)
+	drives, err := queryDrives(ctx, h, i.Name)
 	if err != nil {
 		return nil, err
 	}
-	var out []Disk
-	for _, disk := range disks {
-		in, ok := drives[aliasOf(disk)]
-		if !ok {
-			return nil, fmt.Errorf("QEMU did not report the image of disk %s of %s; see virsh domblklist %s", disk.Target.Dev, i.Name, shell.Arg(i.Name))
+	for _, disk := range writable {
+		var drive *driveInfo
+		if disk.Alias != nil {
+			drive = drives[disk.Alias.Name]
 		}
-		d := Disk{Target: disk.Target.Dev, Size: in.Image.Size, Node: in.Node, Image: Image{Path: in.Image.File, Format: in.Image.Format}}
-		if path := PathOf(disk); path != "" { // QEMU has another name for some
-			d.Image.Path = path
+		if drive == nil {
+			return nil, fmt.Errorf("QEMU did not report the image of disk %s of %s; see virsh domblklist %s",
+				disk.Target.Dev, i.Name, shell.Arg(i.Name))
 		}
-		if isOverlay(h.Images, d, in.Image) {
-			d.Backing, d.Allocated = &Image{Path: in.Image.BackingFile, Format: in.Image.BackingFormat}, in.Image.Actual
-		} else {
-			if n := disk.Source.Network; n != nil {
-				d.Network, d.Shared = true, n.Protocol
-			} else if d.Shared, err = SharedOn(ctx, h, d.Image.Path); err != nil {
-				return nil, err
-			}
-			d.Allocated = in.Image.allocated(func(path string) (uint64, error) { return estimateAllocated(ctx, path) })
+		top := drive.Image
+		path := cmp.Or(PathOf(disk), top.File) // QEMU's name for an image is not always its path.
+		d := Disk{
+			Target: disk.Target.Dev, Size: top.Size, Node: drive.Node, Image: Image{Path: path, Format: top.Format},
 		}
-		out = append(out, d)
+		switch {
+		case isOverlay(h.Images, d, top):
+			d.Backing, d.Allocated = &Image{Path: top.BackingFile, Format: top.BackingFormat}, top.Actual
+		case disk.Source.Network != nil:
+			d.Network, d.Shared = true, disk.Source.Network.Protocol
+		default:
+			d.Shared, err = SharedOn(ctx, h, path)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if d.Backing == nil {
+			d.Allocated = top.allocated(func(path string) (uint64, error) { return estimateAllocated(ctx, path) })
+		}
+		disks = append(disks, d)
 	}
-	return out, nil
+	return disks, nil
 }
 
-func aliasOf(disk *libvirtxml.DomainDisk) string {
-	if disk.Alias == nil {
-		return ""
-	}
-	return disk.Alias.Name
-}
-
-// inserted is what QEMU says of the medium in a drive (query-block).
-type inserted struct {
+// driveInfo is the medium in a drive, as QEMU's query-block reports it.
+type driveInfo struct {
 	Node  string `json:"node-name"`
 	Image imageInfo
 }
 
+// imageInfo is one image in a backing chain, as QEMU's query-block reports it.
 type imageInfo struct {
-	File    string     `json:"filename"`
-	Format  string     `json:"format"`
-	Size    uint64     `json:"virtual-size"`
-	Actual  uint64     `json:"actual-size"`
-	Backing *imageInfo `json:"backing-image"`
-
-	BackingFile   string `json:"backing-filename"`
-	BackingFormat string `json:"backing-filename-format"`
+	File          string     `json:"filename"`
+	Format        string     `json:"format"`
+	Size          uint64     `json:"virtual-size"`
+	Actual        uint64     `json:"actual-size"` // the space that the file occupies
+	Backing       *imageInfo `json:"backing-image"`
+	BackingFile   string     `json:"backing-filename"`
+	BackingFormat string     `json:"backing-filename-format"`
 }
 
-// allocated counts what an image hides of those below it, too: QEMU does not say how much that is. Nor does it know how much is in use of a block
-// device, or of a file that has had all of its size from the beginning.
-func (i imageInfo) allocated(inUse func(path string) (uint64, error)) (sum uint64) {
-	for at := &i; at != nil; at = at.Backing {
-		used := at.Actual
-		if strings.HasPrefix(at.File, "/dev/") || filepath.IsAbs(at.File) && used >= at.Size {
-			var err error
-			if used, err = inUse(at.File); err != nil {
-				return i.Size
-			}
-		}
-		sum += used
-	}
-	return min(sum, i.Size)
-}
-
-// drives asks QEMU for what is in a guest's drives, by libvirt's alias of each.
-func drives(ctx context.Context, h *virt.Host, name string) (map[string]inserted, error) {
+// queryDrives returns the media in a guest's drives, by libvirt's alias of the drive. It omits empty drives.
+func queryDrives(ctx context.Context, h *virt.Host, name string) (map[string]*driveInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()
-	var all []struct {
+	var reply []struct {
 		Device   string `json:"qdev"`
-		Inserted *inserted
+		Inserted *driveInfo
 	}
-	if err := h.Monitor(name).Execute(ctx, "query-block", nil, &all); err != nil {
+	if err := h.Monitor(name).Execute(ctx, "query-block", nil, &reply); err != nil {
 		return nil, err
 	}
-	out := map[string]inserted{}
-	for _, d := range all {
+	drives := map[string]*driveInfo{}
+	for _, d := range reply {
 		if d.Inserted != nil {
-			out[aliasIn(d.Device)] = *d.Inserted
+			drives[deviceAlias(d.Device)] = d.Inserted
 		}
 	}
-	return out, nil
+	return drives, nil
 }
 
-// aliasIn finds libvirt's alias in QEMU's name of a device: scsi0-0-0-0, or the path of a part of it, as
-// /machine/peripheral/virtio-disk0/virtio-backend. A device of QEMU's own has none, and keeps its name.
-func aliasIn(device string) string {
+// deviceAlias extracts libvirt's alias from QEMU's name of a device. That name is either the alias itself
+// (scsi0-0-0-0) or a path (/machine/peripheral/virtio-disk0/virtio-backend). QEMU's built-in devices have no alias, and
+// their names are returned unchanged.
+func deviceAlias(device string) string {
 	alias, _, _ := strings.Cut(strings.TrimPrefix(device, "/machine/peripheral/"), "/")
 	return cmp.Or(alias, device)
 }
 
-// Defined are those that the definition of a domain has, by target, if that domain does not run.
+// Defined returns the writable image files in a guest's definition, by target. It returns nil if the guest is active,
+// or if the domain with that name has another UUID.
 func Defined(ctx context.Context, h *virt.Host, name, uuid string) (map[string]Image, error) {
 	i, err := h.Inspect(ctx, name)
 	if err != nil || i.UUID != uuid || i.PID != 0 {
 		return nil, err
 	}
-	out := map[string]Image{}
+	images := map[string]Image{}
 	for _, disk := range guestxml.WritableDisks(i.Domain) {
 		if disk.Source.File != nil && disk.Driver != nil && disk.Driver.Type != "" {
-			out[disk.Target.Dev] = Image{Path: disk.Source.File.File, Format: disk.Driver.Type}
+			images[disk.Target.Dev] = Image{Path: disk.Source.File.File, Format: disk.Driver.Type}
 		}
 	}
-	return out, nil
+	return images, nil
+}
+
+// GuestImages lists the images that a guest runs from, or would be started from, on this host.
+type GuestImages struct {
+	UUID    string
+	Running bool
+	Paths   []string // ordered by target; empty if libvirt has only a standby of the guest
+}
+
+// OfGuest returns the writable images of a guest. Errors: virt.ErrNoDomain.
+func OfGuest(ctx context.Context, h *virt.Host, name string) (g GuestImages, err error) {
+	err = h.WithDomain(ctx, name, "list the disks of", func(d *libvirt.Domain) error {
+		live, guest, err := virt.LiveAndPersistent(d)
+		if err != nil {
+			return err
+		}
+		if live != nil && !virt.IsStandby(live) {
+			guest, g.Running = live, true
+		}
+		if guest == nil || virt.IsStandby(guest) {
+			return nil
+		}
+		images := writableImages(guest)
+		for _, target := range slices.Sorted(maps.Keys(images)) {
+			g.Paths = append(g.Paths, images[target].Path)
+		}
+		g.UUID = guest.UUID
+		return nil
+	})
+	return g, err
+}
+
+// Generation returns the highest generation among the guest's images in disk_dir, or 0 if it has none there.
+func Generation(h *virt.Host, i virt.Info) (generation uint64) {
+	for _, image := range writableImages(i.Domain) {
+		generation = max(generation, virt.GenerationOf(h.Images.Own, image.Path))
+	}
+	return generation
 }

@@ -31,7 +31,7 @@ func TestAliasIn(t *testing.T) {
 		"/machine/peripheral/ua-6b2d/virtio-backend":          "ua-6b2d",
 		"scsi0-0-0-1": "scsi0-0-0-1",
 	} {
-		if got := aliasIn(device); got != want {
+		if got := deviceAlias(device); got != want {
 			t.Errorf("%s: %s, want %s", device, got, want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestInUse(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		got, err := sample(f, size, time.Now().Add(time.Hour))
+		got, err := sampleNonZero(f, size, time.Now().Add(time.Hour))
 		if err != nil || got > uint64(filled)+size/50 || got+size/50 < uint64(filled) {
 			t.Errorf("%d MiB are in use, and %d were found: %v", filled>>20, got>>20, err)
 		}
@@ -118,10 +118,10 @@ func TestWithoutDenial(t *testing.T) {
 `, `  deny "/srv/vms/g1.raw.old" w,
   "/srv/vms/g1.raw" rwk,
 `
-	if got, changed := withoutDenial(before+denial+after, "/srv/vms/g1.raw"); got != before+after || !changed {
+	if got, changed := removeDenyRule(before+denial+after, "/srv/vms/g1.raw"); got != before+after || !changed {
 		t.Errorf("changed %v:\n%s", changed, got)
 	}
-	if got, changed := withoutDenial(before+after, "/srv/vms/g1.raw"); got != before+after || changed {
+	if got, changed := removeDenyRule(before+after, "/srv/vms/g1.raw"); got != before+after || changed {
 		t.Errorf("without a denial, changed %v:\n%s", changed, got)
 	}
 }

@@ -17,77 +17,87 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Beside its disks a guest keeps its firmware's variables (UEFI), in a file that QEMU has as a flash memory, and the state of its emulated
-// TPM, in a file that swtpm replaces. Checkpoints have both. A guest that is booted elsewhere needs them, too: its firmware would not know what
-// to boot, and its TPM would have none of its secrets. For the backup each is one more disk, with a name that libvirt takes for none.
+// Besides its disks, a guest can have two files with persistent state: its UEFI variables (NVRAM), and the state of its
+// emulated TPM. Checkpoints contain both. A guest that is booted on another host needs the files themselves, or it
+// would lose its boot entries and its TPM secrets. They are then replicated as extra disks, whose targets are names
+// that libvirt does not accept for real disks.
 const (
 	NVRAMTarget = "nvram"
 	TPMTarget   = "tpm"
 )
 
-// IsFirmwareTarget says that a target is no disk for the guest.
+// IsFirmwareTarget reports whether a target stands for the UEFI variables or the TPM state instead of a disk.
 func IsFirmwareTarget(target string) bool { return target == NVRAMTarget || target == TPMTarget }
 
-// flashDevice is QEMU's name of the memory with a firmware's variables. The one with the firmware is number 0.
-const flashDevice = "/machine/system.flash1"
+// nvramDevice is QEMU's name for the flash memory with the UEFI variables. flash0 holds the firmware's code.
+const nvramDevice = "/machine/system.flash1"
 
-// FirmwareDisks is what a guest that runs here keeps beside its disks. QEMU has no node for the state of a TPM: that comes last.
-func FirmwareDisks(ctx context.Context, h *virt.Host, i virt.Info) (list []Disk, err error) {
-	d := i.Domain
-	if guestxml.VariablesFile(d) != "" {
-		drives, err := drives(ctx, h, i.Name)
+// FirmwareDisks returns the UEFI variables and the TPM state of a running guest as disks, as far as it has them. The
+// TPM state comes last, and has no block node, because swtpm writes that file and QEMU does not.
+func FirmwareDisks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err error) {
+	if guestxml.VariablesFile(i.Domain) != "" {
+		drives, err := queryDrives(ctx, h, i.Name)
 		if err != nil {
 			return nil, err
 		}
-		in, ok := drives[flashDevice]
-		if !ok {
+		flash := drives[nvramDevice]
+		if flash == nil {
 			return nil, fmt.Errorf("QEMU did not report where it stores the firmware variables of %s", i.Name)
 		}
-		list = append(list, Disk{Target: NVRAMTarget, Size: in.Image.Size, Allocated: in.Image.Size, Node: in.Node, Image: Image{Path: in.Image.File, Format: in.Image.Format}})
+		disks = append(disks, Disk{
+			Target: NVRAMTarget, Size: flash.Image.Size, Allocated: flash.Image.Size, Node: flash.Node,
+			Image: Image{Path: flash.Image.File, Format: flash.Image.Format},
+		})
 	}
-	if file := guestxml.TPMFile(guestxml.TPMDir, d); file != "" {
-		list = append(list, Disk{Target: TPMTarget, Size: wire.FileDisk, Allocated: wire.FileDisk, Image: Image{Path: file, Format: "raw"}})
+	if path := guestxml.TPMFile(guestxml.TPMDir, i.Domain); path != "" {
+		disks = append(disks, Disk{
+			Target: TPMTarget, Size: wire.FileDisk, Allocated: wire.FileDisk, Image: Image{Path: path, Format: "raw"},
+		})
 	}
-	return list, nil
+	return disks, nil
 }
 
-// WriteTPMState replaces all that is here of a TPM. swtpm has two more files beside what a TPM does not forget, for one that only stands still.
-func WriteTPMState(file string, data []byte) error {
-	for _, kind := range []string{"volatilestate", "savestate"} {
-		if err := os.Remove(strings.TrimSuffix(file, "permall") + kind); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+// ReadFirmware reads the UEFI variables and the TPM state of a guest on this host. It returns nil if it has neither.
+func ReadFirmware(d *libvirtxml.Domain) (*wire.Firmware, error) {
+	variables, err := ReadStateFile(guestxml.VariablesFile(d))
+	if err != nil {
+		return nil, fmt.Errorf("read the UEFI variables: %w", err)
 	}
-	return WriteStateFile(file, data)
+	tpm, err := ReadStateFile(guestxml.TPMFile(guestxml.TPMDir, d))
+	if err != nil {
+		return nil, fmt.Errorf("read the TPM state: %w", err)
+	}
+	if variables == nil && tpm == nil {
+		return nil, nil
+	}
+	return &wire.Firmware{Variables: variables, TPM: tpm}, nil
 }
 
+// ReadStateFile reads UEFI variables or a TPM state. It returns nil if path is empty or the file does not exist.
+func ReadStateFile(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return data, err
+}
+
+// WriteStateFile atomically replaces a file with UEFI variables or a TPM state, and creates its directory if necessary.
 func WriteStateFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU and swtpm have users of their own
+	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU and swtpm run as other users.
 		return err
 	}
 	return durable.Replace(path, data)
 }
 
-// ReadFirmware reads the UEFI variables and the TPM state of a guest of this host. It returns nil if the guest has neither.
-func ReadFirmware(d *libvirtxml.Domain) (*wire.Firmware, error) {
-	var f wire.Firmware
-	var err error
-	if f.Variables, err = ReadStateFile(guestxml.VariablesFile(d)); err != nil {
-		return nil, fmt.Errorf("read the UEFI variables: %w", err)
+// WriteTPMState replaces the permanent state of a TPM. It also removes the two files in which swtpm keeps the volatile
+// state of a suspended TPM, because they belong to the old state.
+func WriteTPMState(path string, data []byte) error {
+	for _, extension := range []string{"volatilestate", "savestate"} {
+		err := os.Remove(strings.TrimSuffix(path, "permall") + extension)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	if f.TPM, err = ReadStateFile(guestxml.TPMFile(guestxml.TPMDir, d)); err != nil {
-		return nil, fmt.Errorf("read the TPM state: %w", err)
-	}
-	if f.Variables == nil && f.TPM == nil {
-		return nil, nil
-	}
-	return &f, nil
-}
-
-func ReadStateFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) { // also without a path
-		return nil, nil
-	}
-	return data, err
+	return WriteStateFile(path, data)
 }

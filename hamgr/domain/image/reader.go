@@ -12,62 +12,66 @@ import (
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
-// openLimit bounds the start of a QEMU that reads images.
-const openLimit = 10 * time.Second
+// openTimeout limits each step of starting the QEMU behind a Reader.
+const openTimeout = 10 * time.Second
 
-// OpenImage is an image in any of QEMU's formats, which a QEMU without a guest reads. It is for one goroutine.
+// Reader reads the contents of an image in any format that QEMU supports. A QEMU without a guest serves the image over
+// NBD. A Reader is not safe for concurrent use.
 type Reader struct {
-	client *nbd.Client
-	conn   net.Conn
-	limit  time.Duration // of a read
-	stop   func()
+	client      *nbd.Client
+	conn        net.Conn
+	readTimeout time.Duration
+	stopQEMU    func()
 }
 
-// Open opens images until ctx ends, or one of them is closed. limit bounds each read.
-func Open(ctx context.Context, h *virt.Host, limit time.Duration, images ...mirror.Image) (open []*Reader, err error) {
-	asking, cancel := context.WithTimeout(ctx, openLimit)
+// Open returns a Reader for each image. The readers share one QEMU, which exits when ctx is done or any of them is
+// closed.
+func Open(ctx context.Context, h *virt.Host, readTimeout time.Duration, images ...mirror.Image) ([]*Reader, error) {
+	lookupCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	emulator, err := h.Emulator(asking, false)
+	emulator, err := h.Emulator(lookupCtx, false)
 	if err != nil {
 		return nil, err
 	}
-	conns, stop, err := mirror.ReadImages(ctx, openLimit, emulator, images)
+	conns, stop, err := mirror.ReadImages(ctx, openTimeout, emulator, images)
 	if err != nil {
 		return nil, err
 	}
 	stop = sync.OnceFunc(stop)
+	var readers []*Reader
 	for i, conn := range conns {
-		_ = conn.SetDeadline(time.Now().Add(openLimit))
+		_ = conn.SetDeadline(time.Now().Add(openTimeout))
 		client, err := nbd.Open(conn, images[i].Name, "")
 		if err != nil {
 			stop()
 			return nil, err
 		}
-		open = append(open, &Reader{client, conn, limit, stop})
+		readers = append(readers, &Reader{client, conn, readTimeout, stop})
 	}
-	return open, nil
+	return readers, nil
 }
 
-// Size is the disk's, in bytes.
-func (i *Reader) Size() uint64 { return i.client.Size() }
+// Size returns the size of the disk as a guest would see it, in bytes.
+func (r *Reader) Size() uint64 { return r.client.Size() }
 
-// ReadAt reads up to nbd.MaxWrite bytes. What is beyond the end is io.EOF, as with a file.
-func (i *Reader) ReadAt(b []byte, at int64) (n int, err error) {
-	if size := int64(i.client.Size()); at+int64(len(b)) > size {
-		b, err = b[:max(0, size-at)], io.EOF
+// ReadAt implements io.ReaderAt for buffers of up to nbd.MaxWrite bytes.
+func (r *Reader) ReadAt(b []byte, offset int64) (int, error) {
+	var eof error
+	if size := int64(r.Size()); offset+int64(len(b)) > size {
+		b, eof = b[:max(0, size-offset)], io.EOF
 	}
 	if len(b) == 0 {
 		return 0, io.EOF
 	}
-	_ = i.conn.SetDeadline(time.Now().Add(i.limit))
-	if read := i.client.Read(b, uint64(at)); read != nil {
-		return 0, read
+	_ = r.conn.SetDeadline(time.Now().Add(r.readTimeout))
+	if err := r.client.Read(b, uint64(offset)); err != nil {
+		return 0, err
 	}
-	return len(b), err
+	return len(b), eof
 }
 
-// Close ends that QEMU.
-func (i *Reader) Close() error {
-	i.stop()
+// Close stops the QEMU, and thereby closes all readers from the same call to Open.
+func (r *Reader) Close() error {
+	r.stopQEMU()
 	return nil
 }

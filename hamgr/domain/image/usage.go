@@ -17,57 +17,64 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// InUse says that a domain of this host has one of these images, or one that lies over it. The definition of the domain with uuid is of former times:
-// its disks do not count. But what somebody has put over one of them needs it.
-func InUse(ctx context.Context, h *virt.Host, images []string, uuid string) (bool, error) {
-	return virt.Bounded(ctx, fmt.Sprintf("find the users of %q", images), func() (bool, error) {
-		var all, former []*libvirtxml.Domain
-		err := h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+// InUse reports whether any domain of this host, running or not, uses one of the paths as an image or as a backing
+// file. A path may be a directory. After an error the answer is unknown, and nothing may be deleted.
+//
+// The persistent definition of the guest with obsoleteUUID is outdated, so its disks do not count. Their backing files
+// do count, because somebody may have created an overlay on top of one of the paths.
+func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID string) (bool, error) {
+	return virt.Bounded(ctx, fmt.Sprintf("find the users of %q", paths), func() (bool, error) {
+		var current, obsolete []*libvirtxml.Domain
+		listErr := h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
 			return virt.ForEachDomain(c, 0, func(d *libvirt.Domain) error {
-				now, defined, err := virt.LiveAndPersistent(d)
-				if err != nil && !virt.HasCode(err, libvirt.ERR_NO_DOMAIN) { // it has ended meanwhile
+				live, persistent, err := virt.LiveAndPersistent(d)
+				if err != nil && !virt.HasCode(err, libvirt.ERR_NO_DOMAIN) { // It may have just disappeared.
 					return err
 				}
-				if all = append(all, now); defined != nil && defined.UUID == uuid {
-					former = append(former, defined)
+				current = append(current, live)
+				if persistent != nil && persistent.UUID == obsoleteUUID {
+					obsolete = append(obsolete, persistent)
 				} else {
-					all = append(all, defined)
+					current = append(current, persistent)
 				}
 				return nil
 			})
 		})
-		backing, unread := backingImages(imagesIn(append(all, former...)...))
-		paths := append(imagesIn(all...), backing...)
-		return slices.ContainsFunc(images, func(image string) bool { return anyBelow(paths, image) }), errors.Join(err, unread)
+		backing, readErr := backingChains(referencedPaths(slices.Concat(current, obsolete)...))
+		used := append(referencedPaths(current...), backing...)
+		isUsed := func(path string) bool { return anyWithin(used, path) }
+		return slices.ContainsFunc(paths, isUsed), errors.Join(listErr, readErr)
 	})
 }
 
 // HasDiskIn reports whether one of the domain's images or their backing files is in dir.
 func HasDiskIn(d *libvirtxml.Domain, dir string) bool {
-	images := imagesIn(d)
-	backing, _ := backingImages(images) // an incomplete chain can only prevent a start
-	return anyBelow(append(images, backing...), dir)
+	paths := referencedPaths(d)
+	backing, _ := backingChains(paths) // An unreadable chain can only make the result false.
+	return anyWithin(append(paths, backing...), dir)
 }
 
-func anyBelow(paths []string, dir string) bool {
-	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", filepath.Clean(dir)+"/") })
+// anyWithin reports whether one of the paths is root itself or lies below it.
+func anyWithin(paths []string, root string) bool {
+	prefix := filepath.Clean(root) + "/"
+	return slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path+"/", prefix) })
 }
 
-// backingImages returns the backing chains of images, which a definition need not name.
-func backingImages(images []string) (paths []string, err error) {
+// backingChains reads the backing files from the headers of the images, because a definition need not list them.
+func backingChains(images []string) (paths []string, err error) {
 	for _, path := range images {
-		chain, unread := storage.BackingChain(path)
-		paths, err = append(paths, chain...), errors.Join(err, unread)
+		chain, readErr := storage.BackingChain(path)
+		paths, err = append(paths, chain...), errors.Join(err, readErr)
 	}
 	return paths, err
 }
 
-// Usage is how much the disks that hamgr has made below a directory take, in bytes, as far as that can be seen.
+// Usage returns how many bytes the files that hamgr has created below dir occupy. It skips what it cannot read.
 func Usage(dir string) (bytes uint64) {
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
-		for _, made := range storage.Made(path) {
+		for _, file := range storage.Made(path) {
 			var st unix.Stat_t
-			if unix.Lstat(made, &st) == nil {
+			if unix.Lstat(file, &st) == nil {
 				bytes += uint64(st.Blocks) * 512
 			}
 		}

@@ -12,7 +12,16 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// SourceName is by what all hosts know an image: its path, or POOL/VOLUME; "": it is neither.
+// PathOf returns the path of a disk's file or block device, or "" for any other kind of source.
+func PathOf(disk *libvirtxml.DomainDisk) string {
+	if disk.Source.Volume != nil {
+		return ""
+	}
+	return SourceName(disk.Source)
+}
+
+// SourceName returns the name under which all hosts know an image: its path, or POOL/VOLUME for a volume in a storage
+// pool. It returns "" for any other kind of source.
 func SourceName(s *libvirtxml.DomainDiskSource) string {
 	switch {
 	case s.File != nil:
@@ -25,83 +34,35 @@ func SourceName(s *libvirtxml.DomainDiskSource) string {
 	return ""
 }
 
-// PathOf is the path of an image; "": it has none.
-func PathOf(disk *libvirtxml.DomainDisk) string {
-	switch s := disk.Source; {
-	case s.File != nil:
-		return s.File.File
-	case s.Block != nil:
-		return s.Block.Dev
-	}
-	return ""
-}
-
-// SetSource has a disk in a file, which may lie over another image.
-func SetSource(disk *etree.Element, i, under Image) {
-	disk.CreateAttr("type", "file")
-	source := etree.NewElement("source")
-	source.CreateAttr("file", i.Path)
-	guestxml.Put(disk, "source", source)
-	guestxml.Put(disk, "backingStore", backingStore(under))
-	driver := disk.SelectElement("driver")
-	if driver == nil {
-		driver = disk.CreateElement("driver")
-	}
-	for _, a := range [][2]string{{"name", "qemu"}, {"type", i.Format}, {"cache", cacheLike(driver.SelectAttrValue("cache", ""))}, {"discard", "unmap"}} {
-		driver.CreateAttr(a[0], a[1])
-	}
-	// These were for an image of another kind.
-	for _, name := range []string{"copy_on_read", "discard_no_unref"} {
-		driver.RemoveAttr(name)
-	}
-	guestxml.Put(driver, "metadata_cache", nil)
-	for _, name := range []string{"mirror", "auth"} {
-		guestxml.Put(disk, name, nil)
-	}
-}
-
-// backingStore names the image under an overlay. libvirt would find it by itself, but not where AppArmor lets QEMU read only what the
-// definition names: the program that writes those rules may not read all images. An image that may lie over others is left to libvirt.
-// One that is no file is a device.
-func backingStore(i Image) *etree.Element {
-	if i.Format != "raw" || !filepath.IsAbs(i.Path) {
-		return nil
-	}
-	kind, attribute := "file", "file"
-	if i.Inode == 0 {
-		kind, attribute = "block", "dev"
-	}
-	e := etree.NewElement("backingStore")
-	e.CreateAttr("type", kind)
-	e.CreateElement("format").CreateAttr("type", i.Format)
-	e.CreateElement("source").CreateAttr(attribute, i.Path)
-	e.CreateElement("backingStore")
-	return e
-}
-
-// cacheLike is the cache of a replica's disk. None is in the host's memory: libvirt and QEMU would have to
-// write it out before the guest can run. A guest that was told that its disk has no cache does not flush it.
-func cacheLike(users string) string {
-	if users == "writethrough" || users == "directsync" {
-		return "directsync"
-	}
-	return "none"
-}
-
-// FilesByTarget are the files of the disks that a guest writes to, by target.
+// FilesByTarget returns the paths of a domain's writable disks. The path is empty for a disk that is not a file.
 func FilesByTarget(d *libvirtxml.Domain) map[string]string {
-	out := map[string]string{}
+	files := map[string]string{}
 	for _, disk := range guestxml.WritableDisks(d) {
-		out[disk.Target.Dev] = ""
+		files[disk.Target.Dev] = ""
 		if f := disk.Source.File; f != nil {
-			out[disk.Target.Dev] = f.File
+			files[disk.Target.Dev] = f.File
 		}
 	}
-	return out
+	return files
 }
 
-// imagesIn are those that domains name.
-func imagesIn(domains ...*libvirtxml.Domain) (paths []string) {
+// writableImages returns the files, devices and volumes that a domain writes to, by target.
+func writableImages(d *libvirtxml.Domain) map[string]Image {
+	images := map[string]Image{}
+	for _, disk := range guestxml.WritableDisks(d) {
+		image := Image{Path: SourceName(disk.Source)}
+		if disk.Driver != nil {
+			image.Format = disk.Driver.Type
+		}
+		if image.Path != "" {
+			images[disk.Target.Dev] = image
+		}
+	}
+	return images
+}
+
+// referencedPaths returns the paths of all disks of the domains, and of the backing files that their XML lists.
+func referencedPaths(domains ...*libvirtxml.Domain) (paths []string) {
 	for _, d := range domains {
 		for _, disk := range guestxml.Devices(d).Disks {
 			if disk.Source != nil {
@@ -117,25 +78,80 @@ func imagesIn(domains ...*libvirtxml.Domain) (paths []string) {
 	return paths
 }
 
-// A guest often still has the CD in its drive from which it was installed, and somebody has deleted that since. It is started without it.
-
-// IsRemovable says that a drive may be empty.
-func IsRemovable(disk *etree.Element) bool {
-	return slices.Contains([]string{"cdrom", "floppy"}, disk.SelectAttrValue("device", "disk"))
+// SetSource changes a <disk> element to use the given file, without changing what the guest sees. If the file is an
+// overlay, backing is its backing image.
+func SetSource(disk *etree.Element, file, backing Image) {
+	disk.CreateAttr("type", "file")
+	source := etree.NewElement("source")
+	source.CreateAttr("file", file.Path)
+	guestxml.Put(disk, "source", source)
+	guestxml.Put(disk, "backingStore", backingStore(backing))
+	driver := disk.SelectElement("driver")
+	if driver == nil {
+		driver = disk.CreateElement("driver")
+	}
+	driver.CreateAttr("name", "qemu")
+	driver.CreateAttr("type", file.Format)
+	driver.CreateAttr("cache", directCacheMode(driver.SelectAttrValue("cache", "")))
+	driver.CreateAttr("discard", "unmap")
+	// These settings applied to the previous image.
+	driver.RemoveAttr("copy_on_read")
+	driver.RemoveAttr("discard_no_unref")
+	guestxml.Put(driver, "metadata_cache", nil)
+	guestxml.Put(disk, "mirror", nil)
+	guestxml.Put(disk, "auth", nil)
 }
 
-// IsMedium says that a file is in a drive that may be empty.
+// backingStore returns the <backingStore> element for a raw backing image. libvirt could find the image itself, but
+// AppArmor lets QEMU read only the files that the XML lists, and the helper that writes those rules may be unable to
+// read the overlay. It returns nil for other formats, which may have backing images of their own that libvirt must
+// find.
+func backingStore(backing Image) *etree.Element {
+	if backing.Format != "raw" || !filepath.IsAbs(backing.Path) {
+		return nil
+	}
+	kind, attribute := "file", "file"
+	if backing.Inode == 0 { // FillInode sets it only for regular files.
+		kind, attribute = "block", "dev"
+	}
+	e := etree.NewElement("backingStore")
+	e.CreateAttr("type", kind)
+	e.CreateElement("format").CreateAttr("type", backing.Format)
+	e.CreateElement("source").CreateAttr(attribute, backing.Path)
+	e.CreateElement("backingStore") // An empty element ends the chain.
+	return e
+}
+
+// directCacheMode returns the cache mode for a replica, given the mode that the user configured. Replicas bypass the
+// page cache, because libvirt and QEMU would have to flush it before the guest could run. A write-through disk must
+// stay write-through, because its guest does not send flushes.
+func directCacheMode(configured string) string {
+	if configured == "writethrough" || configured == "directsync" {
+		return "directsync"
+	}
+	return "none"
+}
+
+// removableDevices are the types of drive that may be empty.
+var removableDevices = []string{"cdrom", "floppy"}
+
+// IsRemovable reports whether a <disk> element is a CD-ROM or floppy drive.
+func IsRemovable(disk *etree.Element) bool {
+	return slices.Contains(removableDevices, disk.SelectAttrValue("device", "disk"))
+}
+
+// IsMedium reports whether the image at path is in one of the domain's CD-ROM or floppy drives.
 func IsMedium(d *libvirtxml.Domain, path string) bool {
 	return slices.ContainsFunc(guestxml.Devices(d).Disks, func(disk libvirtxml.DomainDisk) bool {
-		return (disk.Device == "cdrom" || disk.Device == "floppy") && disk.Source != nil && SourceName(disk.Source) == path
+		return slices.Contains(removableDevices, disk.Device) && disk.Source != nil && SourceName(disk.Source) == path
 	})
 }
 
-// EjectMissing takes the media out of their drives that this host does not have: nobody may need them any more, and libvirt would not start the guest.
+// EjectMissing empties the removable drives whose image does not exist on this host, because libvirt would refuse to
+// start the guest. This is common: the installation CD is still in the drive, but its file has been deleted.
 func EjectMissing(t guestxml.Tree) (ejected bool) {
 	for _, disk := range t.Devices("disk") {
-		source := disk.SelectElement("source").NotNil()
-		path := source.SelectAttrValue("file", "")
+		path := disk.SelectElement("source").NotNil().SelectAttrValue("file", "")
 		if !IsRemovable(disk) || path == "" {
 			continue
 		}
@@ -145,18 +161,4 @@ func EjectMissing(t guestxml.Tree) (ejected bool) {
 		}
 	}
 	return ejected
-}
-
-// writableImages are the files and devices that a guest writes to, by target.
-func writableImages(d *libvirtxml.Domain) map[string]Image {
-	out := map[string]Image{}
-	for _, disk := range guestxml.WritableDisks(d) {
-		if path := SourceName(disk.Source); path != "" {
-			out[disk.Target.Dev] = Image{Path: path}
-			if disk.Driver != nil {
-				out[disk.Target.Dev] = Image{Path: path, Format: disk.Driver.Type}
-			}
-		}
-	}
-	return out
 }

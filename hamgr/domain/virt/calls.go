@@ -4,193 +4,136 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"libvirt.org/go/libvirt"
 )
 
+// This file has the ways to call libvirt. All except WithConnectionUnbounded have a time limit. The parameter op
+// describes the call in error messages.
+
 const (
-	// idleMost connections are kept for later calls.
-	idleMost = 4
-	// shortMost calls that ask no QEMU are under way at once. There are more only if libvirtd hangs.
-	shortMost = 8
-	// startsMost QEMUs are started at once. Each takes a second or more and one of libvirtd's 20 workers, which other
-	// guests need, too.
-	startsMost = 5
-	// restartLimit is how long a call waits for a libvirtd that is being restarted.
-	restartLimit = 15 * time.Second
+	// callTimeout limits one call. It is above the 30 s for which libvirt itself waits for a busy domain.
+	callTimeout = 35 * time.Second
+	// QueryTimeout is how long a quick query to QEMU may take.
+	QueryTimeout = 3 * time.Second
+	// PollInterval is how often the state of a QEMU is read while waiting for it to change.
+	PollInterval = 5 * time.Millisecond
 )
 
-// calls has the connections on which libvirt is asked. Each carries one call at a time: libvirtd takes few requests at a time
-// from one client (max_client_requests) and then reads nothing more from it. So a guest whose QEMU hangs would keep all others
-// waiting, and even its own end. There is one call at a time to each QEMU, so that no more connections and workers of
-// libvirtd wait than QEMUs hang.
-type calls struct {
-	uri    string
-	short  chan struct{} // an entry for each call that asks no QEMU
-	starts chan struct{} // an entry for each QEMU that is being started
-	turns  sync.Map      // a channel for each domain that was asked, with an entry while its QEMU is
-	idle   chan *libvirt.Connect
-	closed atomic.Bool
-}
-
-func newCalls(uri string) calls {
-	return calls{uri: uri, short: make(chan struct{}, shortMost), starts: make(chan struct{}, startsMost), idle: make(chan *libvirt.Connect, idleMost)}
-}
-
-func (c *calls) take() (*libvirt.Connect, error) {
-	for !c.closed.Load() {
-		select {
-		case conn := <-c.idle:
-			if isAlive(conn) {
-				return conn, nil
-			}
-			conn.Close()
-		default:
-			return connect(c.uri)
-		}
-	}
-	return nil, ErrClosed
-}
-
-func (c *calls) giveBack(conn *libvirt.Connect) {
-	if !isAlive(conn) {
-		conn.Close()
-		return
-	}
-	select {
-	case c.idle <- conn:
-		if c.closed.Load() { // meanwhile
-			c.close()
-		}
-	default:
-		conn.Close()
-	}
-}
-
-func (c *calls) close() {
-	c.closed.Store(true)
-	for {
-		select {
-		case conn := <-c.idle:
-			conn.Close()
-		default:
-			return
-		}
-	}
-}
-
-func isAlive(c *libvirt.Connect) bool {
-	ok, err := c.IsAlive()
-	return ok && err == nil
-}
-
-// mayStart waits until a QEMU may be started.
-func (c *calls) mayStart(ctx context.Context) (end func(), err error) {
-	select {
-	case c.starts <- struct{}{}:
-		return func() { <-c.starts }, nil
-	case <-ctx.Done():
-		return nil, fmt.Errorf("libvirt is still starting %d other guests: %w", startsMost, context.Cause(ctx))
-	}
-}
-
-// awaitTurn waits until no other call to the domain's QEMU is under way. A caller that gives up has not asked it anything.
-func (c *calls) awaitTurn(ctx context.Context, name string) (end func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+// Bounded runs a function that cannot be interrupted, such as a call into libvirt or I/O on a network file system. It
+// stops waiting when ctx is done or after callTimeout; f then continues in the background until it returns.
+func Bounded[T any](ctx context.Context, op string, f func() (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	slot, _ := c.turns.LoadOrStore(name, make(chan struct{}, 1))
-	turn := slot.(chan struct{})
+	return await(ctx, "libvirt did not respond in time ("+op+")", f)
+}
+
+// await runs f in a goroutine and returns its result, or an error with the given message if ctx is done first.
+func await[T any](ctx context.Context, timeoutMessage string, f func() (T, error)) (zero T, _ error) {
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = f()
+		done <- err
+	}()
 	select {
-	case turn <- struct{}{}:
-		if ctx.Err() == nil {
-			return func() { <-turn }, nil
-		}
-		<-turn
+	case err := <-done:
+		return value, err
 	case <-ctx.Done():
-	}
-	return nil, fmt.Errorf("the QEMU of %s has not responded to an earlier command: %w", name, context.Cause(ctx))
-}
-
-// lend runs f with a connection of its own. If libvirtd is away, as when it is restarted, f waits for it. If the connection
-// breaks off while f runs, f runs again where that may be.
-func (h *Host) lend(again func() bool, f func(*libvirt.Connect) error) error {
-	for end := time.Now().Add(restartLimit); ; time.Sleep(retryDelay) {
-		c, err := h.calls.take()
-		away := err != nil && !errors.Is(err, ErrClosed)
-		if err != nil {
-			err = fmt.Errorf("libvirt %s: %w", h.uri, err)
-		} else {
-			err = f(c)
-			away = err != nil && !isAlive(c) && again()
-			h.calls.giveBack(c)
-		}
-		if !away || time.Now().After(end) {
-			return err
-		}
+		return zero, fmt.Errorf("%s: %w", timeoutMessage, context.Cause(ctx))
 	}
 }
 
-func always() bool { return true }
-
-// WithConnectionUnbounded is for what asks no QEMU, and may be done twice: f runs again if libvirtd is restarted meanwhile.
-func (h *Host) WithConnectionUnbounded(f func(*libvirt.Connect) error) error {
-	select {
-	case h.calls.short <- struct{}{}:
-	case <-time.After(callLimit):
-		return fmt.Errorf("libvirt %s has not responded to %d earlier calls", h.uri, shortMost)
-	}
-	defer func() { <-h.calls.short }()
-	return h.lend(always, f)
-}
-
-// Query is withConnection, bounded, for what has a result.
-func Query[T any](ctx context.Context, h *Host, what string, f func(*libvirt.Connect) (T, error)) (T, error) {
-	return Bounded(ctx, what, func() (out T, err error) {
-		err = h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
-			out, err = f(c)
-			return err
-		})
-		return out, err
-	})
-}
-
-// WithConnection is look for what has no result.
-func (h *Host) WithConnection(ctx context.Context, what string, f func(*libvirt.Connect) error) error {
-	return within(ctx, what, func() error { return h.WithConnectionUnbounded(f) })
-}
-
-// ForEachDomain gives f the domains that libvirt lists, until one is an error.
-func ForEachDomain(c *libvirt.Connect, which libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) error) error {
-	all, err := c.ListAllDomains(which)
-	if err != nil {
-		return fmt.Errorf("libvirt: %w", err)
-	}
-	for i := range all {
-		if err == nil {
-			err = f(&all[i])
-		}
-		all[i].Free()
-	}
+// boundedCall is Bounded for a function without a result.
+func boundedCall(ctx context.Context, op string, f func() error) error {
+	_, err := Bounded(ctx, op, func() (struct{}, error) { return struct{}{}, f() })
 	return err
 }
 
-// CollectDomains lists what f says of the domains that libvirt lists. One that has ended meanwhile has nothing to say.
-func CollectDomains[T any](ctx context.Context, h *Host, which libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) (x T, ok bool)) ([]T, error) {
-	return Query(ctx, h, "list the domains", func(c *libvirt.Connect) (list []T, err error) {
-		err = ForEachDomain(c, which, func(d *libvirt.Domain) error {
-			if x, ok := f(d); ok {
-				list = append(list, x)
-			}
-			return nil
+// HasCode reports whether err is a libvirt error with the given code.
+func HasCode(err error, code libvirt.ErrorNumber) bool {
+	cause, ok := errors.AsType[libvirt.Error](err)
+	return ok && cause.Code == code
+}
+
+// WithConnection runs f with a connection to libvirt. f must not wait for a QEMU, and must be idempotent, because it
+// runs again if libvirtd restarts during the call.
+func (h *Host) WithConnection(ctx context.Context, op string, f func(*libvirt.Connect) error) error {
+	return boundedCall(ctx, op, func() error { return h.WithConnectionUnbounded(f) })
+}
+
+// WithConnectionUnbounded is WithConnection without a time limit for f. It is for callers that use Bounded themselves.
+func (h *Host) WithConnectionUnbounded(f func(*libvirt.Connect) error) error {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	if h.pool.quickCalls.Acquire(ctx, 1) != nil {
+		return fmt.Errorf("libvirt %s has not responded to %d earlier calls", h.pool.uri, maxQuickCalls)
+	}
+	defer h.pool.quickCalls.Release(1)
+	return h.pool.use(alwaysRetry, f)
+}
+
+// Query is WithConnection for a function with a result.
+func Query[T any](ctx context.Context, h *Host, op string, f func(*libvirt.Connect) (T, error)) (T, error) {
+	return Bounded(ctx, op, func() (result T, err error) {
+		err = h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+			result, err = f(c)
+			return err
 		})
-		return list, err
+		return result, err
 	})
 }
 
-// WithNamedDomain looks a domain up, and frees it after f. Errors: ErrNoDomain.
+// WithDomain runs f, which may wait for the domain's QEMU, after all earlier calls to that QEMU have returned. f runs
+// at most once. The domain's name is appended to op. Errors: ErrNoDomain.
+func (h *Host) WithDomain(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
+	_, err := queryDomain(ctx, h, name, op+" "+name, neverRetry, func(d *libvirt.Domain) (struct{}, error) {
+		return struct{}{}, f(d)
+	})
+	return err
+}
+
+// queryDomain is WithDomain for a function with a result. If libvirtd restarts while f runs, and canRetry returns true,
+// f runs again.
+func queryDomain[T any](ctx context.Context, h *Host, name, op string, canRetry func() bool,
+	f func(*libvirt.Domain) (T, error),
+) (zero T, _ error) {
+	unlock, err := h.pool.lockQEMU(ctx, name)
+	if err != nil {
+		return zero, fmt.Errorf("%s: %w", op, err)
+	}
+	return Bounded(ctx, op, func() (T, error) {
+		defer unlock()
+		return runOnDomain(h, name, canRetry, f)
+	})
+}
+
+// withDomainUnlocked is WithDomain for an idempotent f that does not wait for QEMU. It does not queue behind other
+// calls, so it also works while the QEMU hangs.
+func (h *Host) withDomainUnlocked(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
+	return boundedCall(ctx, op+" "+name, func() error {
+		return h.pool.use(alwaysRetry, func(c *libvirt.Connect) error { return WithNamedDomain(c, name, f) })
+	})
+}
+
+// runOnDomain runs f on a pooled connection. A connection that is lost before f has started is always retried.
+func runOnDomain[T any](h *Host, name string, canRetry func() bool,
+	f func(*libvirt.Domain) (T, error),
+) (result T, err error) {
+	started := false
+	err = h.pool.use(func() bool { return !started || canRetry() }, func(c *libvirt.Connect) error {
+		return WithNamedDomain(c, name, func(d *libvirt.Domain) error {
+			started = true
+			result, err = f(d)
+			return err
+		})
+	})
+	return result, err
+}
+
+// WithNamedDomain looks up a domain on a connection, runs f, and frees the domain. Errors: ErrNoDomain.
 func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) error) error {
 	d, err := c.LookupDomainByName(name)
 	if HasCode(err, libvirt.ERR_NO_DOMAIN) {
@@ -206,37 +149,33 @@ func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) er
 	return nil
 }
 
-// WithDomain is for a call that may have to wait for the domain's QEMU. It waits its turn, bounded.
-func (h *Host) WithDomain(ctx context.Context, name, what string, f func(*libvirt.Domain) error) error {
-	_, err := ask(ctx, h, name, what+" "+name, func() bool { return false }, func(d *libvirt.Domain) (struct{}, error) { return struct{}{}, f(d) })
+// ForEachDomain calls f for each domain that matches the filter, and stops at the first error. 0 matches all domains.
+func ForEachDomain(c *libvirt.Connect, filter libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) error) error {
+	all, err := c.ListAllDomains(filter)
+	if err != nil {
+		return fmt.Errorf("libvirt: %w", err)
+	}
+	for i := range all {
+		if err == nil {
+			err = f(&all[i])
+		}
+		all[i].Free()
+	}
 	return err
 }
 
-// beside is for a call that does not wait for the domain's QEMU, and so not for its turn.
-func (h *Host) beside(ctx context.Context, name, what string, f func(*libvirt.Domain) error) error {
-	return within(ctx, what+" "+name, func() error {
-		return h.lend(always, func(c *libvirt.Connect) error { return WithNamedDomain(c, name, f) })
-	})
-}
-
-// ask runs f when the domain's QEMU has answered all that it was asked before. If libvirtd is restarted while f runs, it runs
-// again where that may be.
-func ask[T any](ctx context.Context, h *Host, name, what string, again func() bool, f func(*libvirt.Domain) (T, error)) (T, error) {
-	end, err := h.calls.awaitTurn(ctx, name)
-	if err != nil {
-		var none T
-		return none, fmt.Errorf("%s: %w", what, err)
-	}
-	return Bounded(ctx, what, func() (out T, err error) {
-		defer end()
-		begun := false
-		err = h.lend(func() bool { return !begun || again() }, func(c *libvirt.Connect) error {
-			return WithNamedDomain(c, name, func(d *libvirt.Domain) error {
-				begun = true
-				out, err = f(d)
-				return err
-			})
+// CollectDomains returns the results of f for the domains that match the filter. f returns false to skip a domain, for
+// example one that has stopped since it was listed.
+func CollectDomains[T any](ctx context.Context, h *Host, filter libvirt.ConnectListAllDomainsFlags,
+	f func(*libvirt.Domain) (result T, ok bool),
+) ([]T, error) {
+	return Query(ctx, h, "list the domains", func(c *libvirt.Connect) (results []T, err error) {
+		err = ForEachDomain(c, filter, func(d *libvirt.Domain) error {
+			if result, ok := f(d); ok {
+				results = append(results, result)
+			}
+			return nil
 		})
-		return out, err
+		return results, err
 	})
 }

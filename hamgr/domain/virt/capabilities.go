@@ -1,33 +1,46 @@
 package virt
 
 import (
+	"context"
 	"fmt"
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 )
 
+// Capabilities returns libvirt's description of the host, as virsh capabilities prints it.
 func Capabilities(c *libvirt.Connect) (caps libvirtxml.Caps, err error) {
 	text, err := c.GetCapabilities()
 	if err == nil {
 		err = caps.Unmarshal(text)
 	}
 	if err != nil {
-		err = fmt.Errorf("libvirt's capabilities: %w", err)
+		err = fmt.Errorf("read libvirt's capabilities: %w", err)
 	}
 	return caps, err
 }
 
-// FindEmulator is the program that libvirt runs for guests of a kind and a machine type, or path if it can run
-// them. Errors: libvirt's ERR_INVALID_ARG if there is none.
-func FindEmulator(c *libvirt.Connect, path, arch, machine, kind string) (string, error) {
-	text, err := c.GetDomainCapabilities(path, arch, machine, kind, 0)
+// Emulator returns the path of libvirt's default QEMU for the host's architecture, with or without KVM.
+func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
+	domainType := "qemu"
+	if kvm {
+		domainType = "kvm"
+	}
+	return Query(ctx, h, "get the emulator", func(c *libvirt.Connect) (string, error) {
+		return FindEmulator(c, "", "", "", domainType)
+	})
+}
+
+// FindEmulator returns the path of a QEMU that supports the architecture, machine type and domain type. An empty
+// argument selects libvirt's default. If there is no such QEMU, the error has the code ERR_INVALID_ARG.
+func FindEmulator(c *libvirt.Connect, path, arch, machine, domainType string) (string, error) {
+	text, err := c.GetDomainCapabilities(path, arch, machine, domainType, 0)
 	if err != nil {
-		return "", fmt.Errorf("libvirt has no emulator for guests of type %s: %w", kind, err)
+		return "", fmt.Errorf("libvirt has no emulator for guests of type %s: %w", domainType, err)
 	}
 	var caps libvirtxml.DomainCaps
 	if err := caps.Unmarshal(text); err != nil {
-		return "", fmt.Errorf("libvirt's capabilities: %w", err)
+		return "", fmt.Errorf("parse libvirt's domain capabilities: %w", err)
 	}
 	return caps.Path, nil
 }

@@ -5,34 +5,37 @@ import (
 	"strings"
 )
 
-// confDir has libvirt's configuration.
+// ConfDir is the directory with libvirt's configuration files.
 const ConfDir = "/etc/libvirt"
 
-// statement is a comment or a setting in a file of libvirt's (virconf.c): a number, a string, or a list that may have several lines.
-var statement = regexp.MustCompile(`^(?:#[^\r\n]*|([A-Za-z]\w*)[ \t]*=[ \t]*("""(?s:.*?)"""|"[^"\r\n]*"|'[^'\r\n]*'|[-+]?[0-9]+|\[[^\]]*\]))`)
+// confStatement matches a comment or a setting in the syntax of libvirt's virconf.c. Its groups are the name and the
+// value, which is a string in one of three kinds of quotes, a number, or a list that may span lines.
+var confStatement = regexp.MustCompile(`^(?:#[^\r\n]*|([A-Za-z]\w*)[ \t]*=[ \t]*` +
+	`("""(?s:.*?)"""|"[^"\r\n]*"|'[^'\r\n]*'|[-+]?[0-9]+|\[[^\]]*\]))`)
 
-// ParseConf are those of a file, as they are written there. The first one of a name counts, as for libvirt. What libvirt could not read is
-// left out: it has not started with that.
+// ParseConf returns the settings in a libvirt configuration file, with their values still quoted. As in libvirt, the
+// first setting of a name wins. Invalid lines are skipped, because a running libvirtd cannot be using them.
 func ParseConf(text string) map[string]string {
-	out := map[string]string{}
+	settings := map[string]string{}
 	text = strings.TrimPrefix(text, "\ufeff")
 	for {
-		if text = strings.TrimLeft(text, " \t\r\n;"); text == "" {
-			return out
+		text = strings.TrimLeft(text, " \t\r\n;")
+		if text == "" {
+			return settings
 		}
-		found := statement.FindStringSubmatch(text)
-		if found == nil {
+		match := confStatement.FindStringSubmatch(text)
+		if match == nil {
 			_, text, _ = strings.Cut(text, "\n")
 			continue
 		}
-		if _, set := out[found[1]]; !set && found[1] != "" {
-			out[found[1]] = found[2]
+		if name, value := match[1], match[2]; name != "" && settings[name] == "" {
+			settings[name] = value
 		}
-		text = text[len(found[0]):]
+		text = text[len(match[0]):]
 	}
 }
 
-// Unquote is the text of a string.
+// Unquote removes the quotes from a string value of ParseConf. It returns other values unchanged.
 func Unquote(value string) string {
 	for _, quote := range []string{`"""`, `"`, `'`} {
 		if inner, ok := strings.CutPrefix(value, quote); ok {

@@ -10,32 +10,16 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// PersistentDefinition returns the definition that the guest's next start would use, including its secrets. It is
-// empty for a transient guest. Errors: ErrNoDomain.
-func (h *Host) PersistentDefinition(ctx context.Context, name string) (string, error) {
-	return ask(ctx, h, name, "read the definition of "+name, always, func(d *libvirt.Domain) (string, error) {
-		persistent, err := d.IsPersistent()
-		if err != nil || !persistent {
-			return "", err
-		}
-		text, err := DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
-		if err != nil {
-			return "", fmt.Errorf("read the definition: %w", err)
-		}
-		return text, nil
-	})
-}
-
-// Define makes a domain's definition outlive it. What hamgr changed in the XML of a
-// standby is changed back.
+// Define creates or replaces a persistent definition. It first undoes hamgr's own changes to the XML; see UserXML.
 func (h *Host) Define(ctx context.Context, xml string) error {
-	plain, err := UserXML(xml)
+	xml, err := UserXML(xml)
 	if err != nil {
 		return err
 	}
-	return h.WithConnection(ctx, "define", func(c *libvirt.Connect) error { return DefineXML(c, plain) })
+	return h.WithConnection(ctx, "define", func(c *libvirt.Connect) error { return DefineXML(c, xml) })
 }
 
+// DefineXML creates or replaces a persistent definition with exactly the given XML.
 func DefineXML(c *libvirt.Connect, xml string) error {
 	d, err := c.DomainDefineXML(xml)
 	if err != nil {
@@ -44,10 +28,28 @@ func DefineXML(c *libvirt.Connect, xml string) error {
 	return d.Free()
 }
 
-// ReadDefinition is that of a guest, to be edited and given to redefine.
+// PersistentDefinition returns the definition that the guest's next start would use, including its secrets. It is
+// empty for a transient guest. Errors: ErrNoDomain.
+func (h *Host) PersistentDefinition(ctx context.Context, name string) (string, error) {
+	op := "read the definition of " + name
+	return queryDomain(ctx, h, name, op, alwaysRetry, func(d *libvirt.Domain) (string, error) {
+		persistent, err := d.IsPersistent()
+		if err != nil || !persistent {
+			return "", err
+		}
+		text, err := DomainXML(d, PersistentXML)
+		if err != nil {
+			return "", fmt.Errorf("read the definition: %w", err)
+		}
+		return text, nil
+	})
+}
+
+// ReadDefinition returns a guest's definition twice: as a tree to edit, and as the text to pass to Redefine as old.
 func (h *Host) ReadDefinition(ctx context.Context, name string) (text string, t guestxml.Tree, err error) {
-	text, err = ask(ctx, h, name, "read the definition of "+name, func() bool { return false }, func(d *libvirt.Domain) (string, error) {
-		return DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
+	op := "read the definition of " + name
+	text, err = queryDomain(ctx, h, name, op, neverRetry, func(d *libvirt.Domain) (string, error) {
+		return DomainXML(d, PersistentXML)
 	})
 	if err == nil {
 		t, err = guestxml.ReadTree(text)
@@ -55,18 +57,23 @@ func (h *Host) ReadDefinition(ctx context.Context, name string) (text string, t 
 	return text, t, err
 }
 
-// Redefine replaces a definition that still is what it was when it was read.
-func (h *Host) Redefine(ctx context.Context, name, was, is string) error {
+// Redefine replaces a guest's definition with updated. It fails if the current definition is no longer old.
+func (h *Host) Redefine(ctx context.Context, name, old, updated string) error {
 	return h.WithConnection(ctx, "change the definition of "+name, func(c *libvirt.Connect) error {
 		return WithNamedDomain(c, name, func(d *libvirt.Domain) error {
-			now, err := DomainXML(d, libvirt.DOMAIN_XML_INACTIVE|libvirt.DOMAIN_XML_SECURE)
-			if err == nil && now != was {
-				err = errors.New("its definition was changed concurrently; try again")
-			}
+			current, err := DomainXML(d, PersistentXML)
 			if err != nil {
 				return err
 			}
-			return DefineXML(c, is)
+			if current != old {
+				return errors.New("its definition was changed concurrently; try again")
+			}
+			return DefineXML(c, updated)
 		})
 	})
+}
+
+// SetAutostart sets whether libvirt starts a domain when the host boots. Errors: ErrNoDomain.
+func (h *Host) SetAutostart(ctx context.Context, name string, on bool) error {
+	return h.WithDomain(ctx, name, "set autostart of", func(d *libvirt.Domain) error { return d.SetAutostart(on) })
 }

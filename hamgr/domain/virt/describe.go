@@ -11,66 +11,50 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// LiveAndPersistent are what a domain is now and what its definition says; nil: it does not run, or has none.
-func LiveAndPersistent(d *libvirt.Domain) (now, defined *libvirtxml.Domain, err error) {
-	active, err := d.IsActive()
-	if err == nil {
-		defined, err = ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
-	}
-	if err == nil && active {
-		now, err = ParseDomain(d, 0)
-	}
-	return now, defined, err
-}
+// Flags for DomainXML. Both include secrets, such as display passwords.
+const (
+	// PersistentXML selects the definition that the domain's next start will use.
+	PersistentXML = libvirt.DOMAIN_XML_INACTIVE | libvirt.DOMAIN_XML_SECURE
+	// MigratableXML selects the running domain, without the details that apply only to this host.
+	MigratableXML = libvirt.DOMAIN_XML_MIGRATABLE | libvirt.DOMAIN_XML_SECURE
+)
 
-// occupiedMost is how long a QEMU may take for an answer before it counts as one that hangs.
-const occupiedMost = 2 * time.Second
+// unresponsiveAfter is how long a monitor command may be pending before the QEMU is considered hung.
+const unresponsiveAfter = 2 * time.Second
 
-// described has what libvirt said last of the domains that run: a description for each question.
-var described sync.Map
-
-type question struct {
-	name  string
-	flags libvirt.DomainXMLFlags
-}
-
-type description struct {
-	id   uint // of this run
-	text string
-}
-
-// describing has an entry for each domain whose description libvirt is asked for. That takes one of libvirtd's workers, for half a minute if
-// the domain's QEMU hangs. libvirtd begins with five, and does not always start more when several calls come at once.
-var describing sync.Map
-
-// errOccupied: libvirt has waited for an answer of the domain's QEMU for long.
+// ErrUnresponsive means that libvirt has been waiting for the domain's QEMU for more than unresponsiveAfter.
 var ErrUnresponsive = errors.New("its QEMU is not responding")
 
-// DomainXML is a domain's XML as it is now. libvirt does not write it while it waits for an answer of the domain's QEMU, and would wait for
-// half a minute for one that hangs. Errors: errOccupied.
+// xmlRequests has an entry for each domain whose XML is being requested, to allow only one request at a time. If the
+// QEMU hangs, a request occupies a worker of libvirtd for 30 s. libvirtd starts with five workers, and does not always
+// add more when several calls arrive together.
+var xmlRequests sync.Map
+
+// DomainXML returns a domain's XML. libvirt does not produce it while a monitor command is pending, and would wait 30 s
+// for a hung QEMU, so DomainXML first waits briefly until the monitor is free. Errors: ErrUnresponsive.
 func DomainXML(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string, error) {
 	name, err := d.GetName()
 	if err != nil {
 		return "", err
 	}
-	for {
-		c, err := d.GetControlInfo(0)
-		occupied := err == nil && c.State == libvirt.DOMAIN_CONTROL_OCCUPIED // libvirt says what is wrong with a domain that is gone
-		if occupied && time.Duration(c.StateTime)*time.Millisecond > occupiedMost {
-			return "", ErrUnresponsive
-		}
-		if !occupied {
-			if _, another := describing.LoadOrStore(name, true); !another {
-				defer describing.Delete(name)
-				break
+	for ; ; time.Sleep(time.Millisecond) {
+		control, err := d.GetControlInfo(0)
+		if err == nil && control.State == libvirt.DOMAIN_CONTROL_OCCUPIED { // GetXMLDesc reports any error.
+			if time.Duration(control.StateTime)*time.Millisecond > unresponsiveAfter {
+				return "", ErrUnresponsive
 			}
+			continue
 		}
-		time.Sleep(time.Millisecond)
+		_, inProgress := xmlRequests.LoadOrStore(name, true)
+		if !inProgress {
+			break
+		}
 	}
+	defer xmlRequests.Delete(name)
 	return d.GetXMLDesc(flags)
 }
 
-// ParseDomain is describe, read.
+// ParseDomain returns the parsed result of DomainXML.
 func ParseDomain(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (*libvirtxml.Domain, error) {
 	text, err := DomainXML(d, flags)
 	if err != nil {
@@ -79,31 +63,57 @@ func ParseDomain(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (*libvirtxml.D
 	return guestxml.Parse(text)
 }
 
-// describeHung is describe, but of a domain whose QEMU hangs it is what libvirt said before. Nothing may be ended or removed because of it:
-// the guest may have another disk since, or may be no standby any more.
-func describeHung(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string, error) {
+// LiveAndPersistent returns the parsed XML of the running domain, which is nil if the domain is inactive, and the
+// definition that its next start would use.
+func LiveAndPersistent(d *libvirt.Domain) (live, persistent *libvirtxml.Domain, err error) {
+	active, err := d.IsActive()
+	if err == nil {
+		persistent, err = ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE)
+	}
+	if err == nil && active {
+		live, err = ParseDomain(d, 0)
+	}
+	return live, persistent, err
+}
+
+// xmlCache maps an xmlKey to the cachedXML that libvirt last returned for it.
+var xmlCache sync.Map
+
+type xmlKey struct {
+	name  string
+	flags libvirt.DomainXMLFlags
+}
+
+type cachedXML struct {
+	domainID uint // libvirt assigns a new ID at each start
+	text     string
+}
+
+// domainXMLOrCached is DomainXML, but for a hung QEMU it returns the last known XML of the same run. That XML may be
+// outdated: the guest may have another disk, or may no longer be a standby. Never stop or delete anything based on it.
+func domainXMLOrCached(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string, error) {
 	name, err := d.GetName()
 	if err != nil {
 		return "", err
 	}
-	id, _ := d.GetID() // there is none if it does not run
+	id, _ := d.GetID() // An inactive domain has no ID.
+	key := xmlKey{name, flags}
 	text, err := DomainXML(d, flags)
-	asked := question{name, flags}
-	if last, known := described.Load(asked); known && errors.Is(err, ErrUnresponsive) && last.(description).id == id {
-		return last.(description).text, nil
-	}
 	if err == nil {
-		described.Store(asked, description{id, text})
+		xmlCache.Store(key, cachedXML{id, text})
+	}
+	if last, ok := xmlCache.Load(key); ok && errors.Is(err, ErrUnresponsive) && last.(cachedXML).domainID == id {
+		return last.(cachedXML).text, nil
 	}
 	return text, err
 }
 
-// InvalidateCachedXML is for when hamgr changes what a domain is.
+// InvalidateCachedXML discards the XML that Inspect would use if the domain's QEMU hangs. Call it after changing the
+// domain's Mark.
 func InvalidateCachedXML(name string) {
-	described.Range(func(asked, _ any) bool {
-		if asked.(question).name == name {
-			described.Delete(asked)
+	for key := range xmlCache.Range {
+		if key.(xmlKey).name == name {
+			xmlCache.Delete(key)
 		}
-		return true
-	})
+	}
 }

@@ -1,141 +1,144 @@
 package virt
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"libvirt.org/go/libvirt"
 )
 
-// Kind is what happened to a domain.
+// EventKind is the type of an Event.
 type EventKind string
 
-// The kinds. The first group are ends: the guest does not run any more.
+// Events after which the guest is no longer running on this host.
 const (
 	EventCrashed   EventKind = "crashed"               // QEMU died or failed
-	EventShutDown  EventKind = "shutdown-by-guest"     // the guest switched itself off, asked or not
-	EventDestroyed EventKind = "destroyed-by-operator" // virsh destroy, or another client of libvirt
-	EventMigrated  EventKind = "migrated"              // an ordinary migration to another host
-	EventSaved     EventKind = "saved"                 // virsh save or managedsave
-	EventReverted  EventKind = "reverted"              // a snapshot replaced it
+	EventShutDown  EventKind = "shutdown-by-guest"     // the guest powered itself off, on request or not
+	EventDestroyed EventKind = "destroyed-by-operator" // by virsh destroy, or by another libvirt client
+	EventMigrated  EventKind = "migrated"              // libvirt migrated the guest to another host
+	EventSaved     EventKind = "saved"                 // by virsh save or virsh managedsave
+	EventReverted  EventKind = "reverted"              // the guest was reverted to a snapshot
+)
 
+// Other events.
+const (
 	EventStarted     EventKind = "started"
-	EventDefined     EventKind = "defined" // or defined anew
+	EventDefined     EventKind = "defined" // a definition was created or changed
 	EventPaused      EventKind = "paused"
 	EventResumed     EventKind = "resumed"
-	EventPanicked    EventKind = "panicked"    // the guest's kernel said so; what becomes of it, its on_crash says
-	EventReset       EventKind = "reset"       // the guest boots again in the same QEMU
-	EventWatchdog    EventKind = "watchdog"    // the guest's watchdog fired; what QEMU did is in the detail
-	EventReconnected EventKind = "reconnected" // no domain's: events may have been missed before
+	EventPanicked    EventKind = "panicked"    // the guest's kernel panicked; its on_crash setting decides what follows
+	EventReset       EventKind = "reset"       // the guest reboots within the same QEMU
+	EventWatchdog    EventKind = "watchdog"    // the guest's watchdog fired; Detail has QEMU's action
+	EventReconnected EventKind = "reconnected" // the connection to libvirt was restored, so events may have been missed
 )
 
-// Event is something that happened to a domain.
+// Event is a change in the state of a domain.
 type Event struct {
-	Domain string // its name; empty for Reconnected
+	Domain string // the domain's name; empty for EventReconnected
 	Kind   EventKind
-	Detail string // for the operator's eyes
-	End    End    // EndNone unless the guest's run is over
+	Detail string // for the operator; may be empty
+	End    End    // EndNone unless the guest has stopped
 }
 
-// End is how a guest's run ended.
+// End is the way in which a guest stopped.
 type End int
 
-// The ways a run ends. EndNone: it has not.
+// The values of End.
 const (
-	EndNone End = iota
-	EndByRequest
-	EndCrash
-	EndPanic // libvirt has ended it after Panicked; its event and its state say EndCrash
+	EndNone      End = iota // the guest has not stopped
+	EndByRequest            // the guest or an operator stopped it deliberately
+	EndCrash                // QEMU died, or libvirt gave up on it
+	// EndPanic means that libvirt stopped the guest after a kernel panic. libvirt reports that as EndCrash, so only a
+	// caller that has seen EventPanicked can tell them apart.
+	EndPanic
 )
 
-var ends = []EventKind{EventCrashed, EventShutDown, EventDestroyed, EventMigrated, EventSaved, EventReverted}
+// eventBuffer is the capacity of a subscriber's channel.
+const eventBuffer = 64
 
-var stopped = map[int]EventKind{
-	int(libvirt.DOMAIN_EVENT_STOPPED_SHUTDOWN):      EventShutDown,
-	int(libvirt.DOMAIN_EVENT_STOPPED_DESTROYED):     EventDestroyed,
-	int(libvirt.DOMAIN_EVENT_STOPPED_CRASHED):       EventCrashed,
-	int(libvirt.DOMAIN_EVENT_STOPPED_FAILED):        EventCrashed,
-	int(libvirt.DOMAIN_EVENT_STOPPED_MIGRATED):      EventMigrated,
-	int(libvirt.DOMAIN_EVENT_STOPPED_SAVED):         EventSaved,
-	int(libvirt.DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT): EventReverted,
-	int(libvirt.DOMAIN_EVENT_STOPPED_RECREATED):     EventReverted,
-}
-
-// happened has libvirt's lifecycle events but for the ends.
-var happened = map[libvirt.DomainEventType]Event{
-	libvirt.DOMAIN_EVENT_CRASHED: {Kind: EventPanicked, Detail: "the guest's kernel panicked"},
-	libvirt.DOMAIN_EVENT_STARTED: {Kind: EventStarted}, libvirt.DOMAIN_EVENT_DEFINED: {Kind: EventDefined}, libvirt.DOMAIN_EVENT_SUSPENDED: {Kind: EventPaused}, libvirt.DOMAIN_EVENT_RESUMED: {Kind: EventResumed},
-}
-
-// translate names libvirt's lifecycle event; ok is false for one nobody asks for.
-func translate(event libvirt.DomainEventType, detail int) (e Event, ok bool) {
-	if event != libvirt.DOMAIN_EVENT_STOPPED {
-		e, ok = happened[event]
-		return e, ok
-	}
-	if e.Kind, ok = stopped[detail]; !ok {
-		e.Kind = EventCrashed // an end of a sort that this libvirt does not know
-	}
-	e.End = EndByRequest
-	if e.Kind == EventCrashed {
-		e.End = EndCrash
-	}
-	if detail == int(libvirt.DOMAIN_EVENT_STOPPED_FAILED) {
-		e.Detail = "QEMU exited unexpectedly"
-	}
-	return e, true
-}
-
-// lifecycle is called on libvirt's event loop, which must not wait.
-func (h *Host) lifecycle(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventLifecycle) {
-	if e, ok := translate(raw.Event, raw.Detail); ok {
-		h.tell(d, e)
-	}
-}
-
-// reset is called as lifecycle is.
-func (h *Host) reset(_ *libvirt.Connect, d *libvirt.Domain) { h.tell(d, Event{Kind: EventReset}) }
-
-func (h *Host) tell(d *libvirt.Domain, e Event) {
-	if name, err := d.GetName(); err == nil {
-		e.Domain = name
-		h.notify(e)
-	}
-}
-
-var watchdogActions = map[libvirt.DomainEventWatchdogAction]string{
-	libvirt.DOMAIN_EVENT_WATCHDOG_NONE: "nothing", libvirt.DOMAIN_EVENT_WATCHDOG_PAUSE: "paused it",
-	libvirt.DOMAIN_EVENT_WATCHDOG_RESET: "reset it", libvirt.DOMAIN_EVENT_WATCHDOG_POWEROFF: "powered it off",
-	libvirt.DOMAIN_EVENT_WATCHDOG_SHUTDOWN: "shut it down", libvirt.DOMAIN_EVENT_WATCHDOG_DEBUG: "nothing",
-	libvirt.DOMAIN_EVENT_WATCHDOG_INJECTNMI: "sent it an NMI",
-}
-
-// watchdog is called as lifecycle is.
-func (h *Host) watchdog(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventWatchdog) {
-	h.tell(d, Event{Kind: EventWatchdog, Detail: "the guest's watchdog fired; QEMU's action: " + watchdogActions[raw.Action]})
-}
-
-// Events are what happens to domains from now on, until ctx ends: of the kinds given, or
-// the ends and troubles of guests when none is given. The channel holds 64; a reader that is slower
-// loses events, as does a host that libvirtd is restarted on, so look again now and then.
+// Events returns a channel with the events of the given kinds, until ctx is done. By default it has the events that
+// stop a guest, and panics, resets and watchdog alarms. Events are lost if the reader falls behind or libvirtd
+// restarts, so callers must also poll from time to time.
 func (h *Host) Events(ctx context.Context, kinds ...EventKind) <-chan Event {
 	if len(kinds) == 0 {
-		kinds = append(slices.Clone(ends), EventPanicked, EventReset, EventWatchdog)
+		kinds = []EventKind{
+			EventCrashed, EventShutDown, EventDestroyed, EventMigrated, EventSaved, EventReverted,
+			EventPanicked, EventReset, EventWatchdog,
+		}
 	}
-	events := make(chan Event, 64)
-	h.readers.Store(events, kinds)
-	context.AfterFunc(ctx, func() { h.readers.Delete(events) })
+	events := make(chan Event, eventBuffer)
+	h.subscribers.Store(events, kinds)
+	context.AfterFunc(ctx, func() { h.subscribers.Delete(events) })
 	return events
 }
 
-func (h *Host) notify(e Event) {
-	h.readers.Range(func(events, kinds any) bool {
+// publish sends an event to its subscribers. It runs on libvirt's event loop, so it must not block.
+func (h *Host) publish(e Event) {
+	for events, kinds := range h.subscribers.Range {
 		if slices.Contains(kinds.([]EventKind), e.Kind) {
 			select {
 			case events.(chan Event) <- e:
 			default:
 			}
 		}
-		return true
-	})
+	}
+}
+
+func (h *Host) publishFor(d *libvirt.Domain, e Event) {
+	if name, err := d.GetName(); err == nil {
+		e.Domain = name
+		h.publish(e)
+	}
+}
+
+func (h *Host) onLifecycle(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventLifecycle) {
+	if raw.Event == libvirt.DOMAIN_EVENT_STOPPED {
+		h.publishFor(d, stopEvent(libvirt.DomainEventStoppedDetailType(raw.Detail)))
+	} else if e, ok := lifecycleEvents[raw.Event]; ok {
+		h.publishFor(d, e)
+	}
+}
+
+func (h *Host) onReset(_ *libvirt.Connect, d *libvirt.Domain) {
+	h.publishFor(d, Event{Kind: EventReset})
+}
+
+func (h *Host) onWatchdog(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventWatchdog) {
+	detail := "the guest's watchdog fired; QEMU's action: " + watchdogActions[raw.Action]
+	h.publishFor(d, Event{Kind: EventWatchdog, Detail: detail})
+}
+
+// lifecycleEvents has the lifecycle events that hamgr uses, except those that stop a domain.
+var lifecycleEvents = map[libvirt.DomainEventType]Event{
+	libvirt.DOMAIN_EVENT_CRASHED:   {Kind: EventPanicked, Detail: "the guest's kernel panicked"},
+	libvirt.DOMAIN_EVENT_STARTED:   {Kind: EventStarted},
+	libvirt.DOMAIN_EVENT_DEFINED:   {Kind: EventDefined},
+	libvirt.DOMAIN_EVENT_SUSPENDED: {Kind: EventPaused},
+	libvirt.DOMAIN_EVENT_RESUMED:   {Kind: EventResumed},
+}
+
+var stopEvents = map[libvirt.DomainEventStoppedDetailType]Event{
+	libvirt.DOMAIN_EVENT_STOPPED_SHUTDOWN:      {Kind: EventShutDown, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_DESTROYED:     {Kind: EventDestroyed, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_MIGRATED:      {Kind: EventMigrated, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_SAVED:         {Kind: EventSaved, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT: {Kind: EventReverted, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_RECREATED:     {Kind: EventReverted, End: EndByRequest},
+	libvirt.DOMAIN_EVENT_STOPPED_FAILED:        {Kind: EventCrashed, End: EndCrash, Detail: "QEMU exited unexpectedly"},
+}
+
+// stopEvent returns the event for a stopped domain. Any reason that is not in stopEvents counts as a crash.
+func stopEvent(reason libvirt.DomainEventStoppedDetailType) Event {
+	return cmp.Or(stopEvents[reason], Event{Kind: EventCrashed, End: EndCrash})
+}
+
+var watchdogActions = map[libvirt.DomainEventWatchdogAction]string{
+	libvirt.DOMAIN_EVENT_WATCHDOG_NONE:      "nothing",
+	libvirt.DOMAIN_EVENT_WATCHDOG_PAUSE:     "paused it",
+	libvirt.DOMAIN_EVENT_WATCHDOG_RESET:     "reset it",
+	libvirt.DOMAIN_EVENT_WATCHDOG_POWEROFF:  "powered it off",
+	libvirt.DOMAIN_EVENT_WATCHDOG_SHUTDOWN:  "shut it down",
+	libvirt.DOMAIN_EVENT_WATCHDOG_DEBUG:     "nothing",
+	libvirt.DOMAIN_EVENT_WATCHDOG_INJECTNMI: "sent it an NMI",
 }

@@ -15,223 +15,174 @@ import (
 )
 
 var (
-	// ErrNoDomain: libvirt on this host has no domain of that name.
+	// ErrNoDomain means that libvirt on this host has no domain with the given name.
 	ErrNoDomain = apiv1.ErrNoDomain
-	// ErrClosed: the Host was closed.
+	// ErrClosed is returned by calls on a Host after Close.
 	ErrClosed = errors.New("the connection to libvirt was closed")
 )
 
 const (
+	// A connection is dropped after keepAliveCount unanswered probes, which takes 20 s.
 	keepAliveSeconds = 5
 	keepAliveCount   = 3
-	// callLimit bounds one call. libvirt's own limit for a domain that is busy is 30 s.
-	callLimit = 35 * time.Second
-	// wakeEvery is how often libvirt's event loop wakes up, in milliseconds.
-	wakeEvery = 100
-	// retryDelay is the pause between attempts to reach a libvirtd that is down.
-	retryDelay = 100 * time.Millisecond
+	// eventLoopTickMillis is how often libvirt's event loop is woken.
+	eventLoopTickMillis = 100
+	// reconnectDelay is the pause between attempts to connect to a libvirtd that is down.
+	reconnectDelay = 100 * time.Millisecond
 )
 
-// Host is hamgr's way to one libvirtd: a connection for events, and those of calls. It is safe for concurrent use.
+// Host is a client of one libvirtd. It has one connection for events and a pool of connections for calls, and it
+// reconnects when libvirtd restarts. It is safe for concurrent use, but Images and Log must be set before that.
 type Host struct {
-	Images Images       // where images are; set before any guest is looked at
-	Log    *slog.Logger // likewise
+	Images Images
+	Log    *slog.Logger
 
-	uri     string
-	readers sync.Map // of events: the kinds that each wants, by its channel
-	calls   calls
+	pool        pool
+	subscribers sync.Map // maps each channel that Events has returned to the []EventKind that it receives
 
-	mu     sync.Mutex       // guards conn and events
-	conn   *libvirt.Connect // for events; nil: there is none now
-	events []int            // libvirt's numbers of what is registered with conn
+	mu          sync.Mutex       // guards eventConn and callbackIDs
+	eventConn   *libvirt.Connect // nil while disconnected
+	callbackIDs []int            // the event callbacks that are registered on eventConn
 
-	cut  chan struct{} // one slot: the connection was lost
-	stop context.CancelFunc
-	kept chan struct{} // closed when keep has ended
+	disconnected chan struct{} // notified when eventConn is lost
+	stop         context.CancelFunc
+	reconnecting sync.WaitGroup
 }
 
-// startEventLoop must come before the first connection; libvirt keeps one loop per
-// process, and has no way to end it. The timer wakes the loop, which otherwise sleeps
-// on while another thread adds something to watch.
+// startEventLoop starts libvirt's event loop. There is one per process; it must be started before the first connection
+// and cannot be stopped. Without the timer, a sleeping loop would not notice a watch that another thread has added.
 var startEventLoop = sync.OnceValue(func() error {
 	if err := libvirt.EventRegisterDefaultImpl(); err != nil {
 		return err
 	}
-	if _, err := libvirt.EventAddTimeout(wakeEvery, func(int) {}); err != nil {
+	if _, err := libvirt.EventAddTimeout(eventLoopTickMillis, func(int) {}); err != nil {
 		return err
 	}
 	go func() {
 		for {
 			if libvirt.EventRunDefaultImpl() != nil {
-				time.Sleep(retryDelay) // an error that stays must not take a core
+				time.Sleep(reconnectDelay) // Do not spin on a persistent error.
 			}
 		}
 	}()
 	return nil
 })
 
-// Open connects to libvirt, waiting until it answers or ctx ends. The connection is made
-// anew when it is lost, as when libvirtd is restarted, until Close.
+// Open connects to libvirt, and retries until libvirt responds or ctx is done. The caller must call Close.
 func Open(ctx context.Context, uri string) (*Host, error) {
 	if err := startEventLoop(); err != nil {
 		return nil, fmt.Errorf("start libvirt's event loop: %w", err)
 	}
-	h := &Host{Log: slog.Default(), uri: uri, calls: newCalls(uri), cut: make(chan struct{}, 1), kept: make(chan struct{})}
-	for {
-		err := h.reach(ctx)
-		if err == nil {
-			break
-		}
-		if wait.For(ctx, retryDelay) != nil {
-			go h.close() // waits for an attempt that hangs, and ends with it
-			return nil, fmt.Errorf("libvirt %s is not responding: %w; is libvirtd running?", uri, err)
-		}
+	h := &Host{Log: slog.Default(), pool: newPool(uri), disconnected: make(chan struct{}, 1)}
+	if err := h.connectWithRetry(ctx); err != nil {
+		go h.closeConnections() // This blocks for as long as the last attempt hangs.
+		return nil, fmt.Errorf("libvirt %s is not responding: %w; is libvirtd running?", uri, err)
 	}
-	var keep context.Context
-	keep, h.stop = context.WithCancel(context.Background())
-	go h.keep(keep)
+	ctx, h.stop = context.WithCancel(context.Background())
+	h.reconnecting.Go(func() { h.reconnectLoop(ctx) })
 	return h, nil
 }
 
-// reach waits, bounded, until there is a connection for events.
-func (h *Host) reach(ctx context.Context) error {
-	return within(ctx, "connect", h.listen)
-}
-
-// Close ends the connections. One with a call under way ends with that.
+// Close closes all connections. A connection with a call in progress is closed when that call returns.
 func (h *Host) Close() error {
 	h.stop()
-	<-h.kept
-	return within(context.Background(), "close", h.close)
+	h.reconnecting.Wait()
+	return boundedCall(context.Background(), "close", h.closeConnections)
 }
 
-func (h *Host) close() error {
-	h.calls.close()
+func (h *Host) closeConnections() error {
+	h.pool.close()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.dropLocked()
+	return h.closeEventConnLocked()
 }
 
-// dropLocked gives the connection up. Each callback holds a reference to it.
-func (h *Host) dropLocked() error {
-	c := h.conn
-	if h.conn = nil; c == nil {
+// closeEventConnLocked deregisters the callbacks first, because each of them holds a reference to the connection.
+func (h *Host) closeEventConnLocked() error {
+	if h.eventConn == nil {
 		return nil
 	}
-	for _, id := range h.events {
-		_ = c.DomainEventDeregister(id)
+	for _, id := range h.callbackIDs {
+		_ = h.eventConn.DomainEventDeregister(id)
 	}
-	h.events = nil
-	c.UnregisterCloseCallback()
-	_, err := c.Close()
+	h.eventConn.UnregisterCloseCallback()
+	_, err := h.eventConn.Close()
+	h.eventConn, h.callbackIDs = nil, nil
 	return err
 }
 
-// keep reconnects when the connection was lost, so that events go on arriving.
-func (h *Host) keep(ctx context.Context) {
-	defer close(h.kept)
+// reconnectLoop restores the event connection whenever it is lost, until ctx is done.
+func (h *Host) reconnectLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-h.cut:
+		case <-h.disconnected:
 		}
-		for h.reach(ctx) != nil {
-			if wait.For(ctx, retryDelay) != nil {
-				return
-			}
+		if h.connectWithRetry(ctx) != nil {
+			return
 		}
-		h.notify(Event{Kind: EventReconnected, Detail: "events may have been missed"})
+		h.publish(Event{Kind: EventReconnected, Detail: "events may have been missed"})
 	}
 }
 
-// listen sees to it that there is a connection for events.
-func (h *Host) listen() error {
+// connectWithRetry opens the event connection. If ctx is done first, it returns the error of the last attempt.
+func (h *Host) connectWithRetry(ctx context.Context) (err error) {
+	_ = wait.Until(ctx, reconnectDelay, func() bool {
+		err = boundedCall(ctx, "connect", h.ensureEventConn)
+		return err == nil
+	})
+	return err
+}
+
+// ensureEventConn opens the event connection and registers the callbacks, unless the connection is still alive.
+func (h *Host) ensureEventConn() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.conn != nil && isAlive(h.conn) {
+	if h.eventConn != nil && isAlive(h.eventConn) {
 		return nil
 	}
-	_ = h.dropLocked()
-	if h.calls.closed.Load() { // this attempt has hung for long
+	_ = h.closeEventConnLocked()
+	if h.pool.closed.Load() { // The Host was closed while this attempt waited for the lock.
 		return ErrClosed
 	}
-	c, err := connect(h.uri)
+	c, err := connect(h.pool.uri)
 	if err != nil {
 		return err
 	}
-	// A driver inside this process, such as test:///, cannot be cut off and says so here.
-	_ = c.RegisterCloseCallback(func(*libvirt.Connect, libvirt.ConnectCloseReason) {
-		wait.Notify(h.cut)
-	})
-	h.conn = c
-	if err := h.registerLocked(c); err != nil {
-		_ = h.dropLocked()
-		return err
-	}
-	return nil
-}
-
-func (h *Host) registerLocked(c *libvirt.Connect) error {
+	// This fails for in-process drivers such as test:///, which cannot be disconnected.
+	_ = c.RegisterCloseCallback(func(*libvirt.Connect, libvirt.ConnectCloseReason) { wait.Notify(h.disconnected) })
+	h.eventConn = c
 	for _, register := range []func() (int, error){
-		func() (int, error) { return c.DomainEventLifecycleRegister(nil, h.lifecycle) },
-		func() (int, error) { return c.DomainEventWatchdogRegister(nil, h.watchdog) },
-		func() (int, error) { return c.DomainEventRebootRegister(nil, h.reset) },
+		func() (int, error) { return c.DomainEventLifecycleRegister(nil, h.onLifecycle) },
+		func() (int, error) { return c.DomainEventWatchdogRegister(nil, h.onWatchdog) },
+		func() (int, error) { return c.DomainEventRebootRegister(nil, h.onReset) },
 	} {
 		id, err := register()
 		if err != nil {
-			return err
+			_ = h.closeEventConnLocked()
+			return fmt.Errorf("subscribe to domain events: %w", err)
 		}
-		h.events = append(h.events, id)
+		h.callbackIDs = append(h.callbackIDs, id)
 	}
 	return nil
 }
 
-// loadAll loads libvirt's second library, the one for QEMU, with the first one. Each works with its own version of the other alone, so after an upgrade of
-// libvirt it would be too late. What loads it is any call, and this one does nothing.
-var loadAll = sync.OnceFunc(func() { _ = new(libvirt.Connect).DomainQemuEventDeregister(-1) })
+// loadQEMULibrary forces libvirt-qemu.so to be loaded, by making a call that has no effect. That library works only
+// with the same version of libvirt.so, so loading it on demand would fail after libvirt has been upgraded.
+var loadQEMULibrary = sync.OnceFunc(func() { _ = new(libvirt.Connect).DomainQemuEventDeregister(-1) })
 
-// connect opens a connection whose loss is noticed even while nothing is asked.
+// connect opens a connection with keepalives, so that its loss is noticed even while it is idle.
 func connect(uri string) (*libvirt.Connect, error) {
 	c, err := libvirt.NewConnect(uri)
-	loadAll()
+	loadQEMULibrary()
 	if err == nil {
-		_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // not with a driver inside this process
+		_ = c.SetKeepAlive(keepAliveSeconds, keepAliveCount) // In-process drivers do not support keepalives.
 	}
 	return c, err
 }
 
-// Bounded runs a call into libvirt, which cannot be interrupted, and waits for it no
-// longer than ctx and callLimit allow. A call given up ends when libvirt returns: a
-// libvirtd that hangs is cut off by keepalive after 20 s.
-func Bounded[T any](ctx context.Context, what string, f func() (T, error)) (T, error) {
-	type result struct {
-		v   T
-		err error
-	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
-	defer cancel()
-	done := make(chan result, 1)
-	go func() {
-		v, err := f()
-		done <- result{v, err}
-	}()
-	select {
-	case r := <-done:
-		return r.v, r.err
-	case <-ctx.Done():
-		var none T
-		return none, fmt.Errorf("libvirt did not respond in time (%s): %w", what, context.Cause(ctx))
-	}
-}
-
-// within is bounded for a call without a result.
-func within(ctx context.Context, what string, f func() error) error {
-	_, err := Bounded(ctx, what, func() (struct{}, error) { return struct{}{}, f() })
-	return err
-}
-
-func HasCode(err error, code libvirt.ErrorNumber) bool {
-	var le libvirt.Error
-	return errors.As(err, &le) && le.Code == code
+func isAlive(c *libvirt.Connect) bool {
+	ok, err := c.IsAlive()
+	return ok && err == nil
 }

@@ -6,27 +6,25 @@ import (
 	"strings"
 )
 
-// GenerationOf is the number of the directory in which hamgr has put an image; 0: it is another one.
-func GenerationOf(own, path string) uint64 {
-	if !strings.HasPrefix(path, filepath.Clean(own)+"/") {
+// Images configures where a host's disk images are.
+type Images struct {
+	// Own is the disk_dir setting: the directory for the images that hamgr creates. These are overlays, and the
+	// replicas from which guests run after a failover.
+	Own string
+	// Shared is the shared_storage setting: directories and devices that all hosts can access. Network and cluster
+	// file systems are detected automatically and need not be listed.
+	Shared []string
+}
+
+// Owns reports whether hamgr has created the image at path.
+func (i Images) Owns(path string) bool { return GenerationOf(i.Own, path) > 0 }
+
+// GenerationOf returns the generation of the protection for which hamgr created an image, which is the name of the
+// image's directory. It returns 0 for any other image.
+func GenerationOf(diskDir, path string) uint64 {
+	if !strings.HasPrefix(path, filepath.Clean(diskDir)+"/") {
 		return 0
 	}
-	n, _ := strconv.ParseUint(filepath.Base(filepath.Dir(path)), 10, 64)
-	return n
+	generation, _ := strconv.ParseUint(filepath.Base(filepath.Dir(path)), 10, 64)
+	return generation
 }
-
-// A disk on shared storage is not copied as a whole: its host and the backup both reach the image. While the guest is
-// protected it writes to an overlay, an image on a disk of its host's own, and nobody writes to the shared one. So a copy
-// of the overlay is all that a backup needs, and a host that was only cut off damages nothing. Merge puts
-// what the guest has written into the shared image.
-
-// Images says where images are.
-type Images struct {
-	Own    string   // the directory with those that hamgr makes: overlays, and what restored guests run from
-	Shared []string // directories and devices that all hosts reach, besides those on file systems for that
-}
-
-// After a failover a guest runs from raw files in Images.Own. libvirt's block copy takes them elsewhere while it runs.
-
-// Owns reports whether hamgr has made an image.
-func (i Images) Owns(path string) bool { return GenerationOf(i.Own, path) > 0 }

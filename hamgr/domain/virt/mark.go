@@ -10,39 +10,73 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// markSpace is the name space of hamgr's element in a domain's metadata.
+// MarkNamespace is the XML namespace of a Mark.
 const MarkNamespace = "urn:hamgr:standby:1"
 
-// mark is hamgr's element in the metadata of a domain that is or was a standby.
+// Mark is hamgr's element in the metadata of a domain whose XML hamgr has changed. It identifies standbys, even after
+// a restart of hamgr, and it keeps the user's original settings so that UserXML can restore them.
 type Mark struct {
-	Token     string // one standby's, of this host
-	State     string // waiting or active
-	Moves     bool   // it is the guest only while it runs
-	Rehearsal bool   // it never is the guest
-	Original  *etree.Element
+	Token string // identifies one standby on this host
+	State string // MarkWaiting or MarkActive
+	// Moves means that the domain is the guest only once it is running. It is set for the destination of a live
+	// migration, and for trials, which never run.
+	Moves     bool
+	Rehearsal bool           // the domain is a test copy, and never becomes the guest
+	Original  *etree.Element // the result of OriginalOf, before hamgr's changes
 }
 
+// The values of Mark.State.
 const (
-	MarkWaiting = "waiting"
-	MarkActive  = "active"
+	MarkWaiting = "waiting" // the domain is a standby
+	MarkActive  = "active"  // the domain is an ordinary guest
 )
 
-// MarkOf is the mark of a definition; nil: it has none.
+// MarkOf returns the mark in a domain's XML, or nil if there is none.
 func MarkOf(t guestxml.Tree) *Mark {
 	e := t.Own(MarkNamespace)
 	if e == nil {
 		return nil
 	}
-	m := &Mark{Token: e.SelectAttrValue("token", ""), State: e.SelectAttrValue("state", ""), Original: e.SelectElement("original")}
+	m := &Mark{
+		Token:     e.SelectAttrValue("token", ""),
+		State:     e.SelectAttrValue("state", ""),
+		Rehearsal: e.SelectAttr("rehearsal") != nil,
+		Original:  e.SelectElement("original"),
+	}
 	m.Moves, _ = strconv.ParseBool(e.SelectAttrValue("moves", "false"))
-	m.Rehearsal = e.SelectAttr("rehearsal") != nil
 	if m.Original == nil {
 		m.Original = etree.NewElement("original")
 	}
 	return m
 }
 
-// Element is the mark as it is in the metadata.
+// LiveMark returns the mark in a domain's current XML, or nil if there is none.
+func LiveMark(d *libvirt.Domain) (*Mark, error) {
+	def, err := ParseDomain(d, 0)
+	if err != nil {
+		return nil, err
+	}
+	return markOfParsed(def), nil
+}
+
+// IsStandby reports whether a domain was started as a standby and has not been made an ordinary guest since.
+func IsStandby(d *libvirtxml.Domain) bool { return markOfParsed(d).isWaiting() }
+
+// isWaiting may be called on a nil Mark.
+func (m *Mark) isWaiting() bool { return m != nil && m.State == MarkWaiting }
+
+func markOfParsed(d *libvirtxml.Domain) *Mark {
+	if d.Metadata == nil {
+		return nil
+	}
+	t, err := guestxml.ReadTree("<domain><metadata>" + d.Metadata.XML + "</metadata></domain>")
+	if err != nil {
+		return nil
+	}
+	return MarkOf(t)
+}
+
+// Element returns the mark as an element for the domain's metadata.
 func (m *Mark) Element() *etree.Element {
 	e := etree.NewElement("standby")
 	e.CreateAttr("xmlns", MarkNamespace)
@@ -58,56 +92,45 @@ func (m *Mark) Element() *etree.Element {
 	return e
 }
 
-// markIn is the mark of a domain that was read; nil: it has none.
-func markIn(d *libvirtxml.Domain) *Mark {
-	if d.Metadata == nil {
-		return nil
-	}
-	t, err := guestxml.ReadTree("<domain><metadata>" + d.Metadata.XML + "</metadata></domain>")
-	if err != nil {
-		return nil
-	}
-	return MarkOf(t)
-}
-
-// OriginalOf is what the user's definition says where hamgr changes it: its memory, its CPU, and the names of its taps, by the interfaces' places.
-// Names that libvirt made up are not in the XML that it gives for another host.
+// OriginalOf copies the parts of a definition that hamgr may change: the memory backing, the CPU, and the name of each
+// interface's tap. It records only tap names that the user chose, as libvirt omits generated ones from migratable XML.
 func OriginalOf(t guestxml.Tree) *etree.Element {
-	o := etree.NewElement("original")
+	original := etree.NewElement("original")
 	for _, name := range []string{"memoryBacking", "cpu"} {
 		if e := t.SelectElement(name); e != nil {
-			o.AddChild(e.Copy())
+			original.AddChild(e.Copy())
 		}
 	}
-	for i, n := range t.Devices("interface") {
-		if dev := n.SelectElement("target").NotNil().SelectAttrValue("dev", ""); dev != "" {
-			tap := o.CreateElement("interface")
+	for i, nic := range t.Devices("interface") {
+		if name := TargetDev(nic); name != "" {
+			tap := original.CreateElement("interface")
 			tap.CreateAttr("index", strconv.Itoa(i))
-			tap.CreateAttr("dev", dev)
+			tap.CreateAttr("dev", name)
 		}
 	}
-	return o
+	return original
 }
 
-// restoreOriginal takes the mark out, and puts the user's words where they were. Older marks have no CPU: then it was not changed.
+// restoreOriginal removes the mark from t, and restores the settings that the mark has kept.
 func restoreOriginal(t guestxml.Tree, m *Mark) {
 	t.SetOwn(MarkNamespace, nil)
 	guestxml.Put(t.Element, "memoryBacking", CopyElement(m.Original.SelectElement("memoryBacking")))
-	if cpu := m.Original.SelectElement("cpu"); cpu != nil {
+	if cpu := m.Original.SelectElement("cpu"); cpu != nil { // Older versions neither kept nor changed the CPU.
 		guestxml.Put(t.Element, "cpu", cpu.Copy())
 	}
 	t.RestorePrivateDIMMs(m.Original)
-	all := t.Devices("interface")
-	for _, n := range all {
-		SetTapName(n, "") // libvirt chooses a name
+	nics := t.Devices("interface")
+	for _, nic := range nics {
+		SetTapName(nic, "")
 	}
 	for _, tap := range m.Original.SelectElements("interface") {
-		if i, err := strconv.Atoi(tap.SelectAttrValue("index", "")); err == nil && i >= 0 && i < len(all) {
-			SetTapName(all[i], tap.SelectAttrValue("dev", ""))
+		if i, err := strconv.Atoi(tap.SelectAttrValue("index", "")); err == nil && i >= 0 && i < len(nics) {
+			SetTapName(nics[i], tap.SelectAttrValue("dev", ""))
 		}
 	}
 }
 
+// CopyElement returns a deep copy of e, or nil if e is nil.
 func CopyElement(e *etree.Element) *etree.Element {
 	if e == nil {
 		return nil
@@ -115,27 +138,23 @@ func CopyElement(e *etree.Element) *etree.Element {
 	return e.Copy()
 }
 
-// SetTapName names the tap of an interface; "": libvirt does.
-func SetTapName(n *etree.Element, dev string) {
-	target := n.SelectElement("target")
-	switch {
-	case dev == "" && target != nil:
-		if target.RemoveAttr("dev"); len(target.Attr) == 0 {
-			guestxml.Put(n, "target", nil)
-		}
-	case dev != "":
-		if target == nil {
-			target = n.CreateElement("target")
-		}
-		target.CreateAttr("dev", dev)
-	}
+// TargetDev returns the name in a device's <target dev=...>, such as vda for a disk, or "" if it has none.
+func TargetDev(device *etree.Element) string {
+	return device.SelectElement("target").NotNil().SelectAttrValue("dev", "")
 }
 
-// LiveMark is the mark of a domain as it is now; nil: it has none.
-func LiveMark(d *libvirt.Domain) (*Mark, error) {
-	def, err := ParseDomain(d, 0)
-	if err != nil {
-		return nil, err
+// SetTapName sets the name of an interface's tap device. With an empty name, libvirt chooses one.
+func SetTapName(nic *etree.Element, name string) {
+	target := nic.SelectElement("target")
+	switch {
+	case name != "" && target == nil:
+		nic.CreateElement("target").CreateAttr("dev", name)
+	case name != "":
+		target.CreateAttr("dev", name)
+	case target != nil:
+		target.RemoveAttr("dev")
+		if len(target.Attr) == 0 {
+			guestxml.Put(nic, "target", nil)
+		}
 	}
-	return markIn(def), nil
 }

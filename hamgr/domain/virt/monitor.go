@@ -10,40 +10,50 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 )
 
-// Monitor is QEMU's monitor behind a domain. QEMU is asked one thing at a time: a command that is given up before its turn never
-// gets there. Not for a waiting standby.
+// Monitor returns a QMP client for the domain's QEMU. Commands go through libvirt, one at a time. A command whose
+// context is done while it is still queued is never sent.
 func (h *Host) Monitor(name string) *qmp.Client {
-	return qmp.New(monitorOf{host: h, name: name})
+	return qmp.New(monitorTransport{host: h, name: name})
 }
 
-type monitorOf struct {
-	*qmp.Passthrough // nil: qmp.Client uses RunContext alone
+// monitorTransport carries QMP commands through libvirt's monitor passthrough.
+type monitorTransport struct {
+	*qmp.Passthrough // always nil; it only completes the interface, as qmp.Client calls nothing but RunContext
 	host             *Host
 	name             string
 }
 
-var _ qmp.ContextRunner = monitorOf{}
+var _ qmp.ContextRunner = monitorTransport{}
 
-// RunContext sends one command. virDomainQemuMonitorCommandWithFiles is for files only: libvirt before 8.2 does not have it.
-func (m monitorOf) RunContext(ctx context.Context, command []byte, files ...*os.File) ([]byte, error) {
-	again := func() bool { return repeatable.Match(command) }
-	out, err := ask(ctx, m.host, m.name, "monitor of "+m.name, again, func(d *libvirt.Domain) (string, error) {
-		if len(files) == 0 {
-			return d.QemuMonitorCommand(string(command), libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT)
+// idempotentCommand matches the commands that can safely be sent again if libvirtd restarts before it has delivered
+// the reply. Without that retry, such a restart could abort a nearly complete initial sync.
+var idempotentCommand = regexp.MustCompile(
+	`^\s*{\s*"execute"\s*:\s*"(query-[a-z-]+|qom-get|qom-list|qom-set|migrate-set-[a-z]+|getfd|stop)"`)
+
+// RunContext sends one command, with optional file descriptors, and returns QEMU's reply.
+func (m monitorTransport) RunContext(ctx context.Context, command []byte, files ...*os.File) ([]byte, error) {
+	const flags = libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT
+	canRetry := func() bool { return idempotentCommand.Match(command) }
+	op := "monitor of " + m.name
+	reply, err := queryDomain(ctx, m.host, m.name, op, canRetry, func(d *libvirt.Domain) (string, error) {
+		if len(files) == 0 { // libvirt before 8.2 lacks the variant with files.
+			return d.QemuMonitorCommand(string(command), flags)
 		}
-		var in []os.File
+		var sent []os.File
 		for _, f := range files {
-			in = append(in, *f)
+			sent = append(sent, *f)
 		}
-		out, unwanted, err := d.QemuMonitorCommandWithFiles(string(command), in, libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT)
-		for _, f := range unwanted {
+		reply, received, err := d.QemuMonitorCommandWithFiles(string(command), sent, flags)
+		for _, f := range received {
 			f.Close()
 		}
-		return out, err
+		return reply, err
 	})
-	return []byte(out), err
+	return []byte(reply), err
 }
 
-// repeatable are commands that have no other effect when they are sent twice, as when libvirtd is restarted before it has passed the answer
-// on. Without the end of a first copy, all of it would begin again.
-var repeatable = regexp.MustCompile(`^\s*{\s*"execute"\s*:\s*"(query-[a-z-]+|qom-get|qom-list|qom-set|migrate-set-[a-z]+|getfd|stop)"`)
+// humanMonitorCommand runs a command of QEMU's human monitor (HMP), and returns its output.
+func (h *Host) humanMonitorCommand(ctx context.Context, name, command string) (output string, err error) {
+	err = h.Monitor(name).Execute(ctx, "human-monitor-command", map[string]string{"command-line": command}, &output)
+	return output, err
+}

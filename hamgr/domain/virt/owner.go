@@ -13,19 +13,19 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// ChownToQEMU gives files that hamgr has made for a guest's QEMU to the user under whom that runs. libvirt does so when it starts the guest, but
-// not with dynamic_ownership = 0 in qemu.conf, or where the guest's definition says so.
+// ChownToQEMU gives files that hamgr has created to the user that runs the guest's QEMU. libvirt normally does that at
+// the start, but not if qemu.conf has dynamic_ownership = 0, or if the guest's definition disables relabelling.
 func (h *Host) ChownToQEMU(ctx context.Context, d *libvirtxml.Domain, paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	label, err := Query(ctx, h, "get QEMU's user", func(c *libvirt.Connect) (string, error) { return runsQEMU(c, d) })
-	if err != nil || label == "" {
+	owner, err := Query(ctx, h, "get QEMU's user", func(c *libvirt.Connect) (string, error) { return qemuOwner(c, d) })
+	if err != nil || owner == "" {
 		return err
 	}
-	uid, gid, err := idsOf(label)
+	uid, gid, err := parseOwner(owner)
 	if err != nil {
-		return fmt.Errorf("libvirt reports that QEMU runs as %q: %w", label, err)
+		return fmt.Errorf("libvirt reports that QEMU runs as %q: %w", owner, err)
 	}
 	for _, path := range paths {
 		if err := os.Chown(path, uid, gid); err != nil {
@@ -35,12 +35,13 @@ func (h *Host) ChownToQEMU(ctx context.Context, d *libvirtxml.Domain, paths []st
 	return nil
 }
 
-const ownerModel = "dac"
+// dacModel is libvirt's security model for Unix users and groups (discretionary access control).
+const dacModel = "dac"
 
-// runsQEMU is the user and the group under which libvirt runs a guest's QEMU, as USER:GROUP; "": its own.
-func runsQEMU(c *libvirt.Connect, d *libvirtxml.Domain) (string, error) {
+// qemuOwner returns the USER:GROUP that runs the guest's QEMU, or "" if libvirt runs it as its own user.
+func qemuOwner(c *libvirt.Connect, d *libvirtxml.Domain) (string, error) {
 	for _, s := range d.SecLabel {
-		if s.Model == ownerModel && s.Label != "" {
+		if s.Model == dacModel && s.Label != "" {
 			return s.Label, nil
 		}
 	}
@@ -50,7 +51,7 @@ func runsQEMU(c *libvirt.Connect, d *libvirtxml.Domain) (string, error) {
 	}
 	for _, model := range caps.Host.SecModel {
 		for _, label := range model.Labels {
-			if model.Name == ownerModel && label.Type == d.Type {
+			if model.Name == dacModel && label.Type == d.Type {
 				return label.Value, nil
 			}
 		}
@@ -58,20 +59,20 @@ func runsQEMU(c *libvirt.Connect, d *libvirtxml.Domain) (string, error) {
 	return "", nil
 }
 
-// idsOf reads what libvirt has of an owner (virParseOwnershipIds): names, or numbers, which may have a plus sign.
-func idsOf(label string) (uid, gid int, err error) {
-	name, group, ok := strings.Cut(label, ":")
+// parseOwner parses USER:GROUP like libvirt's virParseOwnershipIds. Each part is a name, or a number with an optional
+// plus sign.
+func parseOwner(owner string) (uid, gid int, err error) {
+	name, group, ok := strings.Cut(owner, ":")
 	if !ok {
-		return 0, 0, errors.New("it has no group")
+		return 0, 0, errors.New("the group is missing")
 	}
-	if u, e := user.Lookup(name); e == nil {
+	if u, err := user.Lookup(name); err == nil {
 		name = u.Uid
 	}
-	if g, e := user.LookupGroup(group); e == nil {
+	if g, err := user.LookupGroup(group); err == nil {
 		group = g.Gid
 	}
-	if uid, err = strconv.Atoi(name); err == nil {
-		gid, err = strconv.Atoi(group)
-	}
-	return uid, gid, err
+	uid, userErr := strconv.Atoi(name)
+	gid, groupErr := strconv.Atoi(group)
+	return uid, gid, errors.Join(userErr, groupErr)
 }

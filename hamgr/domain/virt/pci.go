@@ -9,9 +9,11 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
+// Sysfs is the mount point of sysfs. Functions take it as a parameter, so that tests can pass another directory.
 const Sysfs = "/sys"
 
-// StartNeeds are a guest's, of a host that would boot it from disks which that has already.
+// StartNeeds returns what another host needs to boot the guest from replicas of its disks: its XML, and the same PCI
+// devices. host is the name of this host.
 func (i Info) StartNeeds(host string) apiv1.Needs {
 	n := apiv1.Needs{XML: i.XML, Host: host, Around: map[string]string{}}
 	for _, address := range guestxml.PCIDevices(i.Domain) {
@@ -20,22 +22,22 @@ func (i Info) StartNeeds(host string) apiv1.Needs {
 	return n
 }
 
-// PCIModel says what a device of this host is; empty: there is none.
-func PCIModel(sys, address string) string {
-	read := func(name string) string {
-		return strings.TrimPrefix(ReadSysFile(sys, "bus/pci/devices", address, name), "0x")
+// PCIKey returns the key of a PCI device in Needs.Around.
+func PCIKey(address string) string { return "PCI device " + address }
+
+// PCIModel returns VENDOR:DEVICE, such as 8086:1521, for the host's PCI device at an address, or "" if there is none.
+func PCIModel(sysfs, address string) string {
+	readID := func(name string) string {
+		return strings.TrimPrefix(ReadSysFile(sysfs, "bus/pci/devices", address, name), "0x")
 	}
-	if vendor := read("vendor"); vendor != "" {
-		return vendor + ":" + read("device")
+	if vendor := readID("vendor"); vendor != "" {
+		return vendor + ":" + readID("device")
 	}
 	return ""
 }
 
-// ReadSysFile is what the kernel says in a file; "": there is none.
+// ReadSysFile returns the trimmed contents of the kernel file at the joined path, or "" if it cannot be read.
 func ReadSysFile(path ...string) string {
 	text, _ := os.ReadFile(filepath.Join(path...))
 	return strings.TrimSpace(string(text))
 }
-
-// PCIKey is a device's name in Needs.Around.
-func PCIKey(address string) string { return "PCI device " + address }

@@ -7,32 +7,32 @@ import (
 	"strings"
 )
 
-// SessionOwner is the user in whose own session of libvirt (qemu:///session) a guest has that name; empty: none is known. virt-install and
-// virt-manager put the guests of ordinary users there. The system's libvirt, and so hamgr, knows nothing of them.
-func SessionOwner(name string) string { return userWith("/", name) }
+// SessionOwner returns the user whose private libvirt session (qemu:///session) has a guest with this name, or "" if
+// none is found. virt-install and virt-manager create the guests of ordinary users there. The system's libvirtd, and
+// therefore hamgr, cannot see those guests.
+func SessionOwner(name string) string { return sessionOwner("/", name) }
 
-func userWith(root, name string) string {
+// sessionOwner searches below root, first for a running guest and then for a defined one.
+func sessionOwner(root, name string) string {
 	if name == "" || strings.Contains(name, "/") {
 		return ""
 	}
-	has := func(dir string) bool {
-		_, err := os.Stat(filepath.Join(dir, name+".xml"))
-		return err == nil
-	}
-	running, _ := os.ReadDir(filepath.Join(root, "run/user"))
-	for _, d := range running {
-		if has(filepath.Join(root, "run/user", d.Name(), "libvirt/qemu/run")) {
-			if u, err := user.LookupId(d.Name()); err == nil {
-				return u.Username
+	// find returns the subdirectory of parent in which xmlDir contains the guest's XML.
+	find := func(parent, xmlDir string) string {
+		entries, _ := os.ReadDir(filepath.Join(root, parent))
+		for _, entry := range entries {
+			if _, err := os.Stat(filepath.Join(root, parent, entry.Name(), xmlDir, name+".xml")); err == nil {
+				return entry.Name()
 			}
-			return d.Name()
 		}
+		return ""
 	}
-	homes, _ := os.ReadDir(filepath.Join(root, "home"))
-	for _, d := range homes {
-		if has(filepath.Join(root, "home", d.Name(), ".config/libvirt/qemu")) {
-			return d.Name()
-		}
+	uid := find("run/user", "libvirt/qemu/run")
+	if uid == "" {
+		return find("home", ".config/libvirt/qemu")
 	}
-	return ""
+	if u, err := user.LookupId(uid); err == nil {
+		return u.Username
+	}
+	return uid
 }

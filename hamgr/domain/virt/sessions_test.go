@@ -19,7 +19,7 @@ func TestUserWith(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{"runs": "4294967", "off": "ann", "nobody": "", "": "", "../../../secret": ""} {
-		if got := userWith(root, name); got != want {
+		if got := sessionOwner(root, name); got != want {
 			t.Errorf("%q is of %q, not %q", name, got, want)
 		}
 	}

@@ -1,7 +1,6 @@
 package virt
 
 import (
-	"bytes"
 	"context"
 	"encoding/xml"
 	"io"
@@ -9,87 +8,93 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
-// What PauseReason says, among others.
+// libvirt rewrites a status file for each active domain whenever its state changes. Reading that file is cheap enough
+// to do at every checkpoint, which a call into libvirt is not.
+
+// runDir has libvirt's status and PID files for the domains of qemu:///system.
+const runDir = "/run/libvirt/qemu"
+
+func statusFile(name string) string { return filepath.Join(runDir, name+".xml") }
+
+// Some of the results of PauseReason.
 const (
-	PausedByUser = "user" // somebody has suspended the guest
-	// ByDisk: an image has no room to grow. QEMU has stopped the guest before it could notice, and tries again when the
-	// guest is to run on. With libvirt's error_policy "stop" it does so for every error of a disk.
+	// PausedByUser means that somebody has suspended the guest.
+	PausedByUser = "user"
+	// PausedByDiskError means that an image had no space to grow. QEMU pauses the guest before it sees the error, and
+	// retries the write when the guest is resumed. With error_policy "stop", it does so for every disk error.
 	PausedByDiskError = "ioerror"
-	// Asleep: the guest has suspended itself to memory (S3).
+	// PausedBySleep means that the guest has suspended itself to RAM (ACPI S3).
 	PausedBySleep = "pmsuspended"
-	// ByPanic: the guest's kernel has panicked, and its on_crash is "preserve"; or libvirt is about to do what that says.
+	// PausedByPanic means that the guest's kernel has panicked. Either on_crash is "preserve", or libvirt is about to
+	// carry out the on_crash action.
 	PausedByPanic = "crashed"
 )
 
-// lasting are the reasons for which a guest stands still until somebody lets it run. It stands still for
-// a checkpoint, too, for which libvirt knows no reason.
-var lasting = []string{PausedByUser, PausedByDiskError, "migration", "save", "dump", "snapshot", "watchdog", "panicked"}
+// lastingPauses are the reasons for which a guest stays paused until somebody resumes it. The pause for a checkpoint
+// is not among them, because libvirt knows no reason for it.
+var lastingPauses = []string{
+	PausedByUser, PausedByDiskError, "migration", "save", "dump", "snapshot", "watchdog", "panicked",
+}
 
-// PauseReason says why a guest of this host stands still, if it does until somebody lets it run; empty: it
-// does not, or that is not known. It reads what libvirt writes down at each change, for itself: libvirt
-// cannot be asked at each checkpoint.
-func PauseReason(name string) (why string) {
-	f, err := os.Open(filepath.Join(pidDir, name+".xml"))
+// PauseReason returns why a guest on this host is paused until somebody resumes it. It returns "" if the guest is not
+// paused in that way, or if the status file cannot be read.
+func PauseReason(name string) string {
+	f, err := os.Open(statusFile(name))
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, statusHead))
-	return pausedIn(head)
+	head, _ := io.ReadAll(io.LimitReader(f, 1<<10)) // The state is in the first element.
+	return parsePauseReason(head)
 }
 
-// IsPaused is PauseReason with a question to QEMU, if there is a reason. libvirt may not have heard
-// yet that a standby, which it takes for suspended, has become a guest that runs.
-func (h *Host) IsPaused(ctx context.Context, name string) (bool, error) {
-	if PauseReason(name) == "" {
-		return false, nil
+var pausedPattern = regexp.MustCompile(`<domstatus state='(paused|pmsuspended|crashed)' reason='([a-z-]+)'`)
+
+func parsePauseReason(status []byte) string {
+	match := pausedPattern.FindSubmatch(status)
+	if match == nil {
+		return ""
 	}
-	is, err := h.RunState(ctx, name)
-	return err == nil && is != "running", err
-}
-
-// RunState is QEMU's own word on its guest (qapi RunState). libvirt hears what has happened in the order in which it did: once
-// this has answered, PauseReason knows all that QEMU knew.
-func (h *Host) RunState(ctx context.Context, name string) (string, error) {
-	var is struct{ Status string }
-	err := h.Monitor(name).Execute(ctx, "query-status", nil, &is)
-	return is.Status, err
-}
-
-// statusHead is enough of the file: its first element has the state.
-const statusHead = 1 << 10
-
-var pausedState = regexp.MustCompile(`<domstatus state='(paused|pmsuspended|crashed)' reason='([a-z-]+)'`)
-
-func pausedIn(head []byte) string {
-	found := pausedState.FindSubmatch(head)
-	switch {
-	case found == nil:
-	case string(found[1]) != "paused":
-		return string(found[1])
-	case slices.Contains(lasting, string(found[2])):
-		return string(found[2])
+	switch state, reason := string(match[1]), string(match[2]); {
+	case state != "paused":
+		return state
+	case slices.Contains(lastingPauses, reason):
+		return reason
 	}
 	return ""
 }
 
-// DisabledLinks are the taps of a guest whose link its user has switched off (virsh domif-setlink).
-func DisabledLinks(guest string) map[string]bool {
-	text, err := os.ReadFile(filepath.Join(pidDir, guest+".xml"))
+// IsPaused reports whether the guest has a PauseReason and QEMU confirms that it is not running. The confirmation is
+// needed because libvirt may still consider a standby paused after it has become the running guest.
+func (h *Host) IsPaused(ctx context.Context, name string) (bool, error) {
+	if PauseReason(name) == "" {
+		return false, nil
+	}
+	state, err := h.RunState(ctx, name)
+	return err == nil && state != "running", err
+}
+
+// RunState returns the guest's state according to QEMU (RunState in the QAPI schema). libvirt handles QEMU's events and
+// replies in order, so after RunState has returned, PauseReason reflects all earlier events.
+func (h *Host) RunState(ctx context.Context, name string) (string, error) {
+	var reply struct{ Status string }
+	err := h.Monitor(name).Execute(ctx, "query-status", nil, &reply)
+	return reply.Status, err
+}
+
+// DisabledLinks maps each tap of a guest to whether a user has set its link down (virsh domif-setlink).
+func DisabledLinks(name string) map[string]bool {
+	status, err := os.ReadFile(statusFile(name))
 	if err != nil {
 		return nil
 	}
-	return linksOff(text)
+	return parseDisabledLinks(status)
 }
 
-func linksOff(status []byte) map[string]bool {
-	var s struct {
+func parseDisabledLinks(status []byte) map[string]bool {
+	var parsed struct {
 		Interfaces []struct {
 			Target struct {
 				Dev string `xml:"dev,attr"`
@@ -99,35 +104,11 @@ func linksOff(status []byte) map[string]bool {
 			} `xml:"link"`
 		} `xml:"domain>devices>interface"`
 	}
-	off := map[string]bool{}
-	if xml.Unmarshal(status, &s) == nil {
-		for _, i := range s.Interfaces {
-			off[i.Target.Dev] = i.Link.State == "down"
+	down := map[string]bool{}
+	if xml.Unmarshal(status, &parsed) == nil {
+		for _, i := range parsed.Interfaces {
+			down[i.Target.Dev] = i.Link.State == "down"
 		}
 	}
-	return off
+	return down
 }
-
-// pidDir is where libvirt's QEMU driver keeps the PIDs of the system's domains.
-const pidDir = "/run/libvirt/qemu"
-
-// inPIDFile: libvirt writes a domain's name as in XML there (virPidFileBuildPath), and as it is everywhere else.
-var inPIDFile = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&apos;")
-
-// QEMUPID is the PID of a domain's QEMU; 0: none is known.
-func QEMUPID(name string) int { return int(sysfile.Number(pidDir, inPIDFile.Replace(name)+".pid")) }
-
-// ProcessAlive says that a process runs: one that has ended and was not waited for does not.
-func ProcessAlive(pid int) bool {
-	b, err := os.ReadFile(ProcPath(pid, "stat"))
-	if err != nil {
-		return false
-	}
-	_, after, ok := bytes.Cut(b[max(0, bytes.LastIndexByte(b, ')')):], []byte(" "))
-	return ok && len(after) > 0 && after[0] != 'Z' && after[0] != 'X'
-}
-
-func ProcPath(pid int, file string) string { return filepath.Join("/proc", strconv.Itoa(pid), file) }
-
-// CleanupPending reports whether libvirt has yet to clean up after a guest's QEMU. Until then it tells nobody that the guest is off.
-func CleanupPending(name string, pid int) bool { return QEMUPID(name) == pid }

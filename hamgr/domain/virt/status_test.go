@@ -23,7 +23,7 @@ func TestPauseReason(t *testing.T) {
 		"<domstatus state='running' reason='unpaused' pid='73'>":                       "",
 		"<domstatus state='paused' reas":                                               "",
 	} {
-		if got := pausedIn([]byte(text)); got != want {
+		if got := parsePauseReason([]byte(text)); got != want {
 			t.Errorf("%s: %q", text, got)
 		}
 	}
@@ -35,7 +35,7 @@ func TestPauseWhile(t *testing.T) {
 	for ignored := range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			running, pauses := true, 0
-			err := pauseWhile(t.Context(), func() (bool, error) { return running, nil }, func() error {
+			err := pauseUntilStopped(t.Context(), func() (bool, error) { return running, nil }, func() error {
 				if pauses++; pauses > ignored {
 					running = false
 					time.AfterFunc(time.Millisecond, func() { running = true })
@@ -51,7 +51,7 @@ func TestPauseWhile(t *testing.T) {
 
 // TestSwitchedOff: what libvirt notes of a link that was switched off for the guest.
 func TestSwitchedOff(t *testing.T) {
-	off := linksOff([]byte(`<domstatus state='running' reason='booted' pid='42'><domain type='kvm' id='1'><devices>
+	off := parseDisabledLinks([]byte(`<domstatus state='running' reason='booted' pid='42'><domain type='kvm' id='1'><devices>
   <interface type='bridge'><target dev='vnet0'/><link state='down'/></interface>
   <interface type='bridge'><target dev='vnet1'/></interface></devices></domain></domstatus>`))
 	if !off["vnet0"] || off["vnet1"] {
@@ -75,7 +75,7 @@ func TestEndOf(t *testing.T) {
 		{libvirt.DOMAIN_SHUTOFF, libvirt.DOMAIN_SHUTOFF_DAEMON, EndCrash}, // a hung one, as libvirtd was restarted
 		{libvirt.DOMAIN_CRASHED, 0, EndCrash},
 	} {
-		if got := endOf(c.state, int(c.reason)); got != c.want {
+		if got := (domainState{c.state, int(c.reason)}).end(); got != c.want {
 			t.Errorf("state %d, reason %d: %d", c.state, c.reason, got)
 		}
 	}
@@ -87,7 +87,7 @@ func TestNeverRan(t *testing.T) {
 		libvirt.DOMAIN_SHUTOFF_UNKNOWN: true, libvirt.DOMAIN_SHUTOFF_FAILED: true, libvirt.DOMAIN_SHUTOFF_SHUTDOWN: false,
 		libvirt.DOMAIN_SHUTOFF_DESTROYED: false, libvirt.DOMAIN_SHUTOFF_CRASHED: false, libvirt.DOMAIN_SHUTOFF_SAVED: false,
 	} {
-		i := Info{State: stateNames[libvirt.DOMAIN_SHUTOFF], Reason: reasonName(libvirt.DOMAIN_SHUTOFF, int(reason))}
+		i := Info{State: stateNames[libvirt.DOMAIN_SHUTOFF], Reason: domainState{libvirt.DOMAIN_SHUTOFF, int(reason)}.reasonName()}
 		if i.NeverRan() != want {
 			t.Errorf("%q: %v", i.Reason, !want)
 		}
@@ -122,7 +122,7 @@ func TestSleepOrdered(t *testing.T) {
 	for text, want := range map[string]bool{
 		"portw[0x0604] = 0x0001\r\n": false, "portw[0x0604] = 0x0401\r\n": true, "portw[0xb004] = 0xffff\r\n": false, "unknown command: 'i'\r\n": false, "": false,
 	} {
-		if value, got := sleepOrdered(text); got != want || got && value != 0x401 {
+		if value, got := parseSleepRequest(text); got != want || got && value != 0x401 {
 			t.Errorf("%q: %#x, %v", text, value, got)
 		}
 	}
@@ -131,31 +131,31 @@ func TestSleepOrdered(t *testing.T) {
 // TestTurns: a QEMU is asked one thing at a time. Who gives up before its turn has asked nothing, and others do not wait.
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCalls("")
-		end, err := c.awaitTurn(t.Context(), "hung")
+		c := newPool("")
+		end, err := c.lockQEMU(t.Context(), "hung")
 		must(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := c.awaitTurn(ctx, "hung"); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := c.lockQEMU(ctx, "hung"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("two at a time: %v", err)
 		}
 		began := time.Now()
-		if _, err := c.awaitTurn(t.Context(), "hung"); err == nil || time.Since(began) != callLimit {
+		if _, err := c.lockQEMU(t.Context(), "hung"); err == nil || time.Since(began) != callTimeout {
 			t.Errorf("waited for %v: %v", time.Since(began), err)
 		}
-		other, err := c.awaitTurn(ctx, "other")
+		other, err := c.lockQEMU(ctx, "other")
 		if err == nil {
 			t.Error("a turn after the end of its context")
 			other()
 		}
-		other, err = c.awaitTurn(t.Context(), "other")
+		other, err = c.lockQEMU(t.Context(), "other")
 		must(t, err)
 		other()
 		go func() {
 			time.Sleep(time.Minute / 2)
 			end()
 		}()
-		next, err := c.awaitTurn(t.Context(), "hung")
+		next, err := c.lockQEMU(t.Context(), "hung")
 		must(t, err)
 		next()
 	})
@@ -168,7 +168,7 @@ func TestRepeatable(t *testing.T) {
 		`{"execute":"stop"}`: true, `{"execute":"migrate-set-parameters","arguments":{"max-bandwidth":1}}`: true,
 		`{"execute":"cont"}`: false, `{"execute":"migrate","arguments":{"uri":"query-"}}`: false, `{"execute":"drive-mirror","arguments":{"execute":"stop"}}`: false,
 	} {
-		if got := repeatable.MatchString(line); got != want {
+		if got := idempotentCommand.MatchString(line); got != want {
 			t.Errorf("%s: %v", line, got)
 		}
 	}
@@ -185,8 +185,8 @@ func TestPoolKeepsFewIdleConnections(t *testing.T) {
 		}
 		return h.WithConnectionUnbounded(func(*libvirt.Connect) error { return nest(depth - 1) })
 	}
-	must(t, nest(idleMost+2))
-	if got := len(h.calls.idle); got != idleMost {
-		t.Errorf("got %d idle connections, want %d", got, idleMost)
+	must(t, nest(maxIdle+2))
+	if got := len(h.pool.idle); got != maxIdle {
+		t.Errorf("got %d idle connections, want %d", got, maxIdle)
 	}
 }

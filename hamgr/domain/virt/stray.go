@@ -13,20 +13,20 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// Stray is a guest that runs here without hamgr.
+// Stray is a guest that runs on this host outside hamgr's control. If it is a second copy of a protected guest, it must
+// be isolated from the network.
 type Stray struct {
 	UUID    string
-	devices []string // all devices of this host through which it has a network, also those that a protected guest cannot have
+	devices []string // the host's network devices for its interfaces, including types that hamgr cannot protect
 }
 
-// Stray looks at a domain that is active and that hamgr has not started, or has let go; ok is false
-// for a standby, and for one that has ended. It is false, too, for a guest that libvirt has migrated
-// here: that is no copy, its old host stops it first. Errors: ErrNoDomain.
+// Stray inspects a domain that hamgr has not started, or no longer manages. ok is false if the domain cannot be a
+// second copy: it has stopped, it is still starting, it is a standby, or libvirt has migrated it here, which stops the
+// guest on the source host. Errors: ErrNoDomain.
 func (h *Host) Stray(ctx context.Context, name string) (s Stray, ok bool, err error) {
-	err = h.beside(ctx, name, "inspect", func(d *libvirt.Domain) error {
-		state, reason, err := d.GetState()
-		startingUp := state == libvirt.DOMAIN_PAUSED && reason == int(libvirt.DOMAIN_PAUSED_STARTING_UP) // it cannot speak yet
-		if err != nil || endedStates[state] || startingUp || migrated(state, reason) {
+	err = h.withDomainUnlocked(ctx, name, "inspect", func(d *libvirt.Domain) error {
+		state, err := stateOf(d)
+		if err != nil || state.stopped() || state.pausedFor(libvirt.DOMAIN_PAUSED_STARTING_UP) || state.migrated() {
 			return err
 		}
 		def, err := ParseDomain(d, 0)
@@ -35,24 +35,24 @@ func (h *Host) Stray(ctx context.Context, name string) (s Stray, ok bool, err er
 		}
 		s, ok = Stray{UUID: def.UUID}, !IsStandby(def)
 		for _, n := range guestxml.Devices(def).Interfaces {
-			if n.Target != nil && n.Target.Dev != "" {
-				s.devices = append(s.devices, n.Target.Dev)
+			if deviceName(n) != "" {
+				s.devices = append(s.devices, deviceName(n))
 			}
 		}
 		return nil
 	})
-	if HasCode(err, libvirt.ERR_NO_DOMAIN) { // it has ended meanwhile, as a trial does
+	if HasCode(err, libvirt.ERR_NO_DOMAIN) { // A short-lived domain, such as a trial, has just disappeared.
 		err = nil
 	}
 	return s, ok, err
 }
 
-// cutOff begins the alias of a device that CutOff has taken down; the guest's UUID follows. People see
-// it in ip link, and a later process finds it.
-const cutOff = "cut off by hamgr, see hamgr status: another copy of "
+// isolatedAlias, followed by the guest's UUID, is the alias of each device that CutOff has taken down. Operators see it
+// in "ip link", and a restarted hamgr finds the devices by it.
+const isolatedAlias = "cut off by hamgr, see hamgr status: another copy of "
 
-// CutOff takes the guest off the network, in both directions, until Reconnect or its end, whatever
-// becomes of this process. A device that is gone is no error.
+// CutOff isolates the guest by taking its network devices down. That lasts until Reconnect is called or the guest
+// stops, even if this process exits. Devices that no longer exist are ignored.
 func (s Stray) CutOff() error {
 	var errs []error
 	for _, name := range s.devices {
@@ -60,8 +60,8 @@ func (s Stray) CutOff() error {
 		if errors.As(err, &netlink.LinkNotFoundError{}) {
 			continue
 		}
-		if err == nil && link.Attrs().Alias != cutOff+s.UUID {
-			err = netlink.LinkSetAlias(link, cutOff+s.UUID)
+		if err == nil && link.Attrs().Alias != isolatedAlias+s.UUID {
+			err = netlink.LinkSetAlias(link, isolatedAlias+s.UUID)
 		}
 		if err == nil {
 			err = netlink.LinkSetDown(link)
@@ -73,32 +73,32 @@ func (s Stray) CutOff() error {
 	return errors.Join(errs...)
 }
 
-// IsolatedGuests are the UUIDs of the guests that are cut off.
+// IsolatedGuests returns the set of UUIDs of the guests that CutOff has isolated.
 func IsolatedGuests() (map[string]bool, error) {
 	links, err := rtnl.LinkList()
-	out := map[string]bool{}
-	for _, l := range links {
-		if uuid, ok := strings.CutPrefix(l.Attrs().Alias, cutOff); ok {
-			out[uuid] = true
+	uuids := map[string]bool{}
+	for _, link := range links {
+		if uuid, ok := strings.CutPrefix(link.Attrs().Alias, isolatedAlias); ok {
+			uuids[uuid] = true
 		}
 	}
-	return out, err
+	return uuids, err
 }
 
-// Reconnect gives a guest that was cut off its network back.
+// Reconnect undoes CutOff for the guest with the given UUID.
 func Reconnect(uuid string) error {
 	links, err := rtnl.LinkList()
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, l := range links {
-		if l.Attrs().Alias != cutOff+uuid {
+	for _, link := range links {
+		if link.Attrs().Alias != isolatedAlias+uuid {
 			continue
 		}
-		err := netlink.LinkSetUp(l)
+		err := netlink.LinkSetUp(link)
 		if err == nil {
-			err = netlink.LinkSetAlias(l, "")
+			err = netlink.LinkSetAlias(link, "")
 		}
 		errs = append(errs, err)
 	}

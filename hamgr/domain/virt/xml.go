@@ -1,7 +1,6 @@
 package virt
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"strconv"
@@ -13,8 +12,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// UserXML undoes standbyXML: the user's own words, without a mark. XML that was never a
-// standby's is returned as it is.
+// UserXML returns a domain's XML as its user wrote it: it removes the Mark and undoes the changes that the mark
+// records. XML without a mark is returned unchanged.
 func UserXML(xml string) (string, error) {
 	t, err := guestxml.ReadTree(xml)
 	if err != nil {
@@ -29,7 +28,7 @@ func UserXML(xml string) (string, error) {
 	return t.String(), nil
 }
 
-// ParseUserXML is plainXML, read.
+// ParseUserXML returns the parsed result of UserXML.
 func ParseUserXML(xml string) (*libvirtxml.Domain, error) {
 	text, err := UserXML(xml)
 	if err != nil {
@@ -38,81 +37,76 @@ func ParseUserXML(xml string) (*libvirtxml.Domain, error) {
 	return guestxml.Parse(text)
 }
 
-// PortableXML is the XML of a running guest for another host, which says what the guest has here where that host would take the user's words otherwise.
-func PortableXML(text, live string) (string, error) {
-	t, err := guestxml.ReadTree(text)
+// PortableXML returns XML with which a running guest sees the same machine on any host. It takes the guest's
+// migratable and live XML, and makes the two settings explicit that depend on the host: the CPU and the time zone.
+func PortableXML(migratable, live string) (string, error) {
+	t, err := guestxml.ReadTree(migratable)
 	if err != nil {
 		return "", err
 	}
-	shown, err := guestxml.ReadTree(live)
+	liveTree, err := guestxml.ReadTree(live)
 	if err != nil {
 		return "", err
 	}
-	useLiveCPU(t, shown)
-	_, offset := time.Now().Zone()
-	if err := useZone(t, localTime, offset); err != nil {
+	pinCPU(t, liveTree)
+	_, utcOffset := time.Now().Zone()
+	if err := pinTimeZone(t, "/etc/localtime", utcOffset); err != nil {
 		return "", err
 	}
 	return t.String(), nil
 }
 
-// useLiveCPU puts the CPU that a running guest has into its XML for another host. libvirt writes the user's own words
-// there: host-model would be another CPU on that host, and a named model may have more than QEMU gave the guest here.
-// These words go into the mark.
-func useLiveCPU(t, live guestxml.Tree) {
-	users, cpu := t.SelectElement("cpu"), live.SelectElement("cpu")
-	if users == nil || cpu == nil || guestxml.Text(cpu) == guestxml.Text(users) {
+// pinCPU replaces the configured CPU in t with the CPU that the guest actually has, and keeps the former in the Mark.
+// On another host, host-model would mean another CPU, and a named model might get features that it lacks here.
+func pinCPU(t, live guestxml.Tree) {
+	configured, actual := t.SelectElement("cpu"), live.SelectElement("cpu")
+	if configured == nil || actual == nil || guestxml.Text(actual) == guestxml.Text(configured) {
 		return
 	}
 	m := MarkOf(t)
 	if m == nil {
 		m = &Mark{State: MarkActive, Original: OriginalOf(t)}
 	} else if m.Original.SelectElement("cpu") == nil {
-		m.Original.AddChild(users.Copy())
+		m.Original.AddChild(configured.Copy())
 	}
 	t.SetOwn(MarkNamespace, m.Element())
-	guestxml.Put(t.Element, "cpu", cpu.Copy())
+	guestxml.Put(t.Element, "cpu", actual.Copy())
 }
 
-// A clock in local time, as Windows has it, is in the time zone of the host. Another host may have another zone: it would start the guest some hours
-// off. So what other hosts get names the zone of this one.
-
-// localTime is the file by which a host has its time zone.
-const localTime = "/etc/localtime"
-
-// useZone has a guest's clock in the zone that the file names, wherever the guest is started. offset is that of this host now, in seconds.
-func useZone(t guestxml.Tree, file string, offset int) error {
+// pinTimeZone makes a guest clock in local time, as Windows uses it, independent of the host. Otherwise a host in
+// another time zone would shift that clock by hours. zoneFile and utcOffset, in seconds, describe this host's zone.
+func pinTimeZone(t guestxml.Tree, zoneFile string, utcOffset int) error {
 	clock := t.SelectElement("clock").NotNil()
-	switch is := func(name string) string { return clock.SelectAttrValue(name, "") }; {
-	case is("offset") == "localtime":
-		zone, err := zoneOf(file)
+	switch offset := clock.SelectAttrValue("offset", ""); {
+	case offset == "localtime":
+		zone, err := readTimeZone(zoneFile)
 		if err != nil {
 			return fmt.Errorf("read this host's time zone: %w", err)
 		}
 		clock.CreateAttr("offset", "timezone")
 		clock.CreateAttr("timezone", zone)
-	case is("offset") == "variable" && is("basis") == "localtime": // its user has set it, relative to local time
-		set, err := strconv.Atoi(is("adjustment"))
+	case offset == "variable" && clock.SelectAttrValue("basis", "") == "localtime":
+		adjustment, err := strconv.Atoi(clock.SelectAttrValue("adjustment", ""))
 		if err != nil {
-			return fmt.Errorf("the guest's clock: %w", err)
+			return fmt.Errorf("parse the adjustment of the guest's clock: %w", err)
 		}
-		clock.CreateAttr("adjustment", strconv.Itoa(set+offset))
+		clock.CreateAttr("adjustment", strconv.Itoa(adjustment+utcOffset))
 		clock.CreateAttr("basis", "utc")
 	}
 	return nil
 }
 
-// zoneOf is the name of a time zone, or the rule at the end of its file (RFC 9636), which the C library takes as well. Without a file it is UTC.
-func zoneOf(file string) (string, error) {
-	if to, err := os.Readlink(file); err == nil {
-		if _, name, ok := strings.Cut(to, "/zoneinfo/"); ok {
-			return name, nil
-		}
+// readTimeZone returns a value for TZ. That is the zone's name if file is a link into the zoneinfo database, and
+// otherwise the rule on the file's last line (RFC 9636). A missing file means UTC.
+func readTimeZone(file string) (string, error) {
+	target, _ := os.Readlink(file)
+	if _, name, ok := strings.Cut(target, "/zoneinfo/"); ok {
+		return name, nil
 	}
-	text, err := os.ReadFile(file)
+	data, err := os.ReadFile(file)
 	if os.IsNotExist(err) {
 		return "UTC", nil
 	}
-	lines := bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
-	return string(lines[len(lines)-1]), err
+	text := strings.TrimSuffix(string(data), "\n")
+	return text[strings.LastIndexByte(text, '\n')+1:], err
 }

@@ -23,7 +23,7 @@ func TestClockInLocalTime(t *testing.T) {
 	} {
 		tree, err := guestxml.ReadTree("<domain>" + c.clock + "</domain>")
 		must(t, err)
-		if err := useZone(tree, c.file, 7200); err != nil || tree.String() != "<domain>"+c.want+"</domain>" {
+		if err := pinTimeZone(tree, c.file, 7200); err != nil || tree.String() != "<domain>"+c.want+"</domain>" {
 			t.Errorf("%s, %s: %s, %v", c.clock, c.file, tree, err)
 		}
 	}
@@ -33,7 +33,9 @@ func TestClockInLocalTime(t *testing.T) {
 func TestStays(t *testing.T) {
 	for devices, stays := range map[string]bool{bootedDisk: false, bootedDisk + pciDevice("0x01"): true} {
 		var i Info
-		must(t, i.read("<domain type='kvm'><name>g1</name><devices>"+devices+"</devices></domain>"))
+		d, err := guestxml.Parse("<domain type='kvm'><name>g1</name><devices>" + devices + "</devices></domain>")
+		must(t, err)
+		i.Domain = d
 		if got := i.Stays(); (got != "") != stays {
 			t.Errorf("%s: %q", devices, got)
 		}

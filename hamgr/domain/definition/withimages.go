@@ -1,0 +1,50 @@
+package definition
+
+import (
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
+// for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard settings of the disks are
+// preserved.
+func WithImages(xml string, files map[string]string) (string, error) {
+	text, err := virt.UserXML(xml)
+	if err != nil {
+		return "", err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return "", err
+	}
+	t.RemoveAttr("id")
+	for _, disk := range t.Devices("disk") {
+		path := files[virt.TargetDev(disk)]
+		if path == "" {
+			continue
+		}
+		oldDriver := disk.SelectElement("driver").NotNil().Copy()
+		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"}, image.Image{})
+		for _, setting := range []string{"cache", "discard"} {
+			if value := oldDriver.SelectAttrValue(setting, ""); value != "" {
+				disk.SelectElement("driver").CreateAttr(setting, value)
+			} else {
+				disk.SelectElement("driver").RemoveAttr(setting)
+			}
+		}
+	}
+	if path := files[image.NVRAMTarget]; path != "" {
+		setNVRAMPath(t, path)
+	}
+	return t.String(), nil
+}
+
+// setNVRAMPath makes a definition's <nvram> element, if it has one, refer to a plain file.
+func setNVRAMPath(t guestxml.Tree, path string) {
+	if nvram := t.FindElement("os/nvram"); nvram != nil {
+		nvram.RemoveAttr("type")
+		nvram.Child = nil
+		nvram.SetText(path)
+	}
+}

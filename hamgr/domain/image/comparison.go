@@ -1,0 +1,169 @@
+package image
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// comparison has the facts from which CheckNewest decides whether a guest uses its newest images.
+type comparison struct {
+	record  diskRecord       // which images were the newest at the previous check
+	running map[string]Image // the images that the guest runs from, by target; nil if it is off
+	defined map[string]Image // the images in its definition, by target
+	run     virt.Run
+	last    LastRun
+
+	uuid, thisHost, diskDir string
+	// sharedAndCurrent means that all running images are on shared storage, and are up to date there.
+	sharedAndCurrent bool
+}
+
+// freshness is the result of comparing an image with the recorded newest image of the same disk.
+type freshness int
+
+const (
+	outdated     freshness = iota // it lacks data, or that cannot be ruled out
+	writtenLater                  // it is another file that was written later, perhaps a modified copy
+	upToDate                      // it is the newest image, or a replica that hamgr has made since
+)
+
+// evaluate fills in the report, and returns the updated record.
+func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
+	report.Running = c.run.ID != ""
+	unrecorded := len(c.record.Disks) == 0 // for example after an upgrade of hamgr
+	updated := diskRecord{Disks: c.running, Run: c.run.ID, Generation: c.last.Generation, Replaced: c.record.Replaced}
+	var rolledBack map[string]string // the outdated images that the guest runs from, by target
+	switch {
+	case !report.Running && unrecorded && (c.last.Host == "" || c.last.Host == c.thisHost):
+		updated.Disks, updated.Replaced = c.defined, c.mayBeOutdated(c.defined)
+	case !report.Running:
+		updated = c.recordWithLaterCopies()
+	case c.run.ID == c.record.Run, c.run.Migrated:
+		// The guest has run without interruption, so its data is in whichever images it uses now.
+	case c.ranElsewhereSince() && !c.sharedAndCurrent:
+		report.Elsewhere = c.last.Host
+		updated = c.record
+	case unrecorded:
+		updated.Replaced = c.mayBeOutdated(c.running)
+	default: // The guest has been started since the previous check.
+		rolledBack = c.runningImages(outdated)
+		updated.Replaced = updated.Replaced || len(c.runningImages(writtenLater)) > 0
+		if len(rolledBack) > 0 {
+			updated = c.record
+			updated.Older = slices.Compact(slices.Sorted(maps.Values(rolledBack)))
+		}
+	}
+	report.Replaced = updated.Replaced
+	for _, target := range slices.Sorted(maps.Keys(updated.Disks)) {
+		file := c.describe(target, updated.Disks[target], report)
+		file.Runs = rolledBack[target]
+		report.Disks = append(report.Disks, file)
+	}
+	return updated
+}
+
+// recordWithLaterCopies returns the record for a guest that is off. A defined image that was written after the recorded
+// one becomes the newest, because a user may have copied the disk to another place.
+func (c comparison) recordWithLaterCopies() diskRecord {
+	updated := c.record
+	updated.Disks = maps.Clone(c.record.Disks)
+	for target, newest := range c.record.Disks {
+		if defined, ok := c.defined[target]; ok && c.freshness(newest.Path, defined.Path, time.Time{}) == writtenLater {
+			updated.Disks[target], updated.Replaced = defined, true
+		}
+	}
+	return updated
+}
+
+// runningImages returns the paths of the running images that have the given freshness, by target.
+func (c comparison) runningImages(want freshness) map[string]string {
+	paths := map[string]string{}
+	for target, newest := range c.record.Disks {
+		if running, ok := c.running[target]; ok && c.freshness(newest.Path, running.Path, c.run.Started) == want {
+			paths[target] = running.Path
+		}
+	}
+	return paths
+}
+
+// describe returns the report's entry for one disk. Its Defined field is set if the next start would roll the disk
+// back.
+func (c comparison) describe(target string, newest Image, report *apiv1.GuestDisks) apiv1.DiskFile {
+	st, err := os.Stat(newest.Path)
+	file := apiv1.DiskFile{
+		Target: target, Newest: newest.Path, Format: newest.Format,
+		Own:  virt.GenerationOf(c.diskDir, newest.Path) > 0,
+		Gone: errors.Is(err, fs.ErrNotExist) && filepath.IsAbs(newest.Path),
+	}
+	if err == nil && st.Mode().IsRegular() {
+		file.Written = st.ModTime()
+	}
+	if defined, ok := c.defined[target]; ok && report.Elsewhere == "" {
+		// A later copy also falls behind while the guest keeps writing to the newest image.
+		f := c.freshness(newest.Path, defined.Path, time.Time{})
+		if f == outdated || f == writtenLater && report.Running {
+			file.Defined = defined.Path
+		}
+	}
+	return file
+}
+
+// ranElsewhereSince reports whether the guest has run on another host since this host's record was written.
+func (c comparison) ranElsewhereSince() bool {
+	elsewhere := c.last.Host != "" && c.last.Host != c.thisHost
+	return elsewhere && c.last.UUID == c.uuid && c.record.Generation < c.last.Generation
+}
+
+// mayBeOutdated judges the images of a guest that has no record. If the guest was ever protected, only images that
+// hamgr has created are certain to be its newest.
+func (c comparison) mayBeOutdated(images map[string]Image) bool {
+	isForeign := func(i Image) bool { return virt.GenerationOf(c.diskDir, i.Path) == 0 }
+	return c.last.Host != "" && slices.ContainsFunc(slices.Collect(maps.Values(images)), isForeign)
+}
+
+// freshness compares the image at other with the newest image. If a QEMU is writing to other, started is its start
+// time: modifications since then say nothing about what the file contained before.
+func (c comparison) freshness(newest, other string, started time.Time) freshness {
+	if newest == other || virt.GenerationOf(c.diskDir, other) > c.record.Generation {
+		return upToDate
+	}
+	if slices.Contains(c.record.Older, other) {
+		return outdated
+	}
+	newestStat, err := os.Stat(newest)
+	if errors.Is(err, fs.ErrNotExist) {
+		return writtenLater // The newest image was moved, or was merged into the other one.
+	}
+	otherStat, otherErr := os.Stat(other)
+	switch {
+	case err != nil || otherErr != nil:
+		return outdated
+	case os.SameFile(newestStat, otherStat):
+		return upToDate
+	case createdAfter(other, newestStat.ModTime()):
+		return writtenLater
+	case !newestStat.Mode().IsRegular() || !otherStat.Mode().IsRegular(): // Devices have no useful modification time.
+		return outdated
+	case !otherStat.ModTime().After(newestStat.ModTime()), !started.IsZero() && otherStat.ModTime().After(started):
+		return outdated
+	}
+	return writtenLater
+}
+
+// createdAfter reports whether path is a regular file whose creation time is known and is later than t.
+func createdAfter(path string, t time.Time) bool {
+	var st unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_TYPE, &st)
+	known := err == nil && st.Mask&unix.STATX_BTIME != 0 && st.Mode&unix.S_IFMT == unix.S_IFREG
+	return known && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(t)
+}

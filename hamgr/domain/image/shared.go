@@ -1,0 +1,125 @@
+package image
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// SharedFileSystems has the names of the file systems that several hosts can mount together, by their type in
+// statfs(2).
+var SharedFileSystems = map[uint32]string{
+	unix.NFS_SUPER_MAGIC:   "NFS",
+	unix.SMB_SUPER_MAGIC:   "SMB",
+	unix.SMB2_SUPER_MAGIC:  "SMB",
+	unix.CIFS_SUPER_MAGIC:  "SMB",
+	unix.CEPH_SUPER_MAGIC:  "CephFS",
+	unix.OCFS2_SUPER_MAGIC: "OCFS2",
+	0x01161970:             "GFS2",
+}
+
+// SharedOn returns the shared storage that contains path: an entry of the shared_storage setting, or the name of a file
+// system such as NFS. It returns "" for local storage.
+func SharedOn(ctx context.Context, h *virt.Host, path string) (string, error) {
+	if !filepath.IsAbs(path) {
+		return "", nil
+	}
+	for _, entry := range h.Images.Shared {
+		if anyWithin([]string{path}, entry) {
+			return filepath.Clean(entry), nil
+		}
+	}
+	if entry := sharedByAlias(ctx, h, path); entry != "" {
+		return entry, nil
+	}
+	stat, err := virt.Bounded(ctx, "inspect the file system of "+path, func() (stat unix.Statfs_t, err error) {
+		err = unix.Statfs(path, &stat)
+		return stat, err
+	})
+	if err != nil {
+		return "", fmt.Errorf("statfs %s: %w", path, err)
+	}
+	return SharedFileSystems[uint32(stat.Type)], nil
+}
+
+// aliasTimeout limits the search in one shared_storage entry, whose server may be down.
+const aliasTimeout = 2 * time.Second
+
+// sharedByAlias returns the shared_storage entry that path reaches through a symbolic link or a bind mount, or "".
+// An entry that cannot be examined does not match: the disk is then replicated in full, which is always safe, and one
+// unreachable share does not prevent the protection of guests on local disks.
+func sharedByAlias(ctx context.Context, h *virt.Host, path string) string {
+	for _, entry := range h.Images.Shared {
+		ctx, cancel := context.WithTimeout(ctx, aliasTimeout)
+		found, _ := virt.Bounded(ctx, "resolve "+path, func() (bool, error) { return resolvesInto(path, entry), nil })
+		cancel()
+		if found {
+			return filepath.Clean(entry)
+		}
+	}
+	return ""
+}
+
+// resolvesInto reports whether path is entry, or lies below it, under any name.
+func resolvesInto(path, entry string) bool {
+	shared, err := os.Stat(entry)
+	if err != nil {
+		return false
+	}
+	path, err = filepath.EvalSymlinks(path)
+	if err != nil {
+		return false
+	}
+	for ancestor := path; ; ancestor = filepath.Dir(ancestor) {
+		if isSameFile(ancestor, shared) {
+			return true
+		}
+		if ancestor == filepath.Dir(ancestor) {
+			return linksToDevice(entry, path)
+		}
+	}
+}
+
+// linksToDevice reports whether path is a device and dir contains a name for it. LVM's /dev/VG is such a directory.
+func linksToDevice(dir, path string) bool {
+	device, err := os.Stat(path)
+	if err != nil || device.Mode()&fs.ModeDevice == 0 {
+		return false
+	}
+	entries, _ := os.ReadDir(dir) // dir may be a device itself.
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return isSameFile(filepath.Join(dir, e.Name()), device)
+	})
+}
+
+func isSameFile(path string, file fs.FileInfo) bool {
+	info, err := os.Stat(path)
+	return err == nil && os.SameFile(info, file)
+}
+
+// FillInode sets the Inode of an image that is a regular file. Another host compares it to verify that the same path
+// leads to the same shared file there.
+func FillInode(ctx context.Context, i *Image) error {
+	if !filepath.IsAbs(i.Path) {
+		return nil
+	}
+	stat, err := virt.Bounded(ctx, "stat "+i.Path, func() (stat unix.Stat_t, err error) {
+		err = unix.Stat(i.Path, &stat)
+		return stat, err
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", i.Path, err)
+	}
+	if stat.Mode&unix.S_IFMT == unix.S_IFREG {
+		i.Inode = stat.Ino
+	}
+	return nil
+}

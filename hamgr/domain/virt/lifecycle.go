@@ -1,0 +1,105 @@
+package virt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// Destroy stops a domain immediately, like a power cut. It also works while the QEMU hangs. Errors: ErrNoDomain.
+func (h *Host) Destroy(ctx context.Context, name string) error {
+	return h.withDomainUnlocked(ctx, name, "destroy", (*libvirt.Domain).Destroy)
+}
+
+// DestroyIf destroys a domain if matches returns true for it. A domain that has already stopped is not an error.
+func (h *Host) DestroyIf(ctx context.Context, name string, matches func(*libvirt.Domain) (bool, error)) error {
+	err := h.withDomainUnlocked(ctx, name, "end", func(d *libvirt.Domain) error {
+		if ok, err := matches(d); err != nil || !ok {
+			return err
+		}
+		return d.Destroy()
+	})
+	gone := errors.Is(err, ErrNoDomain) || HasCode(err, libvirt.ERR_NO_DOMAIN)
+	if gone || HasCode(err, libvirt.ERR_OPERATION_INVALID) { // The latter means that it is not active.
+		return nil
+	}
+	return err
+}
+
+// Resume resumes a paused domain. Errors: ErrNoDomain.
+func (h *Host) Resume(ctx context.Context, name string) error {
+	return h.WithDomain(ctx, name, "resume", (*libvirt.Domain).Resume)
+}
+
+// Suspend pauses a guest as virsh suspend does, and returns when QEMU has confirmed it. It may have to retry: after a
+// checkpoint, libvirt briefly believes that the guest is still paused, and ignores the request. Errors: ErrNoDomain.
+func (h *Host) Suspend(ctx context.Context, name string) error {
+	isRunning := func() (bool, error) {
+		state, err := h.RunState(ctx, name)
+		return state == "running", err
+	}
+	return pauseUntilStopped(ctx, isRunning, func() error {
+		return h.WithDomain(ctx, name, "suspend", (*libvirt.Domain).Suspend)
+	})
+}
+
+// pauseUntilStopped calls pause until isRunning returns false. It checks immediately after each call, so that it does
+// not pause a guest again that a user has resumed a moment later.
+func pauseUntilStopped(ctx context.Context, isRunning func() (bool, error), pause func() error) error {
+	return wait.Poll(ctx, PollInterval, func() (bool, error) {
+		if running, err := isRunning(); err != nil || !running {
+			return true, err
+		}
+		if err := pause(); err != nil {
+			return false, err
+		}
+		running, err := isRunning()
+		return !running, err
+	})
+}
+
+const resetTimeout = 30 * time.Second
+
+// Reset acts like the machine's reset button. The guest reboots within the same QEMU, so it stays protected.
+func (h *Host) Reset(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
+	defer cancel()
+	return h.WithDomain(ctx, name, "reset", func(d *libvirt.Domain) error { return d.Reset(0) })
+}
+
+// Shutdown acts like the machine's power button. It first sets on_poweroff to "destroy" for the current run, so that
+// libvirt does not boot the guest again. StayOn undoes that. Errors: ErrNoDomain.
+func (h *Host) Shutdown(ctx context.Context, name string) error {
+	return h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
+		if err := setOnPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY); err != nil {
+			return fmt.Errorf("set its on_poweroff to destroy: %w", err)
+		}
+		return d.Shutdown()
+	})
+}
+
+// StayOn restores on_poweroff from the definition of a guest that has ignored Shutdown.
+func (h *Host) StayOn(ctx context.Context, name string) error {
+	return h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
+		if def, err := ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE); err != nil || def.OnPoweroff != "restart" {
+			return err
+		}
+		return setOnPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_RESTART)
+	})
+}
+
+func setOnPoweroff(d *libvirt.Domain, action libvirt.DomainLifecycleAction) error {
+	return d.SetLifecycleAction(libvirt.DOMAIN_LIFECYCLE_POWEROFF, action, uint32(libvirt.DOMAIN_AFFECT_LIVE))
+}
+
+// AnnounceItself asks the guest to announce its addresses on its networks. That needs support in the guest's virtio
+// driver, which Linux has. Errors: ErrNoDomain.
+func (h *Host) AnnounceItself(ctx context.Context, name string) error {
+	timing := map[string]int{"initial": 50, "max": 550, "rounds": 3, "step": 100} // delays in milliseconds
+	return h.Monitor(name).Execute(ctx, "announce-self", timing, nil)
+}

@@ -1,0 +1,150 @@
+package virt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"libvirt.org/go/libvirt"
+)
+
+const (
+	// maxIdle is how many unused connections are kept open.
+	maxIdle = 4
+	// maxQuickCalls limits the concurrent calls that do not involve a QEMU. It is only reached if libvirtd hangs.
+	maxQuickCalls = 8
+	// maxStarts limits the QEMUs that start concurrently. A start occupies one of libvirtd's 20 workers for a second
+	// or more, and the other guests need workers too.
+	maxStarts = 5
+	// restartTimeout is how long a call waits for a libvirtd that is restarting.
+	restartTimeout = 15 * time.Second
+)
+
+// pool provides the connections for calls into libvirt, and limits how many calls are in progress.
+//
+// Each connection carries one call at a time. libvirtd stops reading from a client that has a few requests pending
+// (max_client_requests), so on a shared connection one hung QEMU would block all other calls, including the one that
+// destroys it. Each QEMU also receives one call at a time, so a hung QEMU ties up only one connection and one worker.
+type pool struct {
+	uri        string
+	idle       chan *libvirt.Connect
+	closed     atomic.Bool
+	quickCalls *semaphore.Weighted
+	starts     *semaphore.Weighted
+	qemuLocks  domainLocks // held during a call that may wait for the domain's QEMU
+}
+
+func newPool(uri string) pool {
+	return pool{
+		uri:        uri,
+		idle:       make(chan *libvirt.Connect, maxIdle),
+		quickCalls: semaphore.NewWeighted(maxQuickCalls),
+		starts:     semaphore.NewWeighted(maxStarts),
+	}
+}
+
+// get returns an idle connection, or opens a new one.
+func (p *pool) get() (*libvirt.Connect, error) {
+	for !p.closed.Load() {
+		select {
+		case conn := <-p.idle:
+			if isAlive(conn) {
+				return conn, nil
+			}
+			conn.Close()
+		default:
+			return connect(p.uri)
+		}
+	}
+	return nil, ErrClosed
+}
+
+// put keeps a connection for a later call, or closes it if it is dead or the pool is full.
+func (p *pool) put(conn *libvirt.Connect) {
+	if !isAlive(conn) {
+		conn.Close()
+		return
+	}
+	select {
+	case p.idle <- conn:
+		if p.closed.Load() { // The pool was closed while the connection was in use.
+			p.close()
+		}
+	default:
+		conn.Close()
+	}
+}
+
+func (p *pool) close() {
+	p.closed.Store(true)
+	for {
+		select {
+		case conn := <-p.idle:
+			conn.Close()
+		default:
+			return
+		}
+	}
+}
+
+// use runs f with a connection of its own, and waits up to restartTimeout if libvirtd is down. If f fails because the
+// connection was lost, and canRetry returns true, f runs again with a new connection.
+func (p *pool) use(canRetry func() bool, f func(*libvirt.Connect) error) error {
+	for deadline := time.Now().Add(restartTimeout); ; time.Sleep(reconnectDelay) {
+		c, err := p.get()
+		retry := err != nil && !errors.Is(err, ErrClosed)
+		if err != nil {
+			err = fmt.Errorf("libvirt %s: %w", p.uri, err)
+		} else {
+			err = f(c)
+			retry = err != nil && !isAlive(c) && canRetry()
+			p.put(c)
+		}
+		if !retry || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
+func alwaysRetry() bool { return true }
+func neverRetry() bool  { return false }
+
+// acquireStart waits until another QEMU may be started.
+func (p *pool) acquireStart(ctx context.Context) (release func(), err error) {
+	release, err = acquire(ctx, p.starts)
+	if err != nil {
+		return nil, fmt.Errorf("libvirt is still starting %d other guests: %w", maxStarts, err)
+	}
+	return release, nil
+}
+
+// lockQEMU waits until no other call to the domain's QEMU is in progress.
+func (p *pool) lockQEMU(ctx context.Context, name string) (unlock func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	unlock, err = acquire(ctx, p.qemuLocks.of(name))
+	if err != nil {
+		return nil, fmt.Errorf("the QEMU of %s has not responded to an earlier command: %w", name, err)
+	}
+	return unlock, nil
+}
+
+// domainLocks has one lock for each domain name. The locks are semaphores, so that waiting for one can be cancelled.
+type domainLocks struct{ byName sync.Map }
+
+func (l *domainLocks) of(name string) *semaphore.Weighted {
+	lock, _ := l.byName.LoadOrStore(name, semaphore.NewWeighted(1))
+	return lock.(*semaphore.Weighted)
+}
+
+// acquire takes one unit of a semaphore. It always fails if ctx is already done.
+func acquire(ctx context.Context, s *semaphore.Weighted) (release func(), err error) {
+	if s.Acquire(ctx, 1) != nil {
+		return nil, context.Cause(ctx)
+	}
+	return func() { s.Release(1) }, nil
+}

@@ -1,0 +1,61 @@
+package virt
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/internal/sysfile"
+)
+
+var xmlEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&apos;")
+
+// pidFileName returns the name of a domain's PID file in runDir. libvirt XML-escapes the domain's name for this file
+// (virPidFileBuildPath), but for no other.
+func pidFileName(name string) string { return xmlEscaper.Replace(name) + ".pid" }
+
+// QEMUPID returns the PID of a domain's QEMU, or 0 if there is none.
+func QEMUPID(name string) int { return int(sysfile.Number(runDir, pidFileName(name))) }
+
+// CleanupPending reports whether libvirt has yet to clean up after the QEMU with the given PID. Until it has, libvirt
+// does not report the guest as stopped.
+func CleanupPending(name string, pid int) bool { return QEMUPID(name) == pid }
+
+// ProcessAlive reports whether a process exists and is not a zombie.
+func ProcessAlive(pid int) bool {
+	stat, err := os.ReadFile(ProcPath(pid, "stat"))
+	if err != nil {
+		return false
+	}
+	// The state follows the command name, which is in parentheses and may contain any character.
+	_, state, ok := bytes.Cut(stat[max(0, bytes.LastIndexByte(stat, ')')):], []byte(" "))
+	return ok && len(state) > 0 && state[0] != 'Z' && state[0] != 'X'
+}
+
+// ProcPath returns the path of a file in the process's directory in /proc.
+func ProcPath(pid int, file string) string { return filepath.Join("/proc", strconv.Itoa(pid), file) }
+
+// Run identifies one lifetime of a guest's QEMU. The zero value means that the guest is off.
+type Run struct {
+	ID       string
+	Started  time.Time
+	Migrated bool // libvirt migrated the guest to this host, with its disks as they were on the source host
+}
+
+// RunOf returns the current Run of a domain.
+func RunOf(d *libvirt.Domain, name string) (Run, error) {
+	state, err := stateOf(d)
+	pidFile, statErr := os.Stat(filepath.Join(runDir, pidFileName(name)))
+	if err != nil || state.stopped() || statErr != nil {
+		return Run{}, err
+	}
+	started := pidFile.ModTime()
+	id := fmt.Sprint(QEMUPID(name), " ", started.UnixNano())
+	return Run{ID: id, Started: started, Migrated: state.migrated()}, nil
+}
