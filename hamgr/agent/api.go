@@ -29,6 +29,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
 	"github.com/hamgr/hamgr/hamgr/switches"
@@ -94,13 +95,11 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		if !r.OK {
 			d.Problems = append(d.Problems, r.Missing+"; "+r.Advice)
 		}
-		d.Warnings = append(guestxml.Unheld(i.Domain), preflight.MissingFiles(ctx, a.node.Libvirt, i)...)
+		d.Warnings = append(guestxml.Unheld(i.Domain), preflight.MissingFiles(ctx, i)...)
 		d.Warnings = append(d.Warnings, image.SparseVolumeWarnings(disks)...)
 		d.Warnings = append(d.Warnings, a.encryptionWarnings()...)
 		settings, _ := preflight.UnsuitableSettings() // hamgr check has the error
-		for _, s := range settings {
-			d.Warnings = append(d.Warnings, s.String())
-		}
+		d.Warnings = append(d.Warnings, settings.Texts()...)
 	}
 	return d, nil
 }
@@ -192,17 +191,17 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	}
 	list, err := preflight.CheckHost(ctx, a.node.Libvirt, g.Needs)
 	if err == nil && len(g.Disks) > 0 {
-		var disks []string
+		var disks finding.List
 		disks, err = preflight.CheckDiskDir(ctx, a.node.DiskDir, a.node.DisksOf(g.Domain, g.UUID), g.Disks)
 		list = append(list, disks...)
 	}
 	if err == nil && g.Boot {
-		var found []string
-		found, err = a.startMisfits(ctx, g)
+		var found finding.List
+		found, err = a.checkBootCapacity(ctx, g)
 		list = append(list, found...)
 	}
-	if err == nil && len(list) > 0 {
-		return errors.New(strings.Join(list, "; "))
+	if err == nil {
+		err = list.Err()
 	}
 	if err == nil && !g.Boot {
 		err = a.node.CheckGuestMemory(ctx, g.Needs, g.MemoryBytes)
@@ -216,8 +215,8 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	return a.backups.Try(ctx, g)
 }
 
-// startMisfits are the reasons why a guest could not be booted here now. All guests would be whose disks come from the same host.
-func (a *Agent) startMisfits(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
+// checkBootCapacity checks that the guest could boot here now, together with all others from the same host.
+func (a *Agent) checkBootCapacity(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 	free, err := node.FreeMemory()
 	if err != nil {
 		return nil, err
@@ -231,7 +230,7 @@ func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, 
 		return nil, err
 	}
 	differences, err := preflight.Differences(ctx, a.node.Libvirt, g.Needs)
-	return append(differences, a.encryptionWarnings()...), err
+	return append(differences.Texts(), a.encryptionWarnings()...), err
 }
 
 // Failovers are those that have brought a guest to this host.
@@ -277,13 +276,13 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
 	}
 	for _, s := range settings {
-		out = append(out, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Text, Advice: s.Advice})
+		out = append(out, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
 	}
 	kvm, how := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil, "under emulation"
 	if kvm {
 		how = "with KVM"
-		if s := preflight.SlowKernel(); s != nil {
-			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Text, Advice: s.Advice})
+		for _, s := range preflight.SlowKernel() {
+			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Message, Advice: s.Advice})
 		}
 	}
 	r := colo.Report{Advice: "install QEMU, and restart libvirtd"}
@@ -322,10 +321,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 
 func (a *Agent) checkDisks(ctx context.Context) error {
 	list, err := preflight.CheckDiskDir(ctx, a.node.DiskDir, "", []image.Disk{{}})
-	if err == nil && len(list) > 0 {
-		err = errors.New(strings.Join(list, "; "))
-	}
-	return err
+	return cmp.Or(err, list.Err())
 }
 
 // probeCache remembers what a QEMU binary could do, until the binary changes.
@@ -369,7 +365,8 @@ func (a *Agent) Bridges(ctx context.Context, name string) ([]apiv1.Bridge, error
 
 // CompareBridges says what a guest would have otherwise on this host's bridges.
 func (a *Agent) CompareBridges(ctx context.Context, q apiv1.BridgeCheck) ([]string, error) {
-	return hostnet.CompareBridges(ctx, q)
+	found, err := hostnet.CheckBridges(ctx, q)
+	return found.Texts(), err
 }
 
 // checkBridges names the bridges on which this host drops packets. Somebody may want it so, and know which guests may not be there.

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -42,6 +43,39 @@ type RehearsalSpec struct {
 	Socket, Dir string
 }
 
+// Setting is a host setting that puts protected guests at risk.
+//
+// Deprecated: Use finding.Finding.
+type Setting struct{ Text, Advice string }
+
+func (s Setting) String() string { return s.Text + "; " + s.Advice }
+
+// Unsuited calls preflight.UnsuitableSettings.
+//
+// Deprecated: Use preflight.UnsuitableSettings.
+func Unsuited() (settings []Setting, err error) {
+	found, err := preflight.UnsuitableSettings()
+	for _, f := range found {
+		settings = append(settings, Setting{f.Message, f.Advice})
+	}
+	return settings, err
+}
+
+// SlowKernel calls preflight.SlowKernel.
+//
+// Deprecated: Use preflight.SlowKernel.
+func SlowKernel() *Setting {
+	if found := preflight.SlowKernel(); len(found) > 0 {
+		return &Setting{found[0].Message, found[0].Advice}
+	}
+	return nil
+}
+
+// Gone calls preflight.MissingFiles.
+//
+// Deprecated: Use preflight.MissingFiles.
+func (h *Host) Gone(ctx context.Context, i virt.Info) []string { return preflight.MissingFiles(ctx, i) }
+
 // Types that have moved.
 //
 // Deprecated: Use the names on the right.
@@ -62,7 +96,6 @@ type (
 	OpenImage   = image.Reader
 	Rehearsal   = standby.Rehearsal
 	RunsOn      = preflight.RunsOn
-	Setting     = preflight.Setting
 	Standby     = standby.Standby
 	StandbySpec = standby.Spec
 	Stray       = virt.Stray
@@ -118,7 +151,7 @@ var (
 // Beside calls image.FirmwareDisks.
 //
 // Deprecated: Use image.FirmwareDisks.
-func (h *Host) Beside(ctx context.Context, i virt.Info) (list []image.Disk, err error) {
+func (h *Host) Beside(ctx context.Context, i virt.Info) (disks []image.Disk, err error) {
 	return image.FirmwareDisks(ctx, h.Host, i)
 }
 
@@ -147,13 +180,13 @@ func (h *Host) DefinedImages(ctx context.Context, name, uuid string) (map[string
 //
 // Deprecated: Use preflight.Differences.
 func (h *Host) Differences(ctx context.Context, n preflight.Needs) ([]string, error) {
-	return preflight.Differences(ctx, h.Host, n)
+	return texts(preflight.Differences(ctx, h.Host, n))
 }
 
 // Disks calls image.Disks.
 //
 // Deprecated: Use image.Disks.
-func (h *Host) Disks(ctx context.Context, i virt.Info) ([]image.Disk, error) {
+func (h *Host) Disks(ctx context.Context, i virt.Info) (disks []image.Disk, err error) {
 	return image.Disks(ctx, h.Host, i)
 }
 
@@ -174,8 +207,8 @@ func (h *Host) ForgetDefinition(uuid string) error {
 // ForgetDisks calls image.PruneRecords.
 //
 // Deprecated: Use image.PruneRecords.
-func (h *Host) ForgetDisks(known []string) {
-	image.PruneRecords(h.Host, known)
+func (h *Host) ForgetDisks(keepNames []string) {
+	image.PruneRecords(h.Host, keepNames)
 }
 
 // ForgetGone calls definition.CleanUp.
@@ -185,17 +218,10 @@ func (h *Host) ForgetGone(ctx context.Context, uuid string) error {
 	return definition.CleanUp(ctx, h.Host, uuid)
 }
 
-// Gone calls preflight.MissingFiles.
-//
-// Deprecated: Use preflight.MissingFiles.
-func (h *Host) Gone(ctx context.Context, i virt.Info) []string {
-	return preflight.MissingFiles(ctx, h.Host, i)
-}
-
 // IsNoted calls definition.IsRecorded.
 //
 // Deprecated: Use definition.IsRecorded.
-func (h *Host) IsNoted(uuid string) (noted, made bool) {
+func (h *Host) IsNoted(uuid string) (removable, created bool) {
 	return definition.IsRecorded(h.Host, uuid)
 }
 
@@ -203,9 +229,9 @@ func (h *Host) IsNoted(uuid string) (noted, made bool) {
 //
 // Deprecated: Use image.CheckNewest.
 func (h *Host) LookAtDisks(
-	ctx context.Context, name string, last image.LastRun, here string, keepOlder bool,
-) (g apiv1.GuestDisks, err error) {
-	return image.CheckNewest(ctx, h.Host, name, last, here, keepOlder)
+	ctx context.Context, name string, last image.LastRun, thisHost string, acceptCurrent bool,
+) (report apiv1.GuestDisks, err error) {
+	return image.CheckNewest(ctx, h.Host, name, last, thisHost, acceptCurrent)
 }
 
 // Merge calls image.MergeOverlays.
@@ -219,7 +245,7 @@ func (h *Host) Merge(ctx context.Context, name, uuid string) (merged []string, e
 //
 // Deprecated: Use preflight.CheckHost.
 func (h *Host) Misfits(ctx context.Context, n preflight.Needs) ([]string, error) {
-	return preflight.CheckHost(ctx, h.Host, n)
+	return texts(preflight.CheckHost(ctx, h.Host, n))
 }
 
 // Needs calls preflight.NeedsOf.
@@ -247,9 +273,9 @@ func (h *Host) NotedDefinitions() (uuids []string) {
 //
 // Deprecated: Use image.Open.
 func (h *Host) OpenImages(
-	ctx context.Context, limit time.Duration, images ...mirror.Image,
-) (open []*image.Reader, err error) {
-	return image.Open(ctx, h.Host, limit, images...)
+	ctx context.Context, readTimeout time.Duration, images ...mirror.Image,
+) ([]*image.Reader, error) {
+	return image.Open(ctx, h.Host, readTimeout, images...)
 }
 
 // Origins calls image.Origins.
@@ -306,8 +332,8 @@ func (h *Host) Protectable(ctx context.Context, i virt.Info) []string {
 // RecogniseDefinition calls definition.RecordLegacy.
 //
 // Deprecated: Use definition.RecordLegacy.
-func (h *Host) RecogniseDefinition(ctx context.Context, name, text string) error {
-	return definition.RecordLegacy(ctx, h.Host, name, text)
+func (h *Host) RecogniseDefinition(ctx context.Context, name, remoteXML string) error {
+	return definition.RecordLegacy(ctx, h.Host, name, remoteXML)
 }
 
 // Rehearse calls standby.Rehearse.
@@ -357,15 +383,15 @@ func (h *Host) Start(ctx context.Context, xml string) error {
 // StartDefined calls definition.StartDefined.
 //
 // Deprecated: Use definition.StartDefined.
-func (h *Host) StartDefined(ctx context.Context, name, dir string) error {
-	return definition.StartDefined(ctx, h.Host, name, dir)
+func (h *Host) StartDefined(ctx context.Context, name, newestDir string) error {
+	return definition.StartDefined(ctx, h.Host, name, newestDir)
 }
 
 // StartMisfits calls preflight.CheckBootCapacity.
 //
 // Deprecated: Use preflight.CheckBootCapacity.
 func (h *Host) StartMisfits(ctx context.Context, n preflight.Needs, others []string, free uint64) ([]string, error) {
-	return preflight.CheckBootCapacity(ctx, h.Host, n, others, free)
+	return texts(preflight.CheckBootCapacity(ctx, h.Host, n, others, free))
 }
 
 // Try calls standby.Try.
@@ -386,9 +412,9 @@ func (h *Host) TryBoot(ctx context.Context, spec standby.Spec) error {
 //
 // Deprecated: Use definition.Tune.
 func (h *Host) Tune(
-	ctx context.Context, name string, how definition.TuneMode,
-) (t apiv1.Tuning, percent int, err error) {
-	return definition.Tune(ctx, h.Host, name, how, standby.TryTuned)
+	ctx context.Context, name string, mode definition.TuneMode,
+) (result apiv1.Tuning, percent int, err error) {
+	return definition.Tune(ctx, h.Host, name, mode, standby.TryTuned)
 }
 
 // UndefineFormer calls definition.UndefineFormer.
@@ -401,15 +427,15 @@ func (h *Host) UndefineFormer(ctx context.Context, name, uuid string) (gone bool
 // UseNewest calls image.UseNewest.
 //
 // Deprecated: Use image.UseNewest.
-func (h *Host) UseNewest(ctx context.Context, g apiv1.GuestDisks) error {
-	return image.UseNewest(ctx, h.Host, g)
+func (h *Host) UseNewest(ctx context.Context, report apiv1.GuestDisks) error {
+	return image.UseNewest(ctx, h.Host, report)
 }
 
 // UsesAny calls image.InUse.
 //
 // Deprecated: Use image.InUse.
-func (h *Host) UsesAny(ctx context.Context, images []string, uuid string) (bool, error) {
-	return image.InUse(ctx, h.Host, images, uuid)
+func (h *Host) UsesAny(ctx context.Context, paths []string, obsoleteUUID string) (bool, error) {
+	return image.InUse(ctx, h.Host, paths, obsoleteUUID)
 }
 
 // KeepMemory calls virt.Host.PreserveCrashMemory.
@@ -443,8 +469,8 @@ func CutOffs() (map[string]bool, error) {
 // DiskMisfits calls preflight.CheckDiskDir.
 //
 // Deprecated: Use preflight.CheckDiskDir.
-func DiskMisfits(ctx context.Context, dir, former string, disks []image.Disk) ([]string, error) {
-	return preflight.CheckDiskDir(ctx, dir, former, disks)
+func DiskMisfits(ctx context.Context, dir, oldReplicas string, disks []image.Disk) ([]string, error) {
+	return texts(preflight.CheckDiskDir(ctx, dir, oldReplicas, disks))
 }
 
 // DiskUse calls image.Usage.
@@ -471,7 +497,7 @@ func MemoryInfo(name string) (uint64, error) {
 // PauseReason calls virt.PauseReason.
 //
 // Deprecated: Use virt.PauseReason.
-func PauseReason(name string) (why string) {
+func PauseReason(name string) string {
 	return virt.PauseReason(name)
 }
 
@@ -496,18 +522,11 @@ func Reconnect(uuid string) error {
 	return virt.Reconnect(uuid)
 }
 
-// SlowKernel calls preflight.SlowKernel.
-//
-// Deprecated: Use preflight.SlowKernel.
-func SlowKernel() *preflight.Setting {
-	return preflight.SlowKernel()
-}
-
 // SwitchedOff calls virt.DisabledLinks.
 //
 // Deprecated: Use virt.DisabledLinks.
-func SwitchedOff(guest string) map[string]bool {
-	return virt.DisabledLinks(guest)
+func SwitchedOff(name string) map[string]bool {
+	return virt.DisabledLinks(name)
 }
 
 // TakenForRunning calls virt.CleanupPending.
@@ -515,13 +534,6 @@ func SwitchedOff(guest string) map[string]bool {
 // Deprecated: Use virt.CleanupPending.
 func TakenForRunning(name string, pid int) bool {
 	return virt.CleanupPending(name, pid)
-}
-
-// Unsuited calls preflight.UnsuitableSettings.
-//
-// Deprecated: Use preflight.UnsuitableSettings.
-func Unsuited() ([]preflight.Setting, error) {
-	return preflight.UnsuitableSettings()
 }
 
 // UserWith calls virt.SessionOwner.
@@ -537,3 +549,5 @@ func UserWith(name string) string {
 func WithImages(xml string, files map[string]string) (string, error) {
 	return definition.WithImages(xml, files)
 }
+
+func texts(list finding.List, err error) ([]string, error) { return list.Texts(), err }

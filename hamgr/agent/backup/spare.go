@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -163,8 +162,8 @@ func (b *Backups) trySpare(ctx context.Context, p core.Protection) error {
 		return err
 	}
 	list, err := preflight.CheckBootCapacity(ctx, b.node.Libvirt, preflight.Needs{XML: h.DomainXML}, nil, free)
-	if err != nil || len(list) > 0 {
-		return cmp.Or(err, errors.New(strings.Join(list, "; ")))
+	if err := cmp.Or(err, list.Err()); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()

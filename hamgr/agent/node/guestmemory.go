@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
@@ -17,7 +16,7 @@ func (n *Node) CheckGuestMemory(ctx context.Context, needs apiv1.Needs, total ui
 		return err
 	}
 	if len(problems) > 0 {
-		return &wire.RefusedError{Code: wire.CodeNoMemory, Text: strings.Join(problems, "; ")}
+		return &wire.RefusedError{Code: wire.CodeNoMemory, Text: problems.String()}
 	}
 	return n.CheckMemory(total - min(total, huge))
 }

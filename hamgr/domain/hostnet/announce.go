@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,133 +18,139 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// announceAt are the times of the announcements after the first; the last must come
-// after the switches' own reaction to a port that came up.
-var announceAt = []time.Duration{50 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond}
+// announceDelays are the pauses between the four announcements. The last one must come after the switches have reacted
+// to a port that came up.
+var announceDelays = []time.Duration{50 * time.Millisecond, 150 * time.Millisecond, 250 * time.Millisecond}
 
-// announceFor is how long after a guest's restore it is announced, on a machine that is busy
-// or was stopped: it has no other replica before that, and so cannot be elsewhere.
-const announceFor = 600 * time.Millisecond
+// announceWindow is how long after its arrival a guest may be announced. On a stalled host, a later announcement could
+// be wrong. Within this time the guest cannot have a new replica, so it cannot have moved again.
+const announceWindow = 600 * time.Millisecond
 
-// Announce sends RARP requests (RFC 903) from a guest's address, as QEMU does from the
-// guest's side after a migration (net/announce.c in its sources), so that switches learn
-// where the guest, which came here at a time, is now: four within half a second. dev is a
-// bridge, or a tap in whose bridge's name they are sent, and of which that bridge is told.
-func Announce(ctx context.Context, dev, mac string, came time.Time) error {
-	hw, err := net.ParseMAC(mac)
+// AnnounceAll calls Announce for all interfaces of a guest concurrently.
+func AnnounceAll(ctx context.Context, nics []NIC, arrived time.Time) error {
+	var wg sync.WaitGroup
+	errs := make([]error, len(nics))
+	for i, n := range nics {
+		wg.Go(func() { errs[i] = Announce(ctx, n.Tap, n.MAC, arrived) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// Announce tells the switches that a guest is now on this host. It broadcasts four RARP requests (RFC 903) from the
+// guest's MAC address within half a second, as QEMU does after a migration. dev is a bridge or the guest's tap. For a
+// tap, the requests are sent from its bridge, and the bridge's own forwarding table is updated too.
+func Announce(ctx context.Context, dev, mac string, arrived time.Time) error {
+	if err := announce(ctx, dev, mac, arrived); err != nil {
+		return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
+	}
+	return nil
+}
+
+func announce(ctx context.Context, dev, mac string, arrived time.Time) error {
+	guest, err := net.ParseMAC(mac)
 	if err != nil {
-		return fmt.Errorf("announce on %s: %w", dev, err)
+		return err
 	}
 	if bridge := BridgeOf(dev); bridge != "" {
-		if err := teach(dev, hw); err != nil {
-			return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
+		if err := updateBridge(dev, guest); err != nil {
+			return err
 		}
 		dev = bridge
 	}
-	ifi, err := rtnl.Interface(dev)
+	device, err := rtnl.Interface(dev)
 	if err != nil {
-		return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
+		return err
 	}
-	c, err := packet.Listen(ifi, packet.Raw, unix.ETH_P_RARP, nil)
+	c, err := packet.Listen(device, packet.Raw, unix.ETH_P_RARP, nil)
 	if err != nil {
-		return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
+		return err
 	}
 	defer c.Close()
-	frames := append([][]byte{rarp(hw)}, gateways(ifi)...)
-	return repeat(ctx, came, func() error {
+	frames := append([][]byte{rarpFrame(guest)}, gatewayFrames(device)...)
+	return repeatAnnouncement(ctx, arrived, func() error {
 		for _, f := range frames {
 			if _, err := c.WriteTo(f, &packet.Addr{HardwareAddr: broadcast}); err != nil {
-				return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
+				return err
 			}
 		}
 		return nil
 	})
 }
 
-// gateways are announcements of this host's own IPv4 addresses on a bridge (RFC 5227, 3). Where each host is the gateway of its guests,
-// as on libvirt's network "default", the guest would go on sending to its former host.
-func gateways(bridge *net.Interface) (frames [][]byte) {
+// gatewayFrames returns ARP announcements (RFC 5227, section 3) of the host's IPv4 addresses on a bridge. If each host
+// is the gateway for its guests, as on libvirt's default network, the guest would otherwise keep using its former host.
+func gatewayFrames(bridge *net.Interface) (frames [][]byte) {
 	addrs, err := bridge.Addrs()
 	if err != nil || len(bridge.HardwareAddr) != 6 {
 		return nil
 	}
 	for _, a := range addrs {
 		if n, ok := a.(*net.IPNet); ok && n.IP.To4() != nil {
-			frames = append(frames, arp(bridge.HardwareAddr, n.IP.To4()))
+			frames = append(frames, gratuitousARPFrame(bridge.HardwareAddr, n.IP))
 		}
 	}
 	return frames
 }
 
-// repeat sends, and again announceAt times, but not when announceFor is over.
-func repeat(ctx context.Context, came time.Time, send func() error) error {
-	for i := 0; time.Since(came) < announceFor; i++ {
-		if err := send(); err != nil || i == len(announceAt) {
+// repeatAnnouncement calls send immediately and after each of announceDelays, but only within announceWindow.
+func repeatAnnouncement(ctx context.Context, arrived time.Time, send func() error) error {
+	for i := 0; time.Since(arrived) < announceWindow; i++ {
+		if err := send(); err != nil || i == len(announceDelays) {
 			return err
 		}
-		if err := wait.For(ctx, announceAt[i]); err != nil {
+		if err := wait.Sleep(ctx, announceDelays[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// teach has the bridge of a tap know that the guest is there now, if it learns at all: it
-// sees nothing of what is sent in its own name, and drops what comes in for the guest from
-// where the guest was, until the guest sends something.
-func teach(tap string, mac net.HardwareAddr) error {
+// updateBridge tells the tap's bridge that the guest is behind the tap, unless learning is disabled on that port. A
+// bridge learns nothing from frames that the host sends on it. Until the guest itself sent something, the bridge would
+// drop the frames for it that arrive from the port where the guest used to be.
+func updateBridge(tap string, guest net.HardwareAddr) error {
 	link, err := netlink.LinkByName(tap)
 	if err != nil {
 		return err
 	}
 	bridge, err := netlink.LinkByIndex(link.Attrs().MasterIndex)
-	if err != nil || bridge.Type() != "bridge" {
+	if err != nil || !isBridge(bridge) {
 		return err
 	}
-	if p, err := rtnl.LinkGetProtinfo(link); err != nil || !p.Learning {
+	if port, err := rtnl.LinkGetProtinfo(link); err != nil || !port.Learning {
 		return err
 	}
-	return learn(link, mac)
+	return addForwardingEntry(link, guest)
 }
 
-// learn has a bridge know an address behind a port, as if that had sent something.
-func learn(port netlink.Link, mac net.HardwareAddr) error {
+// addForwardingEntry makes a bridge behave as if a frame from mac had just arrived at the port.
+func addForwardingEntry(port netlink.Link, mac net.HardwareAddr) error {
 	return netlink.NeighSet(&netlink.Neigh{
-		LinkIndex: port.Attrs().Index, Family: unix.AF_BRIDGE, State: netlink.NUD_REACHABLE, Flags: netlink.NTF_MASTER, HardwareAddr: mac,
+		LinkIndex: port.Attrs().Index, HardwareAddr: mac,
+		Family: unix.AF_BRIDGE, State: netlink.NUD_REACHABLE, Flags: netlink.NTF_MASTER,
 	})
-}
-
-// AnnounceAll announces each interface of a guest that came here at a time.
-func AnnounceAll(ctx context.Context, nics []NIC, came time.Time) error {
-	var wg sync.WaitGroup
-	errs := make([]error, len(nics))
-	for i, n := range nics {
-		wg.Go(func() { errs[i] = Announce(ctx, n.Tap, n.MAC, came) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
 }
 
 var broadcast = net.HardwareAddr{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 
-// rarp is a reverse-ARP request for its own address.
-func rarp(hw net.HardwareAddr) []byte {
-	return resolution(unix.ETH_P_RARP, 3, hw, hw, net.IPv4zero)
+// rarpFrame returns a reverse ARP request in which mac asks for its own IP address.
+func rarpFrame(mac net.HardwareAddr) []byte {
+	const reverseRequest = 3
+	return arpFrame(unix.ETH_P_RARP, reverseRequest, mac, mac, net.IPv4zero)
 }
 
-// arp is an ARP request for the sender's own address, which tells everybody who has it.
-func arp(hw net.HardwareAddr, ip net.IP) []byte {
-	return resolution(unix.ETH_P_ARP, 1, hw, make(net.HardwareAddr, 6), ip)
+// gratuitousARPFrame returns an ARP request for the sender's own IP address, which updates its neighbours' caches.
+func gratuitousARPFrame(mac net.HardwareAddr, ip net.IP) []byte {
+	const request = 1
+	return arpFrame(unix.ETH_P_ARP, request, mac, make(net.HardwareAddr, 6), ip)
 }
 
-// resolution is a request of ARP (RFC 826) or RARP in an Ethernet frame of 60 octets, to everybody.
-func resolution(protocol, operation uint16, from, target net.HardwareAddr, ip net.IP) []byte {
-	b := append(append([]byte{}, broadcast...), from...)
-	b = binary.BigEndian.AppendUint16(b, protocol)
-	b = append(b, 0, 1, 8, 0, 6, 4) // Ethernet, IPv4
+// arpFrame returns a broadcast frame with an ARP (RFC 826) or RARP packet, padded to Ethernet's minimum of 60 bytes.
+func arpFrame(etherType, operation uint16, sender, target net.HardwareAddr, ip net.IP) []byte {
+	b := binary.BigEndian.AppendUint16(slices.Concat[[]byte](broadcast, sender), etherType)
+	b = append(b, 0, 1, 8, 0, 6, 4) // the types and lengths of Ethernet and IPv4 addresses
 	b = binary.BigEndian.AppendUint16(b, operation)
-	for _, hw := range []net.HardwareAddr{from, target} {
-		b = append(append(b, hw...), ip.To4()...)
-	}
+	b = slices.Concat[[]byte](b, sender, ip.To4(), target, ip.To4())
 	return append(b, make([]byte, 60-len(b))...)
 }

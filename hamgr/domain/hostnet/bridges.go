@@ -14,162 +14,169 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// Bridges with the same name on two hosts need not be in the same network. To find out, the guest's host broadcasts
+// probes from its bridges (Call), and the other host listens for them on its own (CheckBridges).
+
 const (
-	// callFor is how long a bridge calls others of its network, and hearFor how long one of them waits for that.
-	callFor   = 10 * time.Second
-	hearFor   = 2 * time.Second
-	callEvery = 100 * time.Millisecond
+	probeDuration = 10 * time.Second       // how long probes are sent
+	probeInterval = 100 * time.Millisecond // the time between two probes
+	listenTimeout = 2 * time.Second        // how long the other host waits for a probe
 )
 
-// Bridges are those that a guest of this host is attached to, with what is dropped there. They call others as those of Call do.
-func Bridges(ctx context.Context, nics []NIC) (list []apiv1.Bridge, err error) {
-	list, err = Call(nics)
-	for i := range list {
-		if err == nil {
-			list[i].Filters, err = Filters(ctx, list[i].Name)
-		}
+// Bridges is like Call, but also tests which packets each bridge drops.
+func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
+	bridges, err = Call(nics)
+	for i := 0; i < len(bridges) && err == nil; i++ {
+		bridges[i].Filters, err = Filters(ctx, bridges[i].Name)
 	}
-	return list, err
+	return bridges, err
 }
 
-// Call has the bridges of a guest call the bridges of other hosts for callFor, which CompareBridges waits for.
-func Call(nics []NIC) (list []apiv1.Bridge, err error) {
-	links, err := rtnl.LinkList()
+// Call describes the Linux bridges of a guest on this host, and starts broadcasting probes from them. The probes
+// continue in the background for probeDuration.
+func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
+	var links linkList
+	links, err = rtnl.LinkList()
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range nics {
-		tap, link := linksOf(n, links)
-		if link == nil || link.Type() != "bridge" || slices.ContainsFunc(list, func(b apiv1.Bridge) bool { return b.Name == link.Attrs().Name }) {
+		_, link := links.tapAndBridge(n)
+		isDuplicate := func(b apiv1.Bridge) bool { return b.Name == link.Attrs().Name }
+		if !isBridge(link) || slices.ContainsFunc(bridges, isDuplicate) {
 			continue
 		}
-		b := apiv1.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: noWayOut(link, waysOut(tap.Attrs().Name, link, links)) != ""}
-		if !n.Configured { // else the guest may be in another VLAN than the bridge
-			if b.MAC, err = call(link); err != nil {
+		hasUplink := uplinkProblem(link, links.uplinks(link, n.Tap)) == ""
+		b := apiv1.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: !hasUplink}
+		if !n.Configured { // Otherwise the guest may be in another VLAN than the probes.
+			if err := startProbes(link.Attrs()); err != nil {
 				return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
 			}
+			b.MAC = link.Attrs().HardwareAddr.String()
 		}
-		list = append(list, b)
+		bridges = append(bridges, b)
 	}
-	return list, nil
+	return bridges, nil
 }
 
-// call has a bridge send for a while what all others of its network receive. It is in the bridge's own name, so no switch learns anything new.
-func call(bridge netlink.Link) (mac string, err error) {
-	a := bridge.Attrs()
-	c, err := packet.Listen(&net.Interface{Index: a.Index, Name: a.Name, HardwareAddr: a.HardwareAddr}, packet.Raw, unix.ETH_P_RARP, nil)
+// startProbes broadcasts RARP requests from the bridge's own MAC address, so that switches learn nothing new from them.
+func startProbes(bridge *netlink.LinkAttrs) error {
+	device := &net.Interface{Index: bridge.Index, Name: bridge.Name, HardwareAddr: bridge.HardwareAddr}
+	c, err := packet.Listen(device, packet.Raw, unix.ETH_P_RARP, nil)
 	if err != nil {
-		return "", err
+		return err
 	}
 	go func() {
 		defer c.Close()
-		for until := time.Now().Add(callFor); time.Now().Before(until); time.Sleep(callEvery) {
-			if _, err := c.WriteTo(rarp(a.HardwareAddr), &packet.Addr{HardwareAddr: broadcast}); err != nil {
-				return // as the bridge is gone
-			}
-		}
+		wait.Within(context.Background(), probeDuration, probeInterval, func() (stop bool) {
+			_, err := c.WriteTo(rarpFrame(bridge.HardwareAddr), &packet.Addr{HardwareAddr: broadcast})
+			return err != nil // The bridge has been removed.
+		})
 	}()
-	return a.HardwareAddr.String(), nil
+	return nil
 }
 
-// errNoWay: this host cannot say whether another one can be reached.
-var errNoWay = errors.New("this host has no such bridge with an uplink")
+// errCannotListen means that this host cannot tell whether another host's probes arrive.
+var errCannotListen = errors.New("this host has no such bridge with an uplink")
 
-// CompareBridges says what a guest would have otherwise on this host's bridges than on those of the host where it runs, which call this one now; or only
-// which of them this host does not hear.
-func CompareBridges(ctx context.Context, q apiv1.BridgeCheck) (list []string, err error) {
-	links, err := rtnl.LinkList()
+// CheckBridges compares this host's bridges with those of a guest's host, which must be sending probes. It returns a
+// warning for each difference that would affect the guest here. With q.Hear it checks only whether the probes arrive,
+// and fails if this host cannot tell.
+func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List, err error) {
+	var links linkList
+	links, err = rtnl.LinkList()
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range q.Bridges {
-		at := slices.IndexFunc(links, func(l netlink.Link) bool { return l.Attrs().Name == b.Name && l.Type() == "bridge" })
-		if q.Hear && (at < 0 || b.MAC == "" || noWayOut(links[at], waysOut("", links[at], links)) != "") {
-			return nil, errNoWay
+	for _, remote := range q.Bridges {
+		local := links.named(remote.Name)
+		if q.Hear && (!isBridge(local) || remote.MAC == "" || uplinkProblem(local, links.uplinks(local, "")) != "") {
+			return nil, errCannotListen
 		}
-		if at < 0 { // it cannot take the guest at all
+		if !isBridge(local) { // preflight.CheckHost reports a missing bridge.
 			continue
 		}
 		if !q.Hear {
-			filters, err := Filters(ctx, b.Name)
+			differences, err := compareSettings(ctx, local, remote, q.Host)
 			if err != nil {
 				return nil, err
 			}
-			if filters != "" && filters != b.Filters {
-				list = append(list, "may make it unreachable: "+filters)
-			}
-			if mtu := links[at].Attrs().MTU; mtu < b.MTU {
-				list = append(list, fmt.Sprintf("has an MTU of %d on %s, but %s has %d: larger packets would be lost; set the same MTU on the ports of %s",
-					mtu, b.Name, q.Host, b.MTU, b.Name))
-			}
-			if b.MAC == "" || b.Routed {
+			found = append(found, differences...)
+			if remote.MAC == "" || remote.Routed {
 				continue
 			}
 		}
-		why, err := deaf(ctx, links[at], waysOut("", links[at], links), q.Host, b)
+		problem, err := listenForProbes(ctx, local, links.uplinks(local, ""), remote, q.Host)
 		if err != nil {
 			return nil, err
 		}
-		if why != "" {
-			list = append(list, "would make it unreachable: "+why)
+		if problem != "" {
+			found = append(found, finding.Warn(finding.BridgeUnreachable, "would make it unreachable: %s", problem))
 		}
 	}
-	return list, nil
+	return found, nil
 }
 
-// deaf says why a bridge receives nothing of what its namesake on another host sends; empty: it does.
-func deaf(ctx context.Context, bridge netlink.Link, ways []netlink.Link, host string, b apiv1.Bridge) (string, error) {
-	mac, err := net.ParseMAC(b.MAC)
-	if why := noWayOut(bridge, ways); why != "" || err != nil || slices.Equal(mac, bridge.Attrs().HardwareAddr) { // of a cloned host
-		return why, err
+// compareSettings warns if the local bridge drops other packets than the one on the guest's host, or has a smaller MTU.
+func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridge,
+	host string,
+) (found finding.List, err error) {
+	filters, err := Filters(ctx, remote.Name)
+	if filters != "" && filters != remote.Filters {
+		found = append(found, finding.Warn(finding.BridgeFilters, "may make it unreachable: %s", filters))
 	}
-	heard, err := count(sentBy(mac), ways...)
+	if mtu := local.Attrs().MTU; mtu < remote.MTU {
+		found = append(found, finding.Warn(finding.BridgeMTU,
+			"has an MTU of %d on %s, but %s has %d: larger packets would be lost", mtu, remote.Name, host, remote.MTU).
+			Advise("set the same MTU on the ports of %s", remote.Name))
+	}
+	return found, err
+}
+
+// listenForProbes returns why the probes from another host's bridge do not reach the local one, or "" if they do.
+func listenForProbes(ctx context.Context, local netlink.Link, uplinks linkList, remote apiv1.Bridge,
+	host string,
+) (problem string, err error) {
+	mac, err := net.ParseMAC(remote.MAC)
+	problem = uplinkProblem(local, uplinks)
+	// The bridges of cloned hosts have the same MAC address, so their probes cannot be told apart.
+	if problem != "" || err != nil || slices.Equal(mac, local.Attrs().HardwareAddr) {
+		return problem, err
+	}
+	probes, err := newCounter(fromMAC(mac), uplinks...)
 	if err != nil {
 		return "", err
 	}
-	defer heard.close()
-	for until := time.Now().Add(hearFor); time.Now().Before(until); {
-		if n, err := heard.more(); n > 0 || err != nil {
+	defer probes.close()
+	for deadline := time.Now().Add(listenTimeout); time.Now().Before(deadline); {
+		n, err := probes.take()
+		if n > 0 || err != nil {
 			return "", err
 		}
-		if err := wait.For(ctx, callEvery); err != nil {
+		if err := wait.Sleep(ctx, probeInterval); err != nil {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s receives none of the probes that %s sends from its %s; check that the switch has %s in the same VLAN", b.Name, host, b.Name, names(ways)), nil
+	return fmt.Sprintf("%s receives none of the probes that %s sends from its %s; "+
+		"check that the switch has %s in the same VLAN", remote.Name, host, remote.Name, uplinks), nil
 }
 
-// Unheard says that other hosts, which have these bridges, too, receive nothing of what this one's send.
-func Unheard(own []apiv1.Bridge, others []string) string {
-	slices.Sort(others)
-	var all []string
+// Unheard returns the message for a guest whose host's probes reach none of the other hosts.
+func Unheard(own []apiv1.Bridge, otherHosts []string) string {
+	slices.Sort(otherHosts)
+	var problems []string
 	for _, b := range own {
-		why := fmt.Sprintf("probes from %s do not arrive at %s", b.Name, strings.Join(others, " and "))
+		advice := "; check that the switch has this host's port in the same VLAN as theirs"
 		if b.Routed {
-			all = append(all, why+": "+noPort(b.Name))
-		} else {
-			all = append(all, why+"; check that the switch has this host's port in the same VLAN as theirs")
+			advice = ": " + noUplinkMessage(b.Name)
 		}
+		problems = append(problems,
+			fmt.Sprintf("probes from %s do not arrive at %s%s", b.Name, strings.Join(otherHosts, " and "), advice))
 	}
-	return "other hosts cannot reach it: " + strings.Join(all, "; ")
-}
-
-// GuestBridges are the bridges of this host that guests are attached to, or could be: those that lead to a network card or have a guest's tap.
-func GuestBridges() (names []string) {
-	links, err := rtnl.LinkList()
-	if err != nil {
-		return nil
-	}
-	for _, b := range links {
-		if b.Type() == "bridge" && slices.ContainsFunc(links, func(l netlink.Link) bool {
-			return l.Attrs().MasterIndex == b.Attrs().Index && l.Type() != "veth" // containers have those
-		}) {
-			names = append(names, b.Attrs().Name)
-		}
-	}
-	return names
+	return "other hosts cannot reach it: " + strings.Join(problems, "; ")
 }

@@ -21,150 +21,166 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// A bridge forwards what its host's firewall accepts. With br_netfilter, the rules for routed packets apply, too, and Docker has them drop what is not its
-// own. Rules have many forms, so nobody reads them here: a packet of each kind is sent from one port to another.
+// The host's firewall can drop frames that a bridge forwards. With br_netfilter, even the rules for routed packets
+// apply, and Docker sets those to drop everything but its own traffic. Rules take too many forms to analyse, so Filters
+// adds two temporary ports to the bridge, and sends a packet of each protocol from one to the other.
 
-// packetKind is one that a host may filter on its bridges.
-type packetKind struct {
-	name   string
-	typ    uint16 // of Ethernet
-	call   string // the setting by which the rules for routed packets apply
-	packet string
+// testPacket is a harmless packet of one protocol that a host may filter.
+type testPacket struct {
+	name      string
+	etherType uint16
+	sysctl    string // the setting in net.bridge that passes this protocol to the rules for routed packets
+	payload   string
 }
 
-// other is no protocol that anybody uses: the range for experiments (IEEE 802, 9.2.4). Only rules for all frames of a bridge apply to it.
-const other = 0x88b5
+// markerEtherType is reserved for experiments (IEEE 802, 9.2.4), so only a rule for all frames of a bridge matches it.
+const markerEtherType = 0x88b5
 
-// packetKinds have empty datagrams to the port for what is to be discarded (RFC 863), between addresses for documentation (RFC 5737), which no host has.
-// Hosts drop IPv6 packets of which they do not know the way back, so that one has addresses that each network has.
-var packetKinds = []packetKind{
+// testPackets is one round of the test, and ends with the marker. The IP packets are empty UDP datagrams to the discard
+// port (RFC 863). The IPv4 addresses are reserved for documentation (RFC 5737). The IPv6 addresses are link-local,
+// because hosts drop IPv6 packets whose source they have no route to.
+var testPackets = []testPacket{
 	{"IPv4", unix.ETH_P_IP, "bridge-nf-call-iptables",
-		"\x45\x00\x00\x1c\x00\x00\x00\x00\x40\x11\xf6\xcd\xc0\x00\x02\x01\xc0\x00\x02\x02" + "\x00\x09\x00\x09\x00\x08\x00\x00"},
-	{"IPv6", unix.ETH_P_IPV6, "bridge-nf-call-ip6tables", "\x60\x00\x00\x00\x00\x08\x11\x40" +
-		"\xfe\x80\x00\x00\x00\x00\x00\x00\x00\x00hamg\x00\x01" + "\xfe\x80\x00\x00\x00\x00\x00\x00\x00\x00hamg\x00\x02" + "\x00\x09\x00\x09\x00\x08\x57\x36"},
-	{"ARP", unix.ETH_P_ARP, "bridge-nf-call-arptables", string(arp(make(net.HardwareAddr, 6), net.IPv4(192, 0, 2, 1))[14:])},
-	{"", other, "", "hamgr"},
+		"\x45\x00\x00\x1c\x00\x00\x00\x00\x40\x11\xf6\xcd" + // IPv4 header
+			"\xc0\x00\x02\x01" + "\xc0\x00\x02\x02" + // 192.0.2.1 to 192.0.2.2
+			"\x00\x09\x00\x09\x00\x08\x00\x00"}, // UDP header
+	{"IPv6", unix.ETH_P_IPV6, "bridge-nf-call-ip6tables",
+		"\x60\x00\x00\x00\x00\x08\x11\x40" + // IPv6 header
+			"\xfe\x80\x00\x00\x00\x00\x00\x00\x00\x00hamg\x00\x01" + // source
+			"\xfe\x80\x00\x00\x00\x00\x00\x00\x00\x00hamg\x00\x02" + // destination
+			"\x00\x09\x00\x09\x00\x08\x57\x36"}, // UDP header
+	{"ARP", unix.ETH_P_ARP, "bridge-nf-call-arptables",
+		string(gratuitousARPFrame(make(net.HardwareAddr, 6), net.IPv4(192, 0, 2, 1))[ethernetHeaderLen:])},
+	{"", markerEtherType, "", "hamgr"},
 }
 
 const (
-	// tryFor is how long packets may take through a bridge. A round of them is sent each tryAgain, and counts roundsLeast times.
-	tryFor      = 2 * time.Second
-	tryAgain    = 20 * time.Millisecond
-	roundsLeast = 3
-	// delayMost is the longest forward delay of a spanning tree that is waited for.
-	delayMost = 5 * time.Second
+	// A round of test packets is sent every roundInterval. A protocol counts as dropped if none of its packets has
+	// arrived after requiredRounds markers, or after testTimeout.
+	roundInterval  = 20 * time.Millisecond
+	requiredRounds = 3
+	testTimeout    = 2 * time.Second
+	// maxForwardDelay is the longest spanning tree forward delay with which a bridge is still tested.
+	maxForwardDelay = 5 * time.Second
 )
 
-// Filters says what this host drops that a bridge would forward, and what helps; empty: nothing, or a port that is added to this bridge forwards nothing
-// for a long while. It tries it between two ports of its own.
+// Filters tests a bridge, and returns which protocols the host's firewall drops on it, with advice. It returns "" if
+// nothing is dropped, or if spanning tree would block the test ports for too long.
 func Filters(ctx context.Context, bridge string) (string, error) {
-	dropped, err := dropped(ctx, bridge)
+	dropped, err := testBridge(ctx, bridge)
 	if err != nil {
 		return "", fmt.Errorf("test bridge %s: %w", bridge, err)
 	}
-	var names, settings []string
-	for _, k := range dropped {
-		if k.typ != other {
-			names = append(names, k.name)
+	var names, sysctls []string
+	for _, p := range dropped {
+		if p.etherType != markerEtherType {
+			names = append(names, p.name)
 		}
-		if sysfile.Number("/proc/sys/net/bridge", k.call) != 0 {
-			settings = append(settings, "net.bridge."+k.call+"=0")
+		if sysfile.Number("/proc/sys/net/bridge", p.sysctl) != 0 {
+			sysctls = append(sysctls, "net.bridge."+p.sysctl+"=0")
 		}
 	}
-	kinds := strings.Join(names, " and ")
+	protocols := strings.Join(names, " and ")
 	switch {
-	case kinds == "": // nobody misses the other one
+	case protocols == "":
 		return "", nil
-	case len(settings) < len(dropped):
-		return fmt.Sprintf("a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards; add a rule that accepts them", kinds, bridge), nil
+	case len(sysctls) < len(dropped): // br_netfilter cannot explain all of the losses.
+		return fmt.Sprintf("a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards; "+
+			"add a rule that accepts them", protocols, bridge), nil
 	}
-	return fmt.Sprintf("the firewall drops %s packets that %s forwards (br_netfilter passes them to iptables and nftables); "+
-		"accept them in the FORWARD chain, or run sysctl -w %s", kinds, bridge, strings.Join(settings, " ")), nil
+	return fmt.Sprintf("the firewall drops %s packets that %s forwards "+
+		"(br_netfilter passes them to iptables and nftables); accept them in the FORWARD chain, or run sysctl -w %s",
+		protocols, bridge, strings.Join(sysctls, " ")), nil
 }
 
-// dropped are the kinds of packets that do not get from one port of a bridge to another.
-func dropped(ctx context.Context, bridge string) ([]packetKind, error) {
+// testBridge returns the test packets that do not get from one port of the bridge to another.
+func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err error) {
 	link, err := netlink.LinkByName(bridge)
 	if err != nil {
 		return nil, err
 	}
 	delay := forwardDelay(bridge)
-	if delay > delayMost {
+	if delay > maxForwardDelay {
 		return nil, nil
 	}
-	from, _, err := addPort(link)
+	sender, _, err := addTestPort(link)
 	if err != nil {
 		return nil, err
 	}
-	defer from.Close()
-	to, port, err := addPort(link)
+	defer sender.Close()
+	receiver, receiverPort, err := addTestPort(link)
 	if err != nil {
 		return nil, err
 	}
-	defer to.Close()
-	// No port has these addresses: a bridge keeps what is for its ports. It knows where the second one is, so nothing leaves the host.
-	sender, receiver := net.HardwareAddr{2, 'h', 'a', 'm', 'g', 1}, net.HardwareAddr{2, 'h', 'a', 'm', 'g', 2}
-	addresses := slices.Concat(receiver, sender)
-	if err := learn(port, receiver); err != nil {
+	defer receiver.Close()
+	// These are not the ports' own addresses, because a bridge does not forward frames to those. The bridge is told
+	// where the destination is, so it does not flood the frames, and nothing leaves the host.
+	source, destination := net.HardwareAddr{2, 'h', 'a', 'm', 'g', 1}, net.HardwareAddr{2, 'h', 'a', 'm', 'g', 2}
+	addresses := slices.Concat(destination, source)
+	if err := addForwardingEntry(receiverPort, destination); err != nil {
 		return nil, err
 	}
-	trying, received := context.WithTimeout(ctx, 2*delay+tryFor)
-	defer received()
-	defer context.AfterFunc(trying, func() { _ = to.SetReadDeadline(time.Now()) })()
+	testCtx, cancel := context.WithTimeout(ctx, 2*delay+testTimeout)
+	defer cancel()
+	defer context.AfterFunc(testCtx, func() { _ = receiver.SetReadDeadline(time.Now()) })()
 	go func() {
-		for trying.Err() == nil {
-			for _, k := range packetKinds {
-				frame := binary.BigEndian.AppendUint16(slices.Clone(addresses), k.typ)
-				_, _ = from.Write(append(frame, k.packet...)) // what does not arrive is told
+		for testCtx.Err() == nil {
+			for _, p := range testPackets {
+				header := binary.BigEndian.AppendUint16(slices.Clone(addresses), p.etherType)
+				_, _ = sender.Write(append(header, p.payload...)) // A failed write shows as a dropped packet.
 			}
-			_ = wait.For(trying, tryAgain)
+			_ = wait.Sleep(testCtx, roundInterval)
 		}
 	}()
-	missing, rounds := slices.Clone(packetKinds), 0
-	for b := make([]byte, 1<<16); len(missing) > 0 && rounds < roundsLeast; {
-		n, err := to.Read(b)
+	dropped = slices.Clone(testPackets)
+	frame := make([]byte, 1<<16)
+	for rounds := 0; len(dropped) > 0 && rounds < requiredRounds; {
+		n, err := receiver.Read(frame)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		if n >= 14 && bytes.HasPrefix(b, addresses) {
-			typ := binary.BigEndian.Uint16(b[12:])
-			missing = slices.DeleteFunc(missing, func(k packetKind) bool { return k.typ == typ })
-			if typ == other { // the last of a round: what was sent before it and is not here was dropped, however busy this host is
-				rounds++
-			}
+		if n < ethernetHeaderLen || !bytes.HasPrefix(frame, addresses) {
+			continue
+		}
+		etherType := binary.BigEndian.Uint16(frame[etherTypeOffset:])
+		dropped = slices.DeleteFunc(dropped, func(p testPacket) bool { return p.etherType == etherType })
+		if etherType == markerEtherType { // Frames stay in order, so the rest of this round has arrived or was dropped.
+			rounds++
 		}
 	}
-	return missing, context.Cause(ctx)
+	return dropped, context.Cause(ctx)
 }
 
-// forwardDelay is for how long a port of a bridge with a spanning tree listens, and then learns, before it forwards.
+// forwardDelay returns the spanning tree forward delay of a bridge, or 0 without spanning tree. A new port is blocked
+// for twice this time.
 func forwardDelay(bridge string) time.Duration {
-	dir := filepath.Join("/sys", "class/net", bridge, "bridge")
+	dir := filepath.Join("/sys/class/net", bridge, "bridge")
 	if sysfile.Number(dir, "stp_state") == 0 {
 		return 0
 	}
 	return time.Duration(sysfile.Number(dir, "forward_delay")) * 10 * time.Millisecond // in ticks of USER_HZ
 }
 
-// addPort adds a tap to a bridge, which is there as long as its file is open. A bridge takes the least MTU and the lowest address of its ports.
-func addPort(bridge netlink.Link) (*os.File, netlink.Link, error) {
+// addTestPort adds a tap to a bridge. The tap disappears when the returned file is closed. A bridge adopts the smallest
+// MTU and the lowest MAC address of its ports, so the tap gets the bridge's MTU and a high address.
+func addTestPort(bridge netlink.Link) (*os.File, netlink.Link, error) {
 	tap := &netlink.Tuntap{Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
 	tap.Name = TapPrefix + "try%d"
 	if err := netlink.LinkAdd(tap); err != nil {
-		return nil, nil, fmt.Errorf("tap (/dev/net/tun): %w", err)
+		return nil, nil, fmt.Errorf("create a tap (/dev/net/tun): %w", err)
 	}
 	port, err := netlink.LinkByName(tap.Name)
 	if err == nil {
-		high := append(net.HardwareAddr{0xfe}, port.Attrs().HardwareAddr[1:]...)
-		err = errors.Join(netlink.LinkSetMTU(port, bridge.Attrs().MTU), netlink.LinkSetHardwareAddr(port, high),
+		highMAC := append(net.HardwareAddr{0xfe}, port.Attrs().HardwareAddr[1:]...)
+		err = errors.Join(netlink.LinkSetMTU(port, bridge.Attrs().MTU), netlink.LinkSetHardwareAddr(port, highMAC),
 			netlink.LinkSetMaster(port, bridge), netlink.LinkSetUp(port))
 	}
 	if err != nil {
 		tap.Fds[0].Close()
-		return nil, nil, fmt.Errorf("port %s: %w", tap.Name, rtnl.InWords(err))
+		return nil, nil, fmt.Errorf("set up port %s: %w", tap.Name, rtnl.InWords(err))
 	}
 	return tap.Fds[0], port, nil
 }

@@ -95,7 +95,7 @@ func TestPackets(t *testing.T) {
 	defer out.Close()
 	guest, client := net.HardwareAddr{2, 0, 0, 0, 0, 1}, net.HardwareAddr{2, 0, 0, 0, 0, 2}
 	arrive := func() {
-		for range missedLeast {
+		for range minDropped {
 			_, err := out.WriteTo(bridge.IPFrame(client, guest, false, unix.IPPROTO_UDP, nil, 0, false)[bridge.VnetHeader:], &packet.Addr{HardwareAddr: guest})
 			must(err)
 		}
@@ -114,7 +114,7 @@ func TestPackets(t *testing.T) {
 	}{
 		{"it begins", func() {}, ""},
 		{"it boots, and its bridge looks for it where it was", func() {
-			must(learn(host.Link("eth1"), guest))
+			must(addForwardingEntry(host.Link("eth1"), guest))
 			arrive()
 		}, ""},
 		{"it sends something, and nobody else does", func() {
@@ -123,18 +123,18 @@ func TestPackets(t *testing.T) {
 			must(err)
 		}, ""},
 		{"the firewall drops what is sent", arrive, "vnet0: the firewall drops IPv4 packets that br0 forwards"},
-		{"it does still", func() { reach.ways[0].tried = time.Time{} }, "the firewall drops"},
-		{"the firewall is mended, and nobody sends anything", func() { forward(t, "ip", "accept"); reach.ways[0].tried = time.Time{} }, ""},
+		{"it does still", func() { reach.monitors[0].testedAt = time.Time{} }, "the firewall drops"},
+		{"the firewall is mended, and nobody sends anything", func() { forward(t, "ip", "accept"); reach.monitors[0].testedAt = time.Time{} }, ""},
 		{"the ports are isolated", func() {
 			for _, name := range []string{"eth1", "vnet0"} {
 				link, err := netlink.LinkByName(name)
 				must(err)
 				must(netlink.LinkSetIsolated(link, true))
 			}
-			reach.ways[0].tried = time.Time{}
+			reach.monitors[0].testedAt = time.Time{}
 			arrive()
 		}, "bridge link set dev eth1 isolated off"},
-		{"they are still", func() { reach.ways[0].tried = time.Time{} }, "bridge link set dev eth1 isolated off"},
+		{"they are still", func() { reach.monitors[0].testedAt = time.Time{} }, "bridge link set dev eth1 isolated off"},
 		{"packets get through", func() {
 			link, err := netlink.LinkByName("eth1")
 			must(err)
@@ -157,8 +157,8 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-// TestCompareBridges: what would cut a guest off on another host is found before it moves there.
-func TestCompareBridges(t *testing.T) {
+// TestCheckBridges: what would cut a guest off on another host is found before it moves there.
+func TestCheckBridges(t *testing.T) {
 	backup := bridge.NewHost(t)
 	must, named := backup.Must, backup.Link
 	backup.Bridge("br0")
@@ -178,7 +178,7 @@ func TestCompareBridges(t *testing.T) {
 	backup.Enter()
 	hears := func(what string, want int) {
 		t.Helper()
-		if deaf, err := CompareBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
+		if deaf, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs, Hear: true}); err != nil || len(deaf) != want {
 			t.Errorf("%s: %q, %v", what, deaf, err)
 		}
 	}
@@ -201,8 +201,8 @@ func TestCompareBridges(t *testing.T) {
 		{"no way out", func() { must(netlink.LinkSetNoMaster(named("eth2"))) }, "has no uplink"},
 	} {
 		c.do()
-		got, err := CompareBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs})
-		if all := strings.Join(got, "; "); err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
+		got, err := CheckBridges(t.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: theirs})
+		if all := got.String(); err != nil || !strings.Contains(all, c.want) || (all == "") != (c.want == "") || len(got) > 1 {
 			t.Errorf("%s: %q, %v", c.what, got, err)
 		}
 	}
@@ -310,10 +310,10 @@ func TestReplug(t *testing.T) {
 
 // TestAnnouncedInTime: a hamgr that stood still does not say where the guest was.
 func TestAnnouncedInTime(t *testing.T) {
-	for still, want := range map[time.Duration]int{0: 4, 200 * time.Millisecond: 3, announceFor: 1} {
+	for still, want := range map[time.Duration]int{0: 4, 200 * time.Millisecond: 3, announceWindow: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			sent := 0
-			err := repeat(t.Context(), time.Now(), func() error {
+			err := repeatAnnouncement(t.Context(), time.Now(), func() error {
 				if sent++; sent == 1 {
 					time.Sleep(still)
 				}
@@ -324,7 +324,7 @@ func TestAnnouncedInTime(t *testing.T) {
 			}
 		})
 	}
-	if err := repeat(t.Context(), time.Now().Add(-announceFor), func() error { return errors.New("sent") }); err != nil {
+	if err := repeatAnnouncement(t.Context(), time.Now().Add(-announceWindow), func() error { return errors.New("sent") }); err != nil {
 		t.Error("stopped before it was announced: ", err)
 	}
 }

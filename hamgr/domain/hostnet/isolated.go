@@ -14,48 +14,58 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Isolated is a network namespace with nothing but the taps of one guest. It has no name, and ends with this process.
+// Isolated is a network namespace that contains only the taps of a test copy of a guest. hamgr can connect to the copy,
+// but the copy cannot reach anything. The namespace has no name, so it disappears when this process exits.
 type Isolated struct {
-	space netns.NsHandle
-	taps  []string
-	turn  atomic.Int64
+	namespace netns.NsHandle
+	taps      []string
+	dials     atomic.Int64 // the number of calls to Dial
 }
 
-// Isolate moves taps into a new namespace. They have been in no bridge.
-func Isolate(nics []NIC) (n *Isolated, err error) {
-	n = &Isolated{space: netns.None()}
-	err = away(func() (err error) { n.space, err = netns.New(); return err })
-	for i := 0; i < len(nics) && err == nil; i++ {
-		var link netlink.Link
-		if link, err = netlink.LinkByName(nics[i].Tap); err == nil {
-			err = netlink.LinkSetNsFd(link, int(n.space))
-		}
-		n.taps = append(n.taps, nics[i].Tap)
-	}
-	if err == nil {
-		err = n.configure(func(h *netlink.Handle, _ int, tap netlink.Link) error { return h.LinkSetUp(tap) })
-	}
-	if err != nil {
+// Isolate moves taps into a new namespace and brings them up. They must never have been attached to a bridge.
+func Isolate(nics []NIC) (*Isolated, error) {
+	n := &Isolated{namespace: netns.None()}
+	if err := n.setUp(nics); err != nil {
 		n.Close()
 		return nil, fmt.Errorf("create an isolated network: %w", err)
 	}
 	return n, nil
 }
 
-// away runs f on a thread that f may move to another namespace, and brings that thread back.
-func away(f func() error) error {
+func (n *Isolated) setUp(nics []NIC) error {
+	err := runOnOwnThread(func() (err error) {
+		n.namespace, err = netns.New()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, nic := range nics {
+		n.taps = append(n.taps, nic.Tap)
+	}
+	move := func(tap netlink.Link) error { return netlink.LinkSetNsFd(tap, int(n.namespace)) }
+	if err := SetTaps(nics, move); err != nil {
+		return err
+	}
+	return n.configure(n.taps, (*netlink.Handle).LinkSetUp)
+}
+
+// runOnOwnThread runs f on a locked thread, which f may move to another network namespace. Afterwards the thread
+// returns to its original namespace. If that fails, it stays locked, so the Go runtime terminates it.
+func runOnOwnThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		home, err := netns.Get()
+		original, err := netns.Get()
 		if err != nil {
 			runtime.UnlockOSThread()
 			done <- err
 			return
 		}
-		defer home.Close()
+		defer original.Close()
 		err = f()
-		if netns.Set(home) == nil { // else the thread ends with this goroutine
+		restoreErr := netns.Set(original)
+		if restoreErr == nil {
 			runtime.UnlockOSThread()
 		}
 		done <- err
@@ -63,79 +73,84 @@ func away(f func() error) error {
 	return <-done
 }
 
-func (n *Isolated) configure(each func(h *netlink.Handle, i int, tap netlink.Link) error) error {
-	h, err := netlink.NewHandleAt(n.space, unix.NETLINK_ROUTE)
+// configure calls f for each of the named taps, with a netlink handle for the namespace.
+func (n *Isolated) configure(taps []string, f func(h *netlink.Handle, tap netlink.Link) error) error {
+	h, err := netlink.NewHandleAt(n.namespace, unix.NETLINK_ROUTE)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	for i, name := range n.taps {
+	for _, name := range taps {
 		tap, err := h.LinkByName(name)
 		if err == nil {
-			err = each(h, i, tap)
+			err = f(h, tap)
 		}
 		if err != nil {
-			return fmt.Errorf("tap %s: %w", name, err)
+			return fmt.Errorf("configure tap %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-// Dial connects to the guest from a neighbouring address. Nobody knows which card has the guest's address, so each call takes the next
-// one. Names are resolved outside.
+// Dial opens a TCP connection to the guest, from an address in the guest's subnet. Host names are resolved outside the
+// namespace. It is unknown which interface has the address, so successive calls try each combination of tap and
+// resolved address in turn.
 func (n *Isolated) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return nil, err
 	}
 	if len(n.taps) == 0 {
 		return nil, errors.New("it has no network card")
 	}
-	turn := int(n.turn.Add(1) - 1)
-	guest, card := found[turn/len(n.taps)%len(found)].Unmap(), turn%len(n.taps)
-	own := neighbour(guest)
-	err = n.configure(func(h *netlink.Handle, i int, tap netlink.Link) error {
-		if i != card {
-			return nil
-		}
-		if err := h.AddrReplace(tap, &netlink.Addr{IPNet: netlink.NewIPNet(own.AsSlice()), Flags: unix.IFA_F_NODAD}); err != nil {
+	attempt := int(n.dials.Add(1) - 1)
+	guest, tapName := addrs[attempt/len(n.taps)%len(addrs)].Unmap(), n.taps[attempt%len(n.taps)]
+	local := neighbourAddress(guest).AsSlice()
+	err = n.configure([]string{tapName}, func(h *netlink.Handle, tap netlink.Link) error {
+		addr := &netlink.Addr{IPNet: netlink.NewIPNet(local), Flags: unix.IFA_F_NODAD}
+		if err := h.AddrReplace(tap, addr); err != nil {
 			return err
 		}
-		return h.RouteReplace(&netlink.Route{LinkIndex: tap.Attrs().Index, Dst: netlink.NewIPNet(guest.AsSlice()), Scope: netlink.SCOPE_LINK})
+		return h.RouteReplace(&netlink.Route{
+			LinkIndex: tap.Attrs().Index, Dst: netlink.NewIPNet(guest.AsSlice()), Scope: netlink.SCOPE_LINK,
+		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	err = away(func() (err error) {
-		if err = netns.Set(n.space); err == nil {
-			d := net.Dialer{KeepAlive: -1, LocalAddr: &net.TCPAddr{IP: own.AsSlice()}}
-			d.SetMultipathTCP(false)
-			conn, err = d.DialContext(ctx, network, net.JoinHostPort(guest.String(), port)) // with one address, on this thread
+	err = runOnOwnThread(func() error {
+		if err := netns.Set(n.namespace); err != nil {
+			return err
 		}
+		d := net.Dialer{KeepAlive: -1, LocalAddr: &net.TCPAddr{IP: local}}
+		d.SetMultipathTCP(false)
+		// Given a single IP address, the dialer creates its socket on this thread, and so in the namespace.
+		conn, err = d.DialContext(ctx, network, net.JoinHostPort(guest.String(), port))
 		return err
 	})
 	return conn, err
 }
 
-// neighbour is another host's address in each subnet of four addresses or more that has the guest's.
-func neighbour(guest netip.Addr) netip.Addr {
+// neighbourAddress returns another host address in the guest's aligned block of four addresses. It is therefore in the
+// guest's subnet, however small that is, and is neither the network nor the broadcast address.
+func neighbourAddress(guest netip.Addr) netip.Addr {
 	b := guest.AsSlice()
 	if last := &b[len(b)-1]; *last&3 == 1 {
 		*last++
 	} else {
 		*last = *last&^3 | 1
 	}
-	own, _ := netip.AddrFromSlice(b)
-	return own
+	neighbour, _ := netip.AddrFromSlice(b)
+	return neighbour
 }
 
-// Close ends the namespace.
+// Close releases the namespace.
 func (n *Isolated) Close() {
-	if n.space.IsOpen() {
-		_ = n.space.Close()
+	if n.namespace.IsOpen() {
+		_ = n.namespace.Close()
 	}
 }

@@ -1,5 +1,6 @@
-// Package hostnet is the network of this host as far as guests use it: their taps, the bridges that these are ports of, whether other hosts can reach a
-// guest through them, and announcements of a guest that has come here. It knows nothing of libvirt.
+// Package hostnet manages the part of the host's network that guests use. It controls the taps of standbys, announces a
+// guest that has arrived on this host, tests bridges, and detects guests that other hosts cannot reach. It does not
+// depend on libvirt.
 package hostnet
 
 import (
@@ -7,48 +8,49 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 )
 
-// NIC is one network interface of a domain that has a tap device.
+// NIC is a network interface of a domain that has a tap device.
 type NIC struct {
-	Tap    string `json:"tap"`
-	MAC    string `json:"mac"`
-	Bridge string `json:"bridge,omitempty"` // the tap is a port of
+	Tap     string `json:"tap"`
+	MAC     string `json:"mac"`
+	Bridge  string `json:"bridge,omitempty"`  // the bridge that the tap is attached to
+	Network string `json:"network,omitempty"` // the name of the libvirt network, or else of the bridge
 
-	Network string `json:"network,omitempty"` // libvirt's name of it, or that of the bridge
-
-	Filtered    bool `json:"filtered,omitempty"`     // by libvirt's nwfilter
-	OpenVSwitch bool `json:"open_vswitch,omitempty"` // is what the tap is a port of
-	Configured  bool `json:"configured,omitempty"`   // libvirt gives its port VLANs, or isolates it
+	Filtered    bool `json:"filtered,omitempty"`     // the interface has a libvirt network filter
+	OpenVSwitch bool `json:"open_vswitch,omitempty"` // the bridge is an Open vSwitch
+	Configured  bool `json:"configured,omitempty"`   // libvirt sets VLANs or isolation on the bridge port
 }
 
-// TapPrefix begins the names of the taps of standbys.
+// TapPrefix starts the name of every tap that hamgr creates.
 const TapPrefix = "hs"
 
-// Mute keeps the network from the guest of a standby while it waits; input.Cut says until when. The taps stay up: a bridge
-// with a spanning tree lets nothing pass for up to 30 seconds after a port has come up (IEEE 802.1D-2004, 17.20), and
-// libvirt's clean-traffic filter drops everything once its tap has been down. It leaves out the taps that are in done, and
-// those that are not there yet. A tap that cannot be muted is taken down.
-func Mute(nics []NIC, done map[string]bool) error {
+// Mute blocks all traffic to a waiting standby, using input.Cut. It skips taps that do not exist yet or are in muted,
+// and adds the others to muted.
+//
+// A tap is taken down only if input.Cut fails. After a port comes up, a bridge with spanning tree blocks it for up to
+// 30 seconds (IEEE 802.1D-2004, 17.20), and libvirt's clean-traffic filter drops everything once its tap has been down.
+func Mute(nics []NIC, muted map[string]bool) error {
 	for _, n := range nics {
 		link, err := netlink.LinkByName(n.Tap)
-		if done[n.Tap] || errors.As(err, &netlink.LinkNotFoundError{}) {
+		if muted[n.Tap] || errors.As(err, &netlink.LinkNotFoundError{}) {
 			continue
 		}
 		if err == nil && input.Cut([]string{n.Tap}) != nil {
 			err = netlink.LinkSetDown(link)
 		}
 		if err != nil {
-			return fmt.Errorf("tap %s: %w", n.Tap, err)
+			return fmt.Errorf("mute tap %s: %w", n.Tap, err)
 		}
-		done[n.Tap] = true
+		muted[n.Tap] = true
 	}
 	return nil
 }
 
-// SetTaps takes the taps of interfaces up or down.
+// SetTaps calls set, such as netlink.LinkSetUp, for each tap. It stops at the first error.
 func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 	for _, n := range nics {
 		link, err := netlink.LinkByName(n.Tap)
@@ -62,29 +64,30 @@ func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 	return nil
 }
 
-// Replug puts taps back into their bridges. Who restarts a host's network may make the bridges anew, without the ports that libvirt has
-// added. After an error a guest is restored without that network. So it is if libvirt had configured the port: without its VLANs, it
-// would be in a network that is not the guest's.
-func Replug(nics []NIC) (err error) {
+// Replug reattaches taps that are no longer in their bridges. A restart of the host's network may recreate the bridges
+// without the ports that libvirt added. A tap whose port libvirt had configured is reported as an error and left
+// detached, because without its VLANs the guest would be in the wrong network.
+func Replug(nics []NIC) error {
+	var errs []error
 	for _, n := range nics {
 		if n.Bridge == "" || n.OpenVSwitch || BridgeOf(n.Tap) == n.Bridge {
 			continue
 		}
-		tap, e := netlink.LinkByName(n.Tap)
+		tap, err := netlink.LinkByName(n.Tap)
 		if n.Configured {
-			e = errors.New("libvirt must configure its port; detach and reattach the interface, or restart the guest")
+			err = errors.New("libvirt must configure its port; detach and reattach the interface, or restart the guest")
 		}
-		if e == nil {
-			e = netlink.LinkSetMaster(tap, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: n.Bridge}})
+		if err == nil {
+			err = netlink.LinkSetMaster(tap, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: n.Bridge}})
 		}
-		if e != nil {
-			err = errors.Join(err, fmt.Errorf("reattach %s to %s: %w", n.Tap, n.Bridge, e))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("reattach %s to %s: %w", n.Tap, n.Bridge, err))
 		}
 	}
-	return err
+	return errors.Join(errs...)
 }
 
-// Exist says whether any of the taps is there.
+// Exist reports whether any of the taps exists.
 func Exist(nics []NIC) bool {
 	return slices.ContainsFunc(nics, func(n NIC) bool {
 		_, err := netlink.LinkByName(n.Tap)
@@ -92,7 +95,7 @@ func Exist(nics []NIC) bool {
 	})
 }
 
-// BridgeOf is the name of the bridge that a link is a port of; empty: of none.
+// BridgeOf returns the name of the bridge that a device is attached to, or "" if there is none.
 func BridgeOf(dev string) string {
 	link, err := netlink.LinkByName(dev)
 	if err != nil || link.Attrs().MasterIndex == 0 {

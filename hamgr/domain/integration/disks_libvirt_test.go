@@ -251,7 +251,7 @@ func TestLibvirtOverlay(t *testing.T) {
 			}
 		}
 		misfits, err := preflight.CheckHost(b.ctx, b.h, needs)
-		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0], "is not the same file as on the guest's host") {
+		if err != nil || overlaid != want || len(misfits) != want || want > 0 && !strings.Contains(misfits[0].String(), "is not the same file as on the guest's host") {
 			t.Errorf("to copy: %v; %d overlays; with other files of the same names: %q, %v", copyShared, overlaid, misfits, err)
 		}
 	}

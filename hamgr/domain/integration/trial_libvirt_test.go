@@ -197,7 +197,7 @@ func TestLibvirtMisfits(t *testing.T) {
 		list, err := preflight.CheckHost(b.ctx, b.h, n)
 		b.must(err)
 		t.Logf("%s: %q", c.name, list)
-		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0], c.want)) {
+		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0].String(), c.want)) {
 			t.Errorf("%s: %q, want %q", c.name, list, c.want)
 		}
 	}
@@ -222,7 +222,7 @@ func TestLibvirtCPU(t *testing.T) {
 		b.must(b.h.WithConnectionUnbounded(func(conn *libvirt.Connect) error {
 			list, err := preflight.CheckCPU(conn, &d, c.host)
 			t.Logf("%s: %q, %v", c.name, list, err)
-			if fits := len(list) == 0; err != nil || fits != (c.want == "") || !fits && !strings.Contains(list[0], c.want) {
+			if fits := len(list) == 0; err != nil || fits != (c.want == "") || !fits && !strings.Contains(list[0].String(), c.want) {
 				t.Errorf("%s: %q, %v; want %q", c.name, list, err, c.want)
 			}
 			return nil

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/xml"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -13,270 +12,129 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/vishvananda/netlink"
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// A host has things besides a guest's definition that libvirt applies to it: hooks, the rules of network filters, the VLANs of port groups. A guest
-// starts without them, or with others, and nobody notices until it has moved.
+// Some of what affects a guest is configured on its host and not in its definition: libvirt's hooks, the rules of
+// network filters, the VLANs of port groups. The guest also starts on a host where these differ, so nobody would notice
+// until after a failover. Hosts therefore compare fingerprints of them, which travel in Needs.Around.
 
-// hookFiles are the programs that libvirt runs when a guest starts and ends.
-var hookFiles = []string{"/etc/libvirt/hooks/qemu", "/etc/libvirt/hooks/qemu.d/*"}
-
-// ignoreMSRs is a setting of KVM without which some guests crash.
-const ignoreMSRs = "/sys/module/kvm/parameters/ignore_msrs"
-
-// hostSetup returns a checksum of each of these things on this host, by name, for one guest.
-func hostSetup(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (map[string]string, error) {
-	return virt.Query(ctx, h, "read the network filters of "+d.Name, func(c *libvirt.Connect) (map[string]string, error) {
-		all := map[string]string{}
-		for _, pattern := range hookFiles {
-			paths, _ := filepath.Glob(pattern)
-			for _, path := range paths {
-				if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() || st.Mode()&0o111 == 0 {
-					continue
-				}
-				if text, err := os.ReadFile(path); err == nil {
-					all["hook "+path] = textSum(text)
-				}
-			}
+// Differences returns a warning for each part of the setup on the guest's host that this host lacks or has differently.
+func Differences(ctx context.Context, h *virt.Host, n Needs) (found finding.List, err error) {
+	d, err := guestxml.Parse(n.XML)
+	if err != nil || len(n.Around) == 0 {
+		return nil, err
+	}
+	local, err := hostSetup(ctx, h, d)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(n.Around)) {
+		switch local[name] {
+		case n.Around[name]:
+		case "":
+			found = append(found, finding.Warn(finding.SetupDiffers, "lacks the %s of %s", name, n.Host))
+		default:
+			found = append(found, finding.Warn(finding.SetupDiffers, "has a different %s than %s", name, n.Host))
 		}
+	}
+	return found, nil
+}
+
+// fingerprints maps the name of each part of a host's setup to a value that is equal on hosts where that part is equal.
+// Other hosts compare both, and show the name to users, so neither may change between versions.
+type fingerprints map[string]string
+
+// hostSetup returns the fingerprints of the parts of this host's setup that affect the guest.
+func hostSetup(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (fingerprints, error) {
+	return virt.Query(ctx, h, "read the network filters of "+d.Name, func(c *libvirt.Connect) (fingerprints, error) {
+		all := fingerprints{}
+		all.addHooks("/etc/libvirt/hooks/qemu")
+		all.addHooks("/etc/libvirt/hooks/qemu.d/*")
 		for _, address := range guestxml.PCIDevices(d) {
 			all[virt.PCIKey(address)] = virt.PCIModel(virt.Sysfs, address)
 		}
-		if d.Type == "kvm" && virt.ReadSysFile(ignoreMSRs) == "Y" {
+		// Some guests crash without this option.
+		if d.Type == "kvm" && virt.ReadSysFile("/sys/module/kvm/parameters/ignore_msrs") == "Y" {
 			all["option ignore_msrs=1 of the module kvm"] = "Y"
 		}
-		for _, i := range guestxml.Devices(d).Interfaces {
-			if i.FilterRef != nil {
-				addFilter(c, i.FilterRef.Filter, all)
+		for _, nic := range guestxml.Devices(d).Interfaces {
+			if nic.FilterRef != nil {
+				all.addFilter(c, nic.FilterRef.Filter)
 			}
-			if i.Source != nil && i.Source.Network != nil {
-				addNetwork(c, i.Source.Network, all)
+			if nic.Source != nil && nic.Source.Network != nil {
+				all.addNetwork(c, nic.Source.Network.Network, nic.Source.Network.PortGroup)
 			}
 		}
 		return all, nil
 	})
 }
 
-// ownUUID differs between hosts, which define a filter each.
-var ownUUID = regexp.MustCompile(`<uuid>.*</uuid>`)
-
-// addFilter adds a filter and those that it refers to. One that is missing keeps the guest from starting: attachMisfits says so.
-func addFilter(c *libvirt.Connect, name string, all map[string]string) {
-	key := "network filter " + name
-	f, err := c.LookupNWFilterByName(name)
-	if err != nil || all[key] != "" {
-		return
-	}
-	defer f.Free()
-	text, err := f.GetXMLDesc(0)
-	if err != nil {
-		return
-	}
-	all[key] = textSum(ownUUID.ReplaceAll([]byte(text), nil))
-	var def libvirtxml.NWFilter
-	if def.Unmarshal(text) == nil {
-		for _, e := range def.Entries {
-			if e.Ref != nil {
-				addFilter(c, e.Ref.Filter, all)
-			}
-		}
-	}
-}
-
-// addNetwork adds what libvirt's network gives the guest: the VLANs of its port group, and its gateway and addresses.
-func addNetwork(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSourceNetwork, all map[string]string) {
-	n, _, err := network(c, to.Network)
-	if err != nil {
-		return
-	}
-	for _, g := range n.PortGroups {
-		if text, err := xml.Marshal(g); err == nil && g.Name == to.PortGroup {
-			all[fmt.Sprintf("port group %s of libvirt's network %s", g.Name, to.Network)] = textSum(text)
-		}
-	}
-	if text, err := xml.Marshal(n.IPs); err == nil && len(n.IPs) > 0 {
-		all["address range of libvirt's network "+to.Network] = textSum(text)
-	}
-}
-
-// network is one of libvirt's. Errors: libvirt's ERR_NO_NETWORK.
-func network(c *libvirt.Connect, name string) (def libvirtxml.Network, active bool, err error) {
-	n, err := c.LookupNetworkByName(name)
-	if err != nil {
-		return def, false, err
-	}
-	defer n.Free()
-	text, err := n.GetXMLDesc(0)
-	if err == nil {
-		active, err = n.IsActive()
-	}
-	if err == nil {
-		err = def.Unmarshal(text)
-	}
-	return def, active, err
-}
-
-func textSum(text []byte) string {
-	sum := sha256.Sum256(text)
-	return hex.EncodeToString(sum[:8])
-}
-
-// Differences are what a guest would lack on this host, or have otherwise, although it would start.
-func Differences(ctx context.Context, h *virt.Host, n Needs) ([]string, error) {
-	d, err := guestxml.Parse(n.XML)
-	if err != nil || len(n.Around) == 0 {
-		return nil, err
-	}
-	here, err := hostSetup(ctx, h, d)
-	if err != nil {
-		return nil, err
-	}
-	var list []string
-	for _, name := range slices.Sorted(maps.Keys(n.Around)) {
-		switch here[name] {
-		case n.Around[name]:
-		case "":
-			list = append(list, fmt.Sprintf("lacks the %s of %s", name, n.Host))
-		default:
-			list = append(list, fmt.Sprintf("has a different %s than %s", name, n.Host))
-		}
-	}
-	return list, nil
-}
-
-// attachMisfits are about what the guest's interfaces are to be attached to.
-func attachMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, err error) {
-	for _, i := range guestxml.Devices(d).Interfaces {
-		found, err := networkMisfits(c, i.Source)
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, found...)
-		if i.FilterRef == nil {
+// addHooks adds the executable files that match a pattern. libvirt runs them when a guest starts and stops.
+func (all fingerprints) addHooks(pattern string) {
+	paths, _ := filepath.Glob(pattern)
+	for _, path := range paths {
+		if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() || st.Mode()&0o111 == 0 {
 			continue
 		}
-		name := i.FilterRef.Filter
-		switch f, err := c.LookupNWFilterByName(name); {
-		case virt.HasCode(err, libvirt.ERR_NO_NWFILTER):
-			list = append(list, fmt.Sprintf("libvirt has no network filter %s, which the guest's interface uses; "+
-				"copy it from the guest's host (virsh nwfilter-dumpxml %s, then virsh nwfilter-define)", name, shell.Arg(name)))
-		case err != nil:
-			return nil, err
-		default:
-			f.Free()
+		if script, err := os.ReadFile(path); err == nil {
+			all["hook "+path] = shortHash(script)
 		}
 	}
-	slices.Sort(list)
-	return slices.Compact(list), nil // two interfaces may need the same
 }
 
-// networkMisfits is about what an interface is to be attached to. libvirt attaches one whose port group it does not know as if it had none, so in another
-// VLAN.
-func networkMisfits(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) ([]string, error) {
-	switch {
-	case to == nil:
-	case to.Bridge != nil:
-		_, err := netlink.LinkByName(to.Bridge.Bridge)
-		if errors.As(err, &netlink.LinkNotFoundError{}) {
-			return []string{fmt.Sprintf("there is no bridge %s, which the guest is attached to; create a bridge with that name", to.Bridge.Bridge)}, nil
-		}
-		return nil, err
-	case to.Network != nil:
-		name, group := to.Network.Network, to.Network.PortGroup
-		n, active, err := network(c, name)
-		switch {
-		case virt.HasCode(err, libvirt.ERR_NO_NETWORK):
-			return []string{fmt.Sprintf("libvirt has no network %s, which the guest is attached to; define and start it (virsh net-define)", name)}, nil
-		case err != nil:
-			return nil, err
-		case !active:
-			return []string{fmt.Sprintf("libvirt's network %s, which the guest is attached to, is not active; run virsh net-start %s", name, shell.Arg(name))}, nil
-		case group != "" && !slices.ContainsFunc(n.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == group }):
-			return []string{fmt.Sprintf("libvirt's network %s has no port group %s, which the guest's interface uses; "+
-				"add it as on the guest's host (virsh net-update %s add portgroup --live --config)", name, group, shell.Arg(name))}, nil
+// uuidElement is left out of a filter's fingerprint, because each host generates its own UUID for it.
+var uuidElement = regexp.MustCompile(`<uuid>.*</uuid>`)
+
+// addFilter adds a network filter and the filters that it refers to. A missing filter is reported by checkFilter.
+func (all fingerprints) addFilter(c *libvirt.Connect, name string) {
+	key := "network filter " + name
+	if all[key] != "" {
+		return
+	}
+	filter, err := c.LookupNWFilterByName(name)
+	if err != nil {
+		return
+	}
+	defer filter.Free()
+	text, err := filter.GetXMLDesc(0)
+	if err != nil {
+		return
+	}
+	all[key] = shortHash(uuidElement.ReplaceAll([]byte(text), nil))
+	var def libvirtxml.NWFilter
+	if def.Unmarshal(text) != nil {
+		return
+	}
+	for _, entry := range def.Entries {
+		if entry.Ref != nil {
+			all.addFilter(c, entry.Ref.Filter)
 		}
 	}
-	return nil, nil
 }
 
-// HostLocalNetworks are libvirt's networks of a guest that each host has for itself, as libvirt has made their bridges, which lead nowhere else: the guest's
-// connections through them end when it goes to another host, as that host has other addresses to route from, and does not know what the former one has
-// translated.
-func HostLocalNetworks(ctx context.Context, h *virt.Host, i virt.Info) ([]string, error) {
-	return virt.Query(ctx, h, "read the networks of "+i.Name, func(c *libvirt.Connect) (names []string, err error) {
-		for _, to := range guestxml.Devices(i.Domain).Interfaces {
-			if to.Source == nil || to.Source.Network == nil || slices.Contains(names, to.Source.Network.Network) {
-				continue
-			}
-			name := to.Source.Network.Network
-			n, _, err := network(c, name)
-			if err != nil {
-				return nil, fmt.Errorf("network %s: %w", name, err)
-			}
-			if n.Forward == nil || slices.Contains([]string{"", "nat", "route", "open"}, n.Forward.Mode) {
-				names = append(names, name)
-			}
+// addNetwork adds the guest's port group in a libvirt network, and that network's gateway and address range.
+func (all fingerprints) addNetwork(c *libvirt.Connect, name, portGroup string) {
+	network, _, err := lookupNetwork(c, name)
+	if err != nil {
+		return
+	}
+	for _, g := range network.PortGroups {
+		if text, err := xml.Marshal(g); err == nil && g.Name == portGroup {
+			all[fmt.Sprintf("port group %s of libvirt's network %s", g.Name, name)] = shortHash(text)
 		}
-		return names, nil
-	})
+	}
+	if text, err := xml.Marshal(network.IPs); err == nil && len(network.IPs) > 0 {
+		all["address range of libvirt's network "+name] = shortHash(text)
+	}
 }
 
-// neighbourMisfits are about the other domains of this host: none may have the guest's UUID, and none that is active its address on the
-// same network.
-func neighbourMisfits(c *libvirt.Connect, d *libvirtxml.Domain) (list []string, err error) {
-	if same, err := c.LookupDomainByUUIDString(d.UUID); err == nil {
-		name, err := same.GetName()
-		same.Free()
-		if err == nil && name != d.Name {
-			return []string{fmt.Sprintf("its domain %s has the guest's UUID %s; if it is a clone, give it a new UUID or undefine it (virsh undefine %s)", name, d.UUID, shell.Arg(name))}, nil
-		}
-	}
-	own := map[string]string{} // bridges, by address
-	for _, i := range guestxml.Devices(d).Interfaces {
-		if i.MAC != nil {
-			own[i.MAC.Address] = bridgeHere(c, i.Source)
-		}
-	}
-	neighbours, err := neighboursOf(c, d.UUID)
-	for _, other := range neighbours {
-		for _, n := range virt.NICsOf(other) {
-			if bridge, has := own[n.MAC]; has && bridge != "" && bridge == n.Bridge {
-				list = append(list, fmt.Sprintf("its domain %s is running with the guest's MAC address %s; change the address of one of them (virsh edit)", other.Name, n.MAC))
-			}
-		}
-	}
-	slices.Sort(list)
-	return list, err
-}
-
-// neighboursOf are the domains that run here, but for the one with a UUID.
-func neighboursOf(c *libvirt.Connect, uuid string) (list []*libvirtxml.Domain, err error) {
-	err = virt.ForEachDomain(c, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) error {
-		if def, err := virt.ParseDomain(d, 0); err == nil && def.UUID != uuid { // else it has ended meanwhile
-			list = append(list, def)
-		}
-		return nil
-	})
-	return list, err
-}
-
-// bridgeHere is the bridge that an interface would be attached to here; empty: it is not known.
-func bridgeHere(c *libvirt.Connect, to *libvirtxml.DomainInterfaceSource) string {
-	switch {
-	case to == nil:
-	case to.Bridge != nil:
-		return to.Bridge.Bridge
-	case to.Network != nil:
-		if n, _, err := network(c, to.Network.Network); err == nil && n.Bridge != nil {
-			return n.Bridge.Name
-		}
-	}
-	return ""
+func shortHash(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
 }

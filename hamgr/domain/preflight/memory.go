@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
@@ -59,16 +60,17 @@ func describeMemory(n *Needs, d *libvirtxml.Domain) {
 // CheckMemoryPools returns the reasons why this host lacks the huge pages, or the memory on specific NUMA nodes, for a
 // second copy of a guest. It also returns how many bytes of the guest are in huge pages; the caller checks the rest
 // against the host's ordinary memory.
-func CheckMemoryPools(ctx context.Context, h *virt.Host, n Needs) (problems []string, huge uint64, err error) {
+func CheckMemoryPools(ctx context.Context, h *virt.Host, n Needs) (problems finding.List, huge uint64, err error) {
 	d, err := guestxml.Parse(n.XML)
 	if err != nil {
 		return nil, 0, err
 	}
 	pages := HugePagesOf(d)
 	if size := cmp.Or(n.HugePageSize, DefaultHugePageSize()); guestxml.HugePages(d, size) != pages {
-		problems = append(problems, fmt.Sprintf("its default huge page size is %d KiB, but the guest's pages have "+
-			"%d KiB; set <page size> in the guest's <hugepages>, and restart the guest",
-			DefaultHugePageSize()>>10, size>>10))
+		problems = append(problems, finding.Block(finding.HugePages,
+			"its default huge page size is %d KiB, but the guest's pages have %d KiB",
+			DefaultHugePageSize()>>10, size>>10).
+			Advise("set <page size> in the guest's <hugepages>, and restart the guest"))
 	}
 	if len(problems) > 0 || pages.Bytes() == 0 && len(guestxml.PinnedNodes(d)) == 0 {
 		return problems, pages.Bytes(), nil
@@ -90,7 +92,7 @@ func CheckMemoryPools(ctx context.Context, h *virt.Host, n Needs) (problems []st
 
 // bootMemoryProblems returns the reasons why a guest could not boot together with others, whose definitions are given.
 // free is the host's ordinary memory.
-func bootMemoryProblems(d *libvirtxml.Domain, others []string, free uint64) []string {
+func bootMemoryProblems(d *libvirtxml.Domain, others []string, free uint64) finding.List {
 	needs := memoryNeeds{}
 	needs.add(d)
 	own := needs.byPool()
@@ -107,10 +109,10 @@ func bootMemoryProblems(d *libvirtxml.Domain, others []string, free uint64) []st
 }
 
 // memoryMisfits returns the reasons why guests with these needs could not boot. free is the host's ordinary memory.
-func memoryMisfits(sys string, needs memoryNeeds, free uint64) []string {
+func memoryMisfits(sys string, needs memoryNeeds, free uint64) finding.List {
 	list := poolProblems(sys, "booting it needs", needs)
 	if bytes := needs.byPool()[guestxml.MemoryKind{}]; bytes > free {
-		list = append(list, fmt.Sprintf("booting it needs %d MiB of memory, but only %d MiB are free",
+		list = append(list, finding.Block(finding.Memory, "booting it needs %d MiB of memory, but only %d MiB are free",
 			bytes>>20, free>>20))
 	}
 	return list
@@ -130,7 +132,7 @@ func (needs memoryNeeds) byPool() memoryNeeds {
 
 // poolProblems compares the needs with every pool except the host's ordinary memory as a whole. Each message starts
 // with subject. sys is the root of sysfs.
-func poolProblems(sys, subject string, needs memoryNeeds) (list []string) {
+func poolProblems(sys, subject string, needs memoryNeeds) (list finding.List) {
 	for kind, bytes := range needs.byPool() {
 		where := ""
 		if kind.Nodes != "" {
@@ -138,19 +140,18 @@ func poolProblems(sys, subject string, needs memoryNeeds) (list []string) {
 		}
 		if kind.PageSize == 0 {
 			if free, known := availableOnNodes(sys, kind.Nodes); known && bytes > free {
-				list = append(list, fmt.Sprintf("%s %d MiB of memory%s, but only %d MiB are free",
+				list = append(list, finding.Block(finding.Memory, "%s %d MiB of memory%s, but only %d MiB are free",
 					subject, bytes>>20, where, free>>20))
 			}
 			continue
 		}
 		pages, free := (bytes+kind.PageSize-1)/kind.PageSize, freeHugePages(sys, kind)
 		if pages > free {
-			list = append(list, fmt.Sprintf("%s %d huge pages of %d KiB%s, but only %d are free; "+
-				"reserve more (/sys/kernel/mm/hugepages)", subject, pages, kind.PageSize>>10, where, free))
+			list = append(list, finding.Block(finding.HugePages, "%s %d huge pages of %d KiB%s, but only %d are free",
+				subject, pages, kind.PageSize>>10, where, free).Advise("reserve more (/sys/kernel/mm/hugepages)"))
 		}
 	}
-	slices.Sort(list)
-	return list
+	return list.Sorted()
 }
 
 // freeHugePages returns how many pages of a kind are neither used nor reserved. It includes those that the kernel may

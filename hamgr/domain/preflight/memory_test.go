@@ -39,7 +39,7 @@ func TestMemoryToStart(t *testing.T) {
 			t.Fatal(c.what, err)
 		}
 		needs := guestxml.MemoryByKind(d, 2<<20)
-		if got := strings.Join(memoryMisfits(sys, needs, 2<<30), "; "); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := memoryMisfits(sys, needs, 2<<30).String(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
 const (
@@ -26,12 +27,12 @@ func pinnedCPUs(sys string, d *libvirtxml.Domain) []uint {
 
 // pinningProblems returns the reasons why this host lacks the CPUs or NUMA nodes that a guest is pinned to. cpus is the
 // result of pinnedCPUs on the guest's host. If sysfs cannot be read, the start of the standby decides.
-func pinningProblems(sys string, d *libvirtxml.Domain, cpus []uint) (list []string) {
+func pinningProblems(sys string, d *libvirtxml.Domain, cpus []uint) (list finding.List) {
 	check := func(what string, pinned, online []uint, elements string) {
 		if missing := missingFrom(online, pinned); len(online) > 0 && len(missing) > 0 {
-			list = append(list, fmt.Sprintf("the guest is pinned to %s %s, which this host lacks; "+
-				"change the guest's %s (virsh edit), and restart the guest",
-				what, strings.ReplaceAll(strings.Trim(fmt.Sprint(missing), "[]"), " ", ","), elements))
+			list = append(list, finding.Block(finding.Pinning, "the guest is pinned to %s %s, which this host lacks",
+				what, strings.ReplaceAll(strings.Trim(fmt.Sprint(missing), "[]"), " ", ",")).
+				Advise("change the guest's %s (virsh edit), and restart the guest", elements))
 		}
 	}
 	check("CPU", cpus, readSet(sys, onlineCPUs), "<cputune> or cpuset")

@@ -23,7 +23,7 @@ func TestPinningProblems(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := strings.Join(pinningProblems(backup, d, pinnedCPUs(primary, d)), "; ")
+			got := pinningProblems(backup, d, pinnedCPUs(primary, d)).String()
 			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -55,7 +55,7 @@ func TestPoolProblems(t *testing.T) {
 		{"pages on demand count", guestxml.MemoryKind{PageSize: 2 << 20}, 6, ""},
 		{"too many pages", guestxml.MemoryKind{PageSize: 2 << 20}, 8, "needs 4 huge pages of 2048 KiB, but only 3"},
 	} {
-		got := strings.Join(poolProblems(sys, "needs", memoryNeeds{c.kind: c.mib << 20}), "; ")
+		got := poolProblems(sys, "needs", memoryNeeds{c.kind: c.mib << 20}).String()
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}

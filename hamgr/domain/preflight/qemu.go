@@ -3,6 +3,7 @@ package preflight
 import (
 	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"strings"
@@ -12,77 +13,96 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
 )
 
-// emulatorMisfits asks libvirt for the program that the guest runs under. It may be another one than libvirt's own, such as kvm-spice, which is the
-// same QEMU: the standby says which version that is.
-func emulatorMisfits(c *libvirt.Connect, d *libvirtxml.Domain, version string) ([]string, error) {
-	arch, machine, kind, wanted := guestxml.Machine(d).Arch, guestxml.Machine(d).Machine, d.Type, guestxml.Devices(d).Emulator
-	own, err := virt.FindEmulator(c, "", arch, "", kind)
+// checkEmulator checks that this host has a QEMU that can run the guest. guestVersion is empty for a guest that will be
+// booted. libvirt knows only the version of its default QEMU, so the version of any other <emulator>, such as the
+// wrapper kvm-spice, is checked later by the standby.
+func checkEmulator(c *libvirt.Connect, d *libvirtxml.Domain, guestVersion string) (finding.List, error) {
+	machine, wanted := guestxml.Machine(d), guestxml.Devices(d).Emulator
+	standard, err := virt.FindEmulator(c, "", machine.Arch, "", d.Type)
 	switch {
-	case virt.HasCode(err, libvirt.ERR_INVALID_ARG) && kind == "kvm":
-		return []string{"it lacks KVM, which the guest uses; load kvm_intel or kvm_amd, or enable virtualization in the firmware setup"}, nil
+	case virt.HasCode(err, libvirt.ERR_INVALID_ARG) && d.Type == "kvm":
+		return finding.List{finding.Block(finding.KVMMissing, "it lacks KVM, which the guest uses").
+			Advise("load kvm_intel or kvm_amd, or enable virtualization in the firmware setup")}, nil
 	case virt.HasCode(err, libvirt.ERR_CONFIG_UNSUPPORTED):
-		return []string{fmt.Sprintf("libvirt finds no QEMU for %s there; install the one that the guest uses", arch)}, nil
+		return finding.List{finding.Block(finding.QEMUMissing, "libvirt finds no QEMU for %s there", machine.Arch).
+			Advise("install the one that the guest uses")}, nil
 	case err != nil:
 		return nil, err
 	}
-	if wanted == "" || wanted == own {
-		number, err := c.GetVersion()
+	if wanted == "" || wanted == standard {
+		installed, err := c.GetVersion()
 		if err != nil {
 			return nil, fmt.Errorf("get the QEMU version from libvirt: %w", err)
 		}
-		if err := qemuversion.Check(qemuversion.Format(number), version); err != nil {
-			return []string{err.Error()}, nil
+		if err := qemuversion.Check(qemuversion.Format(installed), guestVersion); err != nil {
+			message, advice, _ := strings.Cut(err.Error(), "; ")
+			return finding.List{finding.Block(finding.QEMUVersion, "%s", message).Advise("%s", advice)}, nil
 		}
 	}
-	_, err = virt.FindEmulator(c, cmp.Or(wanted, own), arch, machine, kind)
-	var why libvirt.Error
-	switch {
-	case virt.HasCode(err, libvirt.ERR_INVALID_ARG):
-		return []string{fmt.Sprintf("QEMU does not support the guest's machine type %s; install the same QEMU package on both hosts", machine)}, nil
-	case wanted != own && errors.As(err, &why):
-		return []string{fmt.Sprintf("the guest uses %s, which does not work there (%s); install it there, or set the guest's <emulator> to %s (virsh edit) and restart the guest",
-			wanted, strings.TrimSpace(why.Message), own)}, nil
+	_, err = virt.FindEmulator(c, cmp.Or(wanted, standard), machine.Arch, machine.Machine, d.Type)
+	if virt.HasCode(err, libvirt.ERR_INVALID_ARG) {
+		return finding.List{finding.Block(finding.MachineType,
+			"QEMU does not support the guest's machine type %s", machine.Machine).
+			Advise("install the same QEMU package on both hosts")}, nil
+	}
+	if cause, ok := errors.AsType[libvirt.Error](err); ok && wanted != standard {
+		return finding.List{finding.Block(finding.QEMUMissing,
+			"the guest uses %s, which does not work there (%s)", wanted, strings.TrimSpace(cause.Message)).
+			Advise("install it there, or set the guest's <emulator> to %s (virsh edit) and restart the guest",
+				standard)}, nil
 	}
 	return nil, err
 }
 
-// RunsOn is what a guest runs on, as far as a host that it moves to has to know.
-type RunsOn struct {
-	QEMUVersion string `json:"qemu_version"`
-	HostCPU     string `json:"host_cpu,omitempty"` // libvirt's XML of its host's CPU, if the guest has the same
+// usesHostCPU reports whether a guest gets its host's CPU model, whichever that is. That applies only with KVM.
+func usesHostCPU(d *libvirtxml.Domain) bool {
+	return d.Type == "kvm" && d.CPU != nil && (d.CPU.Mode == "host-passthrough" || d.CPU.Mode == "maximum")
 }
 
-// Platform is that of a guest which runs here.
-func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
-	if on.QEMUVersion = i.QEMUVersion; hasHostCPU(i.Domain) {
-		on.HostCPU, err = HostCPU(ctx, h)
-	}
-	return on, err
-}
-
-// CheckLiveMigration: QEMU goes on with a guest of an older QEMU, and not of a newer one. It may not notice that the CPU is another one, but the guest would.
-func CheckLiveMigration(ctx context.Context, h *virt.Host, text string, on RunsOn) (string, error) {
-	d, err := guestxml.Parse(text)
-	if err != nil {
-		return "", err
-	}
-	return virt.Query(ctx, h, "compare this host with that of "+d.Name, func(c *libvirt.Connect) (string, error) {
-		list, err := emulatorMisfits(c, d, "")
-		if err == nil && d.Type == "kvm" {
-			var more []string
-			more, err = CheckCPU(c, d, on.HostCPU)
-			list = append(list, more...)
-		}
+// HostCPU returns libvirt's XML description of this host's CPU.
+func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
+	return virt.Query(ctx, h, "get the host's CPU model", func(c *libvirt.Connect) (string, error) {
+		caps, err := virt.Capabilities(c)
 		if err != nil {
 			return "", err
 		}
-		here, err := c.GetVersion()
-		if qemuversion.Newer(on.QEMUVersion, qemuversion.Format(here)) {
-			list = append(list, fmt.Sprintf("its QEMU is older than version %s, which the guest runs on", on.QEMUVersion))
-		}
-		return strings.Join(list, "; "), err
+		cpu, err := xml.Marshal(caps.Host.CPU)
+		return string(cpu), err
 	})
+}
+
+// CheckCPU checks that this host's CPU has every feature that the guest uses. For a running guest, d lists those
+// features even with host-model; see virt.PortableXML. A guest that uses its host's CPU model needs an identical CPU.
+// sourceCPU is then the HostCPU of the guest's host, or empty if the guest will be booted and can use any CPU.
+func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (finding.List, error) {
+	const advice = "choose a CPU model that all hosts support"
+	if d.CPU == nil || d.OS == nil || d.OS.Type == nil {
+		return nil, nil
+	}
+	if usesHostCPU(d) {
+		if sourceCPU == "" {
+			return nil, nil
+		}
+		if result, err := c.CompareCPU(sourceCPU, 0); err != nil || result == libvirt.CPU_COMPARE_IDENTICAL {
+			return nil, err
+		}
+		return finding.List{finding.Block(finding.CPUModel,
+			"the guest uses its host's CPU model (%s), and this host has a different one", d.CPU.Mode).
+			Advise(advice)}, nil
+	}
+	cpu, err := xml.Marshal(d.CPU)
+	if err != nil {
+		return nil, err
+	}
+	_, err = c.CompareHypervisorCPU("", d.OS.Type.Arch, d.OS.Type.Machine, d.Type, string(cpu),
+		libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
+	if cause, ok := errors.AsType[libvirt.Error](err); ok && cause.Code == libvirt.ERR_CPU_INCOMPATIBLE {
+		return finding.List{finding.Block(finding.CPUModel,
+			"its CPU lacks features that the guest uses (%s)", cause.Message).Advise(advice)}, nil
+	}
+	return nil, err
 }

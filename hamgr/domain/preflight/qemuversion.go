@@ -57,7 +57,9 @@ func allowFirmwareUpdate(d *libvirtxml.Domain, f File) File {
 	if !strings.HasPrefix(path, "/usr/share/") && !strings.HasPrefix(path, "/usr/lib/") {
 		return f
 	}
-	isROM := func(n libvirtxml.DomainInterface) bool { return n.ROM != nil && n.ROM.File != nil && *n.ROM.File == f.Path }
+	isROM := func(n libvirtxml.DomainInterface) bool {
+		return n.ROM != nil && n.ROM.File != nil && *n.ROM.File == f.Path
+	}
 	if slices.ContainsFunc(guestxml.Devices(d).Interfaces, isROM) {
 		return File{Path: f.Path}
 	}

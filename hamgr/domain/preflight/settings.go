@@ -11,91 +11,99 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// confFiles are of the QEMU driver, and of the daemon that has it.
+// confFiles configure libvirt's QEMU driver, and the two daemons that can contain it.
 var confFiles = []string{"qemu.conf", "libvirtd.conf", "virtqemud.conf"}
 
-// Setting is one of a host with which protected guests are worse off.
-type Setting struct {
-	Text   string // as it is in its file, and what is wrong with it
-	Advice string
-}
-
-func (s Setting) String() string { return s.Text + "; " + s.Advice }
-
-// unsuited are the settings that hamgr cannot make up for. Who runs QEMU and whose its files are, libvirt says itself: see own.
-var unsuited = []struct {
-	name   string
-	fits   []string // values
-	why    string
-	advice string
+// settingRules are the libvirt settings with values that hamgr cannot compensate for. QEMU's user and the ownership of
+// its files are not among them, because virt.Host.ChownToQEMU handles those.
+var settingRules = []struct {
+	names           []string
+	allowed         []string
+	problem, advice string
 }{
-	{"lock_manager", []string{"", "nop"}, "libvirt permanently releases a guest's disk locks at its first checkpoint, so nothing prevents another host from starting a second guest on the same disks",
-		"do not rely on these locks for protected guests, or remove the setting and restart libvirt"},
-	{"auto_shutdown_try_save", none, shutdownToo, setNone},
-	{"auto_shutdown_try_shutdown", none, shutdownToo, setNone},
-	{"auto_shutdown_poweroff", none, shutdownToo, setNone},
-	{"auth_unix_rw", []string{"", "none", "polkit"}, "libvirt requires a password, which hamgr cannot provide", `set it to "polkit", which needs no password for root, and restart libvirt`},
+	{
+		names:   []string{"lock_manager"},
+		allowed: []string{"", "nop"},
+		problem: "libvirt permanently releases a guest's disk locks at its first checkpoint, " +
+			"so nothing prevents another host from starting a second guest on the same disks",
+		advice: "do not rely on these locks for protected guests, or remove the setting and restart libvirt",
+	},
+	{
+		names:   []string{"auto_shutdown_try_save", "auto_shutdown_try_shutdown", "auto_shutdown_poweroff"},
+		allowed: []string{"", "none"},
+		problem: "when this host shuts down, libvirt stops its guests while hamgr is moving them to other hosts",
+		advice:  `set it to "none" and restart libvirt`,
+	},
+	{
+		names:   []string{"auth_unix_rw"},
+		allowed: []string{"", "none", "polkit"},
+		problem: "libvirt requires a password, which hamgr cannot provide",
+		advice:  `set it to "polkit", which needs no password for root, and restart libvirt`,
+	},
 }
 
-var none = []string{"", "none"}
-
-const (
-	shutdownToo = "when this host shuts down, libvirt stops its guests while hamgr is moving them to other hosts"
-	setNone     = `set it to "none" and restart libvirt`
-)
-
-// UnsuitableSettings are the settings of this host, mostly its libvirt's, with which protected guests are worse off.
-func UnsuitableSettings() ([]Setting, error) {
-	list, err := unsuitedIn(virt.ConfDir)
-	return append(list, zeroCopy(zeroCopyFile)...), err
+// UnsuitableSettings returns a warning for each setting of libvirt or the kernel that puts protected guests at risk. If
+// a file cannot be read, it returns an error together with the warnings from the other files.
+func UnsuitableSettings() (finding.List, error) {
+	found, err := checkLibvirtSettings(virt.ConfDir)
+	return append(found, checkZeroCopy("/sys/module/vhost_net/parameters/experimental_zcopytx")...), err
 }
 
-func unsuitedIn(dir string) (list []Setting, err error) {
-	for _, name := range confFiles {
-		path := filepath.Join(dir, name)
-		text, e := os.ReadFile(path)
-		if e != nil && !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
+func checkLibvirtSettings(dir string) (found finding.List, err error) {
+	for _, file := range confFiles {
+		path := filepath.Join(dir, file)
+		text, readErr := os.ReadFile(path)
+		if !errors.Is(readErr, fs.ErrNotExist) {
+			err = errors.Join(err, readErr)
 		}
-		has := virt.ParseConf(string(text))
-		for _, u := range unsuited {
-			if value, set := has[u.name]; set && !slices.Contains(u.fits, virt.Unquote(value)) {
-				list = append(list, Setting{fmt.Sprintf("%s has %s = %s: %s", path, u.name, value, u.why), u.advice})
+		settings := virt.ParseConf(string(text))
+		for _, rule := range settingRules {
+			for _, name := range rule.names {
+				if value := settings[name]; !slices.Contains(rule.allowed, virt.Unquote(value)) {
+					found = append(found, finding.Warn(finding.HostSetting,
+						"%s has %s = %s: %s", path, name, value, rule.problem).Advise("%s", rule.advice))
+				}
 			}
 		}
 	}
-	return list, err
+	return found, err
 }
 
-// zeroCopyFile has a parameter of vhost's. With it, vhost waits at each stop of a guest until nobody has one of its packets any more
-// (vhost_net_ubuf_put_and_wait). hamgr has them until the checkpoint is committed, for which the guest has to stop.
-const zeroCopyFile = "/sys/module/vhost_net/parameters/experimental_zcopytx"
-
-func zeroCopy(file string) []Setting {
-	if text := virt.ReadSysFile(file); text != "" && text != "0" {
-		return []Setting{{fmt.Sprintf("%s is %s: a guest that sends packets may freeze at its next checkpoint, because vhost waits for packets that hamgr buffers", file, text),
-			"set options vhost_net experimental_zcopytx=0 in /etc/modprobe.d, and reboot"}}
+// checkZeroCopy warns about vhost's zero-copy transmission, which can cause a deadlock. To pause a guest, vhost waits
+// until all its packets have been released (vhost_net_ubuf_put_and_wait). hamgr holds those packets until the next
+// checkpoint, which needs that pause.
+func checkZeroCopy(parameterFile string) finding.List {
+	value := virt.ReadSysFile(parameterFile)
+	if value == "" || value == "0" {
+		return nil
 	}
-	return nil
+	return finding.List{finding.Warn(finding.HostSetting, "%s is %s: a guest that sends packets may freeze at its "+
+		"next checkpoint, because vhost waits for packets that hamgr buffers", parameterFile, value).
+		Advise("set options vhost_net experimental_zcopytx=0 in /etc/modprobe.d, and reboot")}
 }
 
-// SlowKernel says what this host's kernel does to the checkpoints of guests with KVM, if that takes time.
-func SlowKernel() *Setting {
+// SlowKernel returns a warning if this host's kernel makes the checkpoints of KVM guests slower.
+func SlowKernel() finding.List {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {
 		return nil
 	}
-	return slowKernel(unix.ByteSliceToString(u.Release[:]))
+	return checkKernelRelease(unix.ByteSliceToString(u.Release[:]))
 }
 
-// slowKernel: when QEMU lets a guest go on, it registers each virtio queue with KVM, and takes it back at the next stop. Since Linux 6.18
-// (7d9a0273c459) a registration begins a grace period that is not expedited, and whoever takes one back waits for its end.
-func slowKernel(release string) *Setting {
+// checkKernelRelease warns about Linux 6.18 and later. QEMU registers each virtio queue with KVM when it resumes a
+// guest, and unregisters it at the next pause. Since kernel commit 7d9a0273c459, registering starts a grace period that
+// is not expedited, and unregistering waits for its end.
+func checkKernelRelease(release string) finding.List {
 	var major, minor int
-	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil || major < 6 || major == 6 && minor < 18 {
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	if err != nil || major < 6 || major == 6 && minor < 18 {
 		return nil
 	}
-	return &Setting{"Linux " + release + ": since 6.18, KVM can add a few milliseconds to each checkpoint", "if that is too long for your guests, boot an older kernel, such as 6.12"}
+	return finding.List{finding.Warn(finding.HostSetting,
+		"Linux %s: since 6.18, KVM can add a few milliseconds to each checkpoint", release).
+		Advise("if that is too long for your guests, boot an older kernel, such as 6.12")}
 }

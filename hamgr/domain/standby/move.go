@@ -25,7 +25,7 @@ var ErrBootsOnly = errors.New("it can be booted there, but not migrated live")
 //
 // It returns ErrBootsOnly, or the errors of Prepare.
 func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.RunsOn) (*Standby, error) {
-	if why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on); err != nil || why != "" {
+	if why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on); err != nil || len(why) > 0 {
 		return nil, cmp.Or(err, fmt.Errorf("%w: %s", ErrBootsOnly, why))
 	}
 	spec.Moves = true

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -59,8 +58,8 @@ func bootTrial(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain
 	if err != nil {
 		return nil, "", err
 	}
-	if list := preflight.CheckUSBDevices(d); len(list) > 0 {
-		return nil, "", errors.New(strings.Join(list, "; "))
+	if err := preflight.CheckUSBDevices(d).Err(); err != nil {
+		return nil, "", err
 	}
 	// The replica of the UEFI variables has the right size, which this host's template may not have.
 	file := spec.Beside[image.NVRAMTarget]

@@ -15,7 +15,7 @@ func TestEndJob(t *testing.T) {
 		"commit-sdb-libvirt-2-format": "virsh blockjob web1 sdb --abort",
 		"backup-vda-libvirt-1-format": "virsh domjobabort web1",
 	} {
-		if got := endJob("web1", job); got != want {
+		if got := abortCommand("web1", job); got != want {
 			t.Errorf("%s: %s, want %s", job, got, want)
 		}
 	}
@@ -38,12 +38,12 @@ func TestUnsuited(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		must(t, os.WriteFile(filepath.Join(dir, confFiles[len(text)%len(confFiles)]), []byte(text), 0o600))
-		list, err := unsuitedIn(dir)
+		list, err := checkLibvirtSettings(dir)
 		if got := fmt.Sprint(list); err != nil || len(list) > 1 || (len(list) == 0) != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
-	if list, err := unsuitedIn(t.TempDir()); len(list) > 0 || err != nil {
+	if list, err := checkLibvirtSettings(t.TempDir()); len(list) > 0 || err != nil {
 		t.Errorf("without a file: %q, %v", list, err)
 	}
 }
@@ -51,12 +51,12 @@ func TestUnsuited(t *testing.T) {
 // TestZeroCopy: only a host that has it is told.
 func TestZeroCopy(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "experimental_zcopytx")
-	if got := zeroCopy(file); len(got) > 0 {
+	if got := checkZeroCopy(file); len(got) > 0 {
 		t.Errorf("without vhost: %v", got)
 	}
 	for value, want := range map[string]int{"0\n": 0, "1\n": 1} {
 		must(t, os.WriteFile(file, []byte(value), 0o600))
-		if got := zeroCopy(file); len(got) != want || want > 0 && !strings.Contains(got[0].Advice, "experimental_zcopytx=0") {
+		if got := checkZeroCopy(file); len(got) != want || want > 0 && !strings.Contains(got[0].Advice, "experimental_zcopytx=0") {
 			t.Errorf("%q: %v", value, got)
 		}
 	}
@@ -66,7 +66,7 @@ func TestSlowKernel(t *testing.T) {
 	for release, slow := range map[string]bool{
 		"6.12.117+deb13-amd64": false, "5.14.0-503.el9.x86_64": false, "6.17.13": false, "6.18.0-rc1": true, "6.18.2": true, "7.0.0-14-generic": true, "": false,
 	} {
-		if got := slowKernel(release); (got != nil) != slow || slow && !strings.Contains(got.Text, release) {
+		if got := checkKernelRelease(release); (got != nil) != slow || slow && !strings.Contains(got.String(), release) {
 			t.Errorf("%q: %v", release, got)
 		}
 	}

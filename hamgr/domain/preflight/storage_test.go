@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/finding"
 )
 
-// TestDiskMisfits: a directory has to have room, and QEMU has to reach it.
-func TestDiskMisfits(t *testing.T) {
+// TestCheckDiskDir: a directory has to have room, and QEMU has to reach it.
+func TestCheckDiskDir(t *testing.T) {
 	home, err := os.MkdirTemp("/var/tmp", "disks")
 	must(t, err)
 	defer os.RemoveAll(home)
@@ -17,15 +18,16 @@ func TestDiskMisfits(t *testing.T) {
 		mode os.FileMode
 		need uint64
 		want string
+		code finding.Code
 	}{
-		{0o711, 1 << 20, ""},
-		{0o711, 1 << 60, "MiB free"},
-		{0o700, 1 << 20, "chmod o+x " + home},
+		{0o711, 1 << 20, "", ""},
+		{0o711, 1 << 60, "MiB free", finding.DiskSpace},
+		{0o700, 1 << 20, "chmod o+x " + home, finding.DiskDir},
 	} {
 		must(t, os.Chmod(home, c.mode))
 		list, err := CheckDiskDir(t.Context(), home+"/of/hamgr", "", []image.Disk{{Allocated: c.need / 2}, {Allocated: c.need / 2}})
 		must(t, err)
-		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || !strings.Contains(list[0], c.want)) {
+		if fits := len(list) == 0; fits != (c.want == "") || !fits && (len(list) != 1 || list[0].Code != c.code || !strings.Contains(list[0].String(), c.want)) {
 			t.Errorf("%v, %d bytes: %q, want %q", c.mode, c.need, list, c.want)
 		}
 	}

@@ -22,12 +22,12 @@ func TestMissingFirmwareConfigFile(t *testing.T) {
 			`</qemu:commandline>`,
 	} {
 		d, h := domainFromXML(t, xml), &virt.Host{}
-		if got := MissingFiles(t.Context(), h, virt.Info{Domain: d}); len(got) != 1 || !strings.HasPrefix(got[0], path) {
+		if got := MissingFiles(t.Context(), virt.Info{Domain: d}); len(got) != 1 || !strings.HasPrefix(got[0], path) {
 			t.Errorf("%s: got warnings %q, want one about %s", name, got, path)
 		}
 		// The guest's own host has no checksum either, so copying from there cannot help.
-		got, err := fileMisfits(t.Context(), h, d, Needs{Host: "h1", Files: []File{{Path: path}}})
-		if err != nil || len(got) != 1 || !strings.Contains(got[0], "on h1 too; restore the file") {
+		got, err := checkFiles(t.Context(), h, d, Needs{Host: "h1", Files: []File{{Path: path}}})
+		if err != nil || len(got) != 1 || !strings.Contains(got[0].String(), "on h1 too; restore the file") {
 			t.Errorf("%s: got %q and error %v, want advice to restore the file", name, got, err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestDevicesToStart(t *testing.T) {
 		{sys, "10de:20f1", map[string]string{gpu: "web1"}, "[its domain web1 is using PCI device " + gpu + ", which the guest needs]"},
 		{t.TempDir(), "10de:20f1", nil, "[it has no PCI device " + gpu + ", which the guest uses]"},
 	} {
-		if got := fmt.Sprint(deviceMisfits(c.sys, d, needs(c.model), c.used)); got != c.want {
+		if got := fmt.Sprint(checkPCIDevices(c.sys, d, needs(c.model), c.used).Texts()); got != c.want {
 			t.Errorf("%s, %v: %s, want %s", c.model, c.used, got, c.want)
 		}
 	}
@@ -76,14 +76,14 @@ func TestStartsFromCopies(t *testing.T) {
 		needs Needs
 		want  int
 	}{{i.StartNeeds("h1"), 0}, {Needs{XML: i.XML}, 1}} {
-		if list, err := fileMisfits(t.Context(), (&virt.Host{}), i.Domain, c.needs); err != nil || len(list) != c.want {
+		if list, err := checkFiles(t.Context(), &virt.Host{}, i.Domain, c.needs); err != nil || len(list) != c.want {
 			t.Errorf("%q, %v", list, err)
 		}
 	}
 }
 
-// TestUSBMisfits: a host can boot a guest only if it has the USB devices that the guest has to have.
-func TestUSBMisfits(t *testing.T) {
+// TestUSBDevices: a host can boot a guest only if it has the USB devices that the guest has to have.
+func TestUSBDevices(t *testing.T) {
 	const dev = "bus/usb/devices/1-2/"
 	sys := fakeSys(t, map[string]string{dev + "idVendor": "0951", dev + "idProduct": "16ae", dev + "busnum": "1", dev + "devnum": "4"})
 	for source, want := range map[string]string{
@@ -95,7 +95,7 @@ func TestUSBMisfits(t *testing.T) {
 	} {
 		d, err := guestxml.Parse("<domain><name>g1</name><devices><hostdev mode='subsystem' type='usb'>" + source + "</hostdev></devices></domain>")
 		must(t, err)
-		if got := strings.Join(usbMisfits(sys, d), "; "); (got == "") != (want == "") || !strings.HasPrefix(got, want) {
+		if got := checkUSBDevices(sys, d).String(); (got == "") != (want == "") || !strings.HasPrefix(got, want) {
 			t.Errorf("%s: %q, want %q", source, got, want)
 		}
 	}
@@ -103,7 +103,7 @@ func TestUSBMisfits(t *testing.T) {
 
 // TestSameFile compares a file with that of another host, of which a File is all that is known.
 func TestSameFile(t *testing.T) {
-	const large = sumPieces*sumPiece + 12345
+	const large = checksumPieces*checksumPieceSize + 12345
 	write := func(name, text string, at int64) string {
 		path := filepath.Join(t.TempDir(), name)
 		f, err := os.Create(path)
@@ -114,12 +114,12 @@ func TestSameFile(t *testing.T) {
 		return path
 	}
 	there := func(path string) File {
-		var others sums
-		f, err := others.look(File{Path: path}, path, true)
+		var others checksumCache
+		f, err := others.describe(File{Path: path}, path, true)
 		must(t, err)
 		return f
 	}
-	var s sums
+	var s checksumCache
 	small := write("seed.iso", "user-data", 0)
 	for _, c := range []struct {
 		name  string
@@ -148,18 +148,18 @@ func TestSameFile(t *testing.T) {
 // TestReadOnce: a file is read again when it has changed, and not before.
 func TestReadOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seed.iso")
-	var s sums
+	var s checksumCache
 	sum := func(text string) string {
 		if text != "" {
 			must(t, os.WriteFile(path, []byte(text), 0o644))
 		}
-		f, err := s.look(File{}, path, true)
+		f, err := s.describe(File{}, path, true)
 		must(t, err)
 		return f.Sum
 	}
 	first := sum("one")
-	s.known.Range(func(key, _ any) bool {
-		s.known.Store(key, func() (string, error) { return "remembered", nil })
+	s.byVersion.Range(func(key, _ any) bool {
+		s.byVersion.Store(key, func() (string, error) { return "remembered", nil })
 		return true
 	})
 	if again := sum(""); again != "remembered" {
@@ -181,14 +181,14 @@ func TestWithoutFile(t *testing.T) {
 		"/srv/data.raw": "detach that disk: virsh detach-disk 'g 1' vdb",
 		"/srv/vmlinuz":  "restore the file, or remove it from the guest's definition (virsh edit) and restart the guest",
 	} {
-		if got := without(d, path); got != want {
+		if got := detachAdvice(d, path); got != want {
 			t.Errorf("%s: %s", path, got)
 		}
 	}
 	here := filepath.Join(t.TempDir(), "data.raw")
 	must(t, os.WriteFile(here, nil, 0o600))
 	d.OS.Kernel, d.Devices.Disks[1].Source.File.File = "", here
-	gone := MissingFiles(t.Context(), (&virt.Host{}), virt.Info{Domain: d})
+	gone := MissingFiles(t.Context(), virt.Info{Domain: d})
 	if len(gone) != 1 || gone[0] != "/srv/seed.iso, which the guest uses, no longer exists; eject it: virsh change-media 'g 1' hda --eject" {
 		t.Errorf("gone: %q", gone)
 	}

@@ -1,0 +1,164 @@
+package hostnet
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/sysfile"
+)
+
+const (
+	// minDropped is how many frames of a protocol must be lost, with none delivered, before that is reported.
+	minDropped = 3
+	// retestInterval is the time between two tests (see Filters) of a bridge that drops frames.
+	retestInterval = 30 * time.Second
+)
+
+// tapMonitor detects a bridge that does not forward frames from its uplinks to one tap.
+type tapMonitor struct {
+	tap, bridge netlink.Link
+	uplinks     linkList
+	protocols   []*protocolMonitor
+	fromGuest   counter // the frames that the guest sends; nil once it has sent one
+
+	testedAt time.Time // when the bridge was last tested
+	filtered bool      // that test found a packet filter
+	problem  string    // the diagnosis from that test
+}
+
+// start opens the counters for a guest with the given MAC address. After an error the caller must close them.
+func (m *tapMonitor) start(mac net.HardwareAddr) (err error) {
+	m.fromGuest, err = newCounter(fromMAC(mac), m.tap)
+	for _, protocol := range testPackets {
+		if err != nil || protocol.etherType == markerEtherType {
+			continue
+		}
+		p := &protocolMonitor{name: protocol.name}
+		m.protocols = append(m.protocols, p)
+		filter := toGuest(protocol.etherType, mac, m.bridge.Attrs().HardwareAddr)
+		p.atUplinks, err = newCounter(filter, m.uplinks...)
+		if err == nil {
+			p.atTap, err = newCounter(filter, m.tap)
+		}
+	}
+	return err
+}
+
+// check returns why frames for the guest do not reach its tap, or "" if none are known to be dropped.
+func (m *tapMonitor) check(ctx context.Context) (string, error) {
+	dropped, err := m.droppedProtocols()
+	if err != nil {
+		return "", err
+	}
+	if len(dropped) == 0 {
+		m.problem = ""
+		return "", nil
+	}
+	if time.Since(m.testedAt) < retestInterval {
+		return m.problem, nil
+	}
+	problem, err := Filters(ctx, m.bridge.Attrs().Name)
+	if err != nil {
+		return "", err
+	}
+	switch {
+	case problem != "":
+		m.filtered = true
+	case m.filtered: // The filter has been removed, and no frame has arrived since. Start counting again.
+		m.filtered = false
+		for _, p := range m.protocols {
+			p.dropped = 0
+		}
+	default:
+		problem = m.diagnose(strings.Join(dropped, " and "))
+	}
+	m.testedAt, m.problem = time.Now(), problem
+	return problem, nil
+}
+
+// droppedProtocols returns the protocols whose frames arrive at the uplinks but never at the tap. Losses do not count
+// until the guest has sent a frame: while it boots, the bridge may still associate its address with another port.
+func (m *tapMonitor) droppedProtocols() (names []string, err error) {
+	wasSilent := m.fromGuest != nil
+	sent, err := m.fromGuest.take()
+	if err != nil {
+		return nil, err
+	}
+	if sent > 0 {
+		m.fromGuest.close()
+		m.fromGuest = nil
+	}
+	for _, p := range m.protocols {
+		blocked, err := p.update()
+		switch {
+		case err != nil:
+			return nil, err
+		case wasSilent:
+			p.dropped = 0
+		case blocked:
+			names = append(names, p.name)
+		}
+	}
+	return names, nil
+}
+
+// diagnose explains the loss of frames in a bridge that has no packet filter.
+func (m *tapMonitor) diagnose(protocols string) string {
+	tap, bridge := m.tap.Attrs().Name, m.bridge.Attrs().Name
+	const listening, learning = 1, 2 // the states of a spanning tree port before it forwards
+	state := sysfile.Number(filepath.Join("/sys/class/net", tap, "brport"), "state")
+	if state == listening || state == learning {
+		return fmt.Sprintf("%s has spanning tree enabled, which blocks a new port for %v",
+			bridge, 2*forwardDelay(bridge))
+	}
+	isolated := func(l netlink.Link) bool {
+		port, err := rtnl.LinkGetProtinfo(l)
+		return err == nil && port.Isolated
+	}
+	if i := slices.IndexFunc(m.uplinks, isolated); i >= 0 && isolated(m.tap) {
+		return fmt.Sprintf("both are isolated ports of %s; run bridge link set dev %s isolated off",
+			bridge, m.uplinks[i].Attrs().Name)
+	}
+	return fmt.Sprintf("%s packets for it arrive at this host, and %s does not forward them to %s; "+
+		"compare its ports (bridge -d link, bridge vlan)", protocols, bridge, tap)
+}
+
+// protocolMonitor counts the frames of one protocol on both sides of the bridge. It stops after the first frame has
+// reached the tap, because a firewall that passes some frames drops the others on purpose.
+type protocolMonitor struct {
+	name      string
+	atUplinks counter
+	atTap     counter // nil once a frame has reached the tap
+	dropped   int     // the frames that have arrived at the uplinks so far
+}
+
+func (p *protocolMonitor) proven() bool { return p.atTap == nil }
+
+// update reads the counters, and reports whether at least minDropped frames have arrived and none has reached the tap.
+func (p *protocolMonitor) update() (blocked bool, err error) {
+	arrived, err := p.atUplinks.take() // Read this first, so that a frame in transit is not counted as dropped.
+	if err != nil || p.proven() {
+		return false, err
+	}
+	p.dropped += arrived
+	delivered, err := p.atTap.take()
+	if delivered > 0 {
+		p.close()
+		return false, nil
+	}
+	return p.dropped >= minDropped, err
+}
+
+func (p *protocolMonitor) close() {
+	p.atUplinks.close()
+	p.atTap.close()
+	p.atUplinks, p.atTap = nil, nil
+}

@@ -1,0 +1,121 @@
+package preflight
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/sysfile"
+)
+
+// pciDeviceUsers returns the names of the active domains that use PCI devices of this host, by the device's address. It
+// ignores the domain with the given UUID.
+func pciDeviceUsers(ctx context.Context, h *virt.Host, exceptUUID string) (map[string]string, error) {
+	return virt.Query(ctx, h, "list the host devices in use", func(c *libvirt.Connect) (map[string]string, error) {
+		users := map[string]string{}
+		others, err := otherActiveDomains(c, exceptUUID)
+		for _, other := range others {
+			for _, address := range guestxml.PCIDevices(other) {
+				users[address] = other.Name
+			}
+		}
+		return users, err
+	})
+}
+
+// checkPCIDevices checks that each PCI device that is passed through to the guest exists on this host at the same
+// address, is the same model, and is not in users.
+func checkPCIDevices(sysfs string, d *libvirtxml.Domain, n Needs, users map[string]string) (found finding.List) {
+	for _, address := range guestxml.PCIDevices(d) {
+		wanted, model := n.Around[virt.PCIKey(address)], virt.PCIModel(sysfs, address)
+		switch {
+		case model == "":
+			found = append(found, finding.Block(finding.DeviceMissing,
+				"it has no PCI device %s, which the guest uses", address))
+		case wanted != "" && wanted != model: // Older versions of hamgr do not send the model.
+			found = append(found, finding.Block(finding.DeviceMissing,
+				"its PCI device %s is %s, but the guest uses %s", address, model, wanted))
+		case users[address] != "":
+			found = append(found, finding.Block(finding.DeviceInUse,
+				"its domain %s is using PCI device %s, which the guest needs", users[address], address))
+		}
+	}
+	return found
+}
+
+// CheckUSBDevices checks that this host has the USB devices without which the guest does not start.
+func CheckUSBDevices(d *libvirtxml.Domain) finding.List { return checkUSBDevices(virt.Sysfs, d) }
+
+func checkUSBDevices(sysfs string, d *libvirtxml.Domain) (found finding.List) {
+	present := map[string]bool{} // has each device under both of the names that requiredUSBDevice can return
+	dirs, _ := filepath.Glob(filepath.Join(sysfs, "bus/usb/devices/*"))
+	for _, dir := range dirs {
+		present[virt.ReadSysFile(dir, "idVendor")+":"+virt.ReadSysFile(dir, "idProduct")] = true
+		present[fmt.Sprintf("%d on bus %d", sysfile.Number(dir, "devnum"), sysfile.Number(dir, "busnum"))] = true
+	}
+	for _, dev := range guestxml.Devices(d).Hostdevs {
+		if name := requiredUSBDevice(dev); name != "" && !present[name] {
+			found = append(found, finding.Block(finding.DeviceMissing,
+				"it has no USB device %s, which the guest uses", name).
+				Advise("plug one in, or set startupPolicy='optional' (virsh edit) and restart the guest"))
+		}
+	}
+	return found
+}
+
+// requiredUSBDevice names a USB device by its model (0951:16ae) or by its address (4 on bus 1), as the guest's XML
+// does. It returns "" for an optional device, and for other kinds of host device.
+func requiredUSBDevice(dev libvirtxml.DomainHostdev) string {
+	if dev.SubsysUSB == nil || dev.SubsysUSB.Source == nil || dev.SubsysUSB.Source.StartUpPolicy == "optional" {
+		return ""
+	}
+	switch s := dev.SubsysUSB.Source; {
+	case s.Vendor != nil && s.Product != nil:
+		return strings.ToLower(strings.TrimPrefix(s.Vendor.ID, "0x") + ":" + strings.TrimPrefix(s.Product.ID, "0x"))
+	case s.Address != nil && s.Address.Bus != nil && s.Address.Device != nil:
+		return fmt.Sprintf("%d on bus %d", *s.Address.Device, *s.Address.Bus)
+	}
+	return ""
+}
+
+// checkSwtpm checks that the programs are installed with which libvirt emulates a guest's TPM.
+func checkSwtpm(d *libvirtxml.Domain) finding.List {
+	if len(guestxml.Devices(d).TPMs) == 0 {
+		return nil
+	}
+	for _, program := range []string{"swtpm", "swtpm_setup"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return finding.List{finding.Block(finding.TPM, "%s is missing, but the guest's TPM needs it", program).
+				Advise("install the packages swtpm and swtpm-tools")}
+		}
+	}
+	return nil
+}
+
+// checkTPMSecret checks that libvirt has the secret that encrypts the state of the guest's TPM.
+func checkTPMSecret(c *libvirt.Connect, d *libvirtxml.Domain) (finding.List, error) {
+	tpm := guestxml.EmulatedTPM(d)
+	if tpm == nil || tpm.Encryption == nil {
+		return nil, nil
+	}
+	secret, err := c.LookupSecretByUUIDString(tpm.Encryption.Secret)
+	if err == nil {
+		_, err = secret.GetValue(0) // A secret can be defined without a value, for example after a reboot.
+		secret.Free()
+	}
+	// Other errors are expected, because libvirt refuses to reveal the value of a private secret.
+	if !virt.HasCode(err, libvirt.ERR_NO_SECRET) && !virt.HasCode(err, libvirt.ERR_NO_SUPPORT) {
+		return nil, nil
+	}
+	return finding.List{finding.Block(finding.TPM,
+		"its libvirt lacks the secret %s, which encrypts the guest's TPM", tpm.Encryption.Secret).
+		Advise("define it there with the same value (virsh secret-define, virsh secret-set-value)")}, nil
+}

@@ -1,0 +1,96 @@
+package preflight
+
+import (
+	"context"
+	"slices"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+)
+
+// libvirtCheck compares one aspect of a guest's XML with what libvirt on this host offers.
+type libvirtCheck func(*libvirt.Connect, *libvirtxml.Domain) (finding.List, error)
+
+// CheckHost returns the reasons why this host cannot run a guest, apart from a lack of memory or of space in disk_dir.
+func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error) {
+	d, err := guestxml.Parse(n.XML)
+	if err != nil {
+		return nil, err
+	}
+	op := "compare this host with what " + d.Name + " needs"
+	found, err := virt.Query(ctx, h, op, func(c *libvirt.Connect) (finding.List, error) {
+		found, err := checkEmulator(c, d, n.QEMUVersion)
+		if err == nil && len(found) == 0 && d.Type == "kvm" { // An emulated CPU does not depend on the host.
+			found, err = CheckCPU(c, d, n.HostCPU)
+		}
+		for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
+			if err != nil {
+				break
+			}
+			var more finding.List
+			more, err = check(c, d)
+			found = append(found, more...)
+		}
+		return found, err
+	})
+	if err != nil {
+		return found, err
+	}
+	local, err := virt.Bounded(ctx, "check the disks of "+d.Name, func() (finding.List, error) { // A mount may hang.
+		return slices.Concat(checkSwtpm(d), checkLibvirtDirs(), checkSharedImages(n.Disks),
+			pinningProblems(virt.Sysfs, d, n.PinnedCPUs)), nil
+	})
+	if err != nil {
+		return found, err
+	}
+	files, err := checkFiles(ctx, h, d, n)
+	return slices.Concat(found, local, files), err
+}
+
+// CheckLiveMigration returns the reasons why a running guest cannot be migrated to this host, although it might be
+// booted here. The CPU is compared because QEMU may accept a migration to a CPU that lacks features the guest uses.
+func CheckLiveMigration(ctx context.Context, h *virt.Host, xml string, on RunsOn) (finding.List, error) {
+	d, err := guestxml.Parse(xml)
+	if err != nil {
+		return nil, err
+	}
+	return virt.Query(ctx, h, "compare this host with that of "+d.Name, func(c *libvirt.Connect) (finding.List, error) {
+		found, err := checkEmulator(c, d, "")
+		if err == nil && d.Type == "kvm" {
+			var cpu finding.List
+			cpu, err = CheckCPU(c, d, on.HostCPU)
+			found = append(found, cpu...)
+		}
+		if err != nil {
+			return nil, err
+		}
+		installed, err := c.GetVersion()
+		if qemuversion.Newer(on.QEMUVersion, qemuversion.Format(installed)) {
+			found = append(found, finding.Block(finding.QEMUVersion,
+				"its QEMU is older than version %s, which the guest runs on", on.QEMUVersion))
+		}
+		return found, err
+	})
+}
+
+// CheckBootCapacity returns the reasons why this host could not boot a guest right now. A guest in restart mode
+// reserves neither memory nor devices on its backup host, so that host checks them periodically. others has the XML of
+// the guests that would be booted at the same time, and free is the ordinary memory that is available to them all, in
+// bytes.
+func CheckBootCapacity(ctx context.Context, h *virt.Host, n Needs, others []string, free uint64) (finding.List, error) {
+	d, err := guestxml.Parse(n.XML)
+	if err != nil {
+		return nil, err
+	}
+	found := bootMemoryProblems(d, others, free)
+	if len(guestxml.PCIDevices(d)) == 0 {
+		return found, nil
+	}
+	users, err := pciDeviceUsers(ctx, h, d.UUID)
+	return append(found, checkPCIDevices(virt.Sysfs, d, n, users)...), err
+}

@@ -1,0 +1,68 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// Needs is what a guest requires of a host that is to run it.
+type Needs = apiv1.Needs
+
+// NeedsOf returns the needs of a guest that runs on this host. Unless copyShared is set, its disks on shared storage
+// are described as they will be with overlays. It fails while another block job, such as a backup, is running.
+func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {
+	if jobs, err := foreignBlockJobs(ctx, h, i); err != nil || len(jobs) > 0 {
+		return n, cmp.Or(err, errors.New(strings.Join(jobs, "; ")))
+	}
+	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
+	n.Disks, err = replicatedDisks(ctx, h, i, copyShared)
+	if err != nil {
+		return n, err
+	}
+	n.Files, err = describeFiles(ctx, h, i)
+	if err != nil {
+		return n, err
+	}
+	n.Blocks = RAMBlocks(ctx, h, i.Name)
+	describeMemory(&n, i.Domain)
+	n.Around, err = hostSetup(ctx, h, i.Domain)
+	if err == nil && usesHostCPU(i.Domain) {
+		n.HostCPU, err = HostCPU(ctx, h)
+	}
+	return n, err
+}
+
+// replicatedDisks returns the guest's writable disks as a backup host will receive them.
+func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) ([]image.Disk, error) {
+	disks, err := image.Disks(ctx, h, i)
+	for n := 0; n < len(disks) && err == nil; n++ {
+		if !copyShared {
+			disks[n] = disks[n].Overlaid()
+		}
+		if disks[n].Backing != nil {
+			err = image.FillInode(ctx, disks[n].Backing)
+		}
+	}
+	return disks, err
+}
+
+// RunsOn describes the QEMU and the CPU under a guest, for the destination of a live migration.
+type RunsOn struct {
+	QEMUVersion string `json:"qemu_version"`
+	HostCPU     string `json:"host_cpu,omitempty"` // the result of HostCPU, if the guest uses its host's CPU model
+}
+
+// Platform returns the RunsOn of a guest that runs on this host.
+func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
+	on.QEMUVersion = i.QEMUVersion
+	if usesHostCPU(i.Domain) {
+		on.HostCPU, err = HostCPU(ctx, h)
+	}
+	return on, err
+}

@@ -1,0 +1,127 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// CheckDiskDir returns the reasons why dir cannot store replicas of the disks. It creates dir if necessary. The space
+// that the guest's older replicas in oldReplicas occupy counts as free.
+func CheckDiskDir(ctx context.Context, dir, oldReplicas string, disks []image.Disk) (finding.List, error) {
+	if len(disks) == 0 {
+		return nil, nil
+	}
+	var needed uint64
+	for _, d := range disks {
+		needed += d.Allocated
+	}
+	return virt.Bounded(ctx, "check "+dir, func() (finding.List, error) {
+		return checkDiskDir(dir, oldReplicas, needed)
+	})
+}
+
+func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, err error) {
+	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it, but not to list it.
+		return nil, fmt.Errorf("directory for disks: %w", err)
+	}
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return nil, fmt.Errorf("directory for disks: %s: %w", dir, err)
+	}
+	if shared := image.SharedFileSystems[uint32(fs.Type)]; shared != "" {
+		return finding.List{finding.Block(finding.DiskDir, "%s is on shared storage (%s), so replicas would not "+
+			"survive a storage failure and hosts would overwrite each other's files", dir, shared).
+			Advise("set disk_dir to a local disk")}, nil
+	}
+	if free := storage.Room(dir) + image.Usage(oldReplicas); free < needed {
+		found = append(found, finding.Block(finding.DiskSpace,
+			"the guest's disks need %d MiB, but %s has only %d MiB free", needed>>20, dir, free>>20).
+			Advise("free some space, or set disk_dir to a larger file system"))
+	}
+	direct, err := supportsDirectIO(dir)
+	if err != nil {
+		return nil, fmt.Errorf("directory for disks: %w", err)
+	}
+	if !direct {
+		found = append(found, finding.Block(finding.DiskDir,
+			"the file system of %s does not support direct I/O (O_DIRECT)", dir).
+			Advise("set disk_dir to one that does, such as ext4 or XFS"))
+	}
+	closed, err := definition.ClosedDir(dir)
+	if closed != "" {
+		found = append(found, finding.Block(finding.DiskDir, "QEMU's user has no permission to traverse %s", closed).
+			Advise("run chmod o+x %s", closed))
+	}
+	return found, err
+}
+
+// supportsDirectIO tries to set O_DIRECT on an unlinked temporary file in dir.
+func supportsDirectIO(dir string) (bool, error) {
+	f, err := os.CreateTemp(dir, ".direct*")
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	if err := os.Remove(f.Name()); err != nil {
+		return false, err
+	}
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
+	if errors.Is(err, unix.EINVAL) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// checkLibvirtDirs checks that libvirt has space for the files that it writes to start a guest: the definition, a key
+// and the UEFI variables.
+func checkLibvirtDirs() (found finding.List) {
+	const needed = 1 << 20
+	for _, dir := range []string{"/etc/libvirt/qemu", "/var/lib/libvirt/qemu"} {
+		var fs unix.Statfs_t
+		if unix.Statfs(dir, &fs) != nil { // libvirt creates a missing directory.
+			continue
+		}
+		outOfInodes := fs.Files > 0 && fs.Ffree == 0
+		if outOfInodes || fs.Bfree*uint64(fs.Bsize) < needed {
+			found = append(found, finding.Block(finding.DiskSpace,
+				"the file system of %s is full, and libvirt needs to write there to start a guest", dir).
+				Advise("free some space"))
+		}
+	}
+	return found
+}
+
+// checkSharedImages checks that this host can access the shared image below each overlay. A different file at the same
+// path would be another guest's disk, or an old copy.
+func checkSharedImages(disks []image.Disk) (found finding.List) {
+	for _, d := range disks {
+		if d.Backing == nil || !filepath.IsAbs(d.Backing.Path) {
+			continue
+		}
+		var st unix.Stat_t
+		err := unix.Stat(d.Backing.Path, &st)
+		switch {
+		case err != nil:
+			found = append(found, finding.Block(finding.SharedStorage,
+				"%s, the guest's disk %s, cannot be reached (%v)", d.Backing.Path, d.Target, err).
+				Advise("mount the shared storage here as on the guest's host, or protect the guest with --copy-shared"))
+		case d.Backing.Inode != 0 && st.Ino != d.Backing.Inode:
+			found = append(found, finding.Block(finding.SharedStorage,
+				"%s is not the same file as on the guest's host, where it is the guest's disk %s",
+				d.Backing.Path, d.Target).
+				Advise("mount the shared storage here too, or protect the guest with --copy-shared"))
+		}
+	}
+	return found
+}
