@@ -26,6 +26,7 @@ func TestDeprecatedUsesAreFound(t *testing.T) {
 	got := deprecatedUses(t, fstest.MapFS{
 		"a/compat.go": {Data: []byte("package a\nfunc Old() { New() }\nconst Limit = 1")},
 		"a/a.go":      {Data: []byte("package a\nfunc New() { Old() }\nfunc f(Limit int) int { return Limit }")},
+		"a/field.go":  {Data: []byte("package a\ntype T struct {\n// Deprecated: Do not set it.\nF [Limit]int\n}")},
 		"a/a_test.go": {Data: []byte("package a\nvar _ = Limit")},
 		"b/b.go":      {Data: []byte("package b\nimport x \"" + module + "a\"\nvar _, _ = x.New, x.Limit")},
 		"c/c.go":      {Data: []byte("package c\nimport _ \"" + module + "hamgr/domain\"")},
@@ -65,16 +66,21 @@ func deprecatedUses(t *testing.T, root fs.FS) (uses []string) {
 				dirs[path.Base(dir)] = dir
 			}
 		}
-		for _, id := range file.Unresolved {
-			check(path.Dir(name), id)
-		}
-		for node := range ast.Preorder(file) {
-			if selector, ok := node.(*ast.SelectorExpr); ok {
-				if pkg, ok := selector.X.(*ast.Ident); ok && pkg.Obj == nil {
-					check(dirs[pkg.Name], selector.Sel)
+		ast.Inspect(file, func(node ast.Node) bool {
+			switch node := node.(type) {
+			case *ast.Field: // A deprecated field cannot move to compat.go, and may have a deprecated type.
+				return !strings.Contains(node.Doc.Text(), "Deprecated:")
+			case *ast.Ident:
+				if slices.Contains(file.Unresolved, node) {
+					check(path.Dir(name), node)
+				}
+			case *ast.SelectorExpr:
+				if pkg, ok := node.X.(*ast.Ident); ok && slices.Contains(file.Unresolved, pkg) {
+					check(dirs[pkg.Name], node.Sel)
 				}
 			}
-		}
+			return true
+		})
 	}
 	slices.Sort(uses)
 	return slices.Compact(uses)
@@ -94,7 +100,7 @@ func parseProduct(t *testing.T, root fs.FS) map[string]*ast.File {
 		}
 		source, err := fs.ReadFile(root, name)
 		if err == nil {
-			files[name], err = parser.ParseFile(token.NewFileSet(), name, source, 0)
+			files[name], err = parser.ParseFile(token.NewFileSet(), name, source, parser.ParseComments)
 		}
 		return err
 	})
