@@ -22,7 +22,7 @@ const (
 	maxWaiting = 256
 	// pollInterval is for changes that do not go through Raft, such as heartbeats and the progress of a sync. It is
 	// slightly longer than the status is cached.
-	pollInterval = moment + moment/4
+	pollInterval = cacheTime + cacheTime/4
 )
 
 // recentStatus returns the response to GET /v1/status from a short-lived cache, which all waiting requests share.

@@ -146,7 +146,7 @@ func TestShared(t *testing.T) {
 			after time.Duration
 			index uint64
 			want  int
-		}{{0, 1, 1}, {moment / 2, 1, 1}, {0, 2, 2}, {0, 1, 2}, {moment, 2, 3}} {
+		}{{0, 1, 1}, {cacheTime / 2, 1, 1}, {0, 2, 2}, {0, 1, 2}, {cacheTime, 2, 3}} {
 			time.Sleep(c.after)
 			if got := s.get(c.index, ask); got != c.want {
 				t.Errorf("%d: answer %d, want %d", i, got, c.want)

@@ -92,7 +92,7 @@ func (s *Server) Handler() http.Handler {
 	if s.injector.begin == nil {
 		s.injector = realInjector
 	}
-	s.rooms.lasts = roomLasts
+	s.rooms.lasts = roomCacheTime
 	s.receivers.lasts = receiversLast
 	if s.Registry == nil {
 		s.Registry = prometheus.NewRegistry()

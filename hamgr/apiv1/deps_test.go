@@ -39,7 +39,8 @@ func TestTypesDoNotNeedHTTP(t *testing.T) {
 func TestLowLevelPackagesDoNotImportTheClient(t *testing.T) {
 	lowLevel := []string{
 		"./bufferqdisc/...", "./detector/...", "./qmp/...", "./storage/...",
-		"./hamgr/alarm", "./hamgr/hosts", "./hamgr/netcheck", "./hamgr/internal/history", "./hamgr/tickle",
+		"./hamgr/agent/...", "./hamgr/alarm", "./hamgr/archive", "./hamgr/cluster/...", "./hamgr/domain/...",
+		"./hamgr/hosts", "./hamgr/internal/...", "./hamgr/netcheck", "./hamgr/tickle",
 	}
 	for pkg, deps := range dependencies(t, lowLevel...) {
 		if slices.Contains(deps, module+"hamgr/client") {
