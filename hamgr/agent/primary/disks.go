@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/mutant"
@@ -90,7 +91,7 @@ func (d *disks) Ready(o core.Protection) error {
 		return s.rootCause(err)
 	}
 	copied := d.queue.open().bytes
-	d.stats.note(func(now *Stats) { now.DiskCopied = uint64(copied) })
+	d.stats.note(func(now *apiv1.Stats) { now.DiskCopied = uint64(copied) })
 	d.log.Info("the disk sync is complete", "sent", copied, "all", rest == nil)
 	d.marks.begin(s.ctx)
 	d.atExit = d.watchExit()

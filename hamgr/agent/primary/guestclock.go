@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -156,7 +157,7 @@ func (c *guestClock) compare(is virt.ClockOffset) (behind, ahead time.Duration) 
 }
 
 // describe adds the state of the clock to the guest's statistics.
-func (c *guestClock) describe(x *Stats) {
+func (c *guestClock) describe(x *apiv1.Stats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	x.ClockKept, x.ClockProblem = c.known && c.problem == "", c.problem

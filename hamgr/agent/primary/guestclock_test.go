@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -147,7 +148,7 @@ func TestGuestClockWithoutAgent(t *testing.T) {
 		c := d.keeper()
 		c.read = func(ctx context.Context) (virt.ClockOffset, error) { asked++; return d.read(ctx) }
 		c.goOn(t, d, time.Hour)
-		var x Stats
+		var x apiv1.Stats
 		if c.describe(&x); asked > 40 || x.ClockKept || x.ClockProblem != "it hangs" {
 			t.Errorf("asked %d times; %+v", asked, x)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -81,7 +82,7 @@ func (i *inputCopies) Ready(o core.Protection) error {
 	if err != nil {
 		i.log.Warn("if QEMU crashes, packets sent to the guest before it is restored will be lost", "err", err)
 	}
-	i.stats.note(func(now *Stats) {
+	i.stats.note(func(now *apiv1.Stats) {
 		if now.InputLapse = ""; err != nil {
 			now.InputLapse = err.Error()
 		}

@@ -13,13 +13,10 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Stats is apiv1.Stats.
-type Stats = apiv1.Stats
-
 // stats collects Stats; the session writes, the API reads.
 type stats struct {
 	mu     sync.Mutex // guards all
-	now    Stats
+	now    apiv1.Stats
 	pause  *hdrhistogram.Histogram // microseconds
 	commit *hdrhistogram.Histogram // microseconds
 	dirty  *hdrhistogram.Histogram // pages
@@ -47,7 +44,7 @@ func newStats() *stats {
 }
 
 // note changes what people are told.
-func (s *stats) note(change func(now *Stats)) {
+func (s *stats) note(change func(now *apiv1.Stats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.now)
@@ -97,12 +94,12 @@ func (s *stats) output(held time.Duration) {
 }
 
 func (s *stats) sync(done, total uint64) {
-	s.note(func(now *Stats) { now.SyncPercent = int(min(done, total) * 100 / max(total, 1)) })
+	s.note(func(now *apiv1.Stats) { now.SyncPercent = int(min(done, total) * 100 / max(total, 1)) })
 }
 
 // input is of this session.
 func (s *stats) input(m input.MirrorStats, c wire.Committed, problem string) {
-	s.note(func(now *Stats) {
+	s.note(func(now *apiv1.Stats) {
 		now.InputCopied, now.InputKept, now.InputDropped = m.Copied, c.Kept, c.Dropped
 		now.InputMissing, now.InputProblem = c.Missing+m.Failed, problem
 	})
@@ -110,10 +107,10 @@ func (s *stats) input(m input.MirrorStats, c wire.Committed, problem string) {
 
 // Delivered notes what the guest was given when it was restored here.
 func (j *Job) Delivered(k input.RecorderStats) {
-	j.stats.note(func(now *Stats) { now.InputReplayed, now.InputHeard = k.Replayed, k.Heard })
+	j.stats.note(func(now *apiv1.Stats) { now.InputReplayed, now.InputHeard = k.Replayed, k.Heard })
 }
 
-func (s *stats) snapshot() Stats {
+func (s *stats) snapshot() apiv1.Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.now
@@ -131,7 +128,7 @@ func (s *stats) snapshot() Stats {
 }
 
 // Stats are those of the job so far, with the counters of what stands before the network now.
-func (j *Job) Stats() Stats {
+func (j *Job) Stats() apiv1.Stats {
 	s := j.stats.snapshot()
 	why := virt.PauseReason(j.domain)
 	s.Asleep, s.Panicked = why == virt.PausedBySleep, why == virt.PausedByPanic || why == virt.PausedByUser && j.fate.known().panicked()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/qos"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -83,7 +84,7 @@ func (s *stream) newMemoryPacer() *memoryPacer {
 	logged := false
 	p := &memoryPacer{budget: s.node.SyncBudget, setClass: s.setClass}
 	p.onThrottle = func(percent int) {
-		s.stats.note(func(now *Stats) { now.SyncThrottle = percent })
+		s.stats.note(func(now *apiv1.Stats) { now.SyncThrottle = percent })
 		if percent > 0 && !logged {
 			logged = true
 			s.log.Warn("throttling the guest until its initial sync is complete; " +
