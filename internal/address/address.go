@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -125,7 +126,8 @@ func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (ok bool, err e
 	if who, err := probeOwner(ctx, p.Interface, peer); err != nil || who == "" {
 		return false, err
 	}
-	return true, addPointToPoint(link, addr, peer)
+	err = addPointToPoint(link, addr, peer)
+	return err == nil, err
 }
 
 // addPointToPoint adds or renews addr on a link, with a route to peer only.
@@ -160,7 +162,8 @@ func hostNet(a netip.Addr) *net.IPNet {
 	return &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
 }
 
-// probeOwner sends ARP probes for addr, and returns the MAC of the other machine that answers, or "" if none does.
+// probeOwner sends ARP probes for addr on a device, and returns the MAC of the other machine that answers. It returns
+// "" if none does, and an error if that could not be determined.
 func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error) {
 	ifi, err := rtnl.Interface(dev)
 	if err != nil {
@@ -171,7 +174,7 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 	}
 	c, err := packet.Listen(ifi, packet.Raw, unix.ETH_P_ARP, nil)
 	if err != nil {
-		return "", fmt.Errorf("ask on %s for %s: %w", dev, addr, err)
+		return "", fmt.Errorf("open an ARP socket on %s to probe for %s: %w", dev, addr, err)
 	}
 	defer c.Close()
 	links, err := rtnl.LinkList()
@@ -181,24 +184,39 @@ func probeOwner(ctx context.Context, dev string, addr netip.Addr) (string, error
 	own := func(hw net.HardwareAddr) bool { // Linux answers ARP on all its interfaces
 		return slices.ContainsFunc(links, func(l netlink.Link) bool { return bytes.Equal(l.Attrs().HardwareAddr, hw) })
 	}
-	frame, err := ethernet.ARPRequest(ifi.HardwareAddr, netip.IPv4Unspecified(), addr) // a probe claims no address
+	owner, err := probe(ctx, c, ifi.HardwareAddr, addr, own)
+	if err != nil {
+		return "", fmt.Errorf("probe for %s on %s: %w", addr, dev, err)
+	}
+	return owner, nil
+}
+
+// probe sends ARP probes for addr from mac, and returns the first MAC that claims addr and is not one of the host's
+// own.
+func probe(
+	ctx context.Context, c net.PacketConn, mac net.HardwareAddr, addr netip.Addr, own func(net.HardwareAddr) bool,
+) (string, error) {
+	frame, err := ethernet.ARPRequest(mac, netip.IPv4Unspecified(), addr) // a probe claims no address
 	if err != nil {
 		return "", err
 	}
 	frame = append(frame, make([]byte, minFrameSize-len(frame))...)
-	b := make([]byte, 1<<11)
+	buf := make([]byte, 1<<11)
 	for range probeCount {
-		if _, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
-			return "", fmt.Errorf("ask on %s for %s: %w", dev, addr, err)
+		_, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
+		if err := errors.Join(err, c.SetReadDeadline(time.Now().Add(probeTimeout/probeCount))); err != nil {
+			return "", err
 		}
-		_ = c.SetReadDeadline(time.Now().Add(probeTimeout / probeCount)) // if the socket is broken, so is the read
 		for ctx.Err() == nil {
-			n, _, err := c.ReadFrom(b)
-			if err != nil { // no answer in time
+			n, _, err := c.ReadFrom(buf)
+			if errors.Is(err, os.ErrDeadlineExceeded) { // only a timeout means that nobody has answered
 				break
 			}
-			if from, is := arpSender(b[:n]); is == addr && !own(from) {
-				return from.String(), nil
+			if err != nil {
+				return "", err
+			}
+			if sender, claimed := arpSender(buf[:n]); claimed == addr && !own(sender) {
+				return sender.String(), nil
 			}
 		}
 	}
