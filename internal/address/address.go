@@ -113,9 +113,9 @@ func (p Place) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr) er
 }
 
 // Reach adds or renews a point-to-point address from addr to a peer in another IP network. This connects two nodes of
-// which only one has been renumbered so far. They must be on the same link: ok is false if the peer does not answer ARP
-// there.
-func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (ok bool, err error) {
+// which only one has been renumbered so far. onLink reports whether the peer answers ARP on the interface; if not,
+// nothing is added. onLink is true even if adding the address fails, so that the caller tries this peer again.
+func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (onLink bool, err error) {
 	if !addr.Is4() || !peer.Is4() || p.Network.Contains(peer) {
 		return false, nil
 	}
@@ -126,8 +126,7 @@ func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (ok bool, err e
 	if who, err := probeOwner(ctx, p.Interface, peer); err != nil || who == "" {
 		return false, err
 	}
-	err = addPointToPoint(link, addr, peer)
-	return err == nil, err
+	return true, addPointToPoint(link, addr, peer)
 }
 
 // addPointToPoint adds or renews addr on a link, with a route to peer only.
