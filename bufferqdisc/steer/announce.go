@@ -16,6 +16,9 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
+// This file sends ARP and neighbour discovery messages on behalf of a group's members, which all have the same IP
+// addresses. Only one member is visible to the network at a time, and the others are hidden; see the package comment.
+
 // Announcements are repeated, because switches and hosts may lose one.
 const (
 	announceCount    = 3

@@ -10,6 +10,9 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
+// This file attaches the steering programs to the taps of a member, which is one guest of a group. The guest's "tables"
+// are the BPF maps that the programs of all its taps share.
+
 // Attach attaches the programs to all taps of a guest. Existing programs are replaced atomically, and their tables are
 // kept unless they belong to another group. After an error, taps that had no programs have none again, and the others
 // may have old or new programs, which share their tables.

@@ -15,6 +15,11 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
+// This file reads and updates a member's flow tables from user space. A member is one guest of a group. Flows are
+// hashed into slots, and each slot's owner receives its new flows. A flow is "young" until it has had a second packet
+// or has completed its TCP handshake. Young flows have their own map, so that a SYN flood cannot evict established
+// ones.
+
 // Tables gives access to the BPF maps of one guest. It is safe for concurrent use.
 type Tables struct {
 	maps   *bpfMaps

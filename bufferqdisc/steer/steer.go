@@ -10,12 +10,12 @@
 // frames from the guest, and records the flows that the guest starts. Nothing is encapsulated, and all taps of a guest
 // share the same tables.
 //
-// A new flow goes to the member that owns its slot. The slot is one of 16, computed from bits 1 to 4 of the XOR of the
-// two ports. Guest and Split describe the other inputs.
+// Flows are hashed into 16 slots, and a new flow goes to the member that owns its slot. The hash is bits 1 to 4 of the
+// XOR of the two ports. It skips bit 0 because Linux clients prefer even ports. Guest.ByClient selects another hash.
 //
-// A member can be hidden. A hidden member is a clone that has the same IP addresses as another member, and that the
-// network must not learn about yet. Its ARP and neighbour discovery messages about those addresses are dropped, but it
-// can still resolve other addresses.
+// All members have the same IP addresses, so only one of them is visible to the network, and receives the frames that
+// switches do not distribute. The others are hidden. A hidden member's ARP and neighbour discovery messages about the
+// shared addresses are dropped, but it can still resolve other addresses.
 //
 // The kernel keeps the programs and tables for as long as the tap exists. They work without a process, and a new
 // process finds them with Open. The package has no goroutines.
@@ -40,14 +40,14 @@ const (
 	MaxMembers = 8
 )
 
-// ErrNone means that no steering programs are attached to the taps.
+// ErrNone means "not attached": Open returns it for taps that have no steering programs.
 var ErrNone = errors.New("flows are not tracked there")
 
 // Guest describes one member of a group. Members are numbered from 0.
 type Guest struct {
 	Member int
 	// ByClient computes a flow's slot from the client's address instead of the ports. Use it for NAT, which rewrites
-	// the ports. Only the NICs that face the clients are divided then.
+	// the ports. Set NIC.Divided only on the interfaces that face the clients then.
 	ByClient bool
 	// Host is unique to each host. It becomes part of the source MAC of the frames that the host forwards.
 	Host byte
@@ -61,12 +61,13 @@ type NIC struct {
 	Members []net.HardwareAddr // the MACs of all members on this network, indexed by member number
 	// Own lists addresses that no other member has. Their traffic always goes to this guest, and is never hidden.
 	Own []netip.Addr
-	// Divided means that frames on this NIC may be forwarded to other members. Otherwise only hiding applies, as on the
-	// outside interface of a NAT.
+	// Divided enables load distribution on this NIC: its frames are forwarded to the member that has their flow.
+	// Without it, all frames go to this guest, as they should on the outside interface of a NAT.
 	Divided bool
 }
 
-// Split determines which member receives new flows.
+// Split is the configuration of a member's programs that can change while they run: the owner of each slot, and the
+// member's own mode.
 type Split struct {
 	// Owner is the member that receives a slot's new flows. Prev is the slot's previous owner, which may still serve
 	// old flows. It receives mid-flow packets of flows that no table contains.
@@ -74,14 +75,17 @@ type Split struct {
 	// Hidden keeps the network from learning that this guest has the addresses that it shares with other members. The
 	// programs also set it when they see another member announce one of those addresses.
 	Hidden bool
-	// Informed means that this host knows the flows of all members, either from Tables.Know or because its own member
-	// was visible until now. An unknown flow is then a new one, which a switch may have directed here. Without
-	// Informed, a packet that reaches a hidden guest directly was misaddressed, and its flow may be of any age.
+	// Informed means that the flow table is complete: it also contains the flows of all other members. That is so after
+	// they were imported with Tables.Know, and if this member was the visible one until now.
+	//
+	// It matters when a hidden member directly receives a datagram, or a mid-flow packet, of an unknown flow. With a
+	// complete table, the flow must be new, and goes to the slot's Owner. Otherwise it may be old, and goes to Prev.
 	Informed bool
-	// Asleep means that the guest is the paused standby of a protected guest. The programs then do nothing.
+	// Asleep disables the programs, so that all frames pass. It is set on the standby of a protected guest.
 	Asleep bool
-	// Silent is the idle time after which a datagram starts a new flow. Clients reuse ports, so without this limit an
-	// old member would keep receiving some new flows forever. Zero means no limit.
+	// Silent is the idle timeout for flows without an explicit end, such as UDP. A later packet starts a new flow.
+	// Clients reuse ports, so without a timeout an old member would keep receiving some new flows forever. Zero means
+	// no timeout.
 	Silent time.Duration
 }
 
@@ -92,6 +96,8 @@ func (g Guest) groupID() (sum [4]uint8) {
 	return sum
 }
 
+// check validates the member numbers against MaxMembers, because a Split does not know the size of its group. The
+// programs deliver a frame locally if its member does not exist.
 func (s Split) check() error {
 	for i := range Slots {
 		if m := max(s.Owner[i], s.Prev[i]); m >= MaxMembers {
@@ -109,9 +115,11 @@ func (g Guest) check() error {
 		return errors.New("the guest has no network card")
 	}
 	for _, n := range g.NICs {
-		if len(n.Members) > MaxMembers || g.Member >= len(n.Members) {
-			return fmt.Errorf("%s: addresses of %d members, but this one is number %d of at most %d",
-				n.Tap, len(n.Members), g.Member, MaxMembers)
+		if len(n.Members) > MaxMembers {
+			return fmt.Errorf("%s: %d members exceed the limit of %d", n.Tap, len(n.Members), MaxMembers)
+		}
+		if g.Member >= len(n.Members) {
+			return fmt.Errorf("%s: member %d is not among the %d members", n.Tap, g.Member, len(n.Members))
 		}
 		for i, mac := range n.Members {
 			if len(mac) != 6 {

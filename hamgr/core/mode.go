@@ -2,6 +2,9 @@ package core
 
 import "fmt"
 
+// This file changes a guest's protection mode. Buffer and checkpoint mode both replicate memory, so a guest can switch
+// between them during a session. Restart mode replicates only the disks.
+
 // Copies returns the word for what the initial sync copies in this mode, for messages.
 func (m Mode) Copies() string {
 	if m == ModeRestart {

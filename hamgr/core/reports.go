@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// External monitoring systems can report that a host is failing, and ask for it to be drained. This file stores those
+// reports and ends such drains. It also holds the state that package alarm passes from one leader to the next.
+
 // Report is an external monitoring system's message about a host.
 type Report struct {
 	Host    string    `json:"host"`              // empty if the host is not in this cluster

@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// This file restores a saved cluster state after most managers have lost their disks. Guests may have kept running
+// meanwhile, and a guest can have isolated leftover copies on other hosts, so the hosts are asked what they run.
+
 // Note is a host's local record of its latest role in a protection. The host writes it before it acts in that role:
 // before it buffers a guest's output for a backup host, accepts a replica, or lets a guest run.
 type Note struct {

@@ -7,6 +7,11 @@ import (
 	"time"
 )
 
+// This file contains the state changes and decisions of scale groups. New flows are hashed into slots, and each slot
+// has an owner. The active members (Serve) should own equal shares, and a "split" reassigns the slots accordingly. A
+// member that has lost slots drains their old flows before it is stopped. One member (Heard) is visible to the network,
+// and answers ARP for the addresses that all share.
+
 // order applies ScaleOrder. It starts the members that become active, and marks all others as leaving.
 func (g *ScaleGroup) order(c Command) error {
 	serve := slices.Compact(slices.Sorted(slices.Values(c.Scale.Serve)))

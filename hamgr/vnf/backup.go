@@ -12,6 +12,10 @@ import (
 	"time"
 )
 
+// This file is the receiving side of replication. The master sends a log, a stream of records with the changes of its
+// turns (transactions); see log.go. The backup applies and acknowledges them. A generation numbers the orders that
+// assign these roles.
+
 // backup is the replication state of an instance that receives a log. Function.mu guards it.
 type backup struct {
 	masterConn   net.Conn      // nil if no master is connected

@@ -11,6 +11,10 @@ import (
 	"time"
 )
 
+// This file is the sending side of replication. The master appends the changes of each turn (transaction) to a log, a
+// stream of records; see log.go. The backup acknowledges them. Each acknowledgement releases held output, and renews
+// the lease during which the backup promises not to take over.
+
 // master is the replication state of an instance that sends a log. Function.mu guards it.
 type master struct {
 	link     *link         // nil without a backup; output is not held then

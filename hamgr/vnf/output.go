@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// This file implements output commit: a reply leaves only after the backup has the state that produced it. Each turn
+// (transaction) that changes state is one record of the replication log. The lease is the time during which the backup
+// has promised not to take over.
+
 // output holds the packets and Do results of turns until the backup has the log records that they depend on, and
 // releases them only while the master's lease is valid.
 type output struct {

@@ -50,7 +50,7 @@ type Place struct {
 func Find(addr netip.Addr) (p Place, ok bool, err error) {
 	all, err := rtnl.AddrList(nil)
 	for _, a := range all {
-		if is, valid := netip.AddrFromSlice(a.IP); !valid || is.Unmap() != addr || isKept(a) {
+		if ip, valid := netip.AddrFromSlice(a.IP); !valid || ip.Unmap() != addr || isKept(a) {
 			continue
 		}
 		link, err := netlink.LinkByIndex(a.LinkIndex)
@@ -102,7 +102,7 @@ func (p Place) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr) er
 		return a == addr || !p.Network.Contains(a)
 	})
 	if len(peers) == 0 {
-		peers = []netip.Addr{addr}
+		peers = []netip.Addr{addr} // a plain /32 without a route, so that the node can still listen on addr
 	}
 	for _, peer := range peers {
 		if err := addPointToPoint(link, addr, peer); err != nil {
@@ -129,7 +129,7 @@ func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (onLink bool, e
 	return true, addPointToPoint(link, addr, peer)
 }
 
-// addPointToPoint adds or renews addr on a link, with a route to peer only.
+// addPointToPoint adds or renews addr on a link, with a route to peer only. If peer is addr, it adds no route.
 func addPointToPoint(link netlink.Link, addr, peer netip.Addr) error {
 	a := &netlink.Addr{IPNet: hostNet(addr), ValidLft: lifetime, PreferedLft: lifetime}
 	if peer != addr {
@@ -149,7 +149,7 @@ func (p Place) Drop(addr netip.Addr) error {
 	}
 	all, err := rtnl.AddrList(link)
 	for _, a := range all {
-		if is, _ := netip.AddrFromSlice(a.IP); is.Unmap() == addr && isKept(a) {
+		if ip, _ := netip.AddrFromSlice(a.IP); ip.Unmap() == addr && isKept(a) {
 			err = errors.Join(err, netlink.AddrDel(link, &a))
 		}
 	}

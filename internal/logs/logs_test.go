@@ -56,13 +56,13 @@ func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var throttle Throttle
 		allowed := 0
-		for i := range 10 * throttleKeys {
+		for i := range 10 * maxThrottleKeys {
 			if throttle.Allow(strconv.Itoa(i / 2)) {
 				allowed++
 			}
 		}
-		if allowed != throttleKeys {
-			t.Errorf("got %d messages, want %d", allowed, throttleKeys)
+		if allowed != maxThrottleKeys {
+			t.Errorf("got %d messages, want %d", allowed, maxThrottleKeys)
 		}
 		time.Sleep(throttlePeriod) // on synctest's fake clock
 		if !throttle.Allow("0") || throttle.Allow("0") {

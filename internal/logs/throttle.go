@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	throttlePeriod = time.Minute
-	throttleKeys   = 64
+	throttlePeriod  = time.Minute
+	maxThrottleKeys = 64
 )
 
 // Throttle limits log messages that another machine can trigger, so that it cannot fill the journal. It allows one
@@ -24,7 +24,7 @@ func (t *Throttle) Allow(key string) bool {
 	defer t.mu.Unlock()
 	now := time.Now()
 	maps.DeleteFunc(t.last, func(_ string, at time.Time) bool { return now.Sub(at) >= throttlePeriod })
-	if _, recent := t.last[key]; recent || len(t.last) >= throttleKeys {
+	if _, recent := t.last[key]; recent || len(t.last) >= maxThrottleKeys {
 		return false
 	}
 	if t.last == nil {

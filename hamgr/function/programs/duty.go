@@ -11,6 +11,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 )
 
+// A network function is a program that runs on several hosts, and replicates its own state (package vnf). hamgr sends
+// each instance an "order", which assigns its role for one generation. The instance on the primary is the master, and
+// the one on the backup host holds the replica.
+
 const (
 	// restartGrace is how long a program may be disconnected before it is given up, if no peer can take over. It may be
 	// restarting for an upgrade.

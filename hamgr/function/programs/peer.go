@@ -13,6 +13,10 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// The master and the backup of a network function replicate over TLS with self-signed certificates. Before each
+// generation, their hosts exchange the fingerprints and the backup's port. This file implements both ends of that
+// request.
+
 // peerInfo identifies a function's instance on the other host, for one generation. Functions.mu guards it.
 type peerInfo struct {
 	generation  uint64

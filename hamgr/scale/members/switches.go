@@ -14,6 +14,10 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// Without help from switches, all new flows reach the host of the visible member, the one that answers ARP for the
+// group, and are forwarded from there. This file installs switch rules that send them directly to the hidden members,
+// and copies flow tables between hosts so that this is safe. Flows are hashed into slots, each of which has an owner.
+
 // reconcileWithSwitches calls reconcile. If switches are configured, it also keeps their rules in step with the taps.
 func (c *reconciler) reconcileWithSwitches(ctx context.Context, x *member) error {
 	reconcile := func(ctx context.Context) error { return c.reconcile(ctx, x) }
