@@ -22,7 +22,10 @@ import (
 
 const (
 	dialTimeout = time.Second
+	// maxResponse limits the memory that one response can use.
 	maxResponse = 16 << 20
+	// defaultPort is the default of the setting "port" in hamgr.yaml.
+	defaultPort = "7400"
 )
 
 // Client sends requests to one node. It opens a new connection for each request, because a request on an idle
@@ -45,16 +48,19 @@ func NewSocketClient(path string) *Client {
 	})
 }
 
-// NewClient returns a client for the node at a URL such as https://10.0.0.1:7400. It authenticates with the identity
-// that load returns. If load fails with an *apiv1.Error, the request fails with that error. An http URL needs no
-// identity, and is for a proxy that authenticates on the client's behalf.
-func NewClient(url string, load func() (*identity.Identity, error)) *Client {
-	url = strings.TrimSuffix(url, "/")
-	addr, secure := strings.CutPrefix(url, "https://")
+// NewClient returns a client for the node at a URL such as https://10.0.0.1:7400. The default port is 7400. The client
+// authenticates with the identity that load returns. If load fails with an *apiv1.Error, the request fails with that
+// error. An http URL needs no identity, and is for a proxy that authenticates on the client's behalf.
+func NewClient(rawURL string, load func() (*identity.Identity, error)) *Client {
+	rawURL = strings.TrimSuffix(rawURL, "/")
+	addr, secure := strings.CutPrefix(rawURL, "https://")
 	if !secure {
-		c := newClient(url, transport.DialPlain)
+		c := newClient(rawURL, transport.DialPlain)
 		c.plain = true
 		return c
+	}
+	if u, err := url.Parse(rawURL); err == nil && u.Hostname() != "" && u.Port() == "" {
+		addr = net.JoinHostPort(u.Hostname(), defaultPort) + u.EscapedPath()
 	}
 	// The URL uses http because the dialer already provides TLS.
 	return newClient("http://"+addr, func(ctx context.Context, hostPort string) (net.Conn, error) {
@@ -142,11 +148,10 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 		return 0, err
 	}
 	defer resp.Body.Close()
-	answer := bytes.NewBuffer(make([]byte, 0, min(max(resp.ContentLength, 0), maxResponse)+bytes.MinRead))
-	if _, err := answer.ReadFrom(io.LimitReader(resp.Body, maxResponse)); err != nil {
+	data, err := readBody(resp)
+	if err != nil {
 		return 0, noResponse(ctx, method, err)
 	}
-	data := answer.Bytes()
 	if resp.StatusCode != http.StatusOK {
 		return 0, decodeError(resp.Status, data)
 	}
@@ -169,6 +174,18 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	return index, nil
 }
 
+// readBody reads the whole response, or fails if it is larger than maxResponse.
+func readBody(resp *http.Response) ([]byte, error) {
+	// Backups read blocks of several MiB, so allocate the buffer once. ReadFrom needs MinRead spare bytes to see EOF.
+	expected := min(max(resp.ContentLength, 0), maxResponse)
+	body := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
+	_, err := body.ReadFrom(io.LimitReader(resp.Body, maxResponse+1))
+	if body.Len() > maxResponse {
+		return nil, apiv1.Failure(apiv1.CodeFailed, "", "the response is larger than %d MiB", maxResponse>>20)
+	}
+	return body.Bytes(), err
+}
+
 // noResponse converts a transport error. The code shows whether the request was never sent, or its outcome is unknown.
 func noResponse(ctx context.Context, method string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -178,9 +195,12 @@ func noResponse(ctx context.Context, method string, err error) error {
 		err = request.Err
 	}
 	if e, ok := errors.AsType[*apiv1.Error](err); ok {
-		return e // It comes from the function that loads the identity, and is more specific.
+		return e // It comes from readBody or from loading the identity, and is more specific.
 	}
-	if errors.Is(err, fs.ErrPermission) {
+	// On a TCP connection, a permission error comes from a firewall or a route, and sudo would not help.
+	op, isNetwork := errors.AsType[*net.OpError](err)
+	overTCP := isNetwork && op.Net == "tcp"
+	if errors.Is(err, fs.ErrPermission) && !overTCP {
 		return apiv1.Failure(apiv1.CodeForbidden, "use sudo",
 			"permission denied: only root and members of the group hamgr can use hamgr")
 	}

@@ -1,0 +1,47 @@
+package client
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+func TestAResponseIsNeverTruncated(t *testing.T) {
+	for size, want := range map[int]string{maxResponse: "", maxResponse + 1: apiv1.CodeFailed} {
+		server, _ := fakeHost(t, func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, size)) })
+		data, err := Get[apiv1.Octets](t.Context(), NewClient(server.URL, nil), "/v1/snapshots/1")
+		if got := codeOf(err); got != want || err == nil && len(data) != size {
+			t.Errorf("%d bytes: got %d bytes and the error %v, want the code %q", size, len(data), err, want)
+		}
+	}
+}
+
+func TestDefaultPort(t *testing.T) {
+	for url, want := range map[string]string{
+		"https://h1":          "http://h1:7400",
+		"https://h1/":         "http://h1:7400",
+		"https://[fd00::1]":   "http://[fd00::1]:7400",
+		"https://10.0.0.1:80": "http://10.0.0.1:80",
+		"http://proxy":        "http://proxy",
+	} {
+		if got := NewClient(url, nil).base; got != want {
+			t.Errorf("%s: got %s, want %s", url, got, want)
+		}
+	}
+}
+
+func TestSudoIsOnlyAdvisedWhereItHelps(t *testing.T) {
+	for network, want := range map[string]string{"unix": apiv1.CodeForbidden, "tcp": apiv1.CodeUnreachable} {
+		c := newClient("http://hamgr", func(context.Context, string) (net.Conn, error) {
+			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.EPERM)}
+		})
+		if _, err := c.Status(t.Context()); codeOf(err) != want {
+			t.Errorf("%s: got the code %s (%v), want %s", network, codeOf(err), err, want)
+		}
+	}
+}
