@@ -16,6 +16,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// This file removes the libvirt definitions that guests leave behind when they move to another host. While a protected
+// guest runs here, hamgr records its definition (definition.Record). Only recorded definitions are ever removed. A
+// guest's owner is the host that has it now.
+
 const (
 	// ownerTimeout limits the check whether a guest's current host is reachable.
 	ownerTimeout = 5 * time.Second

@@ -13,6 +13,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// This file detects guests that use outdated disks. After a failover, a guest's newest data is in the former replica in
+// disk_dir. A definition that still refers to the original images would silently undo all later writes.
+
 // diskCheckInterval is the time between two checks of the guests' disks. A guest that is defined or started is checked
 // immediately.
 const diskCheckInterval = 10 * time.Second
@@ -68,9 +71,9 @@ func (a *Agent) reportDisks(ctx context.Context, s core.State, name string) erro
 	}
 	p, e := s.Protections[name], s.Ended[name]
 	// recorded is true if the cluster already keeps the newer disks from being deleted.
-	known, generation, recorded := p.OlderDisks, p.Generation, p.DisksSince >= p.Generation
+	knownWarning, generation, recorded := p.OlderDisks, p.Generation, p.DisksSince >= p.Generation
 	if p.UUID == "" {
-		known, generation, recorded = e.OlderDisks, e.Generation, e.DisksSince > e.Generation
+		knownWarning, generation, recorded = e.OlderDisks, e.Generation, e.DisksSince > e.Generation
 		if e.OlderOn != "" && e.OlderOn != a.node.Name && g.Problem() == "" { // The report is about another host.
 			return nil
 		}
@@ -79,13 +82,13 @@ func (a *Agent) reportDisks(ctx context.Context, s core.State, name string) erro
 		Kind: core.DisksNewest, Domain: name, Generation: generation, Node: &core.Node{Name: a.node.Name},
 		Cause: "its definition points to its newest disks",
 	}
-	now := ""
+	warning := ""
 	if problem := g.Problem(); problem != "" {
-		now = core.CleanText(problem + "; " + g.Advice())
-		c.Kind, c.Cause = core.DisksOlder, now
+		warning = core.CleanText(problem + "; " + g.Advice())
+		c.Kind, c.Cause = core.DisksOlder, warning
 	}
 	c.LeavesNewer = g.Replaced || g.RunsOlder() && !recorded
-	if now == known && !c.LeavesNewer {
+	if warning == knownWarning && !c.LeavesNewer {
 		return nil
 	}
 	err = a.node.Propose(ctx, c)

@@ -13,6 +13,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// This file handles protected guests that are shut down. A note (core.Note) is this host's record that it has dealt
+// with a guest since the host booted. The spare (core.Spare) is the replica of the disks that remains on the backup
+// host.
+
 // inspectOffGuest examines a guest of this host that the cluster considers off, and updates here. It asks libvirt
 // again, because the caller's list of domains may predate the shutdown. If wait is true, a start must not be reported
 // yet, for example because the job of the previous run is still sending writes.

@@ -20,6 +20,10 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// This file lets guests run without hamgr when its daemon or its cluster is gone. To release a guest is to undo what
+// hamgr has changed for it, which the host keeps in a protocol.Change: it blocks the guest's output, and disables its
+// autostart so that libvirt cannot start a second copy.
+
 // Release reverts hamgr's changes c to a guest on this host, while no agent is running. It unblocks the guest's network
 // and restores its autostart setting. A guest that is off is started if start is set, or if libvirt would have started
 // it when the host booted. The caller must ensure that the guest runs nowhere else (invariant I2).
@@ -79,7 +83,7 @@ func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	cut, err := virt.IsolatedGuests()
+	isolated, err := virt.IsolatedGuests()
 	if err != nil {
 		return nil, err
 	}
@@ -88,14 +92,14 @@ func Held(ctx context.Context, host *virt.Host) (names []string, err error) {
 		if errors.Is(err, virt.ErrNoDomain) {
 			continue
 		}
-		marked := false
+		blocked := false
 		if err == nil {
-			marked, err = bufferqdisc.Left(node.Taps(info.NICs))
+			blocked, err = bufferqdisc.Left(node.Taps(info.NICs))
 		}
 		if err != nil {
 			return names, err
 		}
-		if marked || cut[info.UUID] {
+		if blocked || isolated[info.UUID] {
 			names = append(names, name)
 		}
 	}

@@ -14,6 +14,9 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 )
 
+// This file serves hamgr chaos, which tests a cluster by injecting faults from package catalogue. One run of that
+// command is a campaign.
+
 // chaosTimeout limits each chaos request, including the injection of a fault.
 const chaosTimeout = 10 * time.Second
 

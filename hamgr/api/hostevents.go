@@ -17,6 +17,10 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// This file handles host events from external monitors, in the format of the OPNFV Doctor project. An accepted event
+// is stored in the cluster state as a report (core.Report). Depending on the setting host_events, it raises an alarm,
+// drains the host, or fails its guests over. An event with the status "up" ends the report (Report.Over).
+
 const (
 	// duplicateWindow is how long events with the same monitor_event_id count as duplicates. It must be limited,
 	// because the monitors of OPNFV Doctor reuse one ID forever.

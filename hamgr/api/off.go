@@ -13,6 +13,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// This file handles requests about guests that are shut down. Such a guest stays protected, in the phase core.Off. Its
+// spare (core.Spare) is the replica of its disks that remains on the backup host.
+
 // findToProtect is like find, but also accepts a guest that is off. In that case every host must have responded,
 // because the guest could be running on one that has not.
 func (s *Server) findToProtect(ctx context.Context, st core.State, name string) (string, apiv1.DomainInfo, error) {

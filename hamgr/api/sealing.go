@@ -14,8 +14,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/saved"
 )
 
-// This file keeps guest definitions from witnesses. A host seals a definition before it enters the Raft log or goes to
-// a witness, and unseals it where libvirt or an administrator needs it. See identity.Identity.Seal.
+// This file keeps guest definitions from witnesses. A host seals (encrypts) a definition before it enters the Raft log
+// or goes to a witness, and unseals it where libvirt or an administrator needs it. See identity.Identity.Seal.
 
 // identity returns this node's identity, or nil if it has none. A nil identity has no host key.
 func (s *Server) identity() *identity.Identity {

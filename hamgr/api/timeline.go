@@ -14,6 +14,10 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// This file guards the last usable copy of a guest's disks. Copies have diverged if the guest has run from each of
+// them, so that each may have writes that the other lacks. A spare (core.Spare) is a replica that may lack the newest
+// writes.
+
 // askDisksTimeout limits a request to a host about a guest's disks.
 const askDisksTimeout = 5 * time.Second
 

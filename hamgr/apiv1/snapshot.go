@@ -107,7 +107,7 @@ const (
 	MaxSums   = 4096
 )
 
-// Octets is a response of raw bytes instead of JSON.
+// Octets is a binary response: its bytes are sent as they are, not as JSON.
 type Octets []byte
 
 // BackupReport tells the cluster the result of a backup, so that it can raise or clear the backup alarm.

@@ -32,7 +32,8 @@ const (
 // connection to a host that has since failed would hang without an error.
 type Client struct {
 	User string // the caller's name, which is recorded in the cluster's events
-	// OnStale, if set, is called with the warning of each response that comes from the last known state.
+	// OnStale, if set, is called with a warning when the node has no leader, and so responds with the last cluster
+	// state that it knew, which may be outdated.
 	OnStale func(warning string)
 
 	base  string
@@ -99,8 +100,9 @@ type notSent struct{ error }
 
 func (e notSent) Unwrap() error { return e.error }
 
-// Do sends a request with in as its JSON body, and decodes the response into out unless that is nil. A failed request
-// returns an *apiv1.Error, or the error of ctx if that was cancelled.
+// Do sends a request with in as its JSON body, and decodes the JSON response into out unless that is nil. If out is an
+// *apiv1.Octets, it receives the raw bytes instead. A failed request returns an *apiv1.Error, or the error of ctx if
+// that was cancelled.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
 	if c.hosts != nil && !hostSpecific(path) {
 		return c.hosts.do(ctx, c, method, path, in, out)
@@ -120,7 +122,9 @@ func send[T any](ctx context.Context, c *Client, method, path string, in any) (r
 	return response, err
 }
 
-// SendOn is Do for a node that forwards a request. It also returns the leader's log index after the request.
+// SendOn forwards a request from one node to another, usually the leader. It is like Do, but marks the request so that
+// it is not forwarded again. It also returns the receiver's Raft log index after the request, so that the caller can
+// wait until its own state includes the change.
 func (c *Client) SendOn(ctx context.Context, method, path string, in, out any) (index uint64, err error) {
 	return c.do(ctx, method, path, in, out, true)
 }
@@ -135,13 +139,13 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 		return 0, apiv1.Failure(apiv1.CodeBadRequest, "use the form https://ADDRESS:PORT", "invalid URL: %v", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set(apiv1.OrderedBy, c.User)
+	req.Header.Set(apiv1.OrderedBy, c.User) // the name under which the cluster's events list the request
 	if forwarded {
 		req.Header.Set(apiv1.Forwarded, "1")
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		err = noResponse(ctx, method, err)
+		err = transportError(ctx, method, err)
 		if e, ok := errors.AsType[*apiv1.Error](err); ok && c.plain && e.Code == apiv1.CodeUnknown {
 			e.Advice += "; if this is hamgr's own port, use https://"
 		}
@@ -150,7 +154,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	defer resp.Body.Close()
 	data, err := readBody(resp)
 	if err != nil {
-		return 0, noResponse(ctx, method, err)
+		return 0, transportError(ctx, method, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return 0, decodeError(resp.Status, data)
@@ -158,7 +162,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	if warning := resp.Header.Get(apiv1.StaleHeader); warning != "" && c.OnStale != nil {
 		c.OnStale(warning)
 	}
-	index, _ = strconv.ParseUint(resp.Header.Get(apiv1.IndexSeen), 10, 64)
+	index, _ = strconv.ParseUint(resp.Header.Get(apiv1.IndexSeen), 10, 64) // 0 if the route does not report it
 	if out == nil {
 		return index, nil
 	}
@@ -186,8 +190,9 @@ func readBody(resp *http.Response) ([]byte, error) {
 	return body.Bytes(), err
 }
 
-// noResponse converts a transport error. The code shows whether the request was never sent, or its outcome is unknown.
-func noResponse(ctx context.Context, method string, err error) error {
+// transportError converts an error of the HTTP transport to an *apiv1.Error. The code shows whether the request was
+// never sent, or its outcome is unknown.
+func transportError(ctx context.Context, method string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
@@ -205,7 +210,7 @@ func noResponse(ctx context.Context, method string, err error) error {
 			"permission denied: only root and members of the group hamgr can use hamgr")
 	}
 	if errors.As(err, new(notSent)) {
-		return hostFailure(apiv1.CodeUnreachable,
+		return noResponseError(apiv1.CodeUnreachable,
 			"check that the host is up and that hamgr is running on it (systemctl status hamgr)",
 			"cannot connect to hamgr: %v", err)
 	}
@@ -213,7 +218,7 @@ func noResponse(ctx context.Context, method string, err error) error {
 	if method == http.MethodGet {
 		advice = "check that the host is up, and try again"
 	}
-	return hostFailure(apiv1.CodeUnknown, advice, "no response from hamgr: %v", err)
+	return noResponseError(apiv1.CodeUnknown, advice, "no response from hamgr: %v", err)
 }
 
 func decodeError(status string, data []byte) *apiv1.Error {

@@ -154,7 +154,7 @@ func (h *Hosts) getWhileAlive(ctx context.Context, c *Client, path string, out a
 	abandon()
 	prober.Wait()
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		return hostFailure(apiv1.CodeUnknown, "check that the host is up", "the host stopped responding")
+		return noResponseError(apiv1.CodeUnknown, "check that the host is up", "the host stopped responding")
 	}
 	return err
 }
@@ -197,8 +197,9 @@ func hostSpecific(path string) bool {
 	return slices.Contains([]string{"/v1/recover", "/v1/hand-over", "/v1/log-status"}, u.Path)
 }
 
-// hostFailure returns an error that says that the host did not respond, as opposed to an error that the host reported.
-func hostFailure(code, advice, format string, args ...any) *apiv1.Error {
+// noResponseError returns an error with NoResponse set. Unlike an error that a host has reported, it makes a client
+// with several hosts switch to the next one.
+func noResponseError(code, advice, format string, args ...any) *apiv1.Error {
 	e := apiv1.Failure(code, advice, format, args...)
 	e.NoResponse = true
 	return e

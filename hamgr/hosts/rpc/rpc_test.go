@@ -141,9 +141,15 @@ func TestEveryRequestSurvivesARemoteCall(t *testing.T) {
 			call := reflect.ValueOf(remote).FieldByIndex(q.Index)
 
 			// A request without a context has a short timeout, which can expire on a busy machine.
+			got, want := "", asJSON(t, results)
 			check.Until(t, "the results arrive", func() bool {
-				return asJSON(t, call.Call(args)) == asJSON(t, results) && received.Load() != nil
+				got = asJSON(t, call.Call(args))
+				hasContext := len(q.args) > 0 && q.args[0].place == asContext
+				return hasContext || got == want && received.Load() != nil
 			})
+			if got != want {
+				t.Errorf("got the results %s, want %s", got, want)
+			}
 			if got, want := received.Load(), asJSON(t, args); got != want {
 				t.Errorf("got the arguments %s, want %s", got, want)
 			}
