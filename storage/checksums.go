@@ -1,84 +1,289 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"os"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A checksum resync builds a new copy from an older one on the same host, and fetches only the blocks that differ from
-// the primary. The older copy is only read, so it can be in any state.
+// A checksum resync fills a new copy from what this host already has, and fetches only the other blocks from the
+// primary. Blocks can come from an older copy, which is only read and can be in any state, and from an interrupted
+// attempt to fill the same files.
 
-// Older is a disk of a former time, to read.
+// Older is a disk of an older copy. If it is an *os.File, it must be a raw image, and equal blocks are shared with it
+// where the file system supports reflinks.
 type Older interface {
 	io.ReaderAt
 	io.Closer
 }
 
-type older struct {
-	disks   []Older
-	broken  []bool
-	touched []bits // blocks of the new disks that were written already
+// comparison is the state of a checksum resync.
+type comparison struct {
+	touched   []bits // for each disk, the blocks that this session has written
+	continued bool   // the files contain data of an interrupted copy
+
+	older   []Older // one for each disk; nil without an older copy
+	broken  []bool  // the older disk has failed a read, and further attempts could take long
+	noClone []bool  // the older disk cannot share blocks with the new one
+
+	unchanged *wire.Moment  // the older disks are an exact image of this moment, as long as versions holds
+	versions  []FileVersion // of the files of the older disks
 }
 
-// TakeFrom has Differ look into these disks, one for each of the guest's, and closes them when that is over.
-func (d *Disks) TakeFrom(disks []Older) {
-	o := &older{disks: disks, broken: make([]bool, len(disks))}
-	for _, disk := range d.disks {
-		o.touched = append(o.touched, makeBits(disk.Size/wire.SumBlock))
+func newComparison(disks []wire.Disk) *comparison {
+	c := &comparison{broken: make([]bool, len(disks)), noClone: make([]bool, len(disks))}
+	for _, disk := range disks {
+		c.touched = append(c.touched, makeBits(disk.Size/wire.SumBlock))
 	}
+	return c
+}
+
+// TakeFrom makes Differ take blocks from older disks, one for each of the guest's. They are closed at the first commit.
+func (d *Disks) TakeFrom(disks []Older) { d.TakeUnchanged(disks, nil, nil) }
+
+// TakeUnchanged is like TakeFrom for disks that are an exact image of a moment, so that Differ also accepts
+// wire.Unchanged. Differ stops using the disks if one of their files no longer has its version.
+func (d *Disks) TakeUnchanged(disks []Older, at *wire.Moment, versions []FileVersion) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.older = o
+	if d.compare == nil {
+		d.compare = newComparison(d.disks)
+	}
+	d.compare.older, d.compare.unchanged, d.compare.versions = disks, at, versions
 }
 
-func (o *older) close() {
-	for _, disk := range o.disks {
+// Offer returns the part of the answer to a HELLO that tells the primary which resync is possible.
+func (d *Disks) Offer() wire.Accepted {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.compare == nil {
+		return wire.Accepted{Since: d.since}
+	}
+	return wire.Accepted{Older: true, Unchanged: d.compare.unchanged}
+}
+
+func (d *Disks) endComparison() {
+	if d.compare == nil {
+		return
+	}
+	for _, disk := range d.compare.older {
 		disk.Close()
 	}
+	d.compare = nil
 }
 
-// touch notes a write of the guest's: it is newer than whatever was compared before it.
-func (o *older) touch(w wire.DiskWrite) {
+// touch records a write of this session, which is newer than any block that this host could supply.
+func (c *comparison) touch(w wire.DiskWrite) {
 	for b := w.Offset / wire.SumBlock; w.Length > 0 && b <= (w.Offset+w.Length-1)/wire.SumBlock; b++ {
-		o.touched[w.Disk].set(b)
+		c.touched[w.Disk].set(b)
 	}
 }
 
-// read returns nothing of a disk that could not be read once: each further try may take long.
-func (o *older) read(disk int, buf []byte, at uint64) []byte {
-	if o.broken[disk] {
-		return nil
-	}
-	n, err := o.disks[disk].ReadAt(buf, int64(at))
-	if err != nil && !errors.Is(err, io.EOF) {
-		o.broken[disk], n = true, 0
-	}
-	return buf[:n]
-}
-
-// Differ says which blocks the primary has to send. The others are in the new disk when it returns.
+// Differ reports which blocks the primary has to send. All others are in the new disk when it returns.
 func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.older == nil || d.copied || d.ended || q.Disk >= len(d.disks) || q.Offset%wire.SumBlock != 0 {
+	if d.compare == nil || d.copied || d.ended || !d.contains(q) {
 		return nil, fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
 	}
-	differ, buf := make([]bool, len(q.Sums)), make([]byte, wire.SumBlock)
-	for i, sum := range q.Sums {
-		at := q.Offset + uint64(i)*wire.SumBlock
-		if differ[i] = d.older.touched[q.Disk].isSet(at / wire.SumBlock); differ[i] || sum == (wire.Sum{}) {
-			continue // the new disk is empty where nothing was written
-		}
-		block := d.older.read(q.Disk, buf, at)
-		if differ[i] = wire.SumOf(block) != sum; differ[i] {
-			continue
-		}
-		if _, err := d.files[q.Disk].WriteAt(block, int64(at)); err != nil {
-			return nil, d.failInitialWrite(err)
+	if Short(d.dir, 1) {
+		return nil, errReserved(d.dir)
+	}
+	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
+	if err := r.answer(); err != nil {
+		return nil, d.failInitialWrite(err)
+	}
+	d.hasData = true
+	r.file.writeBack()
+	return r.missing, nil
+}
+
+// contains reports whether a request is about whole blocks of one of the disks.
+func (d *Disks) contains(q wire.Sums) bool {
+	if q.Disk < 0 || q.Disk >= len(d.disks) || q.Offset%wire.SumBlock != 0 {
+		return false
+	}
+	return q.Offset/wire.SumBlock+uint64(len(q.Sums)) <= divideUp(d.disks[q.Disk].Size, wire.SumBlock)
+}
+
+// sumRequest is one call of Differ. Its methods address blocks by their index in the request.
+type sumRequest struct {
+	q wire.Sums
+	*comparison
+	file    *diskFile
+	size    uint64 // of the disk
+	missing []bool // the block is not known to be right yet
+}
+
+func (r *sumRequest) answer() error {
+	r.missing = make([]bool, len(r.q.Sums))
+	for i := range r.missing {
+		r.missing[i] = true
+	}
+	if err := r.clearEmpty(); err != nil {
+		return err
+	}
+	if r.continued {
+		// The page cache may still hold data whose write-back failed in the earlier session.
+		at, length := r.span(0, len(r.missing))
+		_ = r.file.control("fadvise", func(fd int) error { return unix.Fadvise(fd, at, length, unix.FADV_DONTNEED) })
+		if err := r.verify(0, len(r.missing)); err != nil {
+			return err
 		}
 	}
-	return differ, nil
+	if r.older == nil || r.broken[r.q.Disk] {
+		return nil
+	}
+	return r.takeOlder()
+}
+
+// pending reports whether this host should still try to supply a block.
+func (r *sumRequest) pending(i int) bool {
+	return r.missing[i] && !r.touched[r.q.Disk].isSet(r.q.Offset/wire.SumBlock+uint64(i))
+}
+
+// runs yields the start and the end of each maximal range of blocks that match.
+func (r *sumRequest) runs(match func(i int) bool) iter.Seq2[int, int] {
+	return func(yield func(from, to int) bool) {
+		for to := 0; to < len(r.missing); to++ {
+			from := to
+			for to < len(r.missing) && match(to) {
+				to++
+			}
+			if to > from && !yield(from, to) {
+				return
+			}
+		}
+	}
+}
+
+// span returns the bytes of a range of blocks. The last block of a disk may be short.
+func (r *sumRequest) span(from, to int) (at, length int64) {
+	start := r.q.Offset + uint64(from)*wire.SumBlock
+	end := min(r.q.Offset+uint64(to)*wire.SumBlock, r.size)
+	return int64(start), int64(end - start)
+}
+
+// clearEmpty supplies the blocks that are empty on the primary. A new file already has holes there.
+func (r *sumRequest) clearEmpty() error {
+	for from, to := range r.runs(func(i int) bool { return r.pending(i) && r.q.Sums[i] == wire.Sum{} }) {
+		if r.continued {
+			if err := r.file.punch(r.span(from, to)); err != nil {
+				return err
+			}
+		}
+		clear(r.missing[from:to])
+	}
+	return nil
+}
+
+// verify accepts the blocks of a range that already have the right checksum in the new file.
+func (r *sumRequest) verify(from, to int) error {
+	buf := make([]byte, wire.SumBlock)
+	for i := from; i < to; i++ {
+		if !r.pending(i) || r.q.Sums[i] == wire.Unchanged {
+			continue
+		}
+		at, length := r.span(i, i+1)
+		if _, err := r.file.ReadAt(buf[:length], at); err != nil {
+			return err
+		}
+		r.missing[i] = wire.SumOf(buf[:length]) != r.q.Sums[i]
+	}
+	return nil
+}
+
+// trusts reports whether a block of the older disk is right without a comparison.
+func (r *sumRequest) trusts(i int) bool {
+	return r.unchanged != nil && r.q.Sums[i] == wire.Unchanged
+}
+
+func (r *sumRequest) takeOlder() error {
+	for from, to := range r.runs(r.pending) {
+		if r.clone(from, to) {
+			r.acceptClone(from, to)
+		} else if err := r.copy(from, to); err != nil {
+			return err
+		}
+	}
+	if CheckVersions(r.versions) != nil { // somebody has changed the older disk, perhaps during this request
+		r.broken[r.q.Disk] = true
+		for i := range r.missing {
+			r.missing[i] = r.missing[i] || r.trusts(i)
+		}
+	}
+	return nil
+}
+
+// clone shares a range with the older disk, and reports whether that has worked.
+func (r *sumRequest) clone(from, to int) bool {
+	source, isFile := r.older[r.q.Disk].(*os.File)
+	if !isFile || r.noClone[r.q.Disk] {
+		return false
+	}
+	at, length := r.span(from, to)
+	shared := unix.FileCloneRange{
+		Src_fd: int64(source.Fd()), Src_offset: uint64(at), Src_length: uint64(length), Dest_offset: uint64(at),
+	}
+	err := r.file.control("clone", func(fd int) error { return unix.IoctlFileCloneRange(fd, &shared) })
+	r.noClone[r.q.Disk] = err != nil
+	return err == nil
+}
+
+// acceptClone compares the clone instead of the older disk, which could change in between. The primary overwrites the
+// blocks that differ or cannot be read.
+func (r *sumRequest) acceptClone(from, to int) {
+	r.broken[r.q.Disk] = r.verify(from, to) != nil
+	for i := from; i < to; i++ {
+		r.missing[i] = r.missing[i] && !r.trusts(i)
+	}
+}
+
+// copy writes those blocks of a range that are right on the older disk.
+func (r *sumRequest) copy(from, to int) error {
+	const atOnce = wire.MaxDiskWrite / wire.SumBlock
+	buf := make([]byte, min(to-from, atOnce)*wire.SumBlock)
+	for ; from < to && !r.broken[r.q.Disk]; from += atOnce {
+		end := min(from+atOnce, to)
+		start, length := r.span(from, end)
+		n, err := r.older[r.q.Disk].ReadAt(buf[:length], start)
+		if err != nil && !errors.Is(err, io.EOF) {
+			r.broken[r.q.Disk] = true
+			return nil
+		}
+		for i := from; i < end; i++ {
+			at, size := r.span(i, i+1)
+			block := buf[at-start:][:size]
+			if at-start+size > int64(n) || !r.trusts(i) && wire.SumOf(block) != r.q.Sums[i] {
+				continue
+			}
+			if err := r.write(block, at); err != nil {
+				return err
+			}
+			r.missing[i] = false
+		}
+	}
+	return nil
+}
+
+// write writes a block unless the file has it already.
+func (r *sumRequest) write(block []byte, at int64) error {
+	if r.continued {
+		current := make([]byte, len(block))
+		if _, err := r.file.ReadAt(current, at); err != nil || bytes.Equal(current, block) {
+			return err
+		}
+	}
+	if wire.IsZero(block) {
+		return r.file.punch(at, int64(len(block)))
+	}
+	_, err := r.file.WriteAt(block, at)
+	return err
 }

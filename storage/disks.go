@@ -47,10 +47,13 @@ type Disks struct {
 	broken    error                 // the first failed write or flush, which is final
 	ended     bool                  // frozen or discarded: nothing is written any more
 	kept      bool                  // the files are a guest's
-	older     *older                // until the first commit; nil: there are none
+	compare   *comparison           // of a checksum resync, until the first commit
 	later     *staging              // what is not in the files yet; nil: they have all
 	snapshots []*Snapshot
 	late      [][]byte // of the mistake LoseCommittedWrites
+
+	hasData        bool // a part of the initial copy is in the files
+	keepUnfinished bool // see KeepUnfinished
 }
 
 // diskEpoch is what the guest has written in one epoch.
@@ -190,6 +193,7 @@ func (d *Disks) applyAtOnce(payload []byte) error {
 	if err := d.apply(payload); err != nil {
 		return d.failInitialWrite(err)
 	}
+	d.hasData = true
 	return nil
 }
 
@@ -203,9 +207,13 @@ func (d *Disks) reserve(payload []byte) error {
 		return err
 	}
 	if after, err := roomIn(d.dir); err != nil || after < 0 && after < before {
-		return errors.Join(err, fmt.Errorf("storage: %w: the remaining space in %s is reserved for the host", unix.ENOSPC, d.dir))
+		return errors.Join(err, errReserved(d.dir))
 	}
 	return nil
+}
+
+func errReserved(dir string) error {
+	return fmt.Errorf("storage: %w: the remaining space in %s is reserved for the host", unix.ENOSPC, dir)
 }
 
 func (d *Disks) epoch(epoch uint64) *diskEpoch {
@@ -235,8 +243,8 @@ func (d *Disks) count(payload []byte) (n uint64, err error) {
 
 func (d *Disks) apply(payload []byte) error {
 	return wire.ParseDisk(payload, func(w wire.DiskWrite) error {
-		if d.older != nil {
-			d.older.touch(w)
+		if d.compare != nil {
+			d.compare.touch(w)
 		}
 		return d.put(w)
 	})
@@ -274,7 +282,7 @@ func (d *Disks) Commit(epoch uint64) error {
 		return err
 	}
 	d.copied = true
-	d.forgetOlder()
+	d.endComparison()
 	if mutant.Is(mutant.LoseCommittedWrites) {
 		e.frames, d.late = d.late, e.frames
 	}
@@ -341,7 +349,7 @@ func (d *Disks) end() {
 	d.snapshots = nil
 }
 
-// Close closes the files. It removes a replica that never had a commit; any other copy stays.
+// Close closes the files. It removes a replica that never had a commit, unless KeepUnfinished applies.
 func (d *Disks) Close() error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
@@ -357,20 +365,13 @@ func (d *Disks) Discard() error {
 	defer d.syncing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.whole = false
+	d.whole, d.keepUnfinished = false, false
 	return d.close()
-}
-
-func (d *Disks) forgetOlder() {
-	if d.older != nil {
-		d.older.close()
-		d.older = nil
-	}
 }
 
 func (d *Disks) close() error {
 	d.closeFiles()
-	if d.kept || d.whole {
+	if d.kept || d.whole || d.worthContinuing() {
 		return nil
 	}
 	_, err := Remove(d.dir)
@@ -379,7 +380,7 @@ func (d *Disks) close() error {
 
 func (d *Disks) closeFiles() {
 	d.end()
-	d.forgetOlder()
+	d.endComparison()
 	d.closeStaging()
 	for i, f := range d.files {
 		f.Close()

@@ -53,7 +53,7 @@ var owned = []struct {
 	by    []Phase
 	clear func(p *Protection)
 }{
-	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper = "" }},
+	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper, p.MovedFrom = "", "" }},
 	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
 	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination, p.ReadyIn = "", "" }},
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded = false, "" }},
@@ -150,6 +150,9 @@ func failOver(s State, p *Protection, c Command) (Event, error) {
 	}
 	p.Former = p.giveTo(p.Backup) // even if its copy has ended, it may have the newest disks
 	p.leaveSpare(p.Former, c)
+	if c.KeepsDisks {
+		p.Keeper, p.MovedFrom = p.Former, p.Former
+	}
 	p.MoveFailedAt = time.Time{}
 	return Event{Node: p.Former, Target: p.Primary}, nil
 }

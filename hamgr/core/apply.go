@@ -96,7 +96,7 @@ func register(s *State, c Command) (Event, bool, error) {
 func forgetResyncSource(s *State, node string) {
 	for name, p := range s.Protections {
 		spoilt := p.Spare.Node == node && !p.Spare.durable()
-		if lags := p.Keeper == node && !p.Spare.Complete; lags || spoilt {
+		if lags := p.Keeper == node && !p.Spare.Complete && p.MovedFrom != node; lags || spoilt {
 			if lags {
 				p.Keeper = ""
 			}

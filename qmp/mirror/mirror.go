@@ -113,7 +113,7 @@ func Stop(ctx context.Context, c *qmp.Client) error {
 				return err
 			}
 		}
-		if err := wait.For(ctx, pollEvery); err != nil {
+		if err := wait.Sleep(ctx, pollEvery); err != nil {
 			return fmt.Errorf("QEMU did not stop its mirror jobs: %w", err)
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"slices"
 )
 
 const (
@@ -23,6 +25,7 @@ const (
 	maxChunk    = 2 << 20 // bytes; QEMU's longest is a little more than 1 MiB
 	statusPiece = 1 << 30 // bytes of the disk that one request asks about
 	isDirty     = 1 << 0  // of the flags of a part of the disk
+	isZero      = 1 << 1  // likewise, in the context Allocation
 	bitmaps     = "qemu:dirty-bitmap:"
 )
 
@@ -32,21 +35,30 @@ type Client struct {
 	in     *bufio.Reader
 	size   uint64
 	cookie uint64 // of the last request
+
+	contexts map[uint32]string // the names of the negotiated metadata contexts, by ID
 }
 
 // Size is the disk's, bytes.
 func (c *Client) Size() uint64 { return c.size }
 
 // Open begins to use a connection to QEMU's server, which stays the caller's. Without a bitmap, there is no Dirty.
-func Open(conn net.Conn, export, bitmap string) (*Client, error) {
-	c := &Client{conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
-	if err := c.handshake(export, bitmap); err != nil {
+func Open(conn net.Conn, export, bitmap string) (*Client, error) { return open(conn, export, bitmap) }
+
+// OpenMapped is like Open, but also asks the server which ranges are zero. That makes Dirty slower and Blocks exact.
+func OpenMapped(conn net.Conn, export, bitmap string) (*Client, error) {
+	return open(conn, export, bitmap, Allocation)
+}
+
+func open(conn net.Conn, export, bitmap string, contexts ...string) (*Client, error) {
+	c := &Client{conn: conn, in: bufio.NewReaderSize(conn, 64<<10), contexts: map[uint32]string{}}
+	if err := c.handshake(export, bitmap, contexts); err != nil {
 		return nil, fmt.Errorf("nbd: open export %s: %w", export, err)
 	}
 	return c, nil
 }
 
-func (c *Client) handshake(export, bitmap string) error {
+func (c *Client) handshake(export, bitmap string, contexts []string) error {
 	var hello [18]byte
 	if _, err := io.ReadFull(c.in, hello[:]); err != nil {
 		return err
@@ -57,47 +69,52 @@ func (c *Client) handshake(export, bitmap string) error {
 	if _, err := c.conn.Write(be.AppendUint32(nil, fixedNewstyle|noZeroes)); err != nil {
 		return err
 	}
-	name := text(export)
-	context := append(be.AppendUint32(name, 1), text(bitmaps+bitmap)...)
-	_, err := c.option(optStructured, nil)
-	if err == nil && bitmap != "" {
-		var contexts int
-		if contexts, err = c.option(optMetaContext, context); err == nil && contexts != 1 {
-			err = fmt.Errorf("there is no bitmap %s", bitmap)
+	if err := c.option(optStructured, nil); err != nil {
+		return err
+	}
+	if bitmap != "" {
+		query := append(be.AppendUint32(text(export), uint32(1+len(contexts))), text(bitmaps+bitmap)...)
+		for _, name := range contexts {
+			query = append(query, text(name)...)
+		}
+		if err := c.option(optMetaContext, query); err != nil {
+			return err
+		}
+		if !slices.Contains(slices.Collect(maps.Values(c.contexts)), bitmaps+bitmap) {
+			return fmt.Errorf("there is no bitmap %s", bitmap)
 		}
 	}
-	if err == nil {
-		_, err = c.option(optGo, append(text(export), 0, 0))
-	}
-	return err
+	return c.option(optGo, append(text(export), 0, 0))
 }
 
 func text(s string) []byte { return append(be.AppendUint32(nil, uint32(len(s))), s...) }
 
-// option returns the number of answers before the last one.
-func (c *Client) option(number uint32, data []byte) (answers int, err error) {
+// option sends an option and records what its replies say about the export.
+func (c *Client) option(number uint32, data []byte) error {
 	b := be.AppendUint32(be.AppendUint64(nil, optMagic), number)
 	if _, err := c.conn.Write(append(be.AppendUint32(b, uint32(len(data))), data...)); err != nil {
-		return 0, err
+		return err
 	}
-	for ; ; answers++ {
+	for {
 		var h [20]byte
 		if _, err := io.ReadFull(c.in, h[:]); err != nil {
-			return 0, err
+			return err
 		}
 		kind, n := be.Uint32(h[12:]), be.Uint32(h[16:])
 		if be.Uint64(h[:]) != replyMagic || n > maxOption {
-			return 0, fmt.Errorf("invalid option reply %x", h)
+			return fmt.Errorf("invalid option reply %x", h)
 		}
 		data := make([]byte, n)
 		if _, err := io.ReadFull(c.in, data); err != nil {
-			return 0, err
+			return err
 		}
 		switch {
 		case kind>>31 != 0:
-			return 0, fmt.Errorf("the server refused option %d (%#x): %s", number, kind, data)
+			return fmt.Errorf("the server refused option %d (%#x): %s", number, kind, data)
 		case kind == replyAck:
-			return answers, nil
+			return nil
+		case kind == replyContext && len(data) >= 4:
+			c.contexts[be.Uint32(data)] = string(data[4:])
 		case kind == replyInfo && len(data) >= 10 && be.Uint16(data) == infoExport:
 			c.size = be.Uint64(data[2:])
 		}
@@ -137,38 +154,96 @@ func (c *Client) ask(command uint16, offset uint64, length uint32, take func(kin
 	}
 }
 
-// Dirty yields the parts of the disk that the bitmap has, in their order. yield may Read.
-func (c *Client) Dirty(yield func(offset, length uint64) error) error {
-	type part struct{ offset, length uint64 }
-	for at := uint64(0); at < c.size; {
-		var parts []part
-		start := at
-		err := c.ask(cmdStatus, at, uint32(min(c.size-at, statusPiece)), func(kind uint16, data []byte) error {
-			if kind != chunkStatus || len(data) < 4 {
-				return nil
-			}
-			for data = data[4:]; len(data) >= 8; data = data[8:] {
-				length := min(uint64(be.Uint32(data)), c.size-at)
-				if be.Uint32(data[4:])&isDirty != 0 {
-					parts = append(parts, part{at, length})
-				}
-				at += length
-			}
+// extent is a range of a disk with the same flags in one metadata context.
+type extent struct {
+	offset, length uint64
+	flags          uint32
+}
+
+// status returns the extents of the dirty bitmap and of the allocation, both from offset on. Each list may end anywhere
+// within length. The first one is never empty, and the second one is empty if the server does not report allocation.
+func (c *Client) status(offset, length uint64) (dirty, allocated []extent, err error) {
+	err = c.ask(cmdStatus, offset, uint32(length), func(kind uint16, data []byte) error {
+		if kind != chunkStatus || len(data) < 4 {
 			return nil
-		})
-		if err == nil && at == start {
-			err = errors.New("the server returned no extents")
 		}
+		list := &dirty
+		if c.contexts[be.Uint32(data)] == Allocation {
+			list = &allocated
+		}
+		for at := offset; len(data) >= 12 && at < offset+length; data = data[8:] {
+			e := extent{at, min(uint64(be.Uint32(data[4:])), offset+length-at), be.Uint32(data[8:])}
+			if e.length == 0 {
+				return errors.New("the server returned an empty extent")
+			}
+			*list = append(*list, e)
+			at += e.length
+		}
+		return nil
+	})
+	if err == nil && len(dirty) == 0 {
+		err = errors.New("the server returned no extents")
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("nbd: read the dirty bitmap at offset %d: %w", offset, err)
+	}
+	return dirty, allocated, nil
+}
+
+// Dirty yields the ranges that are set in the bitmap, in ascending order. yield may call Read.
+func (c *Client) Dirty(yield func(offset, length uint64) error) error {
+	for at := uint64(0); at < c.size; {
+		dirty, _, err := c.status(at, min(c.size-at, statusPiece))
 		if err != nil {
-			return fmt.Errorf("nbd: read the dirty bitmap at offset %d: %w", start, err)
+			return err
 		}
-		for _, p := range parts {
-			if err := yield(p.offset, p.length); err != nil {
+		for _, e := range dirty {
+			at += e.length
+			if e.flags&isDirty == 0 {
+				continue
+			}
+			if err := yield(e.offset, e.length); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// Block is what the server knows about a block without reading it.
+type Block struct {
+	Dirty   bool // a part of it is set in the bitmap
+	HasData bool // a part of it may not be zero
+}
+
+// Blocks divides a range of at most 1 GiB into blocks of a size, and describes each. It needs a bitmap.
+func (c *Client) Blocks(offset, length, size uint64) ([]Block, error) {
+	blocks := make([]Block, (length+size-1)/size)
+	within := func(e extent) []Block { return blocks[(e.offset-offset)/size : (e.offset+e.length-offset+size-1)/size] }
+	for at, end := offset, offset+length; at < end; {
+		dirty, allocated, err := c.status(at, end-at)
+		if err != nil {
+			return nil, err
+		}
+		if len(allocated) == 0 {
+			allocated = []extent{{offset: at, length: end - at}}
+		}
+		for _, e := range dirty {
+			part := within(e)
+			for i := range part {
+				part[i].Dirty = part[i].Dirty || e.flags&isDirty != 0
+			}
+		}
+		for _, e := range allocated {
+			part := within(e)
+			for i := range part {
+				part[i].HasData = part[i].HasData || e.flags&isZero == 0
+			}
+		}
+		a, b := dirty[len(dirty)-1], allocated[len(allocated)-1]
+		at = min(a.offset+a.length, b.offset+b.length)
+	}
+	return blocks, nil
 }
 
 // Read fills b, of MaxWrite bytes at most, with what the disk has at offset.

@@ -233,3 +233,30 @@ func TestRealChanges(t *testing.T) {
 		t.Errorf("marks: %v, %v", marks, err)
 	}
 }
+
+// TestRealBlocks checks that Blocks combines QEMU's dirty bitmap with its knowledge of holes.
+func TestRealBlocks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	const block, size = 64 << 10, 4*(64<<10) + 512
+	source := filepath.Join(t.TempDir(), "source")
+	check.Must(t, errors.Join(os.WriteFile(source, []byte{1}, 0o600), os.Truncate(source, size)))
+	ctx, q := startQEMU(t, source)
+	check.Must(t, mirror.MarkAll(ctx, q, "move"))
+	for _, line := range []string{"write -P 2 132k 512", "write -P 3 256k 512"} {
+		execute(ctx, t, q, "human-monitor-command", map[string]any{"command-line": `qemu-io guest "` + line + `"`}, nil)
+	}
+	var got []Block
+	err := mirror.ReadChanges(ctx, q, []mirror.Disk{{Name: "vda", Node: "vda"}}, "move", func(conns []net.Conn) error {
+		c, err := OpenMapped(conns[0], "vda", mirror.Changes)
+		if err == nil {
+			got, err = c.Blocks(0, size, block)
+		}
+		return err
+	})
+	written := Block{Dirty: true, HasData: true}
+	if want := []Block{{HasData: true}, {}, written, {}, written}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %v, %v, want %v", got, err, want)
+	}
+}

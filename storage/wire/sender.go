@@ -247,6 +247,7 @@ type Accepted struct {
 	InputSecret []byte     `json:"input_secret,omitempty"` // with which the kernels encrypt the copies; none: they are not encrypted
 	Since       *Moment    `json:"since,omitempty"`        // the backup has the disks, and lacks what was written since; nil: they are empty
 	Older       bool       `json:"older,omitempty"`        // the backup has older disks of the guest: see Sender.Sums
+	Unchanged   *Moment    `json:"unchanged,omitempty"`    // with Older: those disks are exactly this moment, one of Hello.Known
 	Beside      bool       `json:"beside,omitempty"`       // the backup knows which disks are none: the firmware's variables, and the TPM's state
 
 	DeviceState int  `json:"device_state,omitempty"` // bytes that it takes of that; Receiver.Accept fills it in

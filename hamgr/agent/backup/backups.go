@@ -9,7 +9,9 @@
 //	move.go           the receiving end of a live migration
 //	spare.go          stale replicas, which can be booted if nothing else is left
 //	disks.go          opening a replica's disks, and the choice of a resync
-//	flush.go          flushing them, and reporting their failure
+//	handover.go       reusing the disks that a guest has left here in a planned move
+//	older.go          opening older disks for a checksum resync
+//	flush.go          flushing a replica's disks, and reporting their failure
 //	retention.go      deleting copies that are superseded
 //	snapshots.go      what hamgr backup reads of them
 //	trial.go          a trial start that shows whether the guest can run here

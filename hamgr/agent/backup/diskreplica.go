@@ -28,20 +28,7 @@ type diskReplica struct {
 	spare bool // it is to be booted from an older copy
 }
 
-// prepare keeps a stale replica bootable until the first commit of its resync, if there is space for that.
-func (b *diskReplica) prepare(context.Context) error {
-	if b.disks.Since() == nil {
-		return b.writeHello()
-	}
-	err := b.disks.KeepOlder(func() { b.noSpare("there is not enough space for its stale replica beside the resync") })
-	if err != nil {
-		b.noSpare(err.Error())
-	}
-	if errors.Is(err, storage.ErrBroken) {
-		return err
-	}
-	return b.writeHello()
-}
+func (b *diskReplica) prepare(context.Context) error { return b.writeHello() }
 
 func (s *standby) writeHello() error { return s.disks.WriteHello(s.now()) }
 

@@ -30,6 +30,7 @@ func (s *standby) openDisks() error {
 	if err := s.set.node.Releases.CheckReplica(s.hello.UUID); err != nil {
 		return err
 	}
+	s.demotePrevious()
 	switch err := s.resumeDisks(); {
 	case err != nil:
 		return err
@@ -37,10 +38,26 @@ func (s *standby) openDisks() error {
 		s.resync = protocol.ResyncTail
 	case s.disks != nil:
 		s.resync = protocol.ResyncBitmap
+		if s.hello.Boot || s.disks.Since().IsHandover() {
+			return s.stageResync()
+		}
 	case s.hello.Last:
 		return errors.New("the replica that the guest's last writes belong to is no longer usable")
 	default:
 		return s.createDisks()
+	}
+	return nil
+}
+
+// stageResync keeps the resumed copy bootable until the first commit, if there is space for that. It closes the disks
+// if they have failed.
+func (s *standby) stageResync() error {
+	err := s.disks.KeepOlder(func() { s.noSpare("there is not enough space for its stale replica beside the resync") })
+	if err != nil {
+		s.noSpare(err.Error())
+	}
+	if errors.Is(err, storage.ErrBroken) {
+		return errors.Join(err, s.disks.Close())
 	}
 	return nil
 }
@@ -72,23 +89,47 @@ func (s *standby) resumeDisks() error {
 	return nil
 }
 
+// createDisks continues an interrupted copy or creates a new one, and finds the blocks that this host already has.
 func (s *standby) createDisks() (err error) {
-	if err := s.makeRoom(); err != nil {
-		return err
-	}
-	if s.disks, err = storage.CreateDisks(s.diskDir(), s.hello.Session, s.hello.Disks); err != nil {
-		return err
-	}
 	s.resync = protocol.ResyncFull
-	shared := slices.ContainsFunc(s.hello.Disks, func(d wire.Disk) bool { return d.Backing != nil })
-	if len(s.hello.Disks) == 0 || shared { // there is little to copy
-		return nil
+	if s.continueDisks() {
+		s.resync = protocol.ResyncResume
 	}
-	if older := s.olderDisks(); older != nil {
-		s.disks.TakeFrom(older)
+	err = s.makeRoom()
+	if s.disks == nil && err == nil {
+		s.disks, err = storage.CreateDisks(s.diskDir(), s.hello.Session, s.hello.Disks)
+	}
+	if s.disks == nil {
+		return err
+	}
+	s.disks.KeepUnfinished()
+	shared := slices.ContainsFunc(s.hello.Disks, func(d wire.Disk) bool { return d.Backing != nil })
+	switch {
+	case len(s.hello.Disks) == 0 || shared: // there is little to copy
+	case s.takeFromPrevious():
+		s.resync = protocol.ResyncLocal
+	case s.takeFromOlder() && s.resync == protocol.ResyncFull:
 		s.resync = protocol.ResyncChecksum
 	}
 	return nil
+}
+
+// continueDisks opens the latest unfinished copy of the same disks, and reports whether there is one.
+func (s *standby) continueDisks() bool {
+	s.set.dirs.Lock()
+	defer s.set.dirs.Unlock()
+	copies, _ := s.set.copiesOf(s.id()) // makeRoom reports the error
+	for _, c := range slices.Backward(copies) {
+		if !c.Unfinished() || len(s.hello.Disks) == 0 {
+			continue
+		}
+		var err error
+		if s.disks, err = storage.ContinueDisks(c.Dir, s.diskDir(), s.hello.Session, s.hello.Disks); err == nil {
+			return true
+		}
+		s.log.Info("an interrupted copy cannot be resumed", "cause", err)
+	}
+	return false
 }
 
 // makeRoom deletes the guest's older copies if a new one does not fit beside them. It tells the cluster when a stale
@@ -97,6 +138,9 @@ func (s *standby) makeRoom() error {
 	var need uint64
 	for _, d := range s.hello.Disks {
 		need += d.Allocated
+	}
+	if s.disks != nil { // an interrupted copy is continued
+		need -= min(need, domain.DiskUse(s.diskDir()))
 	}
 	copies, err := s.set.copiesOf(s.id())
 	for _, c := range copies {

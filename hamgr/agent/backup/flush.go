@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -114,7 +115,7 @@ func (s *standby) reportFailure(cause string) {
 
 	// GoSolo records the replica as a stale one that can be booted. This host may not have seen that state yet.
 	for alarmed && n.Cluster.State().Protections[h.Domain].Generation == h.Generation {
-		if node.Sleep(ctx, node.Pause) != nil {
+		if wait.Sleep(ctx, node.Pause) != nil {
 			return
 		}
 	}
@@ -138,7 +139,7 @@ func (s *standby) tellCurrent(ctx context.Context, command func(core.Protection)
 		}
 		c.Domain, c.Generation = p.Domain, p.Generation
 		err := n.Tell(ctx, c)
-		if !errors.Is(err, core.ErrStaleGeneration) || node.Sleep(ctx, node.Pause) != nil {
+		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
 			return err == nil
 		}
 	}

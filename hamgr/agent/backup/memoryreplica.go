@@ -54,6 +54,7 @@ func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	if len(p.hello.Disks) == 0 {
 		return nil
 	}
+	p.trackWrites(ctx)
 	// With its definition stored, the guest can still be booted from the disks if this host loses the memory.
 	if err := p.writeHello(); err != nil {
 		return errors.Join(err, p.end())

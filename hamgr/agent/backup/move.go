@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // A guest in mode restart that is to move comes here with its memory while it runs on its primary. Its QEMU here waits until the cluster has decided.
@@ -108,6 +109,9 @@ func (b *diskReplica) expect(ctx context.Context, on preflight.RunsOn) (*domains
 	ctx, stop := context.WithTimeout(ctx, standbyTimeout)
 	defer stop()
 	d, err := domainstandby.PrepareMove(ctx, b.set.node.Libvirt, specOf(b.now(), b.disks), on)
+	if err == nil {
+		b.trackWrites(ctx)
+	}
 	m.domain = d
 	return d, err
 }
@@ -120,7 +124,7 @@ func (b *diskReplica) awaitMerged(ctx context.Context) error {
 		if done, err := b.disks.Merged(); done || err != nil {
 			return err
 		}
-		if node.Sleep(ctx, node.Pause) != nil {
+		if wait.Sleep(ctx, node.Pause) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -2,12 +2,10 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -17,95 +15,93 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A host that had the guest before has its disks of then. They are only read: what is the same now need not come from
-// the primary.
-
-// readLimit bounds a read, for which the guest's writes may wait.
+// readLimit limits a read from an older image, because the guest's writes may wait for it.
 const readLimit = 2 * time.Second
 
-// olderDisks opens the newest disks of the guest's former times, one for each that it has now; nil: not all are there.
-func (s *standby) olderDisks() []storage.Older {
-	open := s.definedDisks
-	copies, _ := s.set.copiesOf(s.id()) // without a source the resync is a full one
-	if source, found := diskstore.ChecksumSource(copies, s.hello.Generation); found {
-		open = func() ([]storage.Older, error) { return s.restoredDisks(source.Dir) }
+// takeFromOlder makes the newest older disks on this host the source of a checksum resync. It reports whether there are
+// any. They are only read.
+func (s *standby) takeFromOlder() bool {
+	var older []storage.Older
+	images, err := s.olderImages()
+	if err == nil {
+		older, err = s.openImages(images)
 	}
-	older, err := open()
 	if err != nil {
 		s.log.Info("no older copy can be used for a checksum resync", "cause", err)
-		return nil
+		return false
 	}
-	return older
+	s.disks.TakeFrom(older)
+	return true
 }
 
-func (s *standby) restoredDisks(dir string) (older []storage.Older, err error) {
-	for _, d := range s.hello.Disks {
-		if image.IsFirmwareTarget(d.Target) {
-			older = append(older, nothing{})
-			continue
+// olderImages returns the images of an older copy in disk_dir, or else those of the guest's definition on this host.
+func (s *standby) olderImages() (map[string]image.Image, error) {
+	copies, _ := s.set.copiesOf(s.id()) // without a source the resync is a full one
+	if source, found := diskstore.ChecksumSource(copies, s.hello.Generation); found {
+		images := map[string]image.Image{}
+		for _, d := range s.hello.Disks {
+			images[d.Target] = image.Image{Path: filepath.Join(source.Dir, d.Target+".raw"), Format: "raw"}
 		}
-		f, err := os.Open(filepath.Join(dir, d.Target+".raw"))
-		if err == nil {
-			older = append(older, f)
-			var size int64
-			if size, err = f.Seek(0, io.SeekEnd); err == nil {
-				err = sized(d, uint64(size))
-			}
-		}
-		if err != nil {
-			for _, f := range older {
-				f.Close()
-			}
-			return nil, err
-		}
+		return images, nil
 	}
-	return older, nil
-}
-
-// nothing is for what a guest has beside its disks, which is small: all of it is sent.
-type nothing struct{}
-
-func (nothing) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }
-func (nothing) Close() error                      { return nil }
-
-func sized(disk wire.Disk, had uint64) error {
-	if had == disk.Size {
-		return nil
+	if h, found, _ := s.set.node.HandoverOf(s.hello.UUID).Load(); found { // the definition is removed after a move
+		return h.Images, nil
 	}
-	return fmt.Errorf("disk %s was resized from %d MiB to %d MiB", disk.Target, had>>20, disk.Size>>20)
-}
-
-// definedDisks are those of the definition that libvirt has here of the guest, in whatever format. A QEMU without a
-// guest reads them.
-func (s *standby) definedDisks() (older []storage.Older, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout)
 	defer cancel()
-	host := s.set.node.Libvirt
-	defined, err := image.Defined(ctx, host, s.hello.Domain, s.hello.UUID)
-	if err != nil {
-		return nil, err
-	}
-	var images []mirror.Image
-	disks := slices.DeleteFunc(slices.Clone(s.hello.Disks), func(d wire.Disk) bool { return image.IsFirmwareTarget(d.Target) })
-	for _, d := range disks {
-		i, ok := defined[d.Target]
-		if !ok {
-			return nil, fmt.Errorf("the guest had no disk %s here", d.Target)
+	return image.Defined(ctx, s.set.node.Libvirt, s.hello.Domain, s.hello.UUID)
+}
+
+// openImages opens one of images, which are indexed by target, for each disk of the guest.
+func (s *standby) openImages(images map[string]image.Image) (older []storage.Older, err error) {
+	for _, d := range s.hello.Disks {
+		disk, err := s.openImage(d, images[d.Target])
+		if err != nil {
+			for _, opened := range older {
+				opened.Close()
+			}
+			return nil, fmt.Errorf("disk %s: %w", d.Target, err)
 		}
-		images = append(images, mirror.Image{Name: d.Target, Path: i.Path, Format: i.Format})
-	}
-	open, err := image.Open(s.ctx, host, readLimit, images...)
-	if err != nil {
-		return nil, err
-	}
-	for i, d := range disks {
-		if err := sized(d, open[i].Size()); err != nil {
-			return nil, errors.Join(err, open[i].Close())
-		}
-		older = append(older, open[i])
-	}
-	for range s.hello.Disks[len(disks):] { // they come last
-		older = append(older, nothing{})
+		older = append(older, disk)
 	}
 	return older, nil
 }
+
+// openImage opens a raw image directly, so that its blocks can be cloned. Other formats are read by a QEMU without a
+// guest.
+func (s *standby) openImage(d wire.Disk, image image.Image) (storage.Older, error) {
+	switch {
+	case image.IsFirmwareTarget(d.Target):
+		return emptyDisk{}, nil
+	case image.Path == "":
+		return nil, os.ErrNotExist
+	case image.Format == "raw":
+		f, err := os.Open(image.Path)
+		if err != nil {
+			return nil, err
+		}
+		size, _ := f.Seek(0, io.SeekEnd) // an error counts as another size
+		return requireSize(f, uint64(size), d.Size)
+	}
+	file := mirror.Image{Name: d.Target, Path: image.Path, Format: image.Format}
+	open, err := image.Open(s.ctx, s.set.node.Libvirt, readLimit, file)
+	if err != nil {
+		return nil, err
+	}
+	return requireSize(open[0], open[0].Size(), d.Size)
+}
+
+// requireSize returns disk if it has the wanted size, and closes it otherwise.
+func requireSize(disk storage.Older, size, want uint64) (storage.Older, error) {
+	if size != want {
+		disk.Close()
+		return nil, fmt.Errorf("it was resized from %d MiB to %d MiB", size>>20, want>>20)
+	}
+	return disk, nil
+}
+
+// emptyDisk stands for the UEFI variables and the TPM state, which are small enough to be sent in full.
+type emptyDisk struct{}
+
+func (emptyDisk) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }
+func (emptyDisk) Close() error                      { return nil }

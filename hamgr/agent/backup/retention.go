@@ -163,11 +163,7 @@ func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	foreign, err := b.node.Disks().Delete(c, diskstore.Deletion{
-		State: b.node.Cluster.State,
-		InUse: func(files []string) (bool, error) { return image.InUse(ctx, b.node.Libvirt, files, former) },
-		Lock:  &b.dirs,
-	})
+	foreign, err := b.node.Disks().Delete(c, b.deletion(ctx, former))
 	switch log := b.node.Log.With("domain", c.Domain, "dir", c.Dir); {
 	case errors.Is(err, diskstore.ErrNeeded):
 	case errors.Is(err, diskstore.ErrInUse):
@@ -180,4 +176,12 @@ func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former strin
 		log.Info("deleted an old copy of the disks", "state", c.State)
 	}
 	return err == nil
+}
+
+func (b *Backups) deletion(ctx context.Context, former string) diskstore.Deletion {
+	return diskstore.Deletion{
+		State: b.node.Cluster.State,
+		InUse: func(files []string) (bool, error) { return image.InUse(ctx, b.node.Libvirt, files, former) },
+		Lock:  &b.dirs,
+	}
 }

@@ -49,7 +49,7 @@ func (s *standby) withdrawSpare(ctx context.Context, why string) {
 // findSpare moves the newest bootable copy to the directory that left boots from. If busy is true, call it again.
 func (b *Backups) findSpare(o core.Protection) (busy bool) {
 	to := b.node.Disks().CopyDir(guestOf(o), o.Generation-1)
-	if _, err := os.Lstat(to); err == nil || o.Spare.Ran { // a primary copy is started from its definition
+	if _, err := os.Lstat(to); err == nil {
 		return false
 	}
 	if !b.dirs.TryLock() { // a deletion can take long
@@ -57,6 +57,9 @@ func (b *Backups) findSpare(o core.Protection) (busy bool) {
 	}
 	defer b.dirs.Unlock()
 	c, err := b.newestBootable(o)
+	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // a primary copy is started from its definition
+		return false
+	}
 	if err == nil {
 		err = storage.Move(c.Dir, to)
 	}
@@ -64,6 +67,11 @@ func (b *Backups) findSpare(o core.Protection) (busy bool) {
 		b.node.Log.Warn("found no stale replica to boot the guest from", "domain", o.Domain, "err", err)
 	}
 	return false
+}
+
+// replacesPrimaryCopy reports whether c is a replica that was made from the disks that the guest ran from on this host.
+func replacesPrimaryCopy(c diskstore.Copy, ran core.Spare) bool {
+	return c.Role == core.RoleReplica && (c.Info.Commit.IsHandover() || c.Info.Until.After(ran.Of))
 }
 
 // takeSpare says that an older copy is to be booted here, and something has to end before.

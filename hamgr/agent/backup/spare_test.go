@@ -188,7 +188,7 @@ func TestBesideIsNoDisk(t *testing.T) {
 	for _, name := range []string{image.NVRAMTarget, image.TPMTarget} {
 		must(t, os.Remove(filepath.Join(dir, name+".raw")))
 	}
-	older, err := s.restoredDisks(dir)
+	older, err := s.openImages(spec.Disks)
 	if err != nil || len(older) != len(s.hello.Disks) {
 		t.Fatalf("%d disks of former times, %v", len(older), err)
 	}

@@ -171,7 +171,7 @@ func (s *standby) Prepare() error {
 		s.log.Info("receiving the guest's disks", "resync", s.resync, "generation", h.Generation)
 		s.set.work.Go(s.flushDisks)
 	}
-	a := wire.Accepted{Since: s.disks.Since(), Older: s.resync == protocol.ResyncChecksum}
+	a := s.disks.Offer()
 	s.guest.accepted(&a)
 	return s.receiver.Accept(a)
 }
@@ -257,9 +257,6 @@ func (s *standby) Receive() (epoch uint64, err error) {
 		switch f.Type {
 		case wire.TypeDisk:
 			err = s.disks.Add(f.Epoch, f.Payload)
-			if errors.Is(err, unix.ENOSPC) {
-				s.noRoom()
-			}
 		case wire.TypeSums:
 			var differ []bool
 			if differ, err = s.disks.Differ(f.Sums); err == nil {
@@ -271,6 +268,9 @@ func (s *standby) Receive() (epoch uint64, err error) {
 			return f.Epoch, nil
 		default:
 			err = s.guest.take(f)
+		}
+		if (f.Type == wire.TypeDisk || f.Type == wire.TypeSums) && errors.Is(err, unix.ENOSPC) {
+			s.noRoom()
 		}
 		if err != nil {
 			return 0, err

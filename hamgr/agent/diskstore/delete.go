@@ -35,20 +35,34 @@ type Deletion struct {
 // Delete removes a copy if protocol.MayDelete allows it and nothing uses it. The copy stays if either cannot be
 // determined. Delete returns the files in the directory that hamgr did not create, which always stay.
 func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
+	err = s.Release(c, d, func() error {
+		if _, err := storage.Remove(filepath.Join(c.Dir, TrialDir)); err != nil { // left by a process that was killed
+			return err
+		}
+		if foreign, err = storage.Remove(c.Dir); err == nil {
+			_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
+		}
+		return err
+	})
+	return foreign, err
+}
+
+// Release calls dispose, with d.Lock held, if the content of a copy may be deleted or overwritten.
+func (s Store) Release(c Copy, d Deletion, dispose func() error) error {
 	if !mayDelete(c, d.State()) {
-		return nil, ErrNeeded
+		return ErrNeeded
 	}
 	switch image, err := storage.Dependent(c.Dir); {
 	case err != nil:
-		return nil, err
+		return err
 	case image != "":
-		return nil, fmt.Errorf("%w as the backing file of %s", ErrInUse, image)
+		return fmt.Errorf("%w as the backing file of %s", ErrInUse, image)
 	}
 	switch used, err := d.InUse(c.Info.Files); {
 	case err != nil:
-		return nil, fmt.Errorf("check whether it is in use: %w", err)
+		return fmt.Errorf("check whether it is in use: %w", err)
 	case used:
-		return nil, ErrInUse
+		return ErrInUse
 	}
 
 	// The checks above take time, in which the copy may have been promoted or have become the newest one.
@@ -57,15 +71,9 @@ func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
 	state := d.State()
 	now := s.inspect(Guest{Name: c.Domain, UUID: c.UUID}, c.DirGeneration, state)
 	if !mayDelete(now, state) || now.Role != c.Role || !slices.Equal(now.Info.Files, c.Info.Files) {
-		return nil, ErrNeeded
+		return ErrNeeded
 	}
-	if _, err := storage.Remove(filepath.Join(c.Dir, TrialDir)); err != nil { // left by a process that was killed
-		return nil, err
-	}
-	if foreign, err = storage.Remove(c.Dir); err == nil {
-		_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
-	}
-	return foreign, err
+	return dispose()
 }
 
 func mayDelete(c Copy, state core.State) bool {

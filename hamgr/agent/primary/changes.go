@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 func (s *stream) tellChanges() {
 	defer s.degraded.outdated.set("")
 	sent := s.info.XML
-	for node.Sleep(s.ctx, changesEvery) == nil {
+	for wait.Sleep(s.ctx, changesEvery) == nil {
 		now, err := s.node.Libvirt.Inspect(s.ctx, s.info.Name)
 		if err != nil || now.XML == sent || now.PID != s.info.PID {
 			continue

@@ -238,6 +238,7 @@ func (s *stream) endWithQEMU() {
 func (s *stream) HandOver(c core.Command) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), handOverTimeout)
 	defer cancel()
+	c.KeepsDisks = s.disks.keepsDisks()
 	err := s.node.Tell(ctx, c)
 	if err != nil {
 		s.log.Warn("handover failed; the guest keeps running here", "err", err)

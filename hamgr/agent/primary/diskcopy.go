@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -22,55 +21,96 @@ import (
 // A backup that has disks of the guest from a former time is sent what it lacks, and not all. The mirrors send
 // what is written meanwhile.
 
-// copyDifferent sends what differs from the disks that the backup has: nobody has noted what was written since.
-func (d *disks) copyDifferent(c *qmp.Client) error {
-	return d.read(c, "", func(disk int, from *reader, send func(offset, length uint64) error) error {
-		s := d.session
+// copyDifferent sends the blocks that differ from the backup host's older disks. If those are an exact image of the
+// moment unchanged, only the blocks that were written since then are read here.
+func (d *disks) copyDifferent(c *qmp.Client, unchanged *wire.Moment) error {
+	s, mark := d.session, ""
+	if unchanged != nil {
+		mark = unchanged.Bitmap()
+	}
+	var done, total uint64
+	for _, volume := range s.volumes {
+		total += volume.Size
+	}
+	return d.read(c, mark, nbd.OpenMapped, func(disk int, from *reader, send sendRange) error {
 		size, asked := s.volumes[disk].Size, []wire.Sums{}
 		var err error
 		for at := uint64(0); err == nil && (at < size || len(asked) > 0); {
-			if at == size || len(asked) == 2 { // the backup compares while the next sums are made
+			if at == size || len(asked) == 2 { // the backup host compares while the next checksums are computed
 				err = d.sendDifferent(asked[0], size, send)
 				asked = asked[1:]
-				d.stats.sync(at, size+s.memory)
+				d.stats.sync(done+at, total+s.memory)
 				continue
 			}
-			var q wire.Sums
-			if q, at, err = sums(from, disk, at, size); err == nil {
+			q := wire.Sums{Disk: disk, Offset: at}
+			length := min(sumsAtOnce, size-at)
+			at += length
+			if q.Sums, err = from.sums(q.Offset, length, unchanged != nil); err == nil {
 				err = s.sender.Sums(s.ctx, q)
 			}
 			if err == nil {
 				asked = append(asked, q)
 			}
 		}
-		for range asked { // nobody else expects these answers
-			_, e := s.sender.Differ(s.ctx)
-			err = errors.Join(err, e)
+		for range asked { // the session may continue with a full copy, which does not expect these answers
+			_, unanswered := s.sender.Differ(s.ctx)
+			err = errors.Join(err, unanswered)
 		}
+		done += size
 		return err
 	})
 }
 
-// sumsAtOnce is how much of a disk one question is about, bytes.
+// sumsAtOnce is the number of bytes that one checksum request covers.
 const sumsAtOnce = 16 << 20
 
-func sums(from *reader, disk int, at, size uint64) (q wire.Sums, next uint64, err error) {
-	q = wire.Sums{Disk: disk, Offset: at}
-	buf := make([]byte, nbd.MaxWrite)
-	for end := min(at+sumsAtOnce, size); at < end; {
-		part := buf[:min(uint64(len(buf)), end-at)]
-		if err := from.Read(part, at); err != nil {
-			return q, at, err
+type (
+	// openExport is nbd.Open or nbd.OpenMapped.
+	openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
+	// copyDisk calls send for each range of a disk that the backup host lacks.
+	copyDisk func(disk int, from *reader, send sendRange) error
+	// sendRange sends a range of a disk to the backup host.
+	sendRange func(offset, length uint64) error
+)
+
+// sums returns the checksums of a range. It does not read blocks that QEMU knows to be empty, and with onlyDirty it does
+// not read unchanged blocks either.
+func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error) {
+	r.stall.Reset(mirrorStall)
+	blocks, err := r.Blocks(offset, length, wire.SumBlock)
+	if err != nil {
+		return nil, err
+	}
+	mustRead := func(b nbd.Block) bool { return b.HasData && (b.Dirty || !onlyDirty) }
+	sums := make([]wire.Sum, 0, len(blocks))
+	var buf []byte
+	for len(sums) < len(blocks) {
+		rest := blocks[len(sums):]
+		n := 0
+		for n < min(len(rest), nbd.MaxWrite/wire.SumBlock) && mustRead(rest[n]) {
+			n++
 		}
-		at += uint64(len(part))
-		for block := range slices.Chunk(part, wire.SumBlock) {
-			q.Sums = append(q.Sums, wire.SumOf(block))
+		switch {
+		case !rest[0].HasData:
+			sums = append(sums, wire.Sum{})
+		case n == 0:
+			sums = append(sums, wire.Unchanged)
+		default:
+			start := uint64(len(sums)) * wire.SumBlock
+			size := int(min(uint64(n)*wire.SumBlock, length-start))
+			buf = slices.Grow(buf[:0], size)[:size]
+			if err := r.Read(buf, offset+start); err != nil {
+				return nil, err
+			}
+			for block := range slices.Chunk(buf, wire.SumBlock) {
+				sums = append(sums, wire.SumOf(block))
+			}
 		}
 	}
-	return q, at, nil
+	return sums, nil
 }
 
-func (d *disks) sendDifferent(q wire.Sums, size uint64, send func(offset, length uint64) error) error {
+func (d *disks) sendDifferent(q wire.Sums, size uint64, send sendRange) error {
 	differ, err := d.session.sender.Differ(d.session.ctx)
 	if err == nil && len(differ) != len(q.Sums) {
 		err = errors.New("the backup host compared a different range")
@@ -102,7 +142,7 @@ var errCopyStall = errors.New("the disk sync has stalled; check that the backup 
 
 // read has QEMU serve the disks to read, with what was written since a mark. each gets one after another, and send
 // for the parts that the backup is to have.
-func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reader, send func(offset, length uint64) error) error) error {
+func (d *disks) read(c *qmp.Client, mark string, open openExport, each copyDisk) error {
 	d.exporting.Lock()
 	defer d.exporting.Unlock()
 	s := d.session
@@ -116,7 +156,7 @@ func (d *disks) read(c *qmp.Client, mark string, each func(disk int, from *reade
 		})()
 		var disks []*reader
 		for i, conn := range conns { // QEMU waits for the beginning of each for 10 s
-			client, err := nbd.Open(conn, s.volumes[i].Target, mirror.Changes)
+			client, err := open(conn, s.volumes[i].Target, mirror.Changes)
 			if err != nil {
 				return err
 			}
@@ -178,7 +218,7 @@ func (m *marks) known(ctx context.Context, d *disks) (session string, list []wir
 	return m.session, list
 }
 
-func nameOf(m wire.Moment) string { return fmt.Sprintf("%s-%d", m.Session, m.Epoch) }
+func nameOf(m wire.Moment) string { return m.Bitmap() }
 
 func momentOf(name string) (m wire.Moment, ok bool) {
 	session, epoch, ok := strings.Cut(name, "-")
@@ -221,7 +261,7 @@ func (m *marks) next(d *disks, c *qmp.Client) {
 	if err == nil {
 		err = mirror.Mark(ctx, c, d.mirrored(), func() string {
 			epoch = d.queue.open().epoch
-			return nameOf(wire.Moment{Session: m.session, Epoch: epoch})
+			return wire.Moment{Session: m.session, Epoch: epoch}.Bitmap()
 		})
 	}
 	if err == nil {

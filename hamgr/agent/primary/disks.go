@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -48,6 +48,7 @@ type disks struct {
 	atExit  <-chan []image            // see watchExit
 	last    *lastWrites               // of the last session; nil: its QEMU has outlived it
 
+	handover  handoverWatch
 	exporting sync.Mutex // held while QEMU exports the disks: it has only one NBD server
 }
 
@@ -55,11 +56,15 @@ type disks struct {
 func (d *disks) Ready(o core.Protection) error {
 	s := d.session
 	d.queue, d.last, d.atExit = newDiskQueue(s.ctx, s.end), nil, nil
+	d.handover.close()
 	if len(s.volumes) == 0 {
 		return nil
 	}
 	if err := s.backupTakesFirmware(); err != nil {
 		return err
+	}
+	if err := d.handover.open(s); err != nil {
+		d.log.Debug("a planned move will need a full or a checksum resync", "cause", err)
 	}
 	client := d.client()
 	if err := d.stopMirrors(s.ctx, client); err != nil { // of an earlier session
@@ -105,26 +110,17 @@ func (d *disks) lacking(a wire.Accepted) func(*qmp.Client) error {
 	switch {
 	case a.Since != nil:
 		return func(c *qmp.Client) error {
-			return d.read(c, nameOf(*a.Since), func(disk int, from *reader, send func(offset, length uint64) error) error {
+			return d.read(c, a.Since.Bitmap(), nbd.Open, func(disk int, from *reader, send sendRange) error {
 				if v := d.session.volumes[disk]; domainimage.IsFirmwareTarget(v.Target) { // firmware writes before TrackWrites can begin
 					return send(0, v.Size)
 				}
 				return from.Dirty(send)
 			})
 		}
-	case a.Older && d.mostlyFull():
-		return d.copyDifferent
+	case a.Older:
+		return func(c *qmp.Client) error { return d.copyDifferent(c, a.Unchanged) }
 	}
 	return nil
-}
-
-// mostlyFull says that to compare the disks takes less than to copy what they have: all of a disk is compared.
-func (d *disks) mostlyFull() bool {
-	var size, allocated uint64
-	for _, disk := range d.session.volumes {
-		size, allocated = size+disk.Size, allocated+disk.Allocated
-	}
-	return allocated > size/10
 }
 
 // copy has QEMU mirror the disks, and returns when the backup was sent all that it lacks of them: by rest, or
@@ -239,14 +235,17 @@ func (d *disks) awaitCopy(c *qmp.Client) error {
 		}
 		pacer.update(d, c)
 		d.stats.sync(p.Done, p.Total+d.session.memory)
-		if err := node.Sleep(ctx, mirrorEvery); err != nil {
+		if err := wait.Sleep(ctx, mirrorEvery); err != nil {
 			return err
 		}
 	}
 }
 
 // Stopping lifts the limit of the queue, because QEMU pauses the guest only when all of its writes are complete.
-func (d *disks) Stopping(*protocol.Epoch) { d.queue.hurry() }
+func (d *disks) Stopping(*protocol.Epoch) {
+	d.handover.paused = nil
+	d.queue.hurry()
+}
 
 // Stopped ends the epoch of what the guest has written. A mirror that has failed ends the session without
 // a commit: QEMU lets the guest's writes succeed when only their mirror has failed. The mirrors of a guest that was shut down to move end with it.
@@ -279,6 +278,9 @@ func (d *disks) Committed(e *protocol.Epoch) error {
 	if len(d.conns) > 0 && e.Answer.Epoch == e.Number { // else there was nothing to commit
 		d.queue.committed(e.Number)
 		d.marks.committed(d, e.Number)
+		if e.Order.Moving {
+			d.handover.pause()
+		}
 	}
 	return nil
 }
@@ -298,6 +300,9 @@ func (d *disks) Over(gone bool) {
 	d.work.Wait()
 	if exited {
 		d.keepLastWrites()
+	}
+	if _, writes, ok := d.queue.uncommitted(); !ok || len(writes) > 0 || d.handover.paused == nil {
+		d.handover.close()
 	}
 	d.queue = nil
 	d.tpm.end()

@@ -114,6 +114,7 @@ func (j *Job) Start(ctx context.Context) {
 		observers.Go(func() { j.network.watchReach(ctx) })
 		p.Run()
 		j.sendLastWrites()
+		j.disks.recordHandover()
 		j.machine.close()
 		j.stopReporting(cancel)
 		observers.Wait()

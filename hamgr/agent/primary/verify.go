@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 )
@@ -192,7 +193,7 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 		Compared: func(bytes, used uint64) error {
 			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
 			cost := used + (bytes-used)/emptyDiscount
-			err := node.Sleep(ctx, time.Duration(cost)*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
+			err := wait.Sleep(ctx, time.Duration(cost)*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
 			stepBegan = time.Now()
 			return err
 		},
@@ -242,7 +243,7 @@ func (v *verifier) report(run *verification, result core.Verification) {
 		if err == nil {
 			return
 		}
-		if !errors.Is(err, core.ErrStaleGeneration) || node.Sleep(ctx, node.Pause) != nil {
+		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
 			v.log.Warn("could not record the result of a verification", "result", result.String(), "err", err)
 			return
 		}
@@ -252,7 +253,7 @@ func (v *verifier) report(run *verification, result core.Verification) {
 // schedule starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has ended
 // and no verification is running any more.
 func (v *verifier) schedule(ctx context.Context) {
-	for node.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.VerifyInterval, verifyCheckEvery))) == nil {
+	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.VerifyInterval, verifyCheckEvery))) == nil {
 		state := v.node.Cluster.State()
 		p := state.Protections[v.domain]
 		due := p.VerificationDue(v.node.VerifyInterval, time.Now()) && state.Knows(core.Verified)

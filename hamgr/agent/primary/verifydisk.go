@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -40,7 +40,7 @@ func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sum
 	backup := d.node.Host(d.node.Cluster.State().Nodes[d.order.Backup])
 	q := apiv1.ChecksumRequest{Generation: d.order.Generation, Disk: d.index, First: first, Count: count}
 	data, err := backup.ReplicaChecksums(ctx, d.domain, q)
-	for err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict && node.Sleep(ctx, time.Second) == nil {
+	for err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict && wait.Sleep(ctx, time.Second) == nil {
 		data, err = backup.ReplicaChecksums(ctx, d.domain, q)
 	}
 	for part := range slices.Chunk(data, len(wire.Sum{})) {

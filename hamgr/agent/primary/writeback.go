@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
 	"golang.org/x/sys/unix"
@@ -51,7 +50,7 @@ func (w *writeback) run(ctx context.Context, disks []domainimage.Disk, start fun
 					start(f)
 				}
 			}
-			_ = node.Sleep(ctx, writebackEvery)
+			_ = wait.Sleep(ctx, writebackEvery)
 		}
 	}
 	for _, f := range files {

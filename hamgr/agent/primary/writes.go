@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -60,7 +60,7 @@ func (s *writes) Copy() error {
 // socket later. Nor would a disk or a network card that was attached meanwhile be copied, or held.
 func (s *writes) watchQEMU() {
 	client := s.disks.client()
-	for node.Sleep(s.ctx, askEvery) == nil {
+	for wait.Sleep(s.ctx, askEvery) == nil {
 		ctx, cancel := context.WithTimeout(s.ctx, mirrorTimeout)
 		p, err := mirror.Query(ctx, client)
 		cancel()
@@ -214,7 +214,7 @@ const (
 
 // watchStart has people know when the backup could not boot the guest any more: nothing there is reserved for it.
 func (s *writes) watchStart() {
-	for node.Sleep(s.ctx, askStartEvery) == nil {
+	for wait.Sleep(s.ctx, askStartEvery) == nil {
 		info, err := s.node.Libvirt.Inspect(s.ctx, s.info.Name)
 		if err != nil { // it has ended, or libvirt is away
 			continue

@@ -80,6 +80,8 @@ func DisksStay(c Copy, s core.State) time.Duration {
 		return Always
 	case protected && (p.Primary == c.Host || p.Backup == c.Host): // a session may be about to use it
 		return Always
+	case c.Unfinished() && protected && p.Phase != core.Protected: // the next attempt can continue it
+		return replicaStays
 	case c.Unfinished(), protected && p.Phase == core.Protected: // two other hosts have newer copies
 		return 0
 	case protected: // it may be the only second copy
@@ -102,6 +104,8 @@ type Resync string
 const (
 	ResyncFull     Resync = "full"     // every allocated block, into a new copy
 	ResyncChecksum Resync = "checksum" // the blocks that differ from an older copy, into a new copy
+	ResyncLocal    Resync = "local"    // the blocks that were written since a move; the others come from a user's image
+	ResyncResume   Resync = "resume"   // the blocks that an interrupted copy lacks, by their checksums
 	ResyncBitmap   Resync = "bitmap"   // the blocks that were written since the copy's last commit
 	ResyncTail     Resync = "tail"     // the last writes of a guest that was shut down
 )

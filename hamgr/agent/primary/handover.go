@@ -1,0 +1,218 @@
+package primary
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// In a planned move the guest stays paused after its last commit, so the disks on this host equal the replica from which
+// it continues. The new host tracks all later writes. If this host records that its disks are that image, it can become
+// the backup host without anybody reading them; see handover.go in package backup.
+
+// handoverTimeout limits the time to stop the old QEMU and to record its disks.
+const handoverTimeout = 8 * time.Second
+
+// handoverWatch observes the images of a session in case it ends with a planned move. Its zero value does nothing.
+type handoverWatch struct {
+	// files are the images and their backing files. They are open from the start of the session, because the kernel
+	// reports a write-back error only to descriptors that were open when it occurred.
+	files []*os.File
+
+	// paused has the versions of files at the final commit. It is nil if the guest may have run here since.
+	paused   []storage.FileVersion
+	pausedAt time.Time
+}
+
+// open starts to watch a session's images. It fails if a change to one of them could go unnoticed.
+func (w *handoverWatch) open(s *session) error {
+	w.close()
+	for _, disk := range guestxml.WritableDisks(s.info.Domain) {
+		i := slices.IndexFunc(s.volumes, func(v domain.Disk) bool { return v.Target == disk.Target.Dev })
+		if err := w.openChain(s.volumes[i], disk); err != nil {
+			w.close()
+			return fmt.Errorf("disk %s: %w", disk.Target.Dev, err)
+		}
+	}
+	return nil
+}
+
+func (w *handoverWatch) openChain(volume domain.Disk, disk *libvirtxml.DomainDisk) error {
+	paths, err := filesOf(volume, disk)
+	if err != nil {
+		return err
+	}
+	if _, err := storage.VersionsOf(paths); err != nil {
+		return err
+	}
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		w.files = append(w.files, f)
+		if volume.Image.Format == "raw" {
+			continue
+		}
+		if external, err := qcow2.HasDataFile(f); err != nil || external {
+			return errors.Join(fmt.Errorf("%s may have an external data file", path), err)
+		}
+	}
+	return nil
+}
+
+// filesOf returns the image of a disk and its backing files, if another QEMU would read the same disk from that image.
+func filesOf(volume domain.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
+	switch format := volume.Image.Format; {
+	case volume.Shared != "" || volume.Backing != nil:
+		return nil, errors.New("it is on shared storage")
+	case disk.Source.Slices != nil:
+		return nil, errors.New("it is a slice of a file")
+	case format == "raw":
+		return []string{volume.Image.Path}, nil
+	case format != "qcow2":
+		return nil, fmt.Errorf("its format is %s", format)
+	}
+	var opened []string
+	for b := disk.BackingStore; b != nil && b.Source != nil; b = b.BackingStore {
+		if b.Source.File == nil {
+			return nil, errors.New("one of its backing images is not a file")
+		}
+		opened = append(opened, b.Source.File.File)
+	}
+	chain, err := storage.BackingChain(volume.Image.Path)
+	if err != nil || !slices.EqualFunc(chain, opened, sameFile) {
+		return nil, errors.Join(errors.New("its definition overrides its backing chain"), err)
+	}
+	return append([]string{volume.Image.Path}, chain...), nil
+}
+
+func sameFile(a, b string) bool {
+	first, errA := os.Stat(a)
+	second, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(first, second)
+}
+
+func (w *handoverWatch) versions() ([]storage.FileVersion, error) {
+	var paths []string
+	for _, f := range w.files {
+		paths = append(paths, f.Name())
+	}
+	return storage.VersionsOf(paths)
+}
+
+// pause is called after the final commit of a move, while the guest is paused.
+func (w *handoverWatch) pause() {
+	w.paused, _ = w.versions() // without them, the next resync compares checksums
+	w.pausedAt = time.Now()
+}
+
+// flush makes the images durable after QEMU has exited, and returns their final versions.
+func (w *handoverWatch) flush() ([]storage.FileVersion, error) {
+	for _, f := range w.files {
+		if err := f.Sync(); err != nil {
+			return nil, err
+		}
+	}
+	now, err := w.versions()
+	if err == nil && !slices.EqualFunc(w.paused, now, storage.FileVersion.SameWrites) {
+		return nil, errors.New("they were written after the last checkpoint")
+	}
+	return now, err
+}
+
+func (w *handoverWatch) close() {
+	for _, f := range w.files {
+		f.Close()
+	}
+	*w = handoverWatch{}
+}
+
+// keepsDisks reports whether the cluster should prefer this host as the backup host after the move.
+func (d *disks) keepsDisks() bool {
+	return d.handover.paused != nil && d.node.Cluster.State().Level() >= core.Since["Command.keeps_disks"]
+}
+
+// recordHandover is called at the end of a job. It records the disks of a guest that has moved to another host.
+func (d *disks) recordHandover() {
+	w := d.handover
+	d.handover = handoverWatch{}
+	p := d.node.Cluster.State().Protections[d.domain]
+	moved := w.paused != nil && p.UUID == d.session.info.UUID
+	if !moved || protocol.DutyOf(d.node.Name, p, false, protocol.Unknown) != protocol.Fence {
+		w.close()
+		return
+	}
+	// On a host that shuts down, the daemon is stopped as soon as its last guest runs elsewhere.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(d.lifetime), handoverTimeout)
+	defer cancel()
+	err := d.stopPreviousCopy(ctx)
+	if err != nil {
+		w.close()
+	} else {
+		err = d.storeHandover(ctx, &w)
+	}
+	if err != nil {
+		d.log.Info("the disks on this host cannot be reused without comparing checksums", "cause", err)
+	}
+}
+
+// stopPreviousCopy returns when the QEMU of the last session has exited. The cluster has fenced it.
+func (d *disks) stopPreviousCopy(ctx context.Context) (err error) {
+	qemu := d.session.qemu
+	if qemu != nil && !qemu.HasEnded() {
+		err = d.node.Libvirt.Destroy(ctx, d.domain)
+	}
+	if !exitsWithin(ctx, qemu, exitTimeout) {
+		return errors.Join(errors.New("the guest's previous QEMU may still write to them"), err)
+	}
+	return nil
+}
+
+// storeHandover flushes the images, records them and closes w. It does not wait longer than ctx for hung storage.
+func (d *disks) storeHandover(ctx context.Context, w *handoverWatch) error {
+	s := d.session
+	h := node.Handover{Time: w.pausedAt, Images: map[string]domain.Image{}}
+	h.Hello = wire.Hello{
+		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.initial.Primary, Generation: s.initial.Generation,
+		DomainXML: s.info.XML, MemoryBytes: s.info.MemoryBytes, Disks: node.WireDisks(s.volumes),
+		Boot: s.initial.Mode == core.ModeRestart, Session: wire.HandoverOf(d.marks.session).Session,
+	}
+	for _, volume := range s.volumes {
+		if !domain.IsBeside(volume.Target) {
+			h.Images[volume.Target] = volume.Image
+		}
+	}
+	store := func() (err error) {
+		defer w.close()
+		if h.Hello.Firmware, err = domain.ReadFirmware(s.info.Domain); err != nil {
+			return err
+		}
+		if h.Files, err = w.flush(); err != nil {
+			return err
+		}
+		return d.node.HandoverOf(s.info.UUID).Store(h)
+	}
+	stored := make(chan error, 1)
+	go func() { stored <- store() }()
+	select {
+	case err := <-stored:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("flush the images: %w", ctx.Err())
+	}
+}

@@ -1,0 +1,75 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// Demote turns the primary copy in dir into a sealed replica, so that a bitmap resync can update it in place. The
+// caller guarantees that the images are flushed, that they are exactly epoch 1 of h.Session, and that nothing uses them.
+// They contain every write that was acknowledged before until.
+//
+// Demote does not change the images. If it is interrupted, the copy is either still a primary copy or a replica.
+func Demote(dir string, h wire.Hello, until time.Time) error {
+	d := newDisks(dir, h.Session, h.Disks)
+	d.until = until
+	defer d.closeFiles()
+	if err := d.demote(h); err != nil {
+		return fmt.Errorf("storage: demote the copy in %s: %w", dir, err)
+	}
+	return nil
+}
+
+func (d *Disks) demote(h wire.Hello) (err error) {
+	info := Inspect(d.dir)
+	if info.Role != RolePrimary || info.State == Failed || info.State == Unknown {
+		return errors.Join(fmt.Errorf("it is a %s copy that is %s", info.Role, info.State), info.Err)
+	}
+	for i := range d.disks {
+		if err := d.checkReusable(i, info.Files); err != nil {
+			return err
+		}
+	}
+	if err := upgradeList(d.dir, info.Files); err != nil {
+		return err
+	}
+	if err := d.WriteHello(h); err != nil {
+		return err
+	}
+	if err := d.recordFlush(d.session, d.until); err != nil {
+		return err
+	}
+	if d.mark, err = os.OpenFile(filepath.Join(d.dir, promotedMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+		return err
+	}
+	if err := d.syncMark(note{Moment: wire.Moment{Session: d.session, Epoch: 1}, Sealed: true}); err != nil {
+		return err
+	}
+	return d.renameMark(promotedMark, replicaMark)
+}
+
+// checkReusable returns an error unless a disk is a raw image that hamgr has created and may overwrite.
+func (d *Disks) checkReusable(i int, made []string) error {
+	path := d.Path(i)
+	if d.disks[i].Backing != nil || !slices.Contains(made, path) {
+		return fmt.Errorf("%s is not a raw image that hamgr created", path)
+	}
+	stat, err := os.Lstat(path)
+	if err != nil {
+		return err
+	}
+	if !stat.Mode().IsRegular() || stat.Sys().(*syscall.Stat_t).Nlink != 1 { // a user may keep it under another name
+		return fmt.Errorf("%s is a symbolic link or has a hard link", path)
+	}
+	if stat.Size() != int64(d.disks[i].Size) {
+		return fmt.Errorf("the size of %s has changed", path)
+	}
+	return nil
+}

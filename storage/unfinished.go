@@ -1,0 +1,75 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// An interrupted initial copy is continued by a checksum resync in place. Every block is compared with the primary's, so
+// it does not matter what the interruption has left, even if it was a power cut.
+
+// minRoomToKeep is the free space below which an unfinished copy is removed. It has probably filled the file system.
+const minRoomToKeep = 16 << 20
+
+// KeepUnfinished makes Close keep the files of an interrupted initial copy for ContinueDisks, unless the copy has failed
+// or has filled its file system. It does nothing for overlays, which cannot be compared.
+func (d *Disks) KeepUnfinished() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.keepUnfinished = !hasOverlay(d.disks)
+}
+
+func hasOverlay(disks []wire.Disk) bool {
+	return slices.ContainsFunc(disks, func(disk wire.Disk) bool { return disk.Backing != nil })
+}
+
+func (d *Disks) worthContinuing() bool {
+	return d.keepUnfinished && d.hasData && d.broken == nil && !Short(d.dir, minRoomToKeep)
+}
+
+// ContinueDisks moves the unfinished copy in old to dir, and opens it for a checksum resync in a new session. If the
+// copy does not have the same disks, ContinueDisks fails and leaves it where it is.
+func ContinueDisks(old, dir, session string, disks []wire.Disk) (*Disks, error) {
+	d := newDisks(old, session, disks)
+	if err := d.continueIn(dir); err != nil {
+		d.closeFiles()
+		return nil, fmt.Errorf("storage: continue the copy in %s: %w", old, err)
+	}
+	d.hasData, d.keepUnfinished = true, true
+	d.compare = newComparison(disks)
+	d.compare.continued = true
+	return d, nil
+}
+
+func (d *Disks) continueIn(dir string) (err error) {
+	info := Inspect(d.dir)
+	if info.Role != RoleReplica || info.State != Inconsistent || info.Commit.Epoch > 0 {
+		return errors.Join(errors.New("it is not an unfinished replica"), info.Err)
+	}
+	for i, disk := range d.disks {
+		if err := d.checkReusable(i, info.Files); err != nil {
+			return err
+		}
+		f, err := openDiskFile(d.Path(i), disk)
+		if err != nil {
+			return err
+		}
+		d.files = append(d.files, f)
+	}
+	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
+		return err
+	}
+	if err := upgradeList(d.dir, info.Files); err != nil {
+		return err
+	}
+	if err := Move(d.dir, dir); err != nil {
+		return err
+	}
+	d.dir = dir
+	return nil
+}

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// reprotect measures the disk I/O and the time until a guest with a large disk is protected again after a planned move.
+var reprotect = section{name: "reprotect", limit: 30 * time.Minute, run: measureReprotect}
+
+var reprotectGiB = flag.Int("reprotect-gib", 4, "section reprotect: data on the guest's disk of 20 GiB")
+
+const (
+	reprotectDiskMiB = 20 << 10
+	reprotectImage   = "/var/lib/libvirt/images/g1-vda.raw"
+
+	// evictDisks removes the guest's disks from the page cache, so that every read of them is counted.
+	evictDisks = `for f in ` + reprotectImage + ` ` + testbed.DiskDir + `/*/*/*.raw; do
+[ ! -e $f ] || { sync $f && dd if=$f iflag=nocache count=0 status=none; } || exit; done`
+	// countIO prints the bytes that all processes have read from and written to storage. The kernel adds the counts of a
+	// process that has exited to those of its parent.
+	countIO = `cat /proc/[0-9]*/io 2>/dev/null |
+awk '/^read_bytes/ {r += $2} /^write_bytes/ {w += $2} END {printf "%.0f %.0f", r, w}'`
+)
+
+// reprotectLab has the guest g1, which moves between h1 and h2.
+type reprotectLab struct {
+	*run
+	*testbed.Bed
+	version string
+}
+
+func measureReprotect(ctx context.Context, r *run) error {
+	release, err := testbed.Released(ctx, *loadAgainst)
+	if err != nil {
+		return err
+	}
+	if err := measureMoves(ctx, r, "current", ""); err != nil {
+		return err
+	}
+	return measureMoves(ctx, r, "release", release.Program)
+}
+
+func measureMoves(ctx context.Context, r *run, version, program string) error {
+	r.say("%s: a guest with %d GiB of data on a raw disk of 20 GiB", version, *reprotectGiB)
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, version), Program: program, Progress: io.Discard,
+	})
+	if err != nil {
+		return err
+	}
+	defer bed.Down()
+	l := reprotectLab{r, bed, version}
+	if err := l.prepare(ctx); err != nil {
+		return err
+	}
+	records := l.Record(strings.Split(testbed.G1(0).IP, "/")[0])
+	defer records.Stop()
+	for _, move := range []struct {
+		name, to, how string
+		target        *Target
+	}{
+		{"first_move", "h2", "away from the user's own image", nil},
+		{"move_back", "h1", "back to the first host", AtMost(0.01)},
+		{"next_move", "h2", "to the second host again", AtMost(0.01)},
+	} {
+		if err := l.move(ctx, move.name, move.to, move.how, move.target); err != nil {
+			return fmt.Errorf("%s, %s: %w", version, move.name, err)
+		}
+	}
+	_, err = records.Check(ctx)
+	return err
+}
+
+func (l reprotectLab) prepare(ctx context.Context) error {
+	if err := l.WaitCluster(ctx); err != nil {
+		return err
+	}
+	g := testbed.G1(128)
+	g.Disks = []image.Disk{{SizeMiB: reprotectDiskMiB}}
+	if err := l.Start(ctx, "h1", g); err != nil {
+		return err
+	}
+	// The data goes to the end of the disk, which the guest does not use.
+	fill := fmt.Sprintf(`head -c 64M /dev/urandom >/tmp/noise && for i in $(seq %d); do cat /tmp/noise; done |
+dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
+		*reprotectGiB*16, reprotectImage, reprotectDiskMiB-*reprotectGiB<<10)
+	if text, err := l.Host("h1").Exec(ctx, "sh", "-c", fill); err != nil {
+		return fmt.Errorf("fill the disk: %w: %s", err, text)
+	}
+	if text, err := l.Protect(ctx, "h1", "g1", "--backup", "h2"); err != nil {
+		return fmt.Errorf("%w: %s", err, text)
+	}
+	return nil
+}
+
+// storageIO returns the sum of the counters of both hosts, after running a script on each.
+func (l reprotectLab) storageIO(ctx context.Context, script string) (read, written float64, err error) {
+	for _, host := range []string{"h1", "h2"} {
+		text, err := l.Host(host).Exec(ctx, "sh", "-c", script+"\n"+countIO)
+		var r, w float64
+		if err == nil {
+			_, err = fmt.Sscan(text, &r, &w)
+		}
+		if err != nil {
+			return 0, 0, fmt.Errorf("count the I/O of %s: %w: %s", host, err, text)
+		}
+		read, written = read+r, written+w
+	}
+	return read, written, nil
+}
+
+func (l reprotectLab) move(ctx context.Context, name, to, how string, target *Target) error {
+	readBefore, writtenBefore, err := l.storageIO(ctx, evictDisks)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if text, err := l.Tell(ctx, "h3", "move", "g1"); err != nil {
+		return fmt.Errorf("%w: %s", err, text)
+	}
+	protected := func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary == to && g.Phase == core.Protected
+	}
+	if _, err := l.WaitStatus(ctx, "h3", 10*time.Minute, "g1 is protected on "+to, protected); err != nil {
+		return err
+	}
+	took := time.Since(began).Seconds()
+	read, written, err := l.storageIO(ctx, "")
+	if err != nil {
+		return err
+	}
+	read, written = read-readBefore, written-writtenBefore
+	l.say("%s: %.1f s, %.0f MB read, %.0f MB written", how, took, read/1e6, written/1e6)
+	if l.version != "current" {
+		target = nil
+	}
+	return errors.Join(
+		l.Add(Figure{
+			Name: name + "_io_" + l.version, Value: (read + written) / float64(*reprotectGiB<<30), Unit: "of the data",
+			Target: target, Samples: 1, Parts: map[string]float64{"read_mb": read / 1e6, "written_mb": written / 1e6},
+			How: "bytes that both hosts read from and wrote to storage, for a move " + how,
+		}),
+		l.Add(Figure{
+			Name: name + "_time_" + l.version, Value: took, Unit: "s", Samples: 1,
+			How: "from hamgr move until the guest is protected again",
+		}))
+}

@@ -1,0 +1,168 @@
+//go:build soak
+
+package testbed
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+const userImages = "/var/lib/libvirt/images/g1-vda.qcow2 /var/lib/libvirt/images/g1-vdb.raw"
+
+// startWithData starts g1 on h1, with a qcow2 and a raw disk that both have data.
+func startWithData(t *testing.T, o Options) *Bed {
+	b := own(t, o, 3)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{Format: "qcow2"}, {}}
+	must(t, b.Start(t.Context(), "h1", g))
+	onHost(t, b, "h1", fillUnused)
+	return b
+}
+
+// wantResync waits until g1 is protected after a generation, checks how the backup host got its disks, and compares
+// them with the guest's.
+func wantResync(t *testing.T, b *Bed, after uint64, backup string, strategy string) apiv1.ProtectionStatus {
+	t.Helper()
+	p := protectedAfter(t, b, after)
+	log := saidOn(t, b, p.Backup, "journalctl -u hamgr -o cat | grep -a 'resync=' | tail -1")
+	if p.Backup != backup || !strings.Contains(log, "resync="+strategy) {
+		t.Fatalf("got the backup host %s, which logged %q, want a %s resync on %s", p.Backup, log, strategy, backup)
+	}
+	t.Logf("%s resync on %s: %d KiB sent", strategy, backup, p.Stats.DiskCopied>>10)
+	if p.Stats.DiskCopied >= unused<<20 {
+		t.Errorf("got %d MiB sent, want less than the %d MiB that did not change", p.Stats.DiskCopied>>20, unused)
+	}
+	if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
+		t.Fatalf("got %+v, want a clean verification", v)
+	}
+	return p
+}
+
+// TestReprotectAfterMove moves a guest that writes all the time between two of three hosts. The previous host becomes
+// the backup host and reuses its disks, unless somebody has changed them.
+func TestReprotectAfterMove(t *testing.T) {
+	for _, mode := range []string{"buffer", "checkpoint", "restart"} {
+		t.Run(mode, func(t *testing.T) {
+			b := startWithData(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()})
+			tell(t, b, "h1", "protect", "g1", "--mode", mode, "--backup", "h2")
+			r := b.startRecorder(t)
+			p := protectedNow(t, b)
+			move := func() {
+				r.more(t, 10)
+				tell(t, b, "h3", "move", "g1")
+			}
+
+			move()
+			original := saidOn(t, b, "h1", "sha256sum "+userImages)
+			p = wantResync(t, b, p.Generation, "h1", "local")
+			const inode = "stat -c %i " + replicaDisks + "/g1.*/*/vdb.raw"
+			before := saidOn(t, b, "h2", inode)
+			move()
+			p = wantResync(t, b, p.Generation, "h2", "bitmap")
+			if after := saidOn(t, b, "h2", inode); after != before {
+				t.Errorf("got the inode %q, want %q: the disk is updated in place", after, before)
+			}
+			if now := saidOn(t, b, "h1", "sha256sum "+userImages); now != original {
+				t.Errorf("got the checksums %s, want %s: a user's images are never written to", now, original)
+			}
+
+			t.Log("h1 reboots, and the daemon on the guest's new host restarts meanwhile")
+			onHost(t, b, "h1", "systemctl reboot --no-block")
+			runsAlone(t, b, "h2")
+			onHost(t, b, "h2", "systemctl restart hamgr")
+			p = wantResync(t, b, p.Generation, "h1", "bitmap")
+
+			t.Log("h2 is drained and loses power")
+			leave(t, b, "h2", "h1")
+			powerOff(t, b, "h2")
+			must(t, b.Host("h2").Start())
+			must(t, b.WaitNodes(t.Context(), 3))
+			tell(t, b, "h3", "undrain", "h2")
+			p = wantResync(t, b, p.Generation, "h2", "bitmap")
+
+			t.Log("somebody changes the disk on h1, and restores its modification time")
+			leave(t, b, "h1", "h2")
+			onHost(t, b, "h1", "touch -r "+replicaDisks+"/g1.*/*/vdb.raw /tmp/time")
+			flipBit(t, b, "h1", "vdb.raw", 160<<20)
+			onHost(t, b, "h1", "touch -r /tmp/time "+replicaDisks+"/g1.*/*/vdb.raw")
+			tell(t, b, "h3", "undrain", "h1")
+			p = wantResync(t, b, p.Generation, "h1", "checksum")
+
+			move()
+			p = wantResync(t, b, p.Generation, "h2", "bitmap")
+			powerOff(t, b, "h1")
+			runsAlone(t, b, "h2")
+			must(t, b.Host("h1").Start())
+			wantResync(t, b, p.Generation, "h1", "checksum")
+			if mode == "buffer" { // the other modes may lose writes or the recorder's state in a failover
+				r.more(t, 10)
+				r.check(t)
+			}
+		})
+	}
+}
+
+// leave drains the host that runs g1, and waits until it has recorded the disks that the guest has left there.
+func leave(t *testing.T, b *Bed, from, to string) {
+	t.Helper()
+	onHost(t, b, from, "rm -f "+DataDir+"/handovers/*")
+	tell(t, b, "h3", "drain", from)
+	runsAlone(t, b, to)
+	awaitOn(t, b, from, "ls "+DataDir+"/handovers/????????-????-????-????-????????????")
+}
+
+func runsAlone(t *testing.T, b *Bed, host string) {
+	t.Helper()
+	await(t, b, "g1 runs on "+host+" without a replica", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary == host && (g.Phase == core.Solo || g.Phase == core.Syncing)
+	})
+}
+
+// TestRebootAbandonsFullCopy checks that a host which returns from a reboot takes precedence over a full copy to a third
+// host.
+func TestRebootAbandonsFullCopy(t *testing.T) {
+	b := startWithData(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()})
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	p := protectedNow(t, b)
+	tell(t, b, "h1", "move", "g1")
+	p = wantResync(t, b, p.Generation, "h1", "local")
+	from := p.Primary
+
+	must(t, b.LimitLink(t.Context(), "h1", "8mbit")) // a full copy takes longer than the reboot
+	onHost(t, b, from, "systemctl reboot --no-block")
+	await(t, b, "a full copy to the third host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary == "h1" && g.Phase == core.Syncing && g.Backup != from
+	})
+	wantResync(t, b, p.Generation, from, "bitmap")
+}
+
+// TestInterruptedCopyResumes interrupts the initial sync in three ways. Each attempt continues the previous one.
+func TestInterruptedCopyResumes(t *testing.T) {
+	b := startWithData(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes(), Config: "sync_mib_per_s: 2\n"})
+	onHost(t, b, "h1", "timeout 2 hamgr protect g1 --mode restart --backup h2; true")
+	r := b.startRecorder(t)
+	for i, interrupt := range []func(){
+		func() { onHost(t, b, "h1", "systemctl restart hamgr") },
+		func() { kill(t, b, "h2", "hamgr serve") },
+		func() {
+			onHost(t, b, "h2", "sync "+replicaDisks+"/g1.*/*/vdb.raw")
+			powerOff(t, b, "h2")
+			must(t, b.Host("h2").Start())
+		},
+	} {
+		awaitOn(t, b, "h2", fmt.Sprintf(`[ "$(du -m %s/g1.*/*/vdb.raw | cut -f1)" -ge %d ]`, replicaDisks, 16*(i+1)))
+		interrupt()
+	}
+	p := wantResync(t, b, 0, "h2", "resume")
+	if p.Stats.DiskCopied > (unused-32)<<20 {
+		t.Errorf("got %d MiB in the last attempt, want only what the others did not send", p.Stats.DiskCopied>>20)
+	}
+	r.more(t, 10)
+	r.check(t)
+}
