@@ -13,8 +13,8 @@ import (
 )
 
 // Demote turns the primary copy in dir into a sealed replica, so that a bitmap resync can update it in place. The
-// caller guarantees that the images are flushed, that they are exactly epoch 1 of h.Session, and that nothing uses them.
-// They contain every write that was acknowledged before until.
+// caller guarantees that the images are flushed, that they are exactly epoch 1 of h.Session, and that nothing uses
+// them. They contain every write that was acknowledged before until.
 //
 // Demote does not change the images. If it is interrupted, the copy is either still a primary copy or a replica.
 func Demote(dir string, h wire.Hello, until time.Time) error {
@@ -37,7 +37,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 			return err
 		}
 	}
-	if err := upgradeList(d.dir, info.Files); err != nil {
+	if err := upgradeManifest(d.dir, info.Files); err != nil {
 		return err
 	}
 	if err := d.WriteHello(h); err != nil {

@@ -48,7 +48,7 @@ type Disks struct {
 	ended     bool                  // frozen or discarded: nothing is written any more
 	kept      bool                  // the files are a guest's
 	compare   *comparison           // of a checksum resync, until the first commit
-	later     *staging              // what is not in the files yet; nil: they have all
+	staging   *staging              // what is not in the files yet; nil: they have all
 	snapshots []*Snapshot
 	late      [][]byte // of the mistake LoseCommittedWrites
 
@@ -112,7 +112,7 @@ func (d *Disks) create() (err error) {
 	if err := durable.SyncDir(d.dir); err != nil { // images without a mark would pass for a primary copy
 		return err
 	}
-	if err := errors.Join(Record(d.dir, newerNotes...), durable.Remove(filepath.Join(d.dir, failedName))); err != nil {
+	if err := errors.Join(Record(d.dir, newerMetadata...), durable.Remove(filepath.Join(d.dir, failedName))); err != nil {
 		return err
 	}
 	for i, disk := range d.disks {
@@ -185,7 +185,7 @@ func (d *Disks) applyAtOnce(payload []byte) error {
 	if err := d.beforeChange(); err != nil {
 		return err
 	}
-	if d.later == nil {
+	if d.staging == nil {
 		if err := d.reserve(payload); err != nil {
 			return err
 		}
@@ -333,7 +333,7 @@ func (d *Disks) hasBefore(epoch uint64) bool {
 func (d *Disks) Freeze(uint64) error {
 	d.mu.Lock()
 	d.end()
-	merged := d.later == nil
+	merged := d.staging == nil
 	d.mu.Unlock()
 	if !merged {
 		d.merge()

@@ -47,10 +47,10 @@ func (d *Disks) check() error {
 			return d.fail(err)
 		}
 	}
-	if d.later == nil {
+	if d.staging == nil {
 		return nil
 	}
-	for _, f := range d.later.files {
+	for _, f := range d.staging.files {
 		if err := f.writeBackError(); err != nil {
 			return d.failWrite(err)
 		}
@@ -75,7 +75,7 @@ func (d *Disks) fail(cause error) error {
 
 // failWrite fails the session. The old copy of a resync stays usable if only its staging overlays are affected.
 func (d *Disks) failWrite(cause error) error {
-	if d.later != nil && d.later.phase == collecting {
+	if d.staging != nil && d.staging.phase == collecting {
 		return d.stop(&FailedError{Cause: cause})
 	}
 	return d.fail(cause)

@@ -86,7 +86,7 @@ func (f *faulty) resync(length uint64) {
 
 // commitWithoutMerge is the first commit of a resync, after which the test runs the merge step by step.
 func (f *faulty) commitWithoutMerge() {
-	f.later.phase = committed
+	f.staging.phase = committed
 	check.Must(f.T, f.Commit(1))
 }
 
@@ -213,7 +213,7 @@ func TestWriteBackErrorInStagingSparesTheOldCopy(t *testing.T) {
 	f := newFaulty(t, rawDisk, mib)
 	f.resync(mib)
 	check.Must(t, f.volume.FillPool())
-	f.writeBack(f.Path(0) + laterName)
+	f.writeBack(f.Path(0) + stagingSuffix)
 	check.Must(t, f.volume.Heal())
 	if err := f.Commit(1); !errors.Is(err, ErrBroken) {
 		t.Errorf("got %v, want ErrBroken", err)
@@ -306,7 +306,7 @@ func TestPowerCutInResyncInPlace(t *testing.T) {
 	f := newFaulty(t, rawDisk, 2*mib)
 	check.Must(t, f.Seal())
 	f.resync(mib)
-	f.later.gone = func() {}
+	f.staging.gone = func() {}
 	f.mu.Lock()
 	err := f.makeRoom(1 << 60)
 	f.mu.Unlock()
@@ -357,7 +357,7 @@ func TestDemotionNeedsNoSpace(t *testing.T) {
 
 // TestUnreadableMetadata makes each metadata file unreadable in turn.
 func TestUnreadableMetadata(t *testing.T) {
-	for _, name := range []string{replicaMark, flushedName, helloName, madeFile} {
+	for _, name := range []string{replicaMark, flushedName, helloName, manifestName} {
 		t.Run(name, func(t *testing.T) {
 			f := newFaulty(t, rawDisk, 4096)
 			check.Must(t, errors.Join(f.Close(), f.volume.Sync(), volume.Evict(filepath.Join(f.path, name))))

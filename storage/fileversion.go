@@ -17,8 +17,8 @@ type FileVersion struct {
 	Changed  int64  `json:"ctime_ns"`
 }
 
-// VersionsOf returns the current versions of files. It fails for a file whose writes may leave no trace: a block device,
-// or a file on a file system that keeps times in whole seconds.
+// VersionsOf returns the current versions of files. It fails for a file whose writes may leave no trace: a block
+// device, or a file on a file system that keeps times in whole seconds.
 func VersionsOf(paths []string) ([]FileVersion, error) {
 	var versions []FileVersion
 	for _, path := range paths {

@@ -76,7 +76,7 @@ func (d *Disks) seal() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	n := d.noted
-	if !n.fits() || d.later != nil || d.broken != nil {
+	if !n.fits() || d.staging != nil || d.broken != nil {
 		return nil
 	}
 	n.Sealed = true
@@ -104,10 +104,10 @@ func (d *Disks) syncFiles() error {
 }
 
 func (d *Disks) allFiles() []*diskFile {
-	if d.later == nil {
+	if d.staging == nil {
 		return d.files
 	}
-	return slices.Concat(d.files, d.later.files)
+	return slices.Concat(d.files, d.staging.files)
 }
 
 func syncAll(files []*diskFile) error {

@@ -132,7 +132,7 @@ func (m *metadata) read(dir string) error {
 	if m.flushed, _, err = flushRecordIn(dir).Load(); err != nil {
 		return err
 	}
-	for _, suffix := range []string{"", laterName} {
+	for _, suffix := range []string{"", stagingSuffix} {
 		h, found, err := helloIn(dir, suffix).Load()
 		if err != nil {
 			return err
@@ -157,7 +157,8 @@ func (m *metadata) readMark(path string) error {
 		}
 		// Older versions leave the end of a longer note behind the current one.
 		var n note
-		if damaged = json.NewDecoder(bytes.NewReader(text)).Decode(&n); damaged == nil {
+		damaged = json.NewDecoder(bytes.NewReader(text)).Decode(&n)
+		if damaged == nil {
 			m.mark, m.markTime = &n, stat.ModTime()
 			return nil
 		}

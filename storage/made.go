@@ -16,21 +16,21 @@ import (
 // do not tell them from hamgr's. Each directory therefore has a list of the files that hamgr created, and hamgr removes
 // or moves only those.
 
-// madeFile is that list, with one name per line. It stays until the directory is otherwise empty.
-const madeFile = "made-by-hamgr"
+// manifestName is that list, with one name per line. It stays until the directory is otherwise empty.
+const manifestName = "made-by-hamgr"
 
 var (
-	// newerNotes are the metadata files that older versions recognize only if they are listed.
-	newerNotes = []string{promotedMark, failedName}
-	// notes always belong to hamgr.
-	notes = append([]string{replicaMark, flushedName, helloName}, newerNotes...)
-	// formerNames matches the images of versions that kept no list.
-	formerNames = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
+	// newerMetadata are the metadata files that older versions recognize only if they are listed.
+	newerMetadata = []string{promotedMark, failedName}
+	// metadataNames always belong to hamgr.
+	metadataNames = append([]string{replicaMark, flushedName, helloName}, newerMetadata...)
+	// legacyImageName matches the images of versions that kept no list.
+	legacyImageName = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
 )
 
 // Record durably adds files to a directory's list. Call it before creating them.
 func Record(dir string, names ...string) error {
-	listed, _, err := readList(dir)
+	listed, _, err := readManifest(dir)
 	if err != nil {
 		return err
 	}
@@ -39,24 +39,24 @@ func Record(dir string, names ...string) error {
 			listed = append(listed, name)
 		}
 	}
-	return durable.Replace(filepath.Join(dir, madeFile), []byte(strings.Join(listed, "\n")+"\n"))
+	return durable.Replace(filepath.Join(dir, manifestName), []byte(strings.Join(listed, "\n")+"\n"))
 }
 
-func readList(dir string) (names []string, found bool, err error) {
-	text, err := os.ReadFile(filepath.Join(dir, madeFile))
+func readManifest(dir string) (names []string, found bool, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, manifestName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, false, nil
 	}
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, err
 }
 
-// upgradeList completes the list of a directory that an older version created. files are hamgr's files in it.
-func upgradeList(dir string, files []string) error {
-	listed, _, err := readList(dir)
+// upgradeManifest completes the list of a directory that an older version created. files are hamgr's files in it.
+func upgradeManifest(dir string, files []string) error {
+	listed, _, err := readManifest(dir)
 	if err != nil || slices.Contains(listed, failedName) {
 		return err
 	}
-	return Record(dir, append(baseNames(files), newerNotes...)...)
+	return Record(dir, append(baseNames(files), newerMetadata...)...)
 }
 
 func baseNames(paths []string) (names []string) {
@@ -81,24 +81,25 @@ func readContents(dir string) (c contents, err error) {
 	if err != nil {
 		return c, err
 	}
-	listed, found, err := readList(dir)
+	listed, found, err := readManifest(dir)
 	if err != nil {
 		return c, err
 	}
-	if c.listed = found; !found {
-		listed = formerImages(entries)
+	c.listed = found
+	if !found {
+		listed = legacyImages(entries)
 	}
 	for _, entry := range entries {
-		if entry.Name() == madeFile {
+		if entry.Name() == manifestName {
 			continue
 		}
 		name, temporary := durable.Replaces(entry.Name())
 		if !temporary {
 			name = entry.Name()
 		}
-		name = strings.TrimSuffix(name, laterName)
+		name = strings.TrimSuffix(name, stagingSuffix)
 		path := filepath.Join(dir, entry.Name())
-		if name == madeFile || slices.Contains(notes, name) || slices.Contains(listed, name) {
+		if name == manifestName || slices.Contains(metadataNames, name) || slices.Contains(listed, name) {
 			c.made = append(c.made, path)
 		} else {
 			c.others = append(c.others, path)
@@ -107,12 +108,12 @@ func readContents(dir string) (c contents, err error) {
 	return c, nil
 }
 
-// formerImages returns the images that a version without lists created. Such a version used one format for each disk.
-func formerImages(entries []fs.DirEntry) (names []string) {
+// legacyImages returns the images that a version without lists created. Such a version used one format for each disk.
+func legacyImages(entries []fs.DirEntry) (names []string) {
 	for _, entry := range entries {
 		disk, overlay := strings.CutSuffix(entry.Name(), ".qcow2")
 		hasRaw := overlay && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == disk+".raw" })
-		if formerNames.MatchString(entry.Name()) && !hasRaw {
+		if legacyImageName.MatchString(entry.Name()) && !hasRaw {
 			names = append(names, entry.Name())
 		}
 	}
@@ -167,7 +168,7 @@ func Remove(dir string) (stays []string, err error) {
 		}
 	}
 	if len(c.others) == 0 {
-		if err := os.Remove(filepath.Join(dir, madeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(dir, manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		_ = os.Remove(dir) // fails if a user has just put a file there
@@ -197,7 +198,7 @@ func removeFiles(dir string, paths []string) error {
 // RemoveEmpty removes a directory that contains nothing but the list.
 func RemoveEmpty(dir string) {
 	if c, err := readContents(dir); err == nil && c.listed && len(c.made)+len(c.others) == 0 {
-		_ = os.Remove(filepath.Join(dir, madeFile)) // the next call tries again
+		_ = os.Remove(filepath.Join(dir, manifestName)) // the next call tries again
 		_ = os.Remove(dir)
 	}
 }

@@ -45,7 +45,7 @@ func TestWhatIsSomebodys(t *testing.T) {
 		{"the guest has gone on elsewhere", func(dir string) error { _, err := Remove(dir); return err }},
 		{"a session goes on with them", func(dir string) error {
 			d, _ := ReopenDisks(dir, dir+"1", "s2", twoDisks, known)
-			hasOnly(t, "the next session", dir+"1", madeFile, "replica", "sdb.raw", "vda.raw")
+			hasOnly(t, "the next session", dir+"1", manifestName, "replica", "sdb.raw", "vda.raw")
 			return d.Discard()
 		}},
 	} {
@@ -55,7 +55,7 @@ func TestWhatIsSomebodys(t *testing.T) {
 		if err := c.end(dir); err != nil {
 			t.Error(err)
 		}
-		hasOnly(t, c.what, dir, append(somebodys, madeFile)...)
+		hasOnly(t, c.what, dir, append(somebodys, manifestName)...)
 	}
 	dir := filepath.Join(t.TempDir(), "7")
 	d := makeDisks(t, dir)
@@ -63,7 +63,7 @@ func TestWhatIsSomebodys(t *testing.T) {
 	if err := d.Discard(); err != nil {
 		t.Error(err)
 	}
-	hasOnly(t, "the session came to nothing", dir, append(somebodys, madeFile)...)
+	hasOnly(t, "the session came to nothing", dir, append(somebodys, manifestName)...)
 
 	left(t, dir+"1")
 	put(t, dir+"1", "hello", flushedName, "."+flushedName+".new1")
@@ -111,7 +111,7 @@ func TestFormerVersion(t *testing.T) {
 		if _, err := Remove(dir); err != nil {
 			t.Fatal(err)
 		}
-		hasOnly(t, "a former version's", dir, madeFile, "vda.qcow2", "vda.raw.before-upgrade", "copy.raw")
+		hasOnly(t, "a former version's", dir, manifestName, "vda.qcow2", "vda.raw.before-upgrade", "copy.raw")
 	}
 }
 

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// mergeAtOnce is the number of clusters that a commit may have to wait for.
-	mergeAtOnce = 64
+	// mergeStepSize is the number of clusters that a commit may have to wait for.
+	mergeStepSize = 64
 	// mergeBatchSize is the number of clusters between two flushes. It bounds both the dirty pages and the space that
 	// is used twice.
-	mergeBatchSize = 16 * mergeAtOnce
+	mergeBatchSize = 16 * mergeStepSize
 )
 
 // Merged reports whether all committed writes are in the disk files, so that Freeze need not wait.
 func (d *Disks) Merged() (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.later == nil, d.broken
+	return d.staging == nil, d.broken
 }
 
 // merge returns when the staging overlays are merged, or the copy has failed or was closed.
@@ -34,7 +34,7 @@ func (d *Disks) mergeBatch() (more bool) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
 	d.mu.Lock()
-	s, phase := d.later, collecting
+	s, phase := d.staging, collecting
 	if s != nil && d.broken == nil {
 		phase = s.phase
 	}
@@ -77,7 +77,7 @@ func (d *Disks) recordStaging() error {
 	if err := d.recordFlush(d.noted.Session, d.until); err != nil {
 		return err
 	}
-	d.later.phase, d.later.base = merging, nil
+	d.staging.phase, d.staging.base = merging, nil
 	n := d.noted
 	n.Base = nil
 	if err := d.syncMark(n); err != nil {
@@ -148,13 +148,13 @@ func (d *Disks) endMerge() error {
 	if err := d.syncMark(n); err != nil {
 		return err
 	}
-	d.drop(d.later)
-	d.later = nil
+	d.dropStaging(d.staging)
+	d.staging = nil
 	return nil
 }
 
-// copyTo copies up to mergeAtOnce clusters of an overlay, starting at cluster first, to another file of the same disk.
-// It returns the cluster to continue with and the number that it copied.
+// copyTo copies up to mergeStepSize clusters of an overlay, starting at cluster first, to another file of the same
+// disk. It returns the cluster to continue with and the number that it copied.
 func (l *layout) copyTo(from, to *diskFile, size, first, last uint64) (next uint64, copied int, err error) {
 	n := min(last-first, atOnce)
 	entries := make([]byte, n*tableEntry)
@@ -167,7 +167,7 @@ func (l *layout) copyTo(from, to *diskFile, size, first, last uint64) (next uint
 		if here == 0 {
 			continue
 		}
-		if copied == mergeAtOnce {
+		if copied == mergeStepSize {
 			return first + i, copied, nil
 		}
 		data := buf[:min(cluster, size-start)]

@@ -81,8 +81,8 @@ var BootID = sync.OnceValue(func() string {
 // noteCommit records a commit in the mark, without waiting for the device.
 func (d *Disks) noteCommit(epoch uint64) error {
 	n := note{Moment: wire.Moment{Session: d.session, Epoch: epoch}, Boot: BootID()}
-	if d.later != nil {
-		n.Boot, n.Later, n.Base = "", n.Boot, d.later.base
+	if d.staging != nil {
+		n.Boot, n.Later, n.Base = "", n.Boot, d.staging.base
 	}
 	d.until = time.Now()
 	return d.writeMark(n)
@@ -111,8 +111,8 @@ func (d *Disks) syncMark(n note) error {
 	}
 	if !d.until.IsZero() {
 		at := unix.NsecToTimeval(d.until.UnixNano())
-		err := control(d.mark, "set the time of", func(fd int) error { return unix.Futimes(fd, []unix.Timeval{at, at}) })
-		if err != nil {
+		setTimes := func(fd int) error { return unix.Futimes(fd, []unix.Timeval{at, at}) }
+		if err := control(d.mark, "set the time of", setTimes); err != nil {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func (d *Disks) beforeChange() error {
 
 // withdrawClaims turns a replica into an unfinished one, before its images are replaced or removed.
 func withdrawClaims(dir string) error {
-	for _, name := range []string{helloName + laterName, helloName, flushedName} {
+	for _, name := range []string{helloName + stagingSuffix, helloName, flushedName} {
 		if err := durable.Remove(filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -160,23 +160,23 @@ func (d *Disks) WriteHello(h wire.Hello) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.baseUnchanged() {
-		return helloIn(d.dir, laterName).Store(h)
+		return helloIn(d.dir, stagingSuffix).Store(h)
 	}
 	if err := helloIn(d.dir, "").Store(h); err != nil {
 		return err
 	}
-	return helloIn(d.dir, laterName).Remove()
+	return helloIn(d.dir, stagingSuffix).Remove()
 }
 
 // RemoveHello removes the description of a guest that libvirt now has a definition of.
 func (d *Disks) RemoveHello() error {
-	return errors.Join(helloIn(d.dir, laterName).Remove(), helloIn(d.dir, "").Remove())
+	return errors.Join(helloIn(d.dir, stagingSuffix).Remove(), helloIn(d.dir, "").Remove())
 }
 
 // adoptHello replaces the description of the old copy by that of the resync.
 func (d *Disks) adoptHello() error {
 	path := filepath.Join(d.dir, helloName)
-	switch err := os.Rename(path+laterName, path); {
+	switch err := os.Rename(path+stagingSuffix, path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:

@@ -51,7 +51,7 @@ func Open(dir string, o OpenOptions) (*Disks, error) {
 		d.closeFiles()
 		return nil, fmt.Errorf("storage: open the copy in %s: %w", dir, err)
 	}
-	if d.later != nil {
+	if d.staging != nil {
 		go d.merge()
 	}
 	return d, nil
@@ -123,7 +123,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err
 	}
-	if err := upgradeList(d.dir, info.Files); err != nil {
+	if err := upgradeManifest(d.dir, info.Files); err != nil {
 		return err
 	}
 	for _, f := range d.files {
@@ -149,7 +149,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 
 // settleHello completes a switch to a staged resync that was interrupted before its hello was renamed.
 func (d *Disks) settleHello(session string) error {
-	h, found, err := helloIn(d.dir, laterName).Load()
+	h, found, err := helloIn(d.dir, stagingSuffix).Load()
 	if err != nil || !found || h.Session != session {
 		return err
 	}

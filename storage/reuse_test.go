@@ -78,7 +78,7 @@ func TestDemoteRefuses(t *testing.T) {
 		"resized":   func(f *faulty) error { return os.Truncate(f.Path(0), 41*mib) },
 		"failed":    func(f *faulty) error { return os.WriteFile(filepath.Join(f.path, failedName), nil, 0o600) },
 		"user's file": func(f *faulty) error {
-			return os.WriteFile(filepath.Join(f.path, madeFile), []byte(failedName+"\n"), 0o600)
+			return os.WriteFile(filepath.Join(f.path, manifestName), []byte(failedName+"\n"), 0o600)
 		},
 		"I/O error": func(f *faulty) error { return f.volume.FailIO() },
 	} {

@@ -14,20 +14,20 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A snapshot copies before write: a commit saves each block that it is about to change for the first time. So the replica stays ready
-// for a failover. Whatever goes wrong ends the snapshot, and never the commit.
+// Snapshots are copy-before-write: a commit saves each block before it changes it for the first time, so the replica
+// itself stays ready for a failover. Any error ends the snapshot, and never fails the commit.
 
 // Block is the unit in which snapshots are saved and read, in bytes.
 const Block = wire.SumBlock
 
-// saveLimit bounds what snapshots add to one commit, for which the guest's output waits.
+// saveLimit limits the time that snapshots add to one commit, because the guest's output waits for it.
 const saveLimit = time.Second
 
 // Errors of snapshots.
 var (
-	// ErrMerging says that a resync is still being merged into the copies.
+	// ErrMerging means that a resync is still being merged into the replica.
 	ErrMerging = errors.New("storage: the replica is still merging its resync")
-	// ErrReplicaEnded ends the snapshots of a replica that was given up, or from which the guest runs.
+	// ErrReplicaEnded means that the replica was given up, or that the guest now runs from it.
 	ErrReplicaEnded = errors.New("the replica has ended, or the guest has failed over to it")
 )
 
@@ -36,18 +36,19 @@ type Snapshot struct {
 	Epoch uint64
 
 	of    *Disks
-	live  []*diskFile
-	saved []*os.File // they have no name, so nothing stays after a crash
+	live  []*diskFile // the replica's files, opened again
+	saved []*os.File  // the saved blocks of each disk; unlinked, so that a crash leaves nothing behind
 
 	mu    sync.Mutex           // guards what follows
-	has   []map[uint64]sectors // the saved blocks of each disk
+	has   []map[uint64]sectors // for each disk, the blocks that were saved
 	ended error
 }
 
-// sectors has a bit for each sector of a block that a file has. An overlay lacks those of its backing image.
+// sectors has a bit for each sector of a block. It is set if an overlay holds the sector, and clear if the sector comes
+// from the backing image.
 type sectors [Block / cluster]uint32
 
-// Snapshot begins one of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
+// Snapshot takes a snapshot of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
 func (d *Disks) Snapshot() (*Snapshot, error) {
 	if _, err := d.Committed(); err != nil {
 		return nil, err
@@ -57,7 +58,7 @@ func (d *Disks) Snapshot() (*Snapshot, error) {
 	switch {
 	case d.ended:
 		return nil, ErrReplicaEnded
-	case d.later != nil:
+	case d.staging != nil:
 		return nil, ErrMerging
 	}
 	s := &Snapshot{Epoch: d.committed, of: d}
@@ -81,7 +82,7 @@ func (d *Disks) Snapshot() (*Snapshot, error) {
 	return s, nil
 }
 
-// saveForSnapshots is called before an epoch is applied.
+// saveForSnapshots saves the blocks that an epoch is about to overwrite, and ends the snapshots for which that fails.
 func (d *Disks) saveForSnapshots(frames [][]byte) {
 	deadline := time.Now().Add(saveLimit)
 	d.snapshots = slices.DeleteFunc(d.snapshots, func(s *Snapshot) bool {
@@ -97,13 +98,14 @@ func (d *Disks) saveForSnapshots(frames [][]byte) {
 
 func (s *Snapshot) save(w wire.DiskWrite, deadline time.Time) error {
 	for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
-		if _, saved, err := s.lookUp(w.Disk, block); err != nil {
+		switch _, saved, err := s.lookUp(w.Disk, block); {
+		case err != nil:
 			return err
-		} else if saved {
+		case saved:
 			continue
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
+		case time.Now().After(deadline):
+			return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v",
+				saveLimit)
 		}
 		if err := s.saveBlock(w.Disk, block); err != nil {
 			return err
@@ -112,15 +114,15 @@ func (s *Snapshot) save(w wire.DiskWrite, deadline time.Time) error {
 	return nil
 }
 
-var blocks = sync.Pool{New: func() any { return new([Block]byte) }}
+var blockPool = sync.Pool{New: func() any { return new([Block]byte) }}
 
 func (s *Snapshot) saveBlock(disk int, block uint64) error {
-	buf := blocks.Get().(*[Block]byte)
-	defer blocks.Put(buf)
+	buf := blockPool.Get().(*[Block]byte)
+	defer blockPool.Put(buf)
 	data := buf[:s.length(disk, block)]
 	has, err := s.live[disk].readBlock(data, block)
 	if err == nil && !wire.IsZero(data) {
-		if Room(s.of.dir) < maxStaged { // the replica needs it
+		if Room(s.of.dir) < maxStaged { // the replica needs the remaining space
 			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
 		}
 		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
@@ -138,6 +140,7 @@ func (s *Snapshot) length(disk int, block uint64) uint64 {
 	return min(Block, s.of.disks[disk].Size-block*Block)
 }
 
+// lookUp reports whether a block was saved. It returns an error if the snapshot has ended.
 func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,17 +148,18 @@ func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err 
 	return has, saved, s.ended
 }
 
-// Read returns a block in buf; the last one of a disk may be shorter. under is the backing image of an overlay, and else nil.
+// Read returns a block, stored in buf. The last block of a disk may be shorter. under is the backing image if the disk
+// is an overlay, and nil otherwise.
 func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.ReaderAt) ([]byte, error) {
 	if disk < 0 || disk >= len(s.live) || block >= divideUp(s.of.disks[disk].Size, Block) {
 		return nil, fmt.Errorf("storage: there is no block %d of disk %d", block, disk)
 	}
 	data := buf[:s.length(disk, block)]
 	has, readErr := s.live[disk].readBlock(data, block)
-	before, saved, err := s.lookUp(disk, block) // after the read: a block that is not saved yet has not changed
+	before, saved, err := s.lookUp(disk, block) // if it is still not saved, the read saw its old content
 	if err == nil && saved {
 		has, readErr = before, readSparse(s.saved[disk], data, int64(block*Block))
-		_, _, err = s.lookUp(disk, block) // a snapshot that ends frees what it has saved
+		_, _, err = s.lookUp(disk, block) // the saved blocks are freed if the snapshot ends meanwhile
 	}
 	if err != nil {
 		return nil, err
@@ -168,8 +172,8 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 
 // fillIn reads the sectors that an overlay lacks from its backing image.
 func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
-	buf := blocks.Get().(*[Block]byte)
-	defer blocks.Put(buf)
+	buf := blockPool.Get().(*[Block]byte)
+	defer blockPool.Put(buf)
 	n, err := under.ReadAt(buf[:len(data)], at)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -183,7 +187,7 @@ func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
 	return nil
 }
 
-// readBlock also says which sectors an overlay has.
+// readBlock reads a block from the file. For an overlay, it also returns which sectors the overlay holds.
 func (f *diskFile) readBlock(data []byte, block uint64) (has sectors, err error) {
 	if l := f.overlay; l != nil {
 		entries := make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
@@ -203,7 +207,7 @@ func sectorsIn(entries []byte) (has sectors) {
 	return has
 }
 
-// readSparse does not read holes, which would fill the page cache with zeroes.
+// readSparse is like ReadAt, but skips holes, because reading them would fill the page cache with zeroes.
 func readSparse(f *os.File, data []byte, at int64) error {
 	next, err := f.Seek(at, unix.SEEK_DATA)
 	if errors.Is(err, unix.ENXIO) || err == nil && next >= at+int64(len(data)) {
@@ -218,12 +222,12 @@ func readSparse(f *os.File, data []byte, at int64) error {
 	return err
 }
 
-// end has all further reads fail, and frees the saved blocks.
-func (s *Snapshot) end(why error) {
+// end makes all further reads fail with the given cause, and frees the saved blocks.
+func (s *Snapshot) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended == nil {
-		s.ended = why
+		s.ended = cause
 		go s.closeFiles() // freeing may take long, and a commit or a failover must not wait
 	}
 }

@@ -20,8 +20,8 @@ import (
 //     a reboot. The overlays are then flushed, and the flush record switches to the new copy atomically.
 //  3. merging: the overlays are copied into the replica in batches. A batch is freed only after it was flushed.
 
-// laterName is the suffix of a staging overlay, and of the hello of its session.
-const laterName = ".later"
+// stagingSuffix is the suffix of a staging overlay, and of the hello of its session.
+const stagingSuffix = ".later"
 
 // mergeLimit is how long a new session waits for the merge of the previous one.
 const mergeLimit = 5 * time.Second
@@ -58,7 +58,7 @@ func (d *Disks) KeepOlder(gone func()) error {
 	if d.broken != nil {
 		return d.broken
 	}
-	if d.later != nil {
+	if d.staging != nil {
 		return errors.New("storage: the previous resync is still being merged")
 	}
 	if err := d.syncMark(d.noted); err != nil { // pads the mark of an older version
@@ -68,85 +68,85 @@ func (d *Disks) KeepOlder(gone func()) error {
 	s := &staging{gone: gone, base: &base}
 	for i, disk := range d.disks {
 		if disk.Size%sector != 0 {
-			d.drop(s)
+			d.dropStaging(s)
 			return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", disk.Target, sector)
 		}
-		f, err := newDiskFile(d.Path(i)+laterName, d.over(i))
+		f, err := newDiskFile(d.Path(i)+stagingSuffix, d.stagingDisk(i))
 		if err != nil {
-			d.drop(s)
+			d.dropStaging(s)
 			return err
 		}
 		s.files = append(s.files, f)
 	}
-	d.later = s
+	d.staging = s
 	return nil
 }
 
-// over describes the staging overlay of a disk.
-func (d *Disks) over(i int) wire.Disk {
+// stagingDisk describes the staging overlay of a disk.
+func (d *Disks) stagingDisk(i int) wire.Disk {
 	backing := &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
 	return wire.Disk{Target: d.disks[i].Target, Size: d.disks[i].Size, Backing: backing}
 }
 
-// drop closes and removes overlays that the mark does not refer to.
-func (d *Disks) drop(s *staging) {
+// dropStaging closes and removes overlays that the mark does not refer to.
+func (d *Disks) dropStaging(s *staging) {
 	for i, f := range s.files {
 		f.Close()
-		_ = os.Remove(d.Path(i) + laterName) // the next Open removes a leftover
+		_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
 	}
 }
 
 // closeStaging keeps the overlays only if they hold committed writes.
 func (d *Disks) closeStaging() {
-	switch s := d.later; {
+	switch s := d.staging; {
 	case s == nil:
 	case d.noted.Later != "":
 		for _, f := range s.files {
 			f.Close()
 		}
 	default:
-		d.drop(s)
+		d.dropStaging(s)
 	}
-	d.later = nil
+	d.staging = nil
 }
 
 // openStaging opens the overlays that the mark refers to, or removes those of a resync that did not finish.
 func (d *Disks) openStaging() error {
 	if d.noted.Later == "" {
 		for i := range d.disks {
-			if err := os.Remove(d.Path(i) + laterName); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.Remove(d.Path(i) + stagingSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 		return nil
 	}
-	d.later = &staging{phase: merging, base: d.noted.Base}
+	d.staging = &staging{phase: merging, base: d.noted.Base}
 	if d.noted.Base != nil {
-		d.later.phase = committed
+		d.staging.phase = committed
 	}
 	for i := range d.disks {
-		f, err := openDiskFile(d.Path(i)+laterName, d.over(i))
+		f, err := openDiskFile(d.Path(i)+stagingSuffix, d.stagingDisk(i))
 		if err != nil {
 			return err
 		}
-		d.later.files = append(d.later.files, f)
+		d.staging.files = append(d.staging.files, f)
 	}
 	return nil
 }
 
 // baseUnchanged reports whether writes go to the staging overlays only.
-func (d *Disks) baseUnchanged() bool { return d.later != nil && d.later.phase != merging }
+func (d *Disks) baseUnchanged() bool { return d.staging != nil && d.staging.phase != merging }
 
-// put applies one write.
+// put applies one write to the disk file, to its staging overlay, or during a merge to both.
 func (d *Disks) put(w wire.DiskWrite) error {
-	if d.later == nil || w.Length == 0 {
+	if d.staging == nil || w.Length == 0 {
 		return d.files[w.Disk].write(w)
 	}
-	w, err := d.sectors(w)
+	w, err := d.padToSectors(w)
 	if err != nil {
 		return err
 	}
-	staged := d.later.files[w.Disk]
+	staged := d.staging.files[w.Disk]
 	if d.baseUnchanged() {
 		return staged.write(w)
 	}
@@ -162,15 +162,16 @@ func (d *Disks) put(w wire.DiskWrite) error {
 	return staged.writeData(w)
 }
 
-// sectors makes whole sectors of a write, with what else they have. All writes of a guest are so, but not those of a small file that travels as a disk.
-func (d *Disks) sectors(w wire.DiskWrite) (wire.DiskWrite, error) {
+// padToSectors extends a write to whole sectors, using their current content. The writes of a guest are always aligned,
+// but those of the TPM state are not.
+func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	start, end := w.Offset/sector*sector, divideUp(w.Offset+w.Length, sector)*sector
 	if start == w.Offset && end == w.Offset+w.Length {
 		return w, nil
 	}
 	b := make([]byte, end-start)
 	for _, at := range []uint64{start, end - sector} {
-		f := d.later.files[w.Disk]
+		f := d.staging.files[w.Disk]
 		here, err := f.overlay.has(f.File, at)
 		if !here {
 			f = d.files[w.Disk]
@@ -188,7 +189,7 @@ func (d *Disks) sectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	return wire.DiskWrite{Disk: w.Disk, Offset: start, Length: end - start, Data: b}, nil
 }
 
-// has says whether the sector at an offset is here.
+// has reports whether the overlay holds the sector at an offset.
 func (l *layout) has(f *os.File, offset uint64) (bool, error) {
 	entry := make([]byte, tableEntry)
 	_, err := f.ReadAt(entry, int64(l.l2*cluster+offset/cluster*tableEntry))
@@ -206,14 +207,14 @@ func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err
 
 // makeRoom gives up the old copy if the next writes do not fit beside it.
 func (d *Disks) makeRoom(need int) error {
-	if d.later == nil || d.later.phase != collecting {
+	if d.staging == nil || d.staging.phase != collecting {
 		return nil
 	}
 	if room, err := roomIn(d.dir); err != nil || room >= int64(need) {
 		return err
 	}
-	d.later.gone()
-	d.later.phase, d.later.base = merging, nil
+	d.staging.gone()
+	d.staging.phase, d.staging.base = merging, nil
 	if err := d.beforeChange(); err != nil {
 		return err
 	}
@@ -226,8 +227,8 @@ func (d *Disks) makeRoom(need int) error {
 
 // commitStaging starts the merge after the first commit of a resync.
 func (d *Disks) commitStaging() {
-	if d.later != nil && d.later.phase == collecting {
-		d.later.phase = committed
+	if d.staging != nil && d.staging.phase == collecting {
+		d.staging.phase = committed
 		go d.merge()
 	}
 }

@@ -103,7 +103,7 @@ func TestOlderCopyStays(t *testing.T) {
 	r.must(r.Freeze(6), r.Sync())
 	r.is(dir("5"), r.now, "when a guest is to run from the copies")
 	r.must(r.Close())
-	if left, _ := filepath.Glob(dir("5/*" + laterName)); len(left) > 0 {
+	if left, _ := filepath.Glob(dir("5/*" + stagingSuffix)); len(left) > 0 {
 		t.Errorf("%v are left", left)
 	}
 }

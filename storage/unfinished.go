@@ -10,14 +10,14 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// An interrupted initial copy is continued by a checksum resync in place. Every block is compared with the primary's, so
-// it does not matter what the interruption has left, even if it was a power cut.
+// An interrupted initial copy is continued by a checksum resync in place. Every block is compared with the primary's,
+// so it does not matter what the interruption has left, even if it was a power cut.
 
 // minRoomToKeep is the free space below which an unfinished copy is removed. It has probably filled the file system.
 const minRoomToKeep = 16 << 20
 
-// KeepUnfinished makes Close keep the files of an interrupted initial copy for ContinueDisks, unless the copy has failed
-// or has filled its file system. It does nothing for overlays, which cannot be compared.
+// KeepUnfinished makes Close keep the files of an interrupted initial copy for ContinueDisks, unless the copy has
+// failed or has filled its file system. It does nothing for overlays, which cannot be compared.
 func (d *Disks) KeepUnfinished() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,7 +64,7 @@ func (d *Disks) continueIn(dir string) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err
 	}
-	if err := upgradeList(d.dir, info.Files); err != nil {
+	if err := upgradeManifest(d.dir, info.Files); err != nil {
 		return err
 	}
 	if err := Move(d.dir, dir); err != nil {

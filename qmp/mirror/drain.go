@@ -6,8 +6,8 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 )
 
-// Drain returns when every disk request that the guest has started is complete, including its mirrored write. QEMU waits
-// for that at the start of any transaction, even an empty one.
+// Drain returns when every disk request that the guest has started is complete, including its mirrored write. QEMU
+// waits for that at the start of any transaction, even an empty one.
 func Drain(ctx context.Context, c *qmp.Client) error {
 	return c.Execute(ctx, "transaction", map[string]any{"actions": []action{}}, nil)
 }

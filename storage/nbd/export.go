@@ -12,21 +12,21 @@ import (
 	"syscall"
 )
 
-// Export is a disk that backup programs read.
+// Export is a read-only disk that ServeExports offers, for example to a backup program.
 type Export struct {
 	Name string
 	Size uint64
 	Data io.ReaderAt
-	// Contexts describe the disk's blocks, by the name of a metadata context. Each returns the flags of a block.
+	// Contexts maps the name of each metadata context to a function that returns the flags of a block.
 	Contexts map[string]func(block uint64) (uint32, error)
-	Block    uint64 // bytes
+	Block    uint64 // the size of those blocks, in bytes
 }
 
-// Names and flags of the contexts that QEMU has, too.
+// The names and flags of the metadata contexts. They are the same as QEMU's.
 const (
 	Allocation = "base:allocation"
-	Hole       = 1<<0 | 1<<1 // which reads as zeroes
-	Bitmap     = bitmaps     // and its name
+	Hole       = 1<<0 | 1<<1 // a hole that reads as zeroes
+	Bitmap     = bitmaps     // followed by the name of the bitmap
 	Dirty      = isDirty
 )
 
@@ -39,31 +39,33 @@ const (
 	replyInvalid = 1<<31 | 3
 	replyUnknown = 1<<31 | 6
 
-	readOnlyFlags = 1<<0 | 1<<1 | 1<<8 // there are flags; read-only; several connections see the same
-	oneExtent     = 1 << 3             // of a request's flags
-	statusBlocks  = 1 << 14            // in one answer at most
+	readOnlyFlags = 1<<0 | 1<<1 | 1<<8 // NBD_FLAG_HAS_FLAGS, NBD_FLAG_READ_ONLY, NBD_FLAG_CAN_MULTI_CONN
+	oneExtent     = 1 << 3             // NBD_CMD_FLAG_REQ_ONE
+	statusBlocks  = 1 << 14            // the most blocks that one status reply describes
 )
 
-// exporter is the server of one client.
+// exporter serves the exports to one client.
 type exporter struct {
 	*server
 	exports    []Export
 	chosen     *Export
 	structured bool
-	contexts   []string // that the client has selected; the index is the ID
+	contexts   []string // selected by the client; the index is the context ID
 }
 
-// ServeExports lets the client of conn read one of the exports, until it has gone. The first one is the default. A read that fails is
-// answered as an I/O error.
+// ServeExports serves one of the exports, chosen by the client, until the client disconnects. The first export is the
+// default. A failed read is reported to the client as EIO.
 func ServeExports(conn io.ReadWriter, exports []Export) error {
 	s := &exporter{server: &server{conn: conn, in: bufio.NewReader(conn)}, exports: exports}
 	err := s.negotiate(s.takeOption)
 	for err == nil {
 		s.size = s.chosen.Size
 		var r request
-		if r, err = s.next(); err == nil && r.command == cmdDisc {
+		r, err = s.next()
+		if err == nil && r.command == cmdDisc {
 			return nil
-		} else if err == nil {
+		}
+		if err == nil {
 			err = s.takeRequest(r)
 		}
 	}
@@ -91,7 +93,7 @@ func (s *exporter) takeOption(option uint32, data []byte) (done bool, err error)
 	return false, s.answer(option, replyAck, nil)
 }
 
-// takeExport answers the options that begin with the name of an export.
+// takeExport handles the options whose data starts with the name of an export.
 func (s *exporter) takeExport(option uint32, data []byte) (done bool, err error) {
 	name, rest, ok := cutText(data)
 	i := slices.IndexFunc(s.exports, func(e Export) bool { return e.Name == name || name == "" })
@@ -116,9 +118,11 @@ func (s *exporter) selectContexts(option uint32, e Export, data []byte) error {
 		queries = append(queries, query)
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.Contexts)) {
-		listed := len(queries) == 0 || slices.ContainsFunc(queries, func(q string) bool { return strings.HasPrefix(name, q) })
+		isPrefix := func(query string) bool { return strings.HasPrefix(name, query) }
+		listed := len(queries) == 0 || slices.ContainsFunc(queries, isPrefix)
 		if slices.Contains(queries, name) || option == optListContext && listed {
-			if err := s.answer(option, replyContext, append(be.AppendUint32(nil, uint32(len(found))), name...)); err != nil {
+			id := be.AppendUint32(nil, uint32(len(found)))
+			if err := s.answer(option, replyContext, append(id, name...)); err != nil {
 				return err
 			}
 			found = append(found, name)
@@ -130,7 +134,7 @@ func (s *exporter) selectContexts(option uint32, e Export, data []byte) error {
 	return s.answer(option, replyAck, nil)
 }
 
-// cutText is the opposite of text.
+// cutText splits a length-prefixed string, as written by text, from the start of data.
 func cutText(data []byte) (s string, rest []byte, ok bool) {
 	if len(data) < 4 || uint64(be.Uint32(data)) > uint64(len(data)-4) {
 		return "", nil, false
@@ -178,14 +182,15 @@ func (s *exporter) status(r request) error {
 		if err != nil {
 			return s.fail(r, syscall.EIO)
 		}
-		if err := s.chunk(r, chunkStatus, id == len(s.contexts)-1, be.AppendUint32(nil, uint32(id)), extents); err != nil {
+		last := id == len(s.contexts)-1
+		if err := s.chunk(r, chunkStatus, last, be.AppendUint32(nil, uint32(id)), extents); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// extents are pairs of a length and flags, from the request's offset on.
+// extents encodes the status of the requested range as pairs of a length and flags.
 func (s *exporter) extents(r request, flagsOf func(uint64) (uint32, error)) (list []byte, err error) {
 	size := s.chosen.Block
 	for at, end := r.offset, r.offset+min(r.length, statusBlocks*size); at < end; {
@@ -214,10 +219,12 @@ func (s *exporter) fail(r request, why syscall.Errno) error {
 	return s.simple(r, why, nil)
 }
 
+// simple sends a simple reply, for a client that has not negotiated structured ones.
 func (s *exporter) simple(r request, failed syscall.Errno, data []byte) error {
 	return s.send(be.AppendUint64(be.AppendUint32(be.AppendUint32(nil, responseMagic), uint32(failed)), r.cookie), data)
 }
 
+// chunk sends one chunk of a structured reply.
 func (s *exporter) chunk(r request, kind uint16, last bool, head, data []byte) error {
 	flags := uint16(0)
 	if last {
@@ -230,7 +237,7 @@ func (s *exporter) chunk(r request, kind uint16, last bool, head, data []byte) e
 
 func (s *exporter) send(head, data []byte) error {
 	if _, err := io.Copy(s.conn, io.MultiReader(bytes.NewReader(head), bytes.NewReader(data))); err != nil {
-		return fmt.Errorf("nbd: %w", err)
+		return fmt.Errorf("nbd: send a reply: %w", err)
 	}
 	return nil
 }

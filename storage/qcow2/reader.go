@@ -68,7 +68,7 @@ func NewReader(from io.ReaderAt) (*Reader, error) {
 
 func checkHeader(h []byte) error {
 	switch {
-	case string(h[:4]) != "QFI\xfb" || be.Uint32(h[4:]) != 3:
+	case string(h[:4]) != magic || be.Uint32(h[4:]) != 3:
 		return errors.New("qcow2: the file is not a version 3 image")
 	case be.Uint32(h[20:]) != clusterBits:
 		return errors.New("qcow2: the cluster size is not 64 KiB")
@@ -83,8 +83,7 @@ func checkHeader(h []byte) error {
 // RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
 // file. It accepts any version and cluster size.
 func RefersToFiles(data []byte) bool {
-	const externalData = 1 << 2
-	if len(data) < headerSize || string(data[:4]) != "QFI\xfb" {
+	if len(data) < headerSize || string(data[:4]) != magic {
 		return false
 	}
 	return be.Uint64(data[8:]) != 0 || be.Uint32(data[4:]) >= 3 && be.Uint64(data[72:])&externalData != 0

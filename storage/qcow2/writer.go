@@ -1,5 +1,5 @@
-// Package qcow2 writes an image from front to back, in the form that every QEMU reads: version 3, clusters of 64 KiB, no compression
-// (QEMU's docs/interop/qcow2.txt). It has no goroutines.
+// Package qcow2 reads and writes qcow2 images (docs/interop/qcow2.rst in QEMU). It writes sequentially, in a form that
+// every QEMU can read: version 3, 64 KiB clusters, no compression. It starts no goroutines.
 package qcow2
 
 import (
@@ -10,40 +10,46 @@ import (
 	"io"
 )
 
-// Cluster is the unit of an image, in bytes.
+// Cluster is the allocation unit of an image, in bytes.
 const Cluster = 1 << clusterBits
 
 const (
-	clusterBits = 16
-	perTable    = Cluster / 8 // entries
-	perCounts   = Cluster / 2 // reference counts of 16 bits
+	clusterBits      = 16
+	perTable         = Cluster / 8 // entries in an L2 table or in one cluster of the refcount table
+	perRefcountBlock = Cluster / 2 // 16-bit reference counts in a refcount block
 
-	copied      = 1 << 63 // of an entry: only this one refers to the cluster
+	copied      = 1 << 63 // flag of a table entry: the cluster has a reference count of one
 	readsAsZero = 1
 )
 
 var be = binary.BigEndian
 
-// Writer appends data and tables as they come. The header is written last, so an image that was not closed is none.
+// Writer appends data clusters and L2 tables to an image. It writes the header last, so a file is not a valid image
+// until Close has succeeded.
 type Writer struct {
 	to      io.WriterAt
 	size    uint64
 	backing string
 
-	l1, l2 []byte // l2 is the table of the last cluster, if it has an entry
-	next   uint64 // the lowest cluster of the disk that may still come
-	end    uint64 // of the file, in clusters
+	l1   []byte
+	l2   []byte // the L2 table that is being filled; nil if there is none
+	next uint64 // the lowest cluster number that Write still accepts
+	end  uint64 // the length of the file, in clusters
 }
 
-// NewWriter begins the image of a disk. backing is the qcow2 image that has what is not written; empty: that is zero.
+// NewWriter starts an image for a disk of the given size. Clusters that are never written come from the qcow2 image
+// backing, or are zero if backing is empty.
 func NewWriter(to io.WriterAt, size uint64, backing string) (*Writer, error) {
 	if len(backing) > MaxBackingName {
-		return nil, fmt.Errorf("qcow2: the name of the backing image has %d bytes; the limit is %d", len(backing), MaxBackingName)
+		return nil, fmt.Errorf("qcow2: the name of the backing image has %d bytes; the limit is %d",
+			len(backing), MaxBackingName)
 	}
-	return &Writer{to: to, size: size, backing: backing, l1: make([]byte, 8*divideUp(size, Cluster*perTable)), end: 1}, nil
+	l1 := make([]byte, 8*divideUp(size, Cluster*perTable))
+	return &Writer{to: to, size: size, backing: backing, l1: l1, end: 1}, nil
 }
 
-// Write adds a cluster of the disk, after those with lower numbers. Without data it is zero, whatever the backing image has.
+// Write adds a cluster of the disk. Numbers must be ascending. If data is nil, the cluster reads as zeroes, regardless
+// of the backing image.
 func (w *Writer) Write(number uint64, data []byte) error {
 	if number < w.next || number >= divideUp(w.size, Cluster) || len(data) > Cluster {
 		return errors.New("qcow2: a cluster is out of order, or beyond the disk")
@@ -69,6 +75,7 @@ func (w *Writer) Write(number uint64, data []byte) error {
 	return nil
 }
 
+// endTable appends the current L2 table and enters it into the L1 table.
 func (w *Writer) endTable() error {
 	at, err := w.add(w.l2)
 	be.PutUint64(w.l1[(w.next-1)/perTable*8:], at|copied)
@@ -76,7 +83,7 @@ func (w *Writer) endTable() error {
 	return err
 }
 
-// add appends whole clusters, and returns where they begin.
+// add appends data, padded to whole clusters, and returns its offset in the file.
 func (w *Writer) add(data []byte) (at uint64, err error) {
 	clusters := max(1, divideUp(uint64(len(data)), Cluster))
 	if short := int(clusters*Cluster) - len(data); short > 0 {
@@ -98,7 +105,7 @@ func (w *Writer) Close() error {
 	if err != nil {
 		return err
 	}
-	counts, clusters, err := w.addCounts()
+	counts, clusters, err := w.addRefcounts()
 	if err != nil {
 		return err
 	}
@@ -106,16 +113,17 @@ func (w *Writer) Close() error {
 	return err
 }
 
-// addCounts says that each cluster of the file is used once, and returns the place and the clusters of the table that leads there.
-func (w *Writer) addCounts() (at, clusters uint64, err error) {
+// addRefcounts appends refcount blocks that give every cluster of the file a count of one, followed by the refcount
+// table. It returns the offset of that table and its length in clusters.
+func (w *Writer) addRefcounts() (at, clusters uint64, err error) {
 	blocks := uint64(1)
-	for blocks*perCounts < w.end+blocks+divideUp(blocks, perTable) { // they count themselves, too
+	for blocks*perRefcountBlock < w.end+blocks+divideUp(blocks, perTable) { // the blocks and the table are counted too
 		blocks++
 	}
 	clusters = divideUp(blocks, perTable)
 	var table []byte
-	for left := w.end + blocks + clusters; uint64(len(table)) < 8*blocks; left -= min(left, perCounts) {
-		if at, err = w.add(bytes.Repeat([]byte{0, 1}, int(min(left, perCounts)))); err != nil {
+	for left := w.end + blocks + clusters; uint64(len(table)) < 8*blocks; left -= min(left, perRefcountBlock) {
+		if at, err = w.add(bytes.Repeat([]byte{0, 1}, int(min(left, perRefcountBlock)))); err != nil {
 			return 0, 0, err
 		}
 		table = be.AppendUint64(table, at)

@@ -17,7 +17,7 @@
 //	trial.go          a trial start that shows whether the guest can run here
 //	rehearsal.go      a copy of the guest that runs from its replica, isolated
 //	overlays.go       the disks of such a copy
-//	story.go          the failover record: what took how long
+//	failovers.go      the failover history: how long each step took
 //	input.go          copies of the guest's incoming packets, kept for a failover
 package backup
 
@@ -62,7 +62,7 @@ type Owner interface {
 type Backups struct {
 	node    *node.Node
 	owner   Owner
-	stories *stories
+	history *failoverHistory
 	work    sync.WaitGroup // restores, and ends of standbys
 
 	mu       sync.Mutex // guards all and starting; never held while waiting
@@ -86,7 +86,7 @@ type Backups struct {
 
 // New makes an empty set.
 func New(n *node.Node, o Owner) *Backups {
-	return &Backups{node: n, owner: o, stories: &stories{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), rehearsing: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
+	return &Backups{node: n, owner: o, history: &failoverHistory{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), rehearsing: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
 }
 
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,
@@ -177,7 +177,7 @@ func (b *Backups) TakeOver(ctx context.Context, o core.Protection) bool {
 	b.mu.Lock()
 	s := b.all[o.Domain]
 	if s == nil && (o.Mode == core.ModeRestart || o.BootsSpare(b.node.Name)) {
-		if s = b.left(ctx, o); s != nil {
+		if s = b.reopenReplica(ctx, o); s != nil {
 			b.all[o.Domain] = s
 		}
 	}

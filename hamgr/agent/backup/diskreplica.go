@@ -19,13 +19,13 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// diskReplica is a guest that is booted from its disks (core.ModeRestart). Nothing else of it is here before.
+// diskReplica is the standby of a guest in restart mode. It consists of the disks only, from which the guest is booted.
 type diskReplica struct {
 	*standby
-	tried bool // to start it
-	ran   bool // it was started
+	tried bool // libvirt was asked to boot the guest
+	ran   bool // the boot succeeded
+	spare bool // the guest is booted from a stale replica
 	moves arrival
-	spare bool // it is to be booted from an older copy
 }
 
 func (b *diskReplica) prepare(context.Context) error { return b.writeHello() }
@@ -39,9 +39,9 @@ func (s *standby) forgetHello() {
 	}
 }
 
-// left opens the replica that an earlier process had of a guest which is to run here now. It returns nil if there is
-// none. That replica has every acknowledged write, because the guest's output waited for its commits.
-func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
+// reopenReplica opens the replica that an earlier process kept of a guest that must now run on this host. It returns
+// nil if there is none. That replica has every acknowledged write, because the guest's output waited for its commits.
+func (b *Backups) reopenReplica(ctx context.Context, o core.Protection) *standby {
 	if o.Primary != b.node.Name || o.Phase != core.Recovering || o.ColdStart || o.Generation == 0 {
 		return nil
 	}
@@ -49,7 +49,8 @@ func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
 	info, stale := b.node.Disks().Inspect(dir), o.BootsSpare(b.node.Name)
 	if info.Hello == nil || info.Err != nil {
 		if info.Err != nil && !errors.Is(info.Err, fs.ErrNotExist) {
-			b.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "dir", dir, "err", info.Err)
+			b.node.Log.Warn("the guest cannot be booted from this host's copy",
+				"domain", o.Domain, "dir", dir, "err", info.Err)
 		}
 		return nil
 	}
@@ -64,15 +65,15 @@ func (b *Backups) left(ctx context.Context, o core.Protection) *standby {
 		b.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "err", err)
 		return nil
 	}
-	gone, conn := net.Pipe()
-	gone.Close()
+	peer, conn := net.Pipe() // the standby needs a connection, but the primary is gone
+	peer.Close()
 	s := newStandby(ctx, b, conn, nil, h)
 	s.disks, s.prepared = disks, true
 	close(s.over)
 	return s
 }
 
-// BootedWith has the XML of the other guests that would be booted here if a host died.
+// BootedWith returns the XML of the other guests that this host would boot if the given primary host failed.
 func (b *Backups) BootedWith(domain, primary string) (list []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,15 +100,15 @@ func (b *diskReplica) commit(epoch, _ uint64) error {
 	return b.disks.Seal()
 }
 
-// listen: a guest that is booted knows no connection, so nothing that was sent to it is kept.
+// listen does nothing. A guest that boots has no connections, so its incoming packets are not replayed.
 func (b *diskReplica) listen(context.Context, core.Protection, <-chan struct{}) (done chan struct{}) {
 	done = make(chan struct{})
 	close(done)
 	return done
 }
 
-// run boots the guest from the last commit, or lets it go on if its memory has arrived. Its disks are made durable before that: the guest itself
-// will only flush what it writes.
+// run boots the guest from the last commit, or resumes it if it has arrived by live migration. The disks are flushed
+// first, because the guest will only flush its own writes.
 func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
 	start := time.Now()
 	b.set.endSnapshotsOf(o.Domain)
@@ -121,28 +122,31 @@ func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, 
 	if err != nil {
 		return "", err
 	}
-	synced := time.Since(start)
-	from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot", epoch, synced.Milliseconds())
+	from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
+		epoch, time.Since(start).Milliseconds())
 	d, err := b.arrived(ctx)
 	switch {
 	case err != nil:
 	case d != nil:
-		from, err = "moved with its memory; it went on", b.goOn(ctx, o, d)
+		from, err = "moved with its memory; it went on", b.resumeMigrated(ctx, o, d)
 	default:
 		err = b.boot(ctx, o)
-		if b.spare = o.BootsSpare(b.set.node.Name); b.spare {
+		b.spare = o.BootsSpare(b.set.node.Name)
+		if b.spare {
 			from = o.BootedSpare() + "; it began to boot"
 		}
 	}
 	if err != nil {
 		return "", err
 	}
-	b.set.node.Trace.Write(trace.Event{Kind: trace.Restored, Domain: b.hello.Domain, Generation: b.hello.Generation, Epoch: epoch})
+	b.set.node.Trace.Write(trace.Event{
+		Kind: trace.Restored, Domain: b.hello.Domain, Generation: b.hello.Generation, Epoch: epoch,
+	})
 	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
 }
 
 func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
-	release, err := b.set.reserve(ctx, b.hello.Domain, nil) // a trial ends
+	release, err := b.set.reserve(ctx, b.hello.Domain, nil) // this cancels a trial start
 	if err != nil {
 		return err
 	}
@@ -152,7 +156,7 @@ func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 	if err == nil && protocol.Leased(o) && b.cards == nil {
 		err = errors.New("libvirt did not report its tap devices")
 	}
-	if err == nil && protocol.Leased(o) { // its firmware takes longer than this
+	if err == nil && protocol.Leased(o) { // the gate is up before the guest's firmware has finished
 		b.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(b.cards), b.set.node.LeaseOf(o.Domain))
 	}
 	if err == nil {
@@ -171,11 +175,12 @@ func (b *diskReplica) settle(core.Protection, time.Time) {
 	}
 }
 
-// end ends what a boot that failed may have left, or a copy that was to come.
+// end stops the QEMU of an incoming migration or of a failed boot.
 func (b *diskReplica) end() error {
 	b.moves.mu.Lock()
 	defer b.moves.mu.Unlock()
-	if b.moves.over = true; b.moves.domain != nil {
+	b.moves.over = true
+	if b.moves.domain != nil {
 		return b.moves.domain.Discard()
 	}
 	var err error
@@ -185,7 +190,7 @@ func (b *diskReplica) end() error {
 		err = domainstandby.EndBooted(ctx, b.set.node.Libvirt, b.hello.Domain, b.hello.UUID)
 	}
 	if err == nil && (b.spare || !b.ran) { // the boot can be tried again
-		if err := b.disks.Return(); err != nil { // the copy stays a primary copy, which is kept and can be booted too
+		if err := b.disks.Return(); err != nil { // it stays a primary copy, which can be booted too
 			b.log.Warn("failed to turn the guest's disks back into a replica", "err", err)
 		}
 	}

@@ -17,9 +17,9 @@ const (
 	flushEvery = 30 * time.Second
 	// checkEvery is how often a replica is checked for write-back errors, apart from the check at each commit.
 	checkEvery = time.Second
-	// headStart is how long the stream of a failed replica stays open, so that the managers hear the real cause before
-	// the primary reports a closed connection.
-	headStart = time.Second
+	// reportHeadStart is how long the stream of a failed replica stays open, so that the managers hear the real cause
+	// before the primary reports a closed connection.
+	reportHeadStart = time.Second
 	// reportTimeout limits the attempts to reach the managers. The primary gives the replica up in any case.
 	reportTimeout = 5 * time.Minute
 )
@@ -49,7 +49,8 @@ func (s *standby) flushDisks() {
 func (s *standby) flushOnce() bool {
 	done, err := s.disks.Flush()
 	if err != nil && !errors.Is(err, storage.ErrBroken) {
-		s.log.Warn("failed to record a flush; after a power cut the replica would count as older than it is", "err", err)
+		s.log.Warn("failed to record a flush; after a power cut the replica would count as older than it is",
+			"err", err)
 	}
 	if done {
 		s.set.work.Go(s.removeOlderDisks)
@@ -73,7 +74,7 @@ func (s *standby) announceFailure() {
 	if givenUp := s.startFailureReport(); givenUp != nil {
 		select {
 		case <-givenUp:
-		case <-time.After(headStart):
+		case <-time.After(reportHeadStart):
 		}
 	}
 }
@@ -90,7 +91,8 @@ func (s *standby) startFailureReport() <-chan struct{} {
 		s.log.Error("the replica has failed", "dir", s.diskDir(), "err", failed.Cause)
 		if failed.Unrecorded {
 			if err := s.set.node.Disks().RememberFailure(s.hello.Session, failed.Cause); err != nil {
-				s.log.Error("failed to record the replica's failure; delete its directory", "dir", s.diskDir(), "err", err)
+				s.log.Error("failed to record the replica's failure; delete its directory",
+					"dir", s.diskDir(), "err", err)
 			}
 		}
 		s.set.work.Go(func() { s.reportFailure(failureCause(s.set.node.Name, failed.Cause)) })

@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Follow has the replica of a guest be one of the guest as it is now. lacks names what stays as it was. One change at a time is made.
+// Follow applies a change of the guest's definition to its standby. It returns the parts of the change that could not
+// be applied. Calls for one guest run one at a time.
 func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) (lacks []string, err error) {
 	s := b.of(name)
 	if s == nil || s.hello.Generation != c.Generation {
@@ -19,7 +20,7 @@ func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) 
 	}
 	s.following.Lock()
 	defer s.following.Unlock()
-	if extra, err := s.notCopied(c.XML); err != nil || len(extra) > 0 {
+	if extra, err := s.unreplicatedDisks(c.XML); err != nil || len(extra) > 0 {
 		return extra, err
 	}
 	if p, ok := s.guest.(*memoryReplica); ok {
@@ -35,7 +36,7 @@ func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) 
 	return lacks, err
 }
 
-// now is what the primary said at first, with the guest as it is since.
+// now returns the session's HELLO with the guest's current definition.
 func (s *standby) now() wire.Hello {
 	h := s.hello
 	if text := s.xml.Load(); text != nil {
@@ -44,8 +45,8 @@ func (s *standby) now() wire.Hello {
 	return h
 }
 
-// notCopied are disks of which there is no replica: somebody has attached them since.
-func (s *standby) notCopied(text string) (list []string, err error) {
+// unreplicatedDisks returns the disks in a definition that have no replica, because they were attached later.
+func (s *standby) unreplicatedDisks(text string) (list []string, err error) {
 	d, err := guestxml.Parse(text)
 	if err != nil {
 		return nil, err

@@ -34,8 +34,8 @@ func (s *standby) trackWrites(ctx context.Context) {
 	}
 }
 
-// usableHandover returns the record of the disks that the guest has left here, if they are unchanged and the primary has
-// tracked all writes since. Otherwise it returns nil.
+// usableHandover returns the record of the disks that the guest has left here, if they are unchanged and the primary
+// has tracked all writes since. Otherwise it returns nil.
 func (s *standby) usableHandover() *node.Handover {
 	h, found, err := s.set.node.HandoverOf(s.hello.UUID).Load()
 	if err == nil && (!found || !slices.Contains(s.hello.Known, h.Moment())) {

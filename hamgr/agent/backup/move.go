@@ -21,64 +21,66 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// A guest in mode restart that is to move comes here with its memory while it runs on its primary. Its QEMU here waits until the cluster has decided.
-// Until then the guest is the primary's, and the replica of its disks is what counts: QEMU does not touch that. What has arrived whole is the guest
-// as of the last commit: the primary sends its end only when all writes are committed here, and nothing is mirrored after that.
+// A guest in restart mode moves by live migration. The QEMU that receives it stays paused until the cluster has
+// transferred the guest. Until then the guest belongs to the primary, and that QEMU does not touch the replica of its
+// disks. A complete migration matches the last commit: the primary finishes it only after all writes are committed
+// here, and mirrors nothing afterwards.
 
-// arrival is the copy that comes.
+// arrival is the destination of an incoming live migration.
 type arrival struct {
-	mu     sync.Mutex // held while QEMU is started or ended
-	domain *domainstandby.Standby
-	over   bool // none is started any more
+	mu     sync.Mutex             // held while QEMU is started or stopped
+	domain *domainstandby.Standby // nil if no migration is in progress
+	over   bool                   // no further migration is accepted
 }
 
-// ServeMoves takes guests that move here until the listener closes.
+// ServeMoves accepts incoming live migrations until the listener is closed.
 func (b *Backups) ServeMoves(ctx context.Context, ln net.Listener) { each(ctx, ln, b.serveMove) }
 
 func (b *Backups) serveMove(ctx context.Context, conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
-	var asked node.MoveRequest
-	if err := json.NewDecoder(conn).Decode(&asked); err != nil {
+	var request node.MoveRequest
+	if err := json.NewDecoder(conn).Decode(&request); err != nil {
 		b.node.Log.Warn("rejected an incoming live migration", "node", transport.PeerOf(conn), "reason", err)
 		return
 	}
-	g, err := b.moving(asked, transport.PeerOf(conn))
+	g, err := b.moving(request, transport.PeerOf(conn))
 	var d *domainstandby.Standby
 	if err == nil {
-		d, err = g.expect(ctx, asked.RunsOn)
+		d, err = g.prepareMove(ctx, request.RunsOn)
 	}
 	answer := node.MoveAnswer{Boots: errors.Is(err, domainstandby.ErrBootsOnly)}
 	if err != nil {
-		b.node.Log.Warn("cannot receive the guest by live migration", "domain", asked.Domain, "err", err)
+		b.node.Log.Warn("cannot receive the guest by live migration", "domain", request.Domain, "err", err)
 		answer.Refused = err.Error()
 	}
 	conn.SetDeadline(time.Time{})
 	if json.NewEncoder(conn).Encode(answer) != nil || err != nil {
-		g.forgetMove(d)
+		g.cancelMove(d)
 		return
 	}
 	node.Relay(conn.(transport.Conn), d.Incoming())
 	arrived, err := d.Arrived(ctx)
-	b.node.Log.Info("the incoming migration has ended", "domain", asked.Domain, "whole", arrived, "err", err)
+	b.node.Log.Info("the incoming migration has ended", "domain", request.Domain, "whole", arrived, "err", err)
 	if !arrived {
-		g.forgetMove(d)
+		g.cancelMove(d)
 	}
 }
 
-// moving is the replica of the guest that a primary wants to send.
-func (b *Backups) moving(asked node.MoveRequest, primary string) (*diskReplica, error) {
+// moving returns the replica of the guest that a primary wants to migrate.
+func (b *Backups) moving(request node.MoveRequest, primary string) (*diskReplica, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if s := b.all[asked.Domain]; s != nil && s.hello.Generation == asked.Generation && s.hello.Primary == primary {
+	if s := b.all[request.Domain]; s != nil && s.hello.Generation == request.Generation && s.hello.Primary == primary {
 		if g, ok := s.guest.(*diskReplica); ok {
 			return g, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no copy of the disks of %s, generation %d", b.node.Name, asked.Domain, asked.Generation)
+	return nil, fmt.Errorf("%s has no copy of the disks of %s, generation %d",
+		b.node.Name, request.Domain, request.Generation)
 }
 
-// expect starts the QEMU that waits. It is given up when the replica is to be used, or not any more.
-func (b *diskReplica) expect(ctx context.Context, on preflight.RunsOn) (*domainstandby.Standby, error) {
+// prepareMove starts the QEMU that receives the migration. It is cancelled if the replication of the disks ends.
+func (b *diskReplica) prepareMove(ctx context.Context, on preflight.RunsOn) (*domainstandby.Standby, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
@@ -97,7 +99,7 @@ func (b *diskReplica) expect(ctx context.Context, on preflight.RunsOn) (*domains
 	if m.over {
 		return nil, errors.New("the replica of its disks is no longer in use")
 	}
-	if m.domain != nil { // of an earlier attempt: the guest has one primary, which makes one at a time
+	if m.domain != nil { // left by an earlier attempt; the primary makes only one at a time
 		if err := m.domain.Discard(); err != nil {
 			return nil, err
 		}
@@ -116,22 +118,16 @@ func (b *diskReplica) expect(ctx context.Context, on preflight.RunsOn) (*domains
 	return d, err
 }
 
-// awaitMerged: a guest that stands still must not wait for its disks.
+// awaitMerged waits for the merge of a resync, so that the guest does not have to wait for it while it is paused.
 func (b *diskReplica) awaitMerged(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, errors.New("the backup host is still merging a resync; move the guest later"))
+	tooSlow := errors.New("the backup host is still merging a resync; move the guest later")
+	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, tooSlow)
 	defer cancel()
-	for {
-		if done, err := b.disks.Merged(); done || err != nil {
-			return err
-		}
-		if wait.Sleep(ctx, node.Pause) != nil {
-			return context.Cause(ctx)
-		}
-	}
+	return wait.Poll(ctx, node.Pause, b.disks.Merged)
 }
 
-// forgetMove ends the QEMU of a guest that has not come, unless the guest was taken over meanwhile.
-func (b *diskReplica) forgetMove(d *domainstandby.Standby) {
+// cancelMove stops the QEMU of a migration that did not complete, unless the guest has been taken over meanwhile.
+func (b *diskReplica) cancelMove(d *domainstandby.Standby) {
 	if b == nil || d == nil {
 		return
 	}
@@ -148,7 +144,8 @@ func (b *diskReplica) forgetMove(d *domainstandby.Standby) {
 	m.domain = nil
 }
 
-// arrived is the copy to go on with; nil: none has arrived, and nothing is left of one. No other one comes.
+// arrived returns the QEMU that has received the whole guest. If there is none, it stops any incomplete migration and
+// returns nil. No further migration is accepted afterwards.
 func (b *diskReplica) arrived(ctx context.Context) (*domainstandby.Standby, error) {
 	m := &b.moves
 	m.mu.Lock()
@@ -169,8 +166,8 @@ func (b *diskReplica) arrived(ctx context.Context) (*domainstandby.Standby, erro
 	return nil, err
 }
 
-// goOn lets a guest run that has arrived.
-func (b *diskReplica) goOn(ctx context.Context, o core.Protection, d *domainstandby.Standby) (err error) {
+// resumeMigrated connects a migrated guest to the network and resumes it.
+func (b *diskReplica) resumeMigrated(ctx context.Context, o core.Protection, d *domainstandby.Standby) (err error) {
 	b.cards = d.NICs
 	taps := node.Taps(d.NICs)
 	if protocol.Leased(o) {

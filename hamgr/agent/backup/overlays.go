@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -18,10 +19,11 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// rehearsalDir has the files of a rehearsal, in DiskDir and in MemoryDir.
+// rehearsalDir is the subdirectory of DiskDir and of MemoryDir that holds the files of a rehearsal.
 const rehearsalDir = "rehearsal"
 
-// overlays are the disks of a rehearsal: empty images over a snapshot of the replica, which QEMU reads over NBD.
+// overlays are the disks of a rehearsal: empty qcow2 images, backed by a snapshot of the replica that QEMU reads over
+// NBD.
 type overlays struct {
 	ctx      context.Context
 	node     *node.Node
@@ -30,13 +32,18 @@ type overlays struct {
 	listener net.Listener
 	serving  sync.WaitGroup
 
-	snapshot *snapshot // its lock guards what follows, too
-	err      error     // of the first read that failed
+	snapshot *snapshot // snapshot.reading also guards err
+	err      error     // the first failed read
 }
 
-// newOverlays makes them. They read as zeroes until over: a QEMU that waits for its state only guesses their geometry.
+// newOverlays creates the images and starts the NBD server. The disks read as zeroes until over is called. That is
+// safe, because a QEMU that waits for its state only reads them to guess their geometry. The caller must close the
+// result even after an error.
 func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, err error) {
-	o = &overlays{ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir), snapshot: &snapshot{hello: h, under: map[int]*image.Reader{}}}
+	o = &overlays{
+		ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir),
+		snapshot: &snapshot{hello: h, under: map[int]*image.Reader{}},
+	}
 	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(o.dir, 0o711)); err != nil {
 		return o, err
 	}
@@ -45,7 +52,9 @@ func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, 
 		if image.IsFirmwareTarget(d.Target) {
 			continue
 		}
-		exports = append(exports, nbd.Export{Name: d.Target, Size: d.Size, Data: snapshotDisk{o, i}, Block: storage.Block})
+		exports = append(exports, nbd.Export{
+			Name: d.Target, Size: d.Size, Data: snapshotDisk{o, i}, Block: storage.Block,
+		})
 		if err := o.write(d.Target, func(f *os.File) error { return emptyImage(f, d.Size) }); err != nil {
 			return o, err
 		}
@@ -69,7 +78,8 @@ func (o *overlays) write(name string, fill func(*os.File) error) error {
 	return errors.Join(fill(f), f.Close())
 }
 
-// serve listens where AppArmor lets QEMU connect. Only root can enter the directory until the socket has its mode.
+// serve starts the NBD server in /tmp, where AppArmor lets QEMU connect. Only root can enter the directory until the
+// socket's mode is set.
 func (o *overlays) serve(exports []nbd.Export) error {
 	dir, err := os.MkdirTemp("/tmp", "hamgr-")
 	if err != nil {
@@ -93,7 +103,7 @@ func (o *overlays) serve(exports []nbd.Export) error {
 	return os.Chmod(dir, 0o711)
 }
 
-// over puts them over the last commit.
+// over takes a snapshot of the last commit, and makes it the backing data of the overlays.
 func (o *overlays) over(disks *storage.Disks) (err error) {
 	if len(o.snapshot.hello.Disks) == 0 {
 		return nil
@@ -105,7 +115,7 @@ func (o *overlays) over(disks *storage.Disks) (err error) {
 	return err
 }
 
-// copyBeside copies the UEFI variables and the TPM's state of a guest that boots.
+// copyBeside copies the UEFI variables and the TPM state from the snapshot, for a rehearsal that boots the guest.
 func (o *overlays) copyBeside() error {
 	for i, d := range o.snapshot.hello.Disks {
 		if !image.IsFirmwareTarget(d.Target) {
@@ -124,7 +134,9 @@ func (o *overlays) copyBeside() error {
 
 func (o *overlays) spec() domainstandby.RehearsalSpec {
 	h := o.snapshot.hello
-	spec := domainstandby.Spec{XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]image.Image{}, Beside: map[string]string{}}
+	spec := domainstandby.Spec{
+		XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]image.Image{}, Beside: map[string]string{},
+	}
 	for _, d := range h.Disks {
 		if path := filepath.Join(o.dir, d.Target); image.IsFirmwareTarget(d.Target) {
 			spec.Beside[d.Target] = path
@@ -135,7 +147,8 @@ func (o *overlays) spec() domainstandby.RehearsalSpec {
 	return domainstandby.RehearsalSpec{Spec: spec, Boot: h.Boot, Socket: o.socket, Dir: o.dir}
 }
 
-// failure is why the guest could not read its disks. That is no fault of the replica.
+// failure returns the first error in reading the snapshot. A rehearsal that fails for this reason does not show that
+// the replica is bad.
 func (o *overlays) failure() error {
 	o.snapshot.reading.Lock()
 	defer o.snapshot.reading.Unlock()
@@ -181,14 +194,15 @@ func (d snapshotDisk) ReadAt(p []byte, at int64) (n int, err error) {
 	for n < len(p) && err == nil {
 		var block []byte
 		next := uint64(at) + uint64(n)
-		if block, err = s.Read(&buf, d.disk, next/storage.Block, under); err == nil && next%storage.Block >= uint64(len(block)) {
-			return n, io.EOF
-		} else if err == nil {
-			n += copy(p[n:], block[next%storage.Block:])
+		block, err = s.Read(&buf, d.disk, next/storage.Block, under)
+		if err != nil {
+			break
 		}
+		if next%storage.Block >= uint64(len(block)) {
+			return n, io.EOF
+		}
+		n += copy(p[n:], block[next%storage.Block:])
 	}
-	if d.err == nil {
-		d.err = err
-	}
+	d.err = cmp.Or(d.err, err)
 	return n, err
 }

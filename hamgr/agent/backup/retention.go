@@ -16,7 +16,7 @@ import (
 const (
 	// askTimeout limits the wait for libvirt or another host before a deletion.
 	askTimeout = 20 * time.Second
-	// keptEvery is how often the list of Kept is renewed.
+	// keptEvery is how often the list that Kept returns is rebuilt.
 	keptEvery = time.Minute
 )
 
@@ -144,7 +144,7 @@ func (b *Backups) tidy(ctx context.Context, c diskstore.Copy, s core.State) bool
 	return true
 }
 
-// ownerHas reports whether the host that had a guest when its protection ended still has its newest disks.
+// ownerHas reports whether the host that ran a guest when its protection ended still has its newest disks.
 func (b *Backups) ownerHas(ctx context.Context, owner core.Node, name string) bool {
 	if owner.Name == "" {
 		return false

@@ -16,8 +16,8 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// A host that stopped receiving a guest's writes has a stale replica (core.Spare). It stays bootable during a resync, and
-// an operator can have the guest booted from it if nothing newer is left.
+// A host that no longer receives a guest's writes has a stale replica (core.Spare). It stays bootable during a resync,
+// and an operator can boot the guest from it if nothing newer is left.
 
 func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
 
@@ -46,7 +46,7 @@ func (s *standby) withdrawSpare(ctx context.Context, why string) {
 	})
 }
 
-// findSpare moves the newest bootable copy to the directory that left boots from. If busy is true, call it again.
+// findSpare moves the newest bootable copy to the directory that reopenReplica expects. If busy is true, call it again.
 func (b *Backups) findSpare(o core.Protection) (busy bool) {
 	to := b.node.Disks().CopyDir(guestOf(o), o.Generation-1)
 	if _, err := os.Lstat(to); err == nil {
@@ -74,25 +74,26 @@ func replacesPrimaryCopy(c diskstore.Copy, ran core.Spare) bool {
 	return c.Role == core.RoleReplica && (c.Info.Commit.IsHandover() || c.Info.Until.After(ran.Of))
 }
 
-// takeSpare says that an older copy is to be booted here, and something has to end before.
+// takeSpare prepares the boot of a stale replica, if the cluster has ordered one. It returns true if the caller must
+// wait, because an earlier session or a deletion has not ended yet.
 func (b *Backups) takeSpare(o core.Protection) (wait bool) {
 	if !o.BootsSpare(b.node.Name) {
 		return false
 	}
 	if s := b.of(o.Domain); s != nil {
-		return s.hello.Generation+1 != o.Generation // of a session that is over
+		return s.hello.Generation+1 != o.Generation // the standby belongs to an earlier session
 	}
 	return b.findSpare(o)
 }
 
-// knowsSpares says that all hosts understand what follows.
+// knowsSpares reports whether all nodes understand the commands about stale replicas.
 func knowsSpares(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
 
-// retryEvery is how often a guest is tried that could not be booted here.
+// retryEvery is the interval between two attempts to boot a guest whose boot has failed on this host.
 const retryEvery = time.Minute
 
-// offerSpares tells the cluster from which disks here lost guests could be booted. The hosts may have lost their power since they knew that. A guest that did not
-// boot here after a failover, while nothing newer is left, is booted when that works.
+// offerSpares tells the cluster which lost guests could be booted from this host's disks. The cluster may have
+// forgotten that when the hosts lost power. It also retries guests that failed to boot here after a failover.
 func (b *Backups) offerSpares(ctx context.Context, known core.State) {
 	if !knowsSpares(known) {
 		return
@@ -104,26 +105,36 @@ func (b *Backups) offerSpares(ctx context.Context, known core.State) {
 		if p.Phase != core.Lost || p.Primary == b.node.Name || p.Function || b.Has(name) {
 			continue
 		}
-		c := core.Command{Domain: name, Generation: p.Generation}
+		var c core.Command
 		if p.Spare.Node == b.node.Name && p.Spare.NotBooted != "" {
-			if time.Since(b.retried[name]) < retryEvery {
-				continue
-			}
-			b.retried[name] = time.Now()
-			lacks := b.trySpare(ctx, p)
-			if c.Kind, c.Backup, c.Cause = core.BootSpare, b.node.Name, "what it lacked on "+b.node.Name+" is there"; lacks != nil {
-				c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: b.node.Name, Of: p.Spare.Of, NotBooted: lacks.Error()}
-			}
+			c = b.retrySpare(ctx, p)
 		} else if found := b.spareOf(ctx, known, p); found.Node != "" {
-			c.Kind, c.Spare, c.Cause = core.SpareFound, &found, found.Warning()
+			c = core.Command{Kind: core.SpareFound, Spare: &found, Cause: found.Warning()}
 			if known.Level() < core.Since["Spare.unclean"] { // during an upgrade only the event carries the warning
 				found.Unclean = false
 			}
 		}
 		if c.Kind == core.BootSpare || c.Spare != nil && p.LacksSpare(*c.Spare) {
-			_ = b.node.Propose(ctx, c) // it is tried again
+			c.Domain, c.Generation = name, p.Generation
+			_ = b.node.Propose(ctx, c) // the next call tries again
 		}
 	}
+}
+
+// retrySpare checks whether a guest that failed to boot here would boot now, and returns the command that reports the
+// result. It returns no command if the last check was recent.
+func (b *Backups) retrySpare(ctx context.Context, p core.Protection) core.Command {
+	if time.Since(b.retried[p.Domain]) < retryEvery {
+		return core.Command{}
+	}
+	b.retried[p.Domain] = time.Now()
+	c := core.Command{
+		Kind: core.BootSpare, Backup: b.node.Name, Cause: "what it lacked on " + b.node.Name + " is there",
+	}
+	if err := b.trySpare(ctx, p); err != nil {
+		c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: b.node.Name, Of: p.Spare.Of, NotBooted: err.Error()}
+	}
+	return c
 }
 
 // withdrawFailedSpare tells the cluster if the stale replica that it counts on has failed. The process that noticed the
@@ -143,7 +154,7 @@ func (b *Backups) withdrawFailedSpare(ctx context.Context, p core.Protection) (w
 	return true
 }
 
-// spareOf is what a lost guest could be started from here: the disks from which it ran here last, or a replica.
+// spareOf returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
 func (b *Backups) spareOf(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
 	if c, err := b.newestBootable(p); err == nil {
 		found = core.Spare{Node: b.node.Name, Of: c.Info.Until, Unclean: c.State == core.CopyUnclean}
@@ -158,7 +169,7 @@ func (b *Backups) spareOf(ctx context.Context, known core.State, p core.Protecti
 	return found
 }
 
-// trySpare says why a guest could still not be booted here.
+// trySpare does a trial start, and returns the reason if the guest still cannot be booted on this host.
 func (b *Backups) trySpare(ctx context.Context, p core.Protection) error {
 	c, err := b.newestBootable(p)
 	if err != nil {

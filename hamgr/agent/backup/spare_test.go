@@ -76,7 +76,7 @@ func TestOlderCopyIsBooted(t *testing.T) {
 		if b.takeSpare(o) {
 			t.Error("nothing is in the way")
 		}
-		s = b.left(t.Context(), o)
+		s = b.reopenReplica(t.Context(), o)
 		if (s != nil) != room {
 			t.Fatalf("room for both: %v, and to be booted: %v", room, s)
 		}
@@ -114,14 +114,14 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 		t.Fatalf("found: %+v", found)
 	}
 	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
-	if b.left(t.Context(), p) != nil {
+	if b.reopenReplica(t.Context(), p) != nil {
 		t.Error("nobody has ordered it, and the guest is booted from disks that may lack something")
 	}
 	p.Spare, p.Generation, p.Mode = found, 5, core.Buffer
 	if b.takeSpare(p) {
 		t.Error("nothing is in the way")
 	}
-	if s = b.left(t.Context(), p); s == nil {
+	if s = b.reopenReplica(t.Context(), p); s == nil {
 		t.Fatal("ordered, and not booted")
 	}
 	s.disks.Close()

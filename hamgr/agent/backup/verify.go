@@ -32,7 +32,8 @@ func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRe
 	}
 	s := job.State()
 	if q.Count > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks) {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "ask for at most %d checksums of an existing disk", apiv1.MaxSums)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
+			"ask for at most %d checksums of an existing disk", apiv1.MaxSums)
 	}
 	job.Renew()
 	s.reading.Lock()

@@ -126,8 +126,8 @@ func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
 	return Copy{Copy: c, Info: info}
 }
 
-// applyClusterView adds to the host's latest copy what only the cluster knows: whether it is up to date, and until which
-// generation the guest ran from it.
+// applyClusterView adds to the host's latest copy what only the cluster knows: whether it is up to date, and until
+// which generation the guest ran from it.
 func (s Store) applyClusterView(c *Copy, state core.State) {
 	known := state.DiskCopies(c.Domain, c.UUID)
 	i := slices.IndexFunc(known, func(k core.DiskCopy) bool { return k.Host == s.Host && k.Role == c.Role })
@@ -204,11 +204,10 @@ func newest(copies []Copy) (Copy, bool) {
 	for i, c := range copies {
 		plain[i] = c.Copy
 	}
-	best, found := protocol.Newest(plain)
-	if !found {
-		return Copy{}, false
+	if best, found := protocol.Newest(plain); found {
+		return copies[slices.Index(plain, best)], true
 	}
-	return copies[slices.Index(plain, best)], true
+	return Copy{}, false
 }
 
 // ChecksumSource returns the copy before a generation that a checksum resync should compare with. Every block is

@@ -1,5 +1,6 @@
-// Package diskstore manages disk_dir, where a host keeps its copies of guests' disks. It lists the copies, finds the one
-// to reuse or boot, and deletes them. Package storage knows what is inside one copy, and package protocol has the rules.
+// Package diskstore manages disk_dir, where a host keeps its copies of guests' disks. It lists the copies, finds the
+// one to reuse or boot, and deletes them. Package storage knows what is inside one copy, and package protocol has the
+// rules.
 //
 // Each guest has a directory, with a subdirectory for each generation in which this host received a copy:
 //

@@ -12,36 +12,39 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// Changes are what hamgr has changed on this host for its guests. They outlive hamgr and reboots, so that hamgr release can take them
-// back when no hamgr runs and no cluster answers.
+// Changes records what hamgr has changed on this host for its guests. The record survives reboots, so that hamgr
+// release can undo the changes without a daemon and without the cluster.
 type Changes struct {
 	path string
 
-	mu      sync.Mutex // guards what follows, and the file
+	mu      sync.Mutex // guards the fields below and the file
 	all     map[string]protocol.Change
-	unknown bool // there is no file that says what an earlier process has done
+	unknown bool // the changes of earlier processes are unknown, because the file could not be read
 }
 
-// ReadChanges reads those of a host, by domain. Errors: fs.ErrNotExist, if hamgr has protected nothing here.
+// ReadChanges returns the record, indexed by guest name. The error matches fs.ErrNotExist if hamgr has never protected
+// a guest on this host.
 func ReadChanges(dataDir string) (map[string]protocol.Change, error) {
 	all := map[string]protocol.Change{}
 	if err := durable.ReadJSON(changesFile(dataDir), &all); err != nil {
-		return map[string]protocol.Change{}, fmt.Errorf("read the record of hamgr's changes to this host's guests: %w", err)
+		return map[string]protocol.Change{},
+			fmt.Errorf("read the record of hamgr's changes to this host's guests: %w", err)
 	}
 	return all, nil
 }
 
 func changesFile(dataDir string) string { return filepath.Join(dataDir, "guests.json") }
 
-// openChanges begins anew if the file is damaged, or if hamgr is older than it: Follow writes it.
+// openChanges starts with an empty record if the file is damaged, or was never written by an older version. Follow then
+// rebuilds it.
 func openChanges(dataDir string) *Changes {
 	all, err := ReadChanges(dataDir)
 	return &Changes{path: changesFile(dataDir), all: all, unknown: err != nil}
 }
 
-// Follow notes what hamgr changes by a state. It is called before that is done.
+// Follow records the changes that a cluster state requires on this host. Call it before making them.
 func (c *Changes) Follow(node string, s core.State) error {
-	if s.Index == 0 { // nothing is known yet
+	if s.Index == 0 { // no state has arrived yet
 		return nil
 	}
 	c.mu.Lock()
@@ -58,7 +61,8 @@ func (c *Changes) Follow(node string, s core.State) error {
 	return err
 }
 
-// Copied notes that a guest may run on another host from now on: that host is about to get a copy, or may start it.
+// Copied records that a guest may run on another host from now on, because that host is about to receive a copy or may
+// start the guest.
 func (c *Changes) Copied(o core.Protection) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,7 +71,7 @@ func (c *Changes) Copied(o core.Protection) error {
 	return c.saveLocked(next)
 }
 
-// ForgetChange is for a guest for which everything was taken back, while no hamgr runs here.
+// ForgetChange removes a guest from the record after its changes were undone. The daemon must not be running.
 func ForgetChange(dataDir, domain string) error {
 	c := openChanges(dataDir)
 	if c.unknown {
@@ -80,7 +84,7 @@ func ForgetChange(dataDir, domain string) error {
 	return c.saveLocked(next)
 }
 
-// saveLocked writes the file if something in it is new.
+// saveLocked writes the file if its content would change.
 func (c *Changes) saveLocked(next map[string]protocol.Change) error {
 	if maps.Equal(c.all, next) && !c.unknown {
 		return nil

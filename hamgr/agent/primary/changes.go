@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// changesEvery is the time between two looks at what libvirt says of the guest.
+	// changesEvery is the interval at which the guest's live definition is checked for changes.
 	changesEvery = 5 * time.Second
-	// changeTimeout bounds the answer of the backup.
+	// changeTimeout limits the wait for the backup host's answer.
 	changeTimeout = 20 * time.Second
 )
 
-// tellChanges has the backup have the guest as it is now: people eject a CD, or give it another bridge or password. libvirt has events for some changes only, so its
-// descriptions are compared.
+// tellChanges sends changes of the guest's live definition to the backup host, such as an ejected CD, another bridge or
+// a new password. It polls, because libvirt has events for only some of them.
 func (s *stream) tellChanges() {
 	defer s.degraded.outdated.set("")
 	sent := s.info.XML
@@ -30,7 +30,8 @@ func (s *stream) tellChanges() {
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, changeTimeout)
 		backup := s.initial.Backup
-		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, apiv1.GuestChange{Generation: s.initial.Generation, XML: now.XML})
+		change := apiv1.GuestChange{Generation: s.initial.Generation, XML: now.XML}
+		lacks, err := s.node.Host(s.node.Cluster.State().Nodes[backup]).Follow(ctx, s.info.Name, change)
 		cancel()
 		if err != nil && apiv1.AsError(err).Code == apiv1.CodeNotFound {
 			lacks, err = []string{"its definition (hamgr on the backup host is too old to follow changes)"}, nil
@@ -44,10 +45,12 @@ func (s *stream) tellChanges() {
 	}
 }
 
-// outdated is the text for what the backup could not follow; empty: it has followed all.
+// outdated describes the changes that the backup host could not apply. It returns "" if there are none.
 func outdated(guest, backup string, what []string) string {
 	if len(what) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the replica on %s lacks changes to %s; run hamgr solo %[3]s and then hamgr protect %[3]s to update it", backup, strings.Join(what, ", "), shell.Arg(guest))
+	return fmt.Sprintf("the replica on %s lacks changes to %s; "+
+		"run hamgr solo %[3]s and then hamgr protect %[3]s to update it",
+		backup, strings.Join(what, ", "), shell.Arg(guest))
 }

@@ -12,33 +12,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writebackEvery is the least time between two looks whether a disk was written to.
+// writebackEvery is the minimum interval between two write-backs.
 const writebackEvery = 5 * time.Millisecond
 
-// writeback has the kernel write out the cache of a guest's images while the guest runs. QEMU flushes its disks each time that it stops a guest
-// (bdrv_flush_all), and the guest waits for what the cache still has then. nil does nothing.
+// writeback asks the kernel to write out the page cache of a guest's images while the guest runs. That shortens the
+// pauses, because QEMU flushes all disks whenever it stops the guest (bdrv_flush_all). A nil writeback does nothing.
 type writeback struct {
-	wrote []atomic.Bool // by disk
-	any   chan struct{} // gets one entry when a disk was written to
+	wrote []atomic.Bool // for each disk, whether it was written to since the last write-back
+	any   chan struct{} // signalled when any disk was written to
 }
 
 func newWriteback(disks int) *writeback {
 	return &writeback{wrote: make([]atomic.Bool, disks), any: make(chan struct{}, 1)}
 }
 
-// put is told of each write to a disk, once it is done.
+// put records that a write to a disk has completed.
 func (w *writeback) put(disk int) {
 	if w != nil && !w.wrote[disk].Swap(true) {
 		wait.Notify(w.any)
 	}
 }
 
-// run returns when ctx is over. Nobody may wait for that: a disk that hangs holds it, and the guest is to be taken over then.
+// run calls start for each disk that was written to, until ctx ends. Do not wait for it to return: a hung disk blocks
+// it, and must not delay the failover.
 func (w *writeback) run(ctx context.Context, disks []domainimage.Disk, start func(*os.File)) {
 	files := make([]*os.File, len(disks))
 	for i, d := range disks {
 		if filepath.IsAbs(d.Image.Path) {
-			files[i], _ = os.Open(d.Image.Path) // else the guest waits longer
+			files[i], _ = os.Open(d.Image.Path) // an error only makes the pauses longer
 		}
 	}
 	for ctx.Err() == nil {
@@ -60,7 +61,8 @@ func (w *writeback) run(ctx context.Context, disks []domainimage.Disk, start fun
 	}
 }
 
-// startWriteback does not wait until all is written. Without a cache (cache='none') it finds nothing to do. An error means that QEMU has more to flush.
+// startWriteback starts writing out a file's dirty pages, and does not wait for them. With cache='none' there are none.
+// An error only leaves more for QEMU to flush.
 func startWriteback(f *os.File) {
 	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 }

@@ -17,37 +17,39 @@ import (
 )
 
 const (
-	// commitEvery is how soon after a commit the next one begins while no output waits for it.
+	// commitEvery is the length of an epoch with disk writes, if no output is waiting for its commit.
 	commitEvery = 10 * time.Millisecond
-	// askEvery is how often the backup is asked by a guest that writes nothing, and QEMU whether it mirrors the disks.
+	// askEvery is the interval at which an idle guest's backup host is asked for a sign of life, and at which QEMU's
+	// mirror jobs are checked.
 	askEvery = time.Second
 )
 
-// writes replicates a guest's disk writes and nothing else (protocol.Stream, mode restart). The guest is never paused. An epoch ends
-// first for the output, which is the first part, and then for the disks. So every write that was complete when a packet was sent
-// belongs to the packet's epoch or an earlier one.
+// writes is the protocol.Stream of restart mode. It replicates only disk writes, and never pauses the guest. An epoch
+// ends first for the output, which is the first part, and then for the disks. So every write that was complete when a
+// packet was sent belongs to the packet's epoch or an earlier one.
 //
-// A packet need not wait if nothing was written. But a host that is cut off must not answer, not even reads, while the guest is booted
-// elsewhere. So the backup must have answered a moment ago, or is asked again. Nothing else counts as a sign of life.
+// A packet need not wait for a commit if nothing was written. However, a host that is cut off must not answer any
+// request while the guest is booted elsewhere. Output is therefore released only if the backup host has answered very
+// recently; otherwise it is asked again. Nothing else counts as a sign of life.
 type writes struct {
 	*stream
-	began     time.Time   // the epoch under way
-	leaving   bool        // the guest is to move
-	move      *move       // the last attempt; nil: there was none
-	switching atomic.Bool // the mirrors are being ended, as the guest moves
+	began     time.Time   // when the current epoch started
+	leaving   bool        // a move was requested
+	move      *move       // the last attempt to move; nil if there was none
+	switching atomic.Bool // the mirror jobs are being stopped to complete a move
 }
 
-// Connect has the backup prepare files for the guest's disks.
+// Connect asks the backup host to prepare the replica of the guest's disks.
 func (s *writes) Connect(o core.Protection) error {
 	if err := s.connect(o, guestxml.BootProblems); err != nil {
 		return err
 	}
 	s.confirm = s.stillAnswers
-	s.degraded.unbootable.set("") // it has just been asked
+	s.degraded.unbootable.set("") // the backup host has just done a trial start
 	return nil
 }
 
-// Copy has nothing to do: the disks were copied when their part was made ready.
+// Copy only starts the watchers. There is no memory to copy, and disks.Ready has already copied the disks.
 func (s *writes) Copy() error {
 	s.endTurn()
 	s.watches.Go(s.watchQEMU)
@@ -56,8 +58,9 @@ func (s *writes) Copy() error {
 	return nil
 }
 
-// watchQEMU ends the session when somebody else has ended a mirror: QEMU lets writes pass without it from then on, and may close its
-// socket later. Nor would a disk or a network card that was attached meanwhile be copied, or held.
+// watchQEMU ends the session if the replica would become incomplete. That happens when somebody cancels a mirror job,
+// because QEMU then stops mirroring before it closes the socket. It also happens when a disk or a network interface is
+// attached, because that would be neither replicated nor buffered.
 func (s *writes) watchQEMU() {
 	client := s.disks.client()
 	for wait.Sleep(s.ctx, askEvery) == nil {
@@ -72,14 +75,14 @@ func (s *writes) watchQEMU() {
 		} else {
 			err = s.sameDevices()
 		}
-		lacks := errors.Is(err, errMirror) || errors.Is(err, errDevices)
-		if lacks && !exitsWithin(s.ctx, s.qemu, exitTimeout) { // else its end is what counts
+		incomplete := errors.Is(err, errMirror) || errors.Is(err, errDevices)
+		if incomplete && !exitsWithin(s.ctx, s.qemu, exitTimeout) { // if QEMU has exited, that is the cause
 			s.end(err)
 		}
 	}
 }
 
-// Run returns when there is something to commit, or to ask.
+// Run returns when there are writes to commit, or when the backup host must be asked for a sign of life.
 func (s *writes) Run() error {
 	if !s.sent.IsZero() {
 		s.stats.output(time.Since(s.sent))
@@ -101,7 +104,8 @@ func (s *writes) Run() error {
 	return s.rootCause(err)
 }
 
-// awaitOutput returns when the guest has sent something; or at a time, or with news: false.
+// awaitOutput returns true when the guest has sent a packet. It returns false at the deadline, when one of the channels
+// is ready, or when the guest is paused for a move.
 func (s *writes) awaitOutput(until time.Time, changed, disks <-chan struct{}) (bool, error) {
 	var stands <-chan struct{}
 	if s.move != nil {
@@ -120,7 +124,7 @@ func (s *writes) awaitOutput(until time.Time, changed, disks <-chan struct{}) (b
 	return sent, err
 }
 
-// Capture ends the epoch while the guest runs, or is paused to move.
+// Capture ends the epoch without pausing the guest. It also starts a requested move.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	switch {
 	case s.move.standsStill() && !e.Order.Moving:
@@ -131,9 +135,9 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 		s.watches.Go(func() { s.leave(m) })
 	}
 	s.leaving = e.Order.Moving
-	e.Order.Moving = s.move.standsStill() // until then it runs on here, also while it shuts down
+	e.Order.Moving = s.move.standsStill() // until it is paused, the guest keeps running here
 	if e.Order.Moving && s.pauseReason() == virt.PausedByUser {
-		_ = s.report.Propose(s.suspension(true)) // else it runs there
+		_ = s.report.Propose(s.suspension(true)) // after an error the guest runs on its new host
 	}
 	s.began, s.epoch = time.Now(), e.Number
 	s.checkpoint.Reset(e.Number)
@@ -142,7 +146,7 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	return s.rootCause(err)
 }
 
-// Commit returns when the backup has what was written.
+// Commit returns when the backup host has committed the epoch's writes.
 func (s *writes) Commit(e *protocol.Epoch) error {
 	if e.Number > 1 && !e.Order.Moving && e.DiskWrites == 0 && s.answeredLately() {
 		return nil
@@ -163,7 +167,7 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 	return nil
 }
 
-// ask has the backup commit the epoch, or say once more that it has.
+// ask makes the backup host commit the epoch. If it already has, it only acknowledges it again.
 func (s *writes) ask(ctx context.Context) (wire.Committed, error) {
 	if err := s.sender.End(ctx, s.checkpoint); err != nil {
 		return wire.Committed{}, s.rootCause(err)
@@ -181,7 +185,8 @@ func (s *writes) stillAnswers(ctx context.Context, expired bool) (until time.Tim
 	return s.confirmed.Add(confirmedFor), err
 }
 
-// Leave is the end of the session. QEMU takes no part in it but by its mirrors, which end with their part, and where the guest was on its way.
+// Leave ends the session. It commits the last writes of a guest that was shut down to move, or cancels a migration. The
+// mirror jobs are stopped by disks.Over.
 func (s *writes) Leave() {
 	if s.disks.queue != nil && s.left(s.qemu) {
 		s.commitRest()
@@ -191,41 +196,45 @@ func (s *writes) Leave() {
 	s.stream.Leave()
 }
 
-// streams is the stream that a session's mode needs.
+// streams is a protocol.Stream that uses checkpoints or disk writes only, depending on the session's mode.
 type streams struct {
 	protocol.Stream
 	checkpoints *stream
 }
 
-// Connect chooses it.
+// Connect selects the stream for the guest's mode, and connects it.
 func (s *streams) Connect(o core.Protection) error {
-	if s.Stream = s.checkpoints; o.Mode == core.ModeRestart {
+	s.Stream = s.checkpoints
+	if o.Mode == core.ModeRestart {
 		s.Stream = &writes{stream: s.checkpoints}
 	}
 	return s.Stream.Connect(o)
 }
 
 const (
-	// askStartEvery is how often the backup is asked whether it could boot the guest now.
+	// askStartEvery is the interval at which the backup host is asked whether it could still boot the guest.
 	askStartEvery = time.Minute
-	// askStartTimeout bounds its answer.
+	// askStartTimeout limits the wait for its answer.
 	askStartTimeout = 20 * time.Second
 )
 
-// watchStart has people know when the backup could not boot the guest any more: nothing there is reserved for it.
+// watchStart marks the guest as degraded while the backup host could not boot it. That can change at any time, because
+// nothing is reserved for the guest there.
 func (s *writes) watchStart() {
 	for wait.Sleep(s.ctx, askStartEvery) == nil {
 		info, err := s.node.Libvirt.Inspect(s.ctx, s.info.Name)
-		if err != nil { // it has ended, or libvirt is away
+		if err != nil { // the guest has stopped, or libvirt is down
 			continue
 		}
 		s.askStart(s.ctx, apiv1.GuestNeeds{
-			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes, Needs: info.StartNeeds(s.initial.Primary), Boot: true, Try: true,
+			Domain: s.info.Name, UUID: s.info.UUID, MemoryBytes: s.info.MemoryBytes,
+			Needs: info.StartNeeds(s.initial.Primary), Boot: true, Try: true,
 		}, s.initial.Backup)
 	}
 }
 
-// askStart keeps the first reason until there is none: the figures in it change all the time. Without an answer all stays as it is.
+// askStart asks the backup host once. It keeps the first reason until the problem is gone, because the figures in the
+// reason change constantly. If the host does not answer, nothing changes.
 func (s *stream) askStart(ctx context.Context, needs apiv1.GuestNeeds, backup string) {
 	ctx, cancel := context.WithTimeout(ctx, askStartTimeout)
 	defer cancel()

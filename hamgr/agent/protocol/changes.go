@@ -2,15 +2,18 @@ package protocol
 
 import "github.com/hamgr/hamgr/hamgr/core"
 
-// Change is what a host's hamgr has changed for a guest that is the host's own, and what has to be known to take that back without the cluster.
+// Change is what hamgr has changed on a host for one of its guests, and what is needed to undo that without the
+// cluster.
 type Change struct {
-	UUID      string `json:"uuid"`
-	Autostart bool   `json:"autostart,omitempty"` // libvirt was to start it with the host, and is not while hamgr sees to that
-	Copied    bool   `json:"copied,omitempty"`    // it may run on another host. Without this it surely runs nowhere else
+	UUID string `json:"uuid"`
+	// Autostart means that hamgr has turned off libvirt's autostart, and starts the guest itself instead.
+	Autostart bool `json:"autostart,omitempty"`
+	// Copied means that the guest may be running on another host. If it is false, the guest certainly is not.
+	Copied bool `json:"copied,omitempty"`
 }
 
-// ChangesOf are those of a node, by domain. before is what was known: a guest that has had a copy elsewhere may be started there, whatever has
-// become of its replica since.
+// ChangesOf returns the changes of a node, indexed by guest name. before is the previous result. It is needed because a
+// guest that once had a copy on another host may be started there, even if its replica was given up since.
 func ChangesOf(node string, s core.State, before map[string]Change) map[string]Change {
 	next := map[string]Change{}
 	for name, e := range s.Ended {
@@ -28,8 +31,9 @@ func ChangesOf(node string, s core.State, before map[string]Change) map[string]C
 	return next
 }
 
-// startsElsewhere says that another host has, or has had, what it needs to run the guest.
+// startsElsewhere reports whether another host has, or once had, what it needs to run the guest.
 func startsElsewhere(p core.Protection) bool {
 	alone := p.Phase == core.Solo || p.Phase == core.Off
-	return !alone || p.OutputFenced || p.Backup+p.Former+p.Keeper+p.Newest+p.Spare.Node != "" || p.OnLoss == core.OnLossRestart
+	hasCopy := p.Backup+p.Former+p.Keeper+p.Newest+p.Spare.Node != ""
+	return !alone || p.OutputFenced || hasCopy || p.OnLoss == core.OnLossRestart
 }

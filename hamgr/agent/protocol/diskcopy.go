@@ -42,8 +42,8 @@ func Newest(copies []Copy) (Copy, bool) {
 }
 
 // MayDelete reports whether a copy holds nothing that would be lost with it: it is unfinished, or one of the known
-// copies is a newer, flushed copy on the same timeline. Unknown and diverged copies therefore stay. The caller must also
-// make sure that nothing uses the copy.
+// copies is a newer, flushed copy on the same timeline. Unknown and diverged copies therefore stay. The caller must
+// also make sure that nothing uses the copy.
 func MayDelete(c Copy, known []core.DiskCopy) bool {
 	switch {
 	case c.Unfinished():

@@ -2,8 +2,8 @@
 // goroutines, and does all I/O through the Disk interface.
 //
 // The guest keeps writing, so a block may differ only because a write is on its way to the replica. A block counts as a
-// mismatch only if it differs although the replica has committed all earlier writes, and the guest has not written to it
-// from before the comparison until all writes in flight have completed.
+// mismatch only if it differs although the replica has committed all earlier writes, and the guest has not written to
+// it from before the comparison until all writes in flight have completed.
 package verify
 
 import (
@@ -36,8 +36,8 @@ type Disk interface {
 	Read(data []byte, offset uint64) error
 	// ReplicaSums returns the checksums of consecutive blocks, as the backup host has committed them.
 	ReplicaSums(ctx context.Context, first, count uint64) ([]wire.Sum, error)
-	// Watch starts recording the guest's writes to consecutive blocks, and ends the previous watch. The returned function
-	// reports whether a block has been written since.
+	// Watch starts recording the guest's writes to consecutive blocks, and ends the previous watch. The returned
+	// function reports whether a block has been written since.
 	Watch(first, count uint64) (written func(block uint64) bool)
 	// Commit returns when the replica contains every write that replication has received so far.
 	Commit(ctx context.Context) error
@@ -56,8 +56,8 @@ type Observer struct {
 	Mismatched func(blocks []uint64) error
 }
 
-// Run compares a disk of the given size with its replica. It returns the number of mismatched blocks that it has repaired,
-// also with an error.
+// Run compares a disk of the given size with its replica. It returns the number of mismatched blocks that it has
+// repaired, also with an error.
 func Run(ctx context.Context, disk Disk, size uint64, observer Observer) (repaired int, err error) {
 	c := comparison{disk: disk, size: size, buffer: make([]byte, blocksPerRead*BlockSize)}
 	total := (size + BlockSize - 1) / BlockSize
@@ -138,8 +138,8 @@ func (c *comparison) scan(ctx context.Context, first, count uint64) (suspects []
 	return suspects, used, nil
 }
 
-// resolve finds out which suspects are mismatches, and repairs those. Blocks that are too busy to compare are sent again
-// as well, so that no block is left unchecked, but they are not reported.
+// resolve finds out which suspects are mismatches, and repairs those. Blocks that are too busy to compare are sent
+// again as well, so that no block is left unchecked, but they are not reported.
 func (c *comparison) resolve(ctx context.Context, suspects []uint64, observer Observer) (repaired int, err error) {
 	mismatched, busy, err := c.confirm(ctx, suspects)
 	if err != nil {
@@ -165,9 +165,9 @@ func (c *comparison) resolve(ctx context.Context, suspects []uint64, observer Ob
 		return 0, err
 	}
 	if len(remaining) > 0 {
-		return len(mismatched) - len(remaining), fmt.Errorf("block at byte %d: %w", remaining[0]*BlockSize, ErrNotRepaired)
+		err = fmt.Errorf("block at byte %d: %w", remaining[0]*BlockSize, ErrNotRepaired)
 	}
-	return len(mismatched), nil
+	return len(mismatched) - len(remaining), err
 }
 
 // confirm compares sorted blocks of one step until each is equal or mismatched, or has been busy in every attempt.

@@ -19,40 +19,43 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
-// storiesKept bounds the file of stories.
-const storiesKept = 200
+// failoversKept is the number of records in the failover history.
+const failoversKept = 200
 
-// stories are the last failovers that have brought guests here, in a file, the oldest first: they are asked for the day after, when the
-// managers may have forgotten the events, and this host may have been rebooted.
-type stories struct {
+// failoverHistory is a file with the latest failovers to this host, oldest first. Operators may ask for them days
+// later, when the managers have dropped the events and this host has rebooted.
+type failoverHistory struct {
 	path string
 	mu   sync.Mutex
 }
 
-func (s *stories) read() (list []apiv1.Failover, err error) {
+func (s *failoverHistory) read() (list []apiv1.Failover, err error) {
 	list, _, err = durable.Record[[]apiv1.Failover](s.path).Load()
 	return list, err
 }
 
-// add keeps a story, instead of what is known of the same failover. It replaces a file that is damaged, but not one that cannot be read.
-func (s *stories) add(f apiv1.Failover) error {
+// add stores a record, and replaces an earlier one of the same failover. It overwrites a damaged file, but fails if the
+// file cannot be read.
+func (s *failoverHistory) add(f apiv1.Failover) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list, err := s.read()
 	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
 		return err
 	}
-	list = append(slices.DeleteFunc(list, func(o apiv1.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }), f)
-	return durable.Record[[]apiv1.Failover](s.path).Store(list[max(0, len(list)-storiesKept):])
+	same := func(o apiv1.Failover) bool { return o.Domain == f.Domain && o.Generation == f.Generation }
+	list = append(slices.DeleteFunc(list, same), f)
+	return durable.Record[[]apiv1.Failover](s.path).Store(list[max(0, len(list)-failoversKept):])
 }
 
-// Failovers are those of a guest that have brought it here.
+// Failovers returns the recorded failovers of a guest to this host.
 func (b *Backups) Failovers(domain string) ([]apiv1.Failover, error) {
-	list, err := b.stories.read()
+	list, err := b.history.read()
 	return slices.DeleteFunc(list, func(f apiv1.Failover) bool { return f.Domain != domain }), err
 }
 
-// tell keeps the story of a guest that runs here now. What came before this host had its order is in the managers' events.
+// tell records the failover of a guest that now runs here. The steps before this host received the command come from
+// the managers' events.
 func (s *standby) tell(o core.Protection, received time.Time, c core.Command) apiv1.Failover {
 	f := apiv1.Failover{Domain: o.Domain, Generation: o.Generation, To: s.set.node.Name}
 	for _, known := range apiv1.Failovers(s.set.node.Cluster.State().Events, o.Domain) {
@@ -65,23 +68,23 @@ func (s *standby) tell(o core.Protection, received time.Time, c core.Command) ap
 	f.Add(apiv1.Loaded, s.loaded)
 	f.Add(apiv1.Running, c.Time)
 	f.Add(apiv1.Delivered, s.delivered)
-	s.keep(f)
+	s.saveFailover(f)
 	return f
 }
 
-func (s *standby) keep(f apiv1.Failover) {
-	if err := s.set.stories.add(f); err != nil {
+func (s *standby) saveFailover(f apiv1.Failover) {
+	if err := s.set.history.add(f); err != nil {
 		s.log.Warn("failed to save the failover record for hamgr trace", "err", err)
 	}
 }
 
-// tellReply adds to a story when the guest has replied to somebody.
+// tellReply waits for the guest's first reply to a client, and adds its time to the record.
 func (s *standby) tellReply(f apiv1.Failover, r replies) {
 	ctx, stop := context.WithTimeout(s.ctx, replyLimit)
 	defer stop()
 	if at := r.first(ctx); !at.IsZero() {
 		f.Add(apiv1.Replied, at)
-		s.keep(f)
+		s.saveFailover(f)
 	}
 }
 
@@ -93,13 +96,13 @@ func (s *standby) watchReplies() replies {
 	return r
 }
 
-// replyLimit is for how long a guest that runs here is watched for its first reply. One that is booted takes its time.
+// replyLimit limits the wait for the first reply. It is long because the guest may have to boot.
 const replyLimit = 5 * time.Minute
 
-// replies are what a guest sends, at each of its network cards.
+// replies has a packet socket on each tap of a guest, which receives the guest's replies to clients.
 type replies []*packet.Conn
 
-// watchReplies sees what the guest sends from now on. Without cards, or where that is not possible, it sees nothing.
+// watchReplies opens the sockets. If that fails for some taps, it returns the others together with the error.
 func watchReplies(nics []virt.NIC) (r replies, err error) {
 	program, err := bpf.Assemble(slices.Concat(fromGuest, isReply))
 	if err != nil {
@@ -125,19 +128,18 @@ func (r replies) close() {
 	}
 }
 
-// first is when the first reply was sent, or zero if ctx ended before. Nothing is watched after it.
+// first waits for the first reply and returns its time, or zero if ctx ends before. It closes all sockets.
 func (r replies) first(ctx context.Context) (at time.Time) {
 	ctx, found := context.WithCancel(ctx)
 	defer found()
-	var one sync.Once
+	defer r.close()
+	defer context.AfterFunc(ctx, r.close)()
+	var once sync.Once
 	var all sync.WaitGroup
 	for _, f := range r {
-		stop := context.AfterFunc(ctx, func() { f.Close() })
 		all.Go(func() {
-			defer stop()
-			defer f.Close()
-			if _, _, err := f.ReadFrom(make([]byte, 1)); err == nil { // else it is over, or the guest has left
-				one.Do(func() { at = time.Now() })
+			if _, _, err := f.ReadFrom(make([]byte, 1)); err == nil { // otherwise the socket or the tap is gone
+				once.Do(func() { at = time.Now() })
 				found()
 			}
 		})
@@ -146,20 +148,20 @@ func (r replies) first(ctx context.Context) (at time.Time) {
 	return at
 }
 
-// fromGuest leaves out what is sent to the guest.
+// fromGuest is a BPF filter that drops the packets that are sent to the guest.
 var fromGuest = []bpf.Instruction{
 	bpf.LoadExtension{Num: bpf.ExtType},
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.PACKET_OUTGOING, SkipTrue: 1},
 	bpf.RetConstant{Val: 0},
 }
 
-// isReply lets through what is part of a TCP connection that both sides know: it acknowledges something. Others hear of a guest that has
-// just come, too, or are asked by it, and have not waited for that.
+// isReply is a BPF filter that accepts TCP segments with the ACK flag. A restored guest also sends announcements and
+// requests, but no client is waiting for those.
 var isReply = []bpf.Instruction{
 	bpf.LoadAbsolute{Off: 12, Size: 2},
 	bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.ETH_P_IPV6, SkipTrue: 5},
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.ETH_P_IP, SkipTrue: 9},
-	bpf.LoadAbsolute{Off: 14 + 9, Size: 1}, // the protocol in it
+	bpf.LoadAbsolute{Off: 14 + 9, Size: 1}, // the IP protocol
 	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_TCP, SkipTrue: 7},
 	bpf.LoadMemShift{Off: 14}, // the length of IPv4's header
 	bpf.Jump{Skip: 3},

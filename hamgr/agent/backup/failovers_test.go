@@ -78,27 +78,27 @@ func TestRestoreIsTold(t *testing.T) {
 	}
 }
 
-// TestStories: the newest are kept, also by the next process, and a damaged file costs no more than what was in it.
-func TestStories(t *testing.T) {
+// TestFailoverHistory checks that the newest records survive a restart, and that a damaged file is replaced.
+func TestFailoverHistory(t *testing.T) {
 	dir := t.TempDir()
 	of := func(domain string) []apiv1.Failover {
 		t.Helper()
-		list, err := (&Backups{stories: &stories{path: filepath.Join(dir, "failovers.json")}}).Failovers(domain)
+		list, err := (&Backups{history: &failoverHistory{path: filepath.Join(dir, "failovers.json")}}).Failovers(domain)
 		must(t, err)
 		return list
 	}
 	if list := of("web1"); len(list) != 0 {
 		t.Errorf("%+v", list)
 	}
-	s := &stories{path: filepath.Join(dir, "failovers.json")}
-	for n := range uint64(storiesKept + 1) {
+	s := &failoverHistory{path: filepath.Join(dir, "failovers.json")}
+	for n := range uint64(failoversKept + 1) {
 		domain := "web1"
 		if n%2 == 0 {
 			domain = "db1"
 		}
 		must(t, s.add(apiv1.Failover{Domain: domain, Generation: n}))
 	}
-	if list := of("db1"); len(list) != storiesKept/2 || list[0].Generation != 2 {
+	if list := of("db1"); len(list) != failoversKept/2 || list[0].Generation != 2 {
 		t.Errorf("%d are kept: %+v", len(list), list[0])
 	}
 	must(t, os.WriteFile(s.path, []byte("[{"), 0o600))
