@@ -4,7 +4,8 @@ package testbed
 
 import (
 	"fmt"
-	"strings"
+	"os"
+	"regexp"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -17,6 +18,7 @@ const userImages = "/var/lib/libvirt/images/g1-vda.qcow2 /var/lib/libvirt/images
 
 // startWithData starts g1 on h1, with a qcow2 and a raw disk that both have data.
 func startWithData(t *testing.T, o Options) *Bed {
+	o.Config += slowHosts // a false failover would change the kind of resync
 	b := own(t, o, 3)
 	g := b.g1(128)
 	g.Disks = []image.Disk{{Format: "qcow2"}, {}}
@@ -30,9 +32,11 @@ func startWithData(t *testing.T, o Options) *Bed {
 func wantResync(t *testing.T, b *Bed, after uint64, backup string, strategy string) apiv1.ProtectionStatus {
 	t.Helper()
 	p := protectedAfter(t, b, after)
-	log := saidOn(t, b, p.Backup, "journalctl -u hamgr -o cat | grep -a 'resync=' | tail -1")
-	if p.Backup != backup || !strings.Contains(log, "resync="+strategy) {
-		t.Fatalf("got the backup host %s, which logged %q, want a %s resync on %s", p.Backup, log, strategy, backup)
+	log, err := os.ReadFile(b.Out + "/logs/" + p.Backup + "/hamgr.log")
+	must(t, err)
+	all := regexp.MustCompile(`resync=(\w+)`).FindAllSubmatch(log, -1)
+	if got := string(all[len(all)-1][1]); p.Backup != backup || got != strategy {
+		t.Fatalf("got a %s resync on %s, want a %s resync on %s", got, p.Backup, strategy, backup)
 	}
 	t.Logf("%s resync on %s: %d KiB sent", strategy, backup, p.Stats.DiskCopied>>10)
 	if p.Stats.DiskCopied >= unused<<20 {

@@ -64,7 +64,7 @@ func (d *disks) Ready(o core.Protection) error {
 		return err
 	}
 	if err := d.handover.open(s); err != nil {
-		d.log.Debug("a planned move will need a full or a checksum resync", "cause", err)
+		d.log.Info("a planned move will need a full or a checksum resync", "cause", err)
 	}
 	client := d.client()
 	if err := d.stopMirrors(s.ctx, client); err != nil { // of an earlier session

@@ -88,8 +88,8 @@ func filesOf(volume domain.Disk, disk *libvirtxml.DomainDisk) ([]string, error) 
 		return nil, fmt.Errorf("its format is %s", format)
 	}
 	var opened []string
-	for b := disk.BackingStore; b != nil && b.Source != nil; b = b.BackingStore {
-		if b.Source.File == nil {
+	for b := disk.BackingStore; b != nil && b.Format != nil; b = b.BackingStore { // an empty element ends the chain
+		if b.Source == nil || b.Source.File == nil {
 			return nil, errors.New("one of its backing images is not a file")
 		}
 		opened = append(opened, b.Source.File.File)
