@@ -4,11 +4,11 @@ import (
 	"time"
 )
 
-// Kind names a command, and the event that it leaves behind.
+// Kind is the type of a command, and of the event that the command records.
 type Kind string
 
-// The commands. Those on a protection carry the generation they were decided on: a
-// command whose generation is not the current one changes nothing (compare-and-set, I3).
+// The kinds of commands. A command for a protection carries the generation that it was decided on, and changes nothing
+// if the generation has changed since (compare-and-set, invariant I3). The comments show the change of phase.
 const (
 	RegisterNode Kind = "register-node"
 	Protect      Kind = "protect"
@@ -18,42 +18,45 @@ const (
 	GoSolo       Kind = "solo"          // syncing or protected -> solo, generation+1
 	FailOver     Kind = "failover"      // protected -> recovering, primary = backup, generation+1
 	Restored     Kind = "restored"      // recovering or lost -> solo, same generation
-	MarkLost     Kind = "lost"          // solo, syncing or recovering, or protected and the replica gone -> lost, generation+1
+	MarkLost     Kind = "lost"          // any running phase, if no replica is left -> lost, generation+1
 
-	GiveBack Kind = "given-back" // recovering or lost -> recovering, primary = former, generation+1
+	// GiveBack returns the guest to its previous primary: recovering or lost -> recovering, generation+1.
+	GiveBack Kind = "given-back"
 
-	Restart Kind = "restart" // lost -> recovering, primary = backup of the command, generation+1
+	// Restart boots a lost guest on the host Command.Backup: lost -> recovering, generation+1.
+	Restart Kind = "restart"
 
-	ShutDown Kind = "shut-down" // solo, syncing or protected, or a start has failed -> off, generation+1
+	ShutDown Kind = "shut-down" // solo, syncing, protected, or a failed start -> off, generation+1
 	Start    Kind = "start"     // off -> recovering, generation+1
-	Started  Kind = "started"   // off -> solo, same generation: somebody else has started it
+	Started  Kind = "started"   // off -> solo, same generation: the guest was started outside hamgr
 
-	Resized Kind = "resized" // it has another size of memory than when it was ordered, or its first disk
+	// Resized records that the guest's memory size has changed, or that it has got its first disk.
+	Resized Kind = "resized"
 
-	BootSpare  Kind = "older-copy"       // lost or off -> recovering, primary = who has the older copy of the disks, generation+1
-	SpareGone  Kind = "older-copy-gone"  // it cannot be booted any more
-	SpareFound Kind = "older-copy-found" // a host has one of a lost guest that was not known, or taken for spoilt
+	// Stale replicas; see stale.go.
+	BootSpare  Kind = "older-copy"       // lost or off -> recovering on the stale replica's host, generation+1
+	SpareGone  Kind = "older-copy-gone"  // the stale replica can no longer be booted
+	SpareFound Kind = "older-copy-found" // a host has found one that was unknown, or was thought to be unusable
 
-	// Ask is Decide's question to the leader, and changes nothing: can Command.Backup take the guest?
+	// Ask is never proposed. Decide returns it to make the leader ask whether Command.Backup can take the guest.
 	Ask Kind = "ask"
 
-	// A planned failover takes two: Move asks, and the primary answers with FailOver once
-	// it has stopped the guest and has the last checkpoint committed, or with MoveFailed.
+	// A planned move takes two commands. Move requests it. The primary responds with FailOver once it has stopped the
+	// guest and its last checkpoint is committed, or with MoveFailed.
 	Move       Kind = "move"
 	MoveFailed Kind = "move-failed"
-	MoveTo     Kind = "move-to" // protected -> solo, generation+1: to a host that has to get the replica first
+	MoveTo     Kind = "move-to" // protected -> solo, generation+1: the destination needs a replica first
 
-	RestoreState Kind = "state-restored" // protections of a saved state, in a cluster that has none
+	RestoreState Kind = "state-restored" // restores the protections of a saved state into an empty cluster
 
-	Trouble Kind = "trouble" // of the guest's own, for people: nothing is done
+	Trouble Kind = "trouble" // reports a problem in the guest itself; triggers no action
 
-	// For people as well: what the probe of its service finds, and where others of its
-	// anti-affinity group are.
+	// The results of the guest's service probe.
 	ProbeFailed Kind = "probe-failed"
 	ProbePassed Kind = "probe-passed"
-	Reset       Kind = "reset" // its primary is about to reset it, as its probe says
+	Reset       Kind = "reset" // the primary is about to reset the guest, because its probe keeps failing
 
-	Ready Kind = "ready" // it runs and answers its probe, so the guests that start after it may start
+	Ready Kind = "ready" // the guest runs and passes its probe, so those that depend on it may start
 
 	RehearsalPassed Kind = "rehearsal-passed"
 	RehearsalFailed Kind = "rehearsal-failed"
@@ -62,138 +65,163 @@ const (
 	Verified        Kind = "verified"
 	ReplicaMismatch Kind = "replica-mismatch"
 
+	// The guest now shares a host with another of its anti-affinity group, or no longer does. Informational.
 	Together Kind = "together"
 	Apart    Kind = "apart"
 
-	// While the guest is protected, its primary says what it finds wanting, and when nothing.
+	// The primary reports that a protected guest is degraded, or no longer is.
 	Degraded       Kind = "degraded"
 	FullyProtected Kind = "fully-protected"
 
-	// For a backup. A failover may restore the guest while it is frozen, so the cluster knows that before.
+	// The guest's file systems are frozen for a backup. This is recorded first, because a failover can restore the
+	// guest in its frozen state.
 	Freezing Kind = "freezing"
 	Thawed   Kind = "thawed"
 
-	// The guest's user has paused it, or let it run again.
+	// The guest's user has paused or resumed it.
 	Suspended Kind = "suspended"
 	Resumed   Kind = "resumed"
 
-	// What a host finds in its libvirt that would be, or is, a second copy of a protected guest.
+	// What hosts find in libvirt that is, or could become, a second copy of a protected guest.
 	CopyFound         Kind = "copy-found"
 	CopyGone          Kind = "copy-gone"
-	AutostartNoted    Kind = "autostart-noted"    // it may be switched off now
-	AutostartRestored Kind = "autostart-restored" // after the protection
-	HostBooted        Kind = "host-booted"        // a lost guest has ended with its host, which is up again; or one with autostart was off
-	RunsAgain         Kind = "runs-again"         // a guest was started again after its shutdown had ended its protection
-	EndedAgain        Kind = "ended-again"        // such a guest does not run any more
+	AutostartNoted    Kind = "autostart-noted"    // libvirt's autostart is recorded, and may now be disabled
+	AutostartRestored Kind = "autostart-restored" // autostart was enabled again after the protection ended
+	HostBooted        Kind = "host-booted"        // the host of a lost guest, or of an off one with autostart, is back
+	RunsAgain         Kind = "runs-again"         // a guest whose shutdown ended its protection was started again
+	EndedAgain        Kind = "ended-again"        // such a guest has stopped again
 
-	Drain   Kind = "drain"   // the node is to be emptied, and gets nothing new; with Node.Leaving, until its hamgr is started again
-	Undrain Kind = "undrain" // it may be used again
+	// Drain moves all guests and replicas off a node, and keeps new ones away. With Node.Leaving, that lasts only until
+	// the node's daemon is started again. Undrain makes the node usable again.
+	Drain   Kind = "drain"
+	Undrain Kind = "undrain"
 
-	Admit      Kind = "node-joined"  // a host has got a certificate
-	RemoveNode Kind = "node-removed" // its certificate counts no more
+	Admit      Kind = "node-joined"  // a host has received its certificate
+	RemoveNode Kind = "node-removed" // its certificate is no longer valid
 
-	// What monitors outside of hamgr say of a host.
-	HostReported Kind = "host-reported" // it fails
-	ReportOver   Kind = "report-over"   // not any more
+	// Reports from external monitoring systems; see reports.go.
+	HostReported Kind = "host-reported" // the host is failing
+	ReportOver   Kind = "report-over"   // it has recovered
 
-	// People who use the API from elsewhere. Node is their role/name, as no node can be named.
-	AddUser    Kind = "user-added" // with the certificate that counts from now on
+	// Remote users of the API. Command.Node holds the user's "role/name", which is never a valid node name.
+	AddUser    Kind = "user-added" // also replaces an existing user's certificate
 	RemoveUser Kind = "user-removed"
 
 	// Timelines, see timeline.go.
-	Released     Kind = "released"      // the guest has run on its primary without hamgr: any phase but off -> solo
-	Diverged     Kind = "diverged"      // it has run without hamgr on Command.Node, which is not its primary
+	Released     Kind = "released"      // the guest ran on its primary without hamgr: any phase but off -> solo
+	Diverged     Kind = "diverged"      // it ran without hamgr on Command.Node, which is not its primary
 	CopyChosen   Kind = "copy-chosen"   // an operator keeps the copy on Command.Backup
 	CopySwitched Kind = "copy-switched" // off or lost -> recovering, primary = Command.Backup, generation+1
 
-	// For people: whether the guest runs from its newest disks, and would be started from them.
+	// The guest runs, or would start, from other disks than its newest ones, or that is no longer so; see disks.go.
 	DisksOlder  Kind = "older-disks"
 	DisksNewest Kind = "newest-disks"
 
-	// For people: who the managers are is agreed on by Raft itself (Manage).
+	// These only record an event. The membership itself is changed through Raft's configuration (Cluster.Manage).
 	ManagerAdded   Kind = "manager-added"
 	ManagerRemoved Kind = "manager-removed"
 
-	// Who chooses the managers from now on: the cluster, or people.
+	// From now on, the managers are chosen automatically, or by an operator.
 	ManagersAuto   Kind = "managers-auto"
 	ManagersByHand Kind = "managers-by-hand"
 
-	// For people as well: without their witness, two hosts do not survive the next failure.
+	// The witness is unreachable, or is back. Without their witness, two hosts cannot survive a failure.
 	WitnessSilent Kind = "witness-silent"
 	WitnessHeard  Kind = "witness-heard"
 
-	// A change of mode takes two: what is in force says whether the output fences, and is
-	// to claim no more than what the primary does.
-	WantMode Kind = "mode-wanted" // the operator's
-	SetMode  Kind = "mode"        // the primary's: it does as WantedMode says now
+	// A change of mode takes two commands. The mode in the state determines whether buffered output counts as fencing,
+	// so it must not change before the primary has switched.
+	WantMode Kind = "mode-wanted" // the operator's request
+	SetMode  Kind = "mode"        // the primary's confirmation that it now uses WantedMode
 
-	Change Kind = "changed" // the operator's, of Options: they are in force at once
+	Change Kind = "changed" // the operator changes Options, which take effect immediately
 
-	// Scale groups (ScaleStep). The operator creates and removes them and says who is to serve; the leader has new flows go there, and
-	// the members' hosts say what has come of it.
+	// Scale groups; see scale.go. The operator creates and removes groups, and chooses the active members. The leader
+	// redistributes new flows, and the members' hosts report their progress.
 	ScaleCreate    Kind = "scale-created"
 	ScaleOrder     Kind = "scale-ordered"
-	ScaleSplit     Kind = "scale-split"     // new flows go where they are to go
-	ScaleStarted   Kind = "scale-started"   // a member runs, and answers
-	ScaleStopped   Kind = "scale-stopped"   // a member is off, as was ordered
-	ScaleLost      Kind = "scale-lost"      // a member is off, or gone with its host, and nobody has ordered it
-	ScaleMemberIs  Kind = "scale-member"    // a member is to be started or shut down, as its host has found it otherwise
-	ScaleDrained   Kind = "scale-drained"   // a member has no flows left that are not its own, or their time is over
-	ScaleAnnounced Kind = "scale-announced" // the network knows who is heard
-	ScaleBusy      Kind = "scale-busy"      // a member is overloaded, or has little to do, or neither any more
-	ScaleGrow      Kind = "scale-grown"     // one member more is to serve
-	ScaleShrink    Kind = "scale-shrunk"
+	ScaleSplit     Kind = "scale-split"     // new flows are redistributed to the active members
+	ScaleStarted   Kind = "scale-started"   // a member is running and responding
+	ScaleStopped   Kind = "scale-stopped"   // a member has shut down as requested
+	ScaleLost      Kind = "scale-lost"      // a member has stopped unexpectedly, or its host has failed
+	ScaleMemberIs  Kind = "scale-member"    // a host has found its member in another phase than recorded
+	ScaleDrained   Kind = "scale-drained"   // a member's old flows have ended or timed out
+	ScaleAnnounced Kind = "scale-announced" // the visible member was announced to the network
+	ScaleBusy      Kind = "scale-busy"      // a member's load has changed
+	ScaleGrow      Kind = "scale-grown"     // activates one more member
+	ScaleShrink    Kind = "scale-shrunk"    // deactivates one member
 	ScaleRemove    Kind = "scale-removed"
 
-	AlarmsTold Kind = "alarms-told" // the leader's note on how far the receivers of alarms have been told
+	AlarmsTold Kind = "alarms-told" // records which alarms the leader has delivered
 )
 
-// Command is what goes through Raft.
+// Command is an entry of the Raft log. Each field's comment names the kinds that use it.
 type Command struct {
-	Kind       Kind        `json:"kind"`
-	Time       time.Time   `json:"time"` // proposer's clock; for people, never for decisions
-	Domain     string      `json:"domain,omitempty"`
-	Generation uint64      `json:"generation,omitempty"` // expected; 0 with Unprotect: any; RegisterNode: the highest noted on that host
-	Backup     string      `json:"backup,omitempty"`     // Assign; Restart: where; BootSpare, SpareGone: who has the older copy; GoSolo: set when the backup refused or failed; GiveBack: the primary, if the guest has run there
-	Cause      string      `json:"cause,omitempty"`
-	Node       *Node       `json:"node,omitempty"`       // RegisterNode; Drain, Undrain, ManagerAdded, ManagerRemoved, CopyFound, CopyGone, WitnessSilent, WitnessHeard, DisksOlder, DisksNewest: its name
-	Protection *Protection `json:"protection,omitempty"` // Protect; Resized: Memory and Disks
+	Kind Kind `json:"kind"`
+	// Time is the proposer's wall clock. Apply stores it, for example in Protection.Since, and Decide compares stored
+	// times with the leader's clock. Clock skew therefore affects backoffs, timeouts and the guess whether a failed
+	// primary has written newer disks (withoutReplica). Fencing relies on generations and leases, never on Time.
+	Time   time.Time `json:"time"`
+	Domain string    `json:"domain,omitempty"`
+	// Generation is the protection's expected generation. For Unprotect, zero matches any. For RegisterNode, it is the
+	// highest generation that the host has recorded locally.
+	Generation uint64 `json:"generation,omitempty"`
+	// Backup names a host, whose meaning depends on the kind:
+	//
+	//   - Assign: the new backup host
+	//   - Restart: the host on which to boot the guest
+	//   - BootSpare, SpareGone: the host of the stale replica
+	//   - GoSolo: the backup host, if it has refused or failed
+	//   - GiveBack: the current primary, if the guest may have run there
+	Backup string `json:"backup,omitempty"`
+	Cause  string `json:"cause,omitempty"`
+	// Node is the node that registers in RegisterNode. The other commands about a node mostly use only its name.
+	Node       *Node       `json:"node,omitempty"`
+	Protection *Protection `json:"protection,omitempty"` // Protect; Resized uses only Memory and Disks
 	Options    *Options    `json:"options,omitempty"`    // Change
-	Definition string      `json:"definition,omitempty"` // Protect, Change: for State.Definitions
-	// Certificate is the fingerprint of the one that counts from now on, of Admit and AddUser.
+	Definition string      `json:"definition,omitempty"` // Protect, Change: stored in State.Definitions
+	// Certificate is the fingerprint of the newly valid certificate, for Admit and AddUser.
 	Certificate string `json:"certificate,omitempty"`
-	Renews      bool   `json:"renews,omitempty"` // of Admit: the host with Node.ID is a node already
+	Renews      bool   `json:"renews,omitempty"` // Admit: the host with Node.ID is already a node
 	Mode        Mode   `json:"mode,omitempty"`   // WantMode, SetMode
 
 	Revokes bool      `json:"revokes,omitempty"` // Admit, RemoveNode: add the node's old certificate to State.Revoked
 	Expires time.Time `json:"expires,omitzero"`  // AddUser: when the certificate expires
 
-	Scale *ScaleStep `json:"scale,omitempty"` // of the kinds that begin with Scale; Domain is the group
+	Scale *ScaleStep `json:"scale,omitempty"` // the Scale kinds; Domain is the group's name
 
-	Alarms string `json:"alarms,omitempty"` // of AlarmsTold: for State.Alarms
+	Alarms string `json:"alarms,omitempty"` // AlarmsTold: stored in State.Alarms
 
-	Report *Report `json:"report,omitempty"` // of HostReported, ReportOver
+	Report *Report `json:"report,omitempty"` // HostReported, ReportOver
 
-	Verification *Verification `json:"verification,omitempty"` // of Verified, ReplicaMismatch
+	Verification *Verification `json:"verification,omitempty"` // Verified, ReplicaMismatch
 
-	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // of BackupSucceeded, BackupFailed
+	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // BackupSucceeded, BackupFailed
 
-	Spare *Spare `json:"spare,omitempty"` // SpareFound; GiveBack: the copy from which the guest did not boot; BootSpare: set if the former host has it
+	// Spare is the stale replica that was found (SpareFound), or from which the guest failed to boot (GiveBack). For
+	// BootSpare, it is set if the replica is on the previous primary.
+	Spare *Spare `json:"spare,omitempty"`
 
-	RestorePlan *RestorePlan `json:"restore_plan,omitempty"` // RestoreState; Generation is the State.GenerationFloor that it was made for
-	// CannotEmit, of FailOver, Restart and MarkLost: the primary cannot emit, its output held or
-	// not, as its lease is over or its QEMU has ended.
+	// RestorePlan is for RestoreState, whose Generation is the State.GenerationFloor that the plan was made for.
+	RestorePlan *RestorePlan `json:"restore_plan,omitempty"`
+	// CannotEmit, for FailOver, Restart and MarkLost, means that the primary cannot send even unbuffered output,
+	// because its lease has expired or its QEMU has exited.
 	CannotEmit bool `json:"cannot_emit,omitempty"`
-	HostDown   bool `json:"host_down,omitempty"`   // of FailOver: for the event; of RemoveNode: it is gone for good, whatever it had
-	Planned    bool `json:"planned,omitempty"`     // of FailOver: the answer to Move
-	KeepsDisks bool `json:"keeps_disks,omitempty"` // of a planned FailOver: the previous primary becomes the resync source
-	Stopped    bool `json:"stopped,omitempty"`     // of GiveBack, MarkLost: its primary says that no copy runs there
+	// HostDown is copied to the event of a FailOver. For RemoveNode, it means that the host is permanently gone, and is
+	// removed regardless of its guests.
+	HostDown bool `json:"host_down,omitempty"`
+	Planned  bool `json:"planned,omitempty"` // FailOver: this is the response to Move
+	Stopped  bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
+	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
+	KeepsDisks bool `json:"keeps_disks,omitempty"`
 
-	Keep bool `json:"keep,omitempty"` // its event outlives routine events, see history.go
+	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
 
-	Home string `json:"home,omitempty"` // of Move, MoveTo: Order.Home from now on; empty: as before
+	Home string `json:"home,omitempty"` // Move, MoveTo: the new Order.Home; empty leaves it unchanged
 
-	DisksSince uint64 `json:"disks_since,omitempty"` // of Diverged
+	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
 
-	LeavesNewer bool `json:"leaves_newer,omitempty"` // of Restart, BootSpare, DisksOlder: the guest is started from older disks than its newest, which stay
+	// LeavesNewer, for Restart, BootSpare and DisksOlder, means that the guest is started from older disks than its
+	// newest ones, which must be kept.
+	LeavesNewer bool `json:"leaves_newer,omitempty"`
 }

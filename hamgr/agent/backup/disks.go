@@ -140,7 +140,7 @@ func (s *standby) makeRoom() error {
 		need += d.Allocated
 	}
 	if s.disks != nil { // an interrupted copy is continued
-		need -= min(need, domain.DiskUse(s.diskDir()))
+		need -= min(need, image.Usage(s.diskDir()))
 	}
 	copies, err := s.set.copiesOf(s.id())
 	for _, c := range copies {

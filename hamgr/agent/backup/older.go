@@ -69,21 +69,21 @@ func (s *standby) openImages(images map[string]image.Image) (older []storage.Old
 
 // openImage opens a raw image directly, so that its blocks can be cloned. Other formats are read by a QEMU without a
 // guest.
-func (s *standby) openImage(d wire.Disk, image image.Image) (storage.Older, error) {
+func (s *standby) openImage(d wire.Disk, from image.Image) (storage.Older, error) {
 	switch {
 	case image.IsFirmwareTarget(d.Target):
 		return emptyDisk{}, nil
-	case image.Path == "":
+	case from.Path == "":
 		return nil, os.ErrNotExist
-	case image.Format == "raw":
-		f, err := os.Open(image.Path)
+	case from.Format == "raw":
+		f, err := os.Open(from.Path)
 		if err != nil {
 			return nil, err
 		}
 		size, _ := f.Seek(0, io.SeekEnd) // an error counts as another size
 		return requireSize(f, uint64(size), d.Size)
 	}
-	file := mirror.Image{Name: d.Target, Path: image.Path, Format: image.Format}
+	file := mirror.Image{Name: d.Target, Path: from.Path, Format: from.Format}
 	open, err := image.Open(s.ctx, s.set.node.Libvirt, readLimit, file)
 	if err != nil {
 		return nil, err

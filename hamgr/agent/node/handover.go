@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/domain"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -13,10 +13,10 @@ import (
 // image of the commit from which the guest continued on its new host, as long as their files have the same versions.
 type Handover struct {
 	// Hello describes the guest at the move. Its session is that of Moment.
-	Hello  wire.Hello              `json:"hello"`
-	Time   time.Time               `json:"time"`   // when the guest was paused
-	Images map[string]domain.Image `json:"images"` // by target
-	Files  []storage.FileVersion   `json:"files"`  // the images and their backing files
+	Hello  wire.Hello             `json:"hello"`
+	Time   time.Time              `json:"time"`   // when the guest was paused
+	Images map[string]image.Image `json:"images"` // by target
+	Files  []storage.FileVersion  `json:"files"`  // the images and their backing files
 }
 
 // Moment returns the moment in the guest's history that the disks are an image of.

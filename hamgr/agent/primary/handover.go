@@ -13,8 +13,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -42,7 +42,7 @@ type handoverWatch struct {
 func (w *handoverWatch) open(s *session) error {
 	w.close()
 	for _, disk := range guestxml.WritableDisks(s.info.Domain) {
-		i := slices.IndexFunc(s.volumes, func(v domain.Disk) bool { return v.Target == disk.Target.Dev })
+		i := slices.IndexFunc(s.volumes, func(v domainimage.Disk) bool { return v.Target == disk.Target.Dev })
 		if err := w.openChain(s.volumes[i], disk); err != nil {
 			w.close()
 			return fmt.Errorf("disk %s: %w", disk.Target.Dev, err)
@@ -51,7 +51,7 @@ func (w *handoverWatch) open(s *session) error {
 	return nil
 }
 
-func (w *handoverWatch) openChain(volume domain.Disk, disk *libvirtxml.DomainDisk) error {
+func (w *handoverWatch) openChain(volume domainimage.Disk, disk *libvirtxml.DomainDisk) error {
 	paths, err := filesOf(volume, disk)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (w *handoverWatch) openChain(volume domain.Disk, disk *libvirtxml.DomainDis
 			return err
 		}
 		w.files = append(w.files, f)
-		if volume.Image.Format == "raw" {
+		if formatOf(volume) == "raw" {
 			continue
 		}
 		if external, err := qcow2.HasDataFile(f); err != nil || external {
@@ -76,8 +76,8 @@ func (w *handoverWatch) openChain(volume domain.Disk, disk *libvirtxml.DomainDis
 }
 
 // filesOf returns the image of a disk and its backing files, if another QEMU would read the same disk from that image.
-func filesOf(volume domain.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
-	switch format := volume.Image.Format; {
+func filesOf(volume domainimage.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
+	switch format := formatOf(volume); {
 	case volume.Shared != "" || volume.Backing != nil:
 		return nil, errors.New("it is on shared storage")
 	case disk.Source.Slices != nil:
@@ -99,6 +99,14 @@ func filesOf(volume domain.Disk, disk *libvirtxml.DomainDisk) ([]string, error) 
 		return nil, errors.Join(errors.New("its definition overrides its backing chain"), err)
 	}
 	return append([]string{volume.Image.Path}, chain...), nil
+}
+
+// formatOf returns the format of a disk's image. Newer versions of libvirt open a raw image without a format driver.
+func formatOf(volume domainimage.Disk) string {
+	if volume.Image.Format == "file" {
+		return "raw"
+	}
+	return volume.Image.Format
 }
 
 func sameFile(a, b string) bool {
@@ -186,20 +194,20 @@ func (d *disks) stopPreviousCopy(ctx context.Context) (err error) {
 // storeHandover flushes the images, records them and closes w. It does not wait longer than ctx for hung storage.
 func (d *disks) storeHandover(ctx context.Context, w *handoverWatch) error {
 	s := d.session
-	h := node.Handover{Time: w.pausedAt, Images: map[string]domain.Image{}}
+	h := node.Handover{Time: w.pausedAt, Images: map[string]domainimage.Image{}}
 	h.Hello = wire.Hello{
 		Domain: s.info.Name, UUID: s.info.UUID, Primary: s.initial.Primary, Generation: s.initial.Generation,
 		DomainXML: s.info.XML, MemoryBytes: s.info.MemoryBytes, Disks: node.WireDisks(s.volumes),
 		Boot: s.initial.Mode == core.ModeRestart, Session: wire.HandoverOf(d.marks.session).Session,
 	}
 	for _, volume := range s.volumes {
-		if !domain.IsBeside(volume.Target) {
-			h.Images[volume.Target] = volume.Image
+		if !domainimage.IsFirmwareTarget(volume.Target) {
+			h.Images[volume.Target] = domainimage.Image{Path: volume.Image.Path, Format: formatOf(volume)}
 		}
 	}
 	store := func() (err error) {
 		defer w.close()
-		if h.Hello.Firmware, err = domain.ReadFirmware(s.info.Domain); err != nil {
+		if h.Hello.Firmware, err = domainimage.ReadFirmware(s.info.Domain); err != nil {
 			return err
 		}
 		if h.Files, err = w.flush(); err != nil {
