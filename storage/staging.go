@@ -50,8 +50,7 @@ type staging struct {
 // resyncs in place.
 func (d *Disks) KeepOlder(gone func()) error {
 	deadline := time.Now().Add(mergeLimit)
-	for more := true; more && time.Now().Before(deadline); {
-		more = d.mergeBatch()
+	for d.mergeBatch() && time.Now().Before(deadline) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

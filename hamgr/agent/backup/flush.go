@@ -116,10 +116,9 @@ func (s *standby) reportFailure(cause string) {
 	close(s.givenUp)
 
 	// GoSolo records the replica as a stale one that can be booted. This host may not have seen that state yet.
-	for alarmed && n.Cluster.State().Protections[h.Domain].Generation == h.Generation {
-		if wait.Sleep(ctx, node.Pause) != nil {
-			return
-		}
+	applied := func() bool { return !alarmed || n.Cluster.State().Protections[h.Domain].Generation != h.Generation }
+	if wait.Until(ctx, node.Pause, applied) != nil {
+		return
 	}
 	s.withdrawSpare(ctx, cause)
 	if !alarmed { // the replica was given up for another reason first

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -14,9 +13,9 @@ import (
 // Follow applies a change of the guest's definition to its standby. It returns the parts of the change that could not
 // be applied. Calls for one guest run one at a time.
 func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) (lacks []string, err error) {
-	s := b.of(name)
-	if s == nil || s.hello.Generation != c.Generation {
-		return nil, fmt.Errorf("%s has no replica of %s in generation %d", b.node.Name, name, c.Generation)
+	s, err := b.replicaIn(name, c.Generation)
+	if err != nil {
+		return nil, err
 	}
 	s.following.Lock()
 	defer s.following.Unlock()

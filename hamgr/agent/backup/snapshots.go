@@ -19,25 +19,27 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// maxSnapshots bounds those of one host: each adds to the commits of its guest.
+// maxSnapshots limits the open snapshots of one host, because each one slows down the commits of its guest.
 const maxSnapshots = 16
 
-// snapshot is one of a replica's disks, which hamgr backup reads.
+// snapshot is an open snapshot of a replica's disks, which hamgr backup or a rehearsal reads.
 type snapshot struct {
 	*storage.Snapshot
 	hello wire.Hello
-	own   *storage.Disks // of a guest that is off, which has no standby; else nil
+	own   *storage.Disks // opened for this snapshot because the guest is off; otherwise nil
 	view  *storage.View  // replaces Snapshot for a verification
 
 	reading sync.Mutex            // held during a request; guards under
 	under   map[int]*image.Reader // the backing images of overlays, by disk
 }
 
-// Snapshot begins one of the replica that this host has of a guest in the present generation of p.
+// Snapshot takes a snapshot of the replica that this host has of a guest in its current generation.
 func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	s := &snapshot{under: map[int]*image.Reader{}}
-	out := apiv1.Snapshot{Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent}
-	b.dirs.Lock() // no session takes the disks of a guest that is off before endSnapshots can see this one
+	out := apiv1.Snapshot{
+		Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent,
+	}
+	b.dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
 	defer b.dirs.Unlock()
 	disks, err := b.disksOf(p, s)
 	if err == nil {
@@ -54,7 +56,7 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 		out.Consistency = apiv1.WasOff
 	}
 	for _, d := range s.hello.Disks {
-		if !image.IsFirmwareTarget(d.Target) { // these come last
+		if !image.IsFirmwareTarget(d.Target) { // firmware comes last, so the disks keep their indexes
 			out.Disks = append(out.Disks, apiv1.SnapshotDisk{Target: d.Target, Size: d.Size})
 		}
 	}
@@ -62,7 +64,7 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	return out, nil
 }
 
-// disksOf also tells the snapshot whose they are.
+// disksOf returns the replica to take the snapshot of, and sets s.hello. It opens the replica of a guest that is off.
 func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks, err error) {
 	switch standby := b.of(p.Domain); {
 	case p.Phase == core.Protected && standby != nil && standby.hello.Generation == p.Generation:
@@ -73,7 +75,8 @@ func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks,
 	}
 	c, err := b.newestBootable(p)
 	if err != nil || c.Position.Generation != p.Generation {
-		return nil, errors.Join(fmt.Errorf("%s does not have the disks of %s as of its shutdown", b.node.Name, p.Domain), err)
+		return nil, errors.Join(
+			fmt.Errorf("%s does not have the disks of %s as of its shutdown", b.node.Name, p.Domain), err)
 	}
 	s.hello = *c.Info.Hello
 	s.own, err = storage.Open(c.Dir, storage.OpenOptions{Session: s.hello.Session, Disks: s.hello.Disks})
@@ -112,7 +115,7 @@ func (b *Backups) endSnapshots(match func(*snapshot) bool) {
 	}
 }
 
-// endSnapshotsOf is called before the disks of a guest that was off are written to again.
+// endSnapshotsOf ends the snapshots of a guest that was off. Call it before its replica is written to again.
 func (b *Backups) endSnapshotsOf(name string) {
 	b.endSnapshots(func(s *snapshot) bool { return s.own != nil && s.hello.Domain == name })
 }
@@ -122,9 +125,9 @@ func (s *snapshot) close() {
 		s.Close()
 	}
 	if s.own != nil {
-		_ = s.own.Close() // they stay
+		_ = s.own.Close() // the files are kept
 	}
-	go func() { // a request may wait for shared storage
+	go func() { // a request that holds the lock may hang on shared storage
 		s.reading.Lock()
 		defer s.reading.Unlock()
 		for _, image := range s.under {
@@ -137,16 +140,19 @@ func (s *snapshot) close() {
 	}()
 }
 
-// ReadSnapshot returns blocks or their checksums, one after another.
+// ReadSnapshot returns the requested checksums followed by the requested blocks, or else the allocation of a range.
 func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
 	job := b.snapshots.Get(anyGuest, id)
 	if job == nil {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v", b.node.Name, apiv1.SnapshotLease)
+		return nil, apiv1.Failure(apiv1.CodeConflict, "",
+			"the snapshot on %s has ended: the guest was started, hamgr was restarted, or it was not read for %v",
+			b.node.Name, apiv1.SnapshotLease)
 	}
 	s := job.State()
 	switch {
 	case len(q.Blocks) > apiv1.MaxBlocks || q.Sums > apiv1.MaxSums || q.Disk < 0 || q.Disk >= len(s.hello.Disks):
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "a read is limited to one disk, %d blocks and %d checksums", apiv1.MaxBlocks, apiv1.MaxSums)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "",
+			"a read is limited to one disk, %d blocks and %d checksums", apiv1.MaxBlocks, apiv1.MaxSums)
 	case q.End:
 		job.Stop()
 		return nil, nil
@@ -180,7 +186,8 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotR
 	return data, nil
 }
 
-// backing opens the shared image under an overlay when it is first needed. Nobody writes to it while the guest is protected.
+// backing returns the shared image under an overlay, or nil for a raw disk. It opens the image on first use. The image
+// does not change while the guest is protected.
 func (s *snapshot) backing(ctx context.Context, host *virt.Host, disk int) (io.ReaderAt, error) {
 	d := s.hello.Disks[disk]
 	switch {
@@ -191,7 +198,8 @@ func (s *snapshot) backing(ctx context.Context, host *virt.Host, disk int) (io.R
 	case s.under[disk] != nil:
 		return s.under[disk], nil
 	}
-	images, err := image.Open(context.WithoutCancel(ctx), host, backingReadLimit, mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
+	images, err := image.Open(context.WithoutCancel(ctx), host, backingReadLimit,
+		mirror.Image{Name: d.Target, Path: d.Backing.File, Format: d.Backing.Format})
 	if err != nil {
 		return nil, err
 	}
@@ -199,5 +207,5 @@ func (s *snapshot) backing(ctx context.Context, host *virt.Host, disk int) (io.R
 	return images[0], nil
 }
 
-// backingReadLimit bounds one read of a shared image, for which only the backup waits.
+// backingReadLimit limits one read of a shared image. It can be long, because the guest does not wait for it.
 const backingReadLimit = 30 * time.Second

@@ -148,9 +148,10 @@ func (b *Backups) withdrawFailedSpare(ctx context.Context, p core.Protection) (w
 	if _, err := diskstore.NewestBootable(copies); failed < 0 || !errors.Is(err, diskstore.ErrNoCopy) {
 		return false
 	}
-	c := core.Command{Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: b.node.Name}
-	c.Cause = failureCause(b.node.Name, copies[failed].Info.Err)
-	_ = b.node.Propose(ctx, c) // the next call tries again
+	_ = b.node.Propose(ctx, core.Command{ // after an error, the next call tries again
+		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: b.node.Name,
+		Cause: failureCause(b.node.Name, copies[failed].Info.Err),
+	})
 	return true
 }
 

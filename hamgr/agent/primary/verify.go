@@ -192,8 +192,8 @@ func (v *verifier) observer(ctx context.Context, run *verification, target strin
 	return verify.Observer{
 		Compared: func(bytes, used uint64) error {
 			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
-			cost := used + (bytes-used)/emptyDiscount
-			err := wait.Sleep(ctx, time.Duration(cost)*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
+			cost := time.Duration(used + (bytes-used)/emptyDiscount)
+			err := wait.Sleep(ctx, cost*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
 			stepBegan = time.Now()
 			return err
 		},
@@ -218,8 +218,9 @@ func (v *verifier) closeReplica(run *verification) {
 	_, _ = backup.ReplicaChecksums(ctx, v.domain, apiv1.ChecksumRequest{Generation: run.order.Generation, End: true})
 }
 
-// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica as
-// failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries again.
+// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
+// as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
+// again.
 func (v *verifier) failReplica(run *verification) {
 	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
 	defer cancel()
@@ -250,8 +251,8 @@ func (v *verifier) report(run *verification, result core.Verification) {
 	}
 }
 
-// schedule starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has ended
-// and no verification is running any more.
+// schedule starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has
+// ended and no verification is running any more.
 func (v *verifier) schedule(ctx context.Context) {
 	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.VerifyInterval, verifyCheckEvery))) == nil {
 		state := v.node.Cluster.State()

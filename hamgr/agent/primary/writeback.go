@@ -55,9 +55,7 @@ func (w *writeback) run(ctx context.Context, disks []domainimage.Disk, start fun
 		}
 	}
 	for _, f := range files {
-		if f != nil {
-			f.Close()
-		}
+		f.Close() // this is safe for a nil file
 	}
 }
 
