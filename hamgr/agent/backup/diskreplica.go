@@ -28,7 +28,14 @@ type diskReplica struct {
 	moves arrival
 }
 
-func (b *diskReplica) prepare(context.Context) error { return b.writeHello() }
+func (b *diskReplica) prepare(context.Context) error {
+	if b.disks.Since() != nil {
+		if err := b.stageResync(); err != nil {
+			return err
+		}
+	}
+	return b.writeHello()
+}
 
 func (s *standby) writeHello() error { return s.disks.WriteHello(s.now()) }
 

@@ -38,8 +38,11 @@ func (s *standby) openDisks() error {
 		s.resync = protocol.ResyncTail
 	case s.disks != nil:
 		s.resync = protocol.ResyncBitmap
-		if s.hello.Boot || s.disks.Since().IsHandover() {
-			return s.stageResync()
+		if s.hello.Boot || !s.disks.Since().IsHandover() { // in restart mode, diskReplica.prepare stages every resync
+			break
+		}
+		if err := s.stageResync(); err != nil {
+			return errors.Join(err, s.disks.Close())
 		}
 	case s.hello.Last:
 		return errors.New("the replica that the guest's last writes belong to is no longer usable")
@@ -49,15 +52,15 @@ func (s *standby) openDisks() error {
 	return nil
 }
 
-// stageResync keeps the resumed copy bootable until the first commit, if there is space for that. It closes the disks
-// if they have failed.
+// stageResync keeps the resumed copy bootable until the first commit, if there is space for that. It fails only if the
+// copy has failed.
 func (s *standby) stageResync() error {
 	err := s.disks.KeepOlder(func() { s.noSpare("there is not enough space for its stale replica beside the resync") })
 	if err != nil {
 		s.noSpare(err.Error())
 	}
 	if errors.Is(err, storage.ErrBroken) {
-		return errors.Join(err, s.disks.Close())
+		return err
 	}
 	return nil
 }
