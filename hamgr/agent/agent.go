@@ -24,6 +24,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
+	"github.com/hamgr/hamgr/hamgr/linktest"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -97,7 +98,12 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	if err != nil {
 		return err
 	}
+	linkTests, err := a.node.Endpoint.Listen(transport.LinkTest)
+	if err != nil {
+		return err
+	}
 	var serving sync.WaitGroup
+	serving.Go(func() { linktest.Serve(ctx, linkTests) })
 	serving.Go(func() { a.backups.Serve(ctx, ln) })
 	serving.Go(func() { a.backups.ServeMoves(ctx, moves) })
 	a.work.Go(func() { a.watchDomains(ctx) })
@@ -112,6 +118,7 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	a.follow(ctx)
 	ln.Close()
 	moves.Close()
+	linkTests.Close()
 	serving.Wait() // it may still restore a guest, which then has a job
 	a.work.Wait()
 	a.rehearsals.Close()

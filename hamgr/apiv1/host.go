@@ -136,6 +136,11 @@ type CheckResult struct {
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail"`
 	Advice string `json:"advice,omitempty"`
+
+	// Unknown is true if a measurement has failed. That does not fail the check, so OK is true as well.
+	Unknown bool `json:"unknown,omitempty"`
+	// Overhead is set only in the result named "overhead".
+	Overhead *Overhead `json:"overhead,omitempty"`
 }
 
 // LogStatus describes a node's copy of the Raft log.

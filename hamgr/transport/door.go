@@ -62,7 +62,8 @@ func (e *Endpoint) Listen(s Service) (net.Listener, error) {
 			return nil, err
 		}
 		d.ln, d.services, d.strangers = ln, map[Service]*service{}, map[string][]net.Conn{}
-		go e.accept(ln, e.Identity.Server(string(API), string(Raft), string(Checkpoint), string(Move), string(Join), http1))
+		go e.accept(ln, e.Identity.Server(string(API), string(Raft), string(Checkpoint), string(Move),
+			string(LinkTest), string(Join), http1))
 	}
 	l := &service{name: s, door: d, addr: d.ln.Addr(), conns: make(chan net.Conn), over: make(chan struct{})}
 	d.services[s] = l
@@ -157,7 +158,7 @@ func (e *Endpoint) recognise(raw net.Conn, config *tls.Config) (conn Conn, to *s
 		e.logRefusal(raw, conn.Peer, "the certificate is revoked, unknown, or not allowed to use "+string(s))
 		return conn, nil
 	}
-	if s == Checkpoint || s == Move {
+	if s == Checkpoint || s == Move || s == LinkTest {
 		below.readAhead()
 	}
 	e.door.mu.Lock()

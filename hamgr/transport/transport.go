@@ -33,6 +33,7 @@ const (
 	Raft       Service = "hamgr-raft"       // the managers' agreement
 	Checkpoint Service = "hamgr-checkpoint" // a guest's memory on its way to the backup
 	Move       Service = "hamgr-move"       // likewise, while the guest runs, for a planned move
+	LinkTest   Service = "hamgr-link-test"  // a short bandwidth measurement
 	Join       Service = identity.Joining   // the only one for hosts that are no node yet
 )
 
@@ -162,7 +163,7 @@ func (e *Endpoint) Dial(ctx context.Context, s Service, peer string) (net.Conn, 
 		return nil, fmt.Errorf("this node's address: %w", err)
 	}
 	d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))}
-	if s != Checkpoint && s != Move { // which carry much
+	if s != Checkpoint && s != Move && s != LinkTest { // which carry much
 		d.Control = smallSegments
 	}
 	conn, err := dial(ctx, d, e.Identity, s, net.JoinHostPort(peer, strconv.Itoa(e.Port)))

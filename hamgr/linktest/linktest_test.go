@@ -1,0 +1,79 @@
+package linktest
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// The tests run in simulated time.
+
+// link is the server's end of a connection with a limited bandwidth and a delay.
+type link struct {
+	net.Conn
+	rate     float64 // bytes per second
+	delay    time.Duration
+	received atomic.Int64
+}
+
+func (l *link) Read(b []byte) (int, error) {
+	n, err := l.Conn.Read(b)
+	l.received.Add(int64(n))
+	time.Sleep(time.Duration(float64(n) / l.rate * float64(time.Second)))
+	return n, err
+}
+
+func (l *link) Write(b []byte) (int, error) {
+	time.Sleep(l.delay)
+	return l.Conn.Write(b)
+}
+
+func TestMeasure(t *testing.T) {
+	for _, rate := range []float64{1e6, 100e6, 10e9} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := net.Pipe()
+			l := &link{Conn: server, rate: rate, delay: 2 * time.Millisecond}
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				answer(t.Context(), l)
+			}()
+			began := time.Now()
+			got, err := Measure(t.Context(), client)
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-done
+			if math.Abs(float64(got.BytesPerSecond)-rate) > rate/50 || got.RoundTrip.Round(time.Millisecond) != l.delay {
+				t.Errorf("got %+v, want %.0f bytes per second and %v", got, rate, l.delay)
+			}
+			if took := time.Since(began); took > maxDuration*11/10 || l.received.Load() > maxBytes+pings {
+				t.Errorf("got %d bytes in %v, want at most %d in %v", l.received.Load(), took, maxBytes, maxDuration)
+			}
+		})
+	}
+}
+
+func TestMeasureFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, _ := net.Pipe()
+		if _, err := Measure(t.Context(), client); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("unresponsive server: got error %v, want a timeout", err)
+		}
+
+		client, server := net.Pipe()
+		ctx, crash := context.WithTimeout(t.Context(), maxDuration/2)
+		defer crash()
+		go answer(ctx, &link{Conn: server, rate: 1e6})
+		if got, err := Measure(t.Context(), client); err == nil {
+			t.Errorf("server that stops: got %+v, want an error", got)
+		}
+		time.Sleep(timeout) // Let the server finish its simulated transfer.
+	})
+}
