@@ -74,12 +74,12 @@ func TestQEMUHangs(t *testing.T) {
 
 // TestAgentKilled kills hamgr on the primary: the guest runs on where it is, and the next
 // agent adopts it and protects it again. That an earlier protection of the guest has ended on another host
-// says nothing about this copy.
+// says nothing about this copy. The move to that other host also compares all of the guest's memory.
 func TestAgentKilled(t *testing.T) {
 	b, c := protectedGuest(t)
 	tell(t, b, "h1", "unprotect", "g1")
 	tell(t, b, "h1", "protect", "g1")
-	order(t, b, "h1", "failover", "g1")
+	moveAndCompareMemory(t, b)
 	before := protectedNow(t, b)
 	pid := qemu(t, b, before.Primary)
 	kill(t, b, before.Primary, agent)

@@ -1,0 +1,79 @@
+package testbed
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// moveAndCompareMemory moves g1 to its backup host while it is suspended, and compares all of its memory before and
+// after. Every page on the new host has come through the initial sync and the delta-encoded checkpoints.
+func moveAndCompareMemory(t *testing.T, b *Bed) {
+	t.Helper()
+	p := protectedNow(t, b)
+	// Checkpoints of whole pages would be larger than the pages themselves.
+	await(t, b, "checkpoints of g1 that are delta-encoded", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		if g == nil || g.Stats == nil {
+			return false
+		}
+		return g.Stats.Epochs >= 20 && g.Stats.BytesSent < (g.Stats.Pages-g.Stats.ZeroPages)*wire.PageSize
+	})
+	until(t, b, func() error { // libvirt ignores the command if it arrives during a checkpoint.
+		p = protectedNow(t, b)
+		if p.Suspended {
+			return nil
+		}
+		_, err := b.Host(p.Primary).Exec(t.Context(), "virsh", "-q", "suspend", "g1")
+		return errors.Join(errors.New("g1 is not suspended"), err)
+	})
+	want := dumpMemory(t, b, p.Primary)
+	order(t, b, b.awake(t), "failover", "g1")
+	moved := await(t, b, "g1 on another host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g != nil && g.Primary != p.Primary && g.Phase != core.Recovering
+	}).Protections[0]
+	got := dumpMemory(t, b, moved.Primary)
+	onHost(t, b, moved.Primary, "virsh -q resume g1")
+
+	if len(got) != len(want) {
+		t.Fatalf("got %d bytes of memory, want %d", len(got), len(want))
+	}
+	var different []int
+	for at := 0; at < len(want); at += wire.PageSize {
+		if !bytes.Equal(got[at:at+wire.PageSize], want[at:at+wire.PageSize]) {
+			different = append(different, at)
+		}
+	}
+	t.Logf("%d of %d pages differ after %d checkpoints", len(different), len(want)/wire.PageSize, p.Stats.Epochs)
+	// An emulating QEMU occasionally misses a write to one page before the first checkpoint.
+	if len(different) > 1 {
+		t.Errorf("got %d different pages, starting at %#x, want at most one", len(different), different[0])
+	}
+}
+
+// dumpMemory returns the physical memory of g1, which must be paused.
+func dumpMemory(t *testing.T, b *Bed, host string) []byte {
+	t.Helper()
+	var kib int
+	_, err := fmt.Sscan(saidOn(t, b, host, "virsh dominfo g1 | awk '/^Max memory/ {print $3}'"), &kib)
+	must(t, err)
+	const dump = `install -m 666 /dev/null /var/log/lab/memory
+virsh qemu-monitor-command g1 '{"execute": "pmemsave",
+	"arguments": {"val": 0, "size": %d, "filename": "/var/log/lab/memory"}}'`
+	answer := saidOn(t, b, host, fmt.Sprintf(dump, kib<<10))
+	file := filepath.Join(b.Out, "logs", host, "memory")
+	defer os.Remove(file)
+	memory, err := os.ReadFile(file)
+	must(t, err)
+	if len(memory) == 0 || len(memory) != kib<<10 {
+		t.Fatalf("got %d bytes of memory from %s, want %d KiB: %s", len(memory), host, kib, strings.TrimSpace(answer))
+	}
+	return memory
+}
