@@ -93,6 +93,12 @@ type Host struct {
 	// Paths tests the network from this node to the others. If "to" lists nodes, only those are tested.
 	Paths func(ctx context.Context, to []string) (apiv1.Paths, error) `route:"GET /v1/agent/paths?to" witness:"allowed"`
 
+	// MeasureLoad measures a guest's dirty rate and the link to the given backup host, which takes a few seconds. A
+	// measurement that fails is reported in the result.
+	MeasureLoad func(ctx context.Context, name, backup string) (
+		apiv1.Load, error,
+	) `route:"POST /v1/agent/domains/{name}/load?backup"`
+
 	// Stats returns replication statistics for the guests and replicas on this host, by guest.
 	Stats func() map[string]apiv1.Stats `route:"GET /v1/agent/stats" witness:"allowed"`
 
