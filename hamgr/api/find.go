@@ -143,8 +143,8 @@ func (s *Server) ask(ctx context.Context, st core.State, name string) (all []fou
 
 func isCode(err error, code string) bool { return err != nil && apiv1.AsError(err).Code == code }
 
-func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
+func (s *Server) checkGuest(request context.Context, domain string, measure bool) (any, error) {
+	ctx, cancel := context.WithTimeout(request, preflightTimeout)
 	defer cancel()
 	if domain == "" {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use the name shown by virsh list", "check: the guest's name is empty")
@@ -212,6 +212,9 @@ func (s *Server) checkGuest(ctx context.Context, domain string) (any, error) {
 		add("definition", true,
 			"changes made with virsh edit "+shell.Arg(domain)+" on "+node+" take effect at the next start",
 			"after editing, shut the guest down and start it"+again)
+	}
+	if measure && !protected && refused == nil && p.Backup != "" {
+		rows = append(rows, s.predictOverhead(request, node, p)...)
 	}
 	return rows, nil
 }

@@ -84,7 +84,8 @@ func (s *Server) routes() []route {
 			"[]HostEvent -> []HostEventResult: Report host events (alias used by OPNFV Doctor monitors)."},
 		{"GET /v1/check", apiv1.Operator, answer(s.check),
 			"[]CheckResult: Check this node's setup. ?domain=NAME: Check whether this guest can be protected " +
-				"instead. It can be on any host."},
+				"instead. It can be on any host. ?measure: Also measure an unprotected guest and its link, and " +
+				"predict the overhead."},
 		{"POST /v1/alarms/test", apiv1.Operator, answer(s.testAlarms),
 			"[]AlarmTest: Send a test alarm from every manager to each of its receivers."},
 		{"POST /v1/guests/{domain}/tuning", apiv1.Operator, answer(taking(s.tune)),

@@ -188,7 +188,7 @@ func noRoute(r *http.Request, _ json.RawMessage) (any, error) {
 
 func (s *Server) check(r *http.Request, _ json.RawMessage) (any, error) {
 	if q := r.URL.Query(); q.Has("domain") {
-		return s.checkGuest(r.Context(), q.Get("domain"))
+		return s.checkGuest(r.Context(), q.Get("domain"), q.Has("measure"))
 	}
 	leader, _ := s.Cluster.Leader()
 	managers := apiv1.CheckResult{Name: "managers", OK: leader != "", Detail: leader + " leads"}

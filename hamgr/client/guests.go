@@ -15,7 +15,16 @@ import (
 
 // CheckGuest lists what prevents the protection of a running guest on any host, and what slows its checkpoints.
 func (c *Client) CheckGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
-	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain))
+	return c.checkGuest(ctx, domain, "")
+}
+
+// MeasureGuest is CheckGuest, but also measures an unprotected guest and predicts the overhead of protecting it.
+func (c *Client) MeasureGuest(ctx context.Context, domain string) ([]apiv1.CheckResult, error) {
+	return c.checkGuest(ctx, domain, "&measure")
+}
+
+func (c *Client) checkGuest(ctx context.Context, domain, options string) ([]apiv1.CheckResult, error) {
+	rows, err := Get[[]apiv1.CheckResult](ctx, c, "/v1/check?domain="+url.QueryEscape(domain)+options)
 	if err == nil && (len(rows) == 0 || rows[0].Name != apiv1.GuestRow(domain)) {
 		return nil, c.tooOld(ctx, "check")
 	}

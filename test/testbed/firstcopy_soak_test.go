@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +24,7 @@ func TestSyncConverges(t *testing.T) {
 	_, err := b.Memory(t.Context(), "/dirty?pages_per_s=6100&mb=32")
 	must(t, err)
 	full := rewriteRate(t, b)
+	wantPrediction(t, b, full*4096, 50e6/8)
 	wantFullSpeed := func(when string) {
 		t.Helper()
 		until(t, b, func() error {
@@ -68,6 +70,28 @@ func TestSyncConverges(t *testing.T) {
 	moveAndCompareMemory(t, b)
 	waitAnswers(t, c, 20)
 	verdict(t, c)
+}
+
+// wantPrediction checks that hamgr check measures the given rates, in bytes per second, and predicts throttling.
+func wantPrediction(t *testing.T, b *Bed, dirty, link float64) {
+	t.Helper()
+	t.Log("\n" + order(t, b, "h3", "check", "g1"))
+	var rows []apiv1.CheckResult
+	must(t, b.json(t.Context(), &rows, "h3", "check", "g1", "-o", "json"))
+	i := slices.IndexFunc(rows, func(r apiv1.CheckResult) bool { return r.Name == "overhead" && !r.Unknown })
+	if i < 0 {
+		t.Fatalf("got %+v, want a predicted overhead", rows)
+	}
+	load, estimate := rows[i].Overhead.Load, rows[i].Overhead.Estimate
+	if got := float64(*load.DirtyRate); got < dirty/2 || got > dirty*2 {
+		t.Errorf("got a dirty rate of %.0f bytes per second, want about %.0f", got, dirty)
+	}
+	if got := float64(load.LinkRate); got < 0.7*link || got > 1.1*link {
+		t.Errorf("got a link of %.0f bytes per second, want about %.0f", got, link)
+	}
+	if estimate.LinkPercent <= 100 || !estimate.SyncThrottled {
+		t.Errorf("got %+v, want throttling to be predicted", *estimate)
+	}
 }
 
 // rewriteRate measures how many pages g1 rewrites per second.

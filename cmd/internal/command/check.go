@@ -19,19 +19,23 @@ import (
 const createClusterAdvice = "run hamgr cluster init on the first host, and hamgr join on the others"
 
 func (a *App) check() *cobra.Command {
-	return &cobra.Command{
+	return withMeasureFlag(&cobra.Command{
 		Use: "check [guest]", GroupID: "Guests", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
 		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
 a cluster, it also checks the managers and the network between the hosts.
 
 With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
-guest must be running, on any host of the cluster.`,
+guest must be running, on any host of the cluster.
+
+If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
+predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail
+the check.`,
 		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var results []apiv1.CheckResult
 			if len(args) > 0 {
-				results, err = a.Client().CheckGuest(cmd.Context(), args[0])
+				results, err = a.checkGuest(cmd, args[0])
 			} else {
 				results, err = a.checkHost(cmd.Context())
 			}
@@ -48,7 +52,7 @@ guest must be running, on any host of the cluster.`,
 			}
 			return nil
 		},
-	}
+	})
 }
 
 // checkHost asks the daemon to check its host. A host that is in no cluster has no daemon, so it is checked directly.
@@ -96,13 +100,7 @@ func (a *App) explainNotRunning(err error) error {
 func showChecks(w io.Writer, results []apiv1.CheckResult) {
 	var rows [][]string
 	for _, r := range results {
-		result := "ok"
-		if !r.OK {
-			result = "FAILED"
-		} else if r.Advice != "" {
-			result = "warning"
-		}
-		rows = append(rows, []string{r.Name, result, r.Detail, r.Advice})
+		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail, r.Advice})
 	}
 	Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
 }
