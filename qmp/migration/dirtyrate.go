@@ -16,14 +16,21 @@ const (
 	maxSamples = 1 << 16
 	// minSamplesPerGiB and maxSamplesPerGiB are the range that QEMU accepts.
 	minSamplesPerGiB, maxSamplesPerGiB = 128, 16384
+	// minSampledMemory is the size of the smallest RAM block that QEMU samples. For less, it may report a rate of 0.
+	minSampledMemory = 128 << 20
 	// dirtyRateTimeout bounds a measurement, which normally takes one second.
 	dirtyRateTimeout = 5 * time.Second
 	dirtyRatePoll    = 100 * time.Millisecond
 )
 
+var errNoSamples = errors.New("QEMU samples no pages of a guest with less than 128 MiB of memory")
+
 // DirtyRate measures how many bytes of a running guest's memory change within one second. QEMU compares hashes of a
 // sample of the pages, which neither pauses nor slows the guest. The resolution is 1 MiB/s.
 func DirtyRate(ctx context.Context, c *qmp.Client, memoryBytes uint64) (bytesPerSecond uint64, err error) {
+	if memoryBytes < minSampledMemory {
+		return 0, errNoSamples
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, dirtyRateTimeout,
 		fmt.Errorf("QEMU did not finish the measurement within %v", dirtyRateTimeout))
 	defer cancel()
@@ -58,7 +65,7 @@ func DirtyRate(ctx context.Context, c *qmp.Client, memoryBytes uint64) (bytesPer
 		return 0, err
 	}
 	if result.RateMiB == nil || *result.RateMiB < 0 {
-		return 0, errors.New("QEMU sampled no pages; it needs at least 128 MiB of memory")
+		return 0, errNoSamples
 	}
 	return uint64(*result.RateMiB) << 20, nil
 }

@@ -20,15 +20,16 @@ func TestDirtyRate(t *testing.T) {
 	)
 	for _, tc := range []struct {
 		name, state string
-		memoryGiB   uint64
+		memoryMiB   uint64   // 0 means 128
 		answers     []string // to query-dirty-rate; the last one repeats
 		wantSamples int      // 0: no measurement is started
 		wantErr     string
 	}{
 		{name: "small guest", answers: []string{old, measuring, measured}, wantSamples: 16384},
-		{name: "large guest", memoryGiB: 64, answers: []string{old, measured}, wantSamples: 1024},
-		{name: "huge guest", memoryGiB: 4096, answers: []string{old, measured}, wantSamples: 128},
+		{name: "large guest", memoryMiB: 64 << 10, answers: []string{old, measured}, wantSamples: 1024},
+		{name: "huge guest", memoryMiB: 4 << 20, answers: []string{old, measured}, wantSamples: 128},
 		{name: "in progress", answers: []string{measuring, measured}},
+		{name: "tiny guest", memoryMiB: 16, answers: []string{measured}, wantErr: "no pages"},
 		{name: "paused", state: "paused", wantErr: "not running"},
 		{name: "unsupported", wantErr: "QEMU refused query-dirty-rate"},
 		{name: "endless", answers: []string{measuring}, wantErr: "did not finish"},
@@ -53,7 +54,7 @@ func TestDirtyRate(t *testing.T) {
 					tc.answers = tc.answers[min(1, len(tc.answers)-1):]
 					return answer, nil
 				})
-				got, err := DirtyRate(t.Context(), qmp.New(monitor), tc.memoryGiB<<30)
+				got, err := DirtyRate(t.Context(), qmp.New(monitor), cmp.Or(tc.memoryMiB, 128)<<20)
 				if request.Samples != tc.wantSamples {
 					t.Errorf("got %d samples per GiB, want %d", request.Samples, tc.wantSamples)
 				}
