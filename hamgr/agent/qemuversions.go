@@ -77,7 +77,8 @@ func (a *Agent) addQEMUVersions(all map[string]apiv1.Stats) {
 	protections := a.node.Cluster.State().Protections
 	runsHere := func(name string) bool {
 		p := protections[name]
-		return p.Primary == a.node.Name && (p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected)
+		running := p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected
+		return running && p.Primary == a.node.Name
 	}
 	for name, stats := range all {
 		if runsHere(name) && !a.qemu.describe(name, &stats) {
