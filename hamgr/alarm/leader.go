@@ -15,6 +15,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// The Raft leader turns the cluster's state into notices: an alarm was raised, an alarm was resolved, or an event has
+// happened. It queues each notice for every receiver. A memo is the record of this progress, which the leader stores
+// in the cluster's state so that its successor can continue from there.
+
 const (
 	// hostUpAfter is how long a failed host must send heartbeats again before its alarm is resolved.
 	hostUpAfter = 10 * time.Second
@@ -238,7 +242,8 @@ func (l *leader) addAfter(delay time.Duration, now map[string]Notice, since map[
 	}
 }
 
-// tell updates the active alarms with a notice, and queues the notice for all receivers.
+// tell updates the active alarms with a notice, and queues the notice for all receivers. If the alarm has moved to
+// another host, receivers that keep their alarms by host first get a resolution for the old host.
 func (l *leader) tell(n Notice) {
 	old, known := l.active[n.ID]
 	moved := known && old.Host != n.Host

@@ -26,7 +26,8 @@ type Cluster interface {
 const (
 	// pollInterval is how often the leader checks for changes that have no event, such as the recovery of a host.
 	pollInterval = time.Second
-	// memoInterval is the minimum time between two memos, each of which is an entry in the Raft log.
+	// memoInterval is the minimum time between two memos. A memo records the delivery progress for the next leader, and
+	// each one is an entry in the Raft log.
 	memoInterval   = 10 * time.Second
 	clusterTimeout = 2 * time.Second
 )

@@ -140,8 +140,9 @@ func parentsOf(ctx context.Context, backups []Backup) (map[string]link, error) {
 	return links, ctx.Err()
 }
 
-// choose applies the policy separately to each guest that has had the name, and to external backups. A backup that is
-// damaged or dated in the future is kept like any other, but does not take the place of a good one.
+// choose returns the reasons to keep each backup, by directory. It applies the policy separately to each guest UUID,
+// because a name can be reused, and to external backups, which contain no images. It applies the policy a second time
+// to the good backups only, so that one which is damaged or dated in the future never displaces a good one.
 func (p Policy) choose(backups []Backup, links map[string]link) map[string][]string {
 	all, good := map[string][]Backup{}, map[string][]Backup{}
 	for _, b := range backups {

@@ -18,7 +18,8 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// Campaign injects faults into hosts and guests, one at a time.
+// Campaign injects faults into hosts and guests, one at a time. It works in rounds: each round has a shuffled list of
+// all possible steps, called the deck, and a step is one fault on one host or guest.
 type Campaign struct {
 	Options
 	Cluster Cluster
