@@ -16,6 +16,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// This file computes digests of domain XML. hamgr stores the digest of a definition to detect later whether the user
+// has edited it, and compares digests to tell whether a definition matches the running guest.
+
 // readWithDigest returns a domain's persistent definition and its digest.
 func readWithDigest(d *libvirt.Domain) (xml, digest string, err error) {
 	xml, err = virt.DomainXML(d, virt.PersistentXML)

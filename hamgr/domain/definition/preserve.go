@@ -16,8 +16,8 @@ import (
 
 // A host may have an older copy of a guest, with saved memory and UEFI variables of its own. Those are replaced when
 // the guest takes over here. They may be the user's only copy, so hamgr first keeps them under a name with a timestamp.
-// That is unnecessary if the definition has a record: the files are then from an earlier run of the protected guest
-// itself.
+// That is unnecessary if the definition is recorded (see IsRecorded): the files are then from an earlier run of the
+// protected guest itself.
 
 // managedSaveDir is where libvirt stores the memory of domains for virsh managedsave.
 const managedSaveDir = "/var/lib/libvirt/qemu/save"

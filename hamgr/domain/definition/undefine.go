@@ -16,6 +16,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// This file removes what remains on a host after a guest has left it. A definition may be removed only if it has a
+// record: a digest that hamgr stored while the guest ran here and matched the definition. See record.go.
+
 // UndefineFormer removes the definition of a guest that now runs on another host, with its UEFI variables and its TPM
 // state, and reports whether the definition is gone. It never removes a disk image. It keeps a definition that does not
 // match its record, or for which mustKeep is true.

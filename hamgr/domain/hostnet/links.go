@@ -11,6 +11,9 @@ import (
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
+// This file answers questions about the host's bridges. A tap is the host's end of a guest's network interface, and an
+// uplink is a port of a bridge that leads to other hosts.
+
 // linkList is a snapshot of the host's network devices.
 type linkList []netlink.Link
 

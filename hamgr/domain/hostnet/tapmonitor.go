@@ -15,6 +15,9 @@ import (
 	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
+// Frames from other hosts enter a bridge through an uplink, and leave it through the guest's tap. This file counts them
+// at both places. If frames enter and none leave, it looks for the cause.
+
 const (
 	// minDropped is how many frames of a protocol must be lost, with none delivered, before that is reported.
 	minDropped = 3

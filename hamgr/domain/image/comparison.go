@@ -15,6 +15,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// After a failover, a guest runs from copies of its disks, and starting it from its older images would lose data. Each
+// host therefore keeps a record of the images that a guest used last, which are called its newest images. This file
+// compares a guest's current images with that record.
+
 // comparison has the facts from which CheckNewest decides whether a guest uses its newest images.
 type comparison struct {
 	record  diskRecord       // which images were the newest at the previous check

@@ -86,7 +86,8 @@ func fileSource(path string) *libvirtxml.DomainDiskSource {
 	return &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: path}}
 }
 
-// createOverlayFiles creates empty files that the guest's QEMU can write to, and records them as hamgr's own.
+// createOverlayFiles creates empty files that the guest's QEMU can write to. It first lists each in the directory's
+// manifest, because hamgr deletes only the files that are listed there.
 func createOverlayFiles(ctx context.Context, h *virt.Host, name, dir string, paths []string) error {
 	if err := durable.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.
 		return fmt.Errorf("directory for overlays: %w", err)

@@ -17,6 +17,7 @@ import (
 type libvirtCheck func(*libvirt.Connect, *libvirtxml.Domain) (finding.List, error)
 
 // CheckHost returns the reasons why this host cannot run a guest, apart from a lack of memory or of space in disk_dir.
+// The guest's XML comes from another host, so hamgr itself runs no program that it names.
 func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error) {
 	d, err := guestxml.Parse(n.XML)
 	if err != nil {

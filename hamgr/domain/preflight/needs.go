@@ -11,7 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// Needs is what a guest requires of a host that is to run it.
+// Needs is what a guest requires of a host that is to run it. Its field Around has the fingerprints of the setup on the
+// guest's host; see hostSetup.
 type Needs = apiv1.Needs
 
 // NeedsOf returns the needs of a guest that runs on this host. Unless copyShared is set, its disks on shared storage

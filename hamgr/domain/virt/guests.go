@@ -10,6 +10,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
+// This file lists the domains of a host. A standby is a paused QEMU that hamgr keeps ready to take over a guest from
+// another host. libvirt lists it like any other domain, but a Mark in its metadata identifies it. A rehearsal is a
+// similar, isolated copy that tests a failover.
+
 // Guests lists the guests of this host, including those that are off. It omits standbys.
 func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	return CollectDomains(ctx, h, 0, func(d *libvirt.Domain) (g apiv1.HostGuest, ok bool) {

@@ -57,7 +57,8 @@ func (i Info) Devices() (names []string, err error) {
 	return names, err
 }
 
-// Stays returns why the guest cannot be migrated live, or "" if nothing in its definition prevents that.
+// Stays returns the guest's migration blocker: why it cannot be migrated live. It returns "" if nothing in the
+// definition prevents that.
 func (i Info) Stays() string {
 	if len(guestxml.Devices(i.Domain).Hostdevs) > 0 {
 		return "it uses host devices (hostdev)"

@@ -83,7 +83,7 @@ func (h *Host) Shutdown(ctx context.Context, name string) error {
 	})
 }
 
-// StayOn restores on_poweroff from the definition of a guest that has ignored Shutdown.
+// StayOn cancels the effect of Shutdown on a guest that has not shut down: it restores on_poweroff from the definition.
 func (h *Host) StayOn(ctx context.Context, name string) error {
 	return h.WithDomain(ctx, name, "read the definition of", func(d *libvirt.Domain) error {
 		if def, err := ParseDomain(d, libvirt.DOMAIN_XML_INACTIVE); err != nil || def.OnPoweroff != "restart" {

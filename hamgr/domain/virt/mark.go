@@ -10,6 +10,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
+// A standby is a paused QEMU that hamgr keeps ready to take over a guest from another host. It needs other memory
+// settings and tap names than the user configured, so hamgr changes its XML. This file has the element that records
+// those changes.
+
 // MarkNamespace is the XML namespace of a Mark.
 const MarkNamespace = "urn:hamgr:standby:1"
 

@@ -10,6 +10,9 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
+// This file starts domains. The number of concurrent starts is limited; see maxStarts. A Mark is hamgr's element in a
+// domain's metadata, and its token is a random string that identifies one start.
+
 // ErrBusy means that a domain cannot be started here, because an active domain or a different guest has its name.
 var ErrBusy = errors.New("a domain with that name already exists here")
 

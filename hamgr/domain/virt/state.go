@@ -6,6 +6,9 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
+// This file translates libvirt's domain states and their reasons. A standby is a paused QEMU that hamgr keeps ready to
+// take over a guest from another host. libvirt reports it as paused, and Info reports it as "waiting".
+
 // The values of Info.State.
 const (
 	stateOff          = "shut off"

@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
+// This file converts between the XML that the user wrote and the XML that hamgr sends to other hosts. The latter
+// carries a Mark: an element in the metadata that keeps the user's original settings.
+
 // UserXML returns a domain's XML as its user wrote it: it removes the Mark and undoes the changes that the mark
 // records. XML without a mark is returned unchanged.
 func UserXML(xml string) (string, error) {
