@@ -31,7 +31,7 @@ var realInjector = injector{
 	begin: func(ctx context.Context, f catalogue.Fault, s catalogue.Site, lasts time.Duration) error {
 		return f.Begin(ctx, s, lasts)
 	},
-	now: catalogue.Now,
+	now: catalogue.CurrentState,
 }
 
 // claimLease is how long a claim lasts unless it is renewed.
@@ -109,7 +109,7 @@ func (s *Server) chaos(r *http.Request, _ json.RawMessage) (any, error) {
 		Fault: now.Fault, Failed: now.Failed, Stuck: now.Stuck, Lacks: map[string]string{},
 	}
 	for _, f := range list {
-		if err := f.Lacks(s.site("")); err != nil {
+		if err := f.CheckHost(s.site("")); err != nil {
 			out.Lacks[f.Name] = err.Error()
 		}
 	}

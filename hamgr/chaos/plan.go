@@ -97,7 +97,7 @@ func deck(faults []catalogue.Fault, o Options, random *rand.Rand) (list []Step) 
 		for _, on := range f.On {
 			for _, guest := range o.Guests {
 				list = append(list, Step{
-					Fault: f.Name, What: f.What, Guest: guest, On: on, Lasts: f.Lasting(random), fault: f,
+					Fault: f.Name, What: f.What, Guest: guest, On: on, Lasts: f.RandomDuration(random), fault: f,
 				})
 			}
 		}

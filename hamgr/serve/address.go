@@ -55,8 +55,8 @@ func useCertificateAddress(cfg *config.Config, who *identity.Identity) (problem 
 // DHCP lease, the keeper adds it back for cluster traffic (see package address). Such an address is called "kept".
 type addressKeeper struct {
 	addr  netip.Addr
-	file  string        // stores place across restarts
-	place address.Place // where the host last had the address
+	file  string           // stores place across restarts
+	place address.Location // where the host last had the address
 	log   *slog.Logger
 	guard cloneGuard
 
@@ -187,14 +187,14 @@ func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem
 // describeLoss tells the user which address the host has lost, and which it has instead.
 func (a *addressKeeper) describeLoss() string {
 	text := fmt.Sprintf("its address %s is gone from %s", a.addr, a.place.Interface)
-	if now := a.place.Others(); now != "" {
+	if now := a.place.HostAddresses(); now != "" {
 		text += ", which has " + now
 	}
 	return text
 }
 
 // savePlace records where the host has the address.
-func (a *addressKeeper) savePlace(place address.Place) error {
+func (a *addressKeeper) savePlace(place address.Location) error {
 	err := writeYAML(a.file, place)
 	if err == nil {
 		a.place = place
@@ -210,7 +210,7 @@ func (a *addressKeeper) routeToPeers(ctx context.Context, unreachable []netip.Ad
 	}
 	a.lastSearch = time.Now()
 	for _, peer := range slices.AppendSeq(unreachable, maps.Keys(a.onLinkPeers)) {
-		ok, err := a.place.Reach(ctx, a.addr, peer)
+		ok, err := a.place.RouteToPeer(ctx, a.addr, peer)
 		if err != nil && ctx.Err() == nil {
 			a.log.Warn("failed to set up a route to another node", "addr", peer, "err", err)
 		}
@@ -254,7 +254,9 @@ func (n *Node) addresses() (all, unreachable []netip.Addr) {
 }
 
 // OtherAddresses lists, for the user, the current addresses of the interface that last had the node's address.
-func OtherAddresses(cfg config.Config) string { return newAddressKeeper(cfg, Log(cfg)).place.Others() }
+func OtherAddresses(cfg config.Config) string {
+	return newAddressKeeper(cfg, Log(cfg)).place.HostAddresses()
+}
 
 // addresses parses the values of maps from node names to addresses, and skips those that are not IP addresses.
 func addresses(all ...map[string]string) (list []netip.Addr) {

@@ -39,15 +39,15 @@ const (
 // ErrTaken means that another machine is using the address.
 var ErrTaken = errors.New("another machine is using it")
 
-// Place is the interface and network on which a host has, or last had, its address.
-type Place struct {
+// Location is the interface and network on which a host has, or last had, its address.
+type Location struct {
 	Interface string       `yaml:"interface"`
 	Network   netip.Prefix `yaml:"network"`
 }
 
-// Find returns the place of one of the host's addresses. ok is false if the host does not have the address, or has it
-// only through Keep.
-func Find(addr netip.Addr) (p Place, ok bool, err error) {
+// Find returns the location of one of the host's addresses. ok is false if the host does not have the address, or has
+// it only through Keep.
+func Find(addr netip.Addr) (p Location, ok bool, err error) {
 	all, err := rtnl.AddrList(nil)
 	for _, a := range all {
 		if ip, valid := netip.AddrFromSlice(a.IP); !valid || ip.Unmap() != addr || isKept(a) {
@@ -58,7 +58,7 @@ func Find(addr netip.Addr) (p Place, ok bool, err error) {
 			return p, false, fmt.Errorf("look up the interface of %s: %w", addr, err)
 		}
 		ones, _ := a.Mask.Size()
-		return Place{link.Attrs().Name, netip.PrefixFrom(addr, ones).Masked()}, true, nil
+		return Location{link.Attrs().Name, netip.PrefixFrom(addr, ones).Masked()}, true, nil
 	}
 	return p, false, err
 }
@@ -69,8 +69,8 @@ func isKept(a netlink.Addr) bool {
 	return ones == bits && a.ValidLft > 0 && a.ValidLft <= lifetime
 }
 
-// Others returns the host's own addresses on the interface, as a comma-separated list for messages.
-func (p Place) Others() string {
+// HostAddresses returns the host's own addresses on the interface, as a comma-separated list for messages.
+func (p Location) HostAddresses() string {
 	var text []string
 	if l, err := netlink.LinkByName(p.Interface); err == nil {
 		all, _ := rtnl.AddrList(l)
@@ -83,9 +83,9 @@ func (p Place) Others() string {
 	return strings.Join(text, ", ")
 }
 
-// Keep adds or renews addr for connections to those peers that are in the place's network. If another machine answers
-// for addr, Keep drops the address and returns ErrTaken.
-func (p Place) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr) error {
+// Keep adds or renews addr for connections to those peers that are in the location's network. If another machine
+// answers for addr, Keep drops the address and returns ErrTaken.
+func (p Location) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr) error {
 	if !addr.Is4() {
 		return fmt.Errorf("%s: only an IPv4 address can be kept", addr)
 	}
@@ -112,10 +112,10 @@ func (p Place) Keep(ctx context.Context, addr netip.Addr, peers []netip.Addr) er
 	return nil
 }
 
-// Reach adds or renews a point-to-point address from addr to a peer in another IP network. This connects two nodes of
-// which only one has been renumbered so far. onLink reports whether the peer answers ARP on the interface; if not,
-// nothing is added. onLink is true even if adding the address fails, so that the caller tries this peer again.
-func (p Place) Reach(ctx context.Context, addr, peer netip.Addr) (onLink bool, err error) {
+// RouteToPeer adds or renews a point-to-point address from addr to a peer in another IP network. This connects two
+// nodes of which only one has been renumbered so far. onLink reports whether the peer answers ARP on the interface; if
+// not, nothing is added. onLink is true even if adding the address fails, so that the caller tries this peer again.
+func (p Location) RouteToPeer(ctx context.Context, addr, peer netip.Addr) (onLink bool, err error) {
 	if !addr.Is4() || !peer.Is4() || p.Network.Contains(peer) {
 		return false, nil
 	}
@@ -142,7 +142,7 @@ func addPointToPoint(link netlink.Link, addr, peer netip.Addr) error {
 }
 
 // Drop removes the addresses that Keep has added.
-func (p Place) Drop(addr netip.Addr) error {
+func (p Location) Drop(addr netip.Addr) error {
 	link, err := netlink.LinkByName(p.Interface)
 	if err != nil {
 		return err

@@ -34,7 +34,7 @@ func TestKeep(t *testing.T) {
 	peers := []netip.Addr{own, netip.MustParseAddr("10.77.0.2"), netip.MustParseAddr("10.9.0.3")} // the last one is behind a router
 	old := have("10.77.0.1/24")
 	place, ok, err := Find(own)
-	if want := (Place{"eth0", netip.MustParsePrefix("10.77.0.0/24")}); err != nil || !ok || place != want {
+	if want := (Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}); err != nil || !ok || place != want {
 		t.Fatalf("the host has its address: %v, %v, %v", place, ok, err)
 	}
 	must(netlink.AddrDel(link, old))
@@ -44,7 +44,7 @@ func TestKeep(t *testing.T) {
 	if _, ok, err := Find(own); ok || err != nil {
 		t.Errorf("an address that is kept counts as the host's own: %v", err)
 	}
-	if others := place.Others(); others != "192.168.7.1" {
+	if others := place.HostAddresses(); others != "192.168.7.1" {
 		t.Errorf("the host has %q now", others)
 	}
 	way := func(to string) string {
@@ -86,7 +86,7 @@ func TestTaken(t *testing.T) {
 	must := host.Must
 	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth0"), PeerName: "switch"}))
 	host.Up("eth0", "switch")
-	own, place := netip.MustParseAddr("10.77.0.1"), Place{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
+	own, place := netip.MustParseAddr("10.77.0.1"), Location{"eth0", netip.MustParsePrefix("10.77.0.0/24")}
 	must(place.Keep(t.Context(), own, nil))
 	other, err := rtnl.Interface("switch")
 	must(err)

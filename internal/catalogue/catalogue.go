@@ -156,7 +156,7 @@ func (f Fault) check() error {
 		return fmt.Errorf("then %q", f.Then)
 	case f.Users != "" && f.Users != UsersToo && f.Users != UsersOnly:
 		return fmt.Errorf("users %q", f.Users)
-	case f.Users != "" && (f.Switches() || f.Wish):
+	case f.Users != "" && (f.NeedsPowerOn() || f.Wish):
 		return fmt.Errorf("a host cannot inject and revert it on its own")
 	case f.Order != "" && (f.Order != Move && f.Order != MoveNow || f.Users != UsersOnly || !f.Guest):
 		return fmt.Errorf("order %q", f.Order)
@@ -172,14 +172,17 @@ func (f Fault) check() error {
 	return nil
 }
 
-// Fits reports whether the fault can be injected into the given kind of host.
-func (f Fault) Fits(kind string) bool { return len(f.Hosts) == 0 || slices.Contains(f.Hosts, kind) }
+// SupportsHost reports whether the fault can be injected into the given kind of host.
+func (f Fault) SupportsHost(kind string) bool {
+	return len(f.Hosts) == 0 || slices.Contains(f.Hosts, kind)
+}
 
-// Switches reports whether the host must be powered on again after the fault.
-func (f Fault) Switches() bool { return f.Power || f.Then == IsOff }
+// NeedsPowerOn reports whether the host must be powered on again after the fault.
+func (f Fault) NeedsPowerOn() bool { return f.Power || f.Then == IsOff }
 
-// Lasting draws a duration from a log-uniform distribution over Lasts. It returns zero for an instantaneous fault.
-func (f Fault) Lasting(random *rand.Rand) time.Duration {
+// RandomDuration draws a duration from a log-uniform distribution over Lasts. It returns zero for an instantaneous
+// fault.
+func (f Fault) RandomDuration(random *rand.Rand) time.Duration {
 	if f.Lasts[1] == 0 {
 		return 0
 	}

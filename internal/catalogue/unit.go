@@ -32,12 +32,12 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 	if f.Users == "" || f.Order != "" {
 		return fmt.Errorf("%s is not a fault that a host can inject itself", f.Name)
 	}
-	if err := f.Lacks(s); err != nil {
+	if err := f.CheckHost(s); err != nil {
 		return err
 	}
 	beginMu.Lock()
 	defer beginMu.Unlock()
-	if now, err := Now(ctx); err != nil {
+	if now, err := CurrentState(ctx); err != nil {
 		return err
 	} else if now.Fault != "" {
 		return fmt.Errorf("%s is already active there", now.Fault)
@@ -76,13 +76,13 @@ func (f Fault) Begin(ctx context.Context, s Site, lasts time.Duration) error {
 // initialPIDNamespace is the kernel's first PID namespace (PROC_PID_INIT_INO). Containers run in other ones.
 const initialPIDNamespace = "pid:[4026531836]"
 
-// Lacks returns an error that says why this host cannot inject the fault, or nil if it can.
-func (f Fault) Lacks(s Site) error {
+// CheckHost returns an error that says why this host cannot inject the fault, or nil if it can.
+func (f Fault) CheckHost(s Site) error {
 	if f.Order != "" {
 		return nil
 	}
 	pids, _ := os.Readlink("/proc/self/ns/pid")
-	if !f.Fits("container") && !f.Fits("stock") && pids != initialPIDNamespace {
+	if !f.SupportsHost("container") && !f.SupportsHost("stock") && pids != initialPIDNamespace {
 		return errors.New("this host is a container, and shares its kernel with others")
 	}
 	if f.Vars["at"] == "$second" && s.Second == "" {
@@ -133,8 +133,8 @@ type State struct {
 	Stuck  string // why the last fault could not be reverted
 }
 
-// Now returns the state of this host.
-func Now(ctx context.Context) (st State, err error) {
+// CurrentState returns the state of this host.
+func CurrentState(ctx context.Context) (st State, err error) {
 	dir := filepath.Join(StateDir, unitDir)
 	name, err := os.ReadFile(filepath.Join(dir, "fault"))
 	if errors.Is(err, os.ErrNotExist) {

@@ -57,7 +57,7 @@ func (h *Handle) Do(call func() error) error {
 	if h.Try != nil {
 		return h.Try(call)
 	}
-	return InWords(call())
+	return Explain(call())
 }
 
 func change[T any](h *Handle, it T, call func(T) error) error {

@@ -35,14 +35,14 @@ func retryQuery[T any](ask func() (T, error)) (answer T, err error) {
 			return answer, err
 		}
 		if interrupted == maxInterrupted || silent == maxTimeouts {
-			return answer, InWords(err)
+			return answer, Explain(err)
 		}
 		time.Sleep(time.Duration(interrupted) * time.Millisecond)
 	}
 }
 
-// InWords adds an explanation to the errors for a timeout and an interrupted dump. It returns other errors unchanged.
-func InWords(err error) error {
+// Explain adds an explanation to the errors for a timeout and an interrupted dump. It returns other errors unchanged.
+func Explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EAGAIN):
 		return fmt.Errorf("the kernel did not respond within %v; is this host overloaded? (%w)", Timeout, err)

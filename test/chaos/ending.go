@@ -33,7 +33,7 @@ func (i *injector) end(ctx context.Context, d *done, id string) error {
 	switch f := d.fault; {
 	case d.heal != nil:
 		return d.heal()
-	case f.Switches():
+	case f.NeedsPowerOn():
 		return i.boot(ctx, d, id)
 	case f.Wish:
 		i.grant(ctx, d, id)

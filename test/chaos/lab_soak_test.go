@@ -144,7 +144,7 @@ func (b bench) tryOut(t *testing.T, f catalogue.Fault) {
 // look is what a fault sees of itself.
 func (b bench) look(ctx context.Context, f catalogue.Fault, id string) string {
 	switch {
-	case f.Switches():
+	case f.NeedsPowerOn():
 		return string(b.Host("h1").State())
 	case f.Then == catalogue.Reboots:
 		return fmt.Sprint(b.Host("h1").Pid())

@@ -111,7 +111,7 @@ func drawStep(faults []catalogue.Fault, guests []string, random *rand.Rand) step
 }
 
 func stepOf(f catalogue.Fault, guest string, random *rand.Rand) step {
-	return step{Fault: f.Name, On: f.On[random.IntN(len(f.On))], Guest: guest, Which: random.IntN(60), Lasts: span{f.Lasting(random)}, fault: f}
+	return step{Fault: f.Name, On: f.On[random.IntN(len(f.On))], Guest: guest, Which: random.IntN(60), Lasts: span{f.RandomDuration(random)}, fault: f}
 }
 
 // everywhere is a step for each host, in an order that its number says. One of the hosts stays off, if it is to.

@@ -12,7 +12,7 @@ import (
 // choose is the faults of a catalogue for a kind of hosts, those of that name if any are given.
 func choose(all []catalogue.Fault, kind string, names []string) (out []catalogue.Fault, err error) {
 	for _, f := range all {
-		if f.Fits(kind) && (len(names) == 0 || slices.Contains(names, f.Name)) {
+		if f.SupportsHost(kind) && (len(names) == 0 || slices.Contains(names, f.Name)) {
 			out = append(out, f)
 		}
 	}

@@ -180,7 +180,7 @@ func addTestPort(bridge netlink.Link) (*os.File, netlink.Link, error) {
 	}
 	if err != nil {
 		tap.Fds[0].Close()
-		return nil, nil, fmt.Errorf("set up port %s: %w", tap.Name, rtnl.InWords(err))
+		return nil, nil, fmt.Errorf("set up port %s: %w", tap.Name, rtnl.Explain(err))
 	}
 	return tap.Fds[0], port, nil
 }
