@@ -83,11 +83,11 @@ func (p *Process) watch(ctx context.Context, fd int) {
 // awaitKill returns the exit status as soon as a signal has made all threads exit, or false when ctx is cancelled.
 func (p *Process) awaitKill(ctx context.Context, fd int) (unix.WaitStatus, bool) {
 	awaitThreadExit(ctx, p.PID)
-	for interval := minExitPoll; ctx.Err() == nil; interval = min(2*interval, maxExitPoll) {
+	for backoff := (wait.Backoff{Min: minExitPoll, Max: maxExitPoll}); ctx.Err() == nil; {
 		if status, ok := p.dying(fd); ok {
 			return status, true
 		}
-		_ = wait.Sleep(ctx, interval)
+		_ = wait.Sleep(ctx, backoff.Next())
 	}
 	return 0, false
 }

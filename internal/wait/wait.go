@@ -19,9 +19,6 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// For is the old name of Sleep. It goes away when its last caller is converted.
-func For(ctx context.Context, d time.Duration) error { return Sleep(ctx, d) }
-
 // Poll calls check until it reports done or fails, and sleeps for interval between the calls. The first call is
 // immediate, and is made even if ctx is already done. Poll returns the error of check, or the cause of ctx.
 func Poll(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {

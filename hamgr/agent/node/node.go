@@ -122,8 +122,8 @@ func (n *Node) Tell(ctx context.Context, c core.Command) error {
 			return err
 		}
 		n.Log.Warn("the managers did not respond; retrying", "command", c.Kind, "domain", c.Domain, "err", err)
-		if err := Sleep(ctx, Pause); err != nil {
-			return err
+		if wait.Sleep(ctx, Pause) != nil {
+			return ctx.Err()
 		}
 	}
 }
@@ -137,14 +137,6 @@ func (n *Node) LeaseOf(name string) time.Time {
 		return time.Time{}
 	}
 	return n.Lease(s)
-}
-
-// Sleep waits for d, or until ctx ends.
-func Sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		_ = wait.Sleep(ctx, d)
-	}
-	return ctx.Err()
 }
 
 // Taps are the names of the network devices of a guest on this host.
