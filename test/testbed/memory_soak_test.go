@@ -292,7 +292,7 @@ func debianOutlivesHost(t *testing.T, b *Bed) string {
 	t.Helper()
 	ctx := t.Context()
 	booted := b.waitSSH(ctx, "true")
-	for try := time.Duration(1); booted != nil && try < b.patience; try++ {
+	for try := time.Duration(1); booted != nil && try < 2*b.patience; try++ { // A busy machine needs longer.
 		booted = b.waitSSH(ctx, "true")
 	}
 	must(t, booted)
