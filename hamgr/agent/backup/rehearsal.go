@@ -28,7 +28,8 @@ const (
 	probeInterval = 100 * time.Millisecond
 )
 
-// rehearsal is a copy of a guest that runs from a snapshot of its replica.
+// rehearsal tests a replica without disturbing the guest. It runs an isolated copy of the guest from a snapshot of the
+// replica, and checks the copy with the guest's health probe.
 type rehearsal struct {
 	*standby
 	disks    *overlays

@@ -23,6 +23,9 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
+// This file starts and stops a session: one connection to the backup host, from the initial sync to the last
+// checkpoint. A stream runs one session at a time.
+
 // checkpoints is the part of *colo.Session that the stream uses. Tests replace it.
 type checkpoints interface {
 	Ready() error

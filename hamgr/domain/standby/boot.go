@@ -46,9 +46,10 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if err != nil {
 		return nil, explainStartError(err)
 	}
-	// As in settle, a missing record only means that the definition stays after the guest has left this host.
-	_ = h.WithDomain(ctx, d.Name, "read the definition of", func(d *libvirt.Domain) error {
-		return definition.RecordDomain(h, d, isNew)
+	// The record lets hamgr undefine the domain after the guest has left this host. If it cannot be written, an unused
+	// definition is left behind, which is no reason to fail the boot.
+	_ = h.WithDomain(ctx, d.Name, "record the definition of", func(started *libvirt.Domain) error {
+		return definition.RecordDomain(h, started, isNew)
 	})
 	var info virt.Info
 	inspected := func() bool {
@@ -58,11 +59,14 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	if wait.Until(ctx, virt.PollInterval, inspected) != nil {
 		return nil, nil
 	}
-	return append([]virt.NIC{}, info.NICs...), nil
+	return append([]virt.NIC{}, info.NICs...), nil // not nil even without interfaces, because nil means unknown
 }
 
-// installFirmware installs the UEFI variables and the TPM state from spec. A guest that was protected with checkpoints
-// has none there, because they were part of its device state.
+// installFirmware puts the guest's UEFI variables and TPM state where libvirt expects them. It takes them from
+// spec.Firmware, or from the replicated files in spec.Beside.
+//
+// Both are empty if the guest has no such state, or if it was protected with memory checkpoints. Those carry the state
+// in QEMU's device state, which is lost when the guest has to be booted.
 func installFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, spec Spec) error {
 	switch {
 	case spec.Firmware != nil:
@@ -94,7 +98,8 @@ func bootTree(ctx context.Context, spec Spec) (guestxml.Tree, error) {
 	return t, useReplicas(ctx, t, spec)
 }
 
-// EndBooted destroys a guest that Boot may have started. It waits for a start that is still in progress.
+// EndBooted cleans up after a Boot that failed or timed out. It destroys the named domain if it has the given UUID, and
+// waits for a start that is still in progress. It keeps the definition.
 func EndBooted(ctx context.Context, h *virt.Host, name, uuid string) error {
 	return h.DestroyIf(ctx, name, func(d *libvirt.Domain) (bool, error) {
 		id, err := d.GetUUIDString()

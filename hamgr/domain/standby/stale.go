@@ -11,8 +11,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// CleanStale handles the standbys that an earlier daemon on this host has left behind. It never touches a domain
-// without hamgr's mark.
+// CleanStale handles the standbys that an earlier daemon on this host has left behind. It recognizes them by
+// their mark (virt.Mark), an element in the domain's metadata, and never touches a domain without one.
 //
 // A standby that has loaded its state is the guest, even if it is paused, and becomes an ordinary domain. The
 // destination of a live migration is the guest only if it is running. All other standbys are destroyed.
@@ -49,7 +49,7 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 	return errors.Join(errs...)
 }
 
-// destroyStandby destroys a domain if it is the standby with that token and has not been settled.
+// destroyStandby destroys a domain if it is still waiting and its mark has the given token, which identifies one standby.
 func destroyStandby(ctx context.Context, h *virt.Host, name, token string) error {
 	return h.DestroyIf(ctx, name, func(d *libvirt.Domain) (bool, error) {
 		m, err := virt.LiveMark(d)
@@ -79,7 +79,8 @@ func settle(ctx context.Context, h *virt.Host, name, token string) error {
 			if err := errors.Join(markErr, queryErr, definition.MakePersistent(h, c, d)); err != nil {
 				return err
 			}
-			// A missing record only means that the definition stays after the guest has left this host.
+			// The record lets hamgr undefine the domain after the guest has left this host. If it cannot be written,
+			// an unused definition is left behind, which does no harm.
 			_ = definition.RecordDomain(h, d, !wasDefined)
 			return nil
 		})

@@ -39,7 +39,7 @@ type Spec struct {
 	QEMUVersion string // the version that the guest runs on; empty if any version will do
 
 	// A copy that boots gets its UEFI variables and its TPM state from one of these.
-	Beside   map[string]string // the replicas of these files, by their pseudo disk target
+	Beside   map[string]string // paths of the replicated files, by image.NVRAMTarget and image.TPMTarget
 	Firmware *wire.Firmware    // their contents, for a guest that was shut down
 
 	trial bool // the copy will never run
@@ -67,7 +67,7 @@ type Standby struct {
 
 	host  *virt.Host
 	uuid  string
-	token string // in the domain's mark; tells this standby from other domains of the same name
+	token string // random; stored in the domain's metadata to tell this standby from others of the same name
 
 	created   chan struct{} // closed when libvirt has started QEMU, or has failed to
 	createErr error         // valid once created is closed
@@ -85,8 +85,9 @@ type Timing struct {
 	Total  time.Duration // all of Activate
 }
 
-// Prepare starts a standby, and returns when it waits for its state. Its taps are muted, so that it receives no
-// packets. A waiting standby occupies none of libvirt's workers, so only memory limits their number.
+// Prepare starts a standby, and returns when it waits for its state. Its tap devices are muted: a filter drops
+// every packet for the standby. A waiting standby occupies none of libvirt's worker threads, so only memory limits the
+// number of standbys.
 //
 // Errors include virt.ErrBusy and those of libvirt. Nothing is left behind after an error.
 func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {

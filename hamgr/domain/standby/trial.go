@@ -15,6 +15,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
+// A trial is a temporary, paused copy of a guest that shows whether this host could run it.
+
 // Try starts a standby, checks its RAM blocks and discards it. This finds the problems that only libvirt and QEMU can
 // detect, such as missing modules, ports in use, permissions and hooks that reject the guest. It allocates no memory
 // for the guest.

@@ -32,8 +32,9 @@ func render(t guestxml.Tree, err error) (*libvirtxml.Domain, string, error) {
 // standbyTree turns a guest's definition into that of its standby, which has shared memory, the replica's disks, taps
 // with unique names, and a mark. The name, the UUID and the MAC addresses stay the same.
 //
-// The mark stores the user's version of each changed element, so that it can be restored later. It does not store the
-// disks, because after a failover the former ones are outdated.
+// The mark (virt.Mark) is an element in the domain's metadata. Its token identifies this standby. It also stores the
+// user's version of each changed element, so that it can be restored later. It does not store the disks, because after
+// a failover the former ones are outdated.
 func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, error) {
 	t, err := guestxml.ReadTree(spec.XML)
 	if err != nil {
