@@ -49,7 +49,7 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 	return errors.Join(errs...)
 }
 
-// destroyStandby destroys a domain if it is still waiting and its mark has the given token, which identifies one standby.
+// destroyStandby destroys a domain if it is still waiting and its mark has the token of the given standby.
 func destroyStandby(ctx context.Context, h *virt.Host, name, token string) error {
 	return h.DestroyIf(ctx, name, func(d *libvirt.Domain) (bool, error) {
 		m, err := virt.LiveMark(d)
