@@ -13,12 +13,16 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A checksum resync fills a new copy from what this host already has, and fetches only the other blocks from the
-// primary. Blocks can come from an older copy, which is only read and can be in any state, and from an interrupted
-// attempt to fill the same files.
+// This file is the backup host's side of a checksum resync, which fills a new replica without receiving every block.
+// The primary sends the checksums of its blocks. This host supplies each block that it already has, and asks for the
+// rest. It has two sources: an older copy of the guest's disks, which is only read, and the data that an interrupted
+// attempt has left in the replica's own files.
+//
+// The guest keeps writing meanwhile, and those writes arrive over the same connection. The resync ends with the
+// replica's first commit, that is, when the first checkpoint has been applied.
 
-// Older is a disk of an older copy. If it is an *os.File, it must be a raw image, and equal blocks are shared with it
-// where the file system supports reflinks.
+// Older is one disk of an older copy, opened for reading. If it is an *os.File, it must be a raw image, and equal
+// blocks are shared with it where the file system supports reflinks.
 type Older interface {
 	io.ReaderAt
 	io.Closer
@@ -26,30 +30,33 @@ type Older interface {
 
 // comparison is the state of a checksum resync.
 type comparison struct {
-	touched   []bits // for each disk, the blocks that this session has written
+	touched   []bits // for each disk, the blocks that the primary has written since the resync began
 	continued bool   // the files contain data of an interrupted copy
 
 	older   []Older // one for each disk; nil without an older copy
 	broken  []bool  // the older disk has failed a read, and further attempts could take long
 	noClone []bool  // the older disk cannot share blocks with the new one
 
-	unchanged *wire.Moment  // the older disks are an exact image of this moment, as long as versions holds
-	versions  []FileVersion // of the files of the older disks
+	unchanged *wire.Moment  // the point in the guest's history that the older disks equal; nil if unknown
+	versions  []FileVersion // unchanged is true only while the older files match these
 }
 
 func newComparison(disks []wire.Disk) *comparison {
 	c := &comparison{broken: make([]bool, len(disks)), noClone: make([]bool, len(disks))}
 	for _, disk := range disks {
-		c.touched = append(c.touched, makeBits(disk.Size/wire.SumBlock))
+		c.touched = append(c.touched, makeBits(divideUp(disk.Size, wire.SumBlock)))
 	}
 	return c
 }
 
-// TakeFrom makes Differ take blocks from older disks, one for each of the guest's. They are closed at the first commit.
+// TakeFrom sets the older disks that later calls of Differ read from, one for each disk of the guest. It does not read
+// them itself. They are closed when the resync ends.
 func (d *Disks) TakeFrom(disks []Older) { d.TakeUnchanged(disks, nil, nil) }
 
-// TakeUnchanged is like TakeFrom for disks that are an exact image of a moment, so that Differ also accepts
-// wire.Unchanged. Differ stops using the disks if one of their files no longer has its version.
+// TakeUnchanged is like TakeFrom, for disks that are known to equal the guest's at a point in its history. For a block
+// that the guest has not written since then, the primary may send the placeholder wire.Unchanged instead of a checksum,
+// and Differ takes the block without comparing it. Differ stops using the disks if one of their files no longer matches
+// versions.
 func (d *Disks) TakeUnchanged(disks []Older, at *wire.Moment, versions []FileVersion) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,21 +86,22 @@ func (d *Disks) endComparison() {
 	d.compare = nil
 }
 
-// touch records a write of this session, which is newer than any block that this host could supply.
+// touch records a write that has arrived from the primary. It is newer than any block that this host could supply.
 func (c *comparison) touch(w wire.DiskWrite) {
 	for b := w.Offset / wire.SumBlock; w.Length > 0 && b <= (w.Offset+w.Length-1)/wire.SumBlock; b++ {
 		c.touched[w.Disk].set(b)
 	}
 }
 
-// Differ reports which blocks the primary has to send. All others are in the new disk when it returns.
+// Differ answers a checksum request. It writes each block that this host can supply into the replica, and returns true
+// for the other blocks, which the primary has to send.
 func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.compare == nil || d.copied || d.ended || !d.contains(q) {
 		return nil, fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
 	}
-	if Short(d.dir, 1) {
+	if Short(d.dir, 1) { // no free space is left for replicas
 		return nil, errReserved(d.dir)
 	}
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
@@ -127,11 +135,11 @@ func (r *sumRequest) answer() error {
 	for i := range r.missing {
 		r.missing[i] = true
 	}
-	if err := r.clearEmpty(); err != nil {
+	if err := r.supplyZeroes(); err != nil {
 		return err
 	}
 	if r.continued {
-		// The page cache may still hold data whose write-back failed in the earlier session.
+		// The page cache may still hold data whose write-back failed during the interrupted attempt.
 		at, length := r.span(0, len(r.missing))
 		_ = r.file.control("fadvise", func(fd int) error { return unix.Fadvise(fd, at, length, unix.FADV_DONTNEED) })
 		if err := r.verify(0, len(r.missing)); err != nil {
@@ -171,15 +179,15 @@ func (r *sumRequest) span(from, to int) (at, length int64) {
 	return int64(start), int64(end - start)
 }
 
-// clearEmpty supplies the blocks that are empty on the primary. A new file already has holes there.
-func (r *sumRequest) clearEmpty() error {
+// supplyZeroes supplies the blocks that are all zeroes on the primary. A new file already has holes there.
+func (r *sumRequest) supplyZeroes() error {
 	for from, to := range r.runs(func(i int) bool { return r.pending(i) && r.q.Sums[i] == wire.Sum{} }) {
 		if r.continued {
 			if err := r.file.punch(r.span(from, to)); err != nil {
 				return err
 			}
 		}
-		clear(r.missing[from:to])
+		clear(r.missing[from:to]) // these blocks are no longer missing
 	}
 	return nil
 }
@@ -237,10 +245,12 @@ func (r *sumRequest) clone(from, to int) bool {
 	return err == nil
 }
 
-// acceptClone compares the clone instead of the older disk, which could change in between. The primary overwrites the
-// blocks that differ or cannot be read.
+// acceptClone decides which blocks of a cloned range are right. It reads them from the replica, because the older disk
+// could change between a comparison and the cloning. The primary overwrites the blocks that are not accepted.
 func (r *sumRequest) acceptClone(from, to int) {
-	r.broken[r.q.Disk] = r.verify(from, to) != nil
+	if r.verify(from, to) != nil {
+		r.broken[r.q.Disk], r.noClone[r.q.Disk] = true, true
+	}
 	for i := from; i < to; i++ {
 		r.missing[i] = r.missing[i] && !r.trusts(i)
 	}
@@ -261,7 +271,9 @@ func (r *sumRequest) copy(from, to int) error {
 		for i := from; i < end; i++ {
 			at, size := r.span(i, i+1)
 			block := buf[at-start:][:size]
-			if at-start+size > int64(n) || !r.trusts(i) && wire.SumOf(block) != r.q.Sums[i] {
+			wasRead := at-start+size <= int64(n)
+			isRight := wasRead && (r.trusts(i) || wire.SumOf(block) == r.q.Sums[i])
+			if !isRight {
 				continue
 			}
 			if err := r.write(block, at); err != nil {

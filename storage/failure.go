@@ -12,6 +12,13 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// This file handles I/O errors of a replica. The first failed write or flush is final, because the kernel may have
+// dropped the data. The error is kept in Disks.broken, and all later operations return it. It is also recorded on disk,
+// so that nobody boots the guest from these files.
+//
+// Two metadata files matter here (see metadata.go). The mark says which commit the images contain, and the flush record
+// says up to which time they are durable.
+
 // FailedError is the first failed write or flush of a copy. It matches ErrBroken.
 type FailedError struct {
 	Cause error
@@ -66,17 +73,19 @@ func (d *Disks) Fail(cause error) error {
 	return d.fail(cause)
 }
 
+// fail is Fail for a caller that holds d.mu.
 func (d *Disks) fail(cause error) error {
-	if d.broken != nil {
-		return d.broken
+	if d.broken == nil {
+		d.setBroken(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
 	}
-	return d.stop(&FailedError{Cause: cause, Unrecorded: !d.markFailed(cause)})
+	return d.broken
 }
 
-// failWrite fails the session. The old copy of a resync stays usable if only its staging overlays are affected.
+// failWrite is like fail, but does not record the failure on disk if the write went to a staging overlay before the
+// first commit of a resync (see staging.go). The images are untouched then, and stay usable as an older copy.
 func (d *Disks) failWrite(cause error) error {
-	if d.staging != nil && d.staging.phase == collecting {
-		return d.stop(&FailedError{Cause: cause})
+	if d.broken == nil && d.staging != nil && d.staging.phase == collecting {
+		d.setBroken(&FailedError{Cause: cause})
 	}
 	return d.fail(cause)
 }
@@ -90,33 +99,35 @@ func (d *Disks) failInitialWrite(err error) error {
 	return d.failWrite(err)
 }
 
-func (d *Disks) stop(err *FailedError) error {
+// setBroken stores the final error, drops all uncommitted writes, and wakes those who wait on Failed.
+func (d *Disks) setBroken(err *FailedError) {
 	d.broken = err
 	d.end()
 	close(d.fails)
-	return d.broken
 }
 
-// markFailed records a failure in two ways, because either may not reach a device that is failing. One is enough.
+// markFailed records a failure on disk, and reports whether that has worked. It both creates the file failedName and
+// invalidates the mark, because a failing device may accept only one of them. Either is enough.
 func (d *Disks) markFailed(cause error) (recorded bool) {
 	if !d.whole {
-		return true // the mark is empty, so the copy claims nothing
+		return true // a replica without a commit is never booted, so there is nothing to record
 	}
-	f, created := os.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
-	if created == nil {
+	f, fileErr := os.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
+	if fileErr == nil {
 		defer f.Close()
-		created = durable.SyncDir(d.dir)
+		fileErr = durable.SyncDir(d.dir)
 		if _, err := fmt.Fprintln(f, cause); err == nil {
 			_ = f.Sync() // the cause is only for display
 		}
 	}
-	// Older versions know only the mark and the flush record.
-	spoiled := d.syncMark(note{Moment: wire.Moment{Epoch: d.noted.Epoch}})
-	_ = flushRecordIn(d.dir).Remove() // the spoiled mark already voids it
-	return created == nil || spoiled == nil
+	// A mark without a session name is invalid. Older versions understand only this, and the flush record.
+	markErr := d.syncMark(note{Moment: wire.Moment{Epoch: d.noted.Epoch}})
+	_ = flushRecordIn(d.dir).Remove() // it is ignored beside an invalid mark
+	return fileErr == nil || markErr == nil
 }
 
-// Spoil marks a replica as Failed because a process that may write to it could not be stopped.
+// Spoil marks a replica as Failed because a process that may write to it could not be stopped. It does nothing once the
+// replica was promoted for the guest to run from.
 func (d *Disks) Spoil() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

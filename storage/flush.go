@@ -11,6 +11,10 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
+// This file makes a copy durable, and promotes it when a guest is to run from it. A copy is one set of a guest's disk
+// images in a directory. A session is one replication connection from the primary, and a commit is a checkpoint that
+// was applied to the images. The mark is the metadata file that names the last commit (see metadata.go).
+
 // Flush makes all commits so far durable and records that, while further commits continue. It does nothing, and returns
 // false, before the session's first commit. If the data cannot be flushed, the copy has failed and the error is
 // ErrBroken. After any other error Flush can be called again.

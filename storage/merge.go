@@ -8,6 +8,10 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// This file merges the staging overlays of a resync into the replica's images, while commits continue. staging.go
+// describes the phases. The mark is the metadata file that says which commit the images contain, and whether a part of
+// it is still in the overlays.
+
 const (
 	// mergeStepSize is the number of clusters that a commit may have to wait for.
 	mergeStepSize = 64

@@ -9,6 +9,11 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// This file opens an existing copy, either to boot the guest from it or to continue replicating into it. A copy is one
+// set of a guest's disk images in a directory. A session is one replication connection from the primary, and a commit
+// is a checkpoint that was applied to the images. A wire.Moment identifies a commit by its session and its epoch
+// number.
+
 // OpenOptions say which copy the caller expects, and what it wants to do with it.
 type OpenOptions struct {
 	// Session is the session that wrote the copy. With Resume it is the new session.

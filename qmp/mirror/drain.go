@@ -12,5 +12,6 @@ func Drain(ctx context.Context, c *qmp.Client) error {
 	return c.Execute(ctx, "transaction", map[string]any{"actions": []action{}}, nil)
 }
 
-// IsExported reports whether a mark is the bitmap that ReadChanges serves. QEMU refuses to remove it while it does.
+// IsExported reports whether a mark, that is a dirty bitmap, is the one that ReadChanges serves. QEMU refuses to remove
+// a bitmap while it is exported.
 func IsExported(mark string) bool { return mark == changes }

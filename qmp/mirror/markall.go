@@ -6,8 +6,9 @@ import (
 	"github.com/hamgr/hamgr/qmp"
 )
 
-// MarkAll starts a mark on every writable drive, including the flash device with the UEFI variables. It also works in a
-// QEMU that waits for an incoming migration, and then tracks the guest's writes from its first instruction there.
+// MarkAll adds a dirty bitmap (a mark) to every writable drive, including the flash device with the UEFI variables. It
+// also works in a QEMU that waits for an incoming migration, and then tracks the guest's writes from its first
+// instruction there.
 func MarkAll(ctx context.Context, c *qmp.Client, name string) error {
 	var drives []struct {
 		Inserted *struct {

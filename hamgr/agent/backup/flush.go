@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
+// This file flushes a replica's disks in the background, and reports their failure to the managers. The cluster then
+// gives the replica up (core.GoSolo), and the guest runs alone until it has a new one.
+
 const (
 	// flushEvery bounds the age of the writes that a replica can lose in a power cut.
 	flushEvery = 30 * time.Second

@@ -13,6 +13,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
+// This file deletes old copies of guests' disks from disk_dir. protocol.MayDelete decides whether a copy may go, and
+// protocol.DisksStay how long it is kept nevertheless. Copies that may hold the only version of some writes are never
+// deleted, and are listed for hamgr status.
+
 const (
 	// askTimeout limits the wait for libvirt or another host before a deletion.
 	askTimeout = 20 * time.Second
