@@ -21,7 +21,7 @@ import (
 // meantime thaws it.
 
 const (
-	// thawCheckInterval is how often a job checks whether the cluster considers its guest frozen.
+	// thawCheckInterval is how often a job checks on a guest that the cluster considers frozen.
 	thawCheckInterval = 250 * time.Millisecond
 	// thawTries is the number of failed thaws after which the failure is reported and the attempts slow down.
 	thawTries = 10
@@ -204,9 +204,16 @@ func thaw(ctx context.Context, agent freezeAgent, guest string) (n int, thawed b
 
 // thawLeftovers thaws the guest whenever the cluster records it as frozen and no snapshot is in progress.
 func (j *Job) thawLeftovers(ctx context.Context) {
+	changed, stop := j.node.Cluster.Watch()
+	defer stop()
 	for failures, pause := 0, thawCheckInterval; wait.Sleep(ctx, pause) == nil; {
 		if o, runs := j.runsHere(); !runs || !o.Frozen {
 			failures, pause = 0, thawCheckInterval
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-time.After(thawRetry):
+			}
 			continue
 		}
 		if !j.freezer.TryLock() {
