@@ -13,6 +13,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// A path is the route from one node to another. The first path is the management network. The optional second path
+// carries only heartbeats. In an apiv1.Path, TCP and Identity hold errors, and Most is the size of the largest UDP
+// probe that was answered, or 0 if none was.
+
 // survey holds the nodes' reports about the network between them. Its methods do no I/O.
 type survey struct {
 	self     string
@@ -65,21 +69,21 @@ func (s survey) faults() map[fault][]string {
 
 // judge returns the fault of one path, if it has one.
 func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
-	answers := p.Most > 0 || s.outdated[p.To]
+	udpWorks := p.Most > 0 || s.outdated[p.To]
 	switch {
 	case p.Identity != "":
 		return fault{p.To, "the certificate of " + p.To + " is rejected (" + p.Identity + ") by ",
 			"rejoin " + p.To + " with hamgr join"}, true
-	case p.Second && !answers && s.alive(p.To):
+	case p.Second && !udpWorks && s.alive(p.To):
 		return fault{p.To, "no packets reach the second_addr of " + p.To + " from ",
 			"check that network, and the firewall of " + p.To + ", " + s.firewallAdvice("UDP")}, true
-	case p.Second && !answers:
+	case p.Second && !udpWorks:
 		return f, false
 	case p.TCP != "" && p.Most > 0:
 		return s.blockedPort(p.To, "TCP"), true
 	case p.TCP != "" && s.alive(p.To):
 		return s.blockedPort(p.To, "TCP", "UDP"), true
-	case p.TCP == "" && !answers:
+	case p.TCP == "" && !udpWorks:
 		return s.blockedPort(p.To, "UDP"), true
 	case p.Most > 0 && p.Most < p.MTU:
 		return s.mtuMismatch(from, p), true
@@ -139,7 +143,7 @@ func (s survey) rows() (rows []apiv1.CheckResult) {
 	for _, f := range s.sorted() {
 		add(false, f.detail, f.advice)
 	}
-	var fine []string
+	var reachable []string
 	mtu := 0
 	for _, p := range s.reports[s.self].To {
 		switch n := s.nodes[p.To]; {
@@ -150,12 +154,12 @@ func (s survey) rows() (rows []apiv1.CheckResult) {
 			add(n.Drained || n.Leaving, p.To+" does not respond on TCP or UDP port "+fmt.Sprint(s.port),
 				"start hamgr there; if it is already running, "+s.firewallAdvice("TCP", "UDP"))
 		default:
-			fine = append(fine, p.To)
+			reachable = append(reachable, p.To)
 			mtu = min(cmp.Or(mtu, p.Most), p.Most)
 		}
 	}
-	if len(rows) == 0 && len(fine) > 0 {
-		add(true, fmt.Sprintf("%s can reach each other, MTU %d", joinNames(append(fine, "this host")), mtu), "")
+	if len(rows) == 0 && len(reachable) > 0 {
+		add(true, fmt.Sprintf("%s can reach each other, MTU %d", joinNames(append(reachable, "this host")), mtu), "")
 	}
 	return rows
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// A guest that reboots forgets its TCP connections, but its clients do not. A tickle ACK is a forged, empty segment
+// that makes a client send something, so that the guest resets the connection and the client can reconnect immediately.
+
 const (
 	// connectionsInterval is how often the guest's TCP segments are read and tickle ACKs are sent. Linux answers at
 	// most one tickle per connection every 500 ms.

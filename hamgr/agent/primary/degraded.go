@@ -9,6 +9,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// A guest is degraded if it is protected, but something needs the operator's attention. For example, the guest is
+// throttled, or a failover would lose incoming packets.
+
 // degradation tells the cluster when a protected guest becomes degraded, and when it recovers. It is a protocol.Part,
 // and checks for changes after each commit.
 type degradation struct {

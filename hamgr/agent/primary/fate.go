@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// When a guest stops, hamgr must tell a crash, which causes a failover, from a shutdown or a kernel panic, which do
+// not. This file collects the evidence from libvirt's events and QEMU's exit status.
+
 // fate records the events since the guest's start that help to tell why it stopped.
 type fate struct {
 	end     virt.End  // how the last run ended, according to libvirt's events

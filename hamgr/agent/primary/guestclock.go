@@ -46,11 +46,11 @@ type guestClock struct {
 	read   func(context.Context) (virt.ClockOffset, error)
 	set    func(ctx context.Context, ahead time.Duration) error
 
-	began    time.Time
-	counted  time.Duration // the part of paused that has been added to pending
-	sessions uint64
-	pause    time.Duration // the current backoff; 0 if the agent has responded
-	again    time.Time     // the time of the next attempt
+	began       time.Time
+	counted     time.Duration // the part of paused that has been added to pending
+	sessions    uint64
+	pause       time.Duration // the current backoff; 0 if the agent has responded
+	nextAttempt time.Time     // the time of the next attempt
 
 	mu       sync.Mutex    // guards what follows
 	known    bool          // ahead has been measured
@@ -95,12 +95,12 @@ func (c *guestClock) run(ctx context.Context) {
 // round compares the clocks if that is due, and steps the guest's clock if it lags.
 func (c *guestClock) round(ctx context.Context) {
 	now := time.Now()
-	if !c.due(now) || now.Before(c.again) {
+	if !c.due(now) || now.Before(c.nextAttempt) {
 		return
 	}
-	is, err := c.read(ctx)
+	measured, err := c.read(ctx)
 	if err == nil {
-		if behind, ahead := c.compare(is); behind >= minClockStep/2 {
+		if behind, ahead := c.compare(measured); behind >= minClockStep/2 {
 			if err = c.set(ctx, ahead); err != nil {
 				c.addPause(behind)
 			}
@@ -116,7 +116,7 @@ func (c *guestClock) round(ctx context.Context) {
 		c.log.Info("could not correct the guest's clock", "err", err)
 	}
 	c.pause = min(max(clockRetry, 2*c.pause), maxClockRetry)
-	c.again, c.problem = time.Now().Add(c.pause), err.Error()
+	c.nextAttempt, c.problem = time.Now().Add(c.pause), err.Error()
 }
 
 // due adds up the recent pauses, and reports whether the clocks should be compared.
@@ -135,19 +135,20 @@ func (c *guestClock) due(now time.Time) bool {
 	return !c.known || c.pending >= minClockStep && now.Sub(c.compared) >= minStepInterval
 }
 
-// compare returns how far the guest's clock lags because of pauses, and the offset that it should have.
-func (c *guestClock) compare(is virt.ClockOffset) (behind, ahead time.Duration) {
+// compare returns how far the guest's clock lags because of pauses, and the offset that it should have. Reading the
+// clock takes time, so the measured offset is a range.
+func (c *guestClock) compare(measured virt.ClockOffset) (behind, ahead time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.known {
-		c.known, c.ahead = true, is.From+c.pending
+		c.known, c.ahead = true, measured.From+c.pending
 	}
-	behind = max(0, c.ahead-is.To)
-	pending, most := c.pending, c.pending+c.pending/4+c.slack+clockSlack
+	behind = max(0, c.ahead-measured.To)
+	pending, maxExplained := c.pending, c.pending+c.pending/4+c.slack+clockSlack
 	c.pending, c.slack, c.compared = 0, 0, time.Now()
 	switch {
-	case is.From > c.ahead, behind > most: // Something else has set the clock.
-		c.ahead = is.From
+	case measured.From > c.ahead, behind > maxExplained: // Something else has set the clock.
+		c.ahead = measured.From
 		return 0, c.ahead
 	case behind < pending/2: // chrony, or a CPU counter that keeps running, makes up for the pauses.
 		c.pending = behind

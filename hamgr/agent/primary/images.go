@@ -48,7 +48,8 @@ func imageAt(target, path string) image {
 	return image{target, path, st.Ino, st.Size, st.Mtim.Nano()}
 }
 
-// imagesNote is stored for each guest that has shut down on this host.
+// imagesNote describes a guest's images as they were at its shutdown. This host stores one such note, as a file in the
+// data directory, for each guest that has shut down here.
 type imagesNote struct {
 	Session string  `json:"session"` // the session that sent the last writes to the backup host
 	Images  []image `json:"images"`

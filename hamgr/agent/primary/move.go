@@ -32,7 +32,8 @@ const (
 	switchTimeout = 10 * time.Second
 )
 
-// move is one attempt to move the guest.
+// move is one attempt to move the guest. The switchover is its last step, in which the guest is paused and the
+// destination takes over.
 type move struct {
 	source *migration.Source
 	begun  bool                   // QEMU has been told to migrate
@@ -44,6 +45,7 @@ type move struct {
 
 func newMove() *move { return &move{stands: make(chan struct{}), over: make(chan struct{})} }
 
+// standsStill reports whether the guest is paused for the switchover. m may be nil.
 func (m *move) standsStill() bool { return m != nil && isClosed(m.stands) }
 
 // needsRebootError means that the guest can only be moved by shutting it down and booting it on the backup host.

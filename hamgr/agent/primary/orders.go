@@ -13,8 +13,11 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// orders holds the cluster's current policy (the order) for one guest on this host, and derives the guest's lease from
-// it.
+// An order is a guest's core.Protection as this host last saw it: which hosts hold the guest, and in which phase and
+// mode. A lease is the deadline until which the guest may send output that is not buffered. The managers renew it in
+// their replies to this host's heartbeats.
+
+// orders holds the current order for one guest, and derives the guest's lease from it.
 type orders struct {
 	node    *node.Node
 	started atomic.Uint64 // the generation under which the lost guest was last booted here

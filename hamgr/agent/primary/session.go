@@ -16,8 +16,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// session is the replication to one backup host during one generation. The stream creates it and shares it with the
-// parts. All fields are set by the time their Ready methods are called.
+// session is the replication to one backup host, from the initial sync until an error or a change of hosts. The stream
+// creates it and shares it with the parts, which replicate the guest's output, disks and input (see protocol.Part). All
+// fields are set by the time their Ready methods are called.
 type session struct {
 	ctx context.Context // its cause says why the session ended
 	end context.CancelCauseFunc

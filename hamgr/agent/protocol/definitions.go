@@ -6,6 +6,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// A definition is a guest's persistent XML in libvirt. After failovers and moves, several hosts have one for the same
+// guest. This file decides which of them to keep.
+
 // Definition is the action that a host takes on its libvirt definition of a guest.
 type Definition int
 
