@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -113,15 +111,4 @@ func (s *standby) takeFromPrevious() bool {
 	}
 	s.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
 	return true
-}
-
-// shortMerge is how long a snapshot waits for the merge of a resync. After a move, the merge usually takes much less.
-const shortMerge = 2 * time.Second
-
-// awaitShortMerge keeps a snapshot from failing with storage.ErrMerging just after the guest is protected again.
-func awaitShortMerge(ctx context.Context, disks *storage.Disks) {
-	wait.Within(ctx, shortMerge, node.Pause, func() bool {
-		merged, err := disks.Merged()
-		return merged || err != nil
-	})
 }

@@ -66,7 +66,9 @@ func (p *memoryReplica) accepted(a *wire.Accepted) {
 
 // committed says how many copies are here.
 func (p *memoryReplica) committed(c *wire.Committed) {
-	c.Unproven = p.trialLoad.pending
+	// A failover has to wait for the merge of a resync, so the guest does not count as protected until it is done.
+	merged, _ := p.disks.Merged() // the next commit reports a failure
+	c.Unproven = p.trialLoad.pending || !merged && p.hello.AwaitsTrial
 	if p.recorder == nil {
 		return
 	}

@@ -108,7 +108,6 @@ func (o *overlays) over(disks *storage.Disks) (err error) {
 	if len(o.snapshot.hello.Disks) == 0 {
 		return nil
 	}
-	awaitShortMerge(o.ctx, disks)
 	s, err := disks.Snapshot()
 	o.snapshot.reading.Lock()
 	defer o.snapshot.reading.Unlock()

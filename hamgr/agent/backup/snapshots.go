@@ -39,9 +39,6 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	out := apiv1.Snapshot{
 		Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent,
 	}
-	if standby := b.of(p.Domain); standby != nil {
-		awaitShortMerge(standby.ctx, standby.disks)
-	}
 	b.dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
 	defer b.dirs.Unlock()
 	disks, err := b.disksOf(p, s)
