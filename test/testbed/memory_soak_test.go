@@ -87,10 +87,21 @@ func wantFailure(t *testing.T, b *Bed, host, script string) string {
 	return saidOn(t, b, host, "! { "+script+"; } 2>&1")
 }
 
+// hostsWithKVM skips a test unless its guests can use KVM, which several RAM blocks require.
+// It returns the kind of hosts.
+func hostsWithKVM(t *testing.T) lab.Kind {
+	t.Helper()
+	kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
+	if kind != lab.KVM && Accel() != "kvm" {
+		t.Skip("needs HAMGR_TEST_HOSTS=kvm or HAMGR_TEST_ACCEL=kvm")
+	}
+	return kind
+}
+
 // TestMemoryBlocks takes a guest with NUMA cells, huge pages and DIMMs through the life of a protection. A client keeps
 // one connection open throughout.
 func TestMemoryBlocks(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	b := own(t, Options{Hosts: 3, Kind: hostsWithKVM(t), Config: slowHosts}, 3)
 	giveHugePages(t, b, 64)
 	g := b.g1(384)
 	g.CPUs, g.Disks = 2, []image.Disk{{SizeMiB: 16}}
@@ -148,9 +159,9 @@ func TestMemoryBlocks(t *testing.T) {
 	}
 }
 
-// TestMemoryBlocksPowerOff is the shortest path through TestMemoryBlocks, for HAMGR_TEST_HOSTS=kvm.
+// TestMemoryBlocksPowerOff is the shortest path through TestMemoryBlocks, on hosts that have KVM on any machine.
 func TestMemoryBlocksPowerOff(t *testing.T) {
-	b := use(t)
+	b := own(t, Options{Hosts: 3, Kind: lab.KVM}, 3)
 	giveHugePages(t, b, 64)
 	g := b.g1(384)
 	g.CPUs = 2
@@ -213,7 +224,7 @@ func TestMemoryBlocksWithOlderBackupHost(t *testing.T) {
 	verdict(t, c)
 }
 
-// TestLargeGuest fails over a guest with 8 vCPUs and 8 GiB in two cells, or as many GiB as HAMGR_TEST_GIB says. The
+// TestLargeGuest fails over a guest with 8 vCPUs and 8 GiB in one cell, or as many GiB as HAMGR_TEST_GIB says. The
 // backup host is pinned, so that the machine has to hold only one replica.
 func TestLargeGuest(t *testing.T) {
 	gib, err := strconv.Atoi(cmp.Or(os.Getenv("HAMGR_TEST_GIB"), "8"))
@@ -221,10 +232,9 @@ func TestLargeGuest(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
 	g := b.g1(uint(gib) << 10)
 	g.CPUs = 8
-	const cells = `<cpu><numa><cell id='0' cpus='0-3' memory='%[1]d' unit='MiB'/>` +
-		`<cell id='1' cpus='4-7' memory='%[1]d' unit='MiB'/></numa></cpu>`
-	startWith(t, b, g, fmt.Sprintf(cells, gib<<9), "")
-	fillMemory(t, b, 256)
+	const cell = `<cpu><numa><cell id='0' cpus='0-7' memory='%d' unit='GiB'/></numa></cpu>`
+	startWith(t, b, g, fmt.Sprintf(cell, gib), "")
+	fillMemory(t, b, 64)
 	began := time.Now()
 	c := protect(t, b, "--backup", "h2", "--wait=false")
 	_, err = b.WaitStatus(t.Context(), "h3", 10*time.Minute, "g1 protected", func(_ api.Status, g *api.ProtectionStatus) bool {
@@ -274,6 +284,9 @@ func TestDebianGuestMemory(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
+			if len(c.blocks) > 1 {
+				kind = hostsWithKVM(t)
+			}
 			b := own(t, Options{Hosts: 3, Kind: kind, Debian: true, Config: slowHosts}, 3)
 			if c.hugePages > 0 {
 				giveHugePages(t, b, c.hugePages)

@@ -119,3 +119,14 @@ func TestBackupReportsStateInHostFiles(t *testing.T) {
 		t.Errorf("got %q and error %v, want %q", got, err, want)
 	}
 }
+
+func TestEmulatedGuestNeedsSingleBlock(t *testing.T) {
+	const oneCell = `<cpu><numa><cell id='0' cpus='0' memory='512' unit='MiB'/></numa></cpu>`
+	for elements, want := range map[string]int{hugeBacking: 0, oneCell: 0, twoCells: 1, oneCell + dimm(""): 1} {
+		_, d := domainWith(t, elements)
+		d.Type = "qemu"
+		if got := Problems(d); len(got) != want {
+			t.Errorf("%s: got problems %q, want %d", elements, got, want)
+		}
+	}
+}

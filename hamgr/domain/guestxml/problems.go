@@ -84,7 +84,15 @@ func machineProblems(d *libvirtxml.Domain) []string {
 
 // memoryProblems refuses the memory devices other than DIMMs. virtio-mem needs its own migration protocol, and the
 // others keep their contents outside of QEMU.
+//
+// It also refuses an emulated guest with several RAM blocks. After each checkpoint, QEMU must reset the emulated CPUs'
+// TLBs to see further writes, but physical_memory_sync_dirty_bitmap resets only the entries of the first block. The
+// replica would miss writes to the other blocks. KVM does not use these TLBs.
 func memoryProblems(d *libvirtxml.Domain) (list []string) {
+	if d.Type == "qemu" && len(Cells(d))+len(Devices(d).Memorydevs) > 1 {
+		list = append(list, "it is emulated and has several NUMA cells or DIMMs, "+
+			"in which QEMU's checkpoints miss writes; run it with KVM")
+	}
 	for _, m := range Devices(d).Memorydevs {
 		if m.Model != "dimm" {
 			list = append(list, "it has a memory device of model "+m.Model+
