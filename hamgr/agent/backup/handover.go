@@ -14,14 +14,19 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// After a planned move, the previous host's disks differ from the guest's only where the guest has written since. Every
-// standby tracks those writes from its first instruction, and the previous host has a node.Handover that identifies
-// its disks. If that host becomes the backup host, it reuses them in one of two ways:
+// This file lets the host that a guest has just left become its backup host without receiving the whole disks again.
+// A copy is a set of the guest's disk images on one host, and the replica is the copy that replication writes to. The
+// standby is the backup host's side of the replication, with a paused QEMU that is ready to run the guest. A bitmap
+// resync sends only the blocks that a dirty bitmap in the primary's QEMU marks as written.
+//
+// Each standby adds such a bitmap before the guest runs in it, so after a move the bitmap holds all writes on the new
+// host. The previous host has a record (node.Handover) that identifies its disks as they were at the move. It reuses
+// them in one of two ways:
 //
 //   - A copy that hamgr created is demoted to a replica, and updated in place by a bitmap resync.
 //   - A user's own images are never written to. Their unchanged blocks are cloned or copied into a new replica.
 //
-// In any doubt the resync compares checksums instead.
+// If the bitmap or the record is missing, or a file has changed, the resync compares checksums instead.
 
 // trackWrites starts the dirty bitmap of a standby whose QEMU is waiting for the guest.
 func (s *standby) trackWrites(ctx context.Context) {
@@ -34,8 +39,9 @@ func (s *standby) trackWrites(ctx context.Context) {
 	}
 }
 
-// usableHandover returns the record of the disks that the guest has left here, if they are unchanged and the primary
-// has tracked all writes since. Otherwise it returns nil.
+// usableHandover returns the record of the disks that the guest has left here, or nil if they cannot be reused. Their
+// files must be unchanged, and the primary must still have the bitmap that began at the move. The primary lists the
+// starting points of its bitmaps in hello.Known, and Handover.Moment is the one of the move.
 func (s *standby) usableHandover() *node.Handover {
 	h, found, err := s.set.node.HandoverOf(s.hello.UUID).Load()
 	if err == nil && (!found || !slices.Contains(s.hello.Known, h.Moment())) {
@@ -63,7 +69,7 @@ func (s *standby) demotePrevious() {
 		return
 	}
 	if err := s.demote(copies[i], h); err != nil {
-		s.log.Info("the disks from before the move are copied instead of being updated in place", "cause", err)
+		s.log.Info("the disks from before the move cannot be updated in place", "cause", err)
 	}
 }
 
@@ -77,13 +83,16 @@ func holdsAll(dir string, h *node.Handover) bool {
 	return true
 }
 
-// demote applies the same rules as a deletion, because the resync overwrites the copy.
+// demote turns c into a replica. The resync will overwrite it, so the conditions of a deletion apply: a newer copy must
+// exist, and no guest or image may use this one. The record of the move is removed first. If storage.Demote fails after
+// that, the resync compares checksums.
 func (s *standby) demote(c diskstore.Copy, h *node.Handover) error {
+	// A disk with a backing image is an overlay on shared storage now, which a raw image cannot replicate.
 	sameDisk := func(a, b wire.Disk) bool { return a.Target == b.Target && a.Size == b.Size && b.Backing == nil }
 	if !slices.EqualFunc(h.Hello.Disks, s.hello.Disks, sameDisk) {
 		return errors.New("the guest's disks have changed")
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, askTimeout) // limits asking libvirt whether the files are in use
 	defer cancel()
 	n := s.set.node
 	return n.Disks().Release(c, s.set.deletion(ctx, c.UUID), func() error {
