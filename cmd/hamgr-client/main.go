@@ -15,7 +15,7 @@ var release = ""
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	a := &command.App{Elsewhere: true, Release: release, Out: os.Stdout, ErrOut: os.Stderr}
+	a := &command.App{ClientOnly: true, Release: release, Out: os.Stdout, ErrOut: os.Stderr}
 	code := a.Run(ctx, a.Root(), os.Args[1:])
 	stop()
 	os.Exit(code)

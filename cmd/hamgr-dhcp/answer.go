@@ -14,6 +14,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
+// This file decides how to answer each DHCP message. The parameter tx is the transaction in which the lease tables are
+// read and changed. A ping must not delay a transaction, so a decision may instead ask its caller to probe (ping) an
+// address and to decide again. Clones are machines with the same client identifier but different MAC addresses.
+
 // Server is a DHCP server. Its lease tables are replicated to the backup host.
 type Server struct {
 	Leases
@@ -38,17 +42,17 @@ type verdict struct {
 }
 
 // parseRequest validates a message and identifies its client and subnet. The subnet is that of the relay, or, if the
-// message was not relayed, the one that contains at.
-func (s *Server) parseRequest(m *dhcpv4.DHCPv4, at netip.Addr) (*request, error) {
+// message was not relayed, the one that contains the address network.
+func (s *Server) parseRequest(m *dhcpv4.DHCPv4, network netip.Addr) (*request, error) {
 	if relay := addr(m.GatewayIPAddr); !relay.IsUnspecified() {
-		at = relay
+		network = relay
 	}
-	r := &request{DHCPv4: m, subnet: s.config.subnetOf(at)}
+	r := &request{DHCPv4: m, subnet: s.config.subnetOf(network)}
 	switch {
 	case m.OpCode != dhcpv4.OpcodeBootRequest || m.MessageType() == dhcpv4.MessageTypeNone:
 		return nil, errors.New("not a DHCP request")
 	case r.subnet == nil:
-		return nil, fmt.Errorf("no configured subnet contains %s, the network of client %s", at, m.ClientHWAddr)
+		return nil, fmt.Errorf("no configured subnet contains %s, the network of client %s", network, m.ClientHWAddr)
 	}
 	r.client = client{
 		id:   idFromMAC(byte(m.HWType), string(m.ClientHWAddr)),
@@ -79,50 +83,50 @@ func printable(r rune) rune {
 func idFromMAC(hardwareType byte, mac string) string { return string([]byte{hardwareType}) + mac }
 
 // decide handles a request within one transaction (RFC 2131, section 4.3).
-func (s *Server) decide(t vnf.Turn, r *request) verdict {
+func (s *Server) decide(tx vnf.Turn, r *request) verdict {
 	// A client that was recognized as a clone earlier keeps its separate identifier.
-	if _, clone := s.clients.Get(t, clientKey{r.client.cloneID, r.subnet.Net.Value.Addr()}); clone {
+	if _, clone := s.clients.Get(tx, clientKey{r.client.cloneID, r.subnet.Net.Value.Addr()}); clone {
 		r.client.id = r.client.cloneID
 	}
 	switch r.MessageType() {
 	case dhcpv4.MessageTypeDiscover:
-		return s.offer(t, r)
+		return s.offer(tx, r)
 	case dhcpv4.MessageTypeRequest:
-		return s.lease(t, r)
+		return s.lease(tx, r)
 	case dhcpv4.MessageTypeInform:
 		return verdict{reply: dhcpv4.MessageTypeAck}
 	case dhcpv4.MessageTypeRelease:
-		if a := addr(r.ClientIPAddr); s.holds(t, a, r.client) {
-			s.release(t, a)
+		if a := addr(r.ClientIPAddr); s.holds(tx, a, r.client) {
+			s.release(tx, a)
 		}
 	case dhcpv4.MessageTypeDecline:
-		if a := addr(r.RequestedIPAddress()); s.holds(t, a, r.client) {
-			s.assign(t, r.subnet, a, client{}, false, conflictTime)
-			const format = "%s reported that %s is in use; not leasing it for %v"
-			return verdict{reason: fmt.Sprintf(format, r.client.mac, a, conflictTime)}
+		if a := addr(r.RequestedIPAddress()); s.holds(tx, a, r.client) {
+			s.assign(tx, r.subnet, a, client{}, false, conflictTime)
+			return verdict{reason: fmt.Sprintf("%s reported that %s is in use; not leasing it for %v",
+				r.client.mac, a, conflictTime)}
 		}
 	}
 	return verdict{}
 }
 
 // offer handles a DHCPDISCOVER.
-func (s *Server) offer(t vnf.Turn, r *request) verdict {
-	a, ok := s.find(t, r.subnet, r.client, addr(r.RequestedIPAddress()))
-	other, since := s.otherHolder(t, r.subnet, a, r.client)
+func (s *Server) offer(tx vnf.Turn, r *request) verdict {
+	a, ok := s.find(tx, r.subnet, r.client, addr(r.RequestedIPAddress()))
+	otherMAC, leaseAge := s.otherHolder(tx, r.subnet, a, r.client)
 	switch {
 	case !ok:
-		const format = "no address for %s: subnet %s is exhausted"
-		return verdict{reason: fmt.Sprintf(format, r.client.mac, r.subnet.Net.Value)}
-	case other != "" && since < settleTime: // the other machine may not answer pings yet
+		return verdict{reason: fmt.Sprintf("no address for %s: subnet %s is exhausted",
+			r.client.mac, r.subnet.Net.Value)}
+	case otherMAC != "" && leaseAge < settleTime: // the other machine may not answer pings yet
 		return verdict{probe: a, conflict: true}
-	case (other != "" || !s.holds(t, a, r.client)) && s.needsProbe(r, a):
+	case (otherMAC != "" || !s.holds(tx, a, r.client)) && s.needsProbe(r, a):
 		return verdict{probe: a}
 	}
-	s.assign(t, r.subnet, a, r.client, false, offerTime)
+	s.assign(tx, r.subnet, a, r.client, false, offerTime)
 	v := verdict{reply: dhcpv4.MessageTypeOffer, addr: a}
-	if other != "" {
+	if otherMAC != "" {
 		v.reason = fmt.Sprintf("leasing to %s the address %s, which %s held under the same client identifier",
-			r.client.mac, a, other)
+			r.client.mac, a, otherMAC)
 	}
 	return v
 }
@@ -135,57 +139,58 @@ func (s *Server) needsProbe(r *request, a netip.Addr) bool {
 // recordConflict records that the address that the client was about to receive is in use, and returns a line for the
 // log. If the machine at that address has the same client identifier, the two are clones, and each gets its own
 // address.
-func (s *Server) recordConflict(t vnf.Turn, r *request, a netip.Addr) string {
-	if other, _ := s.otherHolder(t, r.subnet, a, r.client); other != "" {
+func (s *Server) recordConflict(tx vnf.Turn, r *request, a netip.Addr) string {
+	if otherMAC, _ := s.otherHolder(tx, r.subnet, a, r.client); otherMAC != "" {
 		r.client.id = r.client.cloneID
 		return fmt.Sprintf("%s and %s have the same client identifier and may be clones: %s stays with %[2]s",
-			r.client.mac, other, a)
+			r.client.mac, otherMAC, a)
 	}
-	s.assign(t, r.subnet, a, client{}, false, conflictTime)
+	s.assign(tx, r.subnet, a, client{}, false, conflictTime)
 	return fmt.Sprintf("%s is in use without a lease; not leasing it for %v", a, conflictTime)
 }
 
-// lease handles a DHCPREQUEST.
-func (s *Server) lease(t vnf.Turn, r *request) verdict {
-	a, chosen := addr(r.RequestedIPAddress()), addr(r.ServerIdentifier())
-	known := s.holds(t, a, r.client)
-	other, since := s.otherHolder(t, r.subnet, a, r.client)
+// lease handles a DHCPREQUEST. A client names a server only when it accepts an offer. After a reboot it names only the
+// address that it had, and for a renewal it names neither (RFC 2131, section 4.3.2).
+func (s *Server) lease(tx vnf.Turn, r *request) verdict {
+	a, chosenServer := addr(r.RequestedIPAddress()), addr(r.ServerIdentifier())
+	ownsLease := s.holds(tx, a, r.client)
+	otherMAC, leaseAge := s.otherHolder(tx, r.subnet, a, r.client)
 	switch {
-	case !chosen.IsUnspecified() && chosen != s.config.Address.Value.Addr():
+	case !chosenServer.IsUnspecified() && chosenServer != s.config.Address.Value.Addr():
 		// The client has chosen another server, so this server's offer is withdrawn.
-		if lease, _ := s.addresses.Get(t, a); known && !lease.Told {
-			s.release(t, a)
+		if lease, _ := s.addresses.Get(tx, a); ownsLease && !lease.Told {
+			s.release(tx, a)
 		}
 		return verdict{}
-	case other != "" && since < settleTime:
+	case otherMAC != "" && leaseAge < settleTime:
 		return verdict{probe: a, conflict: true}
-	case other != "" && chosen.IsUnspecified() && s.needsProbe(r, a):
+	case otherMAC != "" && chosenServer.IsUnspecified() && s.needsProbe(r, a):
 		return verdict{probe: a}
 	case a.IsUnspecified(): // the client is renewing its lease
 		a = addr(r.ClientIPAddr)
-	case chosen.IsUnspecified() && !known && r.subnet.Net.Value.Contains(a):
+	case chosenServer.IsUnspecified() && !ownsLease && r.subnet.Net.Value.Contains(a):
 		// The client has rebooted. If this server does not know it, it stays silent, as another may have the lease.
-		if leased, ok := s.clients.Get(t, clientKey{r.client.id, r.subnet.Net.Value.Addr()}); ok {
+		if leased, ok := s.clients.Get(tx, clientKey{r.client.id, r.subnet.Net.Value.Addr()}); ok {
 			reason := fmt.Sprintf("%s has a lease for %s, not for %s", r.client.mac, leased, a)
 			return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
 		}
-		if r.client.id != r.client.cloneID {
+		if r.client.id != r.client.cloneID { // this server does know a clone, so it is answered below
 			return verdict{}
 		}
 	}
 	reason, reserved := fmt.Sprintf("%s cannot have %s", r.client.mac, a), r.subnet.reserved[r.client.id]
 	// A client whose reserved address is available must give up any other, so that it asks again and receives that one.
-	if r.client.reserved && a != reserved && s.available(t, reserved, r.client) {
+	if r.client.reserved && a != reserved && s.available(tx, reserved, r.client) {
 		if s.needsProbe(r, reserved) {
 			return verdict{probe: reserved}
 		}
 		reason += fmt.Sprintf(": %s is reserved for it", reserved)
-	} else if r.subnet.mayLease(a, r.client.id) && s.available(t, a, r.client) {
-		s.assign(t, r.subnet, a, r.client, true, r.subnet.Lease.Value)
+	} else if r.subnet.mayLease(a, r.client.id) && s.available(tx, a, r.client) {
+		s.assign(tx, r.subnet, a, r.client, true, r.subnet.Lease.Value)
 		return verdict{reply: dhcpv4.MessageTypeAck, addr: a}
 	}
-	if s.holds(t, a, r.client) {
-		s.release(t, a)
+	if s.holds(tx, a, r.client) {
+		s.release(tx, a)
 	}
 	return verdict{reply: dhcpv4.MessageTypeNak, reason: reason}
 }

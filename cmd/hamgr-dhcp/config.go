@@ -17,7 +17,8 @@ import (
 
 const defaultConfig = "/etc/hamgr/dhcp.yaml"
 
-// Config is the configuration file, which must be the same on both hosts.
+// Config is the configuration file, which must be the same on both hosts. A yamlfile.Line is a Value together with its
+// line number, for error messages.
 type Config struct {
 	Name    string                      `yaml:"name"`    // the name that is passed to hamgr protect
 	Address yamlfile.Line[netip.Prefix] `yaml:"address"` // the service address, which follows the active host
@@ -39,10 +40,10 @@ type Terms struct {
 
 // Subnet is a network with clients.
 type Subnet struct {
-	Net          yamlfile.Line[netip.Prefix] `yaml:"net"`
-	Ranges       []yamlfile.Line[addresses]  `yaml:"ranges"`
-	Router       yamlfile.Line[netip.Addr]   `yaml:"router"`
-	Reservations []Reservation               `yaml:"reservations"`
+	Net          yamlfile.Line[netip.Prefix]   `yaml:"net"`
+	Ranges       []yamlfile.Line[addressRange] `yaml:"ranges"`
+	Router       yamlfile.Line[netip.Addr]     `yaml:"router"`
+	Reservations []Reservation                 `yaml:"reservations"`
 	Terms        `yaml:",inline"`
 
 	pool     []netip.Addr          // the addresses that any client can lease, sorted
@@ -55,10 +56,10 @@ type Reservation struct {
 	Address yamlfile.Line[netip.Addr] `yaml:"address"`
 }
 
-// addresses holds the first and the last address of a range.
-type addresses [2]netip.Addr
+// addressRange holds the first and the last address of a range.
+type addressRange [2]netip.Addr
 
-func (a *addresses) UnmarshalText(text []byte) error {
+func (a *addressRange) UnmarshalText(text []byte) error {
 	first, last, _ := strings.Cut(string(text), "-")
 	var firstErr, lastErr error
 	a[0], firstErr = netip.ParseAddr(strings.TrimSpace(first))
@@ -162,7 +163,7 @@ func (n *Subnet) prepare(server netip.Addr) error {
 	}
 	n.reserved = map[string]netip.Addr{}
 	for _, r := range n.Reservations {
-		client := idFromMAC(1, string(r.MAC.Value))
+		client := idFromMAC(1, string(r.MAC.Value)) // hardware type 1 is Ethernet
 		switch _, twice := n.reserved[client]; {
 		case r.MAC.Value == "":
 			return r.Address.Errorf("a reservation needs a mac, such as 52:54:00:12:34:56")

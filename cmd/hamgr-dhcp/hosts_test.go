@@ -81,7 +81,7 @@ func TestHostDies(t *testing.T) {
 	join(23)
 	c, err := loadConfig(backup.Config)
 	must(t, err)
-	rows, err := fetchList(c.Socket)
+	rows, err := fetchLeaseList(c.Socket)
 	var text strings.Builder
 	printRows(&text, rows)
 	if err != nil || len(rows) != 4 || strings.Count(text.String(), "leased") != 3 || strings.Count(text.String(), "in use") != 1 {

@@ -8,6 +8,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/vnf"
 )
 
+// This file contains the lease tables and the operations on them. The parameter tx is the transaction in which they are
+// read and changed. It also supplies the current time.
+
 // Leases holds the replicated lease tables. An expired lease stays in them until another client needs the address, so
 // that a returning client receives the same address again.
 type Leases struct {
@@ -26,7 +29,7 @@ type Lease struct {
 	Client string // the client identifier; empty if an unknown machine uses the address
 	MAC    string
 	Host   string
-	Told   bool  // the lease was acknowledged; otherwise it is only an offer
+	Told   bool  // the client was sent a DHCPACK; otherwise the address is only offered
 	Until  int64 // the expiry, in Unix time
 }
 
@@ -53,17 +56,17 @@ type client struct {
 func (l Lease) belongsTo(c client) bool { return l.Client == c.id || c.reserved && l.MAC == c.mac }
 
 // holds reports whether c holds the address, or was the last to hold it.
-func (l *Leases) holds(t vnf.Turn, a netip.Addr, c client) bool {
-	lease, ok := l.addresses.Get(t, a)
+func (l *Leases) holds(tx vnf.Turn, a netip.Addr, c client) bool {
+	lease, ok := l.addresses.Get(tx, a)
 	return ok && lease.belongsTo(c)
 }
 
 // otherHolder checks whether the address is held under c's identifier, but with a different MAC address. If so, it
 // returns that MAC address and the time since the lease was granted or renewed. Either the machine has a new network
 // card, or one of the two is a clone.
-func (l *Leases) otherHolder(t vnf.Turn, n *Subnet, a netip.Addr, c client) (mac string, since time.Duration) {
-	lease, ok := l.addresses.Get(t, a)
-	left := time.Unix(lease.Until, 0).Sub(t.Now())
+func (l *Leases) otherHolder(tx vnf.Turn, n *Subnet, a netip.Addr, c client) (mac string, since time.Duration) {
+	lease, ok := l.addresses.Get(tx, a)
+	left := time.Unix(lease.Until, 0).Sub(tx.Now())
 	if !ok || lease.Client != c.id || lease.MAC == c.mac || left <= 0 {
 		return "", 0
 	}
@@ -74,31 +77,32 @@ func (l *Leases) otherHolder(t vnf.Turn, n *Subnet, a netip.Addr, c client) (mac
 }
 
 // available reports whether the address can be given to c.
-func (l *Leases) available(t vnf.Turn, a netip.Addr, c client) bool {
-	lease, ok := l.addresses.Get(t, a)
-	return !ok || lease.belongsTo(c) || time.Unix(lease.Until, 0).Add(reuseDelay).Before(t.Now())
+func (l *Leases) available(tx vnf.Turn, a netip.Addr, c client) bool {
+	lease, ok := l.addresses.Get(tx, a)
+	return !ok || lease.belongsTo(c) || time.Unix(lease.Until, 0).Add(reuseDelay).Before(tx.Now())
 }
 
 // find chooses an address for c. In order of preference, that is its reserved address, its previous address, the one
 // that it asks for, one that was never leased, or the one whose lease expired first.
-func (l *Leases) find(t vnf.Turn, n *Subnet, c client, wanted netip.Addr) (found netip.Addr, ok bool) {
-	last, _ := l.clients.Get(t, clientKey{c.id, n.Net.Value.Addr()})
+func (l *Leases) find(tx vnf.Turn, n *Subnet, c client, wanted netip.Addr) (found netip.Addr, ok bool) {
+	last, _ := l.clients.Get(tx, clientKey{c.id, n.Net.Value.Addr()})
 	for _, a := range []netip.Addr{n.reserved[c.id], last, wanted} {
-		if a.IsValid() && n.mayLease(a, c.id) && l.available(t, a, c) {
+		if a.IsValid() && n.mayLease(a, c.id) && l.available(tx, a, c) {
 			return a, true
 		}
 	}
+	// Each client starts its search at a position of its own, which keeps the search short.
 	hash := fnv.New32a()
 	hash.Write([]byte(c.id))
-	start, ended := int(hash.Sum32()), int64(0)
+	start, earliestExpiry := int(hash.Sum32()), int64(0)
 	for i := range n.pool {
 		a := n.pool[(start+i)%len(n.pool)]
-		lease, used := l.addresses.Get(t, a)
+		lease, used := l.addresses.Get(tx, a)
 		if !used {
 			return a, true
 		}
-		if l.available(t, a, c) && (!ok || lease.Until < ended) {
-			found, ok, ended = a, true, lease.Until
+		if l.available(tx, a, c) && (!ok || lease.Until < earliestExpiry) {
+			found, ok, earliestExpiry = a, true, lease.Until
 		}
 	}
 	return found, ok
@@ -106,25 +110,26 @@ func (l *Leases) find(t vnf.Turn, n *Subnet, c client, wanted netip.Addr) (found
 
 // assign gives the address to c for the duration d, as a lease if acked is set and otherwise as an offer. An offer
 // does not shorten an existing lease.
-func (l *Leases) assign(t vnf.Turn, n *Subnet, a netip.Addr, c client, acked bool, d time.Duration) {
-	until := t.Now().Add(d).Unix()
-	old, ok := l.addresses.Get(t, a)
+func (l *Leases) assign(tx vnf.Turn, n *Subnet, a netip.Addr, c client, acked bool, d time.Duration) {
+	until := tx.Now().Add(d).Unix()
+	old, ok := l.addresses.Get(tx, a)
 	if ok && old.Client == c.id && !acked && old.Until > until {
 		return
 	}
-	before := clientKey{old.Client, n.Net.Value.Addr()}
-	if last, _ := l.clients.Get(t, before); last == a && old.Client != c.id {
-		l.clients.Delete(t, before)
+	// If the address changes hands, its previous client must no longer be directed to it.
+	previousClient := clientKey{old.Client, n.Net.Value.Addr()}
+	if last, _ := l.clients.Get(tx, previousClient); last == a && old.Client != c.id {
+		l.clients.Delete(tx, previousClient)
 	}
-	l.addresses.Put(t, a, Lease{c.id, c.mac, c.host, acked, until})
+	l.addresses.Put(tx, a, Lease{c.id, c.mac, c.host, acked, until})
 	if c.id != "" {
-		l.clients.Put(t, clientKey{c.id, n.Net.Value.Addr()}, a)
+		l.clients.Put(tx, clientKey{c.id, n.Net.Value.Addr()}, a)
 	}
 }
 
 // release ends the lease of an address now. Its client receives the address again unless another has taken it.
-func (l *Leases) release(t vnf.Turn, a netip.Addr) {
-	lease, _ := l.addresses.Get(t, a)
-	lease.Told, lease.Until = false, t.Now().Unix()
-	l.addresses.Put(t, a, lease)
+func (l *Leases) release(tx vnf.Turn, a netip.Addr) {
+	lease, _ := l.addresses.Get(tx, a)
+	lease.Told, lease.Until = false, tx.Now().Unix()
+	l.addresses.Put(tx, a, lease)
 }

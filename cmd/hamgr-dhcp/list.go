@@ -31,15 +31,15 @@ type listResponse struct {
 	Leases []Row
 }
 
-// serveLists sends the current leases to each connection on the Unix socket, until the listener fails.
-func (s *Server) serveLists(f *vnf.Function, ln net.Listener) error {
+// serveLeaseList sends the current leases to each connection on the Unix socket, until the listener fails.
+func (s *Server) serveLeaseList(replication *vnf.Function, ln net.Listener) error {
 	for {
 		c, err := ln.Accept()
 		if err != nil {
 			return err
 		}
 		var l listResponse
-		err = f.Do(func(t vnf.Turn) { l.Leases = s.list(t) })
+		err = replication.Do(func(tx vnf.Turn) { l.Leases = s.list(tx) })
 		if errors.Is(err, vnf.ErrNotServing) {
 			l.Error = s.config.Name + " is not active on this host; hamgr status shows where it runs"
 		} else if err != nil {
@@ -52,14 +52,14 @@ func (s *Server) serveLists(f *vnf.Function, ln net.Listener) error {
 }
 
 // list returns the addresses that are leased or in use, sorted.
-func (s *Server) list(t vnf.Turn) []Row {
+func (s *Server) list(tx vnf.Turn) []Row {
 	rows := []Row{} // not nil, so that JSON output is [] and not null
-	for a, l := range s.addresses.All(t) {
+	for a, l := range s.addresses.All(tx) {
 		row := Row{Address: a, State: "leased", MAC: l.MAC, Host: l.Host, Until: time.Unix(l.Until, 0)}
 		if l.Client == "" {
 			row.State = "in use"
 		}
-		if (l.Told || l.Client == "") && row.Until.After(t.Now()) {
+		if (l.Told || l.Client == "") && row.Until.After(tx.Now()) {
 			rows = append(rows, row)
 		}
 	}
@@ -67,8 +67,8 @@ func (s *Server) list(t vnf.Turn) []Row {
 	return rows
 }
 
-// listenForLists listens on a Unix socket that only its owner can use. It replaces the socket of a killed process.
-func listenForLists(path string) (net.Listener, error) {
+// listenUnix listens on a Unix socket that only its owner can use. It replaces the socket of a killed process.
+func listenUnix(path string) (net.Listener, error) {
 	if old, err := os.Lstat(path); err == nil {
 		if old.Mode()&os.ModeSocket == 0 {
 			return nil, fmt.Errorf("socket: %s exists and is not a socket", path)
@@ -87,8 +87,8 @@ func listenForLists(path string) (net.Listener, error) {
 	return ln, nil
 }
 
-// fetchList asks the local server for its leases.
-func fetchList(path string) ([]Row, error) {
+// fetchLeaseList asks the local server for its leases.
+func fetchLeaseList(path string) ([]Row, error) {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
 		return nil, fmt.Errorf("hamgr-dhcp is not running on this host, or you are not root: %w", err)

@@ -11,7 +11,7 @@ func TestListenForLists(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "dhcpd.leases"), filepath.Join(dir, "socket")
 	must(t, os.WriteFile(file, []byte("its user's"), 0o600))
-	if ln, err := listenForLists(file); err == nil {
+	if ln, err := listenUnix(file); err == nil {
 		ln.Close()
 		t.Error("it listens in the place of a file")
 	}
@@ -19,7 +19,7 @@ func TestListenForLists(t *testing.T) {
 		t.Errorf("the file has %q, %v", text, err)
 	}
 	for range 2 {
-		ln, err := listenForLists(socket)
+		ln, err := listenUnix(socket)
 		must(t, err)
 		defer ln.Close()
 	}

@@ -1,8 +1,8 @@
 // Command hamgr-dhcp is a DHCP server whose leases survive a host failure. It runs on two hosts, and hamgr decides
 // which of them is active.
 //
-// Each request is handled in its own goroutine, as a transaction (vnf.Turn). The reply is sent only after the backup
-// host has the lease.
+// Package vnf replicates the lease tables from the active host to the backup host. Each request is handled in its own
+// goroutine, in a transaction on those tables. The reply is sent only after the backup host has the lease.
 package main
 
 import (
@@ -21,8 +21,9 @@ var release = "development"
 
 func main() {
 	root := program.New("hamgr-dhcp", "A DHCP server whose leases survive a host failure", release, defaultConfig,
-		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.Join(c.Name)) })
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.ViaDaemon(c.Name)) })
 
+	// program.New has defined the subcommands serve and check. This adds a third.
 	format := "table"
 	leases := &cobra.Command{Use: "leases", Short: "List the leases", Args: cobra.NoArgs}
 	leases.Flags().StringVarP(&format, "output", "o", format, "output format: table or json")
@@ -34,7 +35,7 @@ func main() {
 		if err != nil {
 			return err
 		}
-		rows, err := fetchList(c.Socket)
+		rows, err := fetchLeaseList(c.Socket)
 		if err != nil {
 			return err
 		}
@@ -50,26 +51,29 @@ func main() {
 	program.Main(root)
 }
 
-// run serves DHCP requests and lease listings until ctx ends or either of them fails.
-func run(ctx context.Context, c *Config, start program.Start) error {
-	socket, err := listen(c.Device)
+// run serves DHCP requests and the lease list until ctx ends or either of them fails. startReplication registers the
+// server with the local hamgr daemon, which decides whether this host is the active one.
+func run(ctx context.Context, c *Config, startReplication program.StartFunc) error {
+	dhcpSocket, err := listen(c.Device)
 	if err != nil {
 		return err
 	}
-	lists, err := listenForLists(c.Socket)
+	defer dhcpSocket.Close()
+	leaseListener, err := listenUnix(c.Socket) // hamgr-dhcp leases connects to it
 	if err != nil {
 		return err
 	}
-	defer lists.Close()
-	s := &Server{config: c}
-	f, err := start(s, vnf.Config{Address: c.Address.Value, Device: c.Device, Port: c.Port, Socket: c.Hamgr})
+	defer leaseListener.Close()
+	server := &Server{config: c}
+	replication, err := startReplication(server,
+		vnf.Config{Address: c.Address.Value, Device: c.Device, Port: c.Port, Socket: c.Hamgr})
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer replication.Close()
 	failed := make(chan error, 2)
-	go func() { failed <- s.serveDevice(ctx, f, socket) }()
-	go func() { failed <- s.serveLists(f, lists) }()
+	go func() { failed <- server.serveDevice(ctx, replication, dhcpSocket) }()
+	go func() { failed <- server.serveLeaseList(replication, leaseListener) }()
 	select {
 	case err := <-failed:
 		return err

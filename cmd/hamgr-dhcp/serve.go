@@ -27,7 +27,7 @@ const maxConcurrentRequests = 512
 // receives broadcasts.
 func listen(device string) (*ipv4.PacketConn, error) {
 	c := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		return set(c, func(fd int) error {
+		return setOption(c, func(fd int) error {
 			// IP_TRANSPARENT lets a host reply from the service address just before the address is assigned to it.
 			return errors.Join(
 				unix.BindToDevice(fd, device),
@@ -47,14 +47,16 @@ func listen(device string) (*ipv4.PacketConn, error) {
 	// here. The option is set after the bind, so that the bind still detects another server.
 	raw, err := socket.(*net.UDPConn).SyscallConn()
 	if err == nil {
-		err = set(raw, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
+		err = setOption(raw, func(fd int) error {
+			return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
+		})
 	}
 	p := ipv4.NewPacketConn(socket)
 	return p, errors.Join(err, p.SetControlMessage(ipv4.FlagDst, true))
 }
 
-// set runs option on the socket's file descriptor.
-func set(c syscall.RawConn, option func(fd int) error) error {
+// setOption runs option on the socket's file descriptor.
+func setOption(c syscall.RawConn, option func(fd int) error) error {
 	var optionErr error
 	err := c.Control(func(fd uintptr) { optionErr = option(int(fd)) })
 	return errors.Join(err, optionErr)
@@ -62,12 +64,13 @@ func set(c syscall.RawConn, option func(fd int) error) error {
 
 // serveDevice serves requests until ctx ends. A socket stays bound to a deleted device, so serveDevice opens a new one
 // when the device is recreated, for example by a restart of the host's network.
-func (s *Server) serveDevice(ctx context.Context, f *vnf.Function, socket *ipv4.PacketConn) error {
+func (s *Server) serveDevice(ctx context.Context, replication *vnf.Function, socket *ipv4.PacketConn) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
 		index, served := deviceIndex(s.config.Device), make(chan error, 1)
-		go func() { served <- s.serve(f, socket) }()
+		go func() { served <- s.serve(replication, socket) }()
+		// Wait until the device has another index. Zero means that it does not exist at the moment.
 		for now := index; now == index || now == 0; now = deviceIndex(s.config.Device) {
 			select {
 			case err := <-served:
@@ -102,7 +105,7 @@ func deviceIndex(device string) int {
 }
 
 // serve handles requests until the socket is closed. On the backup host, requests are ignored.
-func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
+func (s *Server) serve(replication *vnf.Function, socket *ipv4.PacketConn) error {
 	slots := make(chan struct{}, maxConcurrentRequests)
 	for {
 		b := make([]byte, 1500)
@@ -117,11 +120,11 @@ func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
 			if err != nil {
 				return // not a DHCP message
 			}
-			at := s.config.Address.Value.Addr()
-			if control != nil && control.Dst.Equal(at.AsSlice()) && !addr(m.ClientIPAddr).IsUnspecified() {
-				at = addr(m.ClientIPAddr) // the client renews its lease, perhaps from behind a router
+			network := s.config.Address.Value.Addr()
+			if control != nil && control.Dst.Equal(network.AsSlice()) && !addr(m.ClientIPAddr).IsUnspecified() {
+				network = addr(m.ClientIPAddr) // the client renews its lease, perhaps from behind a router
 			}
-			answer, err := s.answer(f.Do, m, at)
+			answer, err := s.answer(replication.Do, m, network)
 			if err == nil && answer != nil {
 				err = s.send(socket, answer, addr(m.ClientIPAddr))
 			}
@@ -133,15 +136,15 @@ func (s *Server) serve(f *vnf.Function, socket *ipv4.PacketConn) error {
 }
 
 // answer returns the reply to a message, or nil if there is none. When it returns, the backup host has the changes.
-// do runs a transaction, and at is passed to parseRequest.
-func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, at netip.Addr) (*dhcpv4.DHCPv4, error) {
-	r, err := s.parseRequest(m, at)
+// do runs a transaction on the lease tables. network is an address in the client's subnet, unless a relay names one.
+func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, network netip.Addr) (*dhcpv4.DHCPv4, error) {
+	r, err := s.parseRequest(m, network)
 	if err != nil {
 		return nil, err
 	}
 	var v verdict
 	for range 4 { // few addresses are in use without a lease, so a few attempts suffice
-		if err := do(func(t vnf.Turn) { v = s.decide(t, r) }); err != nil {
+		if err := do(func(tx vnf.Turn) { v = s.decide(tx, r) }); err != nil {
 			return nil, err
 		}
 		if !v.probe.IsValid() {
@@ -149,7 +152,7 @@ func (s *Server) answer(do func(func(vnf.Turn)) error, m *dhcpv4.DHCPv4, at neti
 		}
 		r.probed = v.probe
 		if v.conflict || s.answersPing(v.probe) {
-			if err := do(func(t vnf.Turn) { v.reason = s.recordConflict(t, r, v.probe) }); err != nil {
+			if err := do(func(tx vnf.Turn) { v.reason = s.recordConflict(tx, r, v.probe) }); err != nil {
 				return nil, err
 			}
 			log.Print(v.reason)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	station.Main(func(config string, start program.Start) error {
+	station.Main(func(config string, start program.StartFunc) error {
 		c, err := loadConfig(config)
 		if err != nil {
 			return err

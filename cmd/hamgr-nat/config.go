@@ -12,7 +12,8 @@ import (
 
 const defaultConfig = "/etc/hamgr/nat.yaml"
 
-// Config is the configuration file, which must be the same on both hosts.
+// Config is the configuration file, which must be the same on both hosts. A yamlfile.Line is a Value together with its
+// line number, for error messages.
 type Config struct {
 	Name    string                        `yaml:"name"`    // the name that is passed to hamgr protect
 	Address yamlfile.Line[netip.Prefix]   `yaml:"address"` // the gateway address, which follows the active host

@@ -24,7 +24,7 @@ import (
 var must = check.Must
 
 func TestMain(m *testing.M) {
-	station.Main(func(config string, start program.Start) error {
+	station.Main(func(config string, start program.StartFunc) error {
 		c, err := loadConfig(config)
 		if err != nil {
 			return err

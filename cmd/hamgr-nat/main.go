@@ -22,11 +22,12 @@ var release = "development"
 
 func main() {
 	program.Main(program.New("hamgr-nat", "A NAT gateway whose mappings survive a host failure", release, defaultConfig,
-		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.Join(c.Name)) }))
+		loadConfig, func(ctx context.Context, c *Config) error { return run(ctx, c, program.ViaDaemon(c.Name)) }))
 }
 
-// run translates packets until ctx ends or the TUN device fails.
-func run(ctx context.Context, c *Config, start program.Start) error {
+// run translates packets until ctx ends or the TUN device fails. startReplication registers the NAT with the local
+// hamgr daemon, which decides whether this host is the active one.
+func run(ctx context.Context, c *Config, startReplication program.StartFunc) error {
 	device, err := openTUN(c.TUN)
 	if err != nil {
 		return err
@@ -40,16 +41,16 @@ func run(ctx context.Context, c *Config, start program.Start) error {
 	for _, net := range c.Inside {
 		n.Inside = append(n.Inside, net.Value)
 	}
-	f, err := start(n, vnf.Config{
+	replication, err := startReplication(n, vnf.Config{
 		Mode: c.Mode, Out: device, Address: c.Address.Value, Device: c.Device, Port: c.Port, Socket: c.Hamgr,
 	})
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	go expire(ctx, n, f)
+	defer replication.Close()
+	go expire(ctx, n, replication)
 	failed := make(chan error, 1)
-	go func() { failed <- readPackets(device, f) }()
+	go func() { failed <- readPackets(device, replication) }()
 	select {
 	case err := <-failed:
 		return err
@@ -59,19 +60,19 @@ func run(ctx context.Context, c *Config, start program.Start) error {
 }
 
 // expire periodically frees the ports of idle flows, until ctx ends.
-func expire(ctx context.Context, n *nat.NAT, f *vnf.Function) {
+func expire(ctx context.Context, n *nat.NAT, replication *vnf.Function) {
 	for wait.Sleep(ctx, 10*time.Second) == nil {
-		_ = f.Do(n.Expire) // fails on the backup host, which receives the deletions from the active one
+		_ = replication.Do(n.Expire) // fails on the backup host, which receives the deletions from the active one
 	}
 }
 
-// readPackets passes each packet from the TUN device to the function.
-func readPackets(device *os.File, f *vnf.Function) error {
+// readPackets passes each packet from the TUN device to package vnf, which calls NAT.Packet in a transaction.
+func readPackets(device *os.File, replication *vnf.Function) error {
 	for b := make([]byte, 1<<16); ; {
 		n, err := device.Read(b)
 		if err != nil {
 			return err
 		}
-		f.Handle(b[:n])
+		replication.Handle(b[:n])
 	}
 }

@@ -23,6 +23,10 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// This file implements hamgr node set-address. A node's certificate contains its address, so the node needs a new
+// certificate, which it obtains with a join token. A manager can create that token itself and redeem it at its own
+// daemon. The daemon is still reachable at the old address, because it adds a lost address back for cluster traffic.
+
 // setAddress returns the command hamgr node set-address.
 func (a *app) setAddress() *cobra.Command {
 	var l member.Local
@@ -46,16 +50,16 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 			if err != nil {
 				return err
 			}
-			if at := cfg.Place("addr"); at != "" {
+			if location := cfg.Place("addr"); location != "" { // where the file sets addr, as a message prefix
 				return apiv1.Failure(apiv1.CodeConflict, "remove addr from the configuration file and try again",
-					"%saddr overrides the address stored by the cluster", at)
+					"%saddr overrides the address stored by the cluster", location)
 			}
 			addr, err := newAddress(cfg, args)
 			if err != nil {
 				return err
 			}
 			if token == "" {
-				if token, err = inviteSelf(cmd.Context(), cfg); err != nil {
+				if token, err = createOwnToken(cmd.Context(), cfg); err != nil {
 					return err
 				}
 			}
@@ -82,14 +86,14 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 // newAddress returns the address in args, or otherwise the current address of the interface that had the old one.
 func newAddress(cfg config.Config, args []string) (addr netip.Addr, err error) {
 	const advice = "specify the new address, such as hamgr node set-address 10.0.0.1"
-	others := serve.OtherAddresses(cfg)
-	text := cmp.Or(strings.Join(args, ""), others)
+	candidates := serve.OtherAddresses(cfg)
+	text := cmp.Or(strings.Join(args, ""), candidates)
 	switch {
 	case text == "" || text == cfg.Addr:
 		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice,
 			"found no address other than %s on this host's interface", cfg.Addr)
-	case len(args) == 0 && strings.Contains(others, ","):
-		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice, "this host has several addresses: %s", others)
+	case len(args) == 0 && strings.Contains(candidates, ","):
+		return addr, apiv1.Failure(apiv1.CodeBadRequest, advice, "this host has several addresses: %s", candidates)
 	}
 	addr, err = netip.ParseAddr(text)
 	if err == nil {
@@ -102,9 +106,9 @@ func newAddress(cfg config.Config, args []string) (addr netip.Addr, err error) {
 	return addr, nil
 }
 
-// inviteSelf creates a token with which a manager obtains a new certificate from its own daemon, at its old address.
-func inviteSelf(ctx context.Context, cfg config.Config) (string, error) {
-	if err := awaitKept(ctx, cfg.Addr); err != nil {
+// createOwnToken creates a token that a manager can redeem at its own daemon, at its old address.
+func createOwnToken(ctx context.Context, cfg config.Config) (string, error) {
+	if err := awaitOldAddress(ctx, cfg.Addr); err != nil {
 		return "", apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node),
 			"the local daemon is not running or could not keep the old address %s: %v", cfg.Addr, err)
 	}
@@ -128,11 +132,11 @@ func readdress(ctx context.Context, cfg config.Config, token string, addr netip.
 		return err
 	}
 	err = identity.Join(ctx, cfg.Identity, t, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
-		var known config.Known
-		if err := json.Unmarshal(text, &known); err != nil {
+		var settings config.Known
+		if err := json.Unmarshal(text, &settings); err != nil {
 			return err
 		}
-		return config.Readdress(cfg.Identity, known, addr.String())
+		return config.Readdress(cfg.Identity, settings, addr.String())
 	})
 	if err != nil {
 		return apiv1.Failure(apiv1.CodeUnreachable, tokenAdvice(cfg.Node), "%v", err)
@@ -145,16 +149,16 @@ func tokenAdvice(node string) string {
 	return "run hamgr token create " + node + " on another manager, and pass the token with --token"
 }
 
-// keepTimeout is how long the local daemon may take to add back an address that the host has just lost.
-const keepTimeout = 20 * time.Second
+// oldAddressTimeout is how long the local daemon may take to add back an address that the host has just lost.
+const oldAddressTimeout = 20 * time.Second
 
-// awaitKept waits until the old address is usable on this host, so that the local daemon can be reached there.
-func awaitKept(ctx context.Context, old string) error {
+// awaitOldAddress waits until the old address is usable on this host, so that the local daemon can be reached there.
+func awaitOldAddress(ctx context.Context, old string) error {
 	addr, err := netip.ParseAddr(old)
 	if err != nil {
 		return err
 	}
-	wait.Within(ctx, keepTimeout, 200*time.Millisecond, func() bool {
+	wait.Within(ctx, oldAddressTimeout, 200*time.Millisecond, func() bool {
 		err = transport.Usable(addr)
 		return err == nil
 	})

@@ -25,14 +25,17 @@ type backupJob struct {
 	guest, dir string
 	program    []string // reads the disks over NBD
 
+	// The flags for creating a backup. socket is --nbd, and escaped is --systemd-instance.
 	since, freeze, socket       string
 	freezeTimeout, overdueAfter time.Duration
 	maxChain                    int
 	verifyChain, escaped        bool
 
+	// The flags for pruning.
 	policy archive.Policy
 	dryRun bool
 
+	// The flags for restoring.
 	restore                       bool
 	disks                         string
 	trustDefinition, skipFirmware bool
@@ -110,21 +113,25 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	command.CompleteFlag(c, "freeze", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff)
 }
 
-// subcommand completes a subcommand of hamgr backup. With only one argument, it backs up the guest that has the
-// subcommand's name, as earlier releases did. It therefore accepts all flags, but shows only its own.
-func (j *backupJob) subcommand(c *cobra.Command, run func(*cobra.Command) error, own ...string) *cobra.Command {
+// subcommand makes c a subcommand of hamgr backup that calls run and shows only the flags in visibleFlags.
+//
+// Earlier releases had no subcommands, so "hamgr backup list DIR" backed up a guest named list. To keep that working, a
+// subcommand with only one argument runs a backup. It therefore defines all flags, and hides the others.
+func (j *backupJob) subcommand(
+	c *cobra.Command, run func(*cobra.Command) error, visibleFlags ...string,
+) *cobra.Command {
 	j.addFlags(c)
 	if c.Name() == "prune" {
 		c.Flags().BoolVar(&j.dryRun, "dry-run", false, "show what would be removed, but remove nothing")
 	}
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
-	for _, name := range own {
+	for _, name := range visibleFlags {
 		c.Flags().Lookup(name).Hidden = false
 	}
-	namesGuest := func(args []string) bool { return len(ownArguments(c, args)) == 1 && !j.dryRun }
+	isPlainBackup := func(args []string) bool { return len(argsBeforeDash(c, args)) == 1 && !j.dryRun }
 	c.ValidArgsFunction = j.complete
 	c.Args = func(_ *cobra.Command, args []string) (err error) {
-		if namesGuest(args) {
+		if isPlainBackup(args) {
 			return j.checkProgram(c, args)
 		}
 		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -132,10 +139,10 @@ func (j *backupJob) subcommand(c *cobra.Command, run func(*cobra.Command) error,
 				err = fmt.Errorf("--%s cannot be used with %s", f.Name, c.CommandPath())
 			}
 		})
-		return errors.Join(err, guestAndDirectory(args))
+		return errors.Join(err, checkGuestAndDirectory(args))
 	}
 	c.RunE = func(_ *cobra.Command, args []string) error {
-		if !namesGuest(args) {
+		if !isPlainBackup(args) {
 			j.guest, j.dir = args[0], args[1]
 			return run(c)
 		}
@@ -149,15 +156,15 @@ func (j *backupJob) subcommand(c *cobra.Command, run func(*cobra.Command) error,
 	return c
 }
 
-// ownArguments returns the arguments before "--".
-func ownArguments(cmd *cobra.Command, args []string) []string {
+// argsBeforeDash returns the arguments before "--".
+func argsBeforeDash(cmd *cobra.Command, args []string) []string {
 	if n := cmd.ArgsLenAtDash(); n >= 0 {
 		return args[:n]
 	}
 	return args
 }
 
-func guestAndDirectory(args []string) error {
+func checkGuestAndDirectory(args []string) error {
 	if len(args) != 2 || args[0] == "" || args[1] == "" {
 		return errors.New("expected two arguments: the guest and the backup directory")
 	}
@@ -168,11 +175,11 @@ func (j *backupJob) checkArguments(cmd *cobra.Command, args []string) error {
 	if err := j.checkProgram(cmd, args); err != nil {
 		return err
 	}
-	return guestAndDirectory(ownArguments(cmd, args))
+	return checkGuestAndDirectory(argsBeforeDash(cmd, args))
 }
 
 func (j *backupJob) checkProgram(cmd *cobra.Command, args []string) error {
-	if hasProgram := len(ownArguments(cmd, args)) < len(args); hasProgram != (j.socket != "") {
+	if hasProgram := len(argsBeforeDash(cmd, args)) < len(args); hasProgram != (j.socket != "") {
 		return errors.New("--nbd and a program after -- must be used together")
 	}
 	return nil
@@ -182,7 +189,7 @@ func (j *backupJob) complete(cmd *cobra.Command, args []string, text string) ([]
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	}
-	return j.CompleteDomains(cmd, args, text)
+	return j.CompleteProtected(cmd, args, text)
 }
 
 func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
@@ -226,7 +233,7 @@ func (j *backupJob) backups() (archive.Listing, error) {
 		return archive.Listing{Backups: []archive.Backup{b}}, err
 	}
 	l, err := archive.List(j.dir, j.guest)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(l.Backups)+len(l.Unreadable) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(l.Backups)+len(l.Unreadable) == 0) {
 		return l, j.noBackups()
 	}
 	return l, err

@@ -23,9 +23,12 @@ import (
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
-// prunedChain is the default length of a chain if backups are pruned. Prune removes a backup only together with
-// those that depend on it, so long chains would keep far more than the policy asks for.
-const prunedChain = 7
+// This file creates a backup from a snapshot of the guest's replica. An incremental backup stores only the changes
+// since its parent. A chain is a full backup together with the incremental backups that build on it.
+
+// maxChainWhenPruning is the default length of a chain if backups are pruned. A backup can be removed only together
+// with those that depend on it, so long chains would keep far more than the policy asks for.
+const maxChainWhenPruning = 7
 
 // backupResult is the JSON output of hamgr backup.
 type backupResult struct {
@@ -37,7 +40,7 @@ type backupResult struct {
 	Warnings  []string `json:"warnings,omitempty"`
 	Pruned    []string `json:"pruned,omitempty"` // the directories that were removed
 
-	windows bool
+	isWindows bool // the guest runs Windows
 }
 
 func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
@@ -59,7 +62,7 @@ func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
 	case cmd.Flags().Changed("max-chain") && (j.maxChain < 1 || j.maxChain > archive.MaxChain):
 		return invalid("--max-chain must be between 1 and %d", archive.MaxChain)
 	case j.prunes(cmd):
-		j.maxChain = cmp.Or(j.maxChain, prunedChain)
+		j.maxChain = cmp.Or(j.maxChain, maxChainWhenPruning)
 		return j.checkPolicy()
 	}
 	return nil
@@ -84,7 +87,7 @@ func (j *backupJob) runBackup(cmd *cobra.Command) error {
 		}
 	}
 	j.report(cmd, err)
-	if r.External { // standard output belongs to the program
+	if r.External { // with --nbd, standard output belongs to the user's program
 		j.Out = j.ErrOut
 	}
 	return cmp.Or(j.Print(r, r.describe), err)
@@ -115,7 +118,7 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	_, err = os.Stat(j.dir)
 	newDir := errors.Is(err, fs.ErrNotExist)
 	if !newDir {
-		if _, err := archive.Prepare(j.dir); err != nil { // fails before the guest is frozen
+		if _, err := archive.Prepare(j.dir); err != nil { // checked now, before the guest is frozen
 			return r, j.notBackedUp(err)
 		}
 	}
@@ -126,19 +129,21 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	if parent != nil {
 		defer parent.Close()
 	}
-	from, end, err := j.snapshot(ctx)
+	source, release, err := j.snapshot(ctx)
 	if err != nil {
 		return r, err
 	}
-	defer end()
-	if parent != nil && parent.UUID != from.UUID {
+	defer release()
+	if parent != nil && parent.UUID != source.UUID {
 		reason := fmt.Errorf("%s belongs to an earlier guest with this name", parent.Name())
-		if err := j.withoutParent(reason); err != nil {
+		if err := j.fallBackToFull(reason); err != nil {
 			return r, err
 		}
 		parent = nil
 	}
-	r = backupResult{Node: from.Node, FrozenMS: from.FrozenMS, NotFrozen: from.NotFrozen, Warnings: from.Warnings}
+	r = backupResult{
+		Node: source.Node, FrozenMS: source.FrozenMS, NotFrozen: source.NotFrozen, Warnings: source.Warnings,
+	}
 	if newDir {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%s did not exist and is being created; "+
 			"if it should be on a network share or another disk, check that this is mounted", j.dir))
@@ -146,11 +151,11 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
-	if r.Backup, err = j.write(ctx, from, parent); err != nil {
+	if r.Backup, err = j.write(ctx, source, parent); err != nil {
 		return r, j.notBackedUp(err)
 	}
-	if d, err := guestxml.Parse(from.XML); err == nil {
-		r.windows = guestxml.IsWindows(d)
+	if d, err := guestxml.Parse(source.XML); err == nil {
+		r.isWindows = guestxml.IsWindows(d)
 	}
 	r.Seconds = time.Since(began).Round(time.Millisecond).Seconds()
 	return r, nil
@@ -161,26 +166,28 @@ func (j *backupJob) notBackedUp(err error) error {
 }
 
 // write stores the snapshot as a backup, or serves it to the program given with --nbd.
-func (j *backupJob) write(ctx context.Context, from archive.Source, parent *archive.Chain) (archive.Backup, error) {
-	var has guestxml.Contents
-	for _, d := range from.Disks {
-		has.Disks = append(has.Disks, d.Target)
+func (j *backupJob) write(ctx context.Context, source archive.Source, parent *archive.Chain) (archive.Backup, error) {
+	var contents guestxml.Contents
+	for _, d := range source.Disks {
+		contents.Disks = append(contents.Disks, d.Target)
 	}
-	if f := from.Firmware; f != nil {
-		has.Variables, has.TPM = f.Variables != nil, f.TPM != nil
+	if f := source.Firmware; f != nil {
+		contents.Variables, contents.TPM = f.Variables != nil, f.TPM != nil
 	}
-	xml, missing, err := guestxml.ForBackup(from.XML, from.PersistentXML, from.Consistency == apiv1.WasOff, has)
+	// missing lists what the guest's definition refers to but the backup will not contain.
+	xml, missing, err := guestxml.ForBackup(
+		source.XML, source.PersistentXML, source.Consistency == apiv1.WasOff, contents)
 	if err != nil {
 		return archive.Backup{}, err
 	}
-	from.XML = xml
-	bar := j.progress("reading its replica on %s", from.Node)
+	source.XML = xml
+	bar := j.progress("reading its replica on %s", source.Node)
 	defer bar.End()
 	o := archive.Options{Since: parent, Missing: missing, Define: definition.WithImages, Progress: bar.Set}
 	if j.socket == "" {
-		return archive.Write(ctx, j.dir, from, o)
+		return archive.Write(ctx, j.dir, source, o)
 	}
-	return archive.Export(ctx, j.dir, from, o, func(disks []nbd.Export) error {
+	return archive.Export(ctx, j.dir, source, o, func(disks []nbd.Export) error {
 		bar.End()
 		return j.serveNBD(ctx, disks)
 	})
@@ -202,7 +209,7 @@ func (r backupResult) describe(w io.Writer) {
 		fmt.Fprintf(w, "Its file systems were not frozen (%s), so the backup is crash-consistent.\n",
 			printable(r.NotFrozen))
 	}
-	if r.Consistency == apiv1.Frozen && r.windows {
+	if r.Consistency == apiv1.Frozen && r.isWindows {
 		fmt.Fprintln(w, "Windows treats the freeze as a full VSS backup, which breaks the differential backups of "+
 			"SQL Server. To prevent that, set VssOption to 5 for the QEMU guest agent; see docs/backups.md.")
 	}
@@ -225,24 +232,25 @@ func (j *backupJob) parent(ctx context.Context) (*archive.Chain, error) {
 	}
 	b, err := j.findParent()
 	if err != nil {
-		return nil, j.withoutParent(err)
+		return nil, j.fallBackToFull(err)
 	}
 	chain, err := b.OpenChain(ctx)
 	if err != nil {
-		return nil, j.withoutParent(err)
+		return nil, j.fallBackToFull(err)
 	}
 	if err := j.checkParent(ctx, chain); err != nil {
 		chain.Close()
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, j.withoutParent(err)
+		return nil, j.fallBackToFull(err)
 	}
 	return chain, nil
 }
 
 func (j *backupJob) sinceLast() bool { return strings.EqualFold(j.since, "last") }
 
+// findParent returns the backup that --since names: "last", a path, or a name in the backup directory.
 func (j *backupJob) findParent() (archive.Backup, error) {
 	if j.sinceLast() {
 		return archive.Last(j.dir, j.guest, j.socket != "")
@@ -257,6 +265,7 @@ func (j *backupJob) findParent() (archive.Backup, error) {
 	return b, err
 }
 
+// checkParent returns an error if the new backup cannot build on the chain, for example because it is damaged.
 func (j *backupJob) checkParent(ctx context.Context, chain *archive.Chain) error {
 	if j.socket != "" { // only the checksums are used
 		return chain.CheckSums()
@@ -269,8 +278,9 @@ func (j *backupJob) checkParent(ctx context.Context, chain *archive.Chain) error
 	return chain.Scrub(ctx, j.verifyChain, bar.Set)
 }
 
-// withoutParent announces a full backup if --since is "last", and otherwise returns the reason as an error.
-func (j *backupJob) withoutParent(reason error) error {
+// fallBackToFull is called if no parent can be used. With --since last, it announces a full backup and returns nil. If
+// the user has named the parent, it returns the reason as an error.
+func (j *backupJob) fallBackToFull(reason error) error {
 	if !j.sinceLast() {
 		return apiv1.Failure(apiv1.CodeRefused, "omit --since to make a full backup",
 			"--since %s: %v", j.since, reason)
@@ -279,25 +289,26 @@ func (j *backupJob) withoutParent(reason error) error {
 	return nil
 }
 
-// snapshot starts a snapshot of the replica, and renews its lease until end is called.
-func (j *backupJob) snapshot(ctx context.Context) (from archive.Source, end func(), err error) {
-	api := j.Client()
+// snapshot starts a snapshot of the replica, and renews its lease until release is called.
+func (j *backupJob) snapshot(ctx context.Context) (source archive.Source, release func(), err error) {
+	cluster := j.Client()
 	q := apiv1.SnapshotRequest{Freeze: j.freeze, FreezeTimeoutS: int(j.freezeTimeout.Seconds())}
-	s, err := api.Snapshot(ctx, j.guest, q)
+	s, err := cluster.Snapshot(ctx, j.guest, q)
 	if err != nil {
-		return from, nil, err
+		return source, nil, err
 	}
-	reading, stop := context.WithCancel(ctx)
-	read := func(q apiv1.SnapshotRead) ([]byte, error) { return api.ReadSnapshot(reading, s.Node, s.ID, q) }
+	readCtx, stop := context.WithCancel(ctx)
+	read := func(q apiv1.SnapshotRead) ([]byte, error) { return cluster.ReadSnapshot(readCtx, s.Node, s.ID, q) }
 	go func() {
-		for wait.Sleep(reading, apiv1.SnapshotLease/4) == nil {
-			_, _ = read(apiv1.SnapshotRead{}) // the next read reports the error
+		for wait.Sleep(readCtx, apiv1.SnapshotLease/4) == nil {
+			_, _ = read(apiv1.SnapshotRead{}) // an empty read renews the lease; the next real one reports errors
 		}
 	}()
 	return archive.Source{Snapshot: s, Read: read}, func() {
 		stop()
-		ending, cancel := cleanupContext(ctx)
+		endCtx, cancel := cleanupContext(ctx)
 		defer cancel()
-		_, _ = api.ReadSnapshot(ending, s.Node, s.ID, apiv1.SnapshotRead{End: true}) // the lease is the fallback
+		// If this fails, the backup host ends the snapshot when its lease expires.
+		_, _ = cluster.ReadSnapshot(endCtx, s.Node, s.ID, apiv1.SnapshotRead{End: true})
 	}, nil
 }

@@ -56,9 +56,9 @@ unreadable.`,
 
 // The values of backupStatus.Status.
 const (
-	statusOK      = "ok"
-	statusDamaged = "damaged"
-	statusUnknown = "unreadable" // the check itself failed
+	statusOK         = "ok"
+	statusDamaged    = "damaged"
+	statusUnreadable = "unreadable" // the check itself failed
 )
 
 // backupStatus is one element of the JSON output of hamgr backup list and verify.
@@ -75,7 +75,7 @@ func statusOf(b archive.Backup, problem error) backupStatus {
 	case errors.Is(problem, archive.ErrDamaged):
 		return backupStatus{b, statusDamaged, problem.Error()}
 	}
-	return backupStatus{b, statusUnknown, problem.Error()}
+	return backupStatus{b, statusUnreadable, problem.Error()}
 }
 
 // checkAll applies check to every backup, and adds the directories whose manifest is unreadable.
@@ -146,7 +146,7 @@ func describeBackups(w io.Writer, all []backupStatus) {
 	var rows [][]string
 	for _, s := range all {
 		row := []string{printable(s.Name()), "", "", "", "", s.Status}
-		if !s.Time.IsZero() {
+		if !s.Time.IsZero() { // otherwise its manifest is unreadable
 			row[1], row[2] = s.Time.Local().Format(time.DateTime+" MST"), kindOf(s.Backup)
 			row[3], row[4] = fmt.Sprintf("%d MiB", s.Stored()>>20), printable(s.Consistency)
 		}
@@ -213,7 +213,7 @@ func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {
 	var bytes uint64
 	for _, v := range verdicts {
 		action := "keep"
-		if v.Removed || dryRun && len(v.Keep) == 0 {
+		if v.Removed || (dryRun && len(v.Keep) == 0) { // Keep lists the reasons for keeping the backup
 			action, count, bytes = "remove", count+1, bytes+v.Stored()
 		}
 		reasons := printable(strings.Join(v.Keep, ", "))

@@ -24,7 +24,7 @@ func (a *app) chaos() *cobra.Command {
 	var o chaos.Options
 	var probes []string
 	var yes bool
-	var file string
+	var reportPath string
 	c := &cobra.Command{
 		Use: "chaos <guest>...", GroupID: "Cluster", Short: "Test failover by injecting host failures",
 		Args: cobra.MinimumNArgs(1),
@@ -39,7 +39,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 		Example: `  hamgr chaos web1
   hamgr chaos web1 --yes --for 10m
   hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432`,
-		ValidArgsFunction: a.CompleteDomains,
+		ValidArgsFunction: a.CompleteProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if url := cmd.Flag("url").Value.String(); url != "" {
 				return apiv1.Failure(apiv1.CodeBadRequest,
@@ -51,7 +51,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return err
 			}
 			o.Guests, o.Here = slices.Compact(slices.Sorted(slices.Values(args))), s.Node
-			if o.Probes, err = probesOf(s, o.Guests, probes); err != nil {
+			if o.Probes, err = selectProbes(s, o.Guests, probes); err != nil {
 				return err
 			}
 			if o.Seed == 0 {
@@ -59,10 +59,11 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			}
 			cluster := chaos.API{Client: a.Client()}
 			if yes {
-				cluster.Campaign = cryptorand.Text()
+				cluster.Campaign = cryptorand.Text() // a random ID for this run
 			}
-			say := func(text string) { fmt.Fprintln(a.ErrOut, text) }
-			campaign := chaos.Campaign{Options: o, Cluster: cluster, Say: say}
+			campaign := chaos.Campaign{
+				Options: o, Cluster: cluster, Say: func(text string) { fmt.Fprintln(a.ErrOut, text) },
+			}
 			if !yes {
 				plan, err := campaign.DryRun(cmd.Context())
 				if err != nil {
@@ -80,12 +81,12 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			if err := checkProbes(o); err != nil {
 				return err
 			}
-			var page *os.File
-			if file != "" { // created first, so that a bad path is reported before any failure is injected
-				if page, err = os.Create(file); err != nil {
+			var reportFile *os.File
+			if reportPath != "" { // created first, so that a bad path is reported before any injection
+				if reportFile, err = os.Create(reportPath); err != nil {
 					return apiv1.Failure(apiv1.CodeBadRequest, "", "cannot write the report: %v", err)
 				}
-				defer page.Close()
+				defer reportFile.Close()
 			}
 			// After the first interrupt, the campaign cleans up. A second interrupt terminates the command immediately.
 			context.AfterFunc(cmd.Context(), func() { signal.Reset(os.Interrupt) })
@@ -93,8 +94,8 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 			if err != nil {
 				return err
 			}
-			if page != nil {
-				err = report.Page(page, command.Picture)
+			if reportFile != nil {
+				err = report.Page(reportFile, command.TimelineSVG)
 			}
 			if err := errors.Join(a.Print(report, report.Write), err); err != nil {
 				return err
@@ -112,10 +113,10 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	f.DurationVar(&o.For, "for", 10*time.Minute, "how long to keep injecting failures")
 	f.DurationVar(&o.Patience, "timeout", 10*time.Minute, "how long to wait for recovery after each failure")
-	command.Older(c, "patience", "timeout")
+	command.AliasFlag(c, "patience", "timeout")
 	f.StringArrayVar(&probes, "probe", nil, "service to test, such as http://10.0.0.5/ or tcp://10.0.0.5:5432; "+
 		"with several guests, use web1=URL; avoid SSH, which blocks such clients (default: the guest's health probe)")
-	f.StringVar(&file, "report", "", "also write an HTML report to this file")
+	f.StringVar(&reportPath, "report", "", "also write an HTML report to this file")
 	f.StringVar(&o.Power, "power", "",
 		"include power failures: reset hosts immediately, or run a command such as --power='my-pdu cycle {}'")
 	f.Lookup("power").NoOptDefVal = chaos.Sysrq
@@ -125,8 +126,8 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 	return c
 }
 
-// probesOf returns the service URL to test for each guest: the one given with --probe, or else its health probe.
-func probesOf(s apiv1.Status, guests, given []string) (map[string]string, error) {
+// selectProbes returns the service URL to test for each guest: the one given with --probe, or else its health probe.
+func selectProbes(s apiv1.Status, guests, given []string) (map[string]string, error) {
 	probes := map[string]string{}
 	for _, name := range guests {
 		p, err := s.Guest(name)

@@ -66,7 +66,7 @@ func withoutSecrets(cfg config.Config) (text string, settings map[string]any, er
 func redactURLs(n *yaml.Node) {
 	for i, child := range n.Content {
 		key := ""
-		if n.Kind == yaml.MappingNode && i%2 == 1 {
+		if n.Kind == yaml.MappingNode && i%2 == 1 { // keys and values alternate
 			key = n.Content[i-1].Value
 		}
 		switch {

@@ -39,7 +39,7 @@ a join command to run on the other hosts. With -o json, no token is created unle
 			if err := config.CheckName(cfg.Node); err != nil {
 				return apiv1.Failure(apiv1.CodeBadRequest, "pass a name, such as --node h1", "%v", err)
 			}
-			if err := cmp.Or(checkHosts(hosts), member.IsNew(cfg)); err != nil {
+			if err := cmp.Or(checkHosts(hosts), member.CheckNotMember(cfg)); err != nil {
 				return err
 			}
 			known := config.Known{Node: cfg.Node, Addr: addr.String(), Cluster: cfg.Cluster, Managers: map[string]string{cfg.Node: addr.String()}, Port: cfg.Port}
@@ -67,7 +67,7 @@ a join command to run on the other hosts. With -o json, no token is created unle
 		},
 	}
 	l.Add(begin)
-	l.AddStart(begin)
+	l.AddNoStartFlag(begin)
 	begin.Flags().IntVar(&hosts, "hosts", 2, "number of hosts that can join with the printed token")
 	begin.Flags().StringVar(&l.Node, "node", "", "name of this node (default: the hostname)")
 	return command.Group(&cobra.Command{Use: "cluster", GroupID: "Cluster", Short: "Create a cluster, or recover it after losing its quorum"}, begin, a.recoverCluster())
@@ -122,7 +122,7 @@ stopping it discards their replicas.`,
 	}
 	c.Flags().StringSliceVar(&q.Without, "without", nil, "comma-separated hosts that are permanently lost")
 	_ = c.RegisterFlagCompletionFunc("without", a.CompleteNodes)
-	return command.Confirmed(c)
+	return command.WithYesFlag(c)
 }
 
 // noAuthority says where hosts and users are invited: only managers have the authority's key, and only root reads it.

@@ -28,7 +28,7 @@ type app struct{ *command.App }
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	a := &app{&command.App{Release: release, Out: out, ErrOut: errOut}}
-	a.Unled, a.Preflight = a.adviseOnWaitingGuests, preflight
+	a.OnNoLeader, a.Preflight = a.adviseOnWaitingGuests, preflight
 	code := a.Run(ctx, a.root(), args)
 	if code == unreachable && a.Local() {
 		a.adviseOnWaitingGuests()

@@ -10,18 +10,19 @@ import (
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
-// serveNBD serves the disks while the backup program runs.
+// serveNBD runs the user's backup program, and meanwhile serves the disks on the Unix socket given with --nbd. It
+// returns when the program has exited and all connections are closed.
 func (j *backupJob) serveNBD(ctx context.Context, disks []nbd.Export) error {
-	mask := syscall.Umask(0o177) // only this user may read the guest's disks
+	oldMask := syscall.Umask(0o177) // only this user may read the guest's disks
 	ln, err := net.Listen("unix", j.socket)
-	syscall.Umask(mask)
+	syscall.Umask(oldMask)
 	if err != nil {
 		return fmt.Errorf("--nbd: %w", err)
 	}
 	var serving sync.WaitGroup
 	defer serving.Wait()
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	context.AfterFunc(ctx, func() { ln.Close() })
 	serving.Go(func() {
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
@@ -35,5 +36,5 @@ func (j *backupJob) serveNBD(ctx context.Context, disks []nbd.Export) error {
 		}
 	})
 	defer ln.Close() // which removes the socket
-	return j.RunHere(ctx, j.program)
+	return j.RunCommand(ctx, j.program)
 }

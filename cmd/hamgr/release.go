@@ -23,6 +23,10 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// To release a guest is to undo hamgr's changes to it, so that it works without hamgr. hamgr disables a protected
+// guest's autostart and filters its network traffic. A guest whose traffic is blocked by these filters is called held.
+// This file handles the case in which the cluster has a leader, and rescue.go handles the case in which it has none.
+
 const (
 	// leaderTimeout is how long the command waits for a leader before it proceeds without the cluster.
 	leaderTimeout = 10 * time.Second
@@ -50,9 +54,9 @@ only libvirt: no cluster, configuration or network address.`,
 		Example: `  hamgr release web1
   hamgr release web1 --yes
   hamgr release --all`,
-		ValidArgsFunction: a.CompleteDomains,
+		ValidArgsFunction: a.CompleteProtected,
 		RunE: func(cmd *cobra.Command, names []string) error {
-			if all == (len(names) > 0) {
+			if all == (len(names) > 0) { // both or neither
 				return apiv1.Failure(apiv1.CodeBadRequest, "for example: hamgr release web1, or hamgr release --all",
 					"specify the guests, or pass --all")
 			}
@@ -71,22 +75,22 @@ only libvirt: no cluster, configuration or network address.`,
 			defer r.host.Close()
 			// When the package is removed, its script calls this command with --leave, stops the daemon, and calls the
 			// command again without --leave.
-			switch s, daemonRuns := a.awaitLeader(ctx); {
+			switch s, daemonRunning := a.awaitLeader(ctx); {
 			case s.Leader != "":
 				err = r.unprotect(ctx, s)
 				if leave {
 					r.warnAboutCopies(s)
 					err = errors.Join(err, r.leave(ctx, s))
-					if len(r.done) == 0 { // the second call prints the result
+					if len(r.released) == 0 { // the second call prints the result
 						return err
 					}
 				}
 			case leave: // the second call releases the guests
 				return nil
 			default:
-				err = r.releaseOffline(ctx, daemonRuns)
+				err = r.releaseOffline(ctx, daemonRunning)
 			}
-			return errors.Join(a.Print(r.done, r.print), err)
+			return errors.Join(a.Print(r.released, r.print), err)
 		},
 	}
 	f := c.Flags()
@@ -95,31 +99,31 @@ only libvirt: no cluster, configuration or network address.`,
 	f.BoolVar(&all, "all", false, "release all protected guests on this host that cannot be running elsewhere")
 	f.BoolVar(&leave, "leave", false, "also give up this host's vote (used when the package is removed)")
 	_ = f.MarkHidden("leave")
-	return command.Confirmed(c)
+	return command.WithYesFlag(c)
 }
 
 // awaitLeader returns the cluster's status once there is a leader, or the last status after leaderTimeout. It returns
 // immediately if the local daemon is not running.
-func (a *app) awaitLeader(ctx context.Context) (s apiv1.Status, daemonRuns bool) {
+func (a *app) awaitLeader(ctx context.Context) (s apiv1.Status, daemonRunning bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	_ = wait.Until(ctx, 200*time.Millisecond, func() bool {
 		if now, err := a.Client().Status(ctx); err == nil {
-			s, daemonRuns = now, true
+			s, daemonRunning = now, true
 		}
-		return s.Leader != "" || !daemonRuns
+		return s.Leader != "" || !daemonRunning
 	})
-	return s, daemonRuns
+	return s, daemonRunning
 }
 
 // releaser carries out one hamgr release.
 type releaser struct {
-	app   *app
-	cmd   *cobra.Command
-	cfg   config.Config
-	host  *virt.Host
-	names []string // the guests to release; empty with --all
-	done  []releasedGuest
+	app      *app
+	cmd      *cobra.Command
+	cfg      config.Config
+	host     *virt.Host
+	names    []string // the guests to release; empty with --all
+	released []releasedGuest
 }
 
 type releasedGuest struct {
@@ -128,14 +132,14 @@ type releasedGuest struct {
 }
 
 func (r *releaser) print(w io.Writer) {
-	for _, g := range r.done {
+	for _, g := range r.released {
 		fmt.Fprintf(w, "%s no longer needs hamgr", g.Guest)
 		if g.Autostart {
 			fmt.Fprint(w, ", and its autostart is enabled again")
 		}
 		fmt.Fprintln(w)
 	}
-	if len(r.done) == 0 {
+	if len(r.released) == 0 {
 		fmt.Fprintln(w, "no guest was released")
 	}
 }
@@ -180,7 +184,7 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 			err = r.host.SetAutostart(ctx, name, true)
 		}
 		if err == nil {
-			r.done = append(r.done, releasedGuest{name, p.Autostart})
+			r.released = append(r.released, releasedGuest{name, p.Autostart})
 		}
 		errs = append(errs, err)
 	}
@@ -215,10 +219,11 @@ func (r *releaser) awaitNetwork(ctx context.Context, name string) error {
 	return nil
 }
 
-// leave gives up this host's vote, so that the other managers keep their quorum without it. The host is first marked
-// as shutting down. The removal then does not count as a manual choice, which would turn off automatic selection.
+// leave gives up this host's vote, so that the other managers keep their quorum without it. Removing a manager by hand
+// normally turns off the automatic selection of managers. To avoid that, the host is first marked as shutting down.
 func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
 	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
+	// There is nothing to do if this host is the only manager, or is not a manager.
 	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
 		return nil
 	}

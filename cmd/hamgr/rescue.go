@@ -25,7 +25,8 @@ import (
 )
 
 // This file handles guests while their host has no working daemon or no cluster. Protected guests would otherwise wait
-// for hamgr, without network access or autostart.
+// for hamgr, without network access or autostart. To release a guest is to restore both. The daemon records what it
+// has changed about each guest in a protocol.Change, whose field Copied means that another host may have a replica.
 
 const (
 	// rescueTimeout limits the release of guests before a failed daemon exits. systemd then restarts it.
@@ -36,11 +37,12 @@ const (
 	recheckTimeout = 2 * time.Second
 )
 
-// rescueGuests is called when the daemon exits with the error why. It releases the guests that cannot be running on
-// another host. It returns why, with advice if any other guests are still waiting.
-func rescueGuests(ctx context.Context, cfg config.Config, why error) error {
-	if why == nil || errors.Is(why, serve.ErrClone) || ctx.Err() != nil || len(modifiedGuests(cfg)) == 0 {
-		return why
+// rescueGuests is called when the daemon exits with the error cause. It releases the guests that cannot be running on
+// another host. It returns cause, with advice if any other guests are still waiting.
+func rescueGuests(ctx context.Context, cfg config.Config, cause error) error {
+	// The guests of a cloned machine belong to the original, and must not be started here.
+	if cause == nil || errors.Is(cause, serve.ErrClone) || ctx.Err() != nil || len(modifiedGuests(cfg)) == 0 {
+		return cause
 	}
 	ctx, cancel := context.WithTimeout(ctx, rescueTimeout)
 	defer cancel()
@@ -49,14 +51,14 @@ func rescueGuests(ctx context.Context, cfg config.Config, why error) error {
 	host, err := virt.Open(ctx, cfg.LibvirtURI)
 	if err != nil {
 		log.Warn("could not determine the state of this host's guests", "err", err)
-		return why
+		return cause
 	}
 	defer host.Close()
 	waiting := agent.ReleaseSure(ctx, host, cfg.DataDir, log)
 	if len(waiting) == 0 {
-		return why
+		return cause
 	}
-	return apiv1.Failure(apiv1.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", why)
+	return apiv1.Failure(apiv1.CodeFailed, "fix this problem. Until then, "+agent.ReleaseAdvice(waiting), "%v", cause)
 }
 
 // modifiedGuests returns the guests that hamgr has changed on this host, and that may therefore wait for the daemon.
@@ -78,8 +80,8 @@ func (a *app) adviseOnWaitingGuests() {
 	}
 }
 
-// releaseOffline implements hamgr release without a leader. daemonRuns says whether the local daemon is responding.
-func (r *releaser) releaseOffline(ctx context.Context, daemonRuns bool) error {
+// releaseOffline implements hamgr release without a leader. daemonRunning says whether the local daemon is responding.
+func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error {
 	changes, err := node.ReadChanges(r.cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintln(r.app.ErrOut, "warning:", err)
@@ -89,7 +91,7 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRuns bool) error {
 		return err
 	}
 	names := r.names
-	if len(names) == 0 {
+	if len(names) == 0 { // with --all: the guests that are held or have recorded changes
 		names = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(held), maps.Keys(changes)))))
 	}
 	var errs []error
@@ -99,8 +101,9 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRuns bool) error {
 		return err != nil
 	})
 	if len(names) > 0 {
-		undo := func() error { return r.undoChanges(ctx, names, changes) }
-		errs = append(errs, r.withDaemonStopped(ctx, daemonRuns, undo))
+		errs = append(errs, r.withDaemonStopped(ctx, daemonRunning, func() error {
+			return r.undoChanges(ctx, names, changes)
+		}))
 	}
 	return errors.Join(errs...)
 }
@@ -112,13 +115,15 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 	if err != nil {
 		return err
 	}
-	c, known := changes[name]
+	change, recorded := changes[name]
 	advice := fmt.Sprintf("check that no other host is running it, then run: hamgr release --yes %s", shell.Arg(name))
 	why := "%s may be running on another host, which had a replica of it. Two copies would corrupt its data."
 	switch {
-	case known && !c.Copied, !known && !held && info.Lives():
+	case recorded && !change.Copied: // no other host has a replica
 		return nil
-	case !known:
+	case !recorded && !held && info.Lives(): // it is running here, and hamgr has not changed it
+		return nil
+	case !recorded:
 		why = "%s may be running on another host, or have newer disks there. Two copies would corrupt its data."
 	}
 	if len(r.names) == 0 {
@@ -134,28 +139,29 @@ func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[
 	}
 	var errs []error
 	for _, name := range names {
-		c, known := changes[name]
-		if !known || c.Copied { // otherwise no other host has a copy that could replace this one
+		change, recorded := changes[name]
+		if !recorded || change.Copied { // otherwise no other host has a copy that could replace this one
 			r.recordTimeline(ctx, name)
 		}
-		err := agent.Release(ctx, r.host, name, c, len(r.names) > 0)
+		err := agent.Release(ctx, r.host, name, change, len(r.names) > 0)
 		if err == nil {
 			err = node.ForgetChange(r.cfg.DataDir, name)
 		}
 		if err == nil {
-			r.done = append(r.done, releasedGuest{name, c.Autostart})
+			r.released = append(r.released, releasedGuest{name, change.Autostart})
 		}
 		errs = append(errs, err)
 	}
-	if slices.ContainsFunc(r.done, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {
+	if slices.ContainsFunc(r.released, func(g releasedGuest) bool { return changes[g.Guest].Copied }) {
 		fmt.Fprintln(r.app.ErrOut, "note: when you repair the cluster, reconnect this host first. Otherwise the other "+
 			"hosts may start an outdated replica, unless they can hear this host on a second network (second_addr).")
 	}
 	return errors.Join(errs...)
 }
 
-// recordTimeline notes that the guest starts a new timeline on this host. The guest is released even if that fails,
-// because a full or broken data directory may be the reason why hamgr cannot run.
+// recordTimeline records that the guest now runs outside the cluster's control, so that its disks diverge from any
+// replica (a new timeline). The cluster then does not replace it with that replica. The guest is released even if this
+// fails, because a full or broken data directory may be the reason why hamgr cannot run.
 func (r *releaser) recordTimeline(ctx context.Context, name string) {
 	info, err := r.host.Inspect(ctx, name)
 	if err == nil {
@@ -170,10 +176,10 @@ func (r *releaser) recordTimeline(ctx context.Context, name string) {
 // withDaemonStopped stops the daemon, calls f, and starts the daemon again. A running daemon would take the guests
 // back, but a restarted one leaves them alone until it reaches the cluster. Stopping the daemon discards this host's
 // replicas, and one of them may be the last copy of its guest, so the function refuses if there are any.
-func (r *releaser) withDaemonStopped(ctx context.Context, daemonRuns bool, f func() error) error {
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
-	if is := strings.TrimSpace(string(state)); is != "active" && is != "activating" {
-		if daemonRuns {
+func (r *releaser) withDaemonStopped(ctx context.Context, daemonRunning bool, f func() error) error {
+	output, _ := exec.CommandContext(ctx, "systemctl", "is-active", "hamgr").Output()
+	if state := strings.TrimSpace(string(output)); state != "active" && state != "activating" {
+		if daemonRunning {
 			return apiv1.Failure(apiv1.CodeConflict, "stop it, and try again", "hamgr is running here outside systemd")
 		}
 		return f()
@@ -183,9 +189,9 @@ func (r *releaser) withDaemonStopped(ctx context.Context, daemonRuns bool, f fun
 		return err
 	}
 	if len(replicas) > 0 {
-		const advice = "if their hosts are down, run hamgr cluster recover to resume them here, and try again; " +
-			"if they are running, stop hamgr here and try again"
-		return apiv1.Failure(apiv1.CodeConflict, advice,
+		return apiv1.Failure(apiv1.CodeConflict,
+			"if their hosts are down, run hamgr cluster recover to resume them here, and try again; "+
+				"if they are running, stop hamgr here and try again",
 			"this host has the replicas of %s, which would be lost", strings.Join(replicas, ", "))
 	}
 	if text, err := exec.CommandContext(ctx, "systemctl", "stop", "hamgr").CombinedOutput(); err != nil {

@@ -56,7 +56,7 @@ func (a *app) restore() *cobra.Command {
 	j := &backupJob{app: a}
 	c := restoreCommand("hamgr restore")
 	c.GroupID, c.ValidArgsFunction = "Guests", j.complete
-	c.Args = func(_ *cobra.Command, args []string) error { return guestAndDirectory(args) }
+	c.Args = func(_ *cobra.Command, args []string) error { return checkGuestAndDirectory(args) }
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		j.guest, j.dir = args[0], args[1]
 		return j.runRestore(c)
@@ -71,7 +71,7 @@ func (j *backupJob) addRestoreFlags(c *cobra.Command) {
 	f.BoolVar(&j.trustDefinition, "trust-definition", false,
 		"allow the definition in the backup to use any file, device or privilege of this host")
 	f.BoolVar(&j.skipFirmware, "skip-firmware", false, "do not restore the UEFI variables and the TPM state")
-	command.Confirmed(c)
+	command.WithYesFlag(c)
 }
 
 // restoreResult is the JSON output of hamgr restore.
@@ -85,7 +85,8 @@ type restoreResult struct {
 	Warnings []string            `json:"warnings,omitempty"`
 }
 
-// runRestore needs libvirt, but neither the daemon nor a cluster, because a backup may be all that is left.
+// runRestore restores the guest. It needs libvirt, but neither the daemon nor a cluster, because a backup may be all
+// that is left.
 func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	ctx := cmd.Context()
 	if !signal.Ignored(syscall.SIGHUP) { // clean up when an SSH connection breaks, unless the user ran nohup
@@ -94,7 +95,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		defer stop()
 		cmd.SetContext(ctx)
 	}
-	b, err := j.toRestore()
+	b, err := j.chooseBackup()
 	if err != nil {
 		return err
 	}
@@ -102,16 +103,17 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	if ctx.Err() != nil && err != nil {
 		return ctx.Err()
 	}
-	if _, coded := errors.AsType[*apiv1.Error](err); coded {
+	if _, isAPIError := errors.AsType[*apiv1.Error](err); isAPIError {
 		return err
 	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", j.guest, err)
 	}
-	// Without this, hamgr protect would ask whether the guest is meant to run from older disks.
-	asking, cancel := cleanupContext(ctx)
+	// Tell the daemon, if it is running, that the restored disks are the current ones. Otherwise hamgr protect would
+	// ask whether the guest is meant to run from older disks.
+	requestCtx, cancel := cleanupContext(ctx)
 	defer cancel()
-	_, _ = j.Client().DisksHere(asking, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
+	_, _ = j.Client().DisksHere(requestCtx, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
@@ -129,23 +131,23 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if err := chain.Validate(); err != nil {
 		return r, err
 	}
-	from, err := j.readGuest(b, &r)
+	guest, err := j.readGuest(b, &r)
 	if err != nil {
 		return r, err
 	}
-	if err := j.checkCluster(ctx, &from, &r); err != nil {
+	if err := j.checkCluster(ctx, &guest, &r); err != nil {
 		return r, err
 	}
 	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
-	from.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
-	connecting, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
+	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
+	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
 	defer cancel()
-	host, err := virt.Open(connecting, cfg.LibvirtURI)
+	host, err := virt.Open(connectCtx, cfg.LibvirtURI)
 	if err != nil {
 		return r, err
 	}
 	defer host.Close()
-	plan, err := definition.PlanRestore(ctx, host, from)
+	plan, err := definition.PlanRestore(ctx, host, guest)
 	if err != nil {
 		return r, err
 	}
@@ -157,8 +159,8 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	return r, err
 }
 
-// toRestore returns the directory itself if it is a backup, and otherwise the newest backup in it.
-func (j *backupJob) toRestore() (archive.Backup, error) {
+// chooseBackup returns the directory itself if it is a backup, and otherwise the newest backup in it.
+func (j *backupJob) chooseBackup() (archive.Backup, error) {
 	if b, single, err := j.singleBackup(); single {
 		return b, err
 	}
@@ -174,52 +176,53 @@ func (j *backupJob) toRestore() (archive.Backup, error) {
 
 // readGuest reads everything but the disks from the backup, and notes what the backup lacks.
 func (j *backupJob) readGuest(b archive.Backup, r *restoreResult) (definition.FromBackup, error) {
-	from := definition.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
+	guest := definition.FromBackup{Name: b.Domain, UUID: b.UUID, Autostart: b.Autostart}
 	var err error
-	from.XML, from.Firmware, err = b.Guest(!j.skipFirmware)
+	guest.XML, guest.Firmware, err = b.Guest(!j.skipFirmware)
 	if errors.Is(err, archive.ErrFirmware) {
 		advice := "restore another backup, or pass --skip-firmware to restore only the disks and the definition"
-		return from, apiv1.Failure(apiv1.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
+		return guest, apiv1.Failure(apiv1.CodeFailed, advice, "%s was not restored: %v", j.guest, err)
 	}
 	if err != nil {
-		return from, err
+		return guest, err
 	}
 	for _, d := range b.Disks {
-		from.Targets = append(from.Targets, d.Target)
+		guest.Targets = append(guest.Targets, d.Target)
 	}
 	r.Missing = b.Missing
-	if b.Legacy() {
-		f := from.Firmware
-		has := guestxml.Contents{Disks: from.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
-		_, r.Missing, err = guestxml.ForBackup(from.XML, "", false, has)
+	if b.Legacy() { // older releases did not record what a backup lacks
+		f := guest.Firmware
+		has := guestxml.Contents{Disks: guest.Targets, Variables: f.Variables != nil, TPM: f.TPM != nil}
+		_, r.Missing, err = guestxml.ForBackup(guest.XML, "", false, has)
 	}
-	return from, err
+	return guest, err
 }
 
-// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only warns.
-func (j *backupJob) checkCluster(ctx context.Context, from *definition.FromBackup, r *restoreResult) error {
-	status, unknown := j.Client().Status(ctx)
+// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only adds a
+// warning to r. It also leaves autostart off if the guest is defined on another host.
+func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBackup, r *restoreResult) error {
+	status, lookupErr := j.Client().Status(ctx)
 	for _, p := range status.Protections {
-		if p.Domain == from.Name {
+		if p.Domain == guest.Name {
 			return apiv1.Failure(apiv1.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
 				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		}
 	}
 	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
-	if unknown == nil {
-		unknown = errors.Join(status.Known(), err)
+	if lookupErr == nil {
+		lookupErr = errors.Join(status.Known(), err)
 	}
-	if unknown != nil {
+	if lookupErr != nil {
 		r.Warnings = append(r.Warnings,
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
 	}
 	for _, g := range guests {
 		switch {
-		case g.UUID != from.UUID:
+		case g.UUID != guest.UUID:
 		case g.Running:
 			return apiv1.Failure(apiv1.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
-		case g.Node != status.Node && from.Autostart != nil && *from.Autostart:
-			from.Autostart = nil
+		case g.Node != status.Node && guest.Autostart != nil && *guest.Autostart:
+			guest.Autostart = nil
 			r.Warnings = append(r.Warnings, fmt.Sprintf(
 				"autostart was not enabled, because the guest is also defined on %s and could start twice", g.Node))
 		}
@@ -257,7 +260,9 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 }
 
 // install copies the disks and defines the guest.
-func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *definition.RestorePlan, r *restoreResult) error {
+func (j *backupJob) install(
+	ctx context.Context, chain *archive.Chain, plan *definition.RestorePlan, r *restoreResult,
+) error {
 	dir, err := filepath.Abs(j.disks)
 	if err != nil {
 		return err
@@ -270,8 +275,8 @@ func (j *backupJob) install(ctx context.Context, c *archive.Chain, plan *definit
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		j.warn("%s did not exist and is being created", dir)
 	}
-	bar := j.progress("restoring %s", c.Name())
-	r.Images, err = c.Extract(ctx, dir, bar.Set)
+	bar := j.progress("restoring %s", chain.Name())
+	r.Images, err = chain.Extract(ctx, dir, bar.Set)
 	bar.End()
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ func (a *app) createToken() *cobra.Command {
 		Use: "create [<node>]", Short: "Create a join token for one node, or for several hosts",
 		Example: "  hamgr token create h2\n  hamgr token create w1 --witness\n  hamgr token create --hosts 5 --ttl 24h",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if (hosts != 0) == (len(args) > 0) {
+			if (hosts != 0) == (len(args) > 0) { // both or neither
 				return errors.New("name one host, or pass their number with --hosts")
 			}
 			if witness && hosts != 0 {
@@ -62,26 +62,27 @@ func (a *app) createToken() *cobra.Command {
 					"invalid --ttl %v: must be positive and at most %v (one year)", ttl, maxTokenTTL)
 			}
 			var t identity.Token
-			at, who := cfg.HeartbeatAddr(cfg.Addr), fmt.Sprint(hosts, " hosts")
+			// New nodes join at this host's address and port, which is also where it receives heartbeats.
+			joinAddr, invitee := cfg.HeartbeatAddr(cfg.Addr), fmt.Sprint(hosts, " hosts")
 			if hosts > 0 {
-				t, err = identity.InviteSeveral(cfg.Identity, at, hosts, ttl)
+				t, err = identity.InviteSeveral(cfg.Identity, joinAddr, hosts, ttl)
 			} else {
-				who = args[0]
-				if err := config.CheckName(who); err != nil {
+				invitee = args[0]
+				if err := config.CheckName(invitee); err != nil {
 					return apiv1.Failure(apiv1.CodeBadRequest, "", "%v", err)
 				}
 				invite := identity.Invite
 				if witness {
 					invite = identity.InviteWitness
 				}
-				t, err = invite(cfg.Identity, at, who, ttl)
+				t, err = invite(cfg.Identity, joinAddr, invitee, ttl)
 			}
 			if err != nil {
 				return noAuthority(cfg, err)
 			}
 			result := map[string]string{"id": t.PublicID(), "node": t.Node, "token": t.String()}
 			return a.Print(result, func(w io.Writer) {
-				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", who, ttl, t)
+				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", invitee, ttl, t)
 			})
 		},
 	}
@@ -89,12 +90,12 @@ func (a *app) createToken() *cobra.Command {
 	c.Flags().IntVar(&hosts, "hosts", 0, "create one token for this many hosts, each of which joins under its own name")
 	c.Flags().BoolVar(&witness, "witness", false, "only allow joining as a witness")
 	c.Flags().DurationVar(&ttl, "ttl", defaultTokenTTL, "how long the token is valid")
-	command.Older(c, "lasts", "ttl")
+	command.AliasFlag(c, "lasts", "ttl")
 	return c
 }
 
-// tokensOf returns the configuration and the valid tokens of a host that has the CA key.
-func tokensOf(l *member.Local) (config.Config, []identity.TokenInfo, error) {
+// loadTokens returns the configuration and the valid tokens of a host that has the CA key.
+func loadTokens(l *member.Local) (config.Config, []identity.TokenInfo, error) {
 	cfg, err := l.Configuration()
 	if err != nil {
 		return cfg, nil, err
@@ -112,7 +113,7 @@ func (a *app) listTokens() *cobra.Command {
 		Use: "list", Short: "List the valid join tokens that were created on this host", Args: cobra.NoArgs,
 		Example: "  hamgr token list",
 		RunE: func(*cobra.Command, []string) error {
-			_, tokens, err := tokensOf(&l)
+			_, tokens, err := loadTokens(&l)
 			if err != nil {
 				return err
 			}
@@ -143,13 +144,13 @@ func (a *app) revokeTokens() *cobra.Command {
 token itself. Nodes that have already joined are not affected.`,
 		Example: "  hamgr token revoke 3f9c2a71b0de\n  hamgr token revoke h4\n  hamgr token revoke --all",
 		Args: func(_ *cobra.Command, args []string) error {
-			if all == (len(args) > 0) {
+			if all == (len(args) > 0) { // both or neither
 				return errors.New("name the tokens to revoke, or pass --all")
 			}
 			return nil
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
-			cfg, tokens, err := tokensOf(&l)
+			cfg, tokens, err := loadTokens(&l)
 			if err != nil {
 				return err
 			}

@@ -125,7 +125,7 @@ keeps the role unless you pass --role.
 	c.Flags().StringVar(&role, "role", string(apiv1.Viewer), "viewer, operator or monitor")
 	c.Flags().StringVar(&file, "file", "", "file to write (default <user>.pem)")
 	c.Flags().DurationVar(&ttl, "ttl", 365*24*time.Hour, "how long the certificate is valid")
-	command.Older(c, "lasts", "ttl")
+	command.AliasFlag(c, "lasts", "ttl")
 	roles := []string{string(apiv1.Viewer), string(apiv1.Operator), string(apiv1.Monitor)}
 	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
 	return c

@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// This file lists and revokes join tokens. For each token that a manager creates, it stores an invitation in its
+// identity directory (dir). The key of an invitation is the hash of the token's secret, and the start of that hash is
+// the token's ID.
+
 // tokenIDLength is the number of characters of a secret's hash that identify a token.
 const tokenIDLength = 12
 
@@ -25,20 +29,20 @@ type TokenInfo struct {
 	Expires   time.Time `json:"expires"`
 }
 
-// PublicID identifies the token in Tokens and RevokeToken. It reveals nothing about the secret.
+// PublicID identifies the token in Tokens and RevokeTokens. It reveals nothing about the secret.
 func (t Token) PublicID() string { return hashOf([]byte(t.secret))[:tokenIDLength] }
 
-// Tokens lists the valid tokens that the host of dir has created, the first to expire first.
+// Tokens lists the valid tokens that this host has created, in the order in which they expire.
 func Tokens(dir string) ([]TokenInfo, error) {
 	all, err := readInvitations(dir)
 	list := []TokenInfo{}
-	for key, i := range all {
-		if time.Now().After(i.Expires) {
+	for key, inv := range all {
+		if time.Now().After(inv.Expires) {
 			continue
 		}
-		info := TokenInfo{ID: tokenID(key), Node: i.Node, Witness: i.Witness, Remaining: 1, Expires: i.Expires}
-		if i.Node == AnyName {
-			info.Node, info.Remaining, info.Joined = "", i.Hosts-len(i.Joined), i.Joined
+		info := TokenInfo{ID: tokenID(key), Node: inv.Node, Witness: inv.Witness, Remaining: 1, Expires: inv.Expires}
+		if inv.Node == AnyName { // a token for several hosts
+			info.Node, info.Remaining, info.Joined = "", inv.Hosts-len(inv.Joined), inv.Joined
 		}
 		list = append(list, info)
 	}

@@ -37,13 +37,13 @@ const (
 
 // useCertificateAddress replaces the configured address with the one in the node's certificate, which is where the
 // other nodes expect it. If the two differ, it returns a warning for the user.
-func useCertificateAddress(cfg *config.Config, who *identity.Identity) (problem string) {
-	if who.CheckAddr(cfg.Addr) == nil || who.Addr() == "" {
+func useCertificateAddress(cfg *config.Config, id *identity.Identity) (problem string) {
+	if id.CheckAddr(cfg.Addr) == nil || id.Addr() == "" {
 		return ""
 	}
 	problem = fmt.Sprintf("its settings contain the address %s, but hamgr uses %s, at which the cluster knows it; "+
-		"remove addr from the settings and use hamgr node set-address", cfg.Addr, who.Addr())
-	cfg.Addr = who.Addr()
+		"remove addr from the settings and use hamgr node set-address", cfg.Addr, id.Addr())
+	cfg.Addr = id.Addr()
 	if cfg.Managers[cfg.Node] != "" {
 		cfg.Managers = maps.Clone(cfg.Managers)
 		cfg.Managers[cfg.Node] = cfg.Addr
@@ -56,7 +56,7 @@ func useCertificateAddress(cfg *config.Config, who *identity.Identity) (problem 
 type addressKeeper struct {
 	addr  netip.Addr
 	file  string           // stores place across restarts
-	place address.Location // where the host last had the address
+	place address.Location // the interface on which the host last had the address; empty if it never had it
 	log   *slog.Logger
 	guard cloneGuard
 
@@ -77,21 +77,22 @@ func newAddressKeeper(cfg config.Config, log *slog.Logger) *addressKeeper {
 	return a
 }
 
-// admitMachine refuses a clone of this node, and otherwise records the machine for the next start.
+// admitMachine returns ErrClone if this machine is a clone of the node. Otherwise, if it has the node's address, it
+// records the machine's description for the next start.
 func (a *addressKeeper) admitMachine(ctx context.Context, hasAddress bool) error {
-	a.guard.now = thisMachine()
-	was, err := a.guard.recorded()
+	a.guard.current = thisMachine()
+	previous, err := a.guard.recorded()
 	if err != nil {
 		a.log.Warn("cannot check whether this machine is a clone", "err", err)
 	}
-	if err := a.guard.check(was, hasAddress); err != nil {
+	if err := a.guard.check(previous, hasAddress); err != nil {
 		_ = wait.Sleep(ctx, clonePause) // the refusal stands if ctx ends first
 		return err
 	}
 	if !hasAddress {
 		return nil
 	}
-	if err := a.guard.record(was); err != nil {
+	if err := a.guard.record(previous); err != nil {
 		a.log.Warn("a clone of this machine may not be recognised", "err", err)
 	}
 	return nil
@@ -106,6 +107,7 @@ func (a *addressKeeper) await(ctx context.Context, peers []netip.Addr) error {
 			return a.admitMachine(ctx, true)
 		}
 		overdue := time.Since(began) > addressGrace
+		// The address is about to be added, or the wait is about to fail. A clone must be refused before either.
 		if overdue || a.place.Interface == "" {
 			if err := a.admitMachine(ctx, false); err != nil {
 				return err
@@ -141,23 +143,25 @@ func awaitSecond(ctx context.Context, second string) (problem string) {
 	return fmt.Sprintf("this host does not have its second_addr %s: correct that, and restart hamgr", second)
 }
 
-// resume takes over an address that an earlier process has kept, and returns the problem that ensure will report. It
-// sends no probes, so the node can register with that problem immediately.
+// resume is called at startup. If the host does not have the address, because an earlier process has kept it, resume
+// marks it as kept and returns the warning that ensure will report. Unlike ensure, it does not probe the network for
+// other users of the address, so the node can register with that warning immediately.
 func (a *addressKeeper) resume() (problem string) {
-	if _, has, err := address.Find(a.addr); err != nil || has || a.place.Interface == "" {
+	if _, present, err := address.Find(a.addr); err != nil || present || a.place.Interface == "" {
 		return ""
 	}
 	a.kept = true
 	return a.describeLoss() + keptAdvice
 }
 
-// ensure checks the address once. If the host has lost it, ensure keeps it and returns a warning for the user.
+// ensure checks the address once. If the host has lost it, ensure adds it back and returns a warning for the user.
+// peers are the addresses of the nodes that must be able to reach it.
 func (a *addressKeeper) ensure(ctx context.Context, peers []netip.Addr) (problem string, err error) {
-	place, has, err := address.Find(a.addr)
+	place, present, err := address.Find(a.addr)
 	switch {
 	case err != nil:
 		return "", err
-	case has:
+	case present:
 		if a.kept {
 			a.log.Info("this host has its address again", "addr", a.addr)
 			err = a.place.Drop(a.addr)
@@ -242,15 +246,15 @@ func (a *addressKeeper) run(
 
 // addresses returns the addresses of all nodes, and of those from which this node receives no heartbeats.
 func (n *Node) addresses() (all, unreachable []netip.Addr) {
-	k, quiet := n.known(), map[string]string{}
-	for _, nodes := range []map[string]string{k.Managers, k.Others} {
+	settings, down := n.known(), map[string]string{}
+	for _, nodes := range []map[string]string{settings.Managers, settings.Others} {
 		for name, addr := range nodes {
 			if name != n.Config.Node && n.detector.Status()[name].State != detector.Alive {
-				quiet[name] = addr
+				down[name] = addr
 			}
 		}
 	}
-	return addresses(k.Managers, k.Others), addresses(quiet)
+	return parseAddresses(settings.Managers, settings.Others), parseAddresses(down)
 }
 
 // OtherAddresses lists, for the user, the current addresses of the interface that last had the node's address.
@@ -258,8 +262,8 @@ func OtherAddresses(cfg config.Config) string {
 	return newAddressKeeper(cfg, Log(cfg)).place.HostAddresses()
 }
 
-// addresses parses the values of maps from node names to addresses, and skips those that are not IP addresses.
-func addresses(all ...map[string]string) (list []netip.Addr) {
+// parseAddresses parses the values of maps from node names to addresses, and skips those that are not IP addresses.
+func parseAddresses(all ...map[string]string) (list []netip.Addr) {
 	for _, nodes := range all {
 		for _, text := range nodes {
 			if a, err := netip.ParseAddr(text); err == nil {

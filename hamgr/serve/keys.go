@@ -18,15 +18,17 @@ import (
 )
 
 // The hosts that are managers have the CA key, so that nodes can join whichever manager is lost. A host fetches the
-// key when it gets a vote, and deletes it when it loses the vote.
+// key when it becomes a manager, and deletes it when it stops being one. The other hosts need only the host key, which
+// encrypts guest definitions and is derived from the CA key. Witnesses have neither.
 
 const (
-	// The pause between attempts to fetch or delete a key doubles from firstKeyRetry to keyRetryMax.
+	// The pause between attempts to fetch or delete a key doubles from firstKeyRetry to maxKeyRetry.
 	firstKeyRetry = 100 * time.Millisecond
-	keyRetryMax   = 5 * time.Second
+	maxKeyRetry   = 5 * time.Second
 	// keyTimeout limits one attempt.
 	keyTimeout = 10 * time.Second
-	// keyHoldersWanted is how many managers must have the CA key before another copy is deleted, if there are so many.
+	// keyHoldersWanted is how many managers must have the CA key before another copy is deleted. If fewer managers are
+	// hosts, all of those must have it.
 	keyHoldersWanted = 2
 )
 
@@ -35,31 +37,31 @@ func (n *Node) manageKeys(ctx context.Context) error {
 	changed, stop := n.cluster.Watch()
 	defer stop()
 	var warnings logs.Throttle
-	backoff := wait.Backoff{Min: firstKeyRetry, Max: keyRetryMax}
+	backoff := wait.Backoff{Min: firstKeyRetry, Max: maxKeyRetry}
 	for {
-		next := changed
+		stateChanged := changed
 		var retry <-chan time.Time
-		if err := n.alignKeys(ctx, n.State()); err == nil {
+		if err := n.reconcileKeys(ctx, n.State()); err == nil {
 			backoff.Reset()
 		} else {
 			pause := backoff.Next()
-			if pause == keyRetryMax && ctx.Err() == nil && warnings.Allow("") {
+			if pause == maxKeyRetry && ctx.Err() == nil && warnings.Allow("") {
 				n.Log.Warn("cannot update this node's keys; will keep trying", "err", err)
 			}
-			next, retry = nil, time.After(pause)
+			stateChanged, retry = nil, time.After(pause) // a change of state does not shorten the pause
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-next:
+		case <-stateChanged:
 		case <-retry:
 		}
 	}
 }
 
-// alignKeys fetches the keys that this node lacks, and deletes those that it should not have.
-func (n *Node) alignKeys(ctx context.Context, s core.State) error {
-	if s.Index == 0 {
+// reconcileKeys fetches the keys that this node lacks, and deletes those that it should not have.
+func (n *Node) reconcileKeys(ctx context.Context, s core.State) error {
+	if s.Index == 0 { // the cluster's state is not known yet
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
@@ -68,13 +70,13 @@ func (n *Node) alignKeys(ctx context.Context, s core.State) error {
 	if err != nil && !errors.Is(err, identity.ErrNoAuthority) {
 		return err
 	}
-	has, wants := err == nil, !n.witness && s.Managers[n.Config.Node] != ""
+	hasCAKey, needsCAKey := err == nil, !n.witness && s.Managers[n.Config.Node] != ""
 	switch {
-	case wants && !has:
+	case needsCAKey && !hasCAKey:
 		return n.fetchCAKey(ctx, s)
-	case has && !wants:
+	case hasCAKey && !needsCAKey:
 		return n.deleteCAKey(ctx, s)
-	case !has && !n.witness && s.SealsDefinitions():
+	case !hasCAKey && !n.witness && s.SealsDefinitions():
 		return n.fetchHostKey(ctx, s)
 	}
 	return nil
@@ -95,7 +97,8 @@ func (n *Node) otherHosts(s core.State) []string {
 	return append(managers, others...)
 }
 
-// fetchCAKey also asks hosts that are not managers, because a former manager may have the last copy.
+// fetchCAKey obtains the CA key from the first host that has it. It also asks hosts that are not managers, because a
+// former manager may have the last copy.
 func (n *Node) fetchCAKey(ctx context.Context, s core.State) error {
 	for _, addr := range n.otherHosts(s) {
 		conn, err := n.Endpoint.Dial(ctx, transport.Join, addr)
@@ -119,7 +122,8 @@ func (n *Node) fetchHostKey(ctx context.Context, s core.State) error {
 	return errors.New("fetch the key for guest definitions: no reachable host has it")
 }
 
-// shareCAKey gives the CA key to a manager. Without a leader, this node's list of managers may be out of date.
+// shareCAKey sends the CA key to the peer if that is a manager and not a witness. It refuses while there is no leader,
+// because this node's list of managers may then be out of date.
 func (n *Node) shareCAKey(conn net.Conn) {
 	peer, s := transport.PeerOf(conn), n.State()
 	leader, _ := n.cluster.Leader()
@@ -133,7 +137,8 @@ func (n *Node) shareCAKey(conn net.Conn) {
 	}
 }
 
-// caKeyStatus reads the key from the disk, so that a damaged file does not count as a copy.
+// caKeyStatus reports whether this node has the CA key (Present), and whether others can rely on that copy (Keeps). It
+// reads the key from the disk, so that a damaged file does not count as a copy.
 func (n *Node) caKeyStatus() api.CAKeyStatus {
 	deleting := n.deletingKey.Load()
 	_, err := identity.LoadAuthority(n.Config.Identity)
@@ -157,17 +162,17 @@ func (n *Node) deleteCAKey(ctx context.Context, s core.State) error {
 	if managers[n.Config.Node] != "" && !n.witness {
 		return nil // this node's state was out of date
 	}
-	hosts, holders := 0, 0
+	candidates, holders := 0, 0
 	for name, addr := range managers {
 		if s.Nodes[name].Witness {
 			continue
 		}
-		hosts++
+		candidates++
 		if status, err := api.AskCAKeyStatus(ctx, client.NewPeerClient(n.Endpoint, addr)); err == nil && status.Keeps {
 			holders++
 		}
 	}
-	if wanted := max(1, min(hosts, keyHoldersWanted)); holders < wanted {
+	if wanted := max(1, min(candidates, keyHoldersWanted)); holders < wanted {
 		return fmt.Errorf("delete the CA key: %d managers confirm that they have it, and %d must", holders, wanted)
 	}
 	err = n.Endpoint.Identity.DeleteAuthority()

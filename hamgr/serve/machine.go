@@ -59,18 +59,19 @@ func thisMachine() machine {
 	return m
 }
 
-// otherHardware reports whether two descriptions are of different machines.
-func (m machine) otherHardware(was machine) bool {
-	if m.UUID != "" && was.UUID != "" {
-		if m.UUID != was.UUID {
+// differsInHardware reports whether two descriptions are of different machines. Different firmware UUIDs decide it.
+// Equal ones do only if the hostname is the same too. In all other cases, the machines differ if they share no MAC.
+func (m machine) differsInHardware(previous machine) bool {
+	if m.UUID != "" && previous.UUID != "" {
+		if m.UUID != previous.UUID {
 			return true
 		}
-		if m.Hostname == was.Hostname { // the same machine, at most with new network cards
+		if m.Hostname == previous.Hostname { // the same machine, at most with new network cards
 			return false
 		}
 	}
-	shared := slices.ContainsFunc(m.MACs, func(mac string) bool { return slices.Contains(was.MACs, mac) })
-	return len(m.MACs) > 0 && len(was.MACs) > 0 && !shared
+	shared := slices.ContainsFunc(m.MACs, func(mac string) bool { return slices.Contains(previous.MACs, mac) })
+	return len(m.MACs) > 0 && len(previous.MACs) > 0 && !shared
 }
 
 // cloneGuard recognises a copy of a node's disk. Different hardware alone is accepted, because that is also what a
@@ -78,30 +79,31 @@ func (m machine) otherHardware(was machine) bool {
 type cloneGuard struct {
 	node    string
 	dataDir string
-	witness bool // it may run in a container, which gets a new name and MAC address whenever it is recreated
-	now     machine
+	witness bool    // it may run in a container, which gets a new name and MAC address whenever it is recreated
+	current machine // the machine that this process runs on
 }
 
 func (g cloneGuard) file() string { return filepath.Join(g.dataDir, "machine.yaml") }
 
-// recorded returns the zero machine if there is no record, as after an upgrade from an older release.
-func (g cloneGuard) recorded() (was machine, err error) {
-	if err := readYAML(g.file(), &was); err != nil {
+// recorded returns the machine on which the node last ran. That is the zero machine if there is no record, as after an
+// upgrade from an older release.
+func (g cloneGuard) recorded() (previous machine, err error) {
+	if err := readYAML(g.file(), &previous); err != nil {
 		return machine{}, fmt.Errorf("read %s: %w", g.file(), err)
 	}
-	return was, nil
+	return previous, nil
 }
 
 // check returns ErrClone for a clone. hasAddress says whether this machine has the node's address.
-func (g cloneGuard) check(was machine, hasAddress bool) error {
+func (g cloneGuard) check(previous machine, hasAddress bool) error {
 	var difference string
 	switch {
-	case !g.now.otherHardware(was):
+	case !g.current.differsInHardware(previous):
 		return nil
 	case !hasAddress:
 		difference = "does not have the node's address"
-	case g.now.Hostname != was.Hostname && !g.witness:
-		difference = fmt.Sprintf("is called %s instead of %s", g.now.Hostname, was.Hostname)
+	case g.current.Hostname != previous.Hostname && !g.witness:
+		difference = fmt.Sprintf("is called %s instead of %s", g.current.Hostname, previous.Hostname)
 	default:
 		return nil
 	}
@@ -111,11 +113,12 @@ func (g cloneGuard) check(was machine, hasAddress bool) error {
 }
 
 // record stores the description of this machine, unless it equals the recorded one.
-func (g cloneGuard) record(was machine) error {
-	if g.now.Hostname == was.Hostname && g.now.UUID == was.UUID && slices.Equal(g.now.MACs, was.MACs) {
+func (g cloneGuard) record(previous machine) error {
+	if g.current.Hostname == previous.Hostname && g.current.UUID == previous.UUID &&
+		slices.Equal(g.current.MACs, previous.MACs) {
 		return nil
 	}
-	if err := writeYAML(g.file(), g.now); err != nil {
+	if err := writeYAML(g.file(), g.current); err != nil {
 		return fmt.Errorf("write %s: %w", g.file(), err)
 	}
 	return nil

@@ -33,9 +33,9 @@ func TestCloneGuard(t *testing.T) {
 			now: machine{"w2", "uuid-4", others}, lostAddress: true, witness: true, clone: true,
 		},
 	} {
-		g := cloneGuard{node: "h3", dataDir: t.TempDir(), witness: c.witness, now: original}
+		g := cloneGuard{node: "h3", dataDir: t.TempDir(), witness: c.witness, current: original}
 		check.Must(t, g.record(machine{}))
-		g.now = c.now
+		g.current = c.now
 		was, err := g.recorded()
 		check.Must(t, err)
 		if err := g.check(was, !c.lostAddress); errors.Is(err, ErrClone) != c.clone {
@@ -46,7 +46,7 @@ func TestCloneGuard(t *testing.T) {
 
 // TestCloneGuardWithoutRecord covers an upgrade from a release that kept no record, and a damaged record.
 func TestCloneGuardWithoutRecord(t *testing.T) {
-	g := cloneGuard{node: "h3", dataDir: t.TempDir(), now: machine{"h3", "uuid-3", []string{"02:00:00:00:00:01"}}}
+	g := cloneGuard{node: "h3", dataDir: t.TempDir(), current: machine{"h3", "uuid-3", []string{"02:00:00:00:00:01"}}}
 	was, err := g.recorded()
 	check.Must(t, err)
 	check.Must(t, g.check(was, false))

@@ -37,7 +37,7 @@ func (fakeHost) Watch(*detector.Config, Parts) {}
 
 func (fakeHost) Start(n *Node, part Parts) (hosts.Host, error) {
 	part("host", n.Join)
-	return newNoGuests(n.Config, n.Network).With(fakeAgent{}), nil
+	return newWitnessHandlers(n.Config, n.Network).With(fakeAgent{}), nil
 }
 
 type fakeAgent struct{}

@@ -59,7 +59,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 		log.Warn(otherAddress)
 	}
 	own := newAddressKeeper(cfg, log)
-	if err := own.await(ctx, addresses(cfg.Managers, cfg.Others)); err != nil {
+	if err := own.await(ctx, parseAddresses(cfg.Managers, cfg.Others)); err != nil {
 		return err
 	}
 	onePath := awaitSecond(ctx, cfg.Second)

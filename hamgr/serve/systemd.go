@@ -57,8 +57,8 @@ func logEvent(log *slog.Logger, e core.Event) {
 		"target", e.Target, "generation", e.Generation, "cause", e.Cause)
 }
 
-// startWatchdog runs the watchdog until stop is called. Call stop last, because a guest may still be restored while the
-// rest of the daemon shuts down.
+// startWatchdog runs the watchdog, with the function that was passed to Node.Check, until stop is called. Call stop
+// last, because a guest may still be being restored while the rest of the daemon shuts down.
 func (n *Node) startWatchdog() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

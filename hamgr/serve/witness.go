@@ -39,16 +39,16 @@ func (Witness) Register(c *cluster.Config) { c.Witness = true }
 // no replica here.
 func (Witness) Watch(d *detector.Config, _ Parts) { d.MemoryFree = func() uint64 { return 0 } }
 
-// Start implements Role.
-func (Witness) Start(n *Node, part Parts) (hosts.Host, error) {
-	part("witness", func(ctx context.Context) error {
+// Start implements Role. It joins the cluster in the background, and then asks to become a manager (a voting node).
+func (Witness) Start(n *Node, runTask Parts) (hosts.Host, error) {
+	runTask("witness", func(ctx context.Context) error {
 		if err := n.Join(ctx); err != nil {
 			return err
 		}
 		n.obtainVote(ctx)
 		return nil
 	})
-	return newNoGuests(n.Config, n.Network), nil
+	return newWitnessHandlers(n.Config, n.Network), nil
 }
 
 // votedFile records that this witness has been a manager. It is in the Raft directory, and is deleted with the log.
@@ -104,6 +104,7 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	defer cancel()
 	leaderClient := client.NewPeerClient(n.Endpoint, leader)
 	leaderClient.User = "witness " + n.Config.Node
+	// "unasked" says that no operator has requested this change, so the automatic selection of managers stays on.
 	path := "/v1/managers/" + url.PathEscape(name) + "?unasked"
 	if err := leaderClient.Do(ctx, http.MethodPost, path, nil, nil); err != nil {
 		return fmt.Errorf("make %s a manager: %w", name, err)
@@ -111,21 +112,21 @@ func (n *Node) addManager(ctx context.Context, name string) error {
 	return nil
 }
 
-// noGuests implements the host requests that a witness answers.
-type noGuests struct{ cfg config.Config }
+// witnessHandlers implements the host requests that a witness answers.
+type witnessHandlers struct{ cfg config.Config }
 
-// newNoGuests returns the hosts.Host of a witness. Requests about a particular guest fail.
-func newNoGuests(cfg config.Config, network *netcheck.Network) hosts.Host {
+// newWitnessHandlers returns the hosts.Host of a witness. Requests about a particular guest fail.
+func newWitnessHandlers(cfg config.Config, network *netcheck.Network) hosts.Host {
 	err := apiv1.Failure(apiv1.CodeNotFound, "specify a host; see hamgr node list",
 		"%s is a witness, and has no guests", cfg.Node)
-	return hosts.Failing(err).With(noGuests{cfg}, network)
+	return hosts.Failing(err).With(witnessHandlers{cfg}, network)
 }
 
-func (noGuests) Guests(context.Context) ([]apiv1.HostGuest, error)     { return nil, nil }
-func (noGuests) Sightings(context.Context) ([]core.GuestReport, error) { return nil, nil }
-func (noGuests) Failovers(string) ([]apiv1.Failover, error)            { return nil, nil }
+func (witnessHandlers) Guests(context.Context) ([]apiv1.HostGuest, error)     { return nil, nil }
+func (witnessHandlers) Sightings(context.Context) ([]core.GuestReport, error) { return nil, nil }
+func (witnessHandlers) Failovers(string) ([]apiv1.Failover, error)            { return nil, nil }
 
-func (noGuests) ServeFunction(_ string, conn io.ReadWriteCloser) error { return conn.Close() }
+func (witnessHandlers) ServeFunction(_ string, conn io.ReadWriteCloser) error { return conn.Close() }
 
 const (
 	// diskTestWrites is the number of writes that Check times. The slowest one counts.
@@ -137,7 +138,7 @@ const (
 )
 
 // Check tests the only requirement of a witness: a disk that is fast enough for the Raft log.
-func (w noGuests) Check(context.Context) []apiv1.CheckResult {
+func (w witnessHandlers) Check(context.Context) []apiv1.CheckResult {
 	r := apiv1.CheckResult{Name: "disk"}
 	file := filepath.Join(w.cfg.DataDir, "check")
 	defer os.Remove(file)

@@ -17,7 +17,8 @@ import (
 	"time"
 )
 
-// openVSwitch is an Open vSwitch bridge on this host or another one. In this file, "flow" means an OpenFlow entry.
+// openVSwitch is an Open vSwitch bridge on this host or another one. In this file, "flow" means an OpenFlow entry. The
+// front member (Rule.Heard) is the guest of a scale group to which clients address all frames.
 type openVSwitch struct {
 	address string
 	tls     []string // the TLS options for ovs-ofctl
@@ -123,9 +124,10 @@ func ovsCookie(group string) string {
 	return fmt.Sprintf("cookie=0x4841%012x", binary.BigEndian.Uint64(hash[:])>>16)
 }
 
+// Replace implements Switch. It deletes the group's flows and adds the new ones in one bundle, which is atomic.
 func (o openVSwitch) Replace(ctx context.Context, group string, r Rules) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "delete %s/-1\n", ovsCookie(group))
+	fmt.Fprintf(&b, "delete %s/-1\n", ovsCookie(group)) // the mask -1 matches the whole cookie
 	for _, f := range ovsFlows(r) {
 		fmt.Fprintf(&b, "add %s,hard_timeout=%d,%s\n", ovsCookie(group), Lifetime/time.Second, f)
 	}
@@ -139,7 +141,7 @@ func (o openVSwitch) Replace(ctx context.Context, group string, r Rules) error {
 func ovsFlows(r Rules) (flows []string) {
 	seen := map[string]bool{}
 	for _, rule := range r.Rules {
-		if !seen[rule.Heard] {
+		if !seen[rule.Heard] { // the exemptions are needed once for each MAC address of the front member
 			seen[rule.Heard] = true
 			flows = append(flows, fmt.Sprintf(
 				"priority=40002,dl_dst=%s,dl_src=%x:%x:%x:%x:00:00/ff:ff:ff:ff:00:00,actions=NORMAL",
@@ -169,6 +171,7 @@ func ovsFlows(r Rules) (flows []string) {
 	return flows
 }
 
+// Rules implements Switch. It parses the output of ovs-ofctl dump-flows, and so reverses ovsFlows.
 func (o openVSwitch) Rules(ctx context.Context, group string) (r Rules, err error) {
 	text, err := o.run(ctx, "", "--no-stats", "--no-names", "dump-flows", o.address, ovsCookie(group)+"/-1")
 	if err != nil {

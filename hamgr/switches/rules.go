@@ -8,6 +8,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// A scale group is a set of guests (members) that share the same IP addresses. Clients send all frames to one of them,
+// the front member (Heard). Each flow is hashed into one of 16 slots, and each slot is assigned to a member. This file
+// computes the switch rules that redirect the frames of each slot to its member.
+
 // Rules are the switch rules of one scale group. They match TCP and UDP over IPv4 and IPv6, except fragments, which
 // have no ports.
 type Rules struct {
@@ -40,8 +44,9 @@ type Group struct {
 	ByClient bool
 }
 
-// Rules returns the fewest rules that blocks of slots allow. A block is the set of slots that one Bits pattern matches.
-// A block of half the slots needs two rules, and a quarter needs four. With ByClient, each block needs one rule.
+// Rules returns the switch rules for the group. To save rules, slots are combined into blocks. A block is the set of
+// slots that one Bits pattern matches. A block of half the slots needs two rules, and a quarter needs four. With
+// ByClient, each block needs one rule.
 func (g Group) Rules() Rules {
 	out := Rules{}
 	for _, member := range slices.Compact(slices.Sorted(slices.Values(g.Slots))) {
@@ -62,34 +67,34 @@ func (g Group) Rules() Rules {
 
 // blocks returns the blocks that cover exactly a member's slots with the fewest rules. The blocks may overlap.
 func (g Group) blocks(member int) []Bits {
-	var owned uint16
+	var memberSlots uint16
 	for slot, owner := range g.Slots {
 		if owner == member {
-			owned |= 1 << slot
+			memberSlots |= 1 << slot
 		}
 	}
 	// cover finds the best blocks for a set of slots, by trying each block that contains the first of them. Its
-	// results are cached in known.
-	known := map[uint16][]Bits{0: nil}
+	// results are cached in memo.
+	memo := map[uint16][]Bits{0: nil}
 	var cover func(uncovered uint16) []Bits
 	cover = func(uncovered uint16) (best []Bits) {
-		if b, ok := known[uncovered]; ok {
+		if b, ok := memo[uncovered]; ok {
 			return b
 		}
 		first := uint16(bits.TrailingZeros16(uncovered))
 		for mask := range uint16(core.ScaleSlots) {
 			block := Bits{first & mask, mask}
-			if covered := block.slots(); covered&^owned == 0 {
+			if covered := block.slots(); covered&^memberSlots == 0 { // the block has no other member's slots
 				list := append(slices.Clone(cover(uncovered&^covered)), block)
 				if best == nil || g.cost(list) < g.cost(best) {
 					best = list
 				}
 			}
 		}
-		known[uncovered] = best
+		memo[uncovered] = best
 		return best
 	}
-	return cover(owned)
+	return cover(memberSlots)
 }
 
 // slots returns the slots that b matches, as a bit set.

@@ -26,10 +26,10 @@ type Mapping struct {
 
 // How long a mapping lasts after the last packet from inside (RFC 4787, 5382 and 5508).
 const (
-	keepUDP   = 5 * time.Minute
-	keepTCP   = 2*time.Hour + 4*time.Minute
-	keepEnded = 4 * time.Minute
-	keepEcho  = time.Minute
+	udpTimeout       = 5 * time.Minute
+	tcpTimeout       = 2*time.Hour + 4*time.Minute
+	closedTCPTimeout = 4 * time.Minute
+	echoTimeout      = time.Minute
 
 	// expiryPrecision is how far the stored expiry may lag behind. Most packets therefore change no replicated state.
 	expiryPrecision = 15 * time.Second
@@ -41,20 +41,21 @@ const (
 	maxPortTries = 1000
 )
 
-// Packet translates one packet in either direction. It drops packets that it cannot translate.
-func (n *NAT) Packet(t vnf.Turn, b []byte) {
+// Packet translates one packet in either direction, within the transaction tx. It drops packets that it cannot
+// translate. tx.Send holds a packet until its mapping would survive a failover.
+func (n *NAT) Packet(tx vnf.Turn, b []byte) {
 	p := Packet(b)
 	if !p.OK() {
 		return
 	}
 	if to := p.End(Destination); to.Addr == n.Outside {
-		inside, ok := n.owners.Get(t, to)
+		inside, ok := n.owners.Get(tx, to)
 		if !ok {
 			return
 		}
 		p.SetEnd(Destination, inside)
 		if !n.isInside(p.addr(Source)) {
-			t.Send(p)
+			tx.Send(p)
 			return
 		}
 		if p.proto() == icmp { // an echo has one identifier for both ends, so it cannot be translated twice
@@ -64,21 +65,21 @@ func (n *NAT) Packet(t vnf.Turn, b []byte) {
 		// NAT (RFC 4787, REQ-9).
 	}
 	inside := p.End(Source)
-	m, ok := n.mappings.Get(t, inside)
+	m, ok := n.mappings.Get(tx, inside)
 	if !ok {
-		m.Port, ok = n.freePort(t, inside.Proto)
+		m.Port, ok = n.freePort(tx, inside.Proto)
 		if !ok {
 			return
 		}
-		n.owners.Put(t, Endpoint{n.Outside, m.Port, inside.Proto}, inside)
+		n.owners.Put(tx, Endpoint{n.Outside, m.Port, inside.Proto}, inside)
 	}
 	before := m
-	m.refresh(t.Now(), p)
+	m.refresh(tx.Now(), p)
 	if m.Ended != before.Ended || m.Until-before.Until > int64(expiryPrecision/time.Second) {
-		n.mappings.Put(t, inside, m)
+		n.mappings.Put(tx, inside, m)
 	}
 	p.SetEnd(Source, Endpoint{n.Outside, m.Port, inside.Proto})
-	t.Send(p)
+	tx.Send(p)
 }
 
 func (n *NAT) isInside(addr []byte) bool {
@@ -88,28 +89,29 @@ func (n *NAT) isInside(addr []byte) bool {
 
 // refresh extends the mapping after a packet from inside.
 func (m *Mapping) refresh(now time.Time, p Packet) {
-	d := keepUDP
+	d := udpTimeout
 	switch p.proto() {
 	case icmp:
-		d = keepEcho
+		d = echoTimeout
 	case tcp:
 		const fin, syn, rst = 1, 2, 4
 		flags := p[p.headerLen()+13]
+		// FIN or RST closes the connection, and only a new SYN reopens it.
 		m.Ended = flags&(fin|rst) != 0 || m.Ended && flags&syn == 0
-		d = keepTCP
+		d = tcpTimeout
 		if m.Ended {
-			d = keepEnded
+			d = closedTCPTimeout
 		}
 	}
 	m.Until = now.Add(d).Unix()
 }
 
 // freePort searches for an unused outside port, starting at a random one.
-func (n *NAT) freePort(t vnf.Turn, proto uint8) (uint16, bool) {
-	first := t.Rand()
+func (n *NAT) freePort(tx vnf.Turn, proto uint8) (uint16, bool) {
+	first := tx.Rand()
 	for i := range uint64(maxPortTries) {
 		port := uint16(firstPort + (first+i)%portCount)
-		if _, taken := n.owners.Get(t, Endpoint{n.Outside, port, proto}); !taken {
+		if _, taken := n.owners.Get(tx, Endpoint{n.Outside, port, proto}); !taken {
 			return port, true
 		}
 	}
@@ -117,11 +119,11 @@ func (n *NAT) freePort(t vnf.Turn, proto uint8) (uint16, bool) {
 }
 
 // Expire frees the ports of idle flows. Call it in a transaction of its own.
-func (n *NAT) Expire(t vnf.Turn) {
-	for inside, m := range n.mappings.All(t) {
-		if m.Until < t.Now().Unix() {
-			n.mappings.Delete(t, inside)
-			n.owners.Delete(t, Endpoint{n.Outside, m.Port, inside.Proto})
+func (n *NAT) Expire(tx vnf.Turn) {
+	for inside, m := range n.mappings.All(tx) {
+		if m.Until < tx.Now().Unix() {
+			n.mappings.Delete(tx, inside)
+			n.owners.Delete(tx, Endpoint{n.Outside, m.Port, inside.Proto})
 		}
 	}
 }

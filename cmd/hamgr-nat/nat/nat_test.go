@@ -155,7 +155,7 @@ func TestSilence(t *testing.T) {
 		for i, c := range []struct {
 			after time.Duration
 			want  int
-		}{{0, 4}, {keepEcho, 4}, {2 * time.Second, 3}, {keepEnded - keepEcho, 2}, {time.Minute, 1}, {keepTCP - 6*time.Minute, 1}, {time.Minute, 0}} {
+		}{{0, 4}, {echoTimeout, 4}, {2 * time.Second, 3}, {closedTCPTimeout - echoTimeout, 2}, {time.Minute, 1}, {tcpTimeout - 6*time.Minute, 1}, {time.Minute, 0}} {
 			time.Sleep(c.after)
 			must(t, g.f.Do(g.Expire))
 			if got := g.f.Stats().Entries; got != 2*c.want {

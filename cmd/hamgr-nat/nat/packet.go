@@ -91,6 +91,7 @@ func wordSum(b []byte) (sum uint32) {
 // updateChecksum adjusts the checksum in field after up to three words that add up to oldSum were replaced with words
 // that add up to newSum (RFC 1624).
 func updateChecksum(field []byte, oldSum, newSum uint32) {
+	// 3*0xffff is zero in one's complement arithmetic, and keeps the subtraction from underflowing.
 	sum := uint32(^binary.BigEndian.Uint16(field)) + newSum + 3*0xffff - oldSum
 	for sum > 0xffff {
 		sum = sum&0xffff + sum>>16

@@ -21,21 +21,21 @@ import (
 
 // App holds the state that the commands of a program share.
 type App struct {
-	// Elsewhere is set by hamgr-client, which runs outside the cluster and has no local daemon to connect to.
-	Elsewhere bool
+	// ClientOnly is set by hamgr-client, which runs outside the cluster and has no local daemon to connect to.
+	ClientOnly bool
 	// Release is the program's version. If it is empty, Version uses the build information.
 	Release     string
 	Out, ErrOut io.Writer
 	// Socket is the value of --socket.
 	Socket string
-	// Unled, if not nil, prints advice when hamgr status finds that the cluster has no leader.
-	Unled func()
+	// OnNoLeader, if not nil, prints advice when hamgr status finds that the cluster has no leader.
+	OnNoLeader func()
 
 	// Preflight checks this host when its daemon is not running. It is nil in programs that cannot host guests.
 	Preflight func(context.Context) ([]apiv1.CheckResult, error)
 
 	hosts   *client.Hosts        // the hosts of the cluster at --url
-	onStale func(warning string) // nil if the command reports stale answers itself
+	onStale func(warning string) // called for a response that may be out of date; nil to ignore that
 	running *cobra.Command       // nil until the command line has been parsed; errors until then are usage errors
 	url     string               // the value of --url
 	as      string               // the value of --as, a client certificate file
@@ -43,7 +43,7 @@ type App struct {
 	wide    bool                 // tables include all columns, as scripts expect
 }
 
-// Exit codes that callers distinguish. The constant exitCodes lists all of them.
+// The exit codes that this package tests for, to recognize kinds of errors. The help text exitCodes lists all of them.
 const (
 	exitNotFound    = 3
 	exitUnreachable = 5
@@ -60,13 +60,13 @@ func exitCode(err error) int {
 // Run executes a command line, prints any error, and returns the exit code. root is the result of Root, with the
 // program's own commands added.
 func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
-	// Earlier releases accepted "--wait 30m". Its value is now optional, which pflag supports only as "--wait=30m".
-	// Arguments after "--" belong to another program.
-	own := len(args)
+	// Rewrite "--wait 30m", which earlier releases accepted, to "--wait=30m". The value is now optional, and pflag
+	// supports that only in the second form. Arguments after "--" belong to another program, and are left alone.
+	end := len(args)
 	if i := slices.Index(args, "--"); i >= 0 {
-		own = i
+		end = i
 	}
-	for i := own - 1; i > 0; i-- {
+	for i := end - 1; i > 0; i-- {
 		if _, err := time.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])
 		}
@@ -98,27 +98,27 @@ func (e *exitStatus) Error() string {
 
 // fail prints an error on one line and its advice on the next, and returns the exit code.
 func (a *App) fail(err error, command string) int {
-	if ended, ok := errors.AsType[*exitStatus](err); ok {
-		if ended.error != nil {
-			a.fail(ended.error, command)
+	if exit, ok := errors.AsType[*exitStatus](err); ok {
+		if exit.error != nil {
+			a.fail(exit.error, command)
 		}
-		return ended.status
+		return exit.status
 	}
 	err = a.explainNotRunning(a.explainNotFound(err))
-	e, coded := errors.AsType[*apiv1.Error](err)
+	e, isAPIError := errors.AsType[*apiv1.Error](err)
 	if errors.Is(err, context.Canceled) {
 		fmt.Fprintln(a.ErrOut, a.name()+": interrupted")
 		return 1
 	}
 	fmt.Fprintln(a.ErrOut, a.name()+":", a.withProgramName(localizeTimes(oneLine(err.Error()))))
 	switch {
-	case coded && e.Advice != "":
+	case isAPIError && e.Advice != "":
 		fmt.Fprintln(a.ErrOut, "  "+a.withProgramName(localizeTimes(e.Advice)))
 	case a.running == nil:
 		fmt.Fprintf(a.ErrOut, "  run '%s --help' for usage\n", command)
 	}
 	switch {
-	case coded:
+	case isAPIError:
 		return e.ExitCode()
 	case a.running != nil:
 		return 1
@@ -146,12 +146,12 @@ func (a *App) Root() *cobra.Command {
 			a.running = cmd
 			a.warnOnceIfStale()
 			a.wide = a.format == "wide" || !isTerminal(a.Out)
-			asFile := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
-			if !asFile && a.format != "table" && a.format != "wide" && a.format != "json" {
+			wantsYAML := a.format == "yaml" && cmd.Annotations[writesYAML] != ""
+			if !wantsYAML && a.format != "table" && a.format != "wide" && a.format != "json" {
 				return apiv1.Failure(apiv1.CodeBadRequest, "use -o table, -o wide or -o json",
 					"unknown output format %q", a.format)
 			}
-			if a.as != "" && a.url == "" && !a.Elsewhere {
+			if a.as != "" && a.url == "" && !a.ClientOnly {
 				return apiv1.Failure(apiv1.CodeBadRequest,
 					"add the address of a host, such as --url https://10.0.0.1:7400",
 					"the client certificate %s can only be used with --url", a.as)
@@ -171,8 +171,8 @@ func (a *App) Root() *cobra.Command {
 		a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(),
 		a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(),
 		a.version())
-	if a.Elsewhere {
-		c.Long = aboutElsewhere + exitCodes
+	if a.ClientOnly {
+		c.Long = aboutClient + exitCodes
 		a.adaptHelp(c)
 	} else {
 		f.StringVar(&a.Socket, "socket", "",
@@ -190,7 +190,7 @@ disks to a backup host, which takes over without a reboot and without dropping c
 
 Each host runs the daemon, hamgr serve. You can manage the cluster from any host.
 `
-	aboutElsewhere = `hamgr keeps a KVM guest running when its host fails. hamgr-client manages a cluster from a machine
+	aboutClient = `hamgr keeps a KVM guest running when its host fails. hamgr-client manages a cluster from a machine
 that is not part of it, such as your laptop.
 
 Set $HAMGR_URL to the address of a host and $HAMGR_AS to your client certificate. To get a certificate, run hamgr user

@@ -64,21 +64,22 @@ unprotected last, and only if all other steps have succeeded.
 	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
 	c.Flags().DurationVar(&limit, "timeout", syncTimeout,
 		"how long to wait for each initial sync, which continues in the background afterwards")
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
-// planApply reads the file at path, or standard input for "-", and compares it with the cluster's protections.
+// planApply reads the file at path, or standard input for "-", and compares it with the cluster's protections. It
+// returns the steps to take, and the protected guests that are not in the file.
 func (a *App) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfile.Step, []string, error) {
-	from := cmd.InOrStdin()
+	input := cmd.InOrStdin()
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
 			return nil, nil, apiv1.Failure(apiv1.CodeNotFound, "hamgr status -o yaml writes such a file", "%v", err)
 		}
 		defer f.Close()
-		from = f
+		input = f
 	}
-	file, err := guestfile.Read(from)
+	file, err := guestfile.Read(input)
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "hamgr apply --help has an example", "%s: %v", path, err)
 	}
@@ -120,7 +121,7 @@ func optionValue(value string) string { return cmp.Or(core.CleanText(value), "(d
 // runSteps carries out a plan. It continues after a failure, and returns the exit code of the first one. It unprotects
 // no guest after a failure, because the failed step may have been meant to replace that guest.
 func (a *App) runSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
-	stepApp := *a
+	stepApp := *a // a copy, so that the output of the steps can be redirected
 	if a.JSON() { // only the final result is printed
 		stepApp.Out = io.Discard
 	}
@@ -142,6 +143,7 @@ func (a *App) runSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Du
 	return status
 }
 
+// runStep carries out one step and prints its result. limit is how long it waits for an initial sync.
 func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Duration) (err error) {
 	ctx, done := cmd.Context(), step.Guest+" is no longer protected"
 	switch step.Action {
@@ -164,8 +166,8 @@ func (a *App) runStep(cmd *cobra.Command, step guestfile.Step, limit time.Durati
 	return err
 }
 
-// showFile implements hamgr status -o yaml. guests is empty, or names the one guest to show.
-func (a *App) showFile(cmd *cobra.Command, guests []string) error {
+// showYAML implements hamgr status -o yaml. guests is empty, or names the one guest to show.
+func (a *App) showYAML(cmd *cobra.Command, guests []string) error {
 	s, err := a.loadedStatus(cmd.Context())
 	if err != nil {
 		return err
@@ -177,5 +179,5 @@ func (a *App) showFile(cmd *cobra.Command, guests []string) error {
 		}
 		s.Protections = []apiv1.ProtectionStatus{p}
 	}
-	return guestfile.Of(s).Write(a.Out)
+	return guestfile.FromStatus(s).Write(a.Out)
 }

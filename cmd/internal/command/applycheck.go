@@ -18,6 +18,7 @@ const maxPlanProblems = 5
 // checkPlan asks the cluster whether every step can be carried out. It reports several problems at once, with the exit
 // code and the advice of the first.
 func (a *App) checkPlan(ctx context.Context, steps []guestfile.Step) error {
+	// The steps are checked one at a time. reserved is the memory that earlier steps would use, in bytes by host.
 	c, reserved := a.Client(), map[string]uint64{}
 	var problems []*apiv1.Error
 	for _, step := range steps {
@@ -62,6 +63,7 @@ func (a *App) checkGuestsExist(ctx context.Context, steps []guestfile.Step) erro
 	return planError(problems)
 }
 
+// planError combines problems into one error, with the code and the advice of the first. It is nil if there are none.
 func planError(problems []*apiv1.Error) error {
 	if len(problems) == 0 {
 		return nil

@@ -50,7 +50,7 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 				return err
 			}
 			a.printText(func(w io.Writer) { showMoves(w, out.Moves) })
-			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(h core.Homecoming) bool { return h.Stays != "" })
+			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(m core.Homecoming) bool { return m.Stays != "" })
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
@@ -64,50 +64,51 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 	}
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
 	c.Flags().DurationVar(&limit, "timeout", 2*syncTimeout, "how long to wait for each guest")
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
 // runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
 // move, unless that guest is left without a replica: the next move would put a second guest at risk.
 func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time.Duration, out *balanceResult) int {
 	status := 0
-	for _, h := range moves {
-		protected, err := a.tryMove(cmd.Context(), h, limit, len(out.Failed) > 0)
+	for _, move := range moves {
+		protected, err := a.tryMove(cmd.Context(), move, limit, len(out.Failed) > 0)
 		if err == nil {
-			out.Moved = append(out.Moved, h.Domain)
-			a.printText(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", h.Domain, h.To) })
+			out.Moved = append(out.Moved, move.Domain)
+			a.printText(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", move.Domain, move.To) })
 			continue
 		}
-		out.Failed = append(out.Failed, failedMove{h.Domain, apiv1.AsError(err).Message})
+		out.Failed = append(out.Failed, failedMove{move.Domain, apiv1.AsError(err).Message})
 		status = a.fail(err, cmd.CommandPath())
 		if !protected {
-			fmt.Fprintf(a.ErrOut, "stopped, because %s is not known to be protected\n", h.Domain)
+			fmt.Fprintf(a.ErrOut, "stopped, because %s is not known to be protected\n", move.Domain)
 			break
 		}
 	}
 	return status
 }
 
-// tryMove moves one guest, and reports whether the guest is protected afterwards, wherever it runs.
-func (a *App) tryMove(ctx context.Context, h core.Homecoming, limit time.Duration, recheck bool) (bool, error) {
+// tryMove moves one guest. Even if the move fails, it reports whether the guest is protected afterwards, wherever it
+// runs. With recheck, it first checks that the move is still possible.
+func (a *App) tryMove(ctx context.Context, move core.Homecoming, limit time.Duration, recheck bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var err error
 	if recheck {
-		err = a.recheckMove(ctx, h)
+		err = a.recheckMove(ctx, move)
 	}
 	if err == nil {
-		err = a.moveToPreferred(ctx, h)
+		err = a.moveToPreferred(ctx, move)
 	}
-	return err == nil || a.awaitProtected(ctx, h.Domain) == nil, err
+	return err == nil || a.awaitProtected(ctx, move.Domain) == nil, err
 }
 
 // recheckMove checks a move again after an earlier one has failed. The plan assumed that the other guest would make
 // room, or leave the host to another member of its anti-affinity group.
-func (a *App) recheckMove(ctx context.Context, h core.Homecoming) error {
-	moves, err := a.planBalance(ctx, []string{h.Domain})
+func (a *App) recheckMove(ctx context.Context, move core.Homecoming) error {
+	moves, err := a.planBalance(ctx, []string{move.Domain})
 	if err == nil && len(moves) > 0 && moves[0].Stays != "" {
-		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", h.Domain, h.From, moves[0].Stays)
+		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", move.Domain, move.From, moves[0].Stays)
 	}
 	return err
 }
@@ -118,40 +119,40 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 		return
 	}
 	var rows [][]string
-	for _, h := range moves {
+	for _, move := range moves {
 		plan := "moves"
-		if h.Stays != "" {
-			plan = "stays: " + h.Stays
-		} else if h.Reboots {
+		if move.Stays != "" {
+			plan = "stays: " + move.Stays
+		} else if move.Reboots {
 			plan = "moves, or is rebooted there if QEMU cannot migrate it"
 		}
-		rows = append(rows, []string{h.Domain, h.From, h.To, plan})
+		rows = append(rows, []string{move.Domain, move.From, move.To, plan})
 	}
 	Table(w, "GUEST\tHOST\tPREFERRED\tPLAN", rows)
 }
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
-func (a *App) moveToPreferred(ctx context.Context, h core.Homecoming) error {
+func (a *App) moveToPreferred(ctx context.Context, move core.Homecoming) error {
 	var p core.Protection
-	q := apiv1.FailoverRequest{To: h.To}
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(h.Domain)+"/failover", q, &p); err != nil {
+	q := apiv1.FailoverRequest{To: move.To}
+	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(move.Domain)+"/failover", q, &p); err != nil {
 		return err
 	}
 	if _, err := a.waitUntilRunning(ctx, p); err != nil {
 		return err
 	}
-	err := a.awaitProtected(ctx, h.Domain)
+	err := a.awaitProtected(ctx, move.Domain)
 	if ctx.Err() != nil {
 		return apiv1.Failure(apiv1.CodeFailed, "see hamgr status",
-			"%s runs on %s, and has no new replica yet", h.Domain, h.To)
+			"%s runs on %s, and has no new replica yet", move.Domain, move.To)
 	}
 	return err
 }
 
-// awaitProtected waits until a guest has a replica and is not moving.
+// awaitProtected waits until a guest is off, or has a replica and is not moving.
 func (a *App) awaitProtected(ctx context.Context, guest string) error {
-	for q := a.watchGuest(guest); ; {
-		now, err := q.next(ctx)
+	for w := a.watchGuest(guest); ; {
+		now, err := w.next(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()

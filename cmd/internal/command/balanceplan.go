@@ -10,81 +10,96 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// planBalance returns the moves of the named guests, or of all guests. It checks the whole plan against the hosts, and
-// gives each move that cannot work a reason in Stays.
+// This file plans hamgr balance, which moves guests back to their preferred hosts. A guest's preferred host is Prefer,
+// which the user sets with --prefer. If that is empty, it is Home, which hamgr sets to the host on which the guest was
+// protected or to which an operator last moved it.
+
+// planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. It
+// checks the whole plan against the hosts. A move that cannot work remains in the list, with the reason in Stays.
 func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecoming, error) {
-	s, err := a.loadedStatus(ctx)
+	status, err := a.loadedStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if s.Stale != nil {
+	if status.Stale != nil {
 		return nil, apiv1.Failure(apiv1.CodeUnreachable, "guests can only move while there is a leader",
-			"%s", s.Stale.Reason)
+			"%s", status.Stale.Reason)
 	}
 	for _, name := range names {
-		if _, err := s.Guest(name); err != nil {
+		if _, err := status.Guest(name); err != nil {
 			return nil, err
 		}
 	}
-	p := balancePlan{status: s, guests: map[string]core.Protection{}, refused: map[string]string{}}
-	for _, g := range s.Protections {
+	plan := balancePlan{status: status, guests: map[string]core.Protection{}, refused: map[string]string{}}
+	for _, g := range status.Protections {
+		// Guests that were not named still count for anti-affinity. Without a preferred host, they get no move.
 		if len(names) > 0 && !slices.Contains(names, g.Domain) {
-			g.Prefer, g.Home = "", "" // without a preferred host, the guest does not move
+			g.Prefer, g.Home = "", ""
 		}
-		p.guests[g.Domain] = g.Protection
+		plan.guests[g.Domain] = g.Protection
 	}
-	for _, h := range p.moves() {
-		if h.Stays != "" || p.guests[h.Domain].Backup == h.To { // its backup host has already accepted it
+
+	// Ask the cluster whether each target host can run its guest. That is unnecessary if the move is already ruled
+	// out, or if the target is the guest's backup host, which passed the same checks when it accepted the replica.
+	for _, move := range plan.moves() {
+		if move.Stays != "" || plan.guests[move.Domain].Backup == move.To {
 			continue
 		}
-		e, err := client.Get[core.Explanation](ctx, a.Client(), protectionPath(h.Domain)+"/explain")
+		explanation, err := client.Get[core.Explanation](ctx, a.Client(), protectionPath(move.Domain)+"/explain")
 		if err != nil {
 			return nil, err
 		}
-		for _, unfit := range e.Unfit {
-			if unfit.Node == h.To {
-				p.refused[h.Domain] = h.To + " cannot take it: " + unfit.Why
+		for _, unfit := range explanation.Unfit {
+			if unfit.Node == move.To {
+				plan.refused[move.Domain] = move.To + " cannot take it: " + unfit.Why
 			}
 		}
 	}
-	for { // each round removes one more guest from the plan
-		moves := p.moves()
-		guest, why := p.firstWithoutMemory(moves)
+
+	// Each of those answers was about one guest, but several guests may move to the same host. Rule out the first move
+	// that exceeds its target's memory, and plan again, until all remaining moves fit.
+	for {
+		moves := plan.moves()
+		guest, why := plan.findMemoryShortage(moves)
 		if guest == "" {
 			return moves, nil
 		}
-		p.refused[guest] = why
+		plan.refused[guest] = why
 	}
 }
 
 // balancePlan is the working state of planBalance.
 type balancePlan struct {
 	status  apiv1.Status
-	guests  map[string]core.Protection
-	refused map[string]string // why a guest's preferred host cannot take it, by guest
+	guests  map[string]core.Protection // by name
+	refused map[string]string          // why a guest's preferred host cannot take it, by guest
 }
 
+// moves computes the moves from the current state of the plan. Those of refused guests are marked as impossible.
 func (p balancePlan) moves() []core.Homecoming {
 	var guests []core.Protection
 	for _, g := range p.status.Protections {
 		guests = append(guests, p.guests[g.Domain])
 	}
-	usable := func(host string) bool {
-		return slices.ContainsFunc(p.status.Nodes, func(n apiv1.NodeStatus) bool {
-			return n.Name == host && n.State == "alive" && n.Usable()
-		})
-	}
-	return core.BalanceExcept(guests, usable, p.refused)
+	return core.BalanceExcept(guests, p.acceptsGuests, p.refused)
 }
 
-// firstWithoutMemory simulates the moves in order, and returns the first guest that does not fit on its preferred host.
-// This is needed because each host was asked about only one guest at a time. The new replicas are not counted, because
-// the leader chooses where they go.
-func (p balancePlan) firstWithoutMemory(moves []core.Homecoming) (guest, why string) {
-	free := map[string]uint64{}
+// acceptsGuests reports whether a host is up and in service.
+func (p balancePlan) acceptsGuests(host string) bool {
+	return slices.ContainsFunc(p.status.Nodes, func(n apiv1.NodeStatus) bool {
+		return n.Name == host && n.State == "alive" && n.Usable()
+	})
+}
+
+// findMemoryShortage simulates the moves in order. It returns the first guest whose target host would have too little
+// free memory, with a message for the user, or "" if all guests fit. Hosts whose free memory is unknown are assumed to
+// have enough. The new replicas are not counted, because the leader chooses their hosts later.
+func (p balancePlan) findMemoryShortage(moves []core.Homecoming) (guest, why string) {
+	free := map[string]uint64{} // bytes, by host
 	for _, n := range p.status.Nodes {
-		if n.Room != nil && n.MemoryTotal > 0 {
-			free[n.Name] = n.MemoryFree
+		// The capacity is nil for a witness, and for a host that has not responded.
+		if capacity := n.Room; capacity != nil && capacity.MemoryTotal > 0 {
+			free[n.Name] = capacity.MemoryFree
 		}
 	}
 	release := func(host string, bytes uint64) {
@@ -92,22 +107,25 @@ func (p balancePlan) firstWithoutMemory(moves []core.Homecoming) (guest, why str
 			free[host] += bytes
 		}
 	}
-	for _, h := range moves {
-		if h.Stays != "" {
+	for _, move := range moves {
+		if move.Stays != "" {
 			continue
 		}
-		g := p.guests[h.Domain]
-		replicaInMemory := g.Mode != core.ModeRestart
-		if left, known := free[h.To]; known && (g.Backup != h.To || !replicaInMemory) {
-			if left < g.OrdinaryMemory() {
-				return h.Domain, fmt.Sprintf("%s would have %d MiB of free memory, and it needs %d MiB",
-					h.To, left>>20, g.OrdinaryMemory()>>20)
+		g := p.guests[move.Domain]
+		// Huge pages come from a separate pool, so only the rest of the guest's RAM counts as its size.
+		size := g.OrdinaryMemory()
+		replicaUsesMemory := g.Mode != core.ModeRestart               // restart mode replicates only the disks
+		allocatedOnTarget := replicaUsesMemory && g.Backup == move.To // the replica there becomes the guest
+		if available, known := free[move.To]; known && !allocatedOnTarget {
+			if available < size {
+				return move.Domain, fmt.Sprintf("%s would have %d MiB of free memory, and it needs %d MiB",
+					move.To, available>>20, size>>20)
 			}
-			free[h.To] -= g.OrdinaryMemory()
+			free[move.To] -= size
 		}
-		release(h.From, g.OrdinaryMemory())
-		if replicaInMemory && g.Backup != h.To {
-			release(g.Backup, g.OrdinaryMemory())
+		release(move.From, size)
+		if replicaUsesMemory && !allocatedOnTarget { // the replica on the old backup host is discarded
+			release(g.Backup, size)
 		}
 	}
 	return "", ""

@@ -31,33 +31,34 @@ func (a *App) changeProtected(
 	return a.changeOptions(cmd, q, o, alreadyProtected)
 }
 
-// changeOptions applies the options that were given on the command line. If there are none, it ends the guest's solo
-// period, or returns alreadyProtected if the guest is not in one.
+// changeOptions applies the options that were given on the command line. Without options, hamgr protect ends a solo
+// period, in which hamgr solo has suspended replication. If the guest is not in one, alreadyProtected is returned.
 func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error) error {
 	given := cmd.Flags().Changed
-	c := apiv1.ChangeRequest{
+	change := apiv1.ChangeRequest{
 		EpochMS: q.EpochMS, MaxPause: q.MaxPause, Probe: q.Probe, AfterTimeoutMS: q.AfterTimeoutMS,
 	}
 	if given("after") {
-		c.After = new(append([]string{}, q.After...))
+		change.After = new(append([]string{}, q.After...)) // not nil, so that an empty list clears the option
 	}
 	if given("prefer") {
-		c.Prefer = &q.Prefer
+		change.Prefer = &q.Prefer
 	}
 	if given("mode") {
-		c.Mode = q.Mode
+		change.Mode = q.Mode
 	}
 	if given("on-loss") {
-		c.OnLoss = q.OnLoss
+		change.OnLoss = q.OnLoss
 	}
 	if given("probe") && q.Probe == nil {
-		c.Probe = &apiv1.ProbeRequest{}
+		change.Probe = &apiv1.ProbeRequest{} // removes the probe
 	}
 	if given("anti-affinity") {
-		c.AntiAffinity = &q.AntiAffinity
+		change.AntiAffinity = &q.AntiAffinity
 	}
-	if c == (apiv1.ChangeRequest{}) {
-		if now, err := a.find(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
+	if change == (apiv1.ChangeRequest{}) {
+		// Alone is the end of the solo period.
+		if now, err := a.guestStatus(cmd.Context(), q.Domain); err != nil || now.Alone.IsZero() {
 			return alreadyProtected
 		}
 		p, err := a.endSolo(cmd.Context(), q.Domain, o)
@@ -66,12 +67,12 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 		}
 		return a.Print(p, func(w io.Writer) { fmt.Fprint(w, describeReplica(p)) })
 	}
-	p, err := a.changeProtection(cmd.Context(), q.Domain, c)
+	p, err := a.changeProtection(cmd.Context(), q.Domain, change)
 	if exitCode(err) == exitNotFound {
 		return alreadyProtected
 	}
-	if err == nil && o.wait && c.Mode != "" {
-		p, err = a.waitForMode(cmd.Context(), p, c.Mode, modeTimeout)
+	if err == nil && o.wait && change.Mode != "" {
+		p, err = a.waitForMode(cmd.Context(), p, change.Mode, modeTimeout)
 	}
 	if err != nil {
 		return err

@@ -393,10 +393,10 @@ func TestSocket(t *testing.T) {
 	if err := os.WriteFile(file, []byte("socket: /run/other.sock\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := socketIn(file); got != "/run/other.sock" {
+	if got := configuredSocket(file); got != "/run/other.sock" {
 		t.Errorf("hamgr listens at /run/other.sock, and its command line asks %s", got)
 	}
-	if got := socketIn(file + "none"); got != config.Default().Socket {
+	if got := configuredSocket(file + "none"); got != config.Default().Socket {
 		t.Errorf("without a configuration: %q", got)
 	}
 }

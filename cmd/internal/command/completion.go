@@ -57,8 +57,8 @@ func (a *App) completeManagers(managers bool) cobra.CompletionFunc {
 	}
 }
 
-// CompleteDomains offers the protected guests, for any number of arguments.
-func (a *App) CompleteDomains(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+// CompleteProtected offers the protected guests, for any number of arguments.
+func (a *App) CompleteProtected(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return complete(cmd, a.Client().Status, func(s apiv1.Status) []string { return protectedNames(s.Protections) })
 }
 
@@ -67,7 +67,7 @@ func (a *App) completeOneProtected(cmd *cobra.Command, args []string, s string) 
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return a.CompleteDomains(cmd, args, s)
+	return a.CompleteProtected(cmd, args, s)
 }
 
 // completeUnprotected offers the unprotected guests that are not on the command line yet.

@@ -41,26 +41,27 @@ func (a *App) Client() *client.Client {
 	switch {
 	case a.url != "":
 		c = a.remoteClient()
-	case a.Elsewhere:
+	case a.ClientOnly:
 		c = failingClient(apiv1.Failure(apiv1.CodeBadRequest,
 			"set HAMGR_URL to any host, such as https://10.0.0.1:7400, "+
 				"and HAMGR_AS to a certificate from hamgr user create",
 			"the address of the cluster is not set"))
 	default:
-		c = client.NewSocketClient(cmp.Or(a.Socket, socketIn(configPath)))
+		c = client.NewSocketClient(cmp.Or(a.Socket, configuredSocket(configPath)))
 	}
 	c.User, c.OnStale = invokingUser(), a.onStale
 	return c
 }
 
-// warnOnceIfStale makes the command print the first warning about an answer that may be out of date.
+// warnOnceIfStale arranges for one warning if responses may be out of date, because the node that sent them cannot
+// reach the leader.
 func (a *App) warnOnceIfStale() {
 	var once sync.Once
 	a.onStale = func(warning string) { once.Do(func() { a.warnf("%s", warning) }) }
 }
 
 // Local reports whether commands go to the daemon of this host.
-func (a *App) Local() bool { return a.url == "" && a.Socket == "" && !a.Elsewhere }
+func (a *App) Local() bool { return a.url == "" && a.Socket == "" && !a.ClientOnly }
 
 func (a *App) remoteClient() *client.Client {
 	if a.hosts == nil {
@@ -71,8 +72,8 @@ func (a *App) remoteClient() *client.Client {
 		a.hosts = client.NewHosts(urls, a.identity)
 		a.hosts.Add(a.cachedHosts()...)
 		a.hosts.OnSwitch = func(from, to string) { a.warnf("%s is not responding; switched to %s", from, to) }
-		if a.running != nil && a.running.Name() != cobra.ShellCompRequestCmd {
-			a.learnHosts(a.running.Context())
+		if a.running != nil && a.running.Name() != cobra.ShellCompRequestCmd { // shell completion must be quick
+			a.refreshHosts(a.running.Context())
 		}
 	}
 	return a.hosts.Client()
@@ -130,9 +131,9 @@ func (a *App) cachedHosts() []string {
 	return slices.DeleteFunc(urls, func(u string) bool { return !strings.HasPrefix(u, "https://") })
 }
 
-// learnHosts asks the cluster for its hosts, unless the cache is recent. It is best effort: the command itself reports
-// an unreachable cluster, and it works without a cache.
-func (a *App) learnHosts(ctx context.Context) {
+// refreshHosts asks the cluster for its hosts, unless the cache is recent. It is best effort: the command itself
+// reports an unreachable cluster, and it works without a cache.
+func (a *App) refreshHosts(ctx context.Context) {
 	file := a.hostsFile()
 	if file == "" {
 		return
@@ -173,10 +174,10 @@ func (a *App) rememberHosts(nodes []apiv1.NodeStatus) {
 	_ = durable.ReplaceJSON(a.hostsFile(), urls)
 }
 
-// keepLearningHosts refreshes the list of hosts until ctx ends. It is for commands that run for a long time.
-func (a *App) keepLearningHosts(ctx context.Context) {
+// keepRefreshingHosts refreshes the list of hosts until ctx ends. It is for commands that run for a long time.
+func (a *App) keepRefreshingHosts(ctx context.Context) {
 	for wait.Sleep(ctx, hostsMaxAge) == nil {
-		a.learnHosts(ctx)
+		a.refreshHosts(ctx)
 		if a.hosts != nil {
 			a.hosts.Add(a.cachedHosts()...) // Another command may have refreshed the cache.
 		}
@@ -198,8 +199,8 @@ func (a *App) identity() (i *identity.Identity, err error) {
 	return i, nil
 }
 
-// socketIn returns the socket that a configuration file specifies, or the default if the file cannot be read.
-func socketIn(path string) string {
+// configuredSocket returns the socket that a configuration file specifies, or the default if the file cannot be read.
+func configuredSocket(path string) string {
 	cfg, _ := config.Load(path, "")
 	return cfg.Socket
 }

@@ -41,6 +41,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 			if _, err := a.Client().Nodes(cmd.Context()); err != nil {
 				return err
 			}
+			// notLoopback is the error for a --listen address that other machines can reach, or nil to allow one.
 			notLoopback := apiv1.Failure(apiv1.CodeBadRequest,
 				"forward the port with ssh -L, run hamgr-client dashboard on the other machine, or add --on-network",
 				"refusing to listen on %s: other machines can reach it, and the dashboard is not encrypted", listen)
@@ -52,12 +53,12 @@ The printed URL contains an access key. Anyone who has the key can act with your
 				return err
 			}
 			key := rand.Text()
-			at, hint := *ln.Addr().(*net.TCPAddr), ""
-			if at.IP.IsUnspecified() {
-				at.IP = net.IPv4(127, 0, 0, 1)
+			addr, hint := *ln.Addr().(*net.TCPAddr), ""
+			if addr.IP.IsUnspecified() {
+				addr.IP = net.IPv4(127, 0, 0, 1)
 				hint = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
 			}
-			url := fmt.Sprintf("http://%s/?key=%s", &at, key)
+			url := fmt.Sprintf("http://%s/?key=%s", &addr, key)
 			show := func(w io.Writer) { fmt.Fprintf(w, "%s\n%sPress Ctrl-C to stop.\n", url, hint) }
 			if err := a.Print(map[string]string{"url": url}, show); err != nil {
 				return err
@@ -66,11 +67,11 @@ The printed URL contains an access key. Anyone who has the key can act with your
 				openBrowser(url)
 			}
 			ctx, stop := context.WithCancel(cmd.Context())
-			var learner sync.WaitGroup
-			learner.Go(func() { a.keepLearningHosts(ctx) })
-			defer learner.Wait()
+			var refresher sync.WaitGroup
+			refresher.Go(func() { a.keepRefreshingHosts(ctx) })
+			defer refresher.Wait()
 			defer stop()
-			ln = dashboard.Own(ln, ownUserIDs(), a.reportRejected("dashboard"))
+			ln = dashboard.RestrictLocalUsers(ln, ownUserIDs(), a.reportRejected("dashboard"))
 			return serveHTTP(cmd.Context(), ln, dashboard.Handler(a.Client(), key))
 		},
 	}
@@ -84,15 +85,15 @@ The printed URL contains an access key. Anyone who has the key can act with your
 // listenLocal listens on a TCP address. If notLoopback is not nil, it is the error for an address that other machines
 // can reach. example is the address that an error message suggests.
 func listenLocal(listen, example string, notLoopback *apiv1.Error) (net.Listener, error) {
-	at, err := net.ResolveTCPAddr("tcp", listen)
+	addr, err := net.ResolveTCPAddr("tcp", listen)
 	if err != nil {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "specify an address and a port, such as --listen "+example,
 			"invalid --listen %s: %v", listen, err)
 	}
-	if !at.IP.IsLoopback() && notLoopback != nil {
+	if !addr.IP.IsLoopback() && notLoopback != nil {
 		return nil, notLoopback
 	}
-	ln, err := net.ListenTCP("tcp", at)
+	ln, err := net.ListenTCP("tcp", addr)
 	if err != nil {
 		return nil, apiv1.Failure(apiv1.CodeFailed, "use --listen 127.0.0.1:0 to pick a free port",
 			"cannot listen on %s: %v", listen, err)
@@ -112,7 +113,7 @@ func ownUserIDs() []int {
 	return users
 }
 
-// reportRejected returns a callback for dashboard.Own that prints one message for each rejected user.
+// reportRejected returns a callback for dashboard.RestrictLocalUsers. It prints one message for each rejected user.
 func (a *App) reportRejected(command string) func(id int) {
 	reported := map[int]bool{}
 	return func(id int) {

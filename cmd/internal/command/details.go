@@ -14,6 +14,10 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
+// This file prints hamgr status for one guest. The guest runs on its primary host and is replicated to its backup host.
+// An epoch is the time between two checkpoints. A network function (Function in the status) is not a guest, but a
+// program that replicates its own state, so it has neither checkpoints nor a mode.
+
 // describeCheckpoints says when the guest's checkpoints are taken.
 func describeCheckpoints(p apiv1.ProtectionStatus) string {
 	if p.Mode == core.ModeRestart {
@@ -66,32 +70,32 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
 		rows = append(rows, []string{"rejected by", n + ": " + p.Refused[n]})
 	}
-	switch x := p.Stats; {
+	switch stats := p.Stats; {
 	case p.Phase == core.Off:
 		rows = append(rows, []string{"if " + p.Primary + " fails", p.OffAdvice()})
-	case x == nil:
+	case stats == nil:
 		rows = append(rows,
 			[]string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})
-	case x.Function != nil:
-		rows = append(rows, functionRows(*x)...)
+	case stats.Function != nil:
+		rows = append(rows, functionRows(*stats)...)
 	default:
-		rows = append(rows, checkpointRows(*x)...)
-		rows = append(rows, []string{"clock", describeClock(*x)})
-		if x.ReplicaDisk > 0 {
-			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", x.ReplicaDisk>>20, p.Backup)})
+		rows = append(rows, checkpointRows(*stats)...)
+		rows = append(rows, []string{"clock", describeClock(*stats)})
+		if stats.ReplicaDisk > 0 {
+			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", stats.ReplicaDisk>>20, p.Backup)})
 		}
 	}
 	Table(w, "domain\t"+p.Domain, rows)
 }
 
 // functionRows returns the statistics of a network function.
-func functionRows(x apiv1.Stats) [][]string {
-	f := *x.Function
+func functionRows(stats apiv1.Stats) [][]string {
+	f := *stats.Function
 	rows := [][]string{
 		{"state", fmt.Sprintf("%d entries, about %.1f MiB", f.Entries, float64(f.Bytes)/(1<<20))},
-		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, x.Dropped)},
+		{"requests", fmt.Sprintf("%d since the program started, %d dropped", f.Turns, stats.Dropped)},
 		{"sent", fmt.Sprintf("%.1f MiB to backup hosts, last acknowledged in %.2f ms",
-			float64(x.BytesSent)/(1<<20), f.DelayMS)},
+			float64(stats.BytesSent)/(1<<20), f.DelayMS)},
 	}
 	if f.Address != "" {
 		rows = append(rows, []string{"address", f.Address})
@@ -165,65 +169,71 @@ func describeMode(p apiv1.ProtectionStatus) string {
 }
 
 // checkpointRows returns the statistics of a guest's checkpoints.
-func checkpointRows(x apiv1.Stats) [][]string {
-	zero := 100 * float64(x.ZeroPages) / float64(max(x.Pages, 1))
+func checkpointRows(stats apiv1.Stats) [][]string {
+	zeroPercent := 100 * float64(stats.ZeroPages) / float64(max(stats.Pages, 1))
 	return [][]string{
-		{"epochs", fmt.Sprint(x.Epochs)},
+		{"epochs", fmt.Sprint(stats.Epochs)},
+		// Stood is the share of all time that the guest was paused. Lost is that share without its idle time.
 		{"pause", fmt.Sprintf("%.1f ms median, %.1f ms p99; paused %.1f%% of the time (%.1f%% while busy)",
-			x.PauseP50, x.PauseP99, x.Stood, x.Lost)},
-		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", x.CommitP50, x.CommitP99)},
-		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", x.DirtyP50, zero)},
-		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(x.BytesSent)/(1<<20), x.Rate/(1<<20))},
-		{"output", describeOutput(x)},
-		{"input", describeInput(x)},
+			stats.PauseP50, stats.PauseP99, stats.Stood, stats.Lost)},
+		{"commit", fmt.Sprintf("%.1f ms median, %.1f ms p99", stats.CommitP50, stats.CommitP99)},
+		{"dirty pages", fmt.Sprintf("%d per epoch, %.0f%% zero pages", stats.DirtyP50, zeroPercent)},
+		{"sent", fmt.Sprintf("%.1f MiB, %.1f MiB/s", float64(stats.BytesSent)/(1<<20), stats.Rate/(1<<20))},
+		{"output", describeOutput(stats)},
+		{"input", describeInput(stats)},
 	}
 }
 
 // describeClock says how far the guest's clock falls behind. That clock stops while the guest is paused.
-func describeClock(x apiv1.Stats) string {
+func describeClock(stats apiv1.Stats) string {
 	switch {
-	case x.ClockKept:
-		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", x.ClockBehind)
-	case x.ClockProblem == "":
+	case stats.ClockKept:
+		return fmt.Sprintf("corrected through the guest agent, %.0f ms behind", stats.ClockBehind)
+	case stats.ClockProblem == "":
 		return "not measured yet"
 	}
-	return fmt.Sprintf("loses up to %.1f s per minute: %s", clockLoss(x), x.ClockProblem)
+	return fmt.Sprintf("loses up to %.1f s per minute: %s", clockLoss(stats), stats.ClockProblem)
 }
 
-// clockLoss returns the seconds per minute that the guest's clock loses if nothing corrects it.
-func clockLoss(x apiv1.Stats) float64 { return 60 * x.Stood / 100 }
+// clockLoss returns the seconds per minute that the guest's clock loses if nothing corrects it. Stood is the percentage
+// of time that the guest is paused.
+func clockLoss(stats apiv1.Stats) float64 { return 60 * stats.Stood / 100 }
 
-// clockLossWarning is the clockLoss from which the overview of hamgr status shows a note.
+// clockLossWarning is the loss, in seconds per minute, from which the overview of hamgr status shows a note.
 const clockLossWarning = 0.5
 
-func describeOutput(x apiv1.Stats) string {
+// describeOutput says what happens to the guest's outgoing packets. Either a backend holds them until the next
+// checkpoint, or they are sent immediately, as long as the host has a lease (its permission to run guests).
+func describeOutput(stats apiv1.Stats) string {
 	switch {
-	case x.Backend != "":
-		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped", x.Backend, x.Held, x.Released, x.Dropped)
-		if x.OutputP50 > 0 {
-			text += fmt.Sprintf("; added latency %.1f ms median, %.1f ms p99", x.OutputP50, x.OutputP99)
+	case stats.Backend != "":
+		text := fmt.Sprintf("%s: %d packets held, %d released, %d dropped",
+			stats.Backend, stats.Held, stats.Released, stats.Dropped)
+		if stats.OutputP50 > 0 {
+			text += fmt.Sprintf("; added latency %.1f ms median, %.1f ms p99", stats.OutputP50, stats.OutputP99)
 		}
 		return text
-	case x.Leased:
-		return fmt.Sprintf("not buffered, host lease valid; %d packets dropped without a lease", x.Dropped)
+	case stats.Leased:
+		return fmt.Sprintf("not buffered, host lease valid; %d packets dropped without a lease", stats.Dropped)
 	}
-	return fmt.Sprintf("not buffered; %d packets dropped without a lease", x.Dropped)
+	return fmt.Sprintf("not buffered; %d packets dropped without a lease", stats.Dropped)
 }
 
-func describeInput(x apiv1.Stats) string {
+// describeInput says how many incoming packets were copied to the backup host, for replay after a failover.
+func describeInput(stats apiv1.Stats) string {
 	switch {
-	case x.InputProblem != "":
-		return x.InputProblem
-	case x.InputCopied == 0:
+	case stats.InputProblem != "":
+		return stats.InputProblem
+	case stats.InputCopied == 0:
 		return "no packets copied to the backup host"
 	}
 	text := fmt.Sprintf("%d packets copied to the backup host, %d stored, %d lost",
-		x.InputCopied, x.InputKept, x.InputDropped+x.InputMissing)
-	if x.InputLapse != "" {
-		text += "; packets that arrive after a QEMU crash cannot be copied: " + x.InputLapse
+		stats.InputCopied, stats.InputKept, stats.InputDropped+stats.InputMissing)
+	if stats.InputLapse != "" {
+		text += "; packets that arrive after a QEMU crash cannot be copied: " + stats.InputLapse
 	}
-	if given := x.InputReplayed + x.InputHeard; given > 0 {
-		text += fmt.Sprintf("; %d replayed after the last failover", given)
+	if replayed := stats.InputReplayed + stats.InputHeard; replayed > 0 {
+		text += fmt.Sprintf("; %d replayed after the last failover", replayed)
 	}
 	return text
 }

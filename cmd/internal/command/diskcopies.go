@@ -16,6 +16,10 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// This file lists the copies of a guest's disks on all hosts, and implements hamgr disks --keep. Copies have diverged
+// if the guest has run from each of them, so that each has writes that the others lack. The user then chooses one.
+// A copy's position is its generation (the number of the failover) and epoch (the number of the checkpoint).
+
 // switchTimeout limits the wait for a guest to stop on one host and start on the other.
 const switchTimeout = 2 * time.Minute
 
@@ -68,7 +72,7 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 		}
 	}
 	p, err := a.Client().KeepCopy(ctx, guest, host)
-	if err == nil && p.Chosen != "" {
+	if err == nil && p.Chosen != "" { // Chosen is set until the guest runs from the chosen copy
 		fmt.Fprintf(a.ErrOut, "%s: switching from the copy on %s to the copy on %s\n", guest, before.Primary, host)
 		p, err = a.waitForSwitch(ctx, p, host)
 	}
@@ -90,6 +94,7 @@ func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 	})
 }
 
+// keepWarning returns the confirmation prompt for keeping the copy on host. others lists the remaining hosts.
 func keepWarning(p core.Protection, host, others string) string {
 	text := fmt.Sprintf("%s will continue from the copy on %s, without the writes that were made only on %s.",
 		p.Domain, host, others)

@@ -16,8 +16,8 @@ import (
 )
 
 func (a *App) disks() *cobra.Command {
-	var newest, older bool
-	var dir, keep string
+	var useNewest, keepOlder bool
+	var moveDir, keepHost string
 	c := &cobra.Command{
 		Use: "disks <guest>", GroupID: "Guests", Short: "List the copies of a guest's disks, or choose one",
 		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last
@@ -35,18 +35,18 @@ original files, the next start would use outdated data. --use-newest points the 
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("keep") {
-				return a.keepCopy(cmd, args[0], keep)
+				return a.keepCopy(cmd, args[0], keepHost)
 			}
-			if dir != "" {
-				m, err := a.moveDisks(cmd.Context(), args[0], dir)
+			if moveDir != "" {
+				m, err := a.moveDisks(cmd.Context(), args[0], moveDir)
 				if err != nil {
 					return err
 				}
 				return a.Print(m, func(w io.Writer) { showMoved(w, m) })
 			}
-			var q *apiv1.DisksRequest
-			if newest || older {
-				q = &apiv1.DisksRequest{KeepOlder: older}
+			var q *apiv1.DisksRequest // nil only lists the disks
+			if useNewest || keepOlder {
+				q = &apiv1.DisksRequest{KeepOlder: keepOlder}
 			}
 			g, err := a.Client().Disks(cmd.Context(), args[0], q)
 			if err != nil {
@@ -55,24 +55,26 @@ original files, the next start would use outdated data. --use-newest points the 
 			return a.Print(g, func(w io.Writer) { showDisks(w, g) })
 		},
 	}
-	c.Flags().StringVar(&keep, "keep", "", "continue from the diverged copy on this `host`")
-	c.Flags().BoolVar(&newest, "use-newest", false, "point the guest's definition at its newest disks")
-	c.Flags().BoolVar(&older, "keep-older", false, "accept the disks that the guest has now as its newest")
-	c.Flags().StringVar(&dir, "move", "", "move the disks out of disk_dir, into this `directory` on the guest's host")
+	c.Flags().StringVar(&keepHost, "keep", "", "continue from the diverged copy on this `host`")
+	c.Flags().BoolVar(&useNewest, "use-newest", false, "point the guest's definition at its newest disks")
+	c.Flags().BoolVar(&keepOlder, "keep-older", false, "accept the disks that the guest has now as its newest")
+	c.Flags().StringVar(&moveDir, "move", "",
+		"move the disks out of disk_dir, into this `directory` on the guest's host")
 	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "move")
 	_ = c.RegisterFlagCompletionFunc("keep", a.CompleteNodes)
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
-// acceptsOlderDisks reports whether *err rejects a request because the guest would run from outdated disks, and the
-// user at the terminal confirms that this is intended. If the user was asked, *err is replaced with the outcome.
-func acceptsOlderDisks(cmd *cobra.Command, err *error) bool {
-	e, ok := errors.AsType[*apiv1.Error](*err)
+// confirmOlderDisks handles the error err of a request. If the request was rejected because the guest would run from
+// outdated disks, and there is a terminal, it asks whether that is intended. It returns true if the user agrees.
+// Otherwise it returns the error to report, which is err unless the user has declined.
+func confirmOlderDisks(cmd *cobra.Command, err error) (bool, error) {
+	e, ok := errors.AsType[*apiv1.Error](err)
 	if !ok || e.Code != apiv1.CodeOlderDisks || !interactive(cmd) {
-		return false
+		return false, err
 	}
-	*err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
-	return *err == nil
+	err = Confirm(cmd, "%s.\n%s.\nThe guest will continue from the older disks.", e.Message, e.Advice)
+	return err == nil, err
 }
 
 func showDisks(w io.Writer, g apiv1.GuestDisks) {
@@ -111,17 +113,17 @@ func (a *App) moveDisks(ctx context.Context, guest, dir string) (apiv1.DiskMove,
 	if err != nil || m.Done {
 		return m, err
 	}
-	q.ID = m.ID
+	q.ID = m.ID // with the ID, the same request returns the progress of this move
 	bar := a.Progress(guest + ": moving its disks to " + dir)
 	defer bar.End()
-	for last, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {
+	for lastDone, lastProgress := uint64(0), time.Now(); err == nil && !m.Done; {
 		var done, total uint64
 		for _, d := range m.Disks {
 			done, total = done+d.Copied, total+d.Total
 		}
 		bar.Set(done, total)
-		if done != last {
-			last, lastProgress = done, time.Now()
+		if done != lastDone {
+			lastDone, lastProgress = done, time.Now()
 		}
 		if wait.Sleep(ctx, pollInterval) != nil || time.Since(lastProgress) > syncTimeout {
 			return m, apiv1.Failure(apiv1.CodeFailed,
@@ -142,17 +144,18 @@ func showMoved(w io.Writer, m apiv1.DiskMove) {
 	}
 }
 
-// showOwnDisks lists the guest's disks that are in disk_dir. It prints nothing if the host does not respond in time.
-func (a *App) showOwnDisks(ctx context.Context, w io.Writer, guest string) {
+// showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.
+func (a *App) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	g, _ := a.Client().Disks(ctx, guest, nil)
-	// Overlays are not listed, because they are merged into their shared images.
-	own := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
-	for _, d := range own {
+	// Keep only the raw images that hamgr has created (Own). Its other files are overlays of images on shared storage,
+	// and are merged into those images.
+	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
+	for _, d := range images {
 		fmt.Fprintf(w, "Its disk %s is %s on %s.\n", d.Target, d.Newest, g.Node)
 	}
-	if len(own) > 0 {
+	if len(images) > 0 {
 		fmt.Fprintf(w, "To move its disks elsewhere in their original format, run hamgr disks %s --move DIR.\n",
 			shell.Arg(guest))
 	}

@@ -27,7 +27,7 @@ type drainResult struct {
 	// Guests and Replicas are the protected guests that were running on the host, or had their replica there.
 	Guests   []string `json:"guests,omitempty"`
 	Replicas []string `json:"replicas,omitempty"`
-	// NotProtected lists those of them that have no complete replica now.
+	// NotProtected lists those of Guests and Replicas that have no complete replica now.
 	NotProtected []string `json:"not_protected,omitempty"`
 	// Remaining lists the unprotected guests that are still running on the host.
 	Remaining []string `json:"remaining,omitempty"`
@@ -63,7 +63,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 			}
 			if dryRun {
 				r.DryRun = true
-				a.findRemaining(cmd.Context(), &r)
+				a.warnAboutRemaining(cmd.Context(), &r)
 				return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
 			}
 			if len(args) == 0 {
@@ -80,7 +80,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 				return err
 			}
 			r.State = "drained"
-			a.findRemaining(cmd.Context(), &r)
+			a.warnAboutRemaining(cmd.Context(), &r)
 			if !cmd.Flags().Changed("wait") {
 				await = !q.UntilRestart
 			}
@@ -97,7 +97,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
 func (a *App) undrain() *cobra.Command {
@@ -120,7 +120,7 @@ func (a *App) undrain() *cobra.Command {
 func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err error) {
 	c := a.Client()
 	if len(args) == 0 {
-		if a.Elsewhere {
+		if a.ClientOnly {
 			return r, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
 				"specify the host to drain: this machine is not part of the cluster")
 		}
@@ -138,7 +138,7 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 	switch {
 	case i >= 0 && s.Nodes[i].Drained:
 		r.State = "drained"
-	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil:
+	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil: // the list of nodes is complete, and lacks this one
 		return r, s.NoSuchHost(r.Node)
 	}
 	for _, p := range s.Protections {
@@ -159,8 +159,9 @@ func showDrainPlan(w io.Writer, r drainResult) {
 	fmt.Fprintln(w, "This was a dry run. Nothing was changed.")
 }
 
-// findRemaining warns about the unprotected guests on the host, which a drain does not move.
-func (a *App) findRemaining(ctx context.Context, r *drainResult) {
+// warnAboutRemaining warns about the unprotected guests on the host, which a drain does not move, and lists them in
+// r.Remaining.
+func (a *App) warnAboutRemaining(ctx context.Context, r *drainResult) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	all, err := a.allGuests(ctx)
@@ -178,8 +179,8 @@ func (a *App) findRemaining(ctx context.Context, r *drainResult) {
 	}
 }
 
-// checkReplicas warns about each affected guest that is not protected. With await, it first waits for as long as any
-// of them is getting a new replica.
+// checkReplicas warns about each affected guest that is not protected. With await, it first waits for as long as any of
+// them is getting a new replica. It gives up if no host could hold one, or if none has been started for backupGrace.
 func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
 	shown, progressAt := "", time.Now()
 	for {
@@ -192,12 +193,12 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 		if slices.ContainsFunc(pending, gettingReplica) {
 			progressAt = time.Now()
 		}
-		possible := slices.ContainsFunc(pending, func(p apiv1.ProtectionStatus) bool {
+		replicaPossible := slices.ContainsFunc(pending, func(p apiv1.ProtectionStatus) bool {
 			return gettingReplica(p) || mayGetReplica(s, p)
 		})
-		hopeless := !possible || time.Since(progressAt) > backupGrace
+		giveUp := !replicaPossible || time.Since(progressAt) > backupGrace
 		switch names := strings.Join(protectedNames(pending), ", "); {
-		case err == nil && (hopeless || !await):
+		case err == nil && (giveUp || !await):
 			a.warnUnprotected(r, pending)
 			return nil
 		case err == nil && names != shown:
@@ -225,7 +226,7 @@ func gettingReplica(p apiv1.ProtectionStatus) bool {
 	return p.Phase == core.Syncing || p.Phase == core.Recovering
 }
 
-// mayGetReplica reports whether there is a host that the cluster could still choose as the backup host of a solo guest.
+// mayGetReplica reports whether a guest runs without a replica (solo), and some host could still hold one.
 func mayGetReplica(s apiv1.Status, p apiv1.ProtectionStatus) bool {
 	return p.Phase == core.Solo && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
 		return n.Usable() && n.Name != p.Primary && n.State != "silent"
@@ -245,18 +246,18 @@ func (a *App) setDrained(ctx context.Context, node, verb string, in any) error {
 	return a.Client().Do(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(node)+"/"+verb, in, nil)
 }
 
-// waitUntilEmpty waits for the host to become empty, and prints what is left. A host that is shutting down must also
-// hand over leadership. It gives up if no other host takes its guests, because all hosts may be shutting down.
-func (a *App) waitUntilEmpty(ctx context.Context, node string, stopping bool) error {
-	q := watcher[apiv1.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
-	if stopping {
-		q.query = url.Values{"until-restart": {""}}
+// waitUntilEmpty waits for the host to become empty, and prints what is left. If the host is shutting down, it must
+// also hand over leadership, and the wait fails if no other host takes its guests: all hosts may be shutting down.
+func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool) error {
+	w := watcher[apiv1.Drained]{app: a, path: "/v1/nodes/" + url.PathEscape(node) + "/drain"}
+	if shuttingDown {
+		w.query = url.Values{"until-restart": {""}}
 	}
-	q.fromStatus = apiv1.WatchDrained(node, stopping,
+	w.fromStatus = apiv1.WatchDrained(node, shuttingDown,
 		func(s apiv1.Status) []string { return a.leftoverCopies(ctx, s, node) })
 	lastShown, reported := "", map[string]bool{}
 	for {
-		d, err := q.next(ctx)
+		d, err := w.next(ctx)
 		switch text := strings.Join(d.Left, ", "); {
 		case ctx.Err() != nil:
 			return apiv1.Failure(apiv1.CodeFailed,
@@ -273,7 +274,7 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, stopping bool) er
 			lastShown = text
 			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
 		}
-		for _, why := range d.Stays {
+		for _, why := range d.Stays { // the reasons why guests or replicas cannot move
 			if !reported[why] {
 				reported[why] = true
 				fmt.Fprintf(a.ErrOut, "%s: %s; to cancel the drain, run hamgr undrain %s\n", node, why, shell.Arg(node))

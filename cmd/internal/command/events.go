@@ -20,8 +20,8 @@ import (
 const (
 	// pollWait is how long one request of --follow stays open.
 	pollWait = 20 * time.Second
-	// eventRow has columns of fixed width, so that the rows that --follow adds later are aligned.
-	eventRow = "%-28s  %-12s  %-16s  %4s  %s\n"
+	// eventRowFormat has columns of fixed width, so that the rows that --follow adds later are aligned.
+	eventRowFormat = "%-28s  %-12s  %-16s  %4s  %s\n"
 )
 
 // eventFilter selects the events that hamgr events shows.
@@ -32,7 +32,7 @@ type eventFilter struct {
 
 func (f eventFilter) apply(list []core.Event) []core.Event {
 	return slices.DeleteFunc(slices.Clone(list), func(e core.Event) bool {
-		return f.guest != "" && e.Domain != f.guest || e.Time.Before(f.since)
+		return (f.guest != "" && e.Domain != f.guest) || e.Time.Before(f.since)
 	})
 }
 
@@ -54,7 +54,7 @@ With a guest name, show only the events of that guest.`,
 			if filter.since, err = parseSince(since, time.Now()); err != nil {
 				return err
 			}
-			list, err := a.Client().Events(cmd.Context(), 0, 0)
+			list, err := a.Client().Events(cmd.Context(), 0, 0) // all events, without waiting
 			if err != nil {
 				return err
 			}
@@ -67,8 +67,8 @@ With a guest name, show only the events of that guest.`,
 			}
 			list = filter.apply(list)
 			return a.Print(list, func(w io.Writer) {
-				eventHead(w)
-				eventRows(w, list)
+				showEventHeader(w)
+				showEventRows(w, list)
 			})
 		},
 	}
@@ -123,19 +123,19 @@ func (a *App) checkEventSubject(ctx context.Context, guest string, list []core.E
 
 // followEvents prints list, and then each new event until ctx ends.
 func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventFilter) error {
-	since := uint64(0)
+	lastIndex := uint64(0)
 	if !a.JSON() {
-		eventHead(a.Out)
+		showEventHeader(a.Out)
 	}
 	for {
 		if err := a.streamEvents(filter.apply(list)); err != nil {
 			return err
 		}
 		if len(list) > 0 {
-			since = list[len(list)-1].Index
+			lastIndex = list[len(list)-1].Index
 		}
 		var err error
-		list, err = a.Client().Events(ctx, since, pollWait)
+		list, err = a.Client().Events(ctx, lastIndex, pollWait)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -147,7 +147,7 @@ func (a *App) followEvents(ctx context.Context, list []core.Event, filter eventF
 
 func (a *App) streamEvents(list []core.Event) error {
 	if !a.JSON() {
-		eventRows(safeWriter{a.Out}, list)
+		showEventRows(safeWriter{a.Out}, list)
 		return nil
 	}
 	for _, e := range list {
@@ -158,17 +158,17 @@ func (a *App) streamEvents(list []core.Event) error {
 	return nil
 }
 
-func eventHead(w io.Writer) {
-	fmt.Fprintf(w, eventRow, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
+func showEventHeader(w io.Writer) {
+	fmt.Fprintf(w, eventRowFormat, "TIME", "DOMAIN", "WHAT", "GEN", "WHERE AND WHY")
 }
 
-func eventRows(w io.Writer, list []core.Event) {
+func showEventRows(w io.Writer, list []core.Event) {
 	for _, e := range list {
 		generation := "-"
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		fmt.Fprintf(w, eventRow, e.Time.Local().Format(preciseTimeLayout),
+		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(preciseTimeLayout),
 			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
 	}
 }

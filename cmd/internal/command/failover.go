@@ -16,9 +16,13 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// This file contains the commands that change where a guest runs. Its primary is the host that runs it, and its backup
+// host has its replica. A guest is lost if nothing is left to resume it from. Spare is a stale replica of its disks,
+// from which it can still be booted.
+
 func (a *App) failover() *cobra.Command {
 	var q apiv1.FailoverRequest
-	c := a.relocation(&q, &cobra.Command{
+	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "failover <guest>", GroupID: "When something is wrong", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
 		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
@@ -37,7 +41,7 @@ that host is not responding. Without --now, this is the same as hamgr move, or a
 
 func (a *App) move() *cobra.Command {
 	var q apiv1.FailoverRequest
-	c := a.relocation(&q, &cobra.Command{
+	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, GroupID: "Guests", Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
 		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
@@ -51,14 +55,14 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 				return err
 			}
 			p, err := s.Guest(args[0])
-			toOther := len(args) > 1 && args[1] != p.Backup // the target is not the backup host
+			needsCopy := len(args) > 1 && args[1] != p.Backup // the target is not the backup host
 			isTarget := func(n apiv1.NodeStatus) bool { return n.Name == args[1] }
 			// An older node would ignore the target, and move the guest to its backup host.
 			ignoresTarget := func(n apiv1.NodeStatus) bool { return n.Level() < core.Since["Request.to"] }
 			switch name := shell.Arg(args[0]); {
 			case err != nil:
 				return err
-			case toOther && !slices.ContainsFunc(s.Nodes, isTarget):
+			case needsCopy && !slices.ContainsFunc(s.Nodes, isTarget):
 				return s.NoSuchHost(args[1])
 			case p.Phase == core.Lost:
 				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
@@ -66,11 +70,11 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 			case p.Phase == core.Off:
 				return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" to start it",
 					"cannot move %s: it is off", p.Domain)
-			case toOther && slices.ContainsFunc(s.Nodes, ignoresTarget):
+			case needsCopy && slices.ContainsFunc(s.Nodes, ignoresTarget):
 				return apiv1.Failure(apiv1.CodeConflict, "upgrade hamgr on all hosts first",
 					"cannot move %s from %s to %s: older hosts can only move a guest to its backup host (%s)",
 					p.Domain, p.Primary, args[1], cmp.Or(p.Backup, "none"))
-			case toOther:
+			case needsCopy:
 				q.To = args[1]
 			}
 			if p.Mode == core.ModeRestart {
@@ -87,7 +91,7 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 
 func (a *App) start() *cobra.Command {
 	var q apiv1.FailoverRequest
-	c := a.relocation(&q, &cobra.Command{
+	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "start <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
 		Short: "Start a protected guest that is off or lost",
 		Long: `Start a protected guest that is off or lost, using its most recent disks.
@@ -104,7 +108,7 @@ hamgr status reports when another host has a stale copy of the disks. Use --lose
 This discards all later writes, even acknowledged ones. Power off the guest's last host first.`,
 		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
-			p, err := a.find(cmd.Context(), args[0])
+			p, err := a.guestStatus(cmd.Context(), args[0])
 			switch {
 			case err != nil:
 				return err
@@ -128,10 +132,10 @@ This discards all later writes, even acknowledged ones. Power off the guest's la
 // hamgr cannot tell whether that host is dead or only disconnected.
 func (a *App) confirmBootOnBackup(cmd *cobra.Command, p core.Protection) error {
 	nodes, err := a.Client().Nodes(cmd.Context())
-	silent := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool {
+	unreachable := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool {
 		return n.Name == p.Primary && n.State == "silent"
 	})
-	if err != nil || !silent || !p.Spare.Complete {
+	if err != nil || !unreachable || !p.Spare.Complete { // without a complete replica, it cannot boot elsewhere
 		return err
 	}
 	return Confirm(cmd, "%s is unreachable, so %s will boot on %s. Make sure that it is not running on %[1]s.",
@@ -142,7 +146,7 @@ func (a *App) confirmBootOnBackup(cmd *cobra.Command, p core.Protection) error {
 func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequest) error {
 	switch {
 	case q.LoseNewer:
-		if p, err := a.find(cmd.Context(), guest); err == nil && p.Spare.Unclean {
+		if p, err := a.guestStatus(cmd.Context(), guest); err == nil && p.Spare.Unclean {
 			return Confirm(cmd, "%s. %s will boot from that copy. Its last host must be powered off.",
 				p.Spare.Warning(), guest)
 		}
@@ -154,21 +158,21 @@ func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequ
 	return nil
 }
 
-// relocation completes the commands failover, move and start. All three send q, which their flags and PreRunE fill in,
-// and then wait until the guest is running.
-func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Command {
+// withFailoverRequest adds the action and the flags that the commands failover, move and start share. All three send q,
+// which their flags and PreRunE fill in, and then wait until the guest is running.
+func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Command {
 	var limit time.Duration
 	c.ValidArgsFunction = a.completeOneProtected
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var p core.Protection
 		path := protectionPath(args[0]) + "/failover"
 		if keep, err := cmd.Flags().GetBool("keep-home"); err == nil && !keep { // only move has the flag
-			path += "?home"
+			path += "?home" // the new host becomes the guest's preferred host
 		}
 		if err := a.Client().Do(cmd.Context(), http.MethodPost, path, q, &p); err != nil {
 			return err
 		}
-		if p.Destination != "" && !cmd.Flags().Changed("timeout") {
+		if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
 			limit += syncTimeout
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
@@ -183,13 +187,14 @@ func (a *App) relocation(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Comm
 	}
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
 		"how long to wait for the guest to run; by default 10m more if the guest must be copied first")
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
 // waitUntilRunning waits for a failover request to complete. p is the response to that request.
 func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Protection, error) {
 	from := p.Primary
 	p, err := a.waitForDestination(ctx, p)
+	// Nothing is left to wait for if the guest is already running on another host.
 	if err == nil && (p.Primary == from || p.Phase == core.Recovering || p.Phase == core.Lost) {
 		p, err = a.waitUntilMoved(ctx, p)
 	}
@@ -218,9 +223,9 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 	return p, nil
 }
 
-// whyStays explains a failed move: either a host rejected the guest, or the primary could not hand it over.
-func whyStays(p core.Protection) string {
-	for node, why := range p.Refused {
+// whyMoveFailed explains a failed move: either a host rejected the guest, or the primary could not hand it over.
+func whyMoveFailed(p core.Protection) string {
+	for node, why := range p.Refused { // any one of the rejections will do
 		return fmt.Sprintf("%s rejected it: %s", node, why)
 	}
 	return "the handover failed; use hamgr failover --now to fail over without a handover"
@@ -244,7 +249,8 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 		case p.Primary != from && p.Phase != core.Recovering:
 			return p, nil
 		case p.Primary == from && !p.Moving:
-			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s stays on %s: %s", p.Domain, from, whyStays(p))
+			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
+				"%s stays on %s: %s", p.Domain, from, whyMoveFailed(p))
 		}
 		onTimeout := apiv1.Failure(apiv1.CodeFailed, seeEvents,
 			"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)

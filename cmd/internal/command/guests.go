@@ -32,8 +32,8 @@ func (a *App) loadedStatus(ctx context.Context) (apiv1.Status, error) {
 	return s, cmp.Or(err, s.Known())
 }
 
-// find returns the status of one protected guest.
-func (a *App) find(ctx context.Context, name string) (apiv1.ProtectionStatus, error) {
+// guestStatus returns the status of one protected guest.
+func (a *App) guestStatus(ctx context.Context, name string) (apiv1.ProtectionStatus, error) {
 	s, err := a.Client().Status(ctx)
 	if err != nil {
 		return apiv1.ProtectionStatus{}, err

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Older adds a hidden alias for a flag, so that its former name keeps working.
-func Older(c *cobra.Command, former, name string) {
+// AliasFlag adds a hidden alias for a flag, so that its former name keeps working.
+func AliasFlag(c *cobra.Command, former, name string) {
 	f := *c.Flags().Lookup(name)
 	f.Name, f.Shorthand, f.Hidden = former, "", true
 	c.Flags().AddFlag(&f)
@@ -44,6 +44,7 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), "FlagUsages", wrapped))
 	show := root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
+		// The printer for Go doc comments does the wrapping, because it treats indented lines as code.
 		text := comment.Printer{TextWidth: columns, TextCodePrefix: "  "}
 		c.Long = string(text.Text(new(comment.Parser).Parse(c.Long)))
 		show(c, args)
@@ -52,7 +53,7 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 
 // name returns the name of the program.
 func (a *App) name() string {
-	if a.Elsewhere {
+	if a.ClientOnly {
 		return "hamgr-client"
 	}
 	return "hamgr"
@@ -65,7 +66,7 @@ var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|
 
 // withProgramName rewrites the commands in a text to use this program's name, so that they can be typed as shown.
 func (a *App) withProgramName(text string) string {
-	if !a.Elsewhere {
+	if !a.ClientOnly {
 		return text
 	}
 	return clientCommand.ReplaceAllString(text, a.name()+" $1")

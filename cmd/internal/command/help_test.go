@@ -41,14 +41,14 @@ func TestOlder(t *testing.T) {
 	var ttl time.Duration
 	c := &cobra.Command{}
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "")
-	Older(c, "lasts", "ttl")
+	AliasFlag(c, "lasts", "ttl")
 	if err := c.ParseFlags([]string{"--lasts", "2h"}); err != nil || ttl != 2*time.Hour || strings.Contains(c.Flags().FlagUsages(), "lasts") {
 		t.Errorf("%v, %v: %s", ttl, err, c.Flags().FlagUsages())
 	}
 }
 
 func elsewhere(ctx context.Context, args []string, out, errOut io.Writer) int {
-	a := &App{Elsewhere: true, Out: out, ErrOut: errOut}
+	a := &App{ClientOnly: true, Out: out, ErrOut: errOut}
 	return a.Run(ctx, a.Root(), args)
 }
 
@@ -63,7 +63,7 @@ func TestElsewhere(t *testing.T) {
 	n.Want(t, 0, "hamgr-client protect web1 --backup h2", "", "protect", "--help")
 	n.Want(t, 0, "hamgr-client ", "", "version")
 	n.Want(t, 2, "", "unknown flag: --socket\n  run 'hamgr-client status --help'", "status", "--socket", "/run/s")
-	for _, c := range (&App{Elsewhere: true}).Root().Commands() {
+	for _, c := range (&App{ClientOnly: true}).Root().Commands() {
 		if !clientCommand.MatchString("hamgr " + c.Name()) {
 			t.Errorf("texts say hamgr %s, which is hamgr-client %[1]s here: add it to the pattern", c.Name())
 		}

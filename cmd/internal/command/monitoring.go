@@ -104,8 +104,8 @@ func (a *App) sendEvent() *cobra.Command {
 	c := a.reportNode()
 	c.Use, c.Hidden = "send <host>", true
 	c.Example = "  hamgr event send h2 --cause \"fan 3 has stopped\"\n  hamgr event send h2 --over"
-	Older(c, "over", "recovered")
-	c.PreRunE = nil
+	AliasFlag(c, "over", "recovered")
+	c.PreRunE = nil // neither --failing nor --recovered is required
 	return c
 }
 
@@ -140,7 +140,7 @@ This is the only command that a user with the monitor role may run.`,
 				return err
 			}
 			for _, r := range results {
-				if r.Done == apiv1.EventStranger {
+				if r.Done == apiv1.EventStranger { // the host is not in the cluster
 					return apiv1.Failure(apiv1.CodeNotFound, "", "%s", r.Why)
 				}
 			}
@@ -206,7 +206,7 @@ this command. Press Ctrl-C to stop.`,
 			relay, m := a.relay(), http.NewServeMux()
 			m.HandleFunc("PUT /events", relay)
 			m.HandleFunc("POST /events", relay)
-			ln = dashboard.Own(ln, ownUserIDs(), a.reportRejected("monitor relay"))
+			ln = dashboard.RestrictLocalUsers(ln, ownUserIDs(), a.reportRejected("monitor relay"))
 			return serveHTTP(cmd.Context(), ln, http.NewCrossOriginProtection().Handler(m))
 		},
 	}

@@ -72,6 +72,7 @@ func (a *App) explainNotFound(err error) error {
 	if lookupErr != nil || slices.Contains(known, name) {
 		return err
 	}
+	// These two messages suggest that the guest exists, so they are replaced. Others only get a suggestion as advice.
 	misleading := strings.Contains(e.Message, "not protected") || strings.HasPrefix(e.Message, "no failover of")
 	if isGuest && misleading {
 		return inv.noSuchGuest(name)
@@ -82,6 +83,7 @@ func (a *App) explainNotFound(err error) error {
 // nameIn returns the argument of the running command that a message mentions, and whether it stands for a guest or a
 // host. It relies on the placeholders in the command's usage line.
 func (a *App) nameIn(message string) (name string, isGuest bool) {
+	// For "move <guest> [<host>]", the placeholders are "<guest>" and "[<host>]". The last one covers extra arguments.
 	placeholders := slices.DeleteFunc(strings.Fields(a.running.Use)[1:], func(p string) bool {
 		return strings.HasPrefix(p, "...")
 	})

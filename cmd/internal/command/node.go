@@ -51,6 +51,7 @@ hamgr manager remove.`,
 	}, a.reportNode())
 }
 
+// heardCell returns the time since a node's last heartbeat, or "" if that is unknown.
 func heardCell(n apiv1.NodeStatus) string {
 	if n.LastHeardMS == nil {
 		return ""
@@ -84,7 +85,8 @@ func roleCell(n apiv1.NodeStatus) string {
 	return text
 }
 
-// versionCell returns a node's hamgr version. It marks a node whose upgrade new features are waiting for (core.Since).
+// versionCell returns a node's hamgr version. It is marked as older if another node has a higher feature level, because
+// new features stay off until all nodes support them.
 func versionCell(n apiv1.NodeStatus, all []apiv1.NodeStatus) string {
 	if slices.ContainsFunc(all, func(other apiv1.NodeStatus) bool { return other.Level() > n.Level() }) {
 		return n.Version + " (older)"
@@ -167,7 +169,7 @@ func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 		}
 		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
 		switch {
-		case done != "" || a.wide:
+		case done != "" || a.wide: // the note is only for a plain listing on a terminal
 		case m.Automatic:
 			fmt.Fprintln(w, "Managers are selected automatically.")
 		default:

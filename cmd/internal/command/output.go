@@ -60,7 +60,8 @@ func (a *App) printText(table func(io.Writer)) {
 	}
 }
 
-// finish ends a command that has already printed its steps and errors. With -o json, it prints the result.
+// finish ends a command that has already printed its steps and errors. With -o json, it prints the result. It returns
+// an error that only sets the exit code, or nil if status is 0.
 func (a *App) finish(result any, status int) error {
 	if err := a.Print(result, func(io.Writer) {}); err != nil || status == 0 {
 		return err
@@ -97,8 +98,8 @@ func canRedraw(w io.Writer) bool {
 	return isTerminal(w) && os.Getenv("TERM") != "dumb"
 }
 
-// Confirmed adds the --yes flag, which skips the prompt of Confirm, and returns c.
-func Confirmed(c *cobra.Command) *cobra.Command {
+// WithYesFlag adds the --yes flag, which skips the prompt of Confirm, and returns c.
+func WithYesFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	return c
 }
@@ -132,8 +133,8 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 	}
 }
 
-// ConfirmOrYes is like Confirm, but for actions that could harm a guest, so scripts must also pass --yes. Otherwise it
-// returns the prompt as an error, with the given advice.
+// ConfirmOrYes is like Confirm, but for actions that could harm a guest. Without a terminal and without --yes, it does
+// not proceed, but returns the prompt as an error, with the given advice.
 func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error {
 	if yes, _ := cmd.Flags().GetBool("yes"); yes || interactive(cmd) {
 		return Confirm(cmd, format, args...)

@@ -107,7 +107,7 @@ kept.`,
 	f.StringVar(&q.Prefer, "prefer", "",
 		"preferred host, used by hamgr balance (default: the host where the guest was protected or last moved)")
 	_ = c.RegisterFlagCompletionFunc("prefer", a.CompleteNodes)
-	_ = c.RegisterFlagCompletionFunc("after", a.CompleteDomains)
+	_ = c.RegisterFlagCompletionFunc("after", a.CompleteProtected)
 	probe.add(c)
 	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false,
 		"protect the guest even if it is running from outdated disks; the newer disks are kept on their host")
@@ -119,29 +119,31 @@ kept.`,
 	CompleteFlag(c, "mode", modes...)
 	CompleteFlag(c, "on-loss", string(core.OnLossStop), string(core.OnLossRestart))
 	CompleteFlag(c, "input", "on", "off")
-	return Confirmed(c)
+	return WithYesFlag(c)
 }
 
 // protectOne protects one guest and prints the result. If the guest is already protected, it changes the options.
 func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions) error {
 	ctx := cmd.Context()
-	got, err := a.requestProtection(cmd, &q)
+	response, err := a.requestProtection(cmd, &q)
 	if errors.Is(err, core.ErrAlreadyProtected) {
 		return a.changeProtected(cmd, q, o, err)
 	}
 	if err != nil {
 		return err
 	}
-	if got.Warning != "" { // printed last, where the user will see it
-		defer fmt.Fprintln(a.ErrOut, "warning:", got.Warning)
+	if response.Warning != "" { // printed last, where the user will see it
+		defer fmt.Fprintln(a.ErrOut, "warning:", response.Warning)
 	}
-	p := got.Protection
+	p := response.Protection
+	// For a protected guest that has been off (WasOff), the request succeeds and returns the existing protection.
 	if p.WasOff && resetsOption(cmd, q, p) {
 		return a.changeOptions(cmd, q, o, core.ErrAlreadyProtected)
 	}
-	if o.wait && (p.Phase == core.Syncing || !p.WasOff && p.Phase != core.Off) {
+	syncExpected := p.Phase == core.Syncing || (!p.WasOff && p.Phase != core.Off)
+	if o.wait && syncExpected {
 		p.Pinned = cmp.Or(p.Pinned, q.Backup)
-		if p, err = (&syncFollower{App: a, want: p, limit: o.timeout}).run(ctx); err != nil {
+		if p, err = (&syncFollower{App: a, guest: p, limit: o.timeout}).run(ctx); err != nil {
 			return err
 		}
 	}
@@ -168,23 +170,28 @@ func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 // requestProtection sends the request. It asks for confirmation if the guest would continue from outdated disks, or if
 // its replica would use up the cluster's N+1 capacity. Without a terminal, the first is an error and the second is a
 // warning.
-func (a *App) requestProtection(cmd *cobra.Command, q *apiv1.ProtectRequest) (got apiv1.Protected, err error) {
+func (a *App) requestProtection(
+	cmd *cobra.Command, q *apiv1.ProtectRequest,
+) (response apiv1.Protected, err error) {
+	// With keep-room, the cluster rejects the request instead of giving up its N+1 capacity.
 	const path = "/v1/protections?keep-room"
-	err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
-	if acceptsOlderDisks(cmd, &err) {
+	err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &response)
+	confirmed, err := confirmOlderDisks(cmd, err)
+	if confirmed {
 		q.LoseNewer = true
-		err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &got)
+		err = a.Client().Do(cmd.Context(), http.MethodPost, path, q, &response)
 	}
-	short, ok := errors.AsType[*apiv1.Error](err)
-	if !ok || short.Code != apiv1.CodeNoRoom {
-		return got, err
+	noCapacity, ok := errors.AsType[*apiv1.Error](err)
+	if !ok || noCapacity.Code != apiv1.CodeNoRoom {
+		return response, err
 	}
-	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, short.Message, short.Advice)
+	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, noCapacity.Message, noCapacity.Advice)
 	if err = Confirm(cmd, "Protecting %s will use up the cluster's N+1 capacity.", q.Domain); err == nil {
-		err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &got)
+		err = a.Client().Do(cmd.Context(), http.MethodPost, "/v1/protections", q, &response)
 	}
-	got.Warning = strings.Trim(strings.Replace(got.Warning, short.Message, "", 1), "; ") // already printed above
-	return got, err
+	// Remove the part of the warning that was printed above.
+	response.Warning = strings.Trim(strings.Replace(response.Warning, noCapacity.Message, "", 1), "; ")
+	return response, err
 }
 
 // resetsOption reports whether a flag resets an option of an existing protection to its default. That needs a separate

@@ -54,7 +54,7 @@ rehearsal clears.`,
 				}
 				a.printText(func(w io.Writer) { fmt.Fprintln(w, r) })
 			}
-			if len(guests) == 1 && len(results) == 1 && !all {
+			if len(guests) == 1 && len(results) == 1 && !all { // with -o json, an object instead of a list
 				return a.finish(results[0], status)
 			}
 			return a.finish(results, status)
@@ -66,7 +66,7 @@ rehearsal clears.`,
 	return c
 }
 
-// runningGuests returns the protected guests that can be rehearsed.
+// runningGuests returns the protected guests that can be rehearsed. It omits network functions.
 func (a *App) runningGuests(ctx context.Context) (names []string, err error) {
 	s, err := a.loadedStatus(ctx)
 	for _, p := range s.Protections {
@@ -87,6 +87,6 @@ func (a *App) rehearseOne(ctx context.Context, guest string, limit time.Duration
 		if q.ID == "" && canRedraw(a.ErrOut) {
 			fmt.Fprintf(a.ErrOut, "%s: rehearsing on %s\n", guest, r.Node)
 		}
-		q.ID, q.Node = r.ID, r.Node
+		q.ID, q.Node = r.ID, r.Node // with these, the same request waits for the rehearsal that has started
 	}
 }

@@ -18,6 +18,10 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
+// A scale group is a guest together with copies of it that have the same IP addresses. These are its members. New flows
+// are distributed among the active members, and old flows stay with the member that first handled them. Only one member
+// answers ARP requests for the group. The API calls it Heard.
+
 func (a *App) scale() *cobra.Command {
 	c := &cobra.Command{
 		Use: "scale", GroupID: "Network functions",
@@ -45,16 +49,16 @@ hamgr starts the copy isolated from the network, so the addresses do not conflic
 
 // scaleOptions holds the flags that configure a new scale group.
 type scaleOptions struct {
-	q     apiv1.ScaleCreateRequest
-	watch time.Duration
-	own   []string
-	auto  string
+	q       apiv1.ScaleCreateRequest
+	observe time.Duration
+	own     []string // the values of --own, each GUEST=ADDRESS
+	auto    string   // the value of --auto, MIN..MAX
 }
 
-func (o *scaleOptions) flags(c *cobra.Command) {
-	c.Flags().DurationVar(&o.watch, "observe", apiv1.DefaultScaleWatch*time.Second,
+func (o *scaleOptions) addFlags(c *cobra.Command) {
+	c.Flags().DurationVar(&o.observe, "observe", apiv1.DefaultScaleWatch*time.Second,
 		"how long to observe existing flows before redirecting new ones; also the idle timeout of non-TCP flows")
-	Older(c, "watch", "observe")
+	AliasFlag(c, "watch", "observe")
 	c.Flags().StringArrayVar(&o.own, "own", nil,
 		"address that belongs to a single guest and always reaches it, such as fw2=192.0.2.7")
 	c.Flags().StringVar(&o.q.ClientSide, "nat", "",
@@ -64,7 +68,7 @@ func (o *scaleOptions) flags(c *cobra.Command) {
 func (o *scaleOptions) request(group string, members []string) (apiv1.ScaleCreateRequest, error) {
 	q := o.q
 	q.Group, q.Members, q.Own = group, members, map[string][]string{}
-	q.WatchSeconds = new(int(o.watch / time.Second))
+	q.WatchSeconds = new(int(o.observe / time.Second))
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
@@ -105,7 +109,7 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 			return a.Print(g, func(w io.Writer) { showScaleGroup(w, g) })
 		},
 	}
-	o.flags(c)
+	o.addFlags(c)
 	c.Flags().StringVar(&o.auto, "auto", "", "scale automatically between MIN..MAX active guests, such as 1..3")
 	return c
 }
@@ -134,14 +138,14 @@ the replacement, run hamgr scale cancel.
 Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them after a while.`,
 		Example: "  hamgr scale replace fw1 fw2 --deadline 4h\n  hamgr scale status fw1\n  hamgr scale cancel fw1",
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
-		group, copied := args[0], args[1]
+		group, replacement := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
-		if exitCode(err) == exitNotFound {
-			g, err = a.createGroup(ctx, o, group, []string{group, copied})
+		if exitCode(err) == exitNotFound { // the name is a guest's, so a group of that name is created
+			g, err = a.createGroup(ctx, o, group, []string{group, replacement})
 		}
-		return g, apiv1.ScaleRequest{Serve: []string{copied}, Replace: true}, err
+		return g, apiv1.ScaleRequest{Serve: []string{replacement}, Replace: true}, err
 	})
-	o.flags(c)
+	o.addFlags(c)
 	return c
 }
 
@@ -186,6 +190,7 @@ func (a *App) scaleCancel() *cobra.Command {
 		Example: "  hamgr scale cancel fw",
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
+		// A request that names no members sends new flows back to the active one.
 		return g, apiv1.ScaleRequest{Replace: g.Replacing}, err
 	})
 }
@@ -219,7 +224,7 @@ func (a *App) scaleStatus() *cobra.Command {
 
 func (a *App) showScale(ctx context.Context, args []string, watch bool) error {
 	groups := []apiv1.ScaleGroup{}
-	var out any = &groups
+	var out any = &groups // the JSON output: a list, or one object if a group is named
 	var err error
 	if len(args) == 1 {
 		groups = make([]apiv1.ScaleGroup, 1)
@@ -261,8 +266,8 @@ func showScaleGroup(w io.Writer, g apiv1.ScaleGroup) {
 		rows = append(rows, row)
 	}
 	Table(w, g.Name+"\tNODE\tSTATE\tHEARD\tNEW FLOWS\tFLOWS\tOLD\tCPU", rows)
-	if doing := scaleProgress(g); doing != "" {
-		notes = append(notes, doing)
+	if progress := scaleProgress(g); progress != "" {
+		notes = append(notes, progress)
 	}
 	for _, n := range notes {
 		fmt.Fprintln(w, n)
@@ -297,7 +302,8 @@ func scaleProgress(g apiv1.ScaleGroup) string {
 // scaleRequestFunc returns the group that a command's arguments name, and the change to request for it.
 type scaleRequestFunc func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error)
 
-// scaleChange completes the commands replace, share and cancel. Each requests a change, and follows it to its end.
+// scaleChange adds the action and the flags that the commands replace, share and cancel have in common. Each requests a
+// change, and follows it to its end.
 func (a *App) scaleChange(c *cobra.Command, prepare scaleRequestFunc) *cobra.Command {
 	var deadline time.Duration
 	var follow, detach bool

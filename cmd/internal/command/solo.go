@@ -17,6 +17,9 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
+// A solo period is a time in which a guest deliberately runs without a replica. The cluster stores its end in
+// Protection.Alone, and protects the guest again at that time.
+
 // soloTimeout is how long a command waits for a guest's checkpoints to stop.
 const soloTimeout = 30 * time.Second
 
@@ -75,7 +78,8 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 	f.DurationVar(&job.period, "for", time.Hour,
 		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
 	f.DurationVar(&job.timeout, "timeout", 10*time.Minute, "how long to wait for protection after the command")
-	f.BoolVar(&job.anyDisks, "ignore-outdated-disks", false, "run the command even if it could see outdated disks")
+	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
+		"run the command even if it could see outdated disks")
 	return c
 }
 
@@ -85,9 +89,9 @@ const exitNotRun = 125
 // commandGrace is how long an interrupted command has between SIGTERM and SIGKILL.
 const commandGrace = 30 * time.Second
 
-// RunHere runs a user's command on this machine, with additional environment variables. If the command fails, the
+// RunCommand runs a user's command on this machine, with additional environment variables. If the command fails, the
 // returned error makes hamgr exit with the same code.
-func (a *App) RunHere(ctx context.Context, command []string, environment ...string) error {
+func (a *App) RunCommand(ctx context.Context, command []string, environment ...string) error {
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Env = append(os.Environ(), environment...)
 	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, unfiltered(a.ErrOut)
@@ -96,24 +100,24 @@ func (a *App) RunHere(ctx context.Context, command []string, environment ...stri
 	if err == nil {
 		return nil
 	}
-	ended, ok := errors.AsType[*exec.ExitError](err)
+	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok {
 		return &exitStatus{exitNotRun, err}
 	}
-	if by, ok := ended.Sys().(syscall.WaitStatus); ok && by.Signaled() {
-		return &exitStatus{128 + int(by.Signal()), nil} // the shell's convention
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return &exitStatus{128 + int(status.Signal()), nil} // the shell's convention
 	}
-	return &exitStatus{ended.ExitCode(), nil}
+	return &exitStatus{exit.ExitCode(), nil}
 }
 
 // waitForSolo waits until the guest's checkpoints have stopped, so that QEMU accepts all operations again.
 func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
 	defer cancel()
-	for q := a.watchGuest(p.Domain); ; {
-		now, err := q.next(ctx)
-		alone := now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session
-		if err == nil && (alone || now.Phase == core.Off) {
+	for w := a.watchGuest(p.Domain); ; {
+		now, err := w.next(ctx)
+		checkpointsStopped := now.Phase == core.Solo && now.Stats != nil && !now.Stats.Session
+		if err == nil && (checkpointsStopped || now.Phase == core.Off) {
 			return now.Protection, nil
 		}
 		if ctx.Err() != nil {
@@ -125,17 +129,17 @@ func (a *App) waitForSolo(ctx context.Context, p core.Protection) (core.Protecti
 
 // endSolo ends a guest's solo period early. With o.wait, it returns when the guest is protected again.
 func (a *App) endSolo(ctx context.Context, domain string, o waitOptions) (core.Protection, error) {
-	// The request is sent even after an interruption, because the interrupted command has started the period.
+	// The request is sent even after an interruption, because the period would otherwise outlast the command.
 	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
-	p, err := a.changeProtection(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(int)})
+	p, err := a.changeProtection(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(0)})
 	if err != nil || !o.wait || p.Phase == core.Off {
 		return p, err
 	}
 	if err := a.waitProtected(ctx, domain, o.timeout); err != nil {
 		return p, err
 	}
-	now, err := a.find(ctx, domain)
+	now, err := a.guestStatus(ctx, domain)
 	return now.Protection, err
 }
 

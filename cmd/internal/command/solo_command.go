@@ -17,17 +17,18 @@ import (
 // soloPoll is how often a running command's solo period is checked.
 const soloPoll = time.Second
 
-// soloJob runs a command while a guest has no replica. The solo period is a lease that the job renews, so the guest
-// is protected again even if the job is killed.
+// soloJob runs a user's command during a solo period, in which the guest has no replica. The cluster stores the end of
+// the period in Protection.Alone. The job renews the period like a lease, so the guest is protected again even if the
+// job is killed.
 type soloJob struct {
 	*App
-	guest           string
-	period, timeout time.Duration
-	anyDisks        bool
+	guest               string
+	period, timeout     time.Duration
+	ignoreOutdatedDisks bool
 
-	earlier time.Time // the end of a period that somebody else had requested before
-	own     time.Time // the end of the period that this job requested last, by the cluster's clock
-	renewed time.Time // when it did so, by this machine's clock; zero if it never did
+	previousEnd time.Time // the end of a period that somebody else had requested before
+	ownEnd      time.Time // the end of the period that this job requested last, by the cluster's clock
+	renewedAt   time.Time // when it did so, by this machine's clock; zero if it never did
 }
 
 func (j *soloJob) run(ctx context.Context, command []string) error {
@@ -36,20 +37,20 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 		return &exitStatus{exitNotRun, err}
 	}
 	now, err := status.Guest(j.guest)
-	if exitCode(err) == exitNotFound {
-		return j.RunHere(ctx, command)
+	if exitCode(err) == exitNotFound { // the guest is not protected
+		return j.RunCommand(ctx, command)
 	}
-	if err == nil && !j.anyDisks {
+	if err == nil && !j.ignoreOutdatedDisks {
 		err = j.checkDisks(ctx, status.Node, now.Protection)
 	}
 	if err != nil {
 		return &exitStatus{exitNotRun, err}
 	}
-	host := "HAMGR_HOST=" + now.Primary
+	hostEnv := "HAMGR_HOST=" + now.Primary
 	if now.Phase == core.Off {
-		return j.RunHere(ctx, command, host)
+		return j.RunCommand(ctx, command, hostEnv)
 	}
-	j.earlier = now.Alone
+	j.previousEnd = now.Alone
 	defer j.finish(ctx)
 	if err := j.renewIfDue(ctx, now.Protection); err != nil {
 		return &exitStatus{exitNotRun, err}
@@ -62,12 +63,13 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	if err != nil {
 		return &exitStatus{exitNotRun, err}
 	}
-	var keeper sync.WaitGroup
-	defer keeper.Wait()
-	keeping, stop := context.WithCancel(context.WithoutCancel(ctx)) // an interrupted command may still be cleaning up
+	var renewer sync.WaitGroup
+	defer renewer.Wait()
+	// Renewals continue after an interruption, until the command has exited: it may still be cleaning up.
+	renewCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	keeper.Go(func() { j.keepSolo(keeping) })
-	return j.RunHere(ctx, command, host)
+	renewer.Go(func() { j.renewUntilDone(renewCtx) })
+	return j.RunCommand(ctx, command, hostEnv)
 }
 
 // checkDisks refuses to run the command if it would find outdated disks of the guest. It warns if it might.
@@ -81,7 +83,8 @@ func (j *soloJob) checkDisks(ctx context.Context, node string, p core.Protection
 		fmt.Fprintf(j.ErrOut, "warning: the shared images of %s lack all writes since it was protected, which are in "+
 			"overlays on %s; virsh domblklist shows the current files\n", p.Domain, p.Primary)
 	}
-	if j.Elsewhere || j.url != "" || node == p.Primary || !p.Disks {
+	// Local files matter only on a cluster host other than the guest's own, and only if the guest has writable disks.
+	if j.ClientOnly || j.url != "" || node == p.Primary || !p.Disks {
 		return nil
 	}
 	outdated, err := j.outdatedCopy(ctx, node, p)
@@ -106,10 +109,10 @@ func (j *soloJob) outdatedCopy(ctx context.Context, node string, p core.Protecti
 	return "", err
 }
 
-// keepSolo renews the period until ctx ends. It also starts a new one if somebody has ended it.
-func (j *soloJob) keepSolo(ctx context.Context) {
+// renewUntilDone renews the period until ctx ends. It also starts a new one if somebody has ended it.
+func (j *soloJob) renewUntilDone(ctx context.Context) {
 	for warned := false; wait.Sleep(ctx, min(soloPoll, j.period/4)) == nil; {
-		now, err := j.find(ctx, j.guest)
+		now, err := j.guestStatus(ctx, j.guest)
 		if err == nil {
 			err = j.renewIfDue(ctx, now.Protection)
 		}
@@ -123,21 +126,24 @@ func (j *soloJob) keepSolo(ctx context.Context) {
 // renewIfDue requests a new period if less than half of one remains.
 func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 	remaining := time.Until(p.Alone)
-	if !j.renewed.IsZero() && !p.Alone.IsZero() && !p.Alone.After(j.own) {
-		remaining = j.period - time.Since(j.renewed) // independent of the leader's clock
+	periodIsOurs := !j.renewedAt.IsZero() && !p.Alone.IsZero() && !p.Alone.After(j.ownEnd)
+	if periodIsOurs { // measure it with this machine's clock, which may differ from the leader's
+		remaining = j.period - time.Since(j.renewedAt)
 	}
 	if remaining > j.period/2 || p.Phase == core.Off {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout) // finish must know the outcome
+	// An interruption does not cancel the request, because finish must know whether there is a period to end.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
 	began := time.Now()
-	if j.renewed.IsZero() {
-		j.renewed = began.Add(-j.period) // a failed request may still take effect
+	if j.renewedAt.IsZero() {
+		// A failed request may still take effect. This value makes finish end the period, and leaves a renewal due.
+		j.renewedAt = began.Add(-j.period)
 	}
 	changed, err := j.request(ctx, j.period)
 	if err == nil {
-		j.own, j.renewed = changed.Alone, began
+		j.ownEnd, j.renewedAt = changed.Alone, began
 	}
 	return err
 }
@@ -149,19 +155,19 @@ func (j *soloJob) request(ctx context.Context, period time.Duration) (core.Prote
 
 // finish ends the job's own period. A period that somebody else requested, before or since, continues.
 func (j *soloJob) finish(ctx context.Context) {
-	if j.renewed.IsZero() {
+	if j.renewedAt.IsZero() {
 		return
 	}
-	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
+	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
-	now, err := j.find(asking, j.guest)
-	var p core.Protection
-	switch remaining := time.Until(j.earlier); {
-	case exitCode(err) == exitNotFound, !j.own.IsZero() && now.Alone.After(j.own):
-		return
-	case remaining > time.Second:
-		_, err = j.request(asking, remaining)
+	now, err := j.guestStatus(requestCtx, j.guest)
+	switch remaining := time.Until(j.previousEnd); {
+	case exitCode(err) == exitNotFound, !j.ownEnd.IsZero() && now.Alone.After(j.ownEnd):
+		return // the guest is no longer protected, or somebody has requested a longer period since
+	case remaining > time.Second: // restore the rest of the period that was running before this job
+		_, err = j.request(requestCtx, remaining)
 	default:
+		var p core.Protection
 		if p, err = j.endSolo(ctx, j.guest, waitOptions{wait: true, timeout: j.timeout}); err == nil {
 			fmt.Fprint(j.ErrOut, describeReplica(p)) // standard output belongs to the command
 		}

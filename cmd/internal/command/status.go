@@ -46,9 +46,9 @@ host. If you name a guest, --check and --wait consider only that guest.`,
   hamgr status -o json`,
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.onStale = nil
+			a.onStale = nil // this command prints its own warning if the status is out of date
 			domain := strings.Join(args, "")
-			if cmd.Flags().Changed("timeout") {
+			if cmd.Flags().Changed("timeout") { // it overrides the older form --wait=DURATION
 				limit = timeout
 			}
 			if cmd.Flags().Changed("wait") && limit > 0 {
@@ -57,7 +57,7 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 				}
 			}
 			if a.format == "yaml" && !check {
-				return a.showFile(cmd, args)
+				return a.showYAML(cmd, args)
 			}
 			if check {
 				return a.checkStatus(cmd.Context(), domain)
@@ -94,44 +94,41 @@ type statusResult struct {
 	Guests []apiv1.HostGuest `json:"guests,omitempty"`
 }
 
+// showStatus prints the details of the guest in args, or otherwise the overview. The status is Stale if the node cannot
+// reach the leader, and has returned the last state that it knows.
 func (a *App) showStatus(cmd *cobra.Command, args []string, watch, all bool) error {
 	s, err := a.Client().Status(cmd.Context())
 	if err != nil {
 		return err
 	}
-	shown := statusResult{Status: s}
-	if all && len(args) == 0 {
-		if shown.Guests, err = a.allGuests(cmd.Context()); err != nil {
-			return err
-		}
-	}
-	var one *apiv1.ProtectionStatus
 	if len(args) == 1 {
 		p, err := lastKnown(s, args[0])
 		if err != nil {
 			return err
 		}
-		one = &p
-	}
-	a.clearScreen(watch)
-	if one != nil {
+		a.clearScreen(watch)
 		if s.Stale != nil {
 			a.warnf("%s", s.Stale)
 		}
-		return a.Print(one, func(w io.Writer) {
-			showDetails(w, *one, s)
+		return a.Print(&p, func(w io.Writer) {
+			showDetails(w, p, s)
 			if !watch && s.Stale == nil {
-				a.showTuningHint(cmd.Context(), w, one.Protection)
+				a.showTuningHint(cmd.Context(), w, p.Protection)
 			}
 		})
 	}
-	if err := a.Print(shown, func(w io.Writer) { showOverview(w, shown, a.wide) }); err != nil || s.Leader != "" {
-		return err
+	result := statusResult{Status: s}
+	if all {
+		if result.Guests, err = a.allGuests(cmd.Context()); err != nil {
+			return err
+		}
 	}
-	if a.Unled != nil && a.Local() {
-		a.Unled()
+	a.clearScreen(watch)
+	err = a.Print(result, func(w io.Writer) { showOverview(w, result, a.wide) })
+	if err == nil && s.Leader == "" && a.OnNoLeader != nil && a.Local() {
+		a.OnNoLeader()
 	}
-	return nil
+	return err
 }
 
 // lastKnown finds a protected guest, even in a status that may be out of date.
@@ -191,8 +188,8 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 	for _, l := range s.Limits {
 		fmt.Fprintln(w, "warning:", l)
 	}
-	for _, short := range s.Shortages {
-		fmt.Fprintln(w, "warning:", short)
+	for _, shortage := range s.Shortages {
+		fmt.Fprintln(w, "warning:", shortage)
 	}
 	if s.Warning != "" && len(s.Limits) == 0 {
 		fmt.Fprintln(w, "warning:", s.Warning)
@@ -208,10 +205,10 @@ func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
 		return []string{p.Domain, p.Primary, p.Backup, markedPhase(p, s), string(p.Mode), since(p.Since)}
 	}
 	pause, dirty, held := "", "", ""
-	if x := p.Stats; x != nil && x.Function != nil {
-		held = fmt.Sprint(x.Held)
-	} else if x != nil && x.Epochs > 0 {
-		pause, dirty, held = fmt.Sprintf("%.1fms", x.PauseP50), fmt.Sprint(x.DirtyP50), fmt.Sprint(x.Held)
+	if stats := p.Stats; stats != nil && stats.Function != nil {
+		held = fmt.Sprint(stats.Held)
+	} else if stats != nil && stats.Epochs > 0 {
+		pause, dirty, held = fmt.Sprintf("%.1fms", stats.PauseP50), fmt.Sprint(stats.DirtyP50), fmt.Sprint(stats.Held)
 	}
 	return []string{
 		p.Domain, p.Primary, p.Backup, phaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
@@ -225,9 +222,9 @@ func guestNotes(p apiv1.ProtectionStatus) []string {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
 	}
-	if x := p.Stats; x != nil && x.ClockProblem != "" && clockLoss(*x) >= clockLossWarning {
+	if stats := p.Stats; stats != nil && stats.ClockProblem != "" && clockLoss(*stats) >= clockLossWarning {
 		notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
-			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*x)))
+			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*stats)))
 	}
 	switch {
 	case p.Waiting != "":
@@ -253,7 +250,7 @@ func clusterNotes(s apiv1.Status) (notes []string) {
 		notes = append(notes, o.String())
 	}
 	for _, n := range s.Nodes {
-		if n.Room != nil {
+		if n.Room != nil { // this embedded pointer holds Kept, and is nil if the host has not responded
 			for _, k := range n.Kept {
 				notes = append(notes, n.Name+" "+k.String())
 			}
@@ -276,7 +273,7 @@ func clusterNotes(s apiv1.Status) (notes []string) {
 // hostNote describes a witness, or a host that is down, drained or shutting down. It returns "" for any other host.
 func hostNote(n apiv1.NodeStatus) string {
 	var states []string
-	if n.State != "alive" && n.State != "unknown" || n.Witness {
+	if (n.State != "alive" && n.State != "unknown") || n.Witness {
 		states = append(states, n.Condition())
 	}
 	if n.Drained {
@@ -297,13 +294,12 @@ func hostNote(n apiv1.NodeStatus) string {
 
 // epochCell returns the length of a guest's epochs, or "auto" if checkpoints are taken on demand.
 func epochCell(p apiv1.ProtectionStatus) string {
-	if p.Function {
+	switch {
+	case p.Function: // a network function has no checkpoints
 		return "none"
-	}
-	if p.Mode == core.ModeRestart {
+	case p.Mode == core.ModeRestart:
 		return "-"
-	}
-	if p.MaxPause > 0 && p.Mode == core.Buffer {
+	case p.MaxPause > 0 && p.Mode == core.Buffer:
 		return "auto"
 	}
 	return p.Epoch.String()

@@ -38,7 +38,7 @@ column of hamgr events.`,
 				return err
 			}
 			if svg != "" {
-				if err := os.WriteFile(svg, []byte(Picture(f)), 0o644); err != nil {
+				if err := os.WriteFile(svg, []byte(TimelineSVG(f)), 0o644); err != nil {
 					return err
 				}
 			}
@@ -74,31 +74,31 @@ func selectFailover(list []apiv1.Failover, args []string) (apiv1.Failover, error
 		"%s has no failover %d", args[0], number)
 }
 
-// timelineStep is the interval between two consecutive moments of a failover.
+// timelineStep is the interval between two consecutive moments of a failover. A moment is an event with its time.
 type timelineStep struct {
-	ends        string        // the event that ends the step
-	after, took time.Duration // from the start of the failover to that event, and the length of the step
+	event     string        // the event that ends the step
+	end, took time.Duration // from the start of the failover to that event, and the length of the step
 }
 
-// timeline returns the steps of a failover. The first one has no length. The moments come from the clocks of two
-// hosts, so if the second host's clock is behind, its first step also appears to have no length.
-func timeline(f apiv1.Failover) (list []timelineStep, total time.Duration) {
+// timeline returns the steps of a failover and its total length. The first step marks the start, and has no length. The
+// times come from the clocks of two hosts. If one seems to go backwards, that step is also given no length.
+func timeline(f apiv1.Failover) (steps []timelineStep, total time.Duration) {
 	for _, m := range f.Moments {
-		p := timelineStep{ends: m.What, after: max(total, m.Time.Sub(f.Moments[0].Time))}
-		p.took = p.after - total
+		step := timelineStep{event: m.What, end: max(total, m.Time.Sub(f.Moments[0].Time))}
+		step.took = step.end - total
 		switch m.What {
 		case apiv1.Ordered:
-			p.ends = "requested"
+			step.event = "requested"
 		case apiv1.Received:
-			p.ends = "command received"
+			step.event = "command received"
 		case apiv1.LastHeartbeat:
-			p.ends += " from " + f.From
+			step.event += " from " + f.From
 		case apiv1.Running:
-			p.ends += " on " + f.To
+			step.event += " on " + f.To
 		}
-		list, total = append(list, p), p.after
+		steps, total = append(steps, step), step.end
 	}
-	return list, total
+	return steps, total
 }
 
 func failoverTitle(f apiv1.Failover) string {
@@ -127,15 +127,15 @@ func showTimeline(w io.Writer, f apiv1.Failover) {
 	for _, line := range failoverReasons(f) {
 		fmt.Fprintln(w, line)
 	}
-	list, total := timeline(f)
+	steps, total := timeline(f)
 	fmt.Fprintf(w, "\n%9s  %9s  WHAT\n", "AFTER", "TOOK")
-	for _, p := range list {
+	for _, step := range steps {
 		bar := ""
-		if p.took > 0 {
-			begins, ends := int(timelineWidth*(p.after-p.took)/total), int(timelineWidth*p.after/total)
+		if step.took > 0 {
+			begins, ends := int(timelineWidth*(step.end-step.took)/total), int(timelineWidth*step.end/total)
 			bar = strings.Repeat(" ", begins) + strings.Repeat("#", max(1, ends-begins))
 		}
-		line := fmt.Sprintf("%9s  %9s  %-24s  %s", formatMS(p.after), formatMS(p.took), p.ends, bar)
+		line := fmt.Sprintf("%9s  %9s  %-24s  %s", formatMS(step.end), formatMS(step.took), step.event, bar)
 		fmt.Fprintln(w, strings.TrimRight(line, " "))
 	}
 }
@@ -144,10 +144,10 @@ func formatMS(d time.Duration) string {
 	return fmt.Sprintf("%.1f ms", float64(d)/float64(time.Millisecond))
 }
 
-// Picture returns the timeline of a failover as an SVG image.
-func Picture(f apiv1.Failover) string {
+// TimelineSVG returns the timeline of a failover as an SVG image.
+func TimelineSVG(f apiv1.Failover) string {
 	const width, left, right, row = 900, 220, 110, 28
-	list, total := timeline(f)
+	steps, total := timeline(f)
 	var b strings.Builder
 	line := func(x, y int, style, text string) {
 		fmt.Fprintf(&b, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, style, html.EscapeString(text))
@@ -158,16 +158,16 @@ func Picture(f apiv1.Failover) string {
 		y += 20
 		line(16, y, `fill="#555"`, text)
 	}
-	for _, p := range list {
+	for _, step := range steps {
 		y += row
-		line(16, y, "", p.ends)
+		line(16, y, "", step.event)
 		from, to := left, left
 		if total > 0 {
 			scale := float64(width-left-right) / float64(total)
-			from, to = left+int(float64(p.after-p.took)*scale), left+int(float64(p.after)*scale)
+			from, to = left+int(float64(step.end-step.took)*scale), left+int(float64(step.end)*scale)
 		}
 		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="16" fill="#2f6f9f"/>`+"\n", from, y-13, max(2, to-from))
-		line(max(2, to-from)+from+6, y, `fill="#555"`, formatMS(p.took))
+		line(max(2, to-from)+from+6, y, `fill="#555"`, formatMS(step.took))
 	}
 	if total > 0 {
 		y += row

@@ -30,7 +30,7 @@ No new hardware is added to Windows guests.`,
   hamgr tune web1 --undo`,
 		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var q *apiv1.TuneRequest
+			var q *apiv1.TuneRequest // nil only asks for suggestions
 			if yes || undo {
 				q = &apiv1.TuneRequest{Undo: undo}
 			}
@@ -59,7 +59,7 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 		fmt.Fprintf(w, "Nothing to undo for %s.\n", t.Domain)
 	case undo:
 		fmt.Fprintf(w, "Restored the previous definition of %s:\n", t.Domain)
-	case t.Waits:
+	case t.Waits: // the definition is tuned, but the running guest still has the old devices
 		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
 	case len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
@@ -106,16 +106,16 @@ func describeSaving(t apiv1.Tuning) string {
 
 // summarizeChanges returns one line for each change, except that all removed devices share a line.
 func summarizeChanges(changes []apiv1.Change, undo bool) (lines []string) {
-	var without []string
+	var removed []string
 	for _, c := range changes {
-		if strings.HasPrefix(c.What, "no ") {
-			without = append(without, c.What)
+		if strings.HasPrefix(c.What, "no ") { // the description of a removed device starts with "no"
+			removed = append(removed, c.What)
 		} else {
 			lines = append(lines, c.What)
 		}
 	}
-	if len(without) > 0 {
-		lines = append(lines, strings.Join(without, ", "))
+	if len(removed) > 0 {
+		lines = append(lines, strings.Join(removed, ", "))
 	}
 	if undo {
 		for i := range lines {

@@ -28,9 +28,10 @@ never overwritten.`,
 			if force {
 				path += "?force"
 			}
-			if force || interactive(cmd) && a.isLost(cmd.Context(), args[0]) {
-				const warning = "The replica of %s will be deleted. It may be the only copy."
-				if err := Confirm(cmd, warning, args[0]); err != nil {
+			// The replica of a lost guest may be its last copy. The lookup is skipped if there would be no prompt.
+			if force || (interactive(cmd) && a.isLost(cmd.Context(), args[0])) {
+				err := Confirm(cmd, "The replica of %s will be deleted. It may be the only copy.", args[0])
+				if err != nil {
 					return err
 				}
 			}
@@ -55,13 +56,13 @@ never overwritten.`,
 				if dir != "" {
 					showMoved(w, moved)
 				} else if p.Disks {
-					a.showOwnDisks(cmd.Context(), w, p.Domain)
+					a.showDisksInDiskDir(cmd.Context(), w, p.Domain)
 				}
 				if p.Autostart {
 					fmt.Fprintln(w, "hamgr is restoring its libvirt autostart, which was off during the protection. "+
 						"If you do not want that, run virsh autostart --disable once virsh dominfo shows it enabled.")
 				}
-				if p.Shared != "" && !p.CopyShared {
+				if p.Shared != "" && !p.CopyShared { // its writes to shared storage went to overlays
 					fmt.Fprintf(w, "Its writes to %s are being merged into the shared images. "+
 						"Keep its host running until virsh domblklist shows those images again.\n", p.Shared)
 				}
@@ -72,10 +73,10 @@ never overwritten.`,
 		"move the guest's disks from hamgr's disk_dir to this directory on its host")
 	cmd.Flags().BoolVar(&force, "force", false,
 		"proceed even if the host is unreachable, the copies have diverged or the replica is the only usable copy")
-	return Confirmed(cmd)
+	return WithYesFlag(cmd)
 }
 
 func (a *App) isLost(ctx context.Context, name string) bool {
-	p, err := a.find(ctx, name)
+	p, err := a.guestStatus(ctx, name)
 	return err == nil && p.Phase == core.Lost
 }

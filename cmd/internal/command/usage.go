@@ -37,8 +37,9 @@ var expectedValue = map[string]string{
 func plainUsageError(c *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		want := "must be " + expectedValue[e.GetFlag().Value.Type()]
+		// For an unlisted type or a value that is out of range, the parser's own message is more precise.
 		if want == "must be " || errors.Is(e, strconv.ErrRange) {
-			want = strings.TrimPrefix(innermost(e).Error(), "value ")
+			want = strings.TrimPrefix(rootCause(e).Error(), "value ")
 		}
 		return fmt.Errorf("invalid --%s %q: %s", e.GetFlag().Name, e.GetValue(), want)
 	}
@@ -46,7 +47,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 		return fmt.Errorf("--%s requires a value", e.GetFlag().Name)
 	}
 	if e, ok := errors.AsType[*pflag.NotExistError](err); ok && e.GetSpecifiedShortnames() == "" {
-		return suggest(err.Error(), apiv1.DidYouMean("--"+e.GetSpecifiedName(), flagNames(c)))
+		return withHint(err.Error(), apiv1.DidYouMean("--"+e.GetSpecifiedName(), flagNames(c)))
 	}
 	if _, coded := errors.AsType[*apiv1.Error](err); coded {
 		return err
@@ -88,10 +89,10 @@ func unknownWord(c *cobra.Command, quoted string) error {
 	if similar := c.SuggestionsFor(word); len(similar) > 0 {
 		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
 	}
-	return suggest("unknown command "+quoted, hint)
+	return withHint("unknown command "+quoted, hint)
 }
 
-func suggest(problem, hint string) error {
+func withHint(problem, hint string) error {
 	if hint == "" {
 		return errors.New(problem)
 	}
@@ -107,7 +108,7 @@ func flagNames(c *cobra.Command) (names []string) {
 	return names
 }
 
-func innermost(err error) error {
+func rootCause(err error) error {
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}

@@ -52,7 +52,8 @@ The exit status is 0 if the replica matches, and 1 if it differed or the verific
 	return c
 }
 
-// followVerification shows a progress bar until the guest's host has a result. Each step there has a time limit.
+// followVerification starts or stops a verification, and shows a progress bar until it has a result. It sets no time
+// limit of its own, because the guest's host limits each step.
 func (a *App) followVerification(
 	ctx context.Context, guest string, q apiv1.VerifyRequest,
 ) (apiv1.Verification, error) {
@@ -62,7 +63,7 @@ func (a *App) followVerification(
 	}
 	bar := a.Progress(fmt.Sprintf("verifying the replica of %s on %s", guest, v.Backup))
 	defer bar.End()
-	q.ID, q.Node = v.ID, v.Node
+	q.ID, q.Node = v.ID, v.Node // with these, the same request returns the progress of this verification
 	for err == nil && !v.Done {
 		bar.Set(v.Bytes, v.Total)
 		v, err = a.Client().Verify(ctx, guest, q)

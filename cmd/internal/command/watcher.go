@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// longPollWait is how long a node holds a request open while its answer is unchanged. It exceeds apiv1.StuckAfter,
-	// which is how long the node may observe a state before it reports that the state is stuck.
+	// longPollWait is how long a node holds a request open while its answer is unchanged. A node reports that an
+	// operation is stuck after it has watched it for apiv1.StuckAfter, so a request must stay open longer than that.
 	longPollWait = apiv1.StuckAfter + 5*time.Second
 	// responseTimeout is how long a waiting command tolerates a daemon that does not respond.
 	responseTimeout = 5 * time.Second
@@ -54,10 +54,12 @@ func (w *watcher[T]) fetch(ctx context.Context, wait time.Duration) (answer T, e
 		}
 		err = w.app.Client().Do(ctx, http.MethodGet, w.path+"?"+query.Encode(), nil, &answer)
 		e, _ := errors.AsType[*apiv1.Error](err)
-		if e == nil || e.ExitCode() != exitNotFound && e.Code != apiv1.CodeForbidden {
+		if e == nil || (e.ExitCode() != exitNotFound && e.Code != apiv1.CodeForbidden) {
 			return answer, err
 		}
-		w.useStatus = true // if it is the guest that is missing and not the route, the status reports that too
+		// An older node rejects the route as not found or forbidden. If it is the guest that was not found, the status
+		// leads to the same error.
+		w.useStatus = true
 	}
 	s, err := w.app.Client().Status(ctx)
 	if err != nil {

@@ -1,13 +1,15 @@
 // Package dashboard serves the web dashboard to a browser, and proxies the dashboard's API requests to a node.
 //
-//	dashboard.go  the handler for static files and API requests
-//	guard.go      protection against other websites: access key, CSRF and DNS rebinding
-//	own.go        protection against other users of this machine
-//	routes.go     the API routes that are proxied
-//	page/         the HTML, CSS and JavaScript, which need no build step
+//	dashboard.go   the handler for static files and API requests
+//	guard.go       protection against other websites: access key, CSRF and DNS rebinding
+//	localusers.go  protection against other users of this machine
+//	routes.go      the API routes that are proxied
+//	page/          the HTML, CSS and JavaScript, which need no build step
 //
-// The browser has no cluster credentials. Whoever has the access key in the dashboard's URL acts with the permissions
-// of the command that serves it, but at most as an operator. The package starts no goroutines.
+// The browser has no cluster credentials. It presents the access key from the dashboard's URL, and its requests are
+// forwarded with the credentials of the user who runs hamgr dashboard. Only routes that the roles viewer and operator
+// may use are forwarded, so the key does not give root's access even if root runs the command. The package starts no
+// goroutines.
 package dashboard
 
 import (
@@ -61,7 +63,7 @@ func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
 		writeError(w, apiv1.Failure(apiv1.CodeBadRequest, "", "cannot read the request: %v", err))
 		return
 	}
-	if len(in) == 0 {
+	if len(in) == 0 { // the body is forwarded as a JSON value, which cannot be empty
 		in = []byte("null")
 	}
 	if !json.Valid(in) {
@@ -70,6 +72,8 @@ func proxy(c *client.Client, w http.ResponseWriter, r *http.Request) {
 	}
 	var out json.RawMessage
 	if err := c.Do(r.Context(), r.Method, r.URL.RequestURI(), json.RawMessage(in), &out); err != nil {
+		// An API error is forwarded unchanged. apiv1.AsError is only for other errors, because it would replace a code
+		// that this program does not know, such as one from a newer node.
 		e, ok := errors.AsType[*apiv1.Error](err)
 		if !ok {
 			e = apiv1.AsError(err)

@@ -27,7 +27,7 @@ const contentSecurityPolicy = "default-src 'self'; base-uri 'none'; form-action 
 // guarded wraps next so that API requests need the access key and must come from the dashboard itself. The static files
 // need no key, because they are part of hamgr's public source code.
 func guarded(next http.Handler, key string) http.HandlerFunc {
-	name := cookieName(key)
+	cookie := cookieName(key)
 	return func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
@@ -36,20 +36,20 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
-		if at := localAddr(r); !knownHost(r.Context(), r.Host, at) {
-			writeError(w, apiv1.Failure(apiv1.CodeForbidden, "open "+pageAt(at),
+		if local := localAddr(r); !knownHost(r.Context(), r.Host, local) {
+			writeError(w, apiv1.Failure(apiv1.CodeForbidden, "open "+loginURLAdvice(local),
 				"%s is not a known name of the machine that serves the dashboard", r.Host))
 			return
 		}
 		if given := r.URL.Query().Get("key"); r.URL.Path == "/" && keyMatches(given, key) {
 			http.SetCookie(w, &http.Cookie{
-				Name: name, Value: key, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode,
+				Name: cookie, Value: key, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode,
 			})
 			http.Redirect(w, r, "/", http.StatusSeeOther) // removes the key from the URL, which users may share
 			return
 		}
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
-			if e := authorize(r, name, key); e != nil {
+			if e := authorize(r, cookie, key); e != nil {
 				writeError(w, e)
 				return
 			}
@@ -59,9 +59,9 @@ func guarded(next http.Handler, key string) http.HandlerFunc {
 }
 
 // authorize returns an error unless the request has the access key in the named cookie and comes from the dashboard.
-func authorize(r *http.Request, name, key string) *apiv1.Error {
-	if c, err := r.Cookie(name); err != nil || !keyMatches(c.Value, key) {
-		return apiv1.Failure(apiv1.CodeForbidden, "open "+pageAt(r.Host),
+func authorize(r *http.Request, cookie, key string) *apiv1.Error {
+	if c, err := r.Cookie(cookie); err != nil || !keyMatches(c.Value, key) {
+		return apiv1.Failure(apiv1.CodeForbidden, "open "+loginURLAdvice(r.Host),
 			"the access key is missing or has expired")
 	}
 	// Pages on other ports of this machine receive the same cookies. "none" means that the user typed the URL.
@@ -75,8 +75,8 @@ func authorize(r *http.Request, name, key string) *apiv1.Error {
 	return nil
 }
 
-// pageAt tells the user which URL to open. host is the host and port at which the browser reaches the dashboard.
-func pageAt(host string) string {
+// loginURLAdvice tells the user which URL to open. host is the host and port that the browser connects to.
+func loginURLAdvice(host string) string {
 	return "http://" + host + "/?key=KEY, using the key that hamgr dashboard printed when it started"
 }
 
@@ -98,24 +98,24 @@ const dnsTimeout = 2 * time.Second
 
 // knownHost reports whether a Host header is an IP address or a name of this machine. This prevents DNS rebinding, in
 // which another site makes its own name resolve to this machine. The name is therefore never resolved. It is compared
-// with the hostname, and with the reverse DNS names of the local address at.
-func knownHost(ctx context.Context, host, at string) bool {
+// with the hostname, and with the reverse DNS names of the address local.
+func knownHost(ctx context.Context, host, local string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
 	if _, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil || host == "localhost" {
 		return true
 	}
-	own, _ := os.Hostname()
-	short, _, _ := strings.Cut(own, ".")
-	names := []string{own, short, short + ".local"}
+	hostname, _ := os.Hostname()
+	short, _, _ := strings.Cut(hostname, ".")
+	names := []string{hostname, short, short + ".local"}
 	matches := func(name string) bool {
 		return strings.EqualFold(strings.TrimSuffix(name, "."), strings.TrimSuffix(host, "."))
 	}
 	if slices.ContainsFunc(names, matches) {
 		return true
 	}
-	ip, _, err := net.SplitHostPort(at)
+	ip, _, err := net.SplitHostPort(local)
 	// Some machines map other sites' names to the loopback address, to block those sites.
 	if a, _ := netip.ParseAddr(ip); err != nil || a.IsLoopback() {
 		return false

@@ -61,9 +61,9 @@ func (n *Names) UnmarshalYAML(node *yaml.Node) error {
 
 // The limits of one guest's entry. Package yamlfile has those of the whole file.
 const (
-	maxName  = 255
-	maxAfter = 32
-	maxText  = 2048
+	maxNameLength   = 255
+	maxAfter        = 32 // guests in the option after
+	maxOptionLength = 2048
 )
 
 // Read parses a file, and validates it as far as that is possible without a cluster. Its errors are single lines.
@@ -92,8 +92,8 @@ func checkName(name string) error {
 	switch {
 	case name == "":
 		return errors.New("a guest needs a name")
-	case len(name) > maxName:
-		return fmt.Errorf("a guest's name is longer than the limit of %d bytes", maxName)
+	case len(name) > maxNameLength:
+		return fmt.Errorf("a guest's name is longer than the limit of %d bytes", maxNameLength)
 	case strings.ContainsFunc(name, func(r rune) bool { return unicode.IsControl(r) && r != '\t' }):
 		return errors.New("a guest's name contains a control character")
 	}
@@ -109,8 +109,8 @@ func (o Options) checkLimits() error {
 			return fmt.Errorf("after: %w", err)
 		}
 	}
-	if max(len(o.Backup), len(o.Prefer), len(o.AntiAffinity), len(o.Probe)) > maxText {
-		return fmt.Errorf("an option is longer than the limit of %d bytes", maxText)
+	if max(len(o.Backup), len(o.Prefer), len(o.AntiAffinity), len(o.Probe)) > maxOptionLength {
+		return fmt.Errorf("an option is longer than the limit of %d bytes", maxOptionLength)
 	}
 	return nil
 }
@@ -145,8 +145,8 @@ func (o Options) check() error {
 	return nil
 }
 
-// Of returns the file that describes the cluster's current protection policies.
-func Of(s apiv1.Status) File {
+// FromStatus returns the file that describes the cluster's current protection policies.
+func FromStatus(s apiv1.Status) File {
 	f := File{Guests: map[string]Options{}}
 	for _, p := range s.Protections {
 		if !p.Function {
@@ -175,7 +175,8 @@ func optionsOf(p core.Protection) Options {
 	if p.Probe.Restarts > 0 {
 		o.OnFailure = "restart"
 	}
-	// An epoch with a fraction of a millisecond can only be the default from hamgr.yaml.
+	// With checkpoints on demand (MaxPause), the epoch is left out if it is a default. One with a fraction of a
+	// millisecond cannot be requested, so it must be the default from hamgr.yaml.
 	if p.MaxPause != 0 && (p.Epoch == core.DefaultEpoch || p.Epoch%time.Millisecond != 0) {
 		o.Epoch = 0
 	}

@@ -49,7 +49,7 @@ func planned(text string, prune bool) string {
 
 func TestWrittenFileChangesNothing(t *testing.T) {
 	var text bytes.Buffer
-	check.Must(t, Of(site()).Write(&text))
+	check.Must(t, FromStatus(site()).Write(&text))
 	if got := planned(text.String(), true); got != "others []" || !strings.Contains(text.String(), "db1: {}") {
 		t.Errorf("%s for\n%s", got, &text)
 	}
@@ -67,7 +67,7 @@ func TestWrittenFileIsAlwaysAccepted(t *testing.T) {
 		s := site()
 		change(&s)
 		var text bytes.Buffer
-		check.Must(t, Of(s).Write(&text))
+		check.Must(t, FromStatus(s).Write(&text))
 		f, err := Read(bytes.NewReader(text.Bytes()))
 		var steps []Step
 		if err == nil {

@@ -44,37 +44,38 @@ type Difference struct {
 // Plan returns the steps that make the cluster match the file, each guest after its dependencies. Protected guests that
 // are not in the file are returned as others. With prune, the last steps unprotect them instead.
 func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, err error) {
-	steps, have := []Step{}, map[string]core.Protection{}
+	// remaining holds the current policies of the guests that stay protected.
+	steps, remaining := []Step{}, map[string]core.Protection{}
 	var pruned []Step
 	for _, p := range s.Protections {
 		_, listed := f.Guests[p.Domain]
 		switch {
-		case listed || p.Function:
+		case listed || p.Function: // network functions are never in the file, and are left alone
 		case prune:
 			pruned = append(pruned, Step{Guest: p.Domain, Action: Unprotect})
 			continue
 		default:
 			others = append(others, p.Domain)
 		}
-		have[p.Domain] = p.Protection
+		remaining[p.Domain] = p.Protection
 	}
 	sorted, err := core.StartOrder(f.names(), func(guest string) []string {
 		if o, listed := f.Guests[guest]; listed {
 			return o.After
 		}
-		return have[guest].After
+		return remaining[guest].After
 	})
 	if err != nil { // a long cycle would make a long message
 		return nil, nil, errors.New(core.CleanText(err.Error()))
 	}
 	for _, name := range sorted {
-		p, protected := have[name]
+		p, protected := remaining[name]
 		want := f.Guests[name]
 		step := Step{Guest: name, Action: Protect, Differences: differences(Options{}, want), want: want}
 		if protected {
 			step.Action, step.Differences = Change, step.want.changesFrom(p)
 		}
-		if err := cmp.Or(f.checkNames(name, s, have), step.checkFixed()); err != nil {
+		if err := cmp.Or(f.checkNames(name, s, remaining), step.checkImmutable()); err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if !protected || len(step.Differences) > 0 {
@@ -84,16 +85,18 @@ func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, e
 	return append(steps, pruned...), others, nil
 }
 
-// checkNames checks the guests and hosts that a guest's options name. A name that its current policy already contains
-// may have disappeared since. That is accepted, so that the output of Of can always be applied.
-func (f File) checkNames(guest string, s apiv1.Status, kept map[string]core.Protection) error {
-	o, current := f.Guests[guest], kept[guest]
+// checkNames checks that the guests and hosts in a guest's options exist. remaining holds the guests that stay
+// protected. A name that the guest's current policy already contains may have disappeared since. That is accepted, so
+// that the output of FromStatus can always be applied.
+func (f File) checkNames(guest string, s apiv1.Status, remaining map[string]core.Protection) error {
+	o, current := f.Guests[guest], remaining[guest]
 	for _, name := range o.After {
-		if _, listed := f.Guests[name]; listed || kept[name].Domain != "" {
+		if _, listed := f.Guests[name]; listed || remaining[name].Domain != "" {
 			continue
 		}
 		pruned := slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Domain == name })
-		if pruned || !slices.Equal(slices.Sorted(slices.Values(o.After)), slices.Sorted(slices.Values(current.After))) {
+		unchanged := slices.Equal(slices.Sorted(slices.Values(o.After)), slices.Sorted(slices.Values(current.After)))
+		if pruned || !unchanged {
 			return fmt.Errorf("after: %q is not in the file, and will not be protected", name)
 		}
 	}
@@ -108,8 +111,8 @@ func (f File) checkNames(guest string, s apiv1.Status, kept map[string]core.Prot
 	return nil
 }
 
-// checkFixed refuses changes that would need a new replica.
-func (s Step) checkFixed() error {
+// checkImmutable refuses changes to the options that cannot change without a new replica.
+func (s Step) checkImmutable() error {
 	for _, d := range s.Differences {
 		if s.Action == Change && slices.Contains([]string{"backup", "input", "copy_shared"}, d.Key) {
 			return fmt.Errorf("%s cannot be changed while it is protected; run hamgr unprotect %s first", d.Key,
@@ -121,24 +124,24 @@ func (s Step) checkFixed() error {
 
 // changesFrom returns the differences between a current protection policy and these options.
 func (o Options) changesFrom(p core.Protection) []Difference {
-	have := optionsOf(p)
+	current := optionsOf(p)
 	if p.Pinned != "" && o.Backup == p.Primary { // the two hosts have swapped roles in a failover
-		have.Backup = o.Backup
+		current.Backup = o.Backup
 	}
 	if p.MaxPause != 0 && o.Epoch == 0 { // the default epoch comes from the hosts' configuration, so any value matches
-		have.Epoch = 0
+		current.Epoch = 0
 	} else if o.Epoch != 0 {
-		have.Epoch = p.Epoch
+		current.Epoch = p.Epoch
 	}
-	return differences(have.withoutDefaults(p.Epoch), o.withoutDefaults(p.Epoch))
+	return differences(current.withoutDefaults(p.Epoch), o.withoutDefaults(p.Epoch))
 }
 
 // differences compares two sets of options field by field, and names each field by its YAML key.
 func differences(from, to Options) (list []Difference) {
-	was, is := reflect.ValueOf(from), reflect.ValueOf(to)
-	for i := range was.NumField() {
-		key, _, _ := strings.Cut(was.Type().Field(i).Tag.Get("yaml"), ",")
-		if d := (Difference{key, formatOption(was.Field(i)), formatOption(is.Field(i))}); d.From != d.To {
+	before, after := reflect.ValueOf(from), reflect.ValueOf(to)
+	for i := range before.NumField() {
+		key, _, _ := strings.Cut(before.Type().Field(i).Tag.Get("yaml"), ",")
+		if d := (Difference{key, formatOption(before.Field(i)), formatOption(after.Field(i))}); d.From != d.To {
 			list = append(list, d)
 		}
 	}

@@ -77,8 +77,8 @@ func Address(ctx context.Context, cfg config.Config, node string) (addr netip.Ad
 	return addr, nil
 }
 
-// IsNew returns an error if this machine is a node of a cluster, or still has the Raft log of one.
-func IsNew(cfg config.Config) error {
+// CheckNotMember returns an error if this machine is a node of a cluster, or still has the Raft log of one.
+func CheckNotMember(cfg config.Config) error {
 	raftDir := serve.RaftDir(cfg.DataDir)
 	if identity.Exists(cfg.Identity) {
 		return apiv1.Failure(apiv1.CodeConflict,
@@ -123,83 +123,88 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 				return apiv1.Failure(apiv1.CodeBadRequest, "omit --node",
 					"the token is for %s, not for %s", token.Node, l.Node)
 			}
+			// A token for another name was probably pasted on the wrong host.
 			if host, _, _ := strings.Cut(cfg.Node, "."); host != token.Node && !witness {
 				err := command.Confirm(cmd, "The token is for %s, but this host is named %s.", token.Node, cfg.Node)
 				if err != nil {
 					return err
 				}
 			}
-			known, err := join(cmd.Context(), cfg, token, witness)
+			settings, err := join(cmd.Context(), cfg, token, witness)
 			if err != nil {
 				return err
 			}
-			message := fmt.Sprintf("This host is now node %s of cluster %s.\n", known.Node, known.Cluster)
-			s, todo := l.Start(cmd.Context(), cfg)
-			if known.Witness {
-				message = fmt.Sprintf("This machine is now witness %s of cluster %s.\n", known.Node, known.Cluster)
+			message := fmt.Sprintf("This host is now node %s of cluster %s.\n", settings.Node, settings.Cluster)
+			status, manualStep := l.Start(cmd.Context(), cfg)
+			if settings.Witness {
+				message = fmt.Sprintf("This machine is now witness %s of cluster %s.\n",
+					settings.Node, settings.Cluster)
 			}
 			switch {
-			case todo == "":
-				message += nextStep(s) + "\n"
-			case known.Witness:
-				message += "  start it:  " + todo + ", or without systemd: hamgr witness\n"
+			case manualStep == "":
+				message += nextStep(status) + "\n"
+			case settings.Witness:
+				message += "  start it:  " + manualStep + ", or without systemd: hamgr witness\n"
 			default:
-				message += "  start it:  " + todo + "\n"
+				message += "  start it:  " + manualStep + "\n"
 			}
-			return a.Print(map[string]string{"node": known.Node, "cluster": known.Cluster}, func(w io.Writer) {
+			return a.Print(map[string]string{"node": settings.Node, "cluster": settings.Cluster}, func(w io.Writer) {
 				fmt.Fprint(w, message)
 			})
 		},
 	}
 	l.Add(c)
-	l.AddStart(c)
+	l.AddNoStartFlag(c)
 	c.Flags().StringVar(&l.Node, "node", "",
 		"name of this node, if the token is for several hosts (default: the hostname)")
 	if !onlyWitness {
 		c.Flags().BoolVar(&witness, "witness", false, "join as a witness, which votes but runs no guests")
 	}
-	return command.Confirmed(c)
+	return command.WithYesFlag(c)
 }
 
 // join redeems the token, and stores the node's certificate and the settings that it receives from the cluster.
-func join(ctx context.Context, cfg config.Config, token identity.Token, witness bool) (known config.Known, err error) {
-	if err := IsNew(cfg); err != nil {
-		return known, err
+func join(
+	ctx context.Context, cfg config.Config, token identity.Token, witness bool,
+) (settings config.Known, err error) {
+	if err := CheckNotMember(cfg); err != nil {
+		return settings, err
 	}
 	addr, err := Address(ctx, cfg, token.Host)
 	if err != nil {
-		return known, err
+		return settings, err
 	}
 	err = identity.MakeDir(cfg.Identity)
 	if err == nil {
 		err = unix.Access(cfg.Identity, unix.W_OK)
 	}
 	if err != nil { // checked first, because the token can be used only once
-		return known, apiv1.Failure(apiv1.CodeRefused, "run it as root",
+		return settings, apiv1.Failure(apiv1.CodeRefused, "run it as root",
 			"%s cannot be written: %v", cfg.Identity, err)
 	}
 	token.Witness = witness
+	// The callback receives the cluster's settings as JSON.
 	err = identity.Join(ctx, cfg.Identity, token, addr, transport.DialPlain, func(addr netip.Addr, text []byte) error {
-		if err := json.Unmarshal(text, &known); err != nil {
+		if err := json.Unmarshal(text, &settings); err != nil {
 			return err
 		}
-		known.Node, known.Addr, known.Witness = token.Node, addr.String(), witness
-		return config.WriteKnown(cfg.Identity, known)
+		settings.Node, settings.Addr, settings.Witness = token.Node, addr.String(), witness
+		return config.WriteKnown(cfg.Identity, settings)
 	})
 	if errors.Is(err, identity.ErrRefused) {
-		return known, apiv1.Failure(apiv1.CodeRefused,
+		return settings, apiv1.Failure(apiv1.CodeRefused,
 			"a failed join does not use up the token; to get a new one, run hamgr token create on a manager", "%v", err)
 	}
 	if err != nil {
-		return known, apiv1.Failure(apiv1.CodeUnreachable,
+		return settings, apiv1.Failure(apiv1.CodeUnreachable,
 			"check that hamgr is running there, and that its port is open", "%v", err)
 	}
-	who, err := identity.Load(cfg.Identity)
-	if err != nil || witness || !who.Credential().Witness {
-		return known, err
+	id, err := identity.Load(cfg.Identity)
+	if err != nil || witness || !id.Credential().Witness {
+		return settings, err
 	}
-	known.Witness = true // the token was created with --witness
-	return known, config.WriteKnown(cfg.Identity, known)
+	settings.Witness = true // the token was created with --witness
+	return settings, config.WriteKnown(cfg.Identity, settings)
 }
 
 // maxTokenInput is far more than a token needs.

@@ -23,26 +23,26 @@ const (
 	voteTimeout = 5 * time.Second
 )
 
-// AddStart adds the --no-start flag, which Start obeys.
-func (l *Local) AddStart(c *cobra.Command) {
+// AddNoStartFlag adds the --no-start flag, which Start obeys.
+func (l *Local) AddNoStartFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&l.noStart, "no-start", false, "do not enable and start the service")
 }
 
 // Start enables and starts the systemd service, and returns the cluster's status once this node has registered. If the
-// user has to do something, todo says what. That is the case without systemd, with --no-start, if the service would not
-// find this node's files, and if it fails to start.
-func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, todo string) {
-	const byHand = "systemctl enable --now hamgr"
+// user has to do something, manualStep says what. That is the case without systemd, with --no-start, if --config or
+// --identity names files that the service would not find, and if the service fails to start.
+func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, manualStep string) {
+	const startCommand = "systemctl enable --now hamgr"
 	_, err := os.Stat("/run/systemd/system")
 	if err != nil || l.noStart || l.Path != config.DefaultPath || l.Identity != "" {
-		return s, byHand
+		return s, startCommand
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	// The service may already be running without an identity, so it is restarted.
 	for _, args := range [][]string{{"enable", "hamgr"}, {"restart", "--no-block", "hamgr"}} {
 		if text, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-			return s, fmt.Sprintf("%s, which just failed: %s", byHand, strings.TrimSpace(string(text)))
+			return s, fmt.Sprintf("%s, which just failed: %s", startCommand, strings.TrimSpace(string(text)))
 		}
 	}
 	c := client.NewSocketClient(cfg.Socket)
@@ -58,7 +58,8 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, t
 	return s, "the service has started, but has not joined the cluster yet; see journalctl -u hamgr"
 }
 
-// awaitVotes waits, after the third node has joined, until the cluster has enough managers for a failover.
+// awaitVotes waits, after the third node has joined, until the cluster has enough managers for a failover. Until then,
+// Limits lists failures that guests would not survive. status fetches the current status.
 func awaitVotes(ctx context.Context, s apiv1.Status, status func(context.Context) (apiv1.Status, error)) {
 	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
 	defer cancel()

@@ -1,4 +1,5 @@
-// Package program contains the command line that the network functions hamgr-dhcp and hamgr-nat share.
+// Package program contains the command line that hamgr-dhcp and hamgr-nat share. Both are network functions: programs
+// that run on two hosts and replicate their own state with package vnf.
 package program
 
 import (
@@ -65,10 +66,11 @@ func Main(root *cobra.Command) {
 	}
 }
 
-// Start creates a network function that replicates the tables in state. Tests supply one that needs no hamgr daemon.
-type Start = func(state any, c vnf.Config) (*vnf.Function, error)
+// StartFunc starts replicating the vnf.Table fields of the struct that state points to. The programs use ViaDaemon, and
+// tests use a function that needs no hamgr daemon.
+type StartFunc = func(state any, c vnf.Config) (*vnf.Function, error)
 
-// Join returns a Start that registers the function with the local hamgr daemon under the given name.
-func Join(name string) Start {
+// ViaDaemon returns a StartFunc that registers the function with the local hamgr daemon under the given name.
+func ViaDaemon(name string) StartFunc {
 	return func(state any, c vnf.Config) (*vnf.Function, error) { return vnf.Join(name, state, c) }
 }

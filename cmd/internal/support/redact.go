@@ -36,7 +36,8 @@ const minSecretLength = 4
 // redactor removes secrets from text.
 type redactor struct{ literals *strings.Replacer }
 
-// newRedactor also knows the receivers' tokens, which a receiver may have quoted in a response.
+// newRedactor returns a redactor for secretPatterns, and for the tokens and passwords of the configured alarm
+// receivers. Those can appear in the log if a receiver has quoted them in a response.
 func newRedactor(cfg config.Config) redactor {
 	var pairs []string
 	for _, r := range cfg.Receivers() {
@@ -85,6 +86,7 @@ func effectiveConfig(cfg config.Config) ([]byte, error) {
 	return text, nil
 }
 
+// origin returns the scheme and host of a URL, or a placeholder if it cannot be parsed.
 func origin(address string) string {
 	u, err := url.Parse(address)
 	switch {

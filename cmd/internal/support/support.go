@@ -81,7 +81,7 @@ func (b Bundle) sources() []source {
 
 func (b Bundle) get(path string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
-		var data apiv1.Octets
+		var data apiv1.Octets // receives the raw response body
 		err := b.Client.Do(ctx, http.MethodGet, path, nil, &data)
 		return data, err
 	}
@@ -99,6 +99,7 @@ func (b Bundle) getJSON(path string) func(context.Context) ([]byte, error) {
 	}
 }
 
+// run returns a source that collects a program's standard output and standard error.
 func run(program string, args ...string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
 		var out boundedBuffer

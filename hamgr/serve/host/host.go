@@ -53,18 +53,24 @@ type host struct {
 	releases   *node.Releases
 }
 
+// Register implements serve.Role. It tells the cluster the highest generation (failover number) that this host has
+// recorded for any guest.
 func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, h.log) }
 
-func (h *host) Watch(d *detector.Config, part serve.Parts) {
+// Watch implements serve.Role. It adds this host's free memory and its released guests to the heartbeats. runTask runs
+// a named goroutine for as long as the node runs, and stops the node if the goroutine fails.
+func (h *host) Watch(d *detector.Config, runTask serve.Parts) {
 	h.memoryFree.Store(math.MaxUint64) // unlimited until the first measurement
 	d.MemoryFree, d.Control = h.memoryFree.Load, input.TakeESP
 	h.hugePages.Store(&detector.HugePages{})
 	d.HugePagesFree = func() detector.HugePages { return *h.hugePages.Load() }
 	h.announceReleases(d)
-	part("memory", h.watchMemory)
+	runTask("memory", h.watchMemory)
 }
 
-func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
+// Start implements serve.Role. It starts the agent, which manages this host's guests, together with the components for
+// scale groups and network functions. It returns the handlers for requests to this host.
+func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 	var allSwitches switches.All
 	for _, c := range h.cfg.Switches {
 		s, err := c.Open()
@@ -73,7 +79,7 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
 		}
 		allSwitches = append(allSwitches, s)
 	}
-	here := node.New(node.Config{
+	localNode := node.New(node.Config{
 		Name: h.cfg.Node, Port: uint16(h.cfg.Port), Endpoint: n.Endpoint, Host: n.Host, Lease: n.Lease,
 		MemoryDir: h.cfg.MemoryDir, DiskDir: h.cfg.DiskDir, RunDir: h.cfg.RunDir, DataDir: h.cfg.DataDir,
 		Log: h.log, Trace: h.trace, Switches: allSwitches, Releases: h.releases,
@@ -81,41 +87,42 @@ func (h *host) Start(n *serve.Node, part serve.Parts) (hosts.Host, error) {
 		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
 		EncryptInput: h.cfg.EncryptInput,
 	}, n)
-	a, scaled := agent.New(here), members.New(here)
-	functions := programs.New(here, hosts.Local(a))
-	a.Restores = scaled.Restoring
-	part("agent", func(ctx context.Context) error {
-		connecting, cancel := context.WithTimeout(ctx, libvirtTimeout)
+	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)
+	functions := programs.New(localNode, hosts.Local(hostAgent))
+	hostAgent.Restores = scaleMembers.Restoring
+	runTask("agent", func(ctx context.Context) error {
+		connectCtx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()
-		libvirt, err := virt.Open(connecting, h.cfg.LibvirtURI)
+		libvirt, err := virt.Open(connectCtx, h.cfg.LibvirtURI)
 		if err != nil {
 			return err
 		}
 		libvirt.Images, libvirt.Log = virt.Images{Own: h.cfg.DiskDir, Shared: h.cfg.SharedStorage}, h.log
-		a.Connect(libvirt)
+		hostAgent.Connect(libvirt)
+		// Resume the guests that an earlier process has left paused. That must not wait for the cluster.
 		agent.Rescue(ctx, libvirt, h.log)
-		part("timelines", func(ctx context.Context) error {
-			agent.WatchTimelines(ctx, here, libvirt)
+		runTask("timelines", func(ctx context.Context) error {
+			agent.WatchTimelines(ctx, localNode, libvirt)
 			return nil
 		})
 		if err := h.join(ctx, n, libvirt); err != nil {
 			return err
 		}
-		scaled.Begin(libvirt)
-		return a.Run(ctx, libvirt, scaled.Run, functions.Run)
+		scaleMembers.Begin(libvirt)
+		return hostAgent.Run(ctx, libvirt, scaleMembers.Run, functions.Run)
 	})
-	n.Check(a.Responds)
+	n.Check(hostAgent.Responds) // systemd's watchdog restarts the daemon if this call hangs
 	// Network functions come first, and pass requests about other names on to the agent.
-	return hosts.Local(functions, a, scaled, n.Network), nil
+	return hosts.Local(functions, hostAgent, scaleMembers, n.Network), nil
 }
 
 // join waits until this host has registered with the cluster. After joinTimeout, it releases the guests that cannot be
 // running on another host, and then continues to wait.
 func (h *host) join(ctx context.Context, n *serve.Node, libvirt *virt.Host) error {
-	limited, cancel := context.WithTimeout(ctx, joinTimeout)
+	joinCtx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	err := n.Join(limited)
-	if err == nil || limited.Err() == nil || ctx.Err() != nil {
+	err := n.Join(joinCtx)
+	if err == nil || joinCtx.Err() == nil || ctx.Err() != nil {
 		return err
 	}
 	if waiting := agent.ReleaseSure(ctx, libvirt, h.cfg.DataDir, h.log); len(waiting) > 0 {

@@ -36,8 +36,8 @@ func dialAs(t *testing.T, user int, to unix.Sockaddr) *os.File {
 	return os.NewFile(uintptr(fd), "connection")
 }
 
-// TestOwn: other users of the machine are refused, whichever protocol they come by. Root is not.
-func TestOwn(t *testing.T) {
+// TestRestrictLocalUsers: other users of the machine are refused, whichever protocol they come by. Root is not.
+func TestRestrictLocalUsers(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can be another user")
 	}
@@ -58,7 +58,7 @@ func TestOwn(t *testing.T) {
 				t.Skip(err) // a machine may have no IPv6
 			}
 			refused, taken := make(chan int, 9), make(chan string, 9)
-			ln := Own(inner, []int{alice}, func(user int) { refused <- user })
+			ln := RestrictLocalUsers(inner, []int{alice}, func(user int) { refused <- user })
 			defer ln.Close()
 			go func() {
 				for {
@@ -98,7 +98,7 @@ func TestGoneIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln := Own(inner, []int{os.Getuid()}, func(user int) { t.Errorf("refused as user %d", user) })
+	ln := RestrictLocalUsers(inner, []int{os.Getuid()}, func(user int) { t.Errorf("refused as user %d", user) })
 	defer ln.Close()
 	gone, err := net.Dial("tcp", inner.Addr().String())
 	if err != nil {
