@@ -52,8 +52,12 @@ func (p *memoryReplica) planTrialLoad() error {
 	return qemuversion.CheckPrimary(here, guest, p.hello.AwaitsTrial)
 }
 
-// advanceTrialLoad refuses the guest if its trial load has failed.
+// advanceTrialLoad refuses the guest if its trial load has failed. The trial needs a snapshot of the disks, so it
+// starts only after a resync has been merged into them.
 func (p *memoryReplica) advanceTrialLoad() error {
+	if merged, _ := p.disks.Merged(); !merged { // a failure of the disks is reported by the next commit
+		return nil
+	}
 	err := p.trialLoad.advance(p.set.work.Go, p.runTrialLoad)
 	if err == nil {
 		return nil
