@@ -26,32 +26,32 @@ func (d *decider) evacuate(p Protection, cause string) decision {
 	return propose(p, Command{Kind: Move, Cause: cause, Home: d.state.AsHome(cmp.Or(p.Home, p.Primary))})
 }
 
-// Homecoming is a planned move of a guest to its preferred host.
-type Homecoming struct {
-	Domain  string `json:"domain"`
-	From    string `json:"from"`
-	To      string `json:"to"`
-	Reboots bool   `json:"may_reboot,omitempty"` // in restart mode, QEMU may be unable to live-migrate the guest
-	Stays   string `json:"stays,omitempty"`      // why the guest cannot move; empty if it can
+// PlannedMove is a move of a guest to its preferred host, as hamgr balance plans it.
+type PlannedMove struct {
+	Domain   string `json:"domain"`
+	From     string `json:"from"`
+	To       string `json:"to"`
+	Reboots  bool   `json:"may_reboot,omitempty"` // in restart mode, QEMU may be unable to live-migrate the guest
+	Obstacle string `json:"stays,omitempty"`      // why the guest cannot move; empty if it can
 }
 
 // Balance plans a move for each guest that is not on its preferred host, in the order of guests. usable reports whether
 // a host can take guests.
-func Balance(guests []Protection, usable func(host string) bool) []Homecoming {
+func Balance(guests []Protection, usable func(host string) bool) []PlannedMove {
 	return BalanceExcept(guests, usable, nil)
 }
 
 // BalanceExcept is Balance for a plan in which some guests are known to stay. refused has the reason for each of them.
-func BalanceExcept(guests []Protection, usable func(host string) bool, refused map[string]string) []Homecoming {
-	list, moves := []Homecoming{}, map[string]string{}
+func BalanceExcept(guests []Protection, usable func(host string) bool, refused map[string]string) []PlannedMove {
+	list, moves := []PlannedMove{}, map[string]string{}
 	for _, p := range guests {
 		if home := p.HomeHost(); home != "" && home != p.Primary {
-			h := Homecoming{
+			h := PlannedMove{
 				Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart,
-				Stays: cmp.Or(p.whyNotHome(usable), refused[p.Domain]),
+				Obstacle: cmp.Or(p.whyNotHome(usable), refused[p.Domain]),
 			}
 			list = append(list, h)
-			if h.Stays == "" {
+			if h.Obstacle == "" {
 				moves[p.Domain] = home
 			}
 		}
@@ -62,8 +62,9 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 			sameGroup := o.Domain != p.Domain && o.AntiAffinity == p.AntiAffinity
 			return sameGroup && o.runs() && cmp.Or(moves[o.Domain], o.Primary) == h.To
 		})
-		if h.Stays == "" && p.AntiAffinity != "" && near >= 0 {
-			list[i].Stays = fmt.Sprintf("%s of its anti-affinity group would be on the same host", guests[near].Domain)
+		if h.Obstacle == "" && p.AntiAffinity != "" && near >= 0 {
+			list[i].Obstacle = fmt.Sprintf("%s of its anti-affinity group would be on the same host",
+				guests[near].Domain)
 			delete(moves, h.Domain)
 		}
 	}

@@ -302,7 +302,7 @@ func (w *world) balance() string {
 	}
 	var lines []string
 	for _, h := range Balance(guests, func(host string) bool { return w.s.Nodes[host].Usable() && w.dead[host] == "" }) {
-		lines = append(lines, fmt.Sprintf("%s: %s -> %s, %s", h.Domain, h.From, h.To, or(h.Stays, "moves")))
+		lines = append(lines, fmt.Sprintf("%s: %s -> %s, %s", h.Domain, h.From, h.To, or(h.Obstacle, "moves")))
 	}
 	return or(strings.Join(lines, "\n"), "all are at home")
 }

@@ -16,10 +16,10 @@ import (
 
 // balanceResult is the JSON output of hamgr balance.
 type balanceResult struct {
-	Moves  []core.Homecoming `json:"moves"`
-	Moved  []string          `json:"moved"`
-	Failed []failedMove      `json:"failed,omitempty"`
-	DryRun bool              `json:"dry_run,omitempty"`
+	Moves  []core.PlannedMove `json:"moves"`
+	Moved  []string           `json:"moved"`
+	Failed []failedMove       `json:"failed,omitempty"`
+	DryRun bool               `json:"dry_run,omitempty"`
 }
 
 // failedMove is a move of the plan that did not complete.
@@ -50,7 +50,9 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 				return err
 			}
 			a.printText(func(w io.Writer) { showMoves(w, out.Moves) })
-			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(m core.Homecoming) bool { return m.Stays != "" })
+			moves := slices.DeleteFunc(slices.Clone(out.Moves), func(m core.PlannedMove) bool {
+				return m.Obstacle != ""
+			})
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
@@ -69,7 +71,7 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 
 // runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
 // move, unless that guest is left without a replica: the next move would put a second guest at risk.
-func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time.Duration, out *balanceResult) int {
+func (a *App) runBalance(cmd *cobra.Command, moves []core.PlannedMove, limit time.Duration, out *balanceResult) int {
 	status := 0
 	for _, move := range moves {
 		protected, err := a.tryMove(cmd.Context(), move, limit, len(out.Failed) > 0)
@@ -90,7 +92,7 @@ func (a *App) runBalance(cmd *cobra.Command, moves []core.Homecoming, limit time
 
 // tryMove moves one guest. Even if the move fails, it reports whether the guest is protected afterwards, wherever it
 // runs. With recheck, it first checks that the move is still possible.
-func (a *App) tryMove(ctx context.Context, move core.Homecoming, limit time.Duration, recheck bool) (bool, error) {
+func (a *App) tryMove(ctx context.Context, move core.PlannedMove, limit time.Duration, recheck bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var err error
@@ -105,15 +107,15 @@ func (a *App) tryMove(ctx context.Context, move core.Homecoming, limit time.Dura
 
 // recheckMove checks a move again after an earlier one has failed. The plan assumed that the other guest would make
 // room, or leave the host to another member of its anti-affinity group.
-func (a *App) recheckMove(ctx context.Context, move core.Homecoming) error {
+func (a *App) recheckMove(ctx context.Context, move core.PlannedMove) error {
 	moves, err := a.planBalance(ctx, []string{move.Domain})
-	if err == nil && len(moves) > 0 && moves[0].Stays != "" {
-		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", move.Domain, move.From, moves[0].Stays)
+	if err == nil && len(moves) > 0 && moves[0].Obstacle != "" {
+		return apiv1.Failure(apiv1.CodeRefused, "", "%s stays on %s: %s", move.Domain, move.From, moves[0].Obstacle)
 	}
 	return err
 }
 
-func showMoves(w io.Writer, moves []core.Homecoming) {
+func showMoves(w io.Writer, moves []core.PlannedMove) {
 	if len(moves) == 0 {
 		fmt.Fprintln(w, "all guests are on their preferred hosts")
 		return
@@ -121,8 +123,8 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 	var rows [][]string
 	for _, move := range moves {
 		plan := "moves"
-		if move.Stays != "" {
-			plan = "stays: " + move.Stays
+		if move.Obstacle != "" {
+			plan = "stays: " + move.Obstacle
 		} else if move.Reboots {
 			plan = "moves, or is rebooted there if QEMU cannot migrate it"
 		}
@@ -132,7 +134,7 @@ func showMoves(w io.Writer, moves []core.Homecoming) {
 }
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
-func (a *App) moveToPreferred(ctx context.Context, move core.Homecoming) error {
+func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove) error {
 	var p core.Protection
 	q := apiv1.FailoverRequest{To: move.To}
 	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(move.Domain)+"/failover", q, &p); err != nil {

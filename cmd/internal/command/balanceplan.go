@@ -15,8 +15,8 @@ import (
 // protected or to which an operator last moved it.
 
 // planBalance returns a move for each of the named guests, or of all guests, that is not on its preferred host. It
-// checks the whole plan against the hosts. A move that cannot work remains in the list, with the reason in Stays.
-func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecoming, error) {
+// checks the whole plan against the hosts. A move that cannot work remains in the list, with the reason in Obstacle.
+func (a *App) planBalance(ctx context.Context, names []string) ([]core.PlannedMove, error) {
 	status, err := a.loadedStatus(ctx)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (a *App) planBalance(ctx context.Context, names []string) ([]core.Homecomin
 	// Ask the cluster whether each target host can run its guest. That is unnecessary if the move is already ruled
 	// out, or if the target is the guest's backup host, which passed the same checks when it accepted the replica.
 	for _, move := range plan.moves() {
-		if move.Stays != "" || plan.guests[move.Domain].Backup == move.To {
+		if move.Obstacle != "" || plan.guests[move.Domain].Backup == move.To {
 			continue
 		}
 		explanation, err := client.Get[core.Explanation](ctx, a.Client(), protectionPath(move.Domain)+"/explain")
@@ -76,7 +76,7 @@ type balancePlan struct {
 }
 
 // moves computes the moves from the current state of the plan. Those of refused guests are marked as impossible.
-func (p balancePlan) moves() []core.Homecoming {
+func (p balancePlan) moves() []core.PlannedMove {
 	var guests []core.Protection
 	for _, g := range p.status.Protections {
 		guests = append(guests, p.guests[g.Domain])
@@ -94,7 +94,7 @@ func (p balancePlan) acceptsGuests(host string) bool {
 // findMemoryShortage simulates the moves in order. It returns the first guest whose target host would have too little
 // free memory, with a message for the user, or "" if all guests fit. Hosts whose free memory is unknown are assumed to
 // have enough. The new replicas are not counted, because the leader chooses their hosts later.
-func (p balancePlan) findMemoryShortage(moves []core.Homecoming) (guest, why string) {
+func (p balancePlan) findMemoryShortage(moves []core.PlannedMove) (guest, why string) {
 	free := map[string]uint64{} // bytes, by host
 	for _, n := range p.status.Nodes {
 		// The capacity is nil for a witness, and for a host that has not responded.
@@ -108,7 +108,7 @@ func (p balancePlan) findMemoryShortage(moves []core.Homecoming) (guest, why str
 		}
 	}
 	for _, move := range moves {
-		if move.Stays != "" {
+		if move.Obstacle != "" {
 			continue
 		}
 		g := p.guests[move.Domain]
