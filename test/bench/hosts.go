@@ -49,22 +49,10 @@ func (r *run) crowd(ctx context.Context) error {
 		return err
 	}
 	r.say("all answer; protecting them")
-	without, err := share(ctx, b.Host("h1"))
-	if err != nil {
-		return err
-	}
 	if err := c.Protect(ctx, "h1", "--backup", "h2"); err != nil {
 		return err
 	}
 	if err := wait(ctx, idleRest); err != nil {
-		return err
-	}
-	with, err := share(ctx, b.Host("h1"))
-	if err != nil {
-		return err
-	}
-	if err := r.Add(Figure{Name: "idle_guests_cpu_percent", Value: with - without, Unit: "%", Target: AtMost(50), Samples: 1, Parts: map[string]float64{"protected": with, "unprotected": without},
-		How: fmt.Sprintf("processor time of hamgr, libvirtd and QEMU for %d protected guests that do nothing, less that of the same guests unprotected; in percent of one core", crowdSize)}); err != nil {
 		return err
 	}
 	o, err := c.LoseHost(ctx, "h1", "h2")

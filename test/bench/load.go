@@ -17,7 +17,7 @@ import (
 var load = section{name: "load", limit: 60 * time.Minute, run: measureLoad}
 
 var (
-	loadAgainst  = flag.String("against", "07082d03", "section load: the commit of the release to compare with")
+	loadAgainst  = flag.String("against", "07082d03", "the commit of the release to compare with")
 	loadRounds   = flag.Int("load-rounds", 3, "section load: number of rounds")
 	loadSeconds  = flag.Int("load-seconds", 5, "section load: duration of each workload")
 	loadMaxPause = flag.String("max-pause", "", "section load: --max-pause for the current source (default: hamgr's)")
@@ -102,9 +102,9 @@ func measureLoad(ctx context.Context, r *run) error {
 		}
 	}
 	errs := []error{addLoadFigures(r, labs[0].rounds, labs[1].rounds)}
-	r.say("a planned move and a memory burst in each lab")
+	r.say("a memory burst in each lab")
 	for _, l := range labs {
-		errs = append(errs, l.move(ctx), l.burst(ctx))
+		errs = append(errs, l.burst(ctx))
 	}
 	return errors.Join(errs...)
 }

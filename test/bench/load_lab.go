@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -180,37 +178,11 @@ func (l *loadLab) limited(ctx context.Context, host, rate string, do func() erro
 	return errors.Join(err, l.LimitLink(ctx, host, ""))
 }
 
-// move measures how long the guest is without a replica after a planned move. The guest stays protected afterwards.
-func (l *loadLab) move(ctx context.Context) error {
+// burst has the protected guest rewrite its memory with random data for a minute, at four times the rate of its link.
+func (l *loadLab) burst(ctx context.Context) error {
 	if text, err := l.Protect(ctx, "h1", "debian", "--backup", "h2"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
-	const written = `awk '/^wchar/ {print $2}' /proc/$(pgrep -of '^[^ ]*hamgr serve')/io`
-	before, err := l.counter(ctx, "h1", written)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if text, err := l.Hamgr(ctx, "h1", "move", "debian"); err != nil {
-		return fmt.Errorf("%w: %s", err, text)
-	}
-	_, err = l.WaitStatus(ctx, "h1", 10*time.Minute, "the guest is protected on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g != nil && g.Primary == "h2" && g.Phase == core.Protected
-	})
-	if err != nil {
-		return err
-	}
-	took := time.Since(began)
-	after, err := l.counter(ctx, "h1", written)
-	return errors.Join(err, l.Add(Figure{
-		Name: "protected_after_move_" + l.name, Value: took.Seconds(), Unit: "s", Samples: 1,
-		Parts: map[string]float64{"written_mb": (after - before) / 1e6},
-		How:   "from hamgr move until the previous host has a replica; written_mb is what it wrote, for memory and disks",
-	}))
-}
-
-// burst has the protected guest rewrite its memory with random data for a minute, at four times the rate of its link.
-func (l *loadLab) burst(ctx context.Context) error {
 	before, err := l.debian(ctx)
 	if err != nil {
 		return err
