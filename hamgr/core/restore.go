@@ -10,6 +10,9 @@ import (
 
 // This file restores a saved cluster state after most managers have lost their disks. Guests may have kept running
 // meanwhile, and a guest can have isolated leftover copies on other hosts, so the hosts are asked what they run.
+//
+// A protection is the cluster's record of one protected guest. Its generation is a counter that increases whenever the
+// guest's primary or backup host changes, and a session is the replication between those hosts in one generation.
 
 // Note is a host's local record of its latest role in a protection. The host writes it before it acts in that role:
 // before it buffers a guest's output for a backup host, accepts a replica, or lets a guest run.
@@ -25,21 +28,23 @@ type GuestReport struct {
 	Node    string `json:"node"`
 	Domain  string `json:"domain"`
 	Running bool   `json:"running,omitempty"`
-	Marked  bool   `json:"marked,omitempty"` // hamgr's filters may isolate the copy; otherwise it is on the network
-	Note    Note   `json:"note"`             // its UUID also identifies the running copy
+	// Marked is true if hamgr has put filters on the copy's network interfaces, which may be blocking its traffic. An
+	// unmarked copy can reach the network.
+	Marked bool `json:"marked,omitempty"`
+	Note   Note `json:"note"` // its UUID also identifies the running copy
 }
 
 // GenerationGap is the unit to which generations are rounded up when a state is restored. The gap puts the new
 // generations above any that were assigned after the state was saved.
 const GenerationGap = 1_000_000
 
-// PlanRestore returns the command that restores the protections of a saved state into the cluster now, which has none.
-// left gives the reason for each guest that cannot be restored. off lists the hosts that an operator has confirmed to
-// be powered off.
+// PlanRestore returns the command that restores the protections of a saved state into the current cluster, which must
+// not have any. skipped gives the reason for each guest that cannot be restored. poweredOff lists the hosts that an
+// operator has confirmed to be powered off.
 //
 // Guests may have been moved, protected or unprotected since the state was saved, so only the policies are taken from
-// it. Where each guest runs, and that no other host can have it, is taken from the hosts' reports in seen. Guests on a
-// host that does not report are not restored.
+// it. The hosts' reports tell where each guest runs, and prove that no other host has taken it over. Guests on a host
+// that does not report are not restored.
 //
 // This never lets a second copy of a guest onto the network. A guest changes hosts only through a failover to the
 // backup host of its latest session or, with OnLossRestart, after its host's lease has expired. Each host writes its
@@ -47,33 +52,37 @@ const GenerationGap = 1_000_000
 // and later that it takes over. A copy is therefore the current one if its own note names no backup host, or if that
 // backup host still has the note of the same session.
 //
-// A copy that was restarted elsewhere after a lease expired can send only with a lease of its own, which requires
-// managers that know about it. If its host has lost power since, no record of it remains, and the earlier copy is
-// restored.
-func PlanRestore(saved, now State, seen []GuestReport, off ...string) (c Command, left map[string]string) {
+// A restart on another host after an expired lease is also safe. The restarted copy can send packets only while the
+// managers renew its own lease, and the restored managers do that only for the copy chosen here. If the restarted
+// copy's host has lost power since, no record of that copy remains, and the earlier copy is chosen.
+func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...string) (
+	c Command, skipped map[string]string,
+) {
 	r := &RestorePlan{Definitions: map[string]string{}, Certificates: maps.Clone(saved.Certificates)}
 	// Users are not restored, because some may have been removed since.
 	maps.DeleteFunc(r.Certificates, func(name, _ string) bool { return isUser(name) })
-	highest := max(saved.GenerationFloor, now.GenerationFloor)
+	highest := max(saved.GenerationFloor, current.GenerationFloor)
 	for _, p := range saved.Protections {
 		highest = max(highest, p.Generation)
 	}
-	for _, x := range seen {
+	for _, x := range reports {
 		highest = max(highest, x.Note.Generation)
 	}
 	r.Generation = (highest/GenerationGap + 1) * GenerationGap
-	left = map[string]string{}
+	skipped = map[string]string{}
 	for name, p := range saved.Protections {
-		at, why := locateGuest(p, seen, off)
+		at, why := locateGuest(p, reports, poweredOff)
 		if why != "" {
-			left[name] = why
+			skipped[name] = why
 			continue
 		}
-		p.giveTo(at)
-		p.Mode = cmp.Or(p.WantedMode, p.Mode)
+		p.giveTo(at)                          // makes that host the primary
+		p.Mode = cmp.Or(p.WantedMode, p.Mode) // A pending change of mode takes effect.
 		p = p.withoutProgress()
 		p.DisksSince = 0
-		if now.KnowsDisks() { // the guest may have changed disks since the state was saved
+		// The guest may have run from other disks since the state was saved, so all existing copies become outdated.
+		// A cluster with older nodes does not track copies, and must not receive the fields that describe them.
+		if current.KnowsDisks() {
 			p.DisksSince = r.Generation
 		} else {
 			p.Origins = nil
@@ -84,12 +93,12 @@ func PlanRestore(saved, now State, seen []GuestReport, off ...string) (c Command
 		}
 	}
 	slices.SortFunc(r.Protections, func(a, b Protection) int { return cmp.Compare(a.Domain, b.Domain) })
-	return Command{Kind: RestoreState, Generation: now.GenerationFloor, RestorePlan: r}, left
+	return Command{Kind: RestoreState, Generation: current.GenerationFloor, RestorePlan: r}, skipped
 }
 
 // locateGuest returns the host that runs the current copy of a guest, or the reason why that cannot be determined.
-func locateGuest(p Protection, seen []GuestReport, off []string) (node, why string) {
-	about := slices.DeleteFunc(slices.Clone(seen), func(x GuestReport) bool {
+func locateGuest(p Protection, reports []GuestReport, poweredOff []string) (node, why string) {
+	about := slices.DeleteFunc(slices.Clone(reports), func(x GuestReport) bool {
 		return x.Domain != p.Domain || x.Note.UUID != p.UUID
 	})
 	running := slices.DeleteFunc(slices.Clone(about), func(x GuestReport) bool { return !x.Running })
@@ -99,17 +108,18 @@ func locateGuest(p Protection, seen []GuestReport, off []string) (node, why stri
 	if len(running) == 0 {
 		return "", "it is not running on any host"
 	}
-	newest := func(a, b GuestReport) int { return cmp.Compare(a.Note.Generation, b.Note.Generation) }
-	best := slices.MaxFunc(running, newest)
+	byGeneration := func(a, b GuestReport) int { return cmp.Compare(a.Note.Generation, b.Note.Generation) }
+	best := slices.MaxFunc(running, byGeneration)
 	for _, x := range running {
-		if x.Node != best.Node && (!x.Marked || newest(x, best) == 0) {
+		// Another running copy is harmless only if it is both older and filtered.
+		if x.Node != best.Node && (!x.Marked || byGeneration(x, best) == 0) {
 			return "", fmt.Sprintf("it is running on %s; stop all but one instance", nodeNames(running))
 		}
 	}
 	if !best.Marked {
 		return best.Node, ""
 	}
-	n, latest := best.Note, slices.MaxFunc(about, newest).Note
+	n, latest := best.Note, slices.MaxFunc(about, byGeneration).Note
 	confirms := func(x GuestReport) bool { return x.Node == n.Backup && x.Note == n }
 	switch {
 	case n.Primary != best.Node:
@@ -117,7 +127,7 @@ func locateGuest(p Protection, seen []GuestReport, off []string) (node, why stri
 	case n.Generation < latest.Generation:
 		return "", fmt.Sprintf("%s took it over from %s but is not running it, so the copy on %s is outdated",
 			latest.Primary, best.Node, best.Node)
-	case n.Backup != "" && !slices.Contains(off, n.Backup) && !slices.ContainsFunc(about, confirms):
+	case n.Backup != "" && !slices.Contains(poweredOff, n.Backup) && !slices.ContainsFunc(about, confirms):
 		return "", fmt.Sprintf("the copy on %s is isolated, and its backup host %s cannot confirm that no failover "+
 			"took place", best.Node, n.Backup)
 	}
@@ -143,9 +153,9 @@ type RestorePlan struct {
 	Certificates map[string]string `json:"certificates,omitempty"`
 }
 
-// restoreState applies RestoreState. Each guest starts in the solo phase on the host that runs it. The command's
-// compare-and-set is on GenerationFloor, because the hosts' reports remain valid only while no guest has been protected
-// since.
+// restoreState applies RestoreState. Each guest starts without a replica, on the host that runs it. The command is
+// rejected if GenerationFloor has changed, because the hosts' reports remain valid only while no guest has been
+// protected since.
 func restoreState(s *State, c Command) (Event, error) {
 	r := c.RestorePlan
 	switch {
@@ -163,7 +173,7 @@ func restoreState(s *State, c Command) (Event, error) {
 	next := *s
 	next.Protections, next.Definitions = map[string]Protection{}, map[string]string{}
 	for _, p := range r.Protections {
-		if err := checkOrder(next, p); err != nil {
+		if err := checkOrder(next, p); err != nil { // validates the protection policy
 			return Event{}, err
 		}
 		if p.OnLoss == OnLossRestart {

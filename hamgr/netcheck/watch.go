@@ -19,20 +19,20 @@ const (
 
 // Watch surveys the whole network periodically while this node is the leader, and sooner if the heartbeats show a
 // change. It returns when ctx is cancelled.
-func (n *Network) Watch(ctx context.Context, leads func() bool, changed func() <-chan struct{}) {
-	var last []core.Unfit
+func (n *Network) Watch(ctx context.Context, isLeader func() bool, heartbeatChange func() <-chan struct{}) {
+	var last []core.Unfit // the faults of the previous survey, each with its node; nil if there was no survey
 	for pause := confirmDelay; ; {
-		heartbeats := changed()
+		heartbeats := heartbeatChange()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		case <-heartbeats:
-			if wait.Sleep(ctx, confirmDelay) != nil { // Do not compete with a failover.
+			if wait.Sleep(ctx, confirmDelay) != nil { // Let any failover finish before probing.
 				return
 			}
 		}
-		if !leads() {
+		if !isLeader() {
 			n.faults.Store(nil)
 			last, pause = nil, confirmDelay
 			continue
@@ -50,8 +50,8 @@ func (n *Network) Watch(ctx context.Context, leads func() bool, changed func() <
 	}
 }
 
-// Faults returns the faults that two consecutive surveys have found. known is false until then, and on nodes other than
-// the leader.
+// Faults returns the latest result on which two consecutive surveys agreed. known is false until there is one, and on
+// nodes other than the leader.
 func (n *Network) Faults() (list []core.Unfit, known bool) {
 	f := n.faults.Load()
 	if f == nil {

@@ -15,13 +15,13 @@ import (
 // maxText is the maximum length of a string or byte slice in a table.
 const maxText = 1 << 20
 
-var errShort = errors.New("a record of the log ends in the middle of a change")
+var errShort = errors.New("truncated log record")
 
 // layout describes where a Go value keeps its data, so that it can be encoded without reflection. Padding between
 // fields is not encoded.
 type layout struct {
-	// types describes the type's structure, without type names. If it differs between the two instances, the entries
-	// must be converted.
+	// types describes the type's structure, without type names. If it differs between the primary and its backup
+	// host, the entries must be converted.
 	types string
 	parts []part
 }
@@ -34,7 +34,7 @@ type part struct {
 
 type partKind byte
 
-// The kinds of parts. Their order matters: from text on, they point to other memory.
+// The kinds of parts. Their order matters: all kinds >= text point to other memory.
 const (
 	plain     partKind = iota // numbers, which are copied as they are
 	boolean                   // normalized when decoded, because only 0 and 1 are valid
@@ -79,6 +79,7 @@ func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 	case k == reflect.Bool:
 		p.kind = boolean
 	case k > reflect.Bool && k <= reflect.Complex128 && k != reflect.Uintptr:
+		// A number is merged with the previous part if that is numeric and adjacent.
 		if n := len(l.parts); n > 0 && l.parts[n-1].kind == plain && l.parts[n-1].at+l.parts[n-1].size == at {
 			l.parts[n-1].size += p.size
 			return k.String(), nil
@@ -91,7 +92,7 @@ func (l *layout) add(t reflect.Type, at uintptr) (types string, err error) {
 	return cmp.Or(types, t.Kind().String()), nil
 }
 
-// has reports whether any part is of the given kind or a later one.
+// has reports whether any part has a kind >= the given one. So has(text) finds all parts that point to other memory.
 func (l *layout) has(kind partKind) bool {
 	return slices.ContainsFunc(l.parts, func(p part) bool { return p.kind >= kind })
 }

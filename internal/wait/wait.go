@@ -1,5 +1,5 @@
 // Package wait is how hamgr sleeps, polls and backs off. The functions that take a context return its cause
-// (context.Cause) when it is done. A select statement is only needed to wait for a channel and a timer together.
+// (context.Cause) when it is done.
 package wait
 
 import (
@@ -44,7 +44,8 @@ func Within(ctx context.Context, limit, interval time.Duration, condition func()
 	return Until(ctx, interval, condition) == nil
 }
 
-// Backoff produces delays that start at Min and double up to Max. It is not safe for concurrent use.
+// Backoff produces delays that start at Min, which must be positive, and double up to Max. It is not safe for
+// concurrent use.
 type Backoff struct {
 	Min, Max time.Duration
 

@@ -54,7 +54,7 @@ func (b Bundle) sources() []source {
 		{"version.txt", func(context.Context) ([]byte, error) { return []byte(b.Version + "\n"), nil }},
 		{"config.yaml", func(context.Context) ([]byte, error) {
 			text, err := effectiveConfig(b.Config)
-			if b.ConfigErr != nil { // the error may quote the file
+			if b.ConfigErr != nil { // Its text is omitted, because it may quote secrets from the file.
 				err = errors.New("the configuration cannot be loaded completely; run hamgr serve --check")
 			}
 			return text, err

@@ -18,8 +18,8 @@ type Access struct {
 
 var (
 	packagedEmulator = regexp.MustCompile(`^/usr/(local/)?(bin|libexec)/(qemu-system-\w+|qemu-kvm|kvm)$`)
-	// switchProperty matches the device properties that hamgr tune sets with -global.
-	switchProperty = regexp.MustCompile(`^[\w-]+\.[\w-]+=(on|off|true|false|\d+)$`)
+	// globalProperty matches a boolean or numeric device property, such as those that hamgr tune sets with -global.
+	globalProperty = regexp.MustCompile(`^[\w-]+\.[\w-]+=(on|off|true|false|\d+)$`)
 	libvirtSocket  = regexp.MustCompile(`^/(var/lib|run|var/run)/libvirt/qemu/(channel/|domain-)`)
 
 	// Elements that give the guest a part of the host, whatever their attributes.
@@ -51,11 +51,11 @@ type accessWalker struct {
 
 // walk visits an element. readOnly says that it belongs to a read-only disk.
 func (w *accessWalker) walk(e *etree.Element, readOnly bool) {
-	foreign := e.Space != "" || e.NamespaceURI() != ""
+	namespaced := e.Space != "" || e.NamespaceURI() != ""
 	switch {
-	case foreign && e.Tag == "commandline" && onlySwitches(e):
+	case namespaced && e.Tag == "commandline" && onlyGlobalProperties(e):
 		return
-	case foreign, w.isPrivileged(e):
+	case namespaced, w.isPrivileged(e):
 		w.found = append(w.found, Access{What: oneLine(e)})
 		return
 	case slices.Contains(inertElements, e.GetPath()):
@@ -65,6 +65,7 @@ func (w *accessWalker) walk(e *etree.Element, readOnly bool) {
 	}
 	for _, a := range e.Attr {
 		if slices.Contains(pathAttributes, a.Key) || strings.HasPrefix(a.Value, "/") {
+			// NVRAM templates and option ROMs are only read.
 			w.addPath(e, a.Key, a.Value, readOnly || a.Key == "template" || e.Tag == "rom")
 		}
 	}
@@ -85,8 +86,8 @@ func (w *accessWalker) isPrivileged(e *etree.Element) bool {
 		return kind == "hostdev"
 	case "source": // a block device, a storage volume or a network disk
 		isDisk := parent.Tag == "disk" || parent.Tag == "backingStore" || parent.Tag == "dataStore"
-		named := e.SelectAttr("dev") != nil || e.SelectAttr("pool") != nil || e.SelectAttr("protocol") != nil
-		return (isDisk || parent.Tag == "nvram") && (named || e.SelectElement("address") != nil)
+		nonFile := e.SelectAttr("dev") != nil || e.SelectAttr("pool") != nil || e.SelectAttr("protocol") != nil
+		return (isDisk || parent.Tag == "nvram") && (nonFile || e.SelectElement("address") != nil)
 	}
 	return slices.Contains(hostElements, e.Tag)
 }
@@ -135,14 +136,14 @@ func (w *accessWalker) isStandard(e *etree.Element, path string, readOnly bool) 
 	return readOnly && strings.HasPrefix(path, "/usr/share/")
 }
 
-// onlySwitches reports whether QEMU's additional arguments do nothing but switch device properties.
-func onlySwitches(commandline *etree.Element) bool {
+// onlyGlobalProperties reports whether QEMU's additional arguments only set such device properties.
+func onlyGlobalProperties(commandline *etree.Element) bool {
 	args := values(commandline.SelectElements("arg"))
 	if len(args) != len(commandline.ChildElements()) || len(args)%2 != 0 {
 		return false
 	}
 	for pair := range slices.Chunk(args, 2) {
-		if pair[0] != "-global" || !switchProperty.MatchString(pair[1]) {
+		if pair[0] != "-global" || !globalProperty.MatchString(pair[1]) {
 			return false
 		}
 	}
@@ -153,7 +154,7 @@ func targetOf(device *etree.Element) string {
 	return device.SelectElement("target").NotNil().SelectAttrValue("dev", "")
 }
 
-// textOf returns all text in an element as libvirt reads it, including that of its descendants.
+// textOf returns an element's text. For an element that holds a path, libvirt includes the text of its children.
 func textOf(e *etree.Element) string {
 	var text strings.Builder
 	for _, child := range e.Child {
@@ -173,6 +174,6 @@ func textOf(e *etree.Element) string {
 func oneLine(e *etree.Element) string {
 	e = e.Copy()
 	e.RemoveAttr("index")
-	Put(e, "alias", nil)
+	Put(e, "alias", nil) // removes that child
 	return strings.Join(strings.Fields(Text(e)), " ")
 }

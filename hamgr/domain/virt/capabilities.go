@@ -31,8 +31,9 @@ func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
 	})
 }
 
-// FindEmulator returns the path of a QEMU that supports the architecture, machine type and domain type. An empty
-// argument selects libvirt's default. If there is no such QEMU, the error has the code ERR_INVALID_ARG.
+// FindEmulator returns the path of a QEMU that supports the architecture, machine type and domain type. If path is set,
+// only that program is considered. An empty argument selects libvirt's default. If there is no such QEMU, the error has
+// the code ERR_INVALID_ARG.
 func FindEmulator(c *libvirt.Connect, path, arch, machine, domainType string) (string, error) {
 	text, err := c.GetDomainCapabilities(path, arch, machine, domainType, 0)
 	if err != nil {

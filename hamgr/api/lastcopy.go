@@ -28,6 +28,7 @@ func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
 		return nil, err
 	}
 	list := "run hamgr disks " + shell.Arg(p.Domain) + " to list its copies"
+	// In this command, the field Backup names the chosen host, which may also be the primary.
 	choice := core.Command{Kind: core.CopyChosen, Domain: p.Domain, Generation: p.Generation, Backup: q.Host}
 	switch {
 	case len(p.Diverged) == 0 && q.Host == p.Primary:
@@ -44,7 +45,8 @@ func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
 	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // Check this before the other copy is stopped.
 		return nil, err
 	}
-	// As with --lose-newer-writes, the operator vouches that a lost guest is not running.
+	// CopyChosen waits until the primary has stopped its copy, but the primary of a lost guest may never confirm that.
+	// CopySwitched does not wait: by choosing another copy, the operator declares that the guest is not running.
 	if p.Phase == core.Lost && !p.Stopped {
 		choice.Kind = core.CopySwitched
 	}
@@ -64,6 +66,7 @@ func (s *Server) canRunOwnCopy(ctx context.Context, p core.Protection, host stri
 	if err != nil {
 		return fmt.Errorf("list the copies of %s on %s: %w", p.Domain, host, err)
 	}
+	// A copy is Defined if the host has a libvirt definition that refers to it, and all of its disks exist.
 	if !slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool { return c.Defined }) {
 		return apiv1.Failure(apiv1.CodeConflict,
 			"define it there again with its UUID and those disks, or choose "+p.Primary,
@@ -88,12 +91,13 @@ func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
 			"choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
 			"cannot unprotect %s: %s", p.Domain, p.Divergence())
 	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering:
-		// There is no other copy, or unprotecting returns the guest to its former primary.
+		// There is no spare, or it is on the previous primary, to which unprotecting returns the guest. That also
+		// happens during a failover that has not finished.
 		return nil
-	case p.Spare.NotBooted != "":
+	case p.Spare.NotBooted != "": // It holds the reason why a failover could not boot the guest from the spare.
 		return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" first. "+force,
 			"the replica on %s is the only copy of %s with all acknowledged writes", p.Spare.Node, p.Domain)
-	case dead || p.Phase == core.Lost && !s.hasOwnDisks(ctx, p):
+	case dead || (p.Phase == core.Lost && !s.hasOwnDisks(ctx, p)):
 		return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+name+" to see how to start it. "+force,
 			"the disks of %s on %s are not available, so the copy on %s may be the only usable one",
 			p.Domain, p.Primary, p.Spare.Node)
@@ -118,9 +122,9 @@ func (s *Server) mayRemoveNode(st core.State, host string) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
 		p := st.Protections[name]
-		if why := p.NeedsCopyOn(host, s.stateOf(p.Primary) == alive); why != "" {
+		if needed := p.NeedsCopyOn(host, s.stateOf(p.Primary) == alive); needed != "" {
 			return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+shell.Arg(name)+" and resolve that first",
-				"cannot remove %s: it holds %s", host, why)
+				"cannot remove %s: it holds %s", host, needed)
 		}
 	}
 	return nil
