@@ -2,6 +2,9 @@ package domain
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"libvirt.org/go/libvirtxml"
@@ -9,6 +12,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
@@ -551,3 +556,126 @@ func WithImages(xml string, files map[string]string) (string, error) {
 }
 
 func texts(list finding.List, err error) ([]string, error) { return list.Texts(), err }
+
+// beforeRestoreDir is where DefineRestored saves the definition and the TPM state that it replaces.
+var beforeRestoreDir = "/var/lib/hamgr/before-restore"
+
+// MayRestore returns the reason why a guest cannot be defined on this host from a backup. defined reports whether a
+// restore would replace the guest's current definition.
+//
+// Deprecated: Use definition.PlanRestore.
+func (h *Host) MayRestore(ctx context.Context, name, uuid string) (defined bool, err error) {
+	xml, err := (&libvirtxml.Domain{Name: name, UUID: uuid}).Marshal()
+	if err != nil {
+		return false, err
+	}
+	plan, err := definition.PlanRestore(ctx, h.Host, definition.FromBackup{Name: name, UUID: uuid, XML: xml})
+	return err == nil && plan.Replaces, err
+}
+
+// DefineRestored defines a guest with the images that were extracted from a backup, and without the media that this
+// host lacks. It saves the guest's previous state in /var/lib/hamgr/before-restore. It refuses a definition that would
+// give the guest other access to the host than it has now.
+//
+// Deprecated: Use definition.PlanRestore, which lets the caller accept such access.
+func (h *Host) DefineRestored(ctx context.Context, xml string, firmware wire.Firmware) error {
+	d, err := guestxml.Parse(xml)
+	if err != nil {
+		return err
+	}
+	images, err := h.extractedImages(ctx, d)
+	if err != nil {
+		return fmt.Errorf("find the restored images of %s: %w", d.Name, err)
+	}
+	from := definition.FromBackup{Name: d.Name, UUID: d.UUID, XML: xml, Firmware: firmware, KeepDir: beforeRestoreDir}
+	for target := range images {
+		from.Targets = append(from.Targets, target)
+	}
+	plan, err := definition.PlanRestore(ctx, h.Host, from)
+	if err != nil {
+		return err
+	}
+	if len(plan.Privileges) > 0 {
+		return fmt.Errorf("the definition would give %s access to the host: %q", d.Name, plan.Privileges)
+	}
+	lock, err := plan.Lock()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	_, err = plan.Install(ctx, images)
+	if errors.Is(err, definition.ErrOutcomeUnknown) {
+		return uncertainError{err}
+	}
+	return err
+}
+
+// extractedImages returns, by target, the disk files that are named as a restore names them and that no other guest
+// uses.
+func (h *Host) extractedImages(ctx context.Context, d *libvirtxml.Domain) (map[string]string, error) {
+	images := map[string]string{}
+	for _, disk := range guestxml.WritableDisks(d) {
+		if disk.Target == nil || disk.Source == nil || disk.Source.File == nil {
+			continue
+		}
+		path := disk.Source.File.File
+		if !strings.HasSuffix(path, "-"+disk.Target.Dev+".qcow2") {
+			continue
+		}
+		used, err := image.InUse(ctx, h.Host, []string{path}, d.UUID)
+		if err != nil {
+			return nil, err
+		}
+		if !used {
+			images[disk.Target.Dev] = path
+		}
+	}
+	return images, nil
+}
+
+// uncertainError means that libvirt may have accepted a restored definition.
+type uncertainError struct{ error }
+
+func (e uncertainError) Unwrap() error { return e.error }
+
+// KeepImages tells archive.Backup.Restore not to delete the restored images.
+func (uncertainError) KeepImages() {}
+
+// HasDiskError reports whether QEMU has paused the guest because of a disk error.
+//
+// Deprecated: Use virt.Host.RunState.
+func (h *Host) HasDiskError(ctx context.Context, name string) (bool, error) {
+	state, err := h.RunState(ctx, name)
+	return state == "io-error", err
+}
+
+// UsesDir calls image.InUse for one directory.
+//
+// Deprecated: Use image.InUse.
+func (h *Host) UsesDir(ctx context.Context, dir, uuid string) (bool, error) {
+	return image.InUse(ctx, h.Host, []string{dir}, uuid)
+}
+
+// MainRAM has moved to package guestxml.
+//
+// Deprecated: Use guestxml.MainRAM.
+const MainRAM = guestxml.MainRAM
+
+// SlowDevice has moved to package core.
+//
+// Deprecated: Use core.SlowDevice.
+type SlowDevice = core.SlowDevice
+
+// Announce calls hostnet.Announce.
+//
+// Deprecated: Use hostnet.Announce.
+func Announce(ctx context.Context, dev, mac string, came time.Time) error {
+	return hostnet.Announce(ctx, dev, mac, came)
+}
+
+// AnnounceAll calls hostnet.AnnounceAll.
+//
+// Deprecated: Use hostnet.AnnounceAll.
+func AnnounceAll(ctx context.Context, nics []virt.NIC, came time.Time) error {
+	return hostnet.AnnounceAll(ctx, nics, came)
+}
