@@ -48,6 +48,14 @@ func useOnDemandMemory(t guestxml.Tree) {
 	useSharedMemory(t)
 }
 
+// unbindMemory lets a temporary copy allocate memory on any NUMA node. The free memory that hamgr checks is that of the
+// whole host, and a copy that exhausts one node could make the kernel kill another guest there.
+func unbindMemory(t guestxml.Tree) {
+	for _, e := range findAll(t, "numatune", "devices/memory/source/nodemask") {
+		e.Remove()
+	}
+}
+
 func findAll(t guestxml.Tree, paths ...string) (found []*etree.Element) {
 	for _, path := range paths {
 		found = append(found, t.FindElements(path)...)

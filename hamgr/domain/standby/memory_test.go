@@ -54,6 +54,18 @@ func TestTrialTakesNoHugePages(t *testing.T) {
 	}
 }
 
+func TestRehearsalIsNotBoundToNodes(t *testing.T) {
+	bound := strings.NewReplacer(
+		"<cpu>", `<numatune><memory mode="strict" nodeset="1"/></numatune><cpu>`,
+		"</pagesize>", "</pagesize><nodemask>1</nodemask>",
+	).Replace(numaGuest)
+	tree, err := rehearsalTree(t.Context(), RehearsalSpec{Spec: Spec{XML: bound}}, "token")
+	must(t, err)
+	for _, e := range findAll(tree, "//numatune", "//nodemask") {
+		t.Errorf("got <%s> in the rehearsal, want none", e.Tag)
+	}
+}
+
 func TestMatchRAMFiles(t *testing.T) {
 	type blocks = map[string]preflight.RAMBlock
 	files := []memfd{{"fd/7", 100, 0x2000}, {"fd/8", 100, 0x1000}}

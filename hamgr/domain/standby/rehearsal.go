@@ -100,6 +100,7 @@ func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t gue
 	mark.Rehearsal = true
 	t.SetOwn(virt.MarkNamespace, mark.Element())
 	useOnDemandMemory(t)
+	unbindMemory(t)
 	t.FindElement("name").NotNil().SetText(rehearsalName)
 	t.FindElement("uuid").NotNil().SetText(rehearsalUUID)
 	t.FindElement("on_crash").NotNil().SetText("destroy")
