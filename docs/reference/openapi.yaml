@@ -212,7 +212,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List how this host's bridges differ from a guest's current ones
+      summary: Lists how this host's bridges differ from a guest's current ones, or miss their probes
       tags:
         - internal
       x-required-role: root
@@ -243,7 +243,7 @@ paths:
           required: true
           schema:
             type: string
-        - description: Wait until the host has applied this log index.
+        - description: If index is not 0, the host first acts on the cluster's decisions up to that log index.
           in: query
           name: index
           schema:
@@ -258,7 +258,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Describe a guest on this host
+      summary: Describes a guest on this host, and lists what prevents its protection
       tags:
         - internal
       x-required-role: root
@@ -289,13 +289,13 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List the addresses that a scale group member has announced, by interface
+      summary: Lists the addresses that a scale group member has announced, by interface
       tags:
         - internal
       x-required-role: root
   /v1/agent/domains/{name}/bridges:
     get:
-      description: 'They send probes to other hosts for a few seconds. Required role: root.'
+      description: 'They send probes to the other hosts for a few seconds. Required role: root.'
       operationId: get-v1-agent-domains-name-bridges
       parameters:
         - in: path
@@ -316,7 +316,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List a running guest's bridges
+      summary: Lists a running guest's bridges
       tags:
         - internal
       x-required-role: root
@@ -348,7 +348,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Store the TCP connections to reset if this host boots the guest
+      summary: Stores the TCP connections to reset if this host boots the guest
       tags:
         - internal
       x-required-role: root
@@ -375,7 +375,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List the copies of a guest's disks on this host
+      summary: Lists the copies of a guest's disks on this host
       tags:
         - internal
       x-required-role: root
@@ -398,13 +398,13 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get a guest's domain XML, including secrets
+      summary: Returns a guest's domain XML, including secrets
       tags:
         - internal
       x-required-role: root
   /v1/agent/domains/{name}/failovers:
     get:
-      description: 'Required role: root.'
+      description: 'The oldest comes first. Required role: root.'
       operationId: get-v1-agent-domains-name-failovers
       parameters:
         - in: path
@@ -425,7 +425,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List the failovers that brought a guest to this host
+      summary: Lists the failovers that brought a guest to this host
       tags:
         - internal
       x-required-role: root
@@ -452,7 +452,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List the flows of a scale group member on this host
+      summary: Lists the flows of a scale group member on this host
       tags:
         - internal
       x-required-role: root
@@ -465,7 +465,7 @@ paths:
           required: true
           schema:
             type: string
-        - description: The version of the group.
+        - description: The flows are those of the given version of the group.
           in: query
           name: version
           schema:
@@ -480,7 +480,35 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Make this host learn the flows of the group's other members
+      summary: Makes this host learn the flows of a scale group's other members
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/domains/{name}/load:
+    post:
+      description: 'A measurement that fails is reported in the result. Required role: root.'
+      operationId: post-v1-agent-domains-name-load
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: backup
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Load'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Measures a guest's dirty rate and the link to the given backup host, which takes a few seconds
       tags:
         - internal
       x-required-role: root
@@ -494,7 +522,7 @@ paths:
           required: true
           schema:
             type: string
-        - description: Also replicate disks on shared storage. The parameter takes effect whenever it is present, whatever its value.
+        - description: With copy-shared, disks on shared storage are replicated too. The parameter takes effect whenever it is present, whatever its value.
           in: query
           name: copy-shared
           schema:
@@ -508,13 +536,13 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get what a running guest requires from a backup host
+      summary: Returns what a running guest requires from a backup host
       tags:
         - internal
       x-required-role: root
   /v1/agent/domains/{name}/replica:
     post:
-      description: 'Lists the remaining differences. Required role: root.'
+      description: 'It lists the differences that remain. Required role: root.'
       operationId: post-v1-agent-domains-name-replica
       parameters:
         - in: path
@@ -540,7 +568,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Apply a change of the guest to its replica
+      summary: Applies a change of a guest to its replica on this host
       tags:
         - internal
       x-required-role: root
@@ -566,7 +594,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Read block checksums of this host's replica, bypassing the page cache
+      summary: Reads block checksums of a guest's replica on this host, bypassing the page cache
       tags:
         - internal
       x-required-role: root
@@ -580,7 +608,7 @@ paths:
           required: true
           schema:
             type: string
-        - description: The expected generation.
+        - description: The replica must have the given generation.
           in: query
           name: generation
           schema:
@@ -595,7 +623,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Take a snapshot of the replica on this host
+      summary: Takes a snapshot of a guest's replica on this host
       tags:
         - internal
       x-required-role: root
@@ -624,7 +652,7 @@ paths:
       x-required-role: root
   /v1/agent/functions/{name}/meet:
     post:
-      description: 'Required role: root.'
+      description: 'The request has the primary''s certificate, and the response has the backup''s certificate and port. Required role: root.'
       operationId: post-v1-agent-functions-name-meet
       parameters:
         - in: path
@@ -636,17 +664,17 @@ paths:
         content:
           application/json:
             schema:
-              $ref: '#/components/schemas/hosts.FunctionMeeting'
+              $ref: '#/components/schemas/FunctionMeeting'
       responses:
         "200":
           content:
             application/json:
               schema:
-                $ref: '#/components/schemas/hosts.FunctionMeeting'
+                $ref: '#/components/schemas/FunctionMeeting'
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Pair a network function's primary with its backup on this host
+      summary: Pairs a network function's primary with its backup on this host
       tags:
         - internal
       x-required-role: root
@@ -667,13 +695,13 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get what this host knows about its guests
+      summary: Reports the guests that run on this host, and those that it has a record of
       tags:
         - internal
       x-required-role: root
   /v1/agent/guests:
     get:
-      description: 'Required role: root.'
+      description: 'It marks none of them as protected. Required role: root.'
       operationId: get-v1-agent-guests
       responses:
         "200":
@@ -688,7 +716,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: List the guests on this host
+      summary: Lists the guests on this host
       tags:
         - internal
       x-required-role: root
@@ -697,7 +725,7 @@ paths:
       description: 'Required role: root.'
       operationId: get-v1-agent-history
       parameters:
-        - description: Return only this guest.
+        - description: They cover the guest named by domain, or all guests combined if that is empty.
           in: query
           name: domain
           schema:
@@ -711,7 +739,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get this host's measurements
+      summary: Returns this host's measurements of the last hour
       tags:
         - internal
       x-required-role: root
@@ -735,7 +763,7 @@ paths:
       description: 'Required role: root.'
       operationId: get-v1-agent-paths
       parameters:
-        - description: Test only this node. Can be repeated.
+        - description: If "to" lists nodes, only those are tested.
           in: query
           name: to
           schema:
@@ -749,13 +777,13 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Test the network from this node to the others
+      summary: Tests the network from this node to the others
       tags:
         - internal
       x-required-role: root
   /v1/agent/probe:
     post:
-      description: 'The error contains the reason if the probe fails. Required role: root.'
+      description: 'If the probe fails, the error has the code "refused" and contains the reason. The URL of a guest agent is agent:GUEST. Required role: root.'
       operationId: post-v1-agent-probe
       requestBody:
         content:
@@ -771,7 +799,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Run a health probe from this host
+      summary: Runs a health probe once from this host
       tags:
         - internal
       x-required-role: root
@@ -805,11 +833,13 @@ paths:
           content:
             application/json:
               schema:
-                $ref: '#/components/schemas/Room'
+                anyOf:
+                  - $ref: '#/components/schemas/Room'
+                  - type: "null"
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get this host's free capacity
+      summary: Returns this host's total and free capacity
       tags:
         - internal
       x-required-role: root
@@ -830,7 +860,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get statistics for the scale group members on this host
+      summary: Returns statistics for the scale group members on this host, by guest
       tags:
         - internal
       x-required-role: root
@@ -851,7 +881,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Get replication statistics for the guests on this host
+      summary: Returns replication statistics for the guests and replicas on this host, by guest
       tags:
         - internal
       x-required-role: root
@@ -905,6 +935,11 @@ paths:
         - description: Check whether this guest can be protected instead. It can be on any host.
           in: query
           name: domain
+          schema:
+            type: string
+        - description: Also measure an unprotected guest and its link, and predict the overhead. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: measure
           schema:
             type: string
       responses:
@@ -1026,7 +1061,7 @@ paths:
       x-required-role: viewer
   /v1/guests/{domain}/disk-move:
     post:
-      description: 'Repeat the request until the move is done. Required role: root.'
+      description: 'Repeat the request with the ID of the response until the move is done. Required role: root.'
       operationId: post-v1-guests-domain-disk-move
       parameters:
         - in: path
@@ -2550,6 +2585,12 @@ components:
           type: string
         ok:
           type: boolean
+        overhead:
+          anyOf:
+            - $ref: '#/components/schemas/Overhead'
+            - type: "null"
+        unknown:
+          type: boolean
       type: object
     ChecksumRequest:
       properties:
@@ -2657,12 +2698,16 @@ components:
           type: string
         done:
           type: boolean
+        id:
+          type: string
         node:
           type: string
       type: object
     DiskMoveRequest:
       properties:
         dir:
+          type: string
+        id:
           type: string
         plan:
           type: boolean
@@ -2684,6 +2729,8 @@ components:
           type: boolean
         function:
           type: boolean
+        huge_pages:
+          $ref: '#/components/schemas/core.HugePages'
         memory_bytes:
           type: integer
         name:
@@ -2782,6 +2829,19 @@ components:
         message:
           type: string
       type: object
+    Estimate:
+      properties:
+        latency_ms:
+          type: number
+        link_percent:
+          type: number
+        pause_ms:
+          type: number
+        sync_s:
+          type: number
+        sync_throttled:
+          type: boolean
+      type: object
     Failover:
       properties:
         cause:
@@ -2853,6 +2913,15 @@ components:
         state:
           description: 'Known values: copying, failed, lost, next, protected.'
           type: string
+      type: object
+    FunctionMeeting:
+      properties:
+        certificate:
+          type: string
+        generation:
+          type: integer
+        port:
+          type: integer
       type: object
     FunctionStats:
       properties:
@@ -2940,6 +3009,8 @@ components:
           type: integer
         home:
           type: string
+        huge_pages:
+          $ref: '#/components/schemas/core.HugePages'
         input:
           type: boolean
         keeper:
@@ -2953,6 +3024,8 @@ components:
           type: string
         move_failed_at:
           format: date-time
+          type: string
+        moved_from:
           type: string
         moving:
           type: boolean
@@ -2971,6 +3044,8 @@ components:
           type:
             - object
             - "null"
+        outdated_qemu:
+          type: string
         output_fenced:
           type: boolean
         own_networks:
@@ -3095,6 +3170,8 @@ components:
           type:
             - object
             - "null"
+        awaits_trial:
+          type: boolean
         blocks:
           items:
             $ref: '#/components/schemas/Block'
@@ -3125,10 +3202,20 @@ components:
           type: string
         host_cpu:
           type: string
+        huge_page_size:
+          type: integer
         memory_bytes:
           type: integer
+        pinned_cpus:
+          items:
+            type: integer
+          type:
+            - array
+            - "null"
         qemu_version:
           type: string
+        special_memory:
+          type: boolean
         uuid:
           type: string
         xml:
@@ -3281,6 +3368,31 @@ components:
         why:
           type: string
       type: object
+    Load:
+      properties:
+        backup:
+          type: string
+        dirty_bytes_per_s:
+          anyOf:
+            - type: integer
+            - type: "null"
+        dirty_error:
+          type: string
+        link_bytes_per_s:
+          type: integer
+        link_error:
+          type: string
+        memory_bytes:
+          type: integer
+        round_trip_ns:
+          description: Nanoseconds.
+          format: int64
+          type: integer
+        sync_limit_bytes_per_s:
+          type: integer
+        vcpus:
+          type: integer
+      type: object
     LogStatus:
       properties:
         applied:
@@ -3386,6 +3498,8 @@ components:
           type: string
         problem:
           type: string
+        qemu_version:
+          type: string
         reported:
           type: boolean
         run_id:
@@ -3436,6 +3550,15 @@ components:
           type: string
         problem:
           type: string
+      type: object
+    Overhead:
+      properties:
+        estimate:
+          anyOf:
+            - $ref: '#/components/schemas/Estimate'
+            - type: "null"
+        load:
+          $ref: '#/components/schemas/Load'
       type: object
     Path:
       properties:
@@ -3620,6 +3743,8 @@ components:
           type: integer
         home:
           type: string
+        huge_pages:
+          $ref: '#/components/schemas/core.HugePages'
         input:
           type: boolean
         keeper:
@@ -3633,6 +3758,8 @@ components:
           type: string
         move_failed_at:
           format: date-time
+          type: string
+        moved_from:
           type: string
         moving:
           type: boolean
@@ -3798,6 +3925,8 @@ components:
           type: integer
         home:
           type: string
+        huge_pages:
+          $ref: '#/components/schemas/core.HugePages'
         input:
           type: boolean
         keeper:
@@ -3811,6 +3940,8 @@ components:
           type: string
         move_failed_at:
           format: date-time
+          type: string
+        moved_from:
           type: string
         moving:
           type: boolean
@@ -3829,6 +3960,8 @@ components:
           type:
             - object
             - "null"
+        outdated_qemu:
+          type: string
         output_fenced:
           type: boolean
         own_networks:
@@ -3998,6 +4131,8 @@ components:
           type: integer
         memory_total_bytes:
           type: integer
+        qemu_version:
+          type: string
       type: object
     ScaleCreateRequest:
       properties:
@@ -4338,6 +4473,10 @@ components:
           type: number
         pause_ms_p99:
           type: number
+        qemu_replaced:
+          type: boolean
+        qemu_version:
+          type: string
         released_bytes:
           type: integer
         released_packets:
@@ -4349,6 +4488,8 @@ components:
         stood_percent:
           type: number
         sync_percent:
+          type: integer
+        sync_throttle_percent:
           type: integer
         unreachable:
           type: string
@@ -4581,6 +4722,8 @@ components:
           type: boolean
         keep:
           type: boolean
+        keeps_disks:
+          type: boolean
         kind:
           description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
@@ -4756,6 +4899,13 @@ components:
             - "null"
         node:
           type: string
+      type: object
+    core.HugePages:
+      properties:
+        1g:
+          type: integer
+        2m:
+          type: integer
       type: object
     core.Limit:
       properties:
@@ -4974,6 +5124,8 @@ components:
           type: integer
         home:
           type: string
+        huge_pages:
+          $ref: '#/components/schemas/core.HugePages'
         input:
           type: boolean
         keeper:
@@ -4987,6 +5139,8 @@ components:
           type: string
         move_failed_at:
           format: date-time
+          type: string
+        moved_from:
           type: string
         moving:
           type: boolean
@@ -5306,15 +5460,6 @@ components:
         time:
           format: date-time
           type: string
-      type: object
-    hosts.FunctionMeeting:
-      properties:
-        certificate:
-          type: string
-        generation:
-          type: integer
-        port:
-          type: integer
       type: object
     talk.Function:
       properties:

@@ -97,7 +97,8 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 		if call, ok := n.(*ast.CallExpr); ok {
 			if m, ok := call.Fun.(*ast.SelectorExpr); ok && (m.Sel.Name == "ExecuteContext" || m.Sel.Name == "ExecuteContextC") {
 				from, to, root := l.offset(call.Pos()), l.offset(call.End()), string(text[l.offset(m.X.Pos()):l.offset(m.X.End())])
-				instead := "inside.Commands(" + root + ")"
+				ctx := string(text[l.offset(call.Args[0].Pos()):l.offset(call.Args[0].End())])
+				instead := "inside.Commands(" + ctx + ", " + root + ")"
 				if m.Sel.Name == "ExecuteContextC" { // which also says what was executed
 					instead = root + ", " + instead
 				}

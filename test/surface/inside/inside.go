@@ -3,6 +3,7 @@
 package inside
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"reflect"
@@ -17,7 +18,7 @@ import (
 
 // Commands takes the place of (*cobra.Command).ExecuteContext: it prints the tree of commands, and ends the process. Where
 // a command's code begins is in lines that start with "at".
-func Commands(root *cobra.Command) error {
+func Commands(_ context.Context, root *cobra.Command) error {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	root.InitDefaultVersionFlag()
