@@ -112,7 +112,7 @@ func TestAllOrNone(t *testing.T) {
 		"at most 8":                func(g *Guest, _ *Split) { g.Member = 8 },
 		"belongs to member 9":      func(_ *Guest, s *Split) { s.Owner[7] = 9 },
 		"and member 0 has":         func(g *Guest, _ *Split) { g.NICs[1].MAC = mac(7) },
-		"number 1 of at most 8":    func(g *Guest, _ *Split) { g.Member = 1; g.NICs[0].Members = g.NICs[0].Members[:1] },
+		"not among the 1 members":  func(g *Guest, _ *Split) { g.Member = 1; g.NICs[0].Members = g.NICs[0].Members[:1] },
 	} {
 		g, s := twoCards(), Split{}
 		change(&g, &s)

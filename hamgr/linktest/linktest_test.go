@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // The tests run in simulated time.
@@ -49,7 +51,7 @@ func TestMeasure(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			<-done
+			check.Receive(t, done, "the server has finished")
 			if math.Abs(float64(got.BytesPerSecond)-rate) > rate/50 || got.RoundTrip.Round(time.Millisecond) != l.delay {
 				t.Errorf("got %+v, want %.0f bytes per second and %v", got, rate, l.delay)
 			}

@@ -50,6 +50,8 @@ func TestBadInput(t *testing.T) {
 	tell(t, b, "h2", "protect", "g1")
 	r.refused(4, "already protected", "protect", "g1")
 	tell(t, b, "h2", "unprotect", "g1")
+	// The primary host releases the guest after the command has returned. Until then, its errors include advice on that.
+	nothingLeft(t, b, "h1", "grep -s g1 "+DataDir+"/guests.json; true")
 	r.managersOutOfReach()
 	must(t, b.WaitPing(ctx, guestAddr))
 	nothingLeft(t, b, "h1")

@@ -85,6 +85,8 @@ func (q *brokenSession) CaptureEarly(_ context.Context, stopped, saved func() er
 	return nil, errors.Join(stopped(), saved(), q.err)
 }
 
+func (*brokenSession) SetQuiet(bool) {}
+
 func (q *brokenSession) Resume() error {
 	q.did = append(q.did, "answered")
 	return nil

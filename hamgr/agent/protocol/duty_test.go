@@ -230,7 +230,8 @@ func TestDisksStay(t *testing.T) {
 		{"h1", "h3", core.Protected, replicasDisks, Always},
 		{"h3", "h1", core.Protected, guestsDisks, Always},
 		{"h1", "h3", core.Syncing, halfDisks, Always},
-		{"h1", "h2", core.Syncing, halfDisks, 0},
+		{"h1", "h2", core.Syncing, halfDisks, replicaStays}, // the next attempt can resume it
+		{"h1", "h2", core.Protected, halfDisks, 0},
 		{"h1", "h2", core.Syncing, guestsDisks, Always},
 		{"h1", "", core.Solo, replicasDisks, Always},
 		{"h1", "", core.Lost, replicasDisks, Always},
