@@ -158,20 +158,20 @@ func TestManagersThatCannotBe(t *testing.T) {
 func TestRecover(t *testing.T) {
 	w := managed(t)
 	w.set(func() { w.live["h2"], w.live["h3"] = silent, silent })
-	recover := func(asked string, without ...string) (m apiv1.Managers, err error) {
+	askRecover := func(asked string, without ...string) (m apiv1.Managers, err error) {
 		err = post(t, w.client(asked), "/v1/recover", apiv1.RecoverRequest{Without: without}, &m)
 		return m, err
 	}
-	_, err := recover("h4", "h2", "h3")
+	_, err := askRecover("h4", "h2", "h3")
 	wantError(t, err, apiv1.CodeConflict, 4, "h1 leads", "run this on h1")
 	w.set(func() { w.leader, w.quorum = "", errors.New("nobody leads") })
-	_, err = recover("h1", "h2", "h4")
+	_, err = askRecover("h1", "h2", "h4")
 	wantError(t, err, apiv1.CodeConflict, 4, "h4 is alive")
-	_, err = recover("h1", "h1")
+	_, err = askRecover("h1", "h1")
 	wantError(t, err, apiv1.CodeConflict, 4, "h1 is alive")
-	_, err = recover("h1")
+	_, err = askRecover("h1")
 	wantError(t, err, apiv1.CodeBadRequest, 2, "no host is gone")
-	if m, err := recover("h1", "h2", "h3"); err != nil || namesOf(m) != "h1" || !strings.Contains(m.Warning, "there is one manager") {
+	if m, err := askRecover("h1", "h2", "h3"); err != nil || namesOf(m) != "h1" || !strings.Contains(m.Warning, "there is one manager") {
 		t.Fatalf("%+v, %v", m, err)
 	}
 }

@@ -78,7 +78,7 @@ func TestCopyWhileTurnsGoOn(t *testing.T) {
 		c, err := dialTLS(ctx, network, addr)
 		return beforeWrite{c, func() {
 			if pieces.Add(1); !copied.Load() {
-				_ = master.Function.runTurn(change, make(chan error, 1)) // it does not wait for what is about to be written
+				_ = master.runTurn(change, make(chan error, 1)) // it does not wait for what is about to be written
 			}
 		}}, err
 	}})

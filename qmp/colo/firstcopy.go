@@ -65,8 +65,8 @@ const (
 	// longThrottledPass replaces longPass at maxThrottle, where the guest hardly runs anyway.
 	longThrottledPass = 3 * time.Second
 	patience          = 3 // times what it took to send all memory once
-	patienceMin       = time.Second
-	patienceMost      = time.Minute // beyond the first pass
+	minPatience       = time.Second
+	maxPatience       = time.Minute // beyond the first pass
 	lastPassMost      = 5 * time.Second
 	stopTimeout       = 45 * time.Second // more than libvirt waits for a lock of its own
 )
@@ -145,7 +145,7 @@ func (p *passes) endless(l migrate.RAM, asked, now time.Time) bool {
 		return false
 	case each < shortPass:
 		return true
-	case p.throttle == 0 && took < max(patienceMin, min(patience*p.first, p.first+patienceMost)):
+	case p.throttle == 0 && took < max(minPatience, min(patience*p.first, p.first+maxPatience)):
 		return false
 	default: // this one, and the next
 		return float64(l.Remaining)*took.Seconds() < float64(l.Sent)*long.Seconds() && each < long

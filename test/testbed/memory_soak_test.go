@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/api"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/test/guest/image"
@@ -207,7 +207,7 @@ func TestMemoryBlocksWithOlderBackupHost(t *testing.T) {
 	b := own(t, Options{Hosts: 2, Kind: lab.Stock, Program: release.Program, Config: slowHosts}, 2)
 	installNext(t, b)
 	onHost(t, b, "h1", "systemctl restart hamgr")
-	_, err = b.WaitStatus(t.Context(), "h1", time.Minute, "h1 upgraded", func(s api.Status, _ *api.ProtectionStatus) bool {
+	_, err = b.WaitStatus(t.Context(), "h1", time.Minute, "h1 upgraded", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
 		return upgraded(s, "h1")
 	})
 	must(t, err)
@@ -237,7 +237,7 @@ func TestLargeGuest(t *testing.T) {
 	fillMemory(t, b, 64)
 	began := time.Now()
 	c := protect(t, b, "--backup", "h2", "--wait=false")
-	_, err = b.WaitStatus(t.Context(), "h3", 10*time.Minute, "g1 protected", func(_ api.Status, g *api.ProtectionStatus) bool {
+	_, err = b.WaitStatus(t.Context(), "h3", 10*time.Minute, "g1 protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected
 	})
 	must(t, err)

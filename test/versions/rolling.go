@@ -45,7 +45,7 @@ func (s *scenario) offerUpdates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	hosts, err := s.Distribution.Prepare(ctx, os.Stdout)
+	hosts, err := s.Prepare(ctx, os.Stdout)
 	if err != nil {
 		return err
 	}

@@ -48,11 +48,12 @@ func test(ctx context.Context, t target, from sources, out string) ([]row, error
 		return nil, err
 	}
 	steps := []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.defineGuest, s.tune, s.emulatedModes}
-	if t.kind == lab.KVM {
+	switch {
+	case t.kind == lab.KVM:
 		steps = []func(context.Context) error{s.installByHand, s.awaitManagers, s.defineGuest, s.tune, s.kvmMode}
-	} else if t.updateFrom != "" {
+	case t.updateFrom != "":
 		steps = []func(context.Context) error{s.installWithAnsible, s.awaitManagers, s.offerUpdates, s.defineGuest, s.tune, s.rollingUpdate}
-	} else if t.Backports == lab.Downloaded {
+	case t.Backports == lab.Downloaded:
 		steps = append(steps, s.upgrade)
 	}
 	for _, step := range steps {

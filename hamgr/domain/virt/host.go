@@ -75,7 +75,7 @@ func Open(ctx context.Context, uri string) (*Host, error) {
 	}
 	h := &Host{Log: slog.Default(), pool: newPool(uri), disconnected: make(chan struct{}, 1)}
 	if err := h.connectWithRetry(ctx); err != nil {
-		go h.closeConnections() // This blocks for as long as the last attempt hangs.
+		go func() { _ = h.closeConnections() }() // This blocks for as long as the last attempt hangs.
 		return nil, fmt.Errorf("libvirt %s is not responding: %w; is libvirtd running?", uri, err)
 	}
 	ctx, h.stop = context.WithCancel(context.Background())
@@ -105,7 +105,7 @@ func (h *Host) closeEventConnLocked() error {
 	for _, id := range h.callbackIDs {
 		_ = h.eventConn.DomainEventDeregister(id)
 	}
-	h.eventConn.UnregisterCloseCallback()
+	_ = h.eventConn.UnregisterCloseCallback()
 	_, err := h.eventConn.Close()
 	h.eventConn, h.callbackIDs = nil, nil
 	return err
