@@ -133,7 +133,9 @@ func Forget(h *virt.Host, uuid string) error {
 func Recorded(h *virt.Host) (uuids []string) {
 	entries, _ := os.ReadDir(recordDir(h)) // The directory is created with the first record.
 	for _, entry := range entries {
-		uuids = append(uuids, entry.Name())
+		if _, temporary := durable.Replaces(entry.Name()); !temporary {
+			uuids = append(uuids, entry.Name())
+		}
 	}
 	return uuids
 }
