@@ -17,7 +17,10 @@ const (
 	// epochMost is how much a guest writes before its epoch ends early, in bytes: the backup keeps it in
 	// memory until the epoch is committed.
 	epochMost = 64 << 20
-	// sendTimeout bounds the time for what is in the queue, for which the guest's writes may wait.
+	// maxSendBytes limits how much of the queue is sent at once. On a slow link, the guest's writes then continue after
+	// each part, and sendTimeout does not depend on the length of the queue.
+	maxSendBytes = 2 << 20
+	// sendTimeout limits the time to send one part of the queue, for which the guest's writes may have to wait.
 	sendTimeout = 5 * time.Second
 	// gatherTime is how long a write may wait for others that are sent with it. It is much less than an epoch.
 	gatherTime = 500 * time.Microsecond
@@ -313,7 +316,7 @@ func (q *diskQueue) run(send func(ctx context.Context, epoch uint64, w []wire.Di
 func (q *diskQueue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
 	more := false // may come
 	if err := q.await(func() bool {
-		more = len(q.batches) == 1 && q.urgent == 0 && q.queued < queuedMost/2
+		more = len(q.batches) == 1 && q.urgent == 0 && q.queued < maxSendBytes
 		return len(q.batches[0].writes) > 0
 	}); err != nil {
 		return 0, nil, err
@@ -326,12 +329,25 @@ func (q *diskQueue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
 		if len(first.writes) == 0 {
 			return false
 		}
-		epoch, writes = first.epoch, first.writes
-		first.writes, q.sending = nil, epoch
-		if len(q.batches) > 1 { // that epoch is over
+		epoch, q.sending = first.epoch, first.epoch
+		writes, first.writes = splitWrites(first.writes)
+		if len(first.writes) == 0 && len(q.batches) > 1 { // that epoch is over
 			q.batches = q.batches[1:]
 		}
 		return true
 	})
 	return epoch, writes, err
+}
+
+// splitWrites returns the first writes, up to the one that reaches maxSendBytes, and the remaining ones.
+func splitWrites(writes []wire.DiskWrite) (first, rest []wire.DiskWrite) {
+	size := 0
+	for i, w := range writes[:len(writes)-1] {
+		size += len(w.Data)
+		if size >= maxSendBytes {
+			// The copy lets the garbage collector free the data of the first writes once they are sent.
+			return writes[:i+1], slices.Clone(writes[i+1:])
+		}
+	}
+	return writes, nil
 }
