@@ -253,11 +253,11 @@ func (s *stream) Capture(e *protocol.Epoch, stopped func() error) error {
 
 // Commit sends the checkpoint, most of which is on its way already, and waits for the backup.
 func (s *stream) Commit(e *protocol.Epoch) error {
-	ctx, cancel := untilStalled(s.ctx, commitTimeout, s.sender.PagesSent)
-	defer cancel()
-	if err := s.disks.queue.sent(e.Number); err != nil {
+	if err := s.disks.queue.sent(e.Number); err != nil { // The queue has its own time limit.
 		return s.rootCause(err)
 	}
+	ctx, cancel := untilStalled(s.ctx, commitTimeout, s.sender.PagesSent)
+	defer cancel()
 	if err := s.sender.Ship(ctx, s.checkpoint); err != nil {
 		return s.rootCause(fmt.Errorf("backup host %s: %w", s.initial.Backup, err))
 	}

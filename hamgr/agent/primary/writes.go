@@ -151,11 +151,11 @@ func (s *writes) Commit(e *protocol.Epoch) error {
 	if e.Number > 1 && !e.Order.Moving && e.DiskWrites == 0 && s.answeredLately() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
-	defer cancel()
-	if err := s.disks.queue.sent(e.Number); err != nil {
+	if err := s.disks.queue.sent(e.Number); err != nil { // The queue has its own time limit.
 		return s.rootCause(err)
 	}
+	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
+	defer cancel()
 	var err error
 	if e.Answer, err = s.ask(ctx); err != nil {
 		return err
