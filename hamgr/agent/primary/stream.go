@@ -44,6 +44,9 @@ const (
 	pollDelay = 2 * time.Millisecond
 	// quietEpoch is the length of an epoch without output from which that timer is slowed down.
 	quietEpoch = 200 * time.Millisecond
+	// smallCheckpoint is the size, in bytes, below which a checkpoint is not to blame for being slow. A link of 1 Gbit/s
+	// carries that much in about one default epoch, even without compression.
+	smallCheckpoint = 4 << 20
 )
 
 // stream carries checkpoints from QEMU to the backup (protocol.Stream).
@@ -266,7 +269,8 @@ func (s *stream) Commit(e *protocol.Epoch) error {
 		return err
 	}
 	s.took = time.Since(s.captured)
-	s.clock.Costly = s.took > s.clock.Epoch || e.Answer.Kept > keptMost
+	s.clock.Small = s.checkpoint.Pages.Bytes() < smallCheckpoint
+	s.clock.Costly = (!s.clock.Small && s.took > s.clock.Epoch) || e.Answer.Kept > keptMost
 	now := time.Now()
 	s.flow.committed(now, s.checkpoint.Pages.Bytes(), s.ran(), now.Sub(s.asked), s.held)
 	s.degraded.throttled.Store(s.flow.lasting(now))

@@ -28,6 +28,10 @@ type Clock struct {
 
 	Idle   bool // the guest had nothing to do when it was stopped last
 	Costly bool // the last checkpoint took long to commit, or the backup keeps much of the guest's input
+
+	// Small says that the last checkpoint had few pages. If it was slow nevertheless, the host is busy, and shorter
+	// epochs would only add to its load.
+	Small bool
 }
 
 // End is when the epoch under way ends, as things are.
@@ -110,7 +114,7 @@ func (c *Clock) adapt(lasted, paused time.Duration) {
 			c.pause = paused
 		}
 		c.pause += (paused - c.pause) / 16
-	case paused > max(2*c.pause+5*time.Millisecond, c.Epoch):
+	case !c.Small && paused > max(2*c.pause+5*time.Millisecond, c.Epoch):
 		c.Costly = true
 	}
 	switch {

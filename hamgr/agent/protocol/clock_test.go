@@ -116,6 +116,23 @@ func TestExpensiveEpochs(t *testing.T) {
 	}
 }
 
+// TestQuietGuestOnBusyHost checks that slow checkpoints of few pages do not shorten the epochs, which would overload
+// the host further.
+func TestQuietGuestOnBusyHost(t *testing.T) {
+	g := newGuest(3 * time.Millisecond)
+	g.Small = true
+	for range 10 {
+		g.run(never)
+	}
+	g.paused = 60 * time.Millisecond
+	for range 10 {
+		g.run(never)
+	}
+	if got := g.end.Sub(g.began); got != g.Most {
+		t.Errorf("got an epoch of %v, want %v", got, g.Most)
+	}
+}
+
 // TestFixedEpochs: without a budget nothing but the time counts.
 func TestFixedEpochs(t *testing.T) {
 	g := newGuest(3 * time.Millisecond)
