@@ -139,7 +139,7 @@ func TestRebootAbandonsFullCopy(t *testing.T) {
 	from := p.Primary
 
 	// A full copy takes longer than the reboot, and a full disk queue takes longer than the time limit of a commit.
-	must(t, b.LimitLink(t.Context(), "h1", "16mbit"))
+	must(t, b.LimitLink(t.Context(), "h1", "40mbit"))
 	onHost(t, b, from, "systemctl reboot --no-block")
 	await(t, b, "a full copy to the third host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == "h1" && g.Phase == core.Syncing && g.Backup != from
