@@ -65,7 +65,7 @@ func (w *world) change(t *testing.T, q apiv1.ChangeRequest) (p core.Protection, 
 // TestChange: the options change, and the generation stays: no session ends for it.
 func TestChange(t *testing.T) {
 	w := newWorld(t, "h3", "h1", "h2", "h3")
-	_, err := w.change(t, apiv1.ChangeRequest{MaxPause: 30})
+	_, err := w.change(t, apiv1.ChangeRequest{MaxPause: 20})
 	wantError(t, err, apiv1.CodeNotFound, 3, "web1 is not protected")
 	protected(t, w)
 	web, none := "web", ""
@@ -75,7 +75,7 @@ func TestChange(t *testing.T) {
 		q      apiv1.ChangeRequest
 		change func(*core.Protection)
 	}{
-		{apiv1.ChangeRequest{MaxPause: 30}, func(p *core.Protection) { p.MaxPause = 30 }},
+		{apiv1.ChangeRequest{MaxPause: 20}, func(p *core.Protection) { p.MaxPause = 20 }},
 		{apiv1.ChangeRequest{EpochMS: 10}, func(p *core.Protection) { p.Epoch, p.MaxPause = 10*time.Millisecond, 0 }},
 		{apiv1.ChangeRequest{AntiAffinity: &web}, func(p *core.Protection) { p.AntiAffinity = web }},
 		{apiv1.ChangeRequest{Probe: &apiv1.ProbeRequest{URL: probe.URL}, Mode: core.Checkpoint}, func(p *core.Protection) { p.Probe, p.WantedMode = probe, core.Checkpoint }},

@@ -31,7 +31,7 @@ func TestPlanCheck(t *testing.T) {
 		"its own host as backup":   {protect(apiv1.ProtectRequest{Domain: "db1", Backup: "h2"}, nil), "h2"},
 		"one host is filled":       {protect(apiv1.ProtectRequest{Domain: "db1"}, map[string]uint64{"h1": 1 << 30}), ""},
 		"both hosts are filled":    {protect(apiv1.ProtectRequest{Domain: "db1"}, map[string]uint64{"h1": 1 << 30, "h3": 1 << 30}), "after the other guests"},
-		"a valid change":           {apiv1.PlanStep{Guest: "web1", Change: &apiv1.ChangeRequest{MaxPause: 30}}, ""},
+		"a valid change":           {apiv1.PlanStep{Guest: "web1", Change: &apiv1.ChangeRequest{MaxPause: 20}}, ""},
 		"an option out of range":   {apiv1.PlanStep{Guest: "web1", Change: &apiv1.ChangeRequest{MaxPause: 99}}, "99"},
 		"unprotecting":             {apiv1.PlanStep{Guest: "web1"}, ""},
 		"unprotecting another one": {apiv1.PlanStep{Guest: "db1"}, "not protected"},

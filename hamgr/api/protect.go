@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"net/http"
 	"slices"
@@ -211,8 +210,7 @@ func checkOptions(p core.Protection) error {
 	case p.Epoch < minEpoch || p.Epoch > maxEpoch:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
-		return apiv1.Failure(apiv1.CodeBadRequest, fmt.Sprint("the default is ", apiv1.MaxPause),
-			"invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 10", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
 		return apiv1.Failure(apiv1.CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
 			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)

@@ -152,7 +152,7 @@ func TestOlderHost(t *testing.T) {
 	w.set(func() { w.leader, w.nodes["h1"].http = "h1", first })
 	_, err := w.change(t, apiv1.ChangeRequest{AntiAffinity: &web})
 	wantError(t, err, "older-host", 4, "h1 runs an older hamgr: upgrade it first")
-	if _, err := w.change(t, apiv1.ChangeRequest{MaxPause: 30}); err != nil {
+	if _, err := w.change(t, apiv1.ChangeRequest{MaxPause: 20}); err != nil {
 		t.Errorf("what it knows: %v", err)
 	}
 }

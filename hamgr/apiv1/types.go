@@ -36,7 +36,7 @@ type ProtectRequest struct {
 
 // The defaults of a ProtectRequest.
 const (
-	MaxPause      = 20 // percent
+	MaxPause      = 10 // percent
 	ProbeInterval = 2 * time.Second
 	ProbeFailures = 3
 	// RestartAfter is longer than most guests need to reboot, during which their probe fails too.

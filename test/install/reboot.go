@@ -75,7 +75,7 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 			return nil, err
 		}
 	}
-	const guests = `{"hamgr_guests": {"g1": {"after": ["g2"]}, "g2": {"prefer": "h2"}, "g3": null, "g4": {}, "g5": {"input": false}, "g6": {"max_pause": 30}}}`
+	const guests = `{"hamgr_guests": {"g1": {"after": ["g2"]}, "g2": {"prefer": "h2"}, "g3": null, "g4": {}, "g5": {"input": false}, "g6": {"max_pause": 20}}}`
 	if _, err := a.play(ctx, "site", "-e", guests); err != nil {
 		return nil, err
 	}

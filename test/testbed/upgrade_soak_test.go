@@ -49,7 +49,7 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	g.Disks = []image.Disk{{File: SharedStorage + "/g1.raw"}, {Format: "qcow2"}}
 	must(t, b.Start(ctx, "h1", g))
 	tell("drain", "h4")
-	c := protect(t, b, "--max-pause", "30")
+	c := protect(t, b, "--max-pause", "20")
 	tell("protect", "g1", "--probe", "tcp://"+guestAddr+":7000") // it answers now
 	r := b.startRecorder(t)
 	others := EveryOption()
