@@ -44,7 +44,7 @@ const (
 	pollDelay = 2 * time.Millisecond
 	// quietEpoch is the length of an epoch without output from which that timer is slowed down.
 	quietEpoch = 200 * time.Millisecond
-	// smallCheckpoint is the size, in bytes, below which a checkpoint is not to blame for being slow. A link of 1 Gbit/s
+	// smallCheckpoint is the size, in bytes, below which a slow checkpoint indicates a busy host. A link of 1 Gbit/s
 	// carries that much in about one default epoch, even without compression.
 	smallCheckpoint = 4 << 20
 )
