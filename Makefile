@@ -57,22 +57,22 @@ lab: deps ## build out/bin/lab, which starts test hosts for experiments
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab
 	@$(OUT)/bin/lab --help
 
-bench: deps ## run the benchmarks; results go to out/bench (ONLY=failover; ACCEL=kvm)
+bench: deps ## run the benchmarks; results go to out/bench (ONLY=failover; ACCEL=kvm; ARGS=flags)
 	@$(GO) build -o $(OUT)/bin/bench ./test/bench
-	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/bench -only "$(ONLY)"
+	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/bench -only "$(ONLY)" $(ARGS)
 
 sim: ## run the failure simulator; results go to out/sim (SEEDS=n SEED=first; SEEDS=1 prints every step)
 	@$(GO) build -o $(OUT)/bin/sim ./test/sim/campaign
 	@$(OUT)/bin/sim -seeds $(SEEDS) $(if $(SEED),-seed $(SEED)) -out $(OUT)/sim
 
 chaos: HOSTS = stock
-chaos: deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n; SMALL=1 uses disks that can fill up)
+chaos: deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n ARGS=flags; SMALL=1 uses disks that can fill up)
 	@$(GO) build -o $(OUT)/bin/chaos ./test/chaos
-	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small)
+	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small) $(ARGS)
 
-soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m ONLY=regexp)
+soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m ONLY=regexp ARGS=flags; ONCE=1 runs every job once)
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
-	@$(OUT)/bin/soak -for $(FOR) -only "$(ONLY)"
+	@$(OUT)/bin/soak -for $(FOR) -only "$(ONLY)" $(if $(filter 1,$(ONCE)),-once) $(ARGS)
 
 test-install: deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
 	@command -v ansible-playbook ssh-keygen >/dev/null || { echo "installing ansible-core"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends ansible-core openssh-client; }
@@ -100,6 +100,7 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on them"; exit 1; }
 	$(GO) vet -tags=$(TAGS),soak ./...
 	@command -v nft >/dev/null || { echo "installing nftables"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends nftables; }
+	@command -v mkfs.xfs >/dev/null || { echo "installing xfsprogs"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends xfsprogs; }
 	@command -v promtool >/dev/null || test -x $(OUT)/bin/promtool || { echo "fetching promtool"; mkdir -p $(OUT)/bin && cd $(OUT)/bin && \
 	  apt-get -q update && apt-get -q -o APT::Sandbox::User=root download prometheus && dpkg-deb --fsys-tarfile prometheus_*.deb | tar -xO ./usr/bin/promtool > promtool.new && \
 	  chmod +x promtool.new && mv promtool.new promtool && rm prometheus_*.deb; }
