@@ -16,7 +16,7 @@ func (o *options) steps(n int) ([]step, error) {
 	return draw(o.use, o.guests(), o.seed, n), nil
 }
 
-// noVerdicts is how many runs may end without a verdict, as a host did not do what it was told.
+// noVerdicts is how many runs without a verdict a campaign continues after. Even one makes it fail in the end.
 const noVerdicts = 3
 
 // campaign does the runs. The report is there in any case.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -29,6 +30,7 @@ type report struct {
 	NoVerdict  int               `json:"no_verdict,omitempty"` // runs of which nothing could
 	Failovers  int               `json:"failovers"`
 	Requests   int               `json:"requests"`
+	Compared   uint64            `json:"compared_bytes"` // between guests' disks and their replicas
 	Faults     map[string]*tally `json:"faults"`
 	OutageMS   commit.Quantiles  `json:"outage_ms"`
 	RecoveryMS commit.Quantiles  `json:"recovery_ms"`
@@ -58,6 +60,7 @@ func (r *report) add(v verdict) {
 	for _, f := range v.Guests {
 		r.Violations += f.Count
 		r.Failovers += f.Moved
+		r.Compared += f.Compared
 		r.Requests += f.Requests
 		outages[f.Guest] = f.OutageMS
 	}
@@ -97,10 +100,15 @@ func (r *report) add(v verdict) {
 	}
 }
 
-// err is nil when every promise was kept.
+// err is nil when every promise was checked and kept.
 func (r *report) err() error {
-	if r.Violations > 0 || r.Unserved > 0 {
+	switch {
+	case r.Violations > 0 || r.Unserved > 0:
 		return fmt.Errorf("%d violations, %d runs after which the guest was not served", r.Violations, r.Unserved)
+	case len(r.Failed)+r.NoVerdict > 0:
+		return fmt.Errorf("%d of %d runs could not be judged", len(r.Failed)+r.NoVerdict, r.Runs+r.NoVerdict)
+	case r.Runs == 0:
+		return errors.New("no run was judged")
 	}
 	return nil
 }

@@ -61,6 +61,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if v.stuck() {
 		return v, nil
 	}
+	v.requireFault()
 	stopped := time.Now()
 	if err := sleep(ctx, settle); err != nil {
 		return v, err
@@ -79,6 +80,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if err != nil {
 		return v, err
 	}
+	w.compareReplicas(ctx, &v, why)
 	return v, w.judge(&v, why)
 }
 
@@ -300,7 +302,7 @@ func (g *guest) judge(f *fate, from time.Time, events []trace.Event, flows []loa
 	}
 	g.answers(f)
 	if f.jumped() { // what a host traced and heard is by a clock that was set
-		f.Unjudged = append(f.Unjudged, "frames: a clock was set")
+		f.Unjudged = append(f.Unjudged, clockWasSet)
 		return false
 	}
 	rep, err := g.Check(from)
@@ -315,7 +317,7 @@ func (g *guest) judge(f *fate, from time.Time, events []trace.Event, flows []loa
 // answers judges what all clients were told together.
 func (g *guest) answers(f *fate) {
 	if f.Booted || f.Moved > 0 && g.rollsBack() {
-		f.Unjudged = append(f.Unjudged, "answers: the guest has booted, or moved with nothing held")
+		f.Unjudged = append(f.Unjudged, ledgerWasReset)
 		g.place = place{}
 		return
 	}

@@ -42,6 +42,8 @@ type fate struct {
 	Booted     bool                `json:"booted,omitempty"`  // its memory was lost
 	Revived    bool                `json:"revived,omitempty"` // somebody had to have it booted
 
+	Compared uint64 `json:"compared_bytes,omitempty"` // of its disks, with the replica
+
 	faults []done // that concern it
 	asks   []load.Exchange
 	story  []standing
@@ -129,8 +131,8 @@ func (f *fate) frames(r commit.Report) {
 	}
 }
 
-// bad says that a promise was broken.
-func (f *fate) bad() bool { return f.Count > 0 || f.Unserved != "" }
+// bad says that a promise was broken, or could not be checked.
+func (f *fate) bad() bool { return f.Count > 0 || f.Unserved != "" || f.unexpectedGap() != "" }
 
 // end is what became of the guest, for people.
 func (f *fate) end() string {
@@ -139,6 +141,8 @@ func (f *fate) end() string {
 		return fmt.Sprintf("%s VIOLATION: %s", f.Guest, f.Violations[0])
 	case f.Unserved != "":
 		return fmt.Sprintf("%s UNSERVED: %s", f.Guest, f.Unserved)
+	case f.unexpectedGap() != "":
+		return fmt.Sprintf("%s NOT JUDGED: %s", f.Guest, f.unexpectedGap())
 	case f.Lost:
 		return f.Guest + " lost, as both of its copies were"
 	}
