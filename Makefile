@@ -74,6 +74,10 @@ soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@$(OUT)/bin/soak -for $(FOR) -only "$(ONLY)" $(if $(filter 1,$(ONCE)),-once) $(ARGS)
 
+mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests MATCH=regexp SEED=n)
+	@$(GO) build -o $(OUT)/bin/mutate ./test/mutate
+	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
+
 test-install: deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
 	@command -v ansible-playbook ssh-keygen >/dev/null || { echo "installing ansible-core"; apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -o DPkg::Lock::Timeout=600 install -y --no-install-recommends ansible-core openssh-client; }
 	@$(MAKE) package VERSION=0.1.2
@@ -128,15 +132,15 @@ test-unit: ## run the unit tests; needs no root and installs nothing
 reference: ## regenerate docs/reference from the code
 	$(GO) run ./test/surface -reference
 
-# RELEASED is the commit of the last release. A shallow clone lacks it, and asks for it; where nobody has it, what is found in
-# old files is shown and counts for nothing.
-RELEASED := 5c5411b5827c1df3de019bbddb950dca851924b4
+# The linter ignores code that is older than BASELINE, the first release. A shallow clone fetches that commit.
+# The newest release is named in test/internal/release.
+BASELINE := 5c5411b5827c1df3de019bbddb950dca851924b4
 LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 PURE     := ./hamgr/core ./hamgr/agent/jobs ./hamgr/agent/protocol ./detector/judge ./detector/lease ./storage/wire
 
-lint: deps ## lint code changed since the baseline release, and run the race detector
-	@new=--new-from-rev=$(RELEASED); \
-	git cat-file -e $(RELEASED)^{commit} 2>/dev/null || git fetch -q --depth=1 origin $(RELEASED) || \
+lint: deps ## lint code changed since the baseline release, check the Go API, and run the race detector
+	@new=--new-from-rev=$(BASELINE); \
+	git cat-file -e $(BASELINE)^{commit} 2>/dev/null || git fetch -q --depth=1 origin $(BASELINE) || \
 	  { echo "this clone lacks the released commit: all findings are shown, and none counts"; new=--issues-exit-code=0; }; \
 	GOFLAGS= $(GO) run $(LINTER) run $$new ./...
 	$(GO) test -race $(PURE)
@@ -148,4 +152,4 @@ deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos soak test test-unit reference test-install test-reboot test-versions lint deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos soak mutate test test-unit reference test-install test-reboot test-versions lint deps clean

@@ -1,0 +1,93 @@
+// Command mutate breaks the lines that have changed since a commit, one at a time, and lists the mutations that their
+// package's tests do not notice. Its arguments limit it to some files or directories.
+//
+// The compiler reads each mutated file from a temporary directory (go test -overlay), so the working tree is never
+// modified. Gremlins, the usual tool for this job, only replaces operators, and cannot find an untested flush.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"regexp"
+	"syscall"
+	"time"
+
+	"github.com/hamgr/hamgr/test/internal/release"
+)
+
+type options struct {
+	since string
+	paths []string
+	match regexp.Regexp
+	tests string
+	seed  uint64
+}
+
+func main() {
+	var o options
+	limit := flag.Duration("for", 30*time.Minute, "time limit")
+	flag.StringVar(&o.since, "since", release.Newest, "mutate the lines that have changed since this commit")
+	flag.TextVar(&o.match, "match", regexp.MustCompile(""), "try only the mutations whose description matches")
+	flag.StringVar(&o.tests, "run", "", "run only the tests that match")
+	flag.Uint64Var(&o.seed, "seed", 1, "determines the order of the mutations")
+	flag.Parse()
+	o.paths = flag.Args()
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, cancel := context.WithTimeout(ctx, *limit)
+	err := run(ctx, &o, os.Stdout)
+	cancel()
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "mutate:", err)
+		os.Exit(1)
+	}
+}
+
+var errSurvivors = errors.New("the tests did not notice every mutation")
+
+// run tries mutations until ctx ends. Their order is random, so that a short run samples the whole change.
+func run(ctx context.Context, o *options, out io.Writer) error {
+	all, err := findMutations(ctx, o)
+	if err != nil {
+		return err
+	}
+	rand.New(rand.NewPCG(o.seed, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	dir, err := os.MkdirTemp("", "m") // short, because tests create Unix sockets below it
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+
+	t := tester{dir: dir, tests: o.tests, limits: map[string]time.Duration{}}
+	count, left := map[verdict]int{}, len(all)
+	for _, m := range all {
+		v, err := t.try(ctx, m)
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if v != caught {
+			fmt.Fprintf(out, "%s: %s\n", v, m)
+		}
+		count[v]++
+		left--
+	}
+	fmt.Fprintf(out, "%d mutations: %d caught, %d survived, %d timed out, %d did not compile, %d not tried\n",
+		len(all), count[caught], count[survived], count[timedOut], count[invalid], left)
+	switch {
+	case count[survived] > 0:
+		return errSurvivors
+	case left > 0 && left == len(all):
+		return errors.New("no mutation was tried; allow more time, or select fewer tests")
+	}
+	return nil
+}
