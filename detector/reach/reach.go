@@ -16,6 +16,7 @@
 package reach
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -47,6 +48,12 @@ const (
 	retryInterval = 250 * time.Millisecond
 	rounds        = 5
 
+	// A size limit is confirmed when this many probes of that size are answered, but none of the larger probes that
+	// were sent just before them. Random loss produces that result less than once in 2^confirmations calls.
+	confirmations = 16
+	maxTrials     = 40
+	trialInterval = 25 * time.Millisecond
+
 	header4, header6 = 20 + 8, 40 + 8 // sizes of the IP and UDP headers
 	maxPacket        = 65535          // the largest IP packet; the loopback device's MTU is larger
 )
@@ -54,6 +61,9 @@ const (
 // commonMTUs are the sizes to try if a packet of the interface's MTU is lost. They are what common tunnels and switches
 // leave of 1500 and 9000 bytes.
 var commonMTUs = []int{1280, 1380, 1400, 1420, 1450, 1476, 1492, 1500, 2000, 4000, 8000, 8950, 9000}
+
+// errLoss means that full-size probes were lost, but not demonstrably because of their size.
+var errLoss = errors.New("too many probes were lost to determine the MTU")
 
 // Result describes the path from this host to another one.
 type Result struct {
@@ -86,8 +96,8 @@ func authentic(b, key []byte) bool {
 	return len(b) >= messageLength && hmac.Equal(b[:messageLength], appendMAC(slices.Clone(b[:macOffset]), key))
 }
 
-// Ask probes the path from a local address to a node. It takes a few milliseconds if full-size packets arrive, and 1.25
-// s otherwise.
+// Ask probes the path from a local address to a node. It takes a few milliseconds if full-size packets arrive, and up to
+// 2.25 s otherwise. If it returns an error, Result.Most says nothing about the path's MTU.
 func Ask(ctx context.Context, from netip.Addr, to netip.AddrPort, key []byte) (r Result, err error) {
 	if r.Device, r.MTU, err = deviceTo(to.Addr()); err != nil {
 		return r, err
@@ -111,16 +121,44 @@ func Ask(ctx context.Context, from netip.Addr, to netip.AddrPort, key []byte) (r
 				p.send(size)
 			}
 		}
-		r.Most = max(r.Most, p.receive())
+		r.Most = max(r.Most, p.receive(p.most, retryInterval))
 		if r.Most == p.most {
 			break
 		}
 		sizes = append(slices.Clone(commonMTUs), sizes...)
 	}
-	if p.reported && r.Most > 0 {
+	switch {
+	case r.Most == 0 || r.Most == r.MTU:
+	case p.reported && r.Most >= commonMTUs[0]:
 		r.MTU = r.Most
+	default:
+		r.Most, err = p.confirm(r.Most)
 	}
-	return r, ctx.Err()
+	return r, cmp.Or(ctx.Err(), err)
+}
+
+// confirm distinguishes a size limit from packet loss. It takes the largest size that has been answered, and returns it
+// or a larger one that is answered now.
+func (p *prober) confirm(limit int) (int, error) {
+	rand.Read(p.id[:]) // Late replies to earlier probes must not count.
+	answers := 0
+	for range maxTrials {
+		p.send(p.most)
+		if next, _ := slices.BinarySearch(commonMTUs, limit+1); next < len(commonMTUs) {
+			p.send(min(commonMTUs[next], p.most))
+		}
+		p.send(limit)
+		if size := p.receive(limit, trialInterval); size > limit {
+			limit, answers = size, 0
+		} else if size == limit {
+			answers++
+		}
+		// A congested link can drop everything but the smallest probes, so those confirm nothing.
+		if limit == p.most || answers == confirmations && limit >= commonMTUs[0] {
+			return limit, nil
+		}
+	}
+	return limit, errLoss
 }
 
 // deviceTo returns the local network device that the route to an address uses.
@@ -178,10 +216,10 @@ func (p *prober) send(size int) {
 
 func (p *prober) note(err error) { p.reported = p.reported || errors.Is(err, unix.EMSGSIZE) }
 
-// receive waits up to retryInterval for replies, and returns the largest size that they confirm.
-func (p *prober) receive() (most int) {
+// receive waits for a reply that confirms at least the wanted size, and returns the largest size that was confirmed.
+func (p *prober) receive(want int, timeout time.Duration) (most int) {
 	b := make([]byte, messageLength+1)
-	for end := time.Now().Add(retryInterval); most < p.most && time.Now().Before(end); {
+	for end := time.Now().Add(timeout); most < want && time.Now().Before(end); {
 		_ = p.conn.SetReadDeadline(end)
 		n, err := p.conn.Read(b)
 		p.note(err)

@@ -19,6 +19,7 @@ type Path struct {
 	Device   string `json:"device"`             // the outgoing network interface
 	MTU      int    `json:"mtu"`                // the MTU of that interface
 	Most     int    `json:"most"`               // the largest UDP probe that was answered, in bytes; 0 if none was
+	Lossy    bool   `json:"lossy,omitempty"`    // larger probes may have been lost for other reasons than their size
 }
 
 // Connection is a TCP connection of a guest.

@@ -17,6 +17,9 @@ import (
 // carries only heartbeats. In an apiv1.Path, TCP and Identity hold errors, and Most is the size of the largest UDP
 // probe that was answered, or 0 if none was.
 
+// smallestMTU is the smallest size that package reach tests as an MTU.
+const smallestMTU = 1280
+
 // survey holds the nodes' reports about the network between them. Its methods do no I/O.
 type survey struct {
 	self     string
@@ -85,6 +88,9 @@ func (s survey) judge(from string, p apiv1.Path) (f fault, wrong bool) {
 		return s.blockedPort(p.To, "TCP", "UDP"), true
 	case p.TCP == "" && !udpWorks:
 		return s.blockedPort(p.To, "UDP"), true
+	case p.Lossy, p.Most > 0 && p.Most < min(p.MTU, smallestMTU): // Older nodes do not report Lossy.
+		return fault{from, "packets are lost between " + p.Device + " on " + from + " and ",
+			"check that network for congestion, faulty cables and filters that drop large packets"}, true
 	case p.Most > 0 && p.Most < p.MTU:
 		return s.mtuMismatch(from, p), true
 	}

@@ -146,3 +146,12 @@ func TestRows(t *testing.T) {
 		t.Errorf("a single host: %+v", rows)
 	}
 }
+
+func TestLossGivesNoMTUAdvice(t *testing.T) {
+	for most, lossy := range map[int]bool{70: false, 1400: true} { // An older node does not set Lossy.
+		rows := fine(func(_ string, p *apiv1.Path) { p.Most, p.Lossy = most, lossy }).rows()
+		if r := rows[0]; r.OK || !strings.Contains(r.Detail, "packets are lost") || strings.Contains(r.Advice, "mtu") {
+			t.Errorf("largest answered probe %d: got %+v, want packet loss", most, r)
+		}
+	}
+}
