@@ -44,6 +44,10 @@ type Config struct {
 	SecondPathTimeout time.Duration // the same, of a peer that is heard on the second path; judge.DefaultSecondPathTimeout if 0
 	ProcessGrace      time.Duration // for a peer's hamgr to come back on a living host; DefaultProcessGrace if 0
 
+	// MinTimeout is the silence that is always tolerated, both of the peers and of this node. It overrides the other
+	// timeouts, and does not affect leases. If it and Floor are 0, a Timeout above DefaultTimeout is used.
+	MinTimeout time.Duration
+
 	// Incarnation tells this process of the node from an earlier one; the time if 0.
 	Incarnation uint64
 
@@ -115,7 +119,7 @@ type Detector struct {
 func New(cfg Config) (*Detector, error) {
 	cfg.Interval = cmp.Or(cfg.Interval, DefaultInterval)
 	cfg.Timeout = cmp.Or(cfg.Timeout, DefaultTimeout)
-	cfg.Floor = cmp.Or(cfg.Floor, max(4*cfg.Interval, lease.LeastSilence))
+	cfg.MinTimeout, cfg.Floor = cfg.minimum(), cfg.floor()
 	cfg.SecondPathTimeout = cmp.Or(cfg.SecondPathTimeout, judge.DefaultSecondPathTimeout)
 	cfg.ProcessGrace = cmp.Or(cfg.ProcessGrace, DefaultProcessGrace)
 	if cfg.MemoryFree == nil {
@@ -155,6 +159,7 @@ func New(cfg Config) (*Detector, error) {
 	d.lastSeconds, d.released = map[string]*link{}, map[string]releasedReport{}
 	relink(d.lastSeconds, cfg.LastSeconds)
 	d.table.SetFloor(cfg.Floor)
+	d.table.SetMinimum(cfg.MinTimeout)
 	d.table.SetSecondPathTimeout(cfg.SecondPathTimeout)
 	d.SetPeers(cfg.Peers)
 	return d, nil
@@ -248,23 +253,25 @@ func (d *Detector) closeAll() {
 }
 
 // receive ends when the socket is closed.
-func (d *Detector) receive(conn *net.UDPConn, take func([]byte)) error {
-	buf := make([]byte, maxPacket)
+func (d *Detector) receive(conn *net.UDPConn, take func([]byte) (packet, bool)) error {
+	buf, replied := make([]byte, maxPacket), replies{}
 	for {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
 		if err != nil {
 			return err
 		}
 		if !reach.Is(buf[:n]) {
-			take(buf[:n])
+			if p, ok := take(buf[:n]); ok && replied.due(p, d.cfg.Now()) {
+				_, _ = conn.WriteToUDPAddrPort([]byte(replyMessage), from) // A lost reply is repeated.
+			}
 		} else if answer := reach.Answer(buf[:n], d.cfg.Key); answer != nil && d.cfg.Answers != nil && d.cfg.Answers(from.Addr().Unmap()) {
 			_, _ = conn.WriteToUDPAddrPort(answer, from)
 		}
 	}
 }
 
-func (d *Detector) heard(b []byte) {
-	d.take(b, func(p packet, now time.Time) bool {
+func (d *Detector) heard(b []byte) (packet, bool) {
+	return d.take(b, func(p packet, now time.Time) bool {
 		changed := d.table.Heard(p.Heartbeat, now)
 		d.holder.Heard(p.Sender, p.echo)
 		return changed
@@ -273,14 +280,14 @@ func (d *Detector) heard(b []byte) {
 
 // heardSecond passes over the echo: there are no leases by the second path, whose rules
 // know one path only.
-func (d *Detector) heardSecond(b []byte) {
-	d.take(b, func(p packet, now time.Time) bool { return d.table.HeardSecond(p.Heartbeat, now) })
+func (d *Detector) heardSecond(b []byte) (packet, bool) {
+	return d.take(b, func(p packet, now time.Time) bool { return d.table.HeardSecond(p.Heartbeat, now) })
 }
 
-func (d *Detector) take(b []byte, news func(packet, time.Time) bool) {
+func (d *Detector) take(b []byte, news func(packet, time.Time) bool) (p packet, authentic bool) {
 	p, err := d.open(b)
 	if err != nil {
-		return
+		return p, false
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -289,6 +296,7 @@ func (d *Detector) take(b []byte, news func(packet, time.Time) bool) {
 	}
 	d.noteReleasedLocked(p)
 	d.noteHugePages(p)
+	return p, true
 }
 
 // sendSlack is by how much a heartbeat may be early, to leave with that to another node.
@@ -339,8 +347,7 @@ func (d *Detector) sendLocked(due map[string]bool, now time.Time) {
 		released = d.cfg.Released()
 	}
 	for name := range due {
-		first := appendReleased(appendEcho(b, v.Complete(name, echoes[name])), released)
-		first = d.appendHugePages(first, released)
+		first := d.appendExtensions(appendEcho(b, v.Complete(name, echoes[name])), released)
 		if d.links[name].send(seal(first, d.cfg.Key), localIP(d.listen)) {
 			d.table.Refused(name, now)
 		}

@@ -17,7 +17,9 @@
 // How long a peer may be silent follows from how regular it was: four times the widest
 // recent gap between its heartbeats, within Floor and Timeout (judge.Table.SetFloor). A machine that is so
 // busy that gaps of more than half the Timeout are usual has up to four times the Timeout. A vote that
-// changes is sent at once.
+// changes is sent at once. No peer is suspected before Config.MinTimeout.
+//
+// Heartbeats get an occasional reply, so that they pass a firewall that is reloading (reply.go).
 //
 // A node that does not hear another may itself be the one that is cut off. So no node acts on its
 // own suspicion: Suspected asks for a majority of the voters. A node that hears nobody suspects

@@ -10,27 +10,33 @@ type HugePages struct{ Size2M, Size1G uint64 }
 
 const hugePagesLength = 8
 
-// appendHugePages appends this node's huge pages to a heartbeat that ends with appendReleased, if they fit.
+// appendHugePages appends this node's huge pages to a heartbeat that ends with appendReleased, if they fit. A node
+// without huge pages writes zeros if its minimum timeout has to follow.
 func (d *Detector) appendHugePages(b []byte, released []string) []byte {
-	if d.cfg.HugePagesFree == nil || len(b)+1+hugePagesLength > maxPacket-sealLength {
+	if d.cfg.HugePagesFree == nil && d.cfg.MinTimeout == 0 || len(b)+1+hugePagesLength > maxPacket-sealLength {
 		return b
 	}
 	if len(released) == 0 {
 		b = append(b, 0)
 	}
-	free := d.cfg.HugePagesFree()
+	var free HugePages
+	if d.cfg.HugePagesFree != nil {
+		free = d.cfg.HugePagesFree()
+	}
 	b = binary.BigEndian.AppendUint32(b, uint32(free.Size2M))
 	return binary.BigEndian.AppendUint32(b, uint32(free.Size1G))
 }
 
 // parseHugePages reads what follows the names of a heartbeat. It returns nil if the huge pages are missing.
 func parseHugePages(b []byte) *HugePages {
-	at := echoLength + 1 + 4*len(parseReleased(b).hashes)
+	at := hugePagesOffset(b)
 	if len(b) < at+hugePagesLength {
 		return nil
 	}
 	return &HugePages{uint64(binary.BigEndian.Uint32(b[at:])), uint64(binary.BigEndian.Uint32(b[at+4:]))}
 }
+
+func hugePagesOffset(b []byte) int { return echoLength + 1 + 4*len(parseReleased(b).hashes) }
 
 func (d *Detector) noteHugePages(p packet) {
 	if p.hugePages != nil {

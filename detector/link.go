@@ -34,12 +34,13 @@ func (l *link) send(b []byte, local net.IP) (refused bool) {
 		_ = qos.Set(conn, qos.Heartbeat) // Unmarked heartbeats are better than none.
 		l.conn = conn
 	}
+	refused = discardReply(l.conn)
 	_, err := l.conn.Write(b)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		_, _ = l.conn.Write(b)
 		return true
 	}
-	return false
+	return refused
 }
 
 // relink makes links those to addrs, host:port by name, and keeps what is right.

@@ -36,6 +36,7 @@ import (
 //
 // Then, from a node that has any, the list of its released guests (released.go).
 // Then, from a host, its free huge pages (hugepages.go).
+// Then, from a node that has one, its minimum timeout (minimum.go).
 //
 // More octets are ignored: that is where a later version may add. The last 16 are the beginning of an HMAC-SHA-256 of all
 // before them (RFC 2104), with a key that all nodes have. An old heartbeat that somebody sends again changes nothing: its
@@ -155,6 +156,6 @@ func unmarshal(b []byte, cluster uint64) (packet, error) {
 		return p, fmt.Errorf("%w: no sender", errForeign)
 	}
 	p.echo, p.released = parseEcho(rest), parseReleased(rest)
-	p.hugePages = parseHugePages(rest)
+	p.hugePages, p.Minimum = parseHugePages(rest), parseMinimum(rest)
 	return p, nil
 }

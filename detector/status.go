@@ -58,6 +58,13 @@ func (d *Detector) Suspected(peer string, voters []string) (bool, string) {
 	return d.table.Suspected(peer, voters, d.cfg.Now())
 }
 
+// SuspectedFor returns how long more than half of the voters have suspected peer, or 0 if they do not.
+func (d *Detector) SuspectedFor(peer string, voters []string) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.table.SuspectedFor(peer, voters)
+}
+
 // HostSilence is for how long no sign of life has come from the host of peer, its kernel
 // included; 0 while it is not Silent, and for this node itself.
 func (d *Detector) HostSilence(peer string) time.Duration {

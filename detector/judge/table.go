@@ -52,6 +52,8 @@ type Heartbeat struct {
 	Sequence    uint64 // grows by one with each heartbeat of an incarnation
 	Suspects    []string
 	MemoryFree  uint64 // what the sender can give to replicas, in bytes
+
+	Minimum time.Duration // see Table.SetMinimum; 0 if the heartbeat does not contain it
 }
 
 // Table is what one node makes of its peers. It is not safe for concurrent use.
@@ -64,6 +66,10 @@ type Table struct {
 	peers             map[string]*peer
 	due               time.Time // when the next Tick was to come, at the earliest
 	woke              time.Time // when this process ran again after it had stood still
+
+	minimum  time.Duration          // see SetMinimum
+	ticked   time.Time              // the time of the last Tick
+	voteAges map[vote]time.Duration // see ageVotes
 }
 
 type peer struct {
@@ -76,6 +82,7 @@ type peer struct {
 	deafSince time.Time     // it has said since that it hears nobody
 	refused   time.Time     // last refusal
 	downSince time.Time     // first refusal since it was heard
+	minimum   time.Duration // announced by this incarnation
 }
 
 // progress is how far the heartbeats on a path have got.
@@ -93,7 +100,10 @@ const DefaultSecondPathTimeout = time.Second
 // New makes the table of the node self. A peer is suspected after timeout of silence, or
 // after grace if its host's kernel answers meanwhile.
 func New(self string, timeout, grace time.Duration) *Table {
-	return &Table{self: self, timeout: timeout, floor: timeout, grace: grace, secondPathTimeout: DefaultSecondPathTimeout, peers: map[string]*peer{}}
+	return &Table{
+		self: self, timeout: timeout, floor: timeout, grace: grace, secondPathTimeout: DefaultSecondPathTimeout,
+		peers: map[string]*peer{}, voteAges: map[vote]time.Duration{},
+	}
 }
 
 const (
@@ -120,8 +130,8 @@ func (t *Table) SetFloor(floor time.Duration) { t.floor = min(floor, t.timeout) 
 // SetSecondPathTimeout sets for how long a host is spared that is heard on the second path only.
 func (t *Table) SetSecondPathTimeout(d time.Duration) { t.secondPathTimeout = d }
 
-// timeoutFor is for how long a peer may be silent.
-func (t *Table) timeoutFor(p *peer) time.Duration {
+// adaptiveTimeout returns how long a peer may be silent if there is no minimum.
+func (t *Table) adaptiveTimeout(p *peer) time.Duration {
 	if p.beats < adaptAfter {
 		return t.timeout
 	}
@@ -173,7 +183,9 @@ func (t *Table) Heard(h Heartbeat, now time.Time) bool {
 	}
 	if restarted {
 		peer.past = append(peer.past[max(0, len(peer.past)+1-pastKept):], peer.Started)
+		peer.minimum = 0
 	}
+	peer.minimum = max(peer.minimum, h.Minimum) // A full heartbeat omits it.
 	suspects := map[string]bool{}
 	for _, n := range h.Suspects {
 		suspects[n] = true
@@ -231,13 +243,15 @@ func (t *Table) Tick(now time.Time) bool {
 			p.refused, p.downSince = shift(p.refused, gap), shift(p.downSince, gap)
 			p.second.at, p.deafSince = shift(p.second.at, gap), shift(p.deafSince, gap)
 		}
-		t.woke = now
+		t.woke, t.ticked = now, shift(t.ticked, gap)
 	}
 	t.due = now
 	changed := false
 	for _, p := range t.peers {
 		changed = t.judge(p, now) || changed
 	}
+	t.ageVotes(now.Sub(t.ticked))
+	t.ticked = now
 	return changed
 }
 
@@ -277,7 +291,7 @@ func (t *Table) judge(p *peer, now time.Time) bool {
 	state, suspect := Alive, false
 	switch {
 	case now.Sub(p.LastHeard) < t.timeoutFor(p):
-		if !p.deafSince.IsZero() && now.Sub(p.deafSince) >= t.timeout {
+		if !p.deafSince.IsZero() && now.Sub(p.deafSince) >= t.deafTimeout(p) {
 			state, suspect = Deaf, true
 		}
 	case p.kernelMayAnswer(now):
@@ -362,7 +376,7 @@ func (t *Table) Suspected(name string, voters []string, now time.Time) (bool, st
 		return false, ""
 	}
 	votes := t.Votes(name, voters)
-	if votes <= len(voters)/2 {
+	if votes <= len(voters)/2 || !t.minimumPassed(name, voters) {
 		return false, ""
 	}
 	return true, t.cause(name, votes, len(voters), now)

@@ -51,6 +51,10 @@
 // the host had sent it before that: M < p - W, and M + L < p. The same holds if that
 // manager is the host itself, which in term u no longer counts itself.
 //
+// The argument does not use the time after which a host is suspected. R4 is checked in
+// addition to any suspicion, and neither L nor W depends on the detector's minimum timeout
+// or on the reboot delay. Those two may therefore differ between nodes and change at any time.
+//
 // # While the managers change
 //
 // Only the last case counts managers, and it needs a manager who is in both majorities: of

@@ -79,8 +79,8 @@ type Config struct {
 	// Bandwidth limit for the initial syncs of memory and disks, in MiB/s. All syncs from this host share it. The
 	// default suits 10 Gbit/s; use 80 for 1 Gbit/s.
 	SyncMiB uint64 `yaml:"sync_mib_per_s"`
-	// Settings for failure detection. They must be the same on all nodes at all times, so stop hamgr everywhere to
-	// change them.
+	// Settings for failure detection. You can change min_timeout and reboot_delay on one node at a time. The others
+	// must be the same on all nodes at all times, so stop hamgr everywhere to change them.
 	Heartbeat Heartbeat `yaml:"heartbeat"`
 	// TCP port for connections between nodes, and UDP port for heartbeats. It must be the same on all nodes at all
 	// times, so set it before you create the cluster.
@@ -130,12 +130,19 @@ type Heartbeat struct {
 	// Time between two heartbeats.
 	Interval time.Duration `yaml:"interval"`
 	// Time without heartbeats after which a host is suspected to be down. hamgr adapts the actual limit to the delays
-	// that it observes.
+	// that it observes. A value above the default is also the minimum, unless heartbeat.min_timeout is set.
 	Timeout time.Duration `yaml:"timeout"`
 	// Replaces heartbeat.timeout for a host that is still reachable at its second_addr.
 	SecondPathTimeout time.Duration `yaml:"second_path_timeout"`
 	// Time that the daemon may take to restart on a running host before its guests are failed over.
 	RestartGrace time.Duration `yaml:"restart_grace"`
+	// Time without heartbeats that never causes a failover, regardless of the other timeouts. Set it if the network
+	// has brief outages, for example when a bond switches links. If two nodes have different values, the higher one
+	// applies between them.
+	MinTimeout time.Duration `yaml:"min_timeout"`
+	// Additional time that an unreachable host gets to return before a failover that reboots a guest, as in restart
+	// mode. Failovers that keep the guest's memory do not wait. Use the same value on every node.
+	RebootDelay time.Duration `yaml:"reboot_delay"`
 
 	olderHeartbeat `yaml:",inline"`
 }
@@ -147,8 +154,11 @@ func Default() Config {
 	return Config{
 		Node: host, DataDir: "/var/lib/hamgr", Identity: "/var/lib/hamgr/identity", DiskDir: "/var/lib/hamgr/disks", Socket: "/run/hamgr/hamgr.sock", RunDir: "/run/hamgr",
 		LibvirtURI: "qemu:///system", MemoryDir: "/dev/shm/hamgr", Epoch: 25 * time.Millisecond, QuietEpoch: time.Second, Cluster: "hamgr",
-		SyncMiB:   400, // a third of 10 Gbit/s: the checkpoints of other guests go the same way
-		Heartbeat: Heartbeat{Interval: 20 * time.Millisecond, Timeout: 250 * time.Millisecond, SecondPathTimeout: time.Second, RestartGrace: 8 * time.Second},
+		SyncMiB: 400, // a third of 10 Gbit/s: the checkpoints of other guests go the same way
+		Heartbeat: Heartbeat{
+			Interval: 20 * time.Millisecond, Timeout: 250 * time.Millisecond, SecondPathTimeout: time.Second,
+			RestartGrace: 8 * time.Second, RebootDelay: 5 * time.Second,
+		},
 		// Nobody waits for it when the leader's host has died: see package cluster.
 		ElectionTimeout: 500 * time.Millisecond,
 		Port:            7400,

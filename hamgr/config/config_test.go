@@ -269,6 +269,7 @@ func TestOlderFile(t *testing.T) {
 		t.Error(err)
 	}
 	want := Heartbeat{Interval: 10 * time.Millisecond, Timeout: 250 * time.Millisecond, SecondPathTimeout: 2 * time.Second, RestartGrace: 12 * time.Second}
+	want.RebootDelay = 5 * time.Second
 	if c.Heartbeat != want || c.ElectionTimeout != 200*time.Millisecond || c.Port != 7500 || c.Epoch != 40*time.Millisecond || len(c.Managers) != 3 {
 		t.Errorf("got %+v", c)
 	}

@@ -134,6 +134,9 @@ func checkPaths(c Config) (errs []error) {
 // longestEpoch is more than anybody wants to lose of what a guest computes. The backup keeps all of the guest's input for as long.
 const longestEpoch = 10 * time.Second
 
+// longestMinTimeout catches 500m written for 500ms, which would turn failovers off.
+const longestMinTimeout = time.Minute
+
 func checkNumbers(c Config) (errs []error) {
 	least := func(key string, got, min time.Duration) {
 		if got < min {
@@ -160,8 +163,19 @@ func checkNumbers(c Config) (errs []error) {
 	least("heartbeat.interval", c.Heartbeat.Interval, time.Millisecond)
 	least("heartbeat.timeout (at least twice the interval)", c.Heartbeat.Timeout, 2*c.Heartbeat.Interval)
 	least("heartbeat.timeout", c.Heartbeat.Timeout, lease.LeastSilence)
-	least("heartbeat.second_path_timeout (at least the timeout)", c.Heartbeat.SecondPathTimeout, c.Heartbeat.Timeout)
-	least("heartbeat.restart_grace (at least the timeout)", c.Heartbeat.RestartGrace, c.Heartbeat.Timeout)
+	// A raised timeout overrides the defaults of the longer timeouts, so that it can be set on its own.
+	h, defaults := c.Heartbeat, Default().Heartbeat
+	if h.SecondPathTimeout != defaults.SecondPathTimeout {
+		least("heartbeat.second_path_timeout (at least the timeout)", h.SecondPathTimeout, h.Timeout)
+	}
+	if h.RestartGrace != defaults.RestartGrace {
+		least("heartbeat.restart_grace (at least the timeout)", h.RestartGrace, h.Timeout)
+	}
+	least("heartbeat.min_timeout", h.MinTimeout, 0)
+	if h.MinTimeout > longestMinTimeout {
+		errs = append(errs, fmt.Errorf("heartbeat.min_timeout: %v is more than %v", h.MinTimeout, longestMinTimeout))
+	}
+	least("heartbeat.reboot_delay", h.RebootDelay, 0)
 	least("election_timeout", c.ElectionTimeout, 10*time.Millisecond)
 	if c.Port < 1 || c.Port > 65535 {
 		errs = append(errs, fmt.Errorf("port: %d is out of range; it must be between 1 and 65535", c.Port))

@@ -147,6 +147,8 @@ func (d *decider) failOver(p Protection) decision {
 		return waitWithoutReplica(p)
 	case !p.buffersOutput() && !leaseExpired:
 		return wait("waiting for the lease of %s to expire, because the guest's output is not buffered", p.Primary)
+	case p.Mode == ModeRestart && d.view.delaysReboot(p.Primary):
+		return waitBeforeReboot(p)
 	}
 	return propose(p, Command{Kind: FailOver, Cause: d.host(p.Primary).cause, CannotEmit: leaseExpired, HostDown: d.view.HostSilence(p.Primary) > 0})
 }
@@ -177,6 +179,10 @@ func (d *decider) withoutReplica(p Protection) decision {
 		return wait("waiting for %[1]s, where the guest may still be running: %s; start hamgr on %[1]s, or power %[1]s off", p.Primary, cause)
 	}
 	return wait("waiting for %s, which has its only copy: %s", p.Primary, cause)
+}
+
+func waitBeforeReboot(p Protection) decision {
+	return wait("waiting for %s to return; the guest is booted on another host after heartbeat.reboot_delay", p.Primary)
 }
 
 func waitWithoutReplica(p Protection) decision {
@@ -267,6 +273,9 @@ func (d *decider) replicaMustGo(p Protection) (cause string) {
 
 // protected empties hosts that are drained or about to stop, and separates the guests of an anti-affinity group.
 func (d *decider) protected(p Protection) decision {
+	if d.host(p.Primary).dead { // The failover is pending, and needs the replica.
+		return decision{}
+	}
 	if p.Moving {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
 	}
@@ -347,6 +356,8 @@ func (d *decider) restart(p Protection) decision {
 		if d.view.alive(p.Primary) {
 			return propose(p, c)
 		}
+	case anywhere && dead && !p.Stopped && d.view.delaysReboot(p.Primary):
+		return waitBeforeReboot(p)
 	case anywhere && fenced:
 		if host, ok := d.placement.chooseForRestart(p); ok {
 			c.Backup, c.CannotEmit = host, !p.Stopped // without a confirmed stop, the fence is the expired lease

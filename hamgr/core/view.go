@@ -24,6 +24,8 @@ type View struct {
 	// LeaseExpired reports whether the node has no lease and will not get one, so that its unbuffered output has
 	// stopped (package lease, rule R4).
 	LeaseExpired func(node string) bool
+	// RebootIn returns how much longer a dead node has to return before its guests may be booted on other hosts.
+	RebootIn func(node string) time.Duration
 	// ProcessGone reports whether the daemon that the node registered has exited and lost its replicas: its port is
 	// closed, or another process answers. The leader sees this before the state shows it.
 	ProcessGone func(node string) bool
@@ -41,7 +43,7 @@ type View struct {
 	// can.
 	Unfit func(p Protection, node string) (why string, known bool)
 
-	forecast bool // only the final outcome matters, so guests do not wait for their dependencies
+	forecast bool // only the final outcome matters, so guests wait for no dependency or reboot delay
 }
 
 func (v View) alive(node string) bool        { return slices.Contains(v.Alive, node) }
@@ -53,6 +55,11 @@ func (v View) sinceHeartbeat(node string) time.Duration {
 		return 0
 	}
 	return v.Unheard(node)
+}
+
+// delaysReboot reports whether it is too early to give up the memory of the guests on a dead node.
+func (v View) delaysReboot(node string) bool {
+	return v.RebootIn != nil && !v.forecast && v.RebootIn(node) > 0
 }
 
 func (v View) unfit(p Protection, node string) (why string, known bool) {

@@ -18,11 +18,13 @@ func Waits(s State, v View) map[string]Wait {
 	waits := map[string]Wait{}
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
 		p := s.Protections[name]
-		next := d.startOf(p)
+		next, down := d.startOf(p), p.Phase == Protected && d.host(p.Primary).dead
 		if other, _ := d.awaited(p, next); other != "" {
 			waits[name] = Wait{For: other, Why: "it is down and waits for " + other + " to start first"}
-		} else if p.Phase == Protected && d.host(p.Primary).dead && d.host(p.Backup).dead {
+		} else if down && d.host(p.Backup).dead {
 			waits[name] = Wait{Why: "it is down and waits for " + p.Primary + " or " + p.Backup + " to return"}
+		} else if down && p.Mode == ModeRestart && v.delaysReboot(p.Primary) {
+			waits[name] = Wait{Why: waitBeforeReboot(p).why()}
 		}
 	}
 	return waits

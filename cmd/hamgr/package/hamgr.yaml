@@ -71,11 +71,15 @@
 #   "timeout" is how long a host may be unreachable. hamgr adapts it to each host, up to four times this value.
 #   "second_path_timeout" applies instead if the host still responds on second_addr.
 #   "restart_grace" is how long the hamgr service may take to restart on a host that is up.
+#   "min_timeout" is the outage that never causes a failover. Set it if the management network uses a bond.
+#   "reboot_delay" is the additional wait before a failover that reboots a guest.
 #heartbeat:
 #  interval: 20ms
 #  timeout: 250ms
 #  second_path_timeout: 1s
 #  restart_grace: 8s
+#  min_timeout: 0s
+#  reboot_delay: 5s
 
 # How long a manager waits for the leader before it starts an election. Increase it for slow disks. If the leader's
 # host is known to have failed, the election starts immediately.

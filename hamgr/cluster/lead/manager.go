@@ -66,6 +66,7 @@ type Config struct {
 	ReplaceAfter   time.Duration // how long a manager must be unreachable before another host gets its vote
 	CandidateDelay time.Duration // the delay between two candidates; longer than an election takes
 	EmptyLog       bool          // this process started without a Raft log
+	RebootDelay    time.Duration // how long a host must have been suspected before its guests are booted elsewhere
 }
 
 // Manager holds the state of a node that is a voter or may become one. Only one goroutine may call Step. The other
@@ -288,6 +289,7 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 		Unheard:      func(node string) time.Duration { return m.sinceHeartbeat(sight, node) },
 		Gone:         func(node string) bool { return m.sinceHeartbeat(sight, node) >= m.ReplaceAfter },
 		LeaseExpired: func(node string) bool { return m.leaseExpired(sight, node, now) },
+		RebootIn:     func(node string) time.Duration { return m.rebootIn(sight, node, voters, now) },
 		Alive:        []string{m.Node},
 		MemoryFree:   sight.MemoryFree(),
 		ProcessGone: func(node string) bool {
@@ -304,6 +306,26 @@ func (m *Manager) View(sight Sight, now time.Time) core.View {
 		}
 	}
 	return v
+}
+
+// suspicionTimer is an optional part of Sight. Unlike the time since the last heartbeat, it also covers a host that
+// can send but not receive, or that only some of the managers hear.
+type suspicionTimer interface {
+	SuspectedFor(peer string, voters []string) time.Duration
+}
+
+var _ suspicionTimer = (*detector.Detector)(nil)
+
+// rebootIn returns what remains of RebootDelay for a node. The delay applies only to suspicions, which a brief network
+// outage can cause.
+func (m *Manager) rebootIn(sight Sight, node string, voters []string, now time.Time) time.Duration {
+	if overdue, _ := m.overdue(node, now); overdue || m.removed(node) {
+		return 0
+	}
+	if timer, ok := sight.(suspicionTimer); ok {
+		return max(0, m.RebootDelay-timer.SuspectedFor(node, voters))
+	}
+	return max(0, m.RebootDelay-sight.SinceHeartbeat(node))
 }
 
 // removed reports whether a node is no longer in the cluster. The state can still assign guests to such a node, after

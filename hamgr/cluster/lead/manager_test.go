@@ -285,3 +285,27 @@ func TestRound(t *testing.T) {
 		t.Errorf("%v", count)
 	}
 }
+
+// timedSight has suspected every node for a fixed time.
+type timedSight struct {
+	Sight
+	suspected time.Duration
+}
+
+func (s timedSight) SuspectedFor(string, []string) time.Duration { return s.suspected }
+
+func TestRebootDelay(t *testing.T) {
+	r := newRig(t)
+	r.RebootDelay = 5 * time.Minute
+	left := func(s Sight, node string) string { return r.View(s, r.now).RebootIn(node).String() }
+	r.hears("h2", detector.Silent, 1)
+	r.expect("only this manager has missed it for long", left(timedSight{r, 0}, "h2"), "5m0s")
+	r.expect("during the delay", left(timedSight{r, 2 * time.Minute}, "h2"), "3m0s")
+	r.expect("after the delay", left(timedSight{r, time.Hour}, "h2"), "0s")
+	r.expect("a sight without a timer", left(r, "h2"), "4m0s")
+	r.expect("a removed node", left(timedSight{r, 0}, "h9"), "0s")
+	r.hears("h3", detector.Alive, 2)
+	r.does(0)
+	r.does(r.ReadyWithin)
+	r.expect("a daemon that does not register", left(timedSight{r, 0}, "h3"), "0s")
+}

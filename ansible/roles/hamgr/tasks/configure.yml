@@ -5,14 +5,17 @@
   register: hamgr_old
   failed_when: false
 
-# Hosts with different timeouts could both believe that they own a guest.
+# Hosts with different timeouts could both believe that they own a guest. The keys in hamgr_rolling do not affect that.
 - name: Reject settings that cannot change in a rolling restart
   ansible.builtin.assert:
-    that: (hamgr_was[item] | default({}, true)) == (hamgr_configuration[item] | default({}, true))
+    that: >-
+      ({item: hamgr_was[item] | default({}, true)} | combine(hamgr_rolling, recursive=true)) ==
+      ({item: hamgr_configuration[item] | default({}, true)} | combine(hamgr_rolling, recursive=true))
     fail_msg: "to change {{ item }}, stop hamgr on all hosts, edit each /etc/hamgr/hamgr.yaml, and start hamgr again; the guests keep running"
     quiet: true
   loop: [heartbeat, port]
   vars:
+    hamgr_rolling: {heartbeat: {min_timeout: any, reboot_delay: any}}
     hamgr_was: "{{ (hamgr_old.content | default('') | b64decode | from_yaml) or {} }}"
   when: hamgr_certificate.stat.exists
 

@@ -21,6 +21,8 @@ hamgr_kinds:
     detour: time
     grace: time
     interval: time
+    min_timeout: time
+    reboot_delay: time
     restart_grace: time
     second_path_timeout: time
     timeout: time
