@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/netcheck"
 )
 
 const (
@@ -39,8 +40,9 @@ func preflight(ctx context.Context) ([]apiv1.CheckResult, error) {
 	defer libvirt.Close()
 	ctx, cancel = context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
-	return agent.Preflight(ctx, node.Config{
+	results := agent.Preflight(ctx, node.Config{
 		Name: cfg.Node, MemoryDir: cfg.MemoryDir, DiskDir: cfg.DiskDir, EncryptInput: cfg.EncryptInput,
 		Log: slog.Default(),
-	}, libvirt), nil
+	}, libvirt)
+	return append(results, netcheck.CheckBonds(cfg.Addr, cfg.Heartbeat)...), nil
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/internal/history"
+	"github.com/hamgr/hamgr/hamgr/internal/hostcheck"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/qmp/colo"
@@ -278,9 +279,9 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	for _, s := range settings {
 		out = append(out, apiv1.CheckResult{Name: "settings", OK: true, Detail: s.Message, Advice: s.Advice})
 	}
-	kvm, how := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil, "under emulation"
+	kvm := unix.Access(kvmPath, unix.R_OK|unix.W_OK) == nil
+	out = append(out, hostcheck.Kernel(os.DirFS("/"), kvm)...)
 	if kvm {
-		how = "with KVM"
 		for _, s := range preflight.SlowKernel() {
 			out = append(out, apiv1.CheckResult{Name: "kernel", OK: true, Detail: s.Message, Advice: s.Advice})
 		}
@@ -290,12 +291,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	if err == nil {
 		r, err = a.probes.probe(ctx, emulator, kvm)
 	}
-	if err == nil && !r.OK {
-		if err = errors.New(r.Missing); r.Version != "" { // it starts, and lacks only checkpoints
-			r.Advice += "; or protect guests with --mode restart"
-		}
-	}
-	add("qemu", err, r.Version+" supports COLO checkpoints "+how, r.Advice)
+	out = append(out, hostcheck.QEMU(r, err, kvm))
 	buffer := "plug: this kernel has sch_plug and ifb"
 	if plug.Probe() != nil {
 		buffer = "relay: using tun, because this kernel lacks sch_plug or ifb"

@@ -5,6 +5,7 @@
 //	judge.go     turns the reports into faults and advice, without I/O
 //	watch.go     repeats the check on the leader, for alarms
 //	address.go   finds the stable addresses of a host
+//	bond.go      compares the host's bonds with the heartbeat timeout
 //
 // Package reach sends the UDP probes. Watch is the only long-lived goroutine.
 package netcheck
@@ -24,6 +25,7 @@ import (
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/detector/reach"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -43,6 +45,8 @@ type Network struct {
 	State    func() core.State
 	Host     func(core.Node) hosts.Host
 	Heard    func() map[string]detector.PeerStatus // the state of the other nodes, according to their heartbeats
+
+	Heartbeat config.Heartbeat // this node's settings
 
 	faults atomic.Pointer[[]core.Unfit] // Watch's confirmed result; nil unless this node is the leader
 }
@@ -110,8 +114,9 @@ func (n *Network) probe(ctx context.Context, p *apiv1.Path, from, to string) {
 	if errors.Join(err, err2) != nil {
 		return
 	}
-	r, _ := reach.Ask(ctx, own, netip.AddrPortFrom(other, uint16(n.Endpoint.Port)), n.Endpoint.Identity.Heartbeats)
+	r, err := reach.Ask(ctx, own, netip.AddrPortFrom(other, uint16(n.Endpoint.Port)), n.Endpoint.Identity.Heartbeats)
 	p.Device, p.MTU, p.Most = r.Device, r.MTU, r.Most
+	p.Lossy = err != nil && r.Most > 0 && r.Most < r.MTU
 }
 
 // connect opens a TLS connection to a node. It returns the text of a TCP error or of a certificate error.
@@ -132,7 +137,8 @@ func (n *Network) connect(ctx context.Context, addr string) (tcp, identity strin
 
 // Check returns the results of hamgr check for the network between this node and the others.
 func (n *Network) Check(ctx context.Context) []apiv1.CheckResult {
-	return append(n.survey(ctx, []string{n.Node}).rows(), checkLease(n.Endpoint.Addr)...)
+	addr := n.Endpoint.Addr
+	return slices.Concat(n.survey(ctx, []string{n.Node}).rows(), checkLease(addr), CheckBonds(addr, n.Heartbeat))
 }
 
 // survey probes all other nodes, and asks each of them to probe the nodes in about, or all nodes if about is nil.
