@@ -26,6 +26,7 @@ func (p *process) startDetector() {
 	p.table.SetPeers(peers, p.clock())
 	p.holder = lease.NewHolder(p.name, p.incarnation)
 	p.table.SetSecondPathTimeout(detour)
+	p.table.SetMinimum(p.minimum())
 	if p.w.schedule.Seasoned {
 		p.table.SetFloor(patienceMin)
 		if p.inc == 1 {
@@ -65,6 +66,7 @@ func (p *process) beat() {
 	}
 	p.sequence++
 	hb := judge.Heartbeat{Sender: p.name, Incarnation: p.incarnation, Sequence: p.sequence, Suspects: p.table.Gossip()}
+	hb.Minimum = p.minimum()
 	p.holder.Sending(p.sequence, now)
 	v := p.manager.voter()
 	for _, h := range p.w.hosts {
@@ -148,4 +150,13 @@ func (p *process) usurp() {
 			b.takeOver(&o)
 		}
 	}
+}
+
+// minimum returns heartbeat.min_timeout. In a quarter of the schedules, it differs between the hosts and changes with
+// every restart.
+func (p *process) minimum() time.Duration {
+	if p.w.schedule.Seed%4 != 0 {
+		return 0
+	}
+	return time.Duration((p.id+int(p.inc))%3) * suspectAfter
 }

@@ -29,6 +29,7 @@ func newManager(p *process) *manager {
 	if p.w.mutant == TakeoverWithoutWait {
 		c.LeaseWait = 0
 	}
+	c.RebootDelay = rebootDelay
 	m.Manager = lead.New(c, m)
 	return m
 }
@@ -183,4 +184,8 @@ func (m *manager) propose(c core.Command, done func(outcome)) {
 		settle(o != unknown)
 		done(o)
 	})
+}
+
+func (s sight) SuspectedFor(peer string, voters []string) time.Duration {
+	return s.p.table.SuspectedFor(peer, voters)
 }

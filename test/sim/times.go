@@ -9,6 +9,7 @@ const (
 	patienceMin  = 200 * time.Millisecond
 	detour       = time.Second     // half
 	grace        = 2 * time.Second // a quarter: for a hamgr to come back
+	rebootDelay  = time.Second     // a fifth
 	refusalEvery = time.Second     // icmp_ratelimit
 	replaceAfter = 2 * time.Second // a thirtieth: until another host votes in the place of a silent one
 
