@@ -17,6 +17,9 @@ type job struct {
 	kind kind
 	// args is the command for a seed. The same command replays a failure.
 	args func(seed uint32) []string
+	cost cost
+	// verify, if set, checks the output of a command that has succeeded.
+	verify func(output []byte) error
 
 	runs, failures int
 	time           time.Duration
@@ -27,39 +30,92 @@ type kind string
 
 var shares = map[kind]int{"tests": 6, "campaign": 4, "fuzz": 1, "race": 1}
 
+// cost ranks jobs by the time that they take.
+type cost int
+
 const (
-	tags     = "-tags=libvirt_dlopen"
-	fuzzTime = time.Minute
+	local cost = iota
+	inLab
+	inSlowLab // with Debian guests or user-mode kernels
+	onEmulatedKVM
 )
 
-// campaigns are targets of the Makefile, each of a size that takes some minutes.
-var campaigns = [][]string{
-	{"sim", "SEEDS=50000"},
-	{"chaos", "RUNS=10", "FAILURES=1"},
-	{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
+// limit is the time after which a test counts as hung.
+func (c cost) limit() time.Duration {
+	if c == onEmulatedKVM {
+		return 3 * time.Hour
+	}
+	return 30 * time.Minute
 }
 
-// onKVM are tests that run on hosts with KVM, too. These are slow, so it is one job.
-const onKVM = "TestDisk|TestSharedDisk|TestDrain|TestQEMUKilled|TestAgentKilled|TestCPUsAndQueues"
+var (
+	usesKVM     = regexp.MustCompile(`\.KVM\b`)
+	usesSlowLab = regexp.MustCompile(`\.UML\b|Debian: true|Firewall|firewall\(`)
+)
+
+// costOf estimates the cost of a test from its package and its source.
+func costOf(pkg, source string) cost {
+	switch {
+	case usesKVM.MatchString(source):
+		return onEmulatedKVM
+	case usesSlowLab.MatchString(source):
+		return inSlowLab
+	case strings.HasPrefix(pkg, "./test/"):
+		return inLab
+	}
+	return local
+}
+
+const tags = "-tags=libvirt_dlopen"
+
+// size limits the jobs that have no natural end.
+type size struct {
+	fuzzTime  string
+	campaigns [][]string // targets of the Makefile
+}
+
+// A timed soak searches for rare faults, whereas a single pass only shows that each job works.
+var (
+	thorough = size{"1m", [][]string{
+		{"sim", "SEEDS=50000"},
+		{"chaos", "RUNS=10", "FAILURES=1"},
+		{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
+	}}
+	brief = size{"2000x", [][]string{
+		{"sim", "SEEDS=1000"},
+		{"chaos", "RUNS=2", "FAILURES=1"},
+		{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
+	}}
+)
+
+// onKVM lists the tests of test/testbed that also run on hosts with KVM.
+var onKVM = []string{
+	"TestDisk", "TestSharedDisk", "TestDrain", "TestQEMUKilled", "TestAgentKilled", "TestCPUsAndQueues",
+}
 
 // raced are the folders whose tests run under the race detector, but for those that make labs.
 var raced = []string{"bufferqdisc", "cmd", "detector", "hamgr", "internal", "qmp", "storage"}
 
-var function = regexp.MustCompile(`(?m)^func (Test|Fuzz)(\w+)\(\w+ \*testing\.[TF]\)`)
+var (
+	// function matches a test or a fuzz target, including its body.
+	function = regexp.MustCompile(`(?m)^func (Test|Fuzz)(\w+)\(\w+ \*testing\.[TF]\).*\n(?:\t.*\n|\n)*`)
+	soakTag  = regexp.MustCompile(`(?m)^//go:build.*[ (]soak\b`)
+)
 
 // jobs finds all of them in the source tree at root.
-func jobs(root string) (list []*job, err error) {
-	for _, c := range campaigns {
-		list = append(list, &job{name: "make " + strings.Join(c, " "), kind: "campaign", args: func(seed uint32) []string {
-			return append(append([]string{"make", "-s"}, c...), fmt.Sprint("SEED=", seed))
-		}})
+func jobs(root string, s size) (list []*job, err error) {
+	for _, c := range s.campaigns {
+		list = append(list, campaign(c))
 	}
-	kvm := goTest("tests", "on hosts with KVM", tags+",soak", "-count=1", "-timeout=3h", "-run=^("+onKVM+")$", "./test/testbed")
-	run := kvm.args
-	kvm.args = func(seed uint32) []string { return append([]string{"env", "HAMGR_TEST_HOSTS=kvm"}, run(seed)...) }
-	list = append(list, kvm)
-	tested := map[string]bool{} // packages
+	for _, name := range onKVM {
+		list = append(list, kvmTest(name))
+	}
+	// Packages that need no further race job. All integration tests run in a lab.
+	tested := map[string]bool{"./hamgr/domain/integration": true}
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		if filepath.Base(path) == "testdata" || path == filepath.Join(root, "out") {
+			return fs.SkipDir
+		}
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
@@ -74,22 +130,64 @@ func jobs(root string) (list []*job, err error) {
 		pkg := "./" + filepath.ToSlash(dir)
 		if top, _, _ := strings.Cut(dir, "/"); slices.Contains(raced, top) && !tested[pkg] {
 			tested[pkg] = true
-			list = append(list, goTest("race", "race "+pkg, tags, "-race", "-short", "-count=1", "-timeout=15m", pkg))
+			list = append(list, raceTests(pkg))
 		}
-		for _, f := range function.FindAllStringSubmatch(string(text), -1) {
-			name := f[1] + f[2]
-			switch {
-			case f[1] == "Fuzz":
-				list = append(list, goTest("fuzz", name+" "+pkg, tags, "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+fuzzTime.String(), pkg))
-			case strings.HasSuffix(path, "_soak_test.go") && name != "TestMain":
-				list = append(list, goTest("tests", name+" "+pkg, tags+",soak", "-count=1", "-timeout=30m", "-run=^"+name+"$", pkg))
-			}
-		}
+		list = append(list, jobsInFile(pkg, string(text), s)...)
 		return nil
 	})
 	return list, err
 }
 
+func jobsInFile(pkg, source string, s size) (list []*job) {
+	tagged := soakTag.MatchString(source)
+	if !tagged && !strings.Contains(source, "func Fuzz") {
+		return nil
+	}
+	for _, f := range function.FindAllStringSubmatch(source, -1) {
+		name := f[1] + f[2]
+		switch {
+		case f[1] == "Fuzz":
+			list = append(list, goTest("fuzz", name+" "+pkg,
+				tags, "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+s.fuzzTime, pkg))
+		case tagged:
+			list = append(list, soakTest(name, pkg, costOf(pkg, f[0])))
+		}
+	}
+	return list
+}
+
+func campaign(target []string) *job {
+	args := func(seed uint32) []string {
+		return slices.Concat([]string{"make", "-s"}, target, []string{fmt.Sprint("SEED=", seed)})
+	}
+	return &job{name: "make " + strings.Join(target, " "), kind: "campaign", cost: inSlowLab, args: args}
+}
+
+// soakTest keeps the package's test binary, so that the go command links it only when the source has changed.
+func soakTest(name, pkg string, c cost) *job {
+	j := goTest("tests", name+" "+pkg, tags+",soak", "-o=out/bin/tests/"+fileName(pkg)+".test",
+		"-count=1", "-timeout="+c.limit().String(), "-run=^"+name+"$", pkg)
+	j.cost = c
+	return j
+}
+
+func kvmTest(name string) *job {
+	j := soakTest(name, "./test/testbed", onEmulatedKVM)
+	args := j.args
+	j.name += " on KVM"
+	j.args = func(seed uint32) []string { return append([]string{"env", "HAMGR_TEST_HOSTS=kvm"}, args(seed)...) }
+	return j
+}
+
+// raceTests tolerates skipped tests, because -short is meant to skip those that start a lab.
+func raceTests(pkg string) *job {
+	j := goTest("race", "race "+pkg, tags, "-race", "-short", "-count=1", "-timeout=15m", pkg)
+	j.verify = somePassed
+	return j
+}
+
 func goTest(k kind, name string, args ...string) *job {
-	return &job{name: name, kind: k, args: func(uint32) []string { return append([]string{"go", "test"}, args...) }}
+	return &job{name: name, kind: k, verify: allPassed, args: func(uint32) []string {
+		return append([]string{"go", "test", "-v", "-vet=off"}, args...)
+	}}
 }

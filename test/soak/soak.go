@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -31,7 +32,10 @@ type failure struct{ replay, log string }
 // run goes on until ctx ends.
 func (s *soak) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		s.once(ctx, s.next())
+		log := filepath.Join(s.out, fmt.Sprintf("%03d.log", s.runs+1))
+		if s.attempt(ctx, s.next(), log, log) != failed {
+			_ = os.Remove(log)
+		}
 	}
 	return s.end()
 }
@@ -47,37 +51,35 @@ func (s *soak) next() *job {
 	})
 }
 
-// once runs a job. One that is cut off by the end of the soak has not failed.
-func (s *soak) once(ctx context.Context, j *job) {
+// attempt runs a job with its output in log, which it renames to failedLog if the job fails. A job that is cut off by
+// the end of the soak has neither passed nor failed, even if it exits successfully.
+func (s *soak) attempt(ctx context.Context, j *job, log, failedLog string) progress {
 	s.runs++
 	args := j.args(rand.Uint32())
-	log := filepath.Join(s.out, fmt.Sprintf("%03d.log", s.runs))
 	began := time.Now()
-	err := logged(ctx, log, args)
+	err := logged(ctx, j, log, args)
 	took := time.Since(began)
 	j.runs++
 	j.time += took
-	outcome := "ok"
+	result, outcome := passed, "ok"
 	switch {
-	case err == nil:
-		os.Remove(log)
 	case ctx.Err() != nil:
-		outcome = "cut off"
-		os.Remove(log)
-	default:
-		outcome = "FAILED: " + err.Error()
+		result, outcome = pending, "cut off"
+	case err != nil:
+		result, outcome = failed, "FAILED: "+errors.Join(err, os.Rename(log, failedLog)).Error()
 		j.failures++
-		s.failed = append(s.failed, failure{quoted(args), log})
-		s.keep(args, log)
+		s.failed = append(s.failed, failure{quoted(args), failedLog})
+		s.keep(args, failedLog)
 	}
 	fmt.Fprintf(s.to, "%s %6.0f s  %s: %s\n", began.Format(time.TimeOnly), took.Seconds(), j.name, outcome)
+	return result
 }
 
-// most is how long a run may take; the campaigns and tests have limits of their own.
-const most = 40 * time.Minute
+// buildTime is added to a job's limit, so that a hung test can print its goroutines before it is terminated.
+const buildTime = 10 * time.Minute
 
-func logged(ctx context.Context, log string, args []string) error {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func logged(ctx context.Context, j *job, log string, args []string) error {
+	ctx, cancel := context.WithTimeout(ctx, j.cost.limit()+buildTime)
 	defer cancel()
 	f, err := os.Create(log)
 	if err != nil {
@@ -86,7 +88,14 @@ func logged(ctx context.Context, log string, args []string) error {
 	defer f.Close()
 	cmd := procgroup.Command(ctx, args...)
 	cmd.Stdout, cmd.Stderr = f, f
-	return cmd.Run()
+	if err := cmd.Run(); err != nil || j.verify == nil {
+		return err
+	}
+	output, err := os.ReadFile(log)
+	if err != nil {
+		return err
+	}
+	return j.verify(output)
 }
 
 // keep moves what a campaign has written, its evidence, to where the next one does not
@@ -96,7 +105,9 @@ func (s *soak) keep(args []string, log string) {
 		return
 	}
 	evidence := filepath.Join(filepath.Dir(s.out), args[2])
-	if err := os.Rename(evidence, strings.TrimSuffix(log, ".log")); err != nil && !os.IsNotExist(err) {
+	kept := strings.TrimSuffix(log, filepath.Ext(log))
+	_ = os.RemoveAll(kept) // It belongs to the log that was just replaced.
+	if err := os.Rename(evidence, kept); err != nil && !os.IsNotExist(err) {
 		fmt.Fprintln(s.to, "the evidence could not be kept:", err)
 	}
 }
@@ -122,11 +133,17 @@ func (s *soak) end() error {
 	if len(s.failed) == 0 {
 		return nil
 	}
-	fmt.Fprintln(s.to, "\nto replay what failed:")
+	s.printReplays()
+	return fmt.Errorf("%d of %d runs failed", len(s.failed), s.runs)
+}
+
+func (s *soak) printReplays() {
+	if len(s.failed) > 0 {
+		fmt.Fprintln(s.to, "\nto replay what failed:")
+	}
 	for _, f := range s.failed {
 		fmt.Fprintf(s.to, "  %s\n      its output: %s\n", f.replay, f.log)
 	}
-	return fmt.Errorf("%d of %d runs failed", len(s.failed), s.runs)
 }
 
 // quoted is a command as a shell takes it.

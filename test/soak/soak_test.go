@@ -12,7 +12,7 @@ import (
 
 // TestJobs: what this very source tree has to offer is found, each once.
 func TestJobs(t *testing.T) {
-	list, err := jobs("../..")
+	list, err := jobs("../..", thorough)
 	if err != nil {
 		t.Fatal(err)
 	}
