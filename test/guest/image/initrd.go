@@ -19,7 +19,7 @@ func writeInitrd(file string, init []byte, mods []module) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	buffer := bufio.NewWriter(f)
-	z, err := gzip.NewWriterLevel(buffer, gzip.BestCompression)
+	z, err := gzip.NewWriterLevel(buffer, gzip.DefaultCompression)
 	if err != nil {
 		return err
 	}
