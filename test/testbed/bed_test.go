@@ -243,7 +243,7 @@ func startClient(t *testing.T, b *Bed) *Client {
 func showLogs(t *testing.T, b *Bed) {
 	for _, h := range b.hosts {
 		log, _ := os.ReadFile(b.Out + "/logs/" + h + "/hamgr.log")
-		t.Logf("%s:\n%s", h, log[max(0, len(log)-4000):])
+		t.Logf("%s:\n%s", h, log[max(0, len(log)-12000):])
 	}
 }
 

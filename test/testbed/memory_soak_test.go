@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -26,7 +25,7 @@ const (
 	mixedMemory = `<maxMemory slots='4' unit='GiB'>2</maxMemory>
 <memoryBacking><hugepages><page size='2' unit='MiB' nodeset='1'/></hugepages></memoryBacking>
 <numatune><memnode cellid='0' mode='strict' nodeset='0'/></numatune>
-<cputune><vcpupin vcpu='1' cpuset='0-1'/></cputune>
+<cputune><vcpupin vcpu='1' cpuset='0'/></cputune>
 <cpu><numa>
   <cell id='0' cpus='0' memory='128' unit='MiB' memAccess='private'/><cell id='1' cpus='1' memory='128' unit='MiB'/>
 </numa></cpu>`
@@ -87,38 +86,19 @@ func wantFailure(t *testing.T, b *Bed, host, script string) string {
 	return saidOn(t, b, host, "! { "+script+"; } 2>&1")
 }
 
-// hostsWithKVM skips a test unless its guests can use KVM, which several RAM blocks require.
-// It returns the kind of hosts.
-func hostsWithKVM(t *testing.T) lab.Kind {
-	t.Helper()
-	kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
-	if kind != lab.KVM && Accel() != "kvm" {
-		t.Skip("needs HAMGR_TEST_HOSTS=kvm or HAMGR_TEST_ACCEL=kvm")
-	}
-	return kind
-}
-
 // TestMemoryBlocks takes a guest with NUMA cells, huge pages and DIMMs through the life of a protection. A client keeps
 // one connection open throughout.
 func TestMemoryBlocks(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: hostsWithKVM(t), Config: slowHosts}, 3)
+	kind := lab.KVM // Several RAM blocks require KVM.
+	if Accel() == "kvm" {
+		kind = lab.Stock
+	}
+	b := own(t, Options{Hosts: 3, Kind: kind, Config: slowHosts}, 3)
 	giveHugePages(t, b, 64)
 	g := b.g1(384)
 	g.CPUs, g.Disks = 2, []image.Disk{{SizeMiB: 16}}
 	startWith(t, b, g, mixedMemory, privateDIMM)
 	fillMemory(t, b, 200) // more than any single block has
-
-	t.Log("a host that lacks a pinned CPU or the huge pages is refused")
-	const pool = "/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages"
-	for _, c := range []struct{ file, want string }{
-		{"/sys/devices/system/cpu/online", "pinned to CPU 1"},
-		{pool, "64 huge pages of 2048 KiB"},
-	} {
-		const inDaemon = `nsenter -m -t "$(systemctl show --value -p MainPID hamgr)" `
-		onHost(t, b, "h2", "echo 0 > /run/zero && "+inDaemon+"mount --bind /run/zero "+c.file)
-		wantText(t, "protect", wantFailure(t, b, "h1", "hamgr protect g1 --backup h2"), c.want)
-		onHost(t, b, "h2", inDaemon+"umount "+c.file)
-	}
 
 	c := protect(t, b)
 	p := protectedNow(t, b)
@@ -165,7 +145,7 @@ func TestMemoryBlocksPowerOff(t *testing.T) {
 	giveHugePages(t, b, 64)
 	g := b.g1(384)
 	g.CPUs = 2
-	startWith(t, b, g, strings.Replace(mixedMemory, "cpuset='0-1'", "cpuset='0'", 1), privateDIMM)
+	startWith(t, b, g, mixedMemory, privateDIMM)
 	fillMemory(t, b, 16)
 	c := protect(t, b)
 	p := protectedNow(t, b)
@@ -178,6 +158,36 @@ func TestMemoryBlocksPowerOff(t *testing.T) {
 	t.Log(saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp 'info kvm'"))
 	blocks := saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp info ramblock | tr -s ' '")
 	wantText(t, "RAM blocks", blocks, "ram-node0 4 KiB", "ram-node1 2 MiB", "memdimm0 4 KiB")
+}
+
+// TestHugeMainMemory fails over a guest with huge pages and no NUMA cells, which keeps its memory and its page size.
+// Before that, a backup host that lacks the huge pages or a pinned CPU is refused.
+func TestHugeMainMemory(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	giveHugePages(t, b, 80)
+	g := b.g1(128)
+	g.HugePages = true
+	startWith(t, b, g, "<cputune><vcpupin vcpu='0' cpuset='0-1'/></cputune>", "")
+	fillMemory(t, b, 24)
+	for file, want := range map[string]string{
+		"/sys/devices/system/cpu/online":                           "pinned to CPU 1",
+		"/sys/kernel/mm/hugepages/hugepages-2048kB/free_hugepages": "64 huge pages of 2048 KiB",
+	} {
+		const inDaemon = `nsenter -m -t "$(systemctl show --value -p MainPID hamgr)" `
+		onHost(t, b, "h2", "echo 0 > /run/zero && "+inDaemon+"mount --bind /run/zero "+file)
+		wantText(t, "protect", wantFailure(t, b, "h1", "hamgr protect g1 --backup h2"), want)
+		onHost(t, b, "h2", inDaemon+"umount "+file)
+	}
+
+	c := protect(t, b)
+	p := protectedNow(t, b)
+	powerOff(t, b, p.Primary)
+	p = protectedAfter(t, b, p.Generation)
+	waitAnswers(t, c, 20)
+	checkMemory(t, b)
+	verdict(t, c)
+	blocks := saidOn(t, b, p.Primary, "virsh qemu-monitor-command g1 --hmp info ramblock | tr -s ' '")
+	wantText(t, "RAM blocks", blocks, guestxml.MainRAM+" 2 MiB")
 }
 
 // TestLockedMemory fails over a guest with locked memory in mode checkpoint. Its hosts have their own kernels, because
@@ -201,9 +211,7 @@ func TestLockedMemory(t *testing.T) {
 // still takes an ordinary guest.
 func TestMemoryBlocksWithOlderBackupHost(t *testing.T) {
 	release, err := Released(t.Context(), "07082d03")
-	if err != nil {
-		t.Skip(err)
-	}
+	must(t, err)
 	b := own(t, Options{Hosts: 2, Kind: lab.Stock, Program: release.Program, Config: slowHosts}, 2)
 	installNext(t, b)
 	onHost(t, b, "h1", "systemctl restart hamgr")
@@ -250,91 +258,4 @@ func TestLargeGuest(t *testing.T) {
 	checkMemory(t, b)
 	verdict(t, c)
 	t.Log(order(t, b, "h2", "events", "g1"))
-}
-
-// fillDebian brings the DIMM online, and writes random data into the memory of each cell. Movable memory is used first,
-// so a part of the data is in the DIMM.
-const fillDebian = `for m in /sys/devices/system/memory/memory*/state; do
-  grep -q offline $m && echo online_movable > $m
-done
-for cpu in 0 1; do taskset -c $cpu head -c 16M /dev/urandom > /dev/shm/data$cpu; done
-grep MemTotal /sys/devices/system/node/node*/meminfo`
-
-// TestDebianGuestMemory: guests that virt-install has made with NUMA cells or huge pages survive a power-off with an
-// open SSH session. With HAMGR_TEST_HOSTS=kvm they are guests of KVM, which takes much longer.
-func TestDebianGuestMemory(t *testing.T) {
-	for _, c := range []struct {
-		name, options string
-		hugePages     int
-		blocks        []string
-	}{
-		{
-			name: "cells and a DIMM",
-			options: "--memory 384,hotplugmemorymax=2048,hotplugmemoryslots=4 " +
-				"--cpu cell0.cpus=0,cell0.memory=196608,cell1.cpus=1,cell1.memory=196608 " +
-				"--memdev dimm,target.size=128,target.node=1",
-			blocks: []string{"ram-node0 4 KiB", "ram-node1 4 KiB", "memdimm0 4 KiB"},
-		},
-		{
-			name:      "huge pages",
-			options:   "--memory 512 --memorybacking hugepages=on",
-			hugePages: 256,
-			blocks:    []string{guestxml.MainRAM + " 2 MiB"},
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
-			if len(c.blocks) > 1 {
-				kind = hostsWithKVM(t)
-			}
-			b := own(t, Options{Hosts: 3, Kind: kind, Debian: true, Config: slowHosts}, 3)
-			if c.hugePages > 0 {
-				giveHugePages(t, b, c.hugePages)
-			}
-			onHost(t, b, "h1", "cp "+lab.DebianDisk+" /var/lib/libvirt/images/ && "+virtInstall+" --vcpus 2 "+c.options)
-			t.Log(saidOn(t, b, "h1", "virsh dumpxml debian | head -1"))
-			host := debianOutlivesHost(t, b)
-			blocks := saidOn(t, b, host, "virsh qemu-monitor-command debian --hmp info ramblock | tr -s ' '")
-			wantText(t, "RAM blocks", blocks, c.blocks...)
-		})
-	}
-}
-
-// debianOutlivesHost protects the Debian guest once it has booted, and powers its host off. It returns the new host.
-func debianOutlivesHost(t *testing.T, b *Bed) string {
-	t.Helper()
-	ctx := t.Context()
-	booted := b.waitSSH(ctx, "true")
-	for try := time.Duration(1); booted != nil && try < 2*b.patience; try++ { // A busy machine needs longer.
-		booted = b.waitSSH(ctx, "true")
-	}
-	must(t, booted)
-	session, err := b.talk(ctx, slices.Concat(ssh[:1], []string{"-o", "ConnectTimeout=600"}, ssh[1:], []string{"sh"})...)
-	must(t, err)
-	ask := func(script string) string {
-		t.Helper()
-		answer, err := session.ask("{ " + script + "\n} 2>&1 | tr -s ' \\n' ' '; echo")
-		must(t, err)
-		return answer
-	}
-	t.Log("booted:", ask(fillDebian))
-	const checksums = "cksum /dev/shm/data*"
-	before := ask(checksums)
-
-	tell(t, b, "h1", "protect", "debian", "--wait=false")
-	p, err := b.debianProtected(ctx, "")
-	must(t, err)
-	t.Logf("protected: %s -> %s", p.Primary, p.Backup)
-	ask("echo written while protected > /dev/shm/note")
-	powerOff(t, b, p.Primary)
-	wantText(t, "note", ask("cat /dev/shm/note"), "written while protected")
-	if got := ask(checksums); got != before {
-		t.Errorf("got checksums %q after the failover, want %q", got, before)
-	}
-	t.Log("the session has survived:", before)
-	p, err = b.debianProtected(ctx, p.Primary)
-	must(t, err)
-	t.Logf("protected again: %s -> %s", p.Primary, p.Backup)
-	must(t, session.close())
-	return p.Primary
 }

@@ -74,6 +74,7 @@ func TestRehearsalFails(t *testing.T) {
 }
 
 // TestBalance: after a drain the guest returns to where it was protected, and then goes to the host that it prefers.
+// Finally, it is moved to the host that has no replica. A client keeps its connection throughout.
 func TestBalance(t *testing.T) {
 	b, c := protectedGuest(t)
 	home := protectedNow(t, b).Primary
@@ -92,6 +93,9 @@ func TestBalance(t *testing.T) {
 	if now := protectedNow(t, b); now.Primary != p.Backup {
 		t.Errorf("it runs on %s, and prefers %s", now.Primary, p.Backup)
 	}
+	p = protectedNow(t, b)
+	third := slices.DeleteFunc(slices.Clone(b.hosts), func(h string) bool { return h == p.Primary || h == p.Backup })[0]
+	wantText(t, "move", order(t, b, "h1", "move", "g1", third), "g1 runs on "+third)
 	waitAnswers(t, c, 20)
 	verdict(t, c)
 }

@@ -13,8 +13,9 @@ import (
 
 // TestRestoreOfATimeBefore: the saved state has the guest on h1, where a copy of it waits
 // still, as h1 was cut off when it was given to h2. All is lost before h1 hears of that.
+// h4 is not a manager, and must rejoin although only its neighbours remember it.
 func TestRestoreOfATimeBefore(t *testing.T) {
-	b, c := ownGuest(t, Options{Hosts: 3})
+	b, c := ownGuest(t, Options{Hosts: 4})
 	ctx := t.Context()
 	const file = "/tmp/state.json"
 	order(t, b, "h3", "state", "save", file)
@@ -37,13 +38,6 @@ func TestRestoreOfATimeBefore(t *testing.T) {
 	waitAnswers(t, c, 20)
 	awaitOn(t, b, "h1", "! kill -0 "+former) // a standby there is another process
 	verdict(t, c)
-}
-
-// TestAllLoseTheirDisks: a host that is no manager belongs to the cluster again when nobody remembers it but its neighbours.
-func TestAllLoseTheirDisks(t *testing.T) {
-	b, _ := ownGuest(t, Options{Hosts: 4})
-	wipe(t, b, protectedNow(t, b).Primary)
-	must(t, b.WaitCluster(t.Context()))
 }
 
 // wipe ends hamgr on all hosts, for as long as its program is away, and takes its data. It begins with the guest's

@@ -3,7 +3,6 @@
 package testbed
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +20,8 @@ import (
 // TestUpgradeKeepsAll upgrades a cluster of the first release that has everything which hamgr can be told. While both versions decide
 // together, the host of the guests loses its power. No host forgets or changes anything, and all always say the same.
 func TestUpgradeKeepsAll(t *testing.T) {
-	release := released(t)
+	release, err := Released(t.Context(), FirstRelease)
+	must(t, err)
 	ctx := t.Context()
 	knows, err := release.Knows(ctx)
 	must(t, err)
@@ -123,18 +123,6 @@ func TestUpgradeKeepsAll(t *testing.T) {
 	r.more(t, 10)
 	r.check(t)
 	verdict(t, c)
-}
-
-// released is the first release, or nothing in a clone without it: then hosts begin with this source.
-func released(t *testing.T) Release {
-	t.Helper()
-	r, err := Released(t.Context(), FirstRelease)
-	if errors.Is(err, ErrNoRelease) {
-		t.Log(err)
-		return r
-	}
-	must(t, err)
-	return r
 }
 
 // installNext has hosts begin with this source when their hamgr is started again.

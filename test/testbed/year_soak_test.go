@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -59,18 +57,6 @@ func TestOffGuestStartsWithItsHost(t *testing.T) {
 	protectedNow(t, b)
 	r.check(t)
 	b.endDisks(t)
-}
-
-// TestMoveToAnyHost: a client keeps its connection while the guest moves to a host without its replica.
-func TestMoveToAnyHost(t *testing.T) {
-	b, c := protectedGuest(t)
-	p := protectedNow(t, b)
-	to := slices.DeleteFunc(slices.Clone(b.hosts), func(h string) bool { return h == p.Primary || h == p.Backup })[0]
-	if text := order(t, b, "h1", "move", "g1", to); !strings.Contains(text, "g1 runs on "+to) {
-		t.Error(text)
-	}
-	waitAnswers(t, c, 20)
-	verdict(t, c)
 }
 
 // TestClientsNoticeABoot: a client that waits in silence is reset when the guest has booted on its backup.
