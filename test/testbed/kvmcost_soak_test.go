@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -57,6 +58,27 @@ func TestGracePeriods(t *testing.T) {
 	if before := count("virsh -q destroy g1 && hamgr tune g1 --undo"); before.gracePeriods < 5*mostGracePeriods {
 		t.Errorf("%+v before hamgr tune, and %+v after it: is the count right?", before, tuned)
 	}
+	tell(t, b, "h1", "unprotect", "g1")
+	xml = withoutIOEventFD(t, saidOn(t, b, "h1", "virsh -q dumpxml --inactive g1"))
+	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "g1-off.xml"), []byte(xml), 0o644))
+	off := count("virsh -q destroy g1 && virsh -q define /opt/hamgr/guest/g1-off.xml && hamgr tune g1 --yes")
+	t.Logf("tuned: %+v; with ioeventfd='off' as well: %+v", tuned, off)
+	if off.gracePeriods >= tuned.gracePeriods {
+		t.Errorf("got %d grace periods with ioeventfd='off', want fewer than %d", off.gracePeriods, tuned.gracePeriods)
+	}
+}
+
+// withoutIOEventFD sets ioeventfd='off' on the disk and the network interface of a definition.
+func withoutIOEventFD(t *testing.T, xml string) string {
+	t.Helper()
+	var d libvirtxml.Domain
+	must(t, d.Unmarshal(xml))
+	disk, nic := &d.Devices.Disks[0], &d.Devices.Interfaces[0]
+	nic.Driver = cmp.Or(nic.Driver, &libvirtxml.DomainInterfaceDriver{})
+	disk.Driver.IOEventFD, nic.Driver.IOEventFD = "off", "off"
+	xml, err := d.Marshal()
+	must(t, err)
+	return xml
 }
 
 // rebootsAndMoves has the protected guest boot again, go to the other host, and come back as QEMU dies there.
