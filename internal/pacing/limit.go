@@ -1,0 +1,42 @@
+package pacing
+
+import (
+	"errors"
+	"time"
+)
+
+// MaxDelay is how long replication may keep a guest paused, its output held or its disk writes blocked, before it gives
+// up the replica. hamgr promises 5 s, which leaves one second for ending the session and for the managers' decision.
+const MaxDelay = 4 * time.Second
+
+// ErrTooSlow is wrapped by the errors that end a session at MaxDelay.
+var ErrTooSlow = errors.New("replication was too slow for the guest")
+
+// adjacent is the gap below which one request can be affected by two delays.
+const adjacent = time.Second
+
+// Allowance tracks how much of MaxDelay is left. A reply that just misses one checkpoint waits for two commits, so each
+// delay shares the limit with the previous one. The zero value is ready to use.
+type Allowance struct {
+	began   time.Time     // the start of the latest delay
+	ended   time.Time     // the end of the latest delay that is complete
+	carried time.Duration // the part of MaxDelay that earlier delays have used
+}
+
+// Begin starts a delay, and returns the time by which it must end.
+func (a *Allowance) Begin(now time.Time) (deadline time.Time) {
+	if now.Sub(a.ended) >= adjacent {
+		a.carried = 0
+	}
+	a.began = now
+	return now.Add(MaxDelay - a.carried)
+}
+
+// End ends the delay. A throttled guest hardly runs between its pauses, so all consecutive long ones share the limit.
+func (a *Allowance) End(now time.Time, throttled bool) {
+	took := now.Sub(a.began)
+	if !throttled || took < adjacent {
+		a.carried = 0
+	}
+	a.carried, a.ended = a.carried+took, now
+}

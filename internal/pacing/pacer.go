@@ -1,0 +1,92 @@
+// Package pacing holds the timing rules of replication: when an epoch ends, and for how long a guest may be delayed.
+// It reads no clock and starts no goroutine, so the simulator uses the same rules as the daemon.
+package pacing
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+const (
+	// batchPauses is how long output waits for further output at most, in typical pauses.
+	batchPauses = 6
+	// afterOutput is the length of an epoch without output that follows one with output.
+	afterOutput = 200 * time.Millisecond
+	// busyPauses is how long a guest that sends nothing may be busy, in typical pauses. It keeps the first checkpoint
+	// of a burst small enough for MaxDelay.
+	busyPauses = 20
+)
+
+// Pacer decides when an epoch ends. When output is waiting, the epoch ends once the guest is idle, the output has been
+// quiet for one pause, or it has waited for six. Epochs without output grow longer for as long as they are cheap.
+//
+// The exported fields may be changed before each call of Next.
+type Pacer struct {
+	// Epoch is the fixed length of an epoch if MaxPause is 0. Otherwise, no output waits for more than core.LongWait
+	// times Epoch.
+	Epoch time.Duration
+	// MaxQuiet is the longest epoch without output.
+	MaxQuiet time.Duration
+	// MaxPause is the percentage of the time for which a busy guest may be paused.
+	MaxPause int
+
+	began                   time.Time
+	length                  time.Duration    // of the current epoch, unless there is output
+	firstOutput, lastOutput time.Time        // in the current epoch; both zero without output
+	pauses                  [7]time.Duration // the latest ones, newest first
+	pause                   time.Duration    // their median, which ignores a single stall of the host
+}
+
+// Start starts the first epoch.
+func (p *Pacer) Start(now time.Time) { p.began, p.length = now, p.Epoch }
+
+// Output records that the guest has sent a packet.
+func (p *Pacer) Output(now time.Time) {
+	p.firstOutput, p.lastOutput = cmp.Or(p.firstOutput, now), now
+}
+
+// End returns the end of the current epoch, which may be in the past. idle says whether the guest has nothing to do.
+func (p *Pacer) End(idle bool) time.Time {
+	waiting, longest := !p.firstOutput.IsZero(), core.LongWait*p.Epoch
+	switch {
+	case p.MaxPause == 0, idle && !waiting:
+		return p.began.Add(p.length)
+	case idle: // A pause costs an idle guest nothing.
+		return p.firstOutput
+	}
+	shortest := min(p.pause*time.Duration(100-p.MaxPause)/time.Duration(p.MaxPause), longest)
+	length := min(p.length, max(busyPauses*p.pause, afterOutput))
+	if waiting {
+		first, last := p.firstOutput.Sub(p.began), p.lastOutput.Sub(p.began)
+		length = min(last+p.pause, first+batchPauses*p.pause, longest)
+	}
+	return p.began.Add(max(length, shortest))
+}
+
+// Next starts the next epoch after a pause. costly means that the checkpoint was slow because of its size.
+func (p *Pacer) Next(now time.Time, paused time.Duration, costly bool) {
+	copy(p.pauses[1:], p.pauses[:])
+	p.pauses[0] = paused
+	sorted := p.pauses
+	slices.Sort(sorted[:])
+	p.pause = sorted[len(sorted)/2]
+
+	length := 2 * p.length
+	if costly {
+		length = min(p.length, now.Sub(p.began)) / 2
+	}
+	if !p.firstOutput.IsZero() && (!costly || length > afterOutput) {
+		length = afterOutput
+	}
+	length = max(min(length, p.MaxQuiet), p.Epoch)
+	if p.MaxPause == 0 { // Fixed epochs keep to their schedule, unless they are far behind it.
+		length = p.Epoch
+		if late := now.Sub(p.began) - p.length; late > 0 && late < p.Epoch/2 {
+			length -= late
+		}
+	}
+	p.began, p.length, p.firstOutput, p.lastOutput = now, length, time.Time{}, time.Time{}
+}
