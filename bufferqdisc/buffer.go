@@ -39,6 +39,8 @@ type port interface {
 	// Notice is a descriptor that poll(2) finds readable while the guest has sent something since the end of the last epoch, if
 	// that was released. It is the port's own, and the same for as long as it is there.
 	Notice() int
+	// Packets returns a counter that grows with each packet that the guest sends while the port holds. It is cheap.
+	Packets() uint64
 	// Stats has all but Backend and Holding.
 	Stats() (Stats, error)
 }

@@ -62,3 +62,20 @@ func (o *output) close() {
 		o.epoll.Close()
 	}
 }
+
+// Packets returns a counter that grows with each packet that a buffer from Setup holds. Unlike Stats, it is cheap
+// enough to be polled. It returns 0 while the buffer is not holding.
+func Packets(of Buffer) (n uint64) {
+	b, ok := of.(*buffer)
+	if !ok {
+		return 0
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.state == holding {
+		for _, p := range b.ports {
+			n += p.Packets()
+		}
+	}
+	return n
+}

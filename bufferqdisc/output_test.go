@@ -54,3 +54,16 @@ func TestAwaitOutput(t *testing.T) {
 		there("all was released", false)
 	}
 }
+
+func TestPacketsCountsEveryInterface(t *testing.T) {
+	l := newLab(t, 2)
+	b, err := Setup(Config{Name: "guest", Taps: l.taps()})
+	must(t, err)
+	defer b.Teardown()
+	must(t, b.Hold())
+	for seq := range uint32(20) {
+		before := Packets(b)
+		l.send(l.guests[seq%2], seq)
+		check.Until(t, "the packet is counted once", func() bool { return Packets(b) == before+1 })
+	}
+}

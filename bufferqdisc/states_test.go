@@ -45,6 +45,7 @@ func (p *fakePort) Remove() error         { return p.call("Remove") }
 func (p *fakePort) Cut() error            { return p.call("Cut") }
 func (p *fakePort) Leave() error          { return p.call("Leave") }
 func (p *fakePort) Stats() (Stats, error) { return Stats{}, nil }
+func (p *fakePort) Packets() uint64       { return 0 }
 func (p *fakePort) Notice() int           { return p.notice }
 func (p *fakePort) Stop()                 { close(p.stopped) }
 

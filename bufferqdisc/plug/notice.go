@@ -24,3 +24,12 @@ func forget(notice int) {
 		}
 	}
 }
+
+// Packets returns the number of packets that the guest has sent. The notice socket counts even those that it drops, and
+// resets its counter whenever that is read.
+func (p *Port) Packets() uint64 {
+	if s, err := unix.GetsockoptTpacketStats(p.notice, unix.SOL_PACKET, unix.PACKET_STATISTICS); err == nil {
+		p.packets += uint64(s.Packets)
+	}
+	return p.packets
+}

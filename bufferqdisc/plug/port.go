@@ -33,6 +33,8 @@ type Port struct {
 	ifb    *ifb
 	watch  *hook.Watch
 	notice int // a packet socket, see newNotice; -1: none
+
+	packets uint64 // see Packets
 }
 
 // New makes an open buffer for a tap, which holds at most so many bytes. After an error there

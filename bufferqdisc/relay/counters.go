@@ -40,6 +40,9 @@ func (p *Port) account() {
 	p.read = total{}
 }
 
+// Packets returns the number of packets that were ever held.
+func (p *Port) Packets() uint64 { return p.memory.Get().in.packets.Load() }
+
 // Stats may be called while packets are sent.
 func (p *Port) Stats() (s hook.Stats, err error) {
 	l, err := p.kernel.LinkByIndex(p.hold.Index)
