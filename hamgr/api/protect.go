@@ -201,7 +201,7 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 	if ms != 0 {
 		return milliseconds(ms), pause
 	}
-	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, apiv1.MaxPause)
+	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, apiv1.DefaultMaxPause)
 }
 
 // checkOptions is for protect and for a change.
@@ -210,7 +210,7 @@ func checkOptions(p core.Protection) error {
 	case p.Epoch < minEpoch || p.Epoch > maxEpoch:
 		return apiv1.Failure(apiv1.CodeBadRequest, "the default epoch is 25ms", "invalid epoch of %d ms: it must be between %s and %s", p.Epoch.Milliseconds(), minEpoch, maxEpoch)
 	case p.MaxPause < 0 || p.MaxPause > mostPause:
-		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 10", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
+		return apiv1.Failure(apiv1.CodeBadRequest, "the default is 50", "invalid max-pause of %d%%: it must be between 1 and %d", p.MaxPause, mostPause)
 	case p.Mode != core.Buffer && p.Mode != core.Checkpoint && p.Mode != core.ModeRestart:
 		return apiv1.Failure(apiv1.CodeBadRequest, "buffer holds output until the checkpoint is committed; checkpoint does not, so a failover can roll back what clients saw; restart replicates only the disks",
 			"unknown mode %q: use %s, %s or %s", p.Mode, core.Buffer, core.Checkpoint, core.ModeRestart)

@@ -34,11 +34,16 @@ type ProtectRequest struct {
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
 }
 
+// MaxPause was the default of ProtectRequest.MaxPause, and is still stored in older protections.
+//
+// Deprecated: Use DefaultMaxPause.
+const MaxPause = 10
+
 // The defaults of a ProtectRequest.
 const (
-	MaxPause      = 10 // percent
-	ProbeInterval = 2 * time.Second
-	ProbeFailures = 3
+	DefaultMaxPause = 50 // percent
+	ProbeInterval   = 2 * time.Second
+	ProbeFailures   = 3
 	// RestartAfter is longer than most guests need to reboot, during which their probe fails too.
 	RestartAfter    = 2 * time.Minute
 	RestartsPerHour = 3

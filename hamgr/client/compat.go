@@ -146,7 +146,7 @@ const (
 	Loaded               = apiv1.Loaded
 	MaxBlocks            = apiv1.MaxBlocks
 	MaxFreezeTimeout     = apiv1.MaxFreezeTimeout
-	MaxPause             = apiv1.MaxPause
+	MaxPause             = 10
 	MaxSums              = apiv1.MaxSums
 	Monitor              = apiv1.Monitor
 	NextBackupWithin     = apiv1.NextBackupWithin

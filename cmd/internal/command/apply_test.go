@@ -18,7 +18,7 @@ const planCheck = "POST /v1/plan-check"
 // applyTo returns a node that protects web1 and db1, and the path of a file with the given text.
 func applyTo(t *testing.T, text string) (*commandtest.Node, string) {
 	n := newNode(t)
-	s := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Input, p.MaxPause = true, apiv1.MaxPause })
+	s := protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Input, p.MaxPause = true, apiv1.DefaultMaxPause })
 	db1 := s.Protections[0]
 	db1.Domain = "db1"
 	s.Protections = append(s.Protections, db1)

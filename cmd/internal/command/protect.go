@@ -89,7 +89,7 @@ kept.`,
 	f.DurationVar(&epoch, "epoch", 0, "take checkpoints at this fixed interval instead of when the guest sends "+
 		"packets; adds about half the interval to latency")
 	f.IntVar(&q.MaxPause, "max-pause", 0, "percentage of time that a busy guest may be paused for checkpoints; "+
-		"a checkpoint still starts within 100ms of outgoing packets (default 10)")
+		"a checkpoint still starts within 100ms of outgoing packets (default 50)")
 	f.StringVar(&mode, "mode", string(core.Buffer), "protection mode: buffer (no data loss), checkpoint (lower "+
 		"latency, but a failover can roll back recent work) or restart (disks only, reboots after a failure)")
 	f.StringVar(&input, "input", "on",

@@ -195,7 +195,7 @@ func (o Options) withoutDefaults(epoch time.Duration) Options {
 	omit(&o.RestartAfter, apiv1.RestartAfter)
 	omit(&o.MaxRestarts, apiv1.RestartsPerHour)
 	if o.Epoch == 0 { // with an explicit epoch, omitting max_pause would mean a fixed interval
-		omit(&o.MaxPause, apiv1.MaxPause)
+		omit(&o.MaxPause, apiv1.DefaultMaxPause)
 	}
 	if o.Input != nil && *o.Input {
 		o.Input = nil

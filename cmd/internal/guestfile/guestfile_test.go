@@ -19,7 +19,7 @@ func site() (s apiv1.Status) {
 		s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: name}})
 	}
 	for _, o := range []core.Order{
-		{Domain: "db1", Mode: core.Buffer, Input: true, Epoch: core.DefaultEpoch, MaxPause: 10},
+		{Domain: "db1", Mode: core.Buffer, Input: true, Epoch: core.DefaultEpoch, MaxPause: 50},
 		{Domain: "web1", Mode: core.Checkpoint, Epoch: 200 * time.Millisecond, Pinned: "h2", OnLoss: core.OnLossRestart, CopyShared: true, AntiAffinity: "web", Prefer: "h1",
 			After: []string{"db1"}, AfterLimit: time.Minute, Probe: core.Probe{URL: "agent", Interval: time.Second, Timeout: 3 * time.Second, Failures: 5, RestartAfter: time.Hour, Restarts: 1}},
 	} {
@@ -81,11 +81,11 @@ func TestWrittenFileIsAlwaysAccepted(t *testing.T) {
 
 var files = []struct{ text, want string }{
 	{"guests:\n  db1:\n", "others [web1]"},
-	{"\ufeffguests:\r\n  db1: {mode: buffer, input: on, max_pause: 10, on_loss: stop}\r\n", "others [web1]"},
+	{"\ufeffguests:\r\n  db1: {mode: buffer, input: on, max_pause: 50, on_loss: stop}\r\n", "others [web1]"},
 	{`{"guests": {"a": {"after": "b"}, "b": {"after": ["db1"]}}}`, "others [db1 web1]; protect b; protect a"},
 	{"guests: {db1: {epoch: 25ms, prefer: h2}}", `change db1 {"epoch_ms":25,"prefer":"h2"}`},
 	{"guests: {web1: {backup: h1, input: off, copy_shared: yes}}", // after a failover
-		`{"max_pause_percent":10,"mode":"buffer","on_loss":"stop","probe":{"url":""},"anti_affinity":"","after":[],"after_timeout_ms":300000,"prefer":""}`},
+		`{"max_pause_percent":50,"mode":"buffer","on_loss":"stop","probe":{"url":""},"anti_affinity":"","after":[],"after_timeout_ms":300000,"prefer":""}`},
 	{"guests: {web1: {}}", "backup cannot be changed while it is protected"},
 	{"guests: {db1: {after: web1}}", "a circle: db1 after web1 after db1"},
 	{"guests: {db1: {after: db2}}", `"db2" is not in the file`},

@@ -209,7 +209,7 @@ func (s Step) ChangeRequest() (c apiv1.ChangeRequest) {
 		case "epoch", "max_pause":
 			c.EpochMS, c.MaxPause = q.EpochMS, q.MaxPause
 			if q.EpochMS == 0 {
-				c.MaxPause = cmp.Or(q.MaxPause, apiv1.MaxPause)
+				c.MaxPause = cmp.Or(q.MaxPause, apiv1.DefaultMaxPause)
 			}
 			c.Probe = cmp.Or(c.Probe, q.Probe) // its default timeout depends on the epoch
 		default: // one of the probe's options
