@@ -7,6 +7,7 @@
 //	newest.go               whether a guest runs from its newest disks
 //	overlays.go             the merge of overlays after a protection has ended
 //	primary/                the running side: checkpoints, output, input
+//	internal/               its parts: guestwatch, replication and diskmirror
 //	backup/                 the waiting side: replica, standby, restore
 //	protocol/               what both sides do, and in which order
 //	node/                   what both sides need of this host

@@ -53,7 +53,8 @@ func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)
 	if err = c.PassFile(ctx, name, theirs); err == nil {
 		err = c.Execute(ctx, "drive-mirror", map[string]any{
 			"job-id": name, "device": d.Node, "mode": "existing", "sync": sync, "copy-mode": "write-blocking", "speed": d.Speed,
-			"target": fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
+			"buf-size": CopyBuffer,
+			"target":   fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
 		}, nil)
 	}
 	if err != nil {
@@ -62,6 +63,10 @@ func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)
 	}
 	return nil
 }
+
+// CopyBuffer is how many bytes of the initial copy QEMU has in flight for each disk. A write of the guest can queue
+// behind all of them, so it is less than QEMU's default of 16 MiB.
+const CopyBuffer = 4 << 20
 
 // Progress is how far the mirrors of a guest's disks are.
 type Progress struct {

@@ -1,29 +1,8 @@
 // Package primary is the running side of a protection: it carries out on this host what package protocol decides.
 //
-// Each group of files uses only those below it:
-//
-//	job.go          one goroutine for each guest; it puts the parts together
-//
-//	stream.go       checkpoints, from QEMU to the backup; connect.go begins a session, pace.go ends an epoch,
-//	                firstcopy.go copies the memory, suspend.go and fulldisk.go handle a paused guest,
-//	                changes.go follows its definition
-//	writes.go       the same for mode restart: disk writes alone; move.go migrates such a guest, leave.go shuts it down
-//
-//	machine.go      the guest's copy on this host, through libvirt
-//	snapshot.go     freezes it for a backup
-//	verify.go       compares its disks with the replica; verifydisk.go gives package verify access to them
-//	connections.go  its TCP connections, which are tickled after a boot
-//	degraded.go     what a protected guest lacks, for the cluster
-//
-//	network.go      the output buffer and the gate; reach.go watches whether the guest is reachable
-//	input.go        copies of incoming packets
-//	disks.go        disk writes; diskqueue.go sends them, diskcopy.go resyncs, firmware.go adds NVRAM and TPM state;
-//	                off.go sends the last ones after a shutdown, images.go notices changes while the guest is off
-//
-//	session.go      what the parts share while they replicate to one backup
-//	orders.go       what the cluster wants, and the lease; report.go sends commands to it
-//	fate.go         libvirt's events about the guest's end
-//	guest.go        which guest, on which host; stats.go, guestclock.go and prober.go observe it
+// A Job connects protocol.Primary to the guest's copy (machine), its output (network) and the managers (orders and
+// reporter). The rest is divided by lifetime. Package guestwatch looks after the guest for as long as it runs here,
+// package replication runs one session for each backup host, and package diskmirror replicates the disks.
 package primary
 
 import (
@@ -32,52 +11,89 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Job is this host's part in one protection, as its primary (protocol.Cluster). It has one goroutine, which runs protocol.Primary.
 // It ends with its context, with the protection, or when another host owns the guest.
 type Job struct {
-	*guest
-	*reporter
 	UUID string // of the guest: another one may have its name later
 
-	clock    *guestClock
+	lifetime context.Context // package protocol passes no contexts
+	cancel   context.CancelFunc
+	node     *node.Node
+	domain   string
+	orders   *orders
+	reporter *reporter
 	network  *network
-	input    *inputCopies
-	disks    *disks
-	degraded *degradation
 	machine  *machine
-	stream   *stream
-	freezer  freezer
-	verifier *verifier
+	sessions *sessions
+
+	stats       *replication.Stats
+	disks       *diskmirror.Tracker
+	verifier    *diskmirror.Verifier
+	events      *guestwatch.EventLog
+	clock       *guestwatch.Clock
+	prober      *guestwatch.Prober
+	freezer     *guestwatch.Freezer
+	connections *guestwatch.Connections
+	reach       *guestwatch.Reachability
 
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
 	done     chan struct{}
 }
 
+// managers implements replication.Cluster.
+type managers struct {
+	*orders
+	*reporter
+}
+
 // New makes the job for an order that is part of the state known. With adopt, an earlier process may have had the guest.
 func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
-	g := newGuest(n, known, o)
-	j := &Job{guest: g, UUID: o.UUID, adopt: adopt, done: make(chan struct{}), clock: g.newClock()}
-	j.network = &network{guest: g}
-	j.reporter = &reporter{of: g, silence: j.network.silence}
-	j.input = &inputCopies{guest: g, network: j.network}
-	j.disks = &disks{guest: g}
-	j.verifier = &verifier{guest: g, disks: j.disks}
-	j.degraded = &degradation{guest: g, report: j.reporter, network: j.network, input: j.input}
-	j.machine = &machine{guest: g, network: j.network, input: j.input}
-	j.stream = &stream{guest: g, report: j.reporter, machine: j.machine, network: j.network, input: j.input, disks: j.disks, degraded: j.degraded}
+	ctx, cancel := context.WithCancel(context.Background())
+	name, log := o.Domain, n.Log.With("domain", o.Domain, "side", "primary")
+	j := &Job{
+		UUID: o.UUID, lifetime: ctx, cancel: cancel, node: n, domain: name, adopt: adopt, done: make(chan struct{}),
+		orders: &orders{node: n, known: known, order: &o, changed: make(chan struct{})},
+		stats:  replication.NewStats(), disks: diskmirror.NewTracker(n, name, log), events: guestwatch.NewEventLog(),
+		connections: guestwatch.NewConnections(n, name, o.UUID, log), reach: guestwatch.NewReachability(n, name, log),
+	}
+	j.verifier = j.disks.NewVerifier(ctx, j.orders.Policy)
+	j.clock = guestwatch.NewClock(n, name, log, j.stats.Paused)
+	j.freezer = guestwatch.NewFreezer(n, name, j.stats.Epochs)
+	j.prober = guestwatch.NewProber(n, name, o.UUID, log,
+		guestwatch.Excuses{Events: j.events, Unreachable: j.reach.Problem, Delays: j.stats.Delays})
 
-	g.booted.Store(o.WasOff && o.Phase == core.Solo && !adopt) // its user has started it
-	j.machine.mayBeInCOLO = adopt                              // a sleeping guest keeps its QEMU in a session that is over
-	if adopt && o.Mode == core.ModeRestart && o.Moving {       // the earlier process may have asked it to shut down
-		g.fate.shutdownRequested()
+	process := replication.NewQEMU(n.Libvirt, name, log, adopt)
+	j.network = &network{lifetime: ctx, node: n, domain: name, log: log, orders: j.orders}
+	j.network.release = func(e *protocol.Epoch) error { return j.sessions.Release(e) }
+	j.reporter = &reporter{
+		lifetime: ctx, node: n, log: log, events: j.events, order: j.Order, silence: j.network.silence,
+	}
+	j.sessions = &sessions{lifetime: ctx, network: j.network, guest: replication.Guest{
+		Node: n, Log: log, Cluster: managers{j.orders, j.reporter}, Output: j.network, QEMU: process,
+		Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
+	}}
+	j.machine = &machine{
+		lifetime: ctx, node: n, domain: name, log: log, orders: j.orders, events: j.events, process: process,
+		network: j.network, sessions: j.sessions, booted: j.connections.Booted,
+	}
+
+	if o.WasOff && o.Phase == core.Solo && !adopt { // its user has started it
+		j.connections.Booted()
+	}
+	if adopt && o.Mode == core.ModeRestart && o.Moving { // the earlier process may have asked it to shut down
+		j.events.ShutdownRequested()
 	}
 	return j
 }
@@ -86,40 +102,49 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 // gate, which may be nil, and is not copied again at once.
 func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 	j.restored = &c
-	o := j.Order()
-	j.booted.Store(o.Mode == core.ModeRestart || o.BootsSpare(o.Primary))
+	if o := j.Order(); o.Mode == core.ModeRestart || o.BootsSpare(o.Primary) {
+		j.connections.Booted()
+	}
 	j.network.gate = gate
-	j.stream.notBefore = time.Now().Add(restFor)
+	j.sessions.retry.notBefore = time.Now().Add(restoreDelay)
 }
 
 // Start gives the job its goroutine. It ends with ctx.
 func (j *Job) Start(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	j.lifetime = ctx
+	unlink := context.AfterFunc(ctx, j.cancel)
 	output := &protocol.Output{Network: j.network, Cluster: j}
 	p := protocol.Primary{
-		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: &streams{j.stream, j.stream},
-		Output: output, Restored: j.restored,
-		Parts: []protocol.Part{output, &syncPriority{stream: j.stream}, j.disks, j.input, j.degraded},
+		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: j.sessions,
+		Output: output, Restored: j.restored, Parts: []protocol.Part{output, j.sessions},
 	}
 	go func() {
 		defer close(j.done)
+		defer unlink()
 		var observers sync.WaitGroup
-		prober := j.newProber()
-		observers.Go(func() { j.thawLeftovers(ctx) })
-		observers.Go(func() { j.verifier.schedule(ctx) })
-		observers.Go(func() { j.watchConnections(ctx, j.UUID) })
-		observers.Go(func() { prober.run(ctx) })
-		observers.Go(func() { j.clock.run(ctx) })
-		observers.Go(func() { j.network.watchReach(ctx) })
+		for _, run := range []func(context.Context){
+			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run,
+		} {
+			observers.Go(func() { run(j.lifetime) })
+		}
 		p.Run()
-		j.sendLastWrites()
-		j.disks.recordHandover()
+		j.disks.Finish(j.lifetime, j.Order())
 		j.machine.close()
-		j.stopReporting(cancel)
+		j.reporter.stopReporting(j.cancel)
 		observers.Wait()
 	}()
 }
+
+// Order returns the guest's protection, or nil if it has ended.
+func (j *Job) Order() *core.Protection { return j.orders.Order() }
+
+// Gone returns what to do about the guest once Order is nil.
+func (j *Job) Gone() protocol.Duty { return j.orders.Gone() }
+
+// Tell proposes a command in the background until the managers respond.
+func (j *Job) Tell(c core.Command) protocol.Answer { return j.reporter.Tell(c) }
+
+// Pause waits between two attempts to Propose. It returns false when the job ends.
+func (j *Job) Pause() bool { return j.reporter.Pause() }
 
 // Domain is the guest's name.
 func (j *Job) Domain() string { return j.domain }
@@ -128,23 +153,23 @@ func (j *Job) Domain() string { return j.domain }
 func (j *Job) Done() <-chan struct{} { return j.done }
 
 // Over reports whether Done is closed.
-func (j *Job) Over() bool { return isClosed(j.done) }
+func (j *Job) Over() bool { return wait.IsClosed(j.done) }
 
 // Update gives the job the order of a newer state.
-func (j *Job) Update(known core.State, o core.Protection) { j.setOrder(known, &o) }
+func (j *Job) Update(known core.State, o core.Protection) { j.orders.setOrder(known, &o) }
 
 // End tells the job that the protection is over.
 func (j *Job) End(known core.State) {
 	e, remembered := known.Ended[j.domain]
-	j.endOrder(known, e, remembered && e.UUID == j.UUID)
+	j.orders.endOrder(known, e, remembered && e.UUID == j.UUID)
 }
 
 // Await returns when Order is no longer o, or false when this process must end. Meanwhile it frees a QEMU that is stuck in a session.
 func (j *Job) Await(o *core.Protection) bool {
-	if now, changed := j.current(); now == o {
-		unchanged, cancel := endWith(j.lifetime, changed)
+	if now, changed := j.orders.Policy(); now == o {
+		unchanged, cancel := wait.WithEvents(j.lifetime, changed)
 		defer cancel()
-		j.machine.freeQEMU(unchanged, false)
+		j.machine.process.Recover(unchanged, false)
 		<-unchanged.Done()
 	}
 	return j.lifetime.Err() == nil
@@ -165,16 +190,16 @@ func (j *Job) ExtendLease() (gated bool) { return j.network.extendLease() }
 // Event takes an event of libvirt, and returns at once. A session notices the end of its guest by itself. The end of a guest
 // without a replica is reported here.
 func (j *Job) Event(e virt.Event) {
-	e = j.fate.record(e)
-	o, f := j.Order(), j.fate.known()
+	e = j.events.Record(e)
+	o, f := j.Order(), j.events.History()
 	if e.Kind == virt.EventReset {
-		j.booted.Store(true)
+		j.connections.Booted()
 	}
 	switch {
 	case o == nil || o.Primary != j.node.Name:
 	case (e.Kind == virt.EventWatchdog || e.Kind == virt.EventReset) && e.Detail != "":
 		j.Tell(core.Command{Kind: core.Trouble, Domain: o.Domain, Generation: o.Generation, Cause: e.Detail})
 	case e.End != virt.EndNone && o.Phase == core.Solo:
-		j.Tell(protocol.AfterSession(*o, f.meant(howEnded(f.lastEnd(), nil)), e.Detail))
+		j.Tell(protocol.AfterSession(*o, f.Attribute(guestwatch.HowEnded(f.LastEnd(), nil)), e.Detail))
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
@@ -45,12 +46,11 @@ func (c *fakeCluster) Propose(_ context.Context, cmd core.Command) error {
 	return err
 }
 
-// newJob is a job that was not started, with a session.
+// newJob is a job that was not started.
 func newJob(t *testing.T, c *fakeCluster, o core.Protection) *Job {
 	n := node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, c)
 	j := New(n, core.State{}, o, false)
-	j.lifetime = t.Context()
-	j.stream.open(o)
+	t.Cleanup(j.cancel)
 	return j
 }
 
@@ -58,7 +58,7 @@ func newJob(t *testing.T, c *fakeCluster, o core.Protection) *Job {
 // nobody.
 func TestOrdersDoNotGoBack(t *testing.T) {
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3, Phase: core.Solo}})
-	first, changed := j.current()
+	first, changed := j.orders.Policy()
 	j.Update(core.State{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h2", Generation: 2}})
 	j.Update(core.State{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3, Phase: core.Solo}})
 	if j.Order() != first {
@@ -81,7 +81,7 @@ func TestChangedOptions(t *testing.T) {
 	o := core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3, Phase: core.Protected}}
 	j := newJob(t, &fakeCluster{}, o)
 	for _, c := range []core.Options{{Epoch: time.Second}, {Epoch: time.Second, MaxPause: 20}, {OnLoss: core.OnLossRestart}, {Probe: &core.Probe{URL: "tcp://g1:80"}}} {
-		_, changed := j.current()
+		_, changed := j.orders.Policy()
 		o = o.With(c)
 		j.Update(core.State{}, o)
 		select {
@@ -101,7 +101,7 @@ func TestTellRepeats(t *testing.T) {
 		if err := a.Refused(); err != nil {
 			t.Errorf("before any answer: %v", err)
 		}
-		j.senders.Wait()
+		j.reporter.senders.Wait()
 		if want := []core.Kind{core.Synced, core.Synced, core.Synced}; !slices.Equal(c.proposed, want) || !errors.Is(a.Refused(), core.ErrReplicaLost) {
 			t.Errorf("told %v; refused: %v", c.proposed, a.Refused())
 		}
@@ -136,15 +136,15 @@ func TestAttachedInterface(t *testing.T) {
 		return left
 	}
 	old := j.network.gate
-	if err := j.network.begin([]string{"g0", "g1"}); err != nil || !gated("g0") || !gated("g1") {
+	if err := j.network.Attach([]string{"g0", "g1"}); err != nil || !gated("g0") || !gated("g1") {
 		t.Fatalf("gates: %v and %v; %v", gated("g0"), gated("g1"), err)
 	}
 	now := j.network.gate
-	if err := j.network.begin([]string{"g0", "g1"}); err != nil || j.network.gate != now || now == old {
+	if err := j.network.Attach([]string{"g0", "g1"}); err != nil || j.network.gate != now || now == old {
 		t.Errorf("the same interfaces: another gate; %v", err)
 	}
 	j.network.held = true
-	if err := j.network.begin([]string{"g0"}); err == nil {
+	if err := j.network.Attach([]string{"g0"}); err == nil {
 		t.Error("the output of one that was detached is held")
 	}
 	j.network.gate.Abandon()
@@ -160,7 +160,7 @@ func TestSilence(t *testing.T) {
 	} {
 		for way, say := range map[string]func(*Job){
 			"proposed": func(j *Job) { _ = j.Propose(c) },
-			"told":     func(j *Job) { j.Tell(c); j.senders.Wait() },
+			"told":     func(j *Job) { j.Tell(c); j.reporter.senders.Wait() },
 		} {
 			cluster, was := &fakeCluster{}, false
 			j := newJob(t, cluster, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3}})
@@ -184,26 +184,26 @@ func TestLease(t *testing.T) {
 	}
 	o := core.Protection{Order: core.Order{Domain: "g1", OnLoss: core.OnLossRestart}, Owner: core.Owner{Primary: "h1", Generation: 3, Phase: core.Recovering}, Remarks: core.Remarks{ColdStart: true, NotStarted: true}}
 	j := leased(o)
-	if got := j.lease(); !got.IsZero() {
+	if got := j.orders.lease(); !got.IsZero() {
 		t.Errorf("an older copy: %v", got)
 	}
-	if j.started.Store(3); j.lease() != until {
+	if j.orders.started.Store(3); j.orders.lease() != until {
 		t.Error("the guest that was started here has none")
 	}
 	o = core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3, Phase: core.Protected}}
 	j = leased(o)
-	if j.lease() != until {
+	if j.orders.lease() != until {
 		t.Error("no lease for a guest of this host")
 	}
-	if j.fenceIfPromised(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.lease().IsZero() {
+	if j.reporter.fenceIfPromised(core.Command{Kind: core.MarkLost, Generation: 3, Stopped: true}); !j.orders.lease().IsZero() {
 		t.Error("a lease for a guest that has ended")
 	}
 	o.Phase, o.Generation = core.Solo, 4
-	if j.Update(core.State{}, o); j.lease() != until {
+	if j.Update(core.State{}, o); j.orders.lease() != until {
 		t.Error("no lease under the next order")
 	}
 	o.Primary, o.Generation = "h2", 5
-	if j.Update(core.State{}, o); !j.lease().IsZero() {
+	if j.Update(core.State{}, o); !j.orders.lease().IsZero() {
 		t.Error("a lease for a guest of another host")
 	}
 }
@@ -216,5 +216,26 @@ func TestLeaveKeepsNoGate(t *testing.T) {
 	j.network.Leave()
 	if err := g.Extend(time.Now().Add(time.Hour)); !errors.Is(err, bufferqdisc.ErrCut) || j.network.gate != nil {
 		t.Errorf("%v", err)
+	}
+}
+
+// TestLeavesAcrossRestart: hamgr is restarted while a guest shuts down to be booted elsewhere. Its end is still taken for hamgr's wish, or
+// nobody would boot it.
+func TestLeavesAcrossRestart(t *testing.T) {
+	for _, c := range []struct {
+		mode          core.Mode
+		moving, adopt bool
+		want          protocol.Guest
+	}{
+		{core.ModeRestart, true, true, protocol.Left},
+		{core.ModeRestart, false, true, protocol.Ended},
+		{core.ModeRestart, true, false, protocol.Ended},
+		{core.Buffer, true, true, protocol.Ended},
+	} {
+		o := core.Protection{Order: core.Order{Domain: "g1", Mode: c.mode}, Remarks: core.Remarks{Moving: c.moving}}
+		j := New(&node.Node{Config: node.Config{Log: slog.New(slog.DiscardHandler)}}, core.State{}, o, c.adopt)
+		if got := j.events.History().Attribute(protocol.Ended); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
 	}
 }

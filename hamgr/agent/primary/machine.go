@@ -3,11 +3,14 @@ package primary
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
-	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -15,30 +18,30 @@ import (
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
-	"github.com/hamgr/hamgr/qmp/colo"
-	"github.com/hamgr/hamgr/qmp/migration"
 )
 
 const (
 	// endTimeout bounds the wait for libvirt's account of how a QEMU that is gone ended.
 	endTimeout = 5 * time.Second
 	endPoll    = 5 * time.Millisecond
-	// exitTimeout bounds the wait for the end of a process that has closed its sockets.
-	exitTimeout = time.Second
 	// startTimeout bounds libvirt's start of a lost guest.
 	startTimeout = 30 * time.Second
 	// FreeTimeout bounds one attempt to take a QEMU out of a session that is over.
-	FreeTimeout = 10 * time.Second
+	FreeTimeout = replication.RecoverTimeout
 )
 
 // machine is the guest's copy on this host (protocol.Machine).
 type machine struct {
-	*guest
-	network *network
-	input   *inputCopies
-
-	qemu        *detector.Process // of the last session; nil: there was none, or the process is not known
-	mayBeInCOLO bool              // that QEMU may still be in its session, with its guest paused
+	lifetime context.Context
+	node     *node.Node
+	domain   string
+	log      *slog.Logger
+	orders   *orders
+	events   *guestwatch.EventLog
+	process  *replication.QEMU
+	network  *network
+	sessions *sessions
+	booted   func() // is called after the guest has been started
 }
 
 // State says what is known of the copy. A QEMU that lives is a guest that lives, whatever libvirtd
@@ -46,8 +49,8 @@ type machine struct {
 // libvirt ends a QEMU by asking it. How any other QEMU ended, libvirt knows a moment later.
 func (m *machine) State(ending bool) protocol.Guest {
 	g := m.look(ending)
-	rebootFailed := g == protocol.Ended && m.fate.known().wasRebooting()
-	if o := m.Order(); rebootFailed && o != nil && m.MayStart() && m.Start(*o) == nil {
+	rebootFailed := g == protocol.Ended && m.events.History().RebootFailed()
+	if o := m.orders.Order(); rebootFailed && o != nil && m.MayStart() && m.Start(*o) == nil {
 		return protocol.Running
 	}
 	return g
@@ -56,37 +59,38 @@ func (m *machine) State(ending bool) protocol.Guest {
 func (m *machine) look(ending bool) protocol.Guest {
 	ctx, cancel := context.WithTimeout(m.lifetime, endTimeout)
 	defer cancel()
-	if ending && exitsWithin(ctx, m.qemu, exitTimeout) && m.qemu.Killed() && !m.fate.known().panicked() {
+	qemu := m.process.Process()
+	if ending && guestwatch.ExitsWithin(ctx, qemu, guestwatch.ExitTimeout) && qemu.Killed() && !m.events.History().Panicked() {
 		return protocol.Crashed
 	}
 	for ctx.Err() == nil {
-		if m.qemu != nil && !m.qemu.HasEnded() {
+		if qemu != nil && !qemu.HasEnded() {
 			return protocol.Running
 		}
 		info, err := m.node.Libvirt.Inspect(ctx, m.domain) // QEMU may hang
 		switch {
 		case errors.Is(err, virt.ErrNoDomain): // it had no definition, so only the event tells
-			f := m.fate.known()
-			return f.meant(howEnded(f.lastEnd(), m.qemu))
-		case err == nil && (info.Running() || m.qemu == nil && info.Lives()): // it was started again meanwhile
-			m.fate.note(func(f *fate) { f.end = virt.EndNone })
+			f := m.events.History()
+			return f.Attribute(guestwatch.HowEnded(f.LastEnd(), qemu))
+		case err == nil && (info.Running() || qemu == nil && info.Lives()): // it was started again meanwhile
+			m.events.Restarted()
 			return protocol.Running
-		case err == nil && info.End == virt.EndCrash && m.fate.known().panicked():
+		case err == nil && info.End == virt.EndCrash && m.events.History().Panicked():
 			return protocol.Panicked
 		case err == nil && info.End != virt.EndNone:
-			m.fate.note(func(f *fate) { f.reason = info.Reason })
-			return m.fate.known().meant(howEnded(info.End, m.qemu))
+			m.events.Stopped(info.Reason)
+			return m.events.History().Attribute(guestwatch.HowEnded(info.End, qemu))
 		}
 		_ = wait.Sleep(ctx, endPoll)
 	}
-	if m.qemu == nil || m.lifetime.Err() != nil {
+	if qemu == nil || m.lifetime.Err() != nil {
 		return protocol.Unknown
 	}
 	return protocol.Crashed
 }
 
 func (m *machine) Alone(o core.Protection) {
-	m.input.stopLate()
+	m.sessions.StopLateCopies()
 	m.node.Notes.Alone(o)
 }
 
@@ -98,7 +102,7 @@ func (m *machine) Ran(o core.Protection) bool {
 
 func (m *machine) MayStart() bool { return time.Now().Before(m.node.LeaseOf(m.domain)) }
 
-func (m *machine) Started() uint64 { return m.started.Load() }
+func (m *machine) Started() uint64 { return m.orders.started.Load() }
 
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this
 // host is not heard any more.
@@ -107,10 +111,10 @@ func (m *machine) Start(o core.Protection) error {
 	defer cancel()
 	m.network.Cut() // what is left of its former life
 	m.network.taps = nil
-	m.input.stopLate()
-	m.fate.note(func(f *fate) { *f = fate{} })
+	m.sessions.StopLateCopies()
+	m.events.Clear()
 	m.log.Warn("starting a lost guest from its definition", "generation", o.Generation)
-	m.started.Store(o.Generation)
+	m.orders.started.Store(o.Generation)
 	if o.Phase == core.Protected { // its output was buffered, and the cluster counts on that
 		m.network.silence(o.Generation)
 		m.awaitOver(ctx)
@@ -123,8 +127,8 @@ func (m *machine) Start(o core.Protection) error {
 	if err := m.network.Gate(); err != nil {
 		return errors.Join(err, m.node.Libvirt.Destroy(ctx, m.domain))
 	}
-	if m.booted.Store(true); o.Starting {
-		TrackWrites(ctx, m.node, o)
+	if m.booted(); o.Starting {
+		diskmirror.TrackWrites(ctx, m.node, o)
 	}
 	return nil
 }
@@ -205,11 +209,11 @@ const announced = 250 * time.Millisecond
 // awaitRestore waits, no longer than copies are made, until the guest runs elsewhere and the network
 // knows it, and ends the copies.
 func (m *machine) awaitRestore() {
-	if m.input.late == nil {
+	if !m.sessions.HasLateCopies() {
 		return
 	}
-	defer m.input.stopLate()
-	ctx, cancel := context.WithTimeout(m.lifetime, lateLimit)
+	defer m.sessions.StopLateCopies()
+	ctx, cancel := context.WithTimeout(m.lifetime, replication.LateLimit)
 	defer cancel()
 	changed, stop := m.node.Cluster.Watch()
 	defer stop()
@@ -223,77 +227,11 @@ func (m *machine) awaitRestore() {
 	_ = wait.Sleep(ctx, announced)
 }
 
-// freeQEMU takes QEMU out of the last session if it did not leave that when the session ended,
-// because it hung. Should it go on, its guest would stay paused for good (invariant I6). It tries
-// until ctx ends, or once when the guest does not sleep.
-func (m *machine) freeQEMU(ctx context.Context, once bool) {
-	for {
-		pause, err := node.Pause, m.freeOnce(ctx)
-		if errors.Is(err, colo.ErrStays) {
-			pause = asleepEvery
-		} else if err == nil || once {
-			return
-		}
-		if wait.Sleep(ctx, pause) != nil {
-			return
-		}
-	}
-}
-
-// freeOnce returns no error when nothing is left to do.
-func (m *machine) freeOnce(ctx context.Context) error {
-	if !m.mayBeInCOLO {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, FreeTimeout)
-	defer cancel()
-	err := Free(ctx, m.node.Libvirt, m.domain)
-	switch {
-	case errors.Is(err, colo.ErrStays):
-		return err
-	case err != nil && m.qemu != nil && !m.qemu.HasEnded():
-		m.log.Warn("QEMU has still not left its replication session", "err", err)
-		return err
-	}
-	m.mayBeInCOLO = false
-	return nil
-}
-
-// Free takes a guest's QEMU out of a session whose hamgr is gone, so that the guest runs on.
-func Free(ctx context.Context, host *virt.Host, name string) error {
-	still, _ := host.IsPaused(ctx, name)
-	still = still && virt.PauseReason(name) != virt.PausedBySleep
-	err := colo.Recover(ctx, host.Monitor(name))
-	if err == nil {
-		err = migration.Recover(ctx, host.Monitor(name))
-	}
-	if err == nil && still {
-		err = host.Suspend(ctx, name)
-	}
-	return err
-}
-
-// watchQEMU watches the process of a session until the next session; pid 0: it is not known.
-func (m *machine) watchQEMU(pid int) (err error) {
-	m.forgetQEMU()
-	if pid != 0 {
-		m.qemu, err = detector.WatchProcess(pid)
-	}
-	return err
-}
-
-func (m *machine) forgetQEMU() {
-	if m.qemu != nil {
-		m.qemu.Close()
-	}
-	m.qemu = nil
-}
-
 // close is the end of the job.
 func (m *machine) close() {
 	if m.lifetime.Err() == nil {
-		m.freeQEMU(m.lifetime, true)
+		m.process.Recover(m.lifetime, true)
 	}
-	m.input.stopLate()
-	m.forgetQEMU()
+	m.sessions.StopLateCopies()
+	m.process.Close()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -19,14 +20,17 @@ import (
 // network is what stands between the guest and the network on this host (protocol.Network). It
 // belongs to the job's goroutine; the buffer and the gate are read by others, too.
 type network struct {
-	*guest
-	session *session // the present one, or the last
-	taps    []string // of the guest in a session, as libvirt must not be waited for in a pause; nil: ask it
-	links   []string // what those of the last session were: libvirt gives a new tap the name of one that is gone
-	held    bool
-	ended   bufferqdisc.Epoch // of the buffer, for the checkpoint under way
+	lifetime context.Context
+	node     *node.Node
+	domain   string
+	log      *slog.Logger
+	orders   *orders
+	release  func(*protocol.Epoch) error
 
-	reach cause // why nobody can reach the guest, see reach.go
+	taps  []string // of the guest in a session, as libvirt must not be waited for in a pause; nil: ask it
+	links []string // what those of the last session were: libvirt gives a new tap the name of one that is gone
+	held  bool
+	ended bufferqdisc.Epoch // of the buffer, for the checkpoint under way
 
 	extending sync.Mutex // held while the gate is given a new end
 
@@ -47,9 +51,9 @@ func (n *network) both() (bufferqdisc.Buffer, *bufferqdisc.Gate) {
 	return n.buffer, n.gate
 }
 
-// begin is for a session with a guest that has these taps. If somebody has attached or detached a network interface since the last one, the
+// Attach is for a session with a guest that has these taps. If somebody has attached or detached a network interface since the last one, the
 // buffer and the gate do not stand before all of them, and are made anew.
-func (n *network) begin(taps []string) error {
+func (n *network) Attach(taps []string) error {
 	var links []string
 	for _, tap := range taps {
 		link, err := rtnl.Interface(tap)
@@ -120,7 +124,7 @@ func (n *network) Gate() error {
 	if err != nil {
 		return err
 	}
-	g, err := bufferqdisc.NewGate(n.domain, taps, n.lease())
+	g, err := bufferqdisc.NewGate(n.domain, taps, n.orders.lease())
 	if err != nil {
 		n.log.Error("could not gate the guest's output with a lease; it is unchanged", "err", err)
 		return err
@@ -133,14 +137,14 @@ func (n *network) Gate() error {
 func (n *network) extendLease() (gated bool) {
 	n.extending.Lock()
 	defer n.extending.Unlock()
-	return n.extend(n.lease())
+	return n.extend(n.orders.lease())
 }
 
 // silence closes the gate, and no lease of this generation opens it again: the guest may run elsewhere by then.
 func (n *network) silence(generation uint64) {
 	n.extending.Lock()
 	defer n.extending.Unlock()
-	n.giveUpLease(generation)
+	n.orders.giveUpLease(generation)
 	n.extend(time.Time{})
 }
 
@@ -270,31 +274,22 @@ func (n *network) end(leave func(bufferqdisc.Buffer) error) {
 	n.held = false
 }
 
-// Release lets the ended epoch's output go, and nothing of it when it may be too late: this process
-// may be stopped between any two packets. Output that takes long to go is looked at again in
-// between.
-func (n *network) Release(e *protocol.Epoch) error {
-	s := n.session
-	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
-	defer cancel()
-	for expired := false; ; expired = true {
-		until, err := s.confirm(ctx, expired)
-		if err != nil {
-			return s.rootCause(err)
-		}
-		if err = n.buffer.Release(n.ended, until); err == nil {
-			n.node.Trace.Write(s.event(trace.Released, e.Number))
-			return nil
-		}
-		if !errors.Is(err, bufferqdisc.ErrLate) || ctx.Err() != nil {
-			return s.rootCause(fmt.Errorf("output buffer: %w", err))
-		}
-	}
+// Release lets the session decide until when the ended epoch's output may go.
+func (n *network) Release(e *protocol.Epoch) error { return n.release(e) }
+
+// ReleaseUntil, AwaitOutput and Packets implement replication.Output.
+func (n *network) ReleaseUntil(deadline time.Time) error { return n.buffer.Release(n.ended, deadline) }
+
+func (n *network) AwaitOutput(ctx context.Context, deadline time.Time) (bool, error) {
+	return n.buffer.AwaitOutput(ctx, deadline)
 }
 
-// releaseAll is the mistake ReleaseWhenWritten.
-func (n *network) releaseAll() {
-	if n.held {
-		n.buffer.Release(n.ended, time.Now().Add(time.Hour))
+func (n *network) Packets() uint64 { return bufferqdisc.Packets(n.buffer) }
+
+func (n *network) trace(k trace.Kind) {
+	e := trace.Event{Kind: k, Domain: n.domain}
+	if o := n.orders.Order(); o != nil {
+		e.Generation = o.Generation
 	}
+	n.node.Trace.Write(e)
 }

@@ -17,6 +17,9 @@ import (
 // mode. A lease is the deadline until which the guest may send output that is not buffered. The managers renew it in
 // their replies to this host's heartbeats.
 
+// leasePollInterval is how often ConfirmOwner checks the lease.
+const leasePollInterval = 10 * time.Millisecond
+
 // orders holds the current order for one guest, and derives the guest's lease from it.
 type orders struct {
 	node    *node.Node
@@ -31,11 +34,11 @@ type orders struct {
 }
 
 func (r *orders) Order() *core.Protection {
-	o, _ := r.current()
+	o, _ := r.Policy()
 	return o
 }
 
-func (r *orders) current() (o *core.Protection, changed <-chan struct{}) {
+func (r *orders) Policy() (o *core.Protection, changed <-chan struct{}) {
 	r.orderMu.Lock()
 	defer r.orderMu.Unlock()
 	return r.order, r.changed
@@ -104,12 +107,12 @@ func (r *orders) lease() time.Time {
 	return r.node.Lease(r.known)
 }
 
-// isOurs waits a limited time for the managers to confirm that this host owns the guest. The confirmation is a lease in
+// ConfirmOwner waits a limited time for the managers to confirm that this host owns the guest. The confirmation is a lease in
 // reply to a heartbeat that was sent after the call. The reply may have been delayed, so the lease must also still be
 // valid.
-func (r *orders) isOurs(ctx context.Context) bool {
+func (r *orders) ConfirmOwner(ctx context.Context) bool {
 	newest := time.Now().Add(lease.Length(r.node.Patience))
-	return wait.Within(ctx, 4*r.node.Patience, closeDelay, func() bool {
+	return wait.Within(ctx, 4*r.node.Patience, leasePollInterval, func() bool {
 		until := r.lease()
 		return !until.Before(newest) && time.Now().Before(until)
 	})

@@ -2,9 +2,11 @@ package primary
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -13,8 +15,12 @@ import (
 
 // reporter sends a primary's commands to the cluster.
 type reporter struct {
-	of      *guest
-	silence func(generation uint64) // blocks the guest's output for the rest of that generation
+	lifetime context.Context
+	node     *node.Node
+	log      *slog.Logger
+	events   *guestwatch.EventLog
+	order    func() *core.Protection
+	silence  func(generation uint64) // blocks the guest's output for the rest of that generation
 
 	mu      sync.Mutex // guards closed
 	closed  bool
@@ -35,29 +41,30 @@ func (r *reporter) withShutdownCause(c core.Command) core.Command {
 	if c.Kind != core.ShutDown {
 		return c
 	}
-	return r.of.node.Cluster.State().AfterShutDown(r.of.fate.known().explain(c))
+	return r.node.Cluster.State().AfterShutDown(r.events.History().Explain(c))
 }
 
 func (r *reporter) Propose(c core.Command) error {
-	g := r.of
 	r.fenceIfPromised(c)
 	if c.Stopped {
-		if err := g.node.Changes.Copied(*g.Order()); err != nil {
-			g.log.Warn("without the cluster, this host might start a guest that is running elsewhere", "err", err)
+		if err := r.node.Changes.Copied(*r.order()); err != nil {
+			r.log.Warn("without the cluster, this host might start a guest that is running elsewhere", "err", err)
 		}
 	}
-	err := g.node.Propose(g.lifetime, r.withShutdownCause(c))
+	err := r.node.Propose(r.lifetime, r.withShutdownCause(c))
 	if err != nil && !core.Refused(err) {
-		g.log.Warn("the managers did not respond; retrying", "command", c.Kind, "err", err)
+		r.log.Warn("the managers did not respond; retrying", "command", c.Kind, "err", err)
 	}
 	return err
 }
 
-func (r *reporter) Pause() bool { return wait.Sleep(r.of.lifetime, node.Pause) == nil }
+func (r *reporter) Pause() bool { return wait.Sleep(r.lifetime, node.Pause) == nil }
 
-func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, func() {}) }
+func (r *reporter) Tell(c core.Command) protocol.Answer { return r.tellThen(c, nil) }
 
-// tellThen proposes a command in the background until the managers respond, and then calls answered.
+func (r *reporter) Report(c core.Command, done func()) { r.tellThen(c, done) }
+
+// tellThen proposes a command in the background until the managers respond, and then calls answered, if it is set.
 func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 	a := &answer{}
 	r.mu.Lock()
@@ -66,9 +73,11 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 		return a
 	}
 	r.senders.Go(func() {
-		defer answered()
+		if answered != nil {
+			defer answered()
+		}
 		r.fenceIfPromised(c)
-		if err := r.of.node.Tell(r.of.lifetime, r.withShutdownCause(c)); core.Refused(err) {
+		if err := r.node.Tell(r.lifetime, r.withShutdownCause(c)); core.Refused(err) {
 			a.refused.Store(&err)
 		}
 	})

@@ -10,6 +10,8 @@ import (
 // stops the guest, so there is a limit to the share of its time that this may take from it. Quiet times save for busy ones. A guest that has
 // nothing to do loses nothing by standing still: it waits for an answer to what it has sent, and the sooner that leaves, the better.
 // Without output nobody waits, and an epoch lasts longer. Without a budget all epochs are equally long.
+//
+// Deprecated: hamgr no longer uses a pause budget, and its pacing rule is not exported.
 type Clock struct {
 	Epoch  time.Duration // their length without a budget; with one output does not wait longer than core.LongWait of it
 	Most   time.Duration // an epoch without output is not longer

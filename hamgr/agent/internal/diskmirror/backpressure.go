@@ -1,0 +1,75 @@
+package diskmirror
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A guest that writes faster than the link can carry has to wait for the queue. This file keeps those waits short.
+
+const (
+	minQueued     = 2 << 20
+	initialQueued = 4 << 20
+	maxQueued     = 16 << 20
+	// drainTarget is how long the link should need for a full queue. Every commit waits for that long.
+	drainTarget = 250 * time.Millisecond
+)
+
+// window is the capacity of the queue in bytes, between minQueued and maxQueued. It follows the speed of the link.
+type window int
+
+// part returns how many bytes are sent at once. Writes that wait for space continue after each part.
+func (w window) part() int { return int(w) / 8 }
+
+// adjust records that sending some of the queued bytes has taken a certain time. A queue that is mostly empty says
+// nothing about the link, because the socket's buffer absorbs it.
+func (w *window) adjust(queued, sent int, took time.Duration) {
+	switch {
+	case queued < int(*w)/2 || sent == 0:
+	case took.Seconds()*float64(*w)/float64(sent) > drainTarget.Seconds():
+		*w = max(*w/2, minQueued)
+	default:
+		*w = min(*w+window(sent/4), maxQueued)
+	}
+}
+
+var errWritesBlocked = fmt.Errorf("%w: its disk writes were blocked for %v; "+
+	"check the link to the backup host, and that host's disk", pacing.ErrTooSlow, pacing.MaxDelay)
+
+// writeLimit ends the session before a write of the guest has been blocked for longer than pacing.MaxDelay.
+//
+// During the initial sync, a guest's write shares its socket with up to mirror.CopyBuffer bytes of the copy, and cannot
+// be told apart from them. So the waits of that many preceding bytes count too. The zero value is ready to use.
+type writeLimit struct {
+	recent  []blockedWrite // oldest first
+	bytes   int            // the total size of all writes so far
+	blocked time.Duration  // the sum of recent
+	last    time.Time      // when the newest of them ended
+}
+
+type blockedWrite struct {
+	position int // writeLimit.bytes before the write
+	waited   time.Duration
+}
+
+// put adds a write to the queue.
+func (l *writeLimit) put(q *queue, w wire.DiskWrite) error {
+	began := time.Now()
+	// Waits that ended long ago cannot have delayed this write.
+	for len(l.recent) > 0 && (l.bytes-l.recent[0].position > mirror.CopyBuffer || began.Sub(l.last) > drainTarget) {
+		l.blocked, l.recent = l.blocked-l.recent[0].waited, l.recent[1:]
+	}
+	timer := time.AfterFunc(pacing.MaxDelay-l.blocked, func() { q.abort(errWritesBlocked) })
+	err := q.put(w)
+	timer.Stop()
+	if waited := time.Since(began); waited > time.Millisecond {
+		l.blocked, l.recent = l.blocked+waited, append(l.recent, blockedWrite{l.bytes, waited})
+		l.last = time.Now()
+	}
+	l.bytes += len(w.Data)
+	return err
+}

@@ -1,0 +1,166 @@
+package diskmirror
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// QEMU's dirty bitmaps do not survive a shutdown. However, if the images have not changed while the guest was off, the
+// replica lacks only the writes since the next start. This file detects such changes from the images' sizes and
+// timestamps. If in doubt, the resync compares checksums.
+
+// imageStat is the file metadata of one of a guest's disks.
+type imageStat struct {
+	Target  string `json:"target"`
+	Path    string `json:"path"`
+	Inode   uint64 `json:"inode"` // 0 if it is not a regular file, whose changes cannot be detected
+	Size    int64  `json:"size"`
+	Written int64  `json:"written_ns"`
+}
+
+func imagesOf(disks []image.Disk) (list []imageStat) {
+	for _, d := range disks {
+		if !image.IsFirmwareTarget(d.Target) {
+			list = append(list, imageAt(d.Target, d.Image.Path))
+		}
+	}
+	return list
+}
+
+func imageAt(target, path string) imageStat {
+	var st unix.Stat_t
+	if unix.Stat(path, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return imageStat{Target: target, Path: path}
+	}
+	return imageStat{target, path, st.Ino, st.Size, st.Mtim.Nano()}
+}
+
+// imagesNote describes a guest's images as they were at its shutdown. This host stores one such note, as a file in the
+// data directory, for each guest that has shut down here.
+type imagesNote struct {
+	Session string      `json:"session"` // the session that sent the last writes to the backup host
+	Images  []imageStat `json:"images"`
+	Certain bool        `json:"certain"` // nothing but the guest has written to the images
+
+	// Ctimes are the images' ctimes when the guest was first seen to be off. They cannot be recorded earlier, because
+	// libvirt changes them at each start and shutdown.
+	Ctimes []int64 `json:"ctimes_ns,omitempty"`
+}
+
+// imagesNoteMu keeps WatchImages from storing a note again that TrackWrites has just removed.
+var imagesNoteMu sync.Mutex
+
+func imagesRecord(n *node.Node, uuid string) durable.Record[imagesNote] {
+	return durable.Record[imagesNote](n.NoteOf("images", uuid))
+}
+
+func (note imagesNote) save(n *node.Node, uuid string) error {
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
+	return imagesRecord(n, uuid).Store(note)
+}
+
+// ImagesChanged reports whether somebody may have written to the images of a guest that is off.
+func ImagesChanged(n *node.Node, o core.Protection) bool {
+	note, found, _ := imagesRecord(n, o.UUID).Load() // an unreadable note proves nothing
+	return !found || slices.ContainsFunc(note.Images, func(i imageStat) bool { return imageAt(i.Target, i.Path) != i })
+}
+
+// WatchImages notices when an image of a guest that is off was changed and its modification time restored, as rsync and
+// cp -p do. The next resync then compares checksums. isOff must ask libvirt afresh.
+func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
+	record := imagesRecord(n, o.UUID)
+	note, _, _ := record.Load() // an unreadable note is not used for a resync either
+	if !note.Certain {
+		return nil
+	}
+	var ctimes []int64
+	for _, i := range note.Images {
+		var st unix.Stat_t
+		_ = unix.Stat(i.Path, &st) // an error counts as a change
+		ctimes = append(ctimes, st.Ctim.Nano())
+	}
+	if slices.Equal(ctimes, note.Ctimes) || !isOff() {
+		return nil
+	}
+	note.Certain, note.Ctimes = note.Ctimes == nil, ctimes
+	if record.Store(note) != nil && !note.Certain {
+		return record.Remove()
+	}
+	return nil
+}
+
+// takeImagesNote returns the note of a guest's shutdown and durably removes it, so that it is used only once.
+func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
+	imagesNoteMu.Lock()
+	defer imagesNoteMu.Unlock()
+	record := imagesRecord(n, uuid)
+	note, found, _ := record.Load() // without the note the resync compares checksums
+	return note, record.Remove() == nil && found
+}
+
+// DisksRedefined reports whether the definition of a guest that is off has a writable disk that the guest did not
+// have at its shutdown, and that its replica therefore lacks.
+func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
+	note, _, _ := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
+	return slices.ContainsFunc(guestxml.WritableDisks(info.Domain), func(d *libvirtxml.DomainDisk) bool {
+		i := slices.IndexFunc(note.Images, func(i imageStat) bool { return i.Target == d.Target.Dev })
+		if i < 0 || d.Source.File == nil {
+			return i < 0
+		}
+		return imageAt(d.Target.Dev, d.Source.File.File).Inode != note.Images[i].Inode
+	})
+}
+
+// TrackWrites creates a dirty bitmap for a guest that has just started. If the images are still unchanged at that
+// point, the next session uses the bitmap as the list of all writes since the shutdown. Only the first call after a
+// shutdown has an effect.
+func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
+	note, ok := takeImagesNote(n, o.UUID)
+	if !ok || !note.Certain || slices.ContainsFunc(note.Images, func(i imageStat) bool { return i.Inode == 0 }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	disks, err := volumesOf(ctx, n.Libvirt, o)
+	if err == nil {
+		err = mirror.Mark(ctx, n.Libvirt.Monitor(o.Domain), mirrored(disks, 0), func() string {
+			if !slices.Equal(imagesOf(disks), note.Images) {
+				return "changed" // No session uses a bitmap with this name.
+			}
+			return wire.Moment{Session: note.Session, Epoch: 1}.Bitmap()
+		})
+	}
+	if err != nil {
+		n.Log.Info("cannot track the guest's writes; the resync will compare checksums", "domain", o.Domain, "err", err)
+	}
+}
+
+// volumesOf returns the volumes that a session of the guest replicates.
+func volumesOf(ctx context.Context, host *virt.Host, o core.Protection) ([]image.Disk, error) {
+	info, err := host.Inspect(ctx, o.Domain)
+	if err != nil {
+		return nil, err
+	}
+	disks, err := image.Disks(ctx, host, info)
+	if err != nil || o.Mode != core.ModeRestart {
+		return disks, err
+	}
+	beside, err := image.FirmwareDisks(ctx, host, info)
+	return append(disks, beside...), err
+}

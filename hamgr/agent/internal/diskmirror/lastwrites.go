@@ -1,0 +1,160 @@
+package diskmirror
+
+import (
+	"context"
+	"crypto/rand"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A guest that shuts down writes to its disks after its last checkpoint. Those writes must not reach a replica that
+// could still be restored (invariant I4). So they are kept until the cluster has agreed that the guest is off, and are
+// then sent in a separate session.
+
+// lastWritesTimeout bounds that session, during which the backup host flushes its disks.
+const lastWritesTimeout = 30 * time.Second
+
+// lastWrites holds the writes that the replica lacks after the guest's QEMU has exited.
+type lastWrites struct {
+	of      Session     // the session during which QEMU exited
+	since   wire.Moment // the last commit
+	writes  []wire.DiskWrite
+	images  []imageStat // the guest's image files after the exit
+	certain bool        // nothing else had written to the images at that time
+}
+
+// qemuExited reports whether QEMU has exited during this session. If QEMU has closed all mirrors, it waits briefly for the
+// exit.
+func (m *Mirror) qemuExited() bool {
+	qemu := m.session.QEMU
+	if qemu == nil || m.atExit == nil {
+		return false
+	}
+	closed := !slices.ContainsFunc(m.conns, func(c *net.UnixConn) bool { return nbd.Alive(c) == nil })
+	return qemu.HasEnded() || closed && guestwatch.ExitsWithin(context.WithoutCancel(m.ctx), qemu, guestwatch.ExitTimeout)
+}
+
+// watchExit reads the metadata of the guest's images as soon as QEMU has exited. It delivers the result only if libvirt
+// has not reported the exit yet, because tools wait for that report before they change an image.
+func (m *Mirror) watchExit() <-chan []imageStat {
+	s, found := m.session, make(chan []imageStat, 1)
+	go func() {
+		defer close(found)
+		select {
+		case <-guestwatch.Exited(s.QEMU):
+		case <-m.ctx.Done():
+			if !guestwatch.ExitsWithin(context.WithoutCancel(m.ctx), s.QEMU, guestwatch.ExitTimeout) {
+				return
+			}
+		}
+		if images := imagesOf(s.Volumes); virt.CleanupPending(s.Policy.Domain, s.Info.PID) {
+			found <- images
+		}
+	}()
+	return found
+}
+
+// keepLastWrites saves the uncommitted writes. It must be called after the mirrors have stopped.
+func (m *Mirror) keepLastWrites() {
+	epoch, writes, ok := m.queue.uncommitted()
+	if !ok {
+		return
+	}
+	m.lastWrites = &lastWrites{of: m.session, since: wire.Moment{Session: m.session.ID, Epoch: epoch}, writes: writes}
+	select {
+	case m.lastWrites.images, m.lastWrites.certain = <-m.atExit:
+	case <-time.After(100 * time.Millisecond): // Hung storage must not delay a failover.
+	}
+}
+
+// sendLastWrites completes the replica of a guest that is off, and tells the cluster.
+func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
+	last := t.last.lastWrites
+	if o == nil || last == nil || o.Phase != core.Off || o.Generation != last.of.Policy.Generation+1 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastWritesTimeout)
+	defer cancel()
+	note := imagesNote{Session: rand.Text(), Images: last.images, Certain: last.certain}
+	if !last.certain {
+		note.Images = imagesOf(last.of.Volumes)
+	}
+	err := note.save(t.node, o.UUID)
+	if err == nil {
+		err = last.send(ctx, t.node, *o, note.Session)
+	}
+	if err != nil {
+		t.log.Warn("the replica lacks the guest's last writes until it runs again", "err", err)
+		return
+	}
+	t.log.Info("the backup host has the guest's last writes", "writes", len(last.writes))
+	// If the guest has been started in the meantime, the replica is already incomplete again.
+	if info, err := t.node.Libvirt.Inspect(ctx, t.domain); err == nil && info.IsOff() {
+		_ = t.node.Tell(ctx, core.Command{
+			Kind: core.SpareFound, Domain: o.Domain, Generation: o.Generation,
+			Spare: &core.Spare{Node: o.Keeper, Complete: true},
+		})
+	}
+}
+
+// send commits the writes on the backup host, as the only epoch of a new session.
+func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, session string) error {
+	state := n.Cluster.State()
+	hello := wire.Hello{
+		Domain: o.Domain, UUID: o.UUID, Primary: o.Primary, Generation: o.Generation, RaftIndex: state.Index,
+		DomainXML: l.definition(ctx, n), MemoryBytes: l.of.Info.MemoryBytes, Disks: node.WireDisks(l.of.Volumes),
+		Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
+	}
+	var err error
+	if hello.Firmware, err = image.ReadFirmware(l.of.Info.Domain); err != nil {
+		return err
+	}
+	conn, err := n.Endpoint.Dial(ctx, transport.Checkpoint, state.Nodes[l.of.Policy.Backup].Addr)
+	if err != nil {
+		return err
+	}
+	sender := wire.NewSender(conn)
+	defer sender.Close()
+	if _, err := sender.Hello(ctx, hello); err != nil {
+		return err
+	}
+	if err := sender.Disk(ctx, 1, l.writes); err != nil {
+		return err
+	}
+	end := wire.NewCheckpoint()
+	end.Reset(1)
+	end.DiskWrites = uint64(len(l.writes))
+	if err := sender.End(ctx, end); err != nil {
+		return err
+	}
+	_, err = sender.WaitCommit(ctx)
+	return err
+}
+
+// definition returns the XML for the guest's next start. If that has different disks than the replica, it returns the
+// XML of the last run instead.
+func (l *lastWrites) definition(ctx context.Context, n *node.Node) string {
+	targets := func(i virt.Info) (list []string) {
+		for _, disk := range guestxml.WritableDisks(i.Domain) {
+			list = append(list, disk.Target.Dev)
+		}
+		return list
+	}
+	was := l.of.Info
+	now, err := n.Libvirt.Inspect(ctx, was.Name)
+	if err == nil && now.UUID == was.UUID && slices.Equal(targets(now), targets(was)) {
+		return now.XML
+	}
+	return was.XML
+}

@@ -1,0 +1,252 @@
+package diskmirror
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// maxEpochBytes is how much a guest may write before its epoch ends early. The backup host keeps an epoch in
+	// memory until the commit.
+	maxEpochBytes = 64 << 20
+	// gatherTime is how long a write may wait for others that are sent with it. It is much shorter than an epoch.
+	gatherTime = 500 * time.Microsecond
+)
+
+// queue holds a guest's disk writes, by epoch, until they are sent. A write is complete for the guest as soon as it is
+// in the queue. It is safe for concurrent use.
+type queue struct {
+	ctx   context.Context // ends with the session
+	abort func(error)     // ends the session
+	wrote chan struct{}   // see Mirror.Written
+	full  chan struct{}   // see Mirror.CommitDue
+
+	mu      sync.Mutex    // guards the fields below; never held while waiting
+	changed chan struct{} // closed and replaced by broadcast
+	batches []batch       // never empty; the last one belongs to the open epoch
+	queued  int           // bytes that are in batches or being sent
+	window  window        // writes wait while queued has reached it, unless lifted is positive
+	lifted  int           // the number of liftLimit calls that are in force
+	sending uint64        // the epoch of the writes that are being sent, or 0
+	failed  error         // once set, all writes are refused
+	reading *piece        // the range that copy is reading, or nil
+	watch   *writeWatch   // the range that is being verified, or nil
+	tail    tail
+}
+
+// batch holds the unsent writes of one epoch.
+type batch struct {
+	epoch  uint64
+	writes []wire.DiskWrite
+	count  uint64 // all writes of the epoch, including those that were sent
+	bytes  int    // their total size
+}
+
+func newQueue(ctx context.Context, abort func(error)) *queue {
+	return &queue{
+		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued,
+		changed: make(chan struct{}), wrote: make(chan struct{}, 1), full: make(chan struct{}, 1),
+	}
+}
+
+// broadcast wakes all goroutines in await. The caller holds mu.
+func (q *queue) broadcast() {
+	close(q.changed)
+	q.changed = make(chan struct{})
+}
+
+// await waits until done returns true, the queue fails or the session ends. It calls done with mu held.
+func (q *queue) await(done func() bool) error {
+	for {
+		q.mu.Lock()
+		ready := done()
+		err, changed := q.failed, q.changed
+		q.mu.Unlock()
+		if err != nil || ready {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-q.ctx.Done():
+			return context.Cause(q.ctx)
+		}
+	}
+}
+
+// put adds a write to the open epoch. It waits while the queue is full.
+func (q *queue) put(w wire.DiskWrite) error {
+	err := q.add(1, func() wire.DiskWrite {
+		if p := q.reading; p != nil && p.overlaps(w) {
+			p.newer = append(p.newer, w)
+		}
+		q.watch.note(w)
+		return w
+	})
+	if err != nil {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.tail.broken = true
+	}
+	return err
+}
+
+// add waits until the queue fills less than 1/share of its window. It then calls next with mu held, and adds the
+// result.
+func (q *queue) add(share int, next func() wire.DiskWrite) error {
+	return q.await(func() bool {
+		if q.failed != nil || q.queued >= int(q.window)/share && q.lifted == 0 {
+			return false
+		}
+		w, open := next(), &q.batches[len(q.batches)-1]
+		open.writes = append(open.writes, w)
+		q.tail.add(open.epoch, w)
+		open.count++
+		open.bytes += len(w.Data)
+		q.queued += len(w.Data)
+		if len(open.writes) == 1 { // run may wait for it
+			q.broadcast()
+		}
+		wait.Notify(q.wrote)
+		if open.bytes >= maxEpochBytes {
+			wait.Notify(q.full)
+		}
+		return true
+	})
+}
+
+// drain discards a pending signal.
+func drain(c chan struct{}) {
+	select {
+	case <-c:
+	default:
+	}
+}
+
+// open returns the batch of the open epoch.
+func (q *queue) open() batch {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.batches[len(q.batches)-1]
+}
+
+// liftLimit keeps put from waiting until restoreLimit is called.
+func (q *queue) liftLimit() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lifted++
+	q.broadcast()
+}
+
+func (q *queue) restoreLimit() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lifted--
+}
+
+// endEpoch opens the next epoch, and returns the number of writes in the previous one.
+func (q *queue) endEpoch() (writes uint64, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	open := q.batches[len(q.batches)-1]
+	if len(open.writes) == 0 { // all were sent
+		q.batches = q.batches[:len(q.batches)-1]
+	}
+	q.batches = append(q.batches, batch{epoch: open.epoch + 1})
+	drain(q.full)
+	drain(q.wrote)
+	return open.count, q.failed
+}
+
+// sent waits until all writes of a closed epoch have been sent.
+func (q *queue) sent(epoch uint64) error {
+	return q.await(func() bool {
+		return q.batches[0].epoch > epoch && (q.sending == 0 || q.sending > epoch)
+	})
+}
+
+// fail makes all further writes fail. That stops the mirror job, but the guest sees no error.
+func (q *queue) fail(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.failed == nil {
+		q.failed = err
+	}
+	q.broadcast()
+}
+
+// run sends the writes in order, until the session ends or the queue fails.
+func (q *queue) run(send func(ctx context.Context, epoch uint64, w []wire.DiskWrite) error) {
+	for {
+		epoch, writes, err := q.take()
+		began := time.Now()
+		if err == nil {
+			err = send(q.ctx, epoch, writes)
+		}
+		if err != nil {
+			q.fail(err)
+			q.abort(err)
+			return
+		}
+		q.mu.Lock()
+		before := q.queued
+		for _, w := range writes {
+			q.queued -= len(w.Data)
+		}
+		q.window.adjust(before, before-q.queued, time.Since(began))
+		q.sending = 0
+		q.broadcast()
+		q.mu.Unlock()
+	}
+}
+
+// take waits for writes, and removes the oldest ones from the queue. They all belong to one epoch.
+func (q *queue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
+	more := false // further writes may be sent together with the first
+	if err := q.await(func() bool {
+		more = len(q.batches) == 1 && q.lifted == 0 && q.queued < q.window.part()
+		return len(q.batches[0].writes) > 0
+	}); err != nil {
+		return 0, nil, err
+	}
+	if more {
+		wait.Precisely(gatherTime)
+	}
+	err = q.await(func() bool {
+		first := &q.batches[0]
+		if len(first.writes) == 0 {
+			return false
+		}
+		epoch, q.sending = first.epoch, first.epoch
+		writes, first.writes = splitWrites(first.writes, q.window.part())
+		if len(first.writes) == 0 && len(q.batches) > 1 { // that epoch is over
+			q.batches = q.batches[1:]
+		}
+		return true
+	})
+	return epoch, writes, err
+}
+
+// splitWrites returns the first writes, up to the one that reaches the limit in bytes, and the remaining ones.
+func splitWrites(writes []wire.DiskWrite, limit int) (first, rest []wire.DiskWrite) {
+	size := 0
+	for i, w := range writes[:len(writes)-1] {
+		size += len(w.Data)
+		if size >= limit {
+			// The copy lets the garbage collector free the data of the first writes once they are sent.
+			return writes[:i+1], slices.Clone(writes[i+1:])
+		}
+	}
+	return writes, nil
+}
+
+// discard frees the writes of a queue that has failed.
+func (q *queue) discard() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.batches, q.tail = []batch{{}}, tail{}
+}

@@ -1,0 +1,183 @@
+package diskmirror
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/nbd"
+)
+
+const (
+	// progressInterval is how often QEMU is asked for the progress of the initial sync.
+	progressInterval = 50 * time.Millisecond
+	// stallTimeout limits the time for which the initial sync makes no progress.
+	stallTimeout = time.Minute
+)
+
+// Sync sends what the backup host lacks of the disks, and returns the number of bytes. From then on, the backup host
+// receives every write. Its writes belong to epoch 1.
+func (m *Mirror) Sync() (copied uint64, err error) {
+	s := m.session
+	if len(s.Volumes) == 0 {
+		return 0, nil
+	}
+	if err := s.backupTakesFirmware(); err != nil {
+		return 0, err
+	}
+	if err := m.handover.open(s); err != nil {
+		m.log.Info("a planned move will need a full or a checksum resync", "cause", err)
+	}
+	if err := m.stopJobs(m.ctx); err != nil { // An earlier session may have left some.
+		return 0, err
+	}
+	m.sending.Go(func() { m.queue.run(s.Sender.Disk) })
+	if s.Policy.Mode != core.ModeRestart {
+		m.cache = newWriteback(len(s.Volumes))
+		go m.cache.run(m.ctx, s.Volumes, startWriteback)
+	}
+	resync := m.resyncMethod()
+	err = m.copy(resync)
+	if err != nil && resync != nil && m.ctx.Err() == nil {
+		m.log.Warn("the incremental resync failed; sending the whole disks instead", "err", err)
+		err = m.startOver()
+	}
+	if err != nil {
+		return 0, err
+	}
+	m.tpm = findTPM(s.Volumes)
+	if err := m.tpm.send(m.queue.put); err != nil {
+		return 0, err
+	}
+	copied = uint64(m.queue.open().bytes)
+	m.log.Info("the disk sync is complete", "sent", copied, "all", resync == nil)
+	m.bitmaps = m.newBitmaps()
+	m.atExit = m.watchExit()
+	m.synced.Store(m)
+	return copied, nil
+}
+
+// startOver replaces a failed resync with a full copy.
+func (m *Mirror) startOver() error {
+	if err := m.stopJobs(m.ctx); err != nil {
+		return err
+	}
+	m.disconnect()
+	// The copy overwrites the backup host's disks, so no later session may rely on the old bitmaps.
+	if err := RemoveBitmaps(m.ctx, m.libvirt, m.session.Policy.Domain); err != nil {
+		return err
+	}
+	return m.copy(nil)
+}
+
+// copy starts QEMU's mirror jobs. They copy the whole disks, unless there is a resync function to send the old data.
+func (m *Mirror) copy(resync func() error) error {
+	for i, disk := range m.mirrored() {
+		disk.Rest = resync != nil
+		if err := m.startJob(i, disk); err != nil {
+			return err
+		}
+	}
+	if err := m.awaitCopy(); err != nil || resync == nil {
+		return err
+	}
+	return resync()
+}
+
+func (m *Mirror) mirrored() []mirror.Disk { return mirrored(m.session.Volumes, m.budget.most) }
+
+// mirrored returns the volumes that QEMU can mirror, which excludes the TPM state.
+func mirrored(volumes []image.Disk, speed uint64) (list []mirror.Disk) {
+	for _, disk := range volumes {
+		if disk.Target == image.TPMTarget {
+			continue
+		}
+		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: speed, Top: disk.Backing != nil})
+	}
+	return list
+}
+
+func (m *Mirror) startJob(i int, disk mirror.Disk) error {
+	ctx, cancel := context.WithTimeout(m.ctx, commandTimeout)
+	defer cancel()
+	return mirror.Start(ctx, m.monitor(), disk, func(conn *net.UnixConn) {
+		m.conns = append(m.conns, conn)
+		m.servers.Go(func() {
+			to := &target{queue: m.queue, cache: m.cache, disk: i}
+			if err := nbd.Serve(conn, m.session.Volumes[i].Size, to); err != nil {
+				m.log.Info("a disk is no longer mirrored", "disk", disk.Name, "cause", err)
+			}
+			conn.Close()
+		})
+	})
+}
+
+// awaitCopy waits until all mirror jobs are in sync.
+func (m *Mirror) awaitCopy() error {
+	ctx, c := m.ctx, m.monitor()
+	var last mirror.Progress
+	var pacer mirrorPacer
+	for moved := time.Now(); ; {
+		p, err := mirror.Query(ctx, c)
+		switch {
+		case err != nil:
+			return err
+		case p.Jobs < len(m.conns):
+			return ErrStopped
+		case p.Synced:
+			return nil
+		case p.Done > last.Done:
+			last, moved = p, time.Now()
+		case time.Since(moved) > stallTimeout:
+			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+
+				"check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
+		}
+		pacer.update(m, c)
+		m.session.Progress(p.Done, p.Total)
+		if err := wait.Sleep(ctx, progressInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// budgetShare describes the bandwidth budget that the initial syncs of a host share.
+type budgetShare struct {
+	total *syncbudget.Budget // may be nil
+	most  uint64             // the configured limit in bytes per second, or 0
+	syncs chan struct{}      // has one entry for each sync in progress
+}
+
+// mirrorSpeedInterval is how often the speed of the mirror jobs is adjusted.
+const mirrorSpeedInterval = 250 * time.Millisecond
+
+// mirrorPacer keeps QEMU's mirror jobs within the budget while they copy whole disks. Making their writes wait would
+// also delay the guest's own writes, which use the same socket. So the pacer sets the jobs' speed to an equal share of
+// the budget, and charges their traffic afterwards. The zero value is ready to use.
+type mirrorPacer struct {
+	updated time.Time
+	sent    uint64 // bytes that the session had sent by then
+}
+
+// update must be called repeatedly during the copy.
+func (p *mirrorPacer) update(m *Mirror, c *qmp.Client) {
+	elapsed := time.Since(p.updated)
+	if elapsed < mirrorSpeedInterval || m.budget.total == nil {
+		return
+	}
+	share := m.budget.total.Rate() / uint64(max(len(m.budget.syncs), 1))
+	sent := m.session.Sender.Sent()
+	if !p.updated.IsZero() { // Any traffic beyond the share consists of the guest's own writes.
+		m.budget.total.Charge(int(min(float64(sent-p.sent), float64(share)*elapsed.Seconds())))
+	}
+	p.updated, p.sent = time.Now(), sent
+	if err := mirror.SetSpeed(m.ctx, c, share); err != nil {
+		m.log.Debug("could not adjust the speed of the disk sync", "err", err)
+	}
+}

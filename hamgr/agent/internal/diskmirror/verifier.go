@@ -1,0 +1,281 @@
+package diskmirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/verify"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/nbd"
+)
+
+const (
+	// verifyAnswerAfter is how long a request waits for the end of a verification before it returns the progress.
+	verifyAnswerAfter = time.Second
+	// verifyCheckEvery is how often a job checks whether an automatic verification is due.
+	verifyCheckEvery = time.Minute
+	// verifyReportTimeout bounds the attempts to record a result in the cluster.
+	verifyReportTimeout = 20 * time.Second
+	// emptyDiscount is how much less an empty block counts towards the rate limit. Most are holes, which cost no I/O.
+	emptyDiscount = 16
+)
+
+var (
+	errVerifyStopped     = errors.New("it was stopped on request")
+	errVerifyInterrupted = errors.New("replication to this backup host ended, or the guest is being moved")
+	errVerifyStalled     = errors.New("reading the guest's disk timed out")
+)
+
+// Verifier compares a guest's disks with its replica, one run at a time.
+type Verifier struct {
+	lifetime context.Context // runs outlive the requests that start them
+	node     *node.Node
+	domain   string
+	log      *slog.Logger
+	synced   func() *Mirror
+	current  func() (*core.Protection, <-chan struct{})
+	runs     jobs.Registry[apiv1.Verification]
+}
+
+// NewVerifier returns the guest's Verifier, whose runs end with ctx. policy returns the guest's current policy, and a
+// channel that is closed when it changes.
+func (t *Tracker) NewVerifier(ctx context.Context, policy func() (*core.Protection, <-chan struct{})) *Verifier {
+	return &Verifier{lifetime: ctx, node: t.node, domain: t.domain, log: t.log, synced: t.Synced, current: policy}
+}
+
+// verification is one run. It continues when nobody asks for its progress.
+type verification struct {
+	*verifyJob
+	policy core.Protection
+	mirror *Mirror
+	rate   uint64 // bytes per second
+}
+
+type verifyJob = jobs.Job[apiv1.Verification]
+
+// Verify starts, follows or stops a verification of the guest's replica. Any goroutine may call it.
+func (v *Verifier) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verification, error) {
+	job, err := v.find(q)
+	if err != nil {
+		return apiv1.Verification{}, err
+	}
+	if q.Stop {
+		job.Cancel(errVerifyStopped)
+	}
+	progress, finished, _ := job.Wait(ctx, verifyAnswerAfter) // A failure is in progress.Incomplete.
+	progress.ID, progress.Done = job.ID, finished
+	return progress, nil
+}
+
+// find returns the run that a request refers to, and starts it if necessary.
+func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
+	switch job, running := v.runs.Get(v.domain, q.ID), v.runs.WithKey(v.domain); {
+	case job != nil:
+		return job, nil
+	case q.ID != "":
+		return nil, apiv1.Failure(apiv1.CodeConflict, "hamgr status shows the last result",
+			"the verification of %s on %s was interrupted", v.domain, v.node.Name)
+	case running != nil:
+		return running, nil
+	case q.Stop:
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "no verification of %s is running", v.domain)
+	}
+	return v.start(cmp.Or(q.MiBPerSecond<<20, v.node.VerifyRate))
+}
+
+// start starts a run, or returns the one that a concurrent request has started.
+func (v *Verifier) start(rate uint64) (*verifyJob, error) {
+	notReady := apiv1.Failure(apiv1.CodeConflict, "try again when it is protected",
+		"%s has no complete replica of its disks now, or is being moved", v.domain)
+	o, _ := v.current()
+	m := v.synced()
+	if o == nil || o.Phase != core.Protected || o.Moving || m == nil {
+		return nil, notReady
+	}
+	progress := apiv1.Verification{Domain: v.domain, Node: v.node.Name}
+	progress.Backup = o.Backup
+	for i := range mirrored(m.session.Volumes, 0) {
+		progress.Total += m.session.Volumes[i].Size
+	}
+	job, err := v.runs.Start(v.lifetime, jobs.Spec{Guest: v.domain, Key: v.domain}, progress,
+		func(ctx context.Context, job *verifyJob) error {
+			v.run(ctx, &verification{job, *o, m, rate})
+			return nil
+		})
+	if errors.Is(err, jobs.ErrClosed) {
+		return nil, notReady
+	}
+	return job, nil
+}
+
+// interrupt stops a run as soon as its session ends or the guest is to move, because both need QEMU's block layer.
+func (v *Verifier) interrupt(ctx context.Context, run *verification) {
+	defer run.Cancel(errVerifyInterrupted)
+	for {
+		o, changed := v.current()
+		if o == nil || o.Moving || o.Generation != run.policy.Generation {
+			return
+		}
+		select {
+		case <-changed:
+		case <-run.mirror.ctx.Done():
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (v *Verifier) run(ctx context.Context, run *verification) {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { v.interrupt(ctx, run) })
+	v.log.Info("verifying the replica", "backup", run.policy.Backup)
+	err := v.compare(ctx, run)
+	if err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	run.Cancel(nil)
+	if errors.Is(err, verify.ErrNotRepaired) {
+		v.failReplica(run)
+	}
+	result := run.Update(func(p *apiv1.Verification) {
+		p.Time = time.Now()
+		if err != nil {
+			p.Incomplete = err.Error()
+		}
+	})
+	v.log.Info("verification ended", "result", result.String())
+	v.report(run, result.Verification)
+}
+
+// compare has QEMU export the guest's disks, and compares one after another.
+func (v *Verifier) compare(ctx context.Context, run *verification) error {
+	defer v.closeReplica(run)
+	stall := time.AfterFunc(verifyStepTimeout, func() { run.Cancel(errVerifyStalled) })
+	defer stall.Stop()
+	run.mirror.exporting.Lock()
+	defer run.mirror.exporting.Unlock()
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	volumes := run.mirror.session.Volumes
+	return mirror.ReadChanges(ctx, run.mirror.monitor(), mirrored(volumes, 0), "", func(conns []net.Conn) error {
+		defer context.AfterFunc(ctx, func() {
+			for _, conn := range conns {
+				conn.Close()
+			}
+		})()
+		var disks []verifiedDisk
+		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
+			read, err := nbd.Open(conn, volumes[i].Target, "")
+			if err != nil {
+				return err
+			}
+			disks = append(disks, verifiedDisk{v.node, run.policy, run.mirror.queue, i, read, stall})
+		}
+		for i, disk := range disks {
+			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, volumes[i].Target))
+			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })
+			if err != nil {
+				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)
+			}
+		}
+		return nil
+	})
+}
+
+// observer counts progress and limits the rate. It reports the first mismatch before the repair, so that the alarm is
+// raised even if this process ends.
+func (v *Verifier) observer(ctx context.Context, run *verification, target string) verify.Observer {
+	stepBegan := time.Now()
+	return verify.Observer{
+		Compared: func(bytes, used uint64) error {
+			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
+			cost := time.Duration(used + (bytes-used)/emptyDiscount)
+			err := wait.Sleep(ctx, cost*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
+			stepBegan = time.Now()
+			return err
+		},
+		Mismatched: func(blocks []uint64) error {
+			v.log.Warn("the replica differs from the guest's disk", "backup", run.policy.Backup, "disk", target,
+				"first_offset", blocks[0]*verify.BlockSize, "blocks", len(blocks))
+			now := run.Update(func(p *apiv1.Verification) { p.Mismatched += len(blocks) })
+			if now.Mismatched == len(blocks) {
+				now.Time, now.Incomplete = time.Now(), "it has not finished yet"
+				v.report(run, now.Verification)
+			}
+			return nil
+		},
+	}
+}
+
+// closeReplica lets the backup host close its files now. Otherwise it does so when their lease expires.
+func (v *Verifier) closeReplica(run *verification) {
+	ctx, cancel := context.WithTimeout(v.lifetime, verifyAnswerAfter)
+	defer cancel()
+	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
+	_, _ = backup.ReplicaChecksums(ctx, v.domain, apiv1.ChecksumRequest{Generation: run.policy.Generation, End: true})
+}
+
+// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
+// as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
+// again.
+func (v *Verifier) failReplica(run *verification) {
+	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
+	defer cancel()
+	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
+	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Damaged: true}
+	if _, err := backup.ReplicaChecksums(ctx, v.domain, q); err != nil {
+		v.log.Warn("could not mark the damaged replica as failed", "backup", run.policy.Backup, "err", err)
+	}
+}
+
+// report records a result in the cluster. It uses the current generation, which changes when a session ends.
+func (v *Verifier) report(run *verification, result core.Verification) {
+	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
+	defer cancel()
+	for {
+		p := v.node.Cluster.State().Protections[v.domain]
+		if p.UUID != run.policy.UUID {
+			return
+		}
+		err := v.node.Tell(ctx, result.Report(p))
+		if err == nil {
+			return
+		}
+		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
+			v.log.Warn("could not record the result of a verification", "result", result.String(), "err", err)
+			return
+		}
+	}
+}
+
+// Run starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has
+// ended and no verification is running any more.
+func (v *Verifier) Run(ctx context.Context) {
+	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.VerifyInterval, verifyCheckEvery))) == nil {
+		state := v.node.Cluster.State()
+		p := state.Protections[v.domain]
+		due := p.VerificationDue(v.node.VerifyInterval, time.Now()) && state.Knows(core.Verified)
+		if !due || !v.node.Verifying.TryLock() {
+			continue
+		}
+		if run, err := v.find(apiv1.VerifyRequest{}); err == nil {
+			<-run.Done() // Each step of a run has a time limit, and the run ends with ctx.
+		}
+		v.node.Verifying.Unlock()
+	}
+	v.runs.Close()
+}

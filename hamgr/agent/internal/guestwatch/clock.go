@@ -1,0 +1,173 @@
+package guestwatch
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// A guest's clock stops during each checkpoint. hamgr makes up for the lost time by stepping the clock forward through
+// the guest agent.
+const (
+	// clockTick is how often the need for a step is checked.
+	clockTick = 250 * time.Millisecond
+	// urgentLag is the lag that is corrected without waiting for minStepInterval. It leaves time for one tick and for
+	// the agent's reply before the clock lags by a second.
+	urgentLag = 600 * time.Millisecond
+	// minStepInterval is the minimum time between small steps. Each step makes systemd-timesyncd in the guest query
+	// its server, and SNTP allows one query every 15 s.
+	minStepInterval = 16 * time.Second
+	// minClockStep is the smallest lag that is worth a step.
+	minClockStep = 100 * time.Millisecond
+	// clockSlack is the lag that is tolerated beyond the measured pauses. Clocks drift, and are not read
+	// simultaneously.
+	clockSlack = 150 * time.Millisecond
+	// startSlack is the additional tolerance after the start of a session, whose pause is only estimated.
+	startSlack = time.Second
+	// clockRetry and maxClockRetry bound the backoff for a guest agent that does not respond.
+	clockRetry    = 2 * time.Second
+	maxClockRetry = 2 * time.Minute
+	// failoverCorrectionWindow is how soon after a failover the agent must respond for the downtime to be corrected.
+	// After that, something else may have corrected it already.
+	failoverCorrectionWindow = 20 * time.Second
+)
+
+// Clock corrects the clock of a guest that runs on this host.
+//
+// It maintains the offset between the guest's clock and the host's, because a guest may deliberately use a different
+// time. If the guest or its user sets the clock, the new offset is adopted.
+type Clock struct {
+	log    *slog.Logger
+	runs   func() bool                                 // whether the guest runs here
+	paused func() (all time.Duration, sessions uint64) // total checkpoint pauses
+	read   func(context.Context) (virt.ClockOffset, error)
+	set    func(ctx context.Context, ahead time.Duration) error
+
+	began       time.Time
+	counted     time.Duration // the part of paused that has been added to pending
+	sessions    uint64
+	pause       time.Duration // the current backoff; 0 if the agent has responded
+	nextAttempt time.Time     // the time of the next attempt
+
+	mu       sync.Mutex    // guards what follows
+	known    bool          // ahead has been measured
+	ahead    time.Duration // how far the guest's clock should be ahead of the host's
+	pending  time.Duration // total pauses since the last comparison
+	slack    time.Duration // additional tolerance for the next comparison
+	compared time.Time
+	problem  string // why the last correction failed, if it did
+}
+
+// NewClock returns the Clock of a guest. paused returns the total time for which replication has paused the guest, and
+// the number of sessions that have started.
+func NewClock(n *node.Node, guest string, log *slog.Logger, paused func() (time.Duration, uint64)) *Clock {
+	return &Clock{
+		log: log, paused: paused,
+		runs: func() bool {
+			_, runs := runsHere(n, guest)
+			return runs
+		},
+		read: func(ctx context.Context) (virt.ClockOffset, error) { return n.Libvirt.GuestClock(ctx, guest) },
+		set: func(ctx context.Context, ahead time.Duration) error {
+			return n.Libvirt.SetGuestClock(ctx, guest, ahead)
+		},
+	}
+}
+
+// AddPause records time that the guest's clock has missed, such as the downtime of a failover.
+func (c *Clock) AddPause(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending += d
+}
+
+// Run corrects the clock until ctx ends.
+func (c *Clock) Run(ctx context.Context) {
+	c.began = time.Now()
+	for wait.Sleep(ctx, clockTick) == nil {
+		if c.runs() {
+			c.round(ctx)
+		}
+	}
+}
+
+// round compares the clocks if that is due, and steps the guest's clock if it lags.
+func (c *Clock) round(ctx context.Context) {
+	now := time.Now()
+	if !c.due(now) || now.Before(c.nextAttempt) {
+		return
+	}
+	measured, err := c.read(ctx)
+	if err == nil {
+		if behind, ahead := c.compare(measured); behind >= minClockStep/2 {
+			if err = c.set(ctx, ahead); err != nil {
+				c.AddPause(behind)
+			}
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil {
+		c.pause, c.problem = 0, ""
+		return
+	}
+	if c.problem == "" && ctx.Err() == nil {
+		c.log.Info("could not correct the guest's clock", "err", err)
+	}
+	c.pause = min(max(clockRetry, 2*c.pause), maxClockRetry)
+	c.nextAttempt, c.problem = time.Now().Add(c.pause), err.Error()
+}
+
+// due adds up the recent pauses, and reports whether the clocks should be compared.
+func (c *Clock) due(now time.Time) bool {
+	paused, sessions := c.paused()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pending += paused - c.counted
+	if !c.known && now.Sub(c.began) > failoverCorrectionWindow {
+		c.pending = 0
+	}
+	if sessions != c.sessions {
+		c.slack = startSlack
+	}
+	c.counted, c.sessions = paused, sessions
+	return !c.known || c.pending >= urgentLag || c.pending >= minClockStep && now.Sub(c.compared) >= minStepInterval
+}
+
+// compare returns how far the guest's clock lags because of pauses, and the offset that it should have. Reading the
+// clock takes time, so the measured offset is a range.
+func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.known {
+		c.known, c.ahead = true, measured.From+c.pending
+	}
+	behind = max(0, c.ahead-measured.To)
+	pending, maxExplained := c.pending, c.pending+c.pending/4+c.slack+clockSlack
+	c.pending, c.slack, c.compared = 0, 0, time.Now()
+	switch {
+	case measured.From > c.ahead, behind > maxExplained: // Something else has set the clock.
+		c.ahead = measured.From
+		return 0, c.ahead
+	case behind < pending/2: // chrony, or a CPU counter that keeps running, makes up for the pauses.
+		c.pending = behind
+		return 0, c.ahead
+	}
+	return behind, c.ahead
+}
+
+// Describe adds the state of the clock to the guest's statistics.
+func (c *Clock) Describe(x *apiv1.Stats) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	x.ClockKept, x.ClockProblem = c.known && c.problem == "", c.problem
+	if x.ClockKept {
+		x.ClockBehind = float64(c.pending.Microseconds()) / 1000
+	}
+}

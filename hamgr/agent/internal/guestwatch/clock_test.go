@@ -1,0 +1,184 @@
+package guestwatch
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// fakeClock is a guest's clock that loses a share of its time to checkpoints. Its agent takes 2 ms to answer.
+type fakeClock struct {
+	ahead   time.Duration // of the host's clock, but for the pauses
+	pending time.Duration
+	share   float64
+	sets    []time.Duration // by how much the guest's clock was moved
+	err     error
+}
+
+func (d *fakeClock) pass(t time.Duration) {
+	time.Sleep(t)
+	d.pending += time.Duration(d.share * float64(t))
+}
+
+func (d *fakeClock) now() time.Duration { return d.ahead - d.pending }
+
+func (d *fakeClock) read(context.Context) (virt.ClockOffset, error) {
+	return virt.ClockOffset{From: d.now() - time.Millisecond, To: d.now() + time.Millisecond}, d.err
+}
+
+func (d *fakeClock) set(_ context.Context, ahead time.Duration) error {
+	if d.err == nil {
+		d.sets = append(d.sets, ahead-time.Millisecond-d.now())
+		d.ahead = ahead - time.Millisecond + d.pending
+	}
+	return d.err
+}
+
+// corrector looks after the clock of d.
+func (d *fakeClock) corrector() *Clock {
+	return &Clock{log: slog.New(slog.NewTextHandler(io.Discard, nil)), began: time.Now(), read: d.read, set: d.set,
+		paused: func() (time.Duration, uint64) { return d.pending, 1 }}
+}
+
+// runFor simulates the passage of time.
+func (c *Clock) runFor(t *testing.T, d *fakeClock, during time.Duration) {
+	for end := time.Now().Add(during); time.Now().Before(end); {
+		d.pass(clockTick)
+		c.round(t.Context())
+	}
+}
+
+// wantNear: a guest's clock is where it is to be, but for what it loses between two steps.
+func wantNear(t *testing.T, d *fakeClock, want time.Duration) {
+	t.Helper()
+	most := time.Duration(d.share*float64(minStepInterval+2*clockTick)) + minClockStep + 10*time.Millisecond
+	if got := d.now(); got > want+5*time.Millisecond || got < want-most {
+		t.Errorf("the clock is %v ahead, and is to be %v", got, want)
+	}
+}
+
+// TestGuestClock: a guest gets back what its pauses have taken, in small steps forward that are not too many, and keeps a time of its own.
+func TestGuestClock(t *testing.T) {
+	for name, d := range map[string]*fakeClock{
+		"busy": {share: 0.041}, "very busy": {share: 0.1}, "throttled": {share: 0.95},
+		"quiet": {share: 0.0026}, "in another year": {share: 0.041, ahead: -400 * 24 * time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				want, c := d.ahead, d.corrector()
+				for range 60 {
+					c.runFor(t, d, time.Minute)
+					wantNear(t, d, want)
+				}
+				if len(d.sets) < 50 || len(d.sets) > max(int(time.Hour/minStepInterval), int(d.pending/urgentLag)+1) {
+					t.Errorf("%d steps", len(d.sets))
+				}
+				for _, by := range d.sets {
+					if by <= 0 || by >= time.Second {
+						t.Fatalf("a step of %v", by)
+					}
+				}
+			})
+		})
+	}
+}
+
+// TestGuestClockOfOthers: a clock that somebody else sets, or corrects, stays as it was set.
+func TestGuestClockOfOthers(t *testing.T) {
+	for name, by := range map[string]time.Duration{"forward": time.Hour, "a little forward": 300 * time.Millisecond, "back": -time.Hour, "two seconds back": -2 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := &fakeClock{share: 0.01}
+				c := d.corrector()
+				c.runFor(t, d, 5*time.Minute)
+				steps := len(d.sets)
+				d.ahead += by
+				want := d.now()
+				c.runFor(t, d, 5*time.Minute)
+				wantNear(t, d, want)
+				for _, step := range d.sets[steps:] {
+					if step > time.Second {
+						t.Errorf("a step of %v", step)
+					}
+				}
+			})
+		})
+	}
+	synctest.Test(t, func(t *testing.T) { // something in the guest makes up for the pauses, as chrony does
+		d := &fakeClock{share: 0.041}
+		c := d.corrector()
+		for range 2400 {
+			d.pass(clockTick)
+			d.ahead = d.pending
+			c.round(t.Context())
+		}
+		if len(d.sets) > 1 { // one before that is known
+			t.Errorf("steps: %v", d.sets)
+		}
+	})
+}
+
+// TestGuestClockAfterFailover: a restored guest gets back what the failover has taken, once, and only if its agent answers soon.
+func TestGuestClockAfterFailover(t *testing.T) {
+	for after, want := range map[time.Duration]time.Duration{0: 0, 5 * time.Second: 0, time.Minute: -700 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &fakeClock{ahead: -700 * time.Millisecond, err: virt.ErrNoAgent}
+			c := d.corrector()
+			c.AddPause(700 * time.Millisecond)
+			c.runFor(t, d, after)
+			d.err = nil
+			c.runFor(t, d, 2*time.Minute)
+			if wantNear(t, d, want); len(d.sets) > 1 {
+				t.Errorf("steps: %v", d.sets)
+			}
+		})
+	}
+}
+
+// TestGuestClockWithoutAgent: an agent that does not answer is asked ever more seldom. Status says why the clock is not kept.
+func TestGuestClockWithoutAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, asked := &fakeClock{share: 0.041, err: errors.New("it hangs")}, 0
+		c := d.corrector()
+		c.read = func(ctx context.Context) (virt.ClockOffset, error) { asked++; return d.read(ctx) }
+		c.runFor(t, d, time.Hour)
+		var x apiv1.Stats
+		if c.Describe(&x); asked > 40 || x.ClockKept || x.ClockProblem != "it hangs" {
+			t.Errorf("asked %d times; %+v", asked, x)
+		}
+		d.err = nil
+		was := d.now()
+		c.runFor(t, d, time.Hour)
+		if lost := was - d.now(); lost > time.Duration(d.share*float64(maxClockRetry+time.Minute)) {
+			t.Errorf("%v lost with an agent", lost)
+		}
+		if c.Describe(&x); !x.ClockKept || x.ClockProblem != "" {
+			t.Errorf("%+v", x)
+		}
+	})
+}
+
+// With KVM, the guest's clock misses only a part of each pause. That must not be mistaken for the work of chrony.
+func TestClockNeverLagsBySecond(t *testing.T) {
+	for _, missed := range []float64{0.1, 0.4, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			d := &fakeClock{share: 0.75 * missed}
+			c := d.corrector()
+			c.paused = func() (time.Duration, uint64) { return time.Duration(float64(d.pending) / missed), 1 }
+			for range 1000 {
+				d.pass(clockTick)
+				if lag := -d.now(); lag >= time.Second {
+					t.Fatalf("missing %v of each pause: got a lag of %v, want less than 1s", missed, lag)
+				}
+				c.round(t.Context())
+			}
+		})
+	}
+}

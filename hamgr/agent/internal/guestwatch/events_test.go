@@ -1,0 +1,104 @@
+package guestwatch
+
+import (
+	"os/exec"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// TestHowEnded: where libvirt says that a process has crashed, only one that calls its own end a
+// success has not. Whatever was killed has crashed.
+func TestHowEnded(t *testing.T) {
+	for script, want := range map[string]protocol.Guest{
+		"exit 0": protocol.Ended, "exit 1": protocol.Crashed, "kill -KILL $$": protocol.Crashed, "kill -ABRT $$": protocol.Crashed,
+	} {
+		cmd := exec.Command("sh", "-c", "read x; "+script)
+		in, err := cmd.StdinPipe()
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, err := detector.WatchProcess(cmd.Process.Pid)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := HowEnded(virt.EndCrash, p); got != protocol.Crashed {
+			t.Errorf("%s: while it lives, %v", script, got)
+		}
+		in.Close()
+		check.Receive(t, p.Ended(), "the end of the process")
+		if got := HowEnded(virt.EndCrash, p); got != want {
+			t.Errorf("%s: %v, want %v", script, got, want)
+		}
+		if got := HowEnded(virt.EndPanic, p); got != protocol.Panicked {
+			t.Errorf("%s: a panic is %v", script, got)
+		}
+		cmd.Wait()
+		p.Close()
+	}
+	if got := HowEnded(virt.EndCrash, nil); got != protocol.Crashed {
+		t.Errorf("of no process: %v", got)
+	}
+}
+
+// TestPanicIsForgotten when the guest boots again: a later end of its QEMU is a crash, after which its backup has it.
+func TestPanicIsForgotten(t *testing.T) {
+	panicked, reset, ended := virt.Event{Kind: virt.EventPanicked}, virt.Event{Kind: virt.EventReset}, virt.Event{Kind: virt.EventCrashed, End: virt.EndCrash}
+	for _, c := range []struct {
+		events []virt.Event
+		later  time.Duration // when the last one comes
+		want   virt.End
+	}{
+		{[]virt.Event{ended}, 0, virt.EndCrash},
+		{[]virt.Event{panicked, ended}, time.Minute, virt.EndPanic},
+		{[]virt.Event{panicked, reset, ended}, time.Second, virt.EndPanic}, // the kernel has reset the guest, and libvirt has ended it
+		{[]virt.Event{panicked, reset, ended}, time.Minute, virt.EndCrash},
+		{[]virt.Event{panicked, {Kind: virt.EventDestroyed, End: virt.EndByRequest}}, 0, virt.EndByRequest},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := NewEventLog()
+			for i, e := range c.events {
+				if i == len(c.events)-1 {
+					time.Sleep(c.later)
+				}
+				l.Record(e)
+				time.Sleep(time.Millisecond)
+			}
+			if got := l.History().LastEnd(); got != c.want {
+				t.Errorf("%+v: %v", c, got)
+			}
+			if len(l.panics) > 0 {
+				t.Error("a session that begins later would end with an old panic")
+			}
+		})
+	}
+}
+
+// TestWasRebooting: libvirt ends a guest that it could not let run after a reset. Nobody has asked for that end.
+func TestWasRebooting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewEventLog()
+		ends := func(k virt.EventKind) bool {
+			l.Record(virt.Event{Kind: k, End: virt.EndByRequest})
+			return l.History().RebootFailed()
+		}
+		if ends(virt.EventShutDown) {
+			t.Error("without a reset")
+		}
+		l.Record(virt.Event{Kind: virt.EventReset})
+		if !l.History().Rebooting() || !ends(virt.EventShutDown) || ends(virt.EventDestroyed) {
+			t.Error("a moment after a reset")
+		}
+		if time.Sleep(DestroyDelay); l.History().Rebooting() || ends(virt.EventShutDown) {
+			t.Error("long after a reset")
+		}
+	})
+}

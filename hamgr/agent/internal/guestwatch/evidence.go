@@ -1,0 +1,205 @@
+package guestwatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/probe"
+	"github.com/hamgr/hamgr/internal/rtnl"
+)
+
+// errInconclusive marks a failed probe that says nothing about the guest, because the fault may lie with its host,
+// libvirt, a route or another guest. Such a failure raises the alarm, but never leads to a reset.
+var errInconclusive = errors.New("this host could not ask the guest")
+
+func inconclusive(err error) error { return fmt.Errorf("%w: %w", errInconclusive, err) }
+
+var errAgentNeverSeen = errors.New("its agent has never responded on this host")
+
+// agentOf is the key in node.Node.Reached for the agent of the guest with this UUID.
+type agentOf string
+
+// probeTarget runs the probes of one guest.
+type probeTarget struct {
+	node         *node.Node
+	domain, uuid string
+	log          *slog.Logger
+}
+
+// Probe asks a service once, from this host.
+func Probe(ctx context.Context, q core.Probe) error {
+	t, err := probe.Parse(q.URL)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
+	defer cancel()
+	return t.Try(ctx)
+}
+
+// ProbeGuest runs a guest's probe once, and remembers a success as proof that the probe can work on this host.
+func ProbeGuest(ctx context.Context, n *node.Node, guest string, q core.Probe) error {
+	if !q.Agent {
+		return probeNetwork(ctx, n, q)
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
+	defer cancel()
+	if err := n.Libvirt.PingAgent(ctx, guest); err != nil {
+		return err
+	}
+	if info, err := n.Libvirt.Inspect(ctx, guest); err == nil {
+		n.Reached.Store(agentOf(info.UUID), true)
+	}
+	return nil
+}
+
+// probe asks the guest once, and classifies a failure.
+func (p probeTarget) probe(ctx context.Context, q core.Probe) error {
+	if q.Agent {
+		return p.judgeAgent(p.node.Libvirt.ProbeAgent(ctx, p.domain, q.Timeout))
+	}
+	err := probeNetwork(ctx, p.node, q)
+	if err == nil {
+		return nil
+	}
+	stored, _ := p.node.Reached.Load(q.URL)
+	working, _ := stored.(route)
+	current, routeErr := routeTo(ctx, q)
+	return judgeNetwork(err, working, current, routeErr)
+}
+
+// judgeAgent accepts a failure as evidence only if it is libvirt's own verdict on an agent that has responded before.
+func (p probeTarget) judgeAgent(err error) error {
+	_, responded := p.node.Reached.Load(agentOf(p.uuid))
+	switch {
+	case err == nil:
+		p.node.Reached.Store(agentOf(p.uuid), true)
+	case !errors.Is(err, virt.ErrNoAgent), errors.Is(err, virt.ErrAgentNotConfigured):
+		return inconclusive(err)
+	case !responded:
+		return inconclusive(errAgentNeverSeen)
+	}
+	return err
+}
+
+// localErrors are the reasons for which this host fails to send a probe at all.
+var localErrors = []unix.Errno{
+	unix.ENETUNREACH, unix.ENETDOWN, unix.EADDRNOTAVAIL, unix.EADDRINUSE, unix.EACCES, unix.EPERM, unix.EINVAL,
+	unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM,
+}
+
+// judgeNetwork accepts a failure as evidence only if the probe took the route by which it last succeeded.
+func judgeNetwork(failure error, working, current route, routeErr error) error {
+	errno, _ := errors.AsType[unix.Errno](failure)
+	_, unresolved := errors.AsType[*net.DNSError](failure)
+	switch {
+	case unresolved, slices.Contains(localErrors, errno), working == route{}:
+		return inconclusive(failure)
+	case routeErr != nil:
+		return inconclusive(fmt.Errorf("%w (%w)", failure, routeErr))
+	case current != working:
+		return inconclusive(fmt.Errorf("%w (the route has changed since the last success)", failure))
+	}
+	return failure
+}
+
+// probeNetwork asks a service, and remembers the route by which it answered.
+func probeNetwork(ctx context.Context, n *node.Node, q core.Probe) error {
+	if err := Probe(ctx, q); err != nil {
+		return err
+	}
+	if working, err := routeTo(ctx, q); err == nil {
+		n.Reached.Store(q.URL, working)
+	}
+	return nil
+}
+
+// route is how this host sends packets to a service.
+type route struct {
+	target          netip.Addr
+	link            int
+	source, gateway string
+}
+
+// routeTo asks the kernel for the current route. It fails if there is none, or if its gateway is not responding.
+func routeTo(ctx context.Context, q core.Probe) (route, error) {
+	t, err := probe.Parse(q.URL)
+	if err != nil {
+		return route{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.Timeout)
+	defer cancel()
+	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", t.Host())
+	if err != nil {
+		return route{}, err
+	}
+	slices.SortFunc(addresses, netip.Addr.Compare) // DNS servers rotate them
+	for _, address := range addresses {
+		var r route
+		if r, err = lookUpRoute(address.Unmap()); err == nil {
+			return r, nil
+		}
+	}
+	return route{}, err
+}
+
+func lookUpRoute(target netip.Addr) (route, error) {
+	routes, err := netlink.RouteGetWithOptions(target.AsSlice(), &netlink.RouteGetOptions{Oif: target.Zone()})
+	if err != nil {
+		return route{}, fmt.Errorf("look up the route to %s: %w", target, err)
+	}
+	if len(routes) == 0 {
+		return route{}, fmt.Errorf("there is no route to %s", target)
+	}
+	r := routes[0]
+	found := route{target, r.LinkIndex, r.Src.String(), r.Gw.String()}
+	if r.Gw == nil {
+		return found, nil
+	}
+	neighbours, err := rtnl.NeighList(r.LinkIndex)
+	if err != nil {
+		return route{}, fmt.Errorf("look up the gateway %s: %w", r.Gw, err)
+	}
+	down := func(n netlink.Neigh) bool {
+		return n.IP.Equal(r.Gw) && n.State&(netlink.NUD_FAILED|netlink.NUD_INCOMPLETE) != 0
+	}
+	if slices.ContainsFunc(neighbours, down) {
+		return route{}, fmt.Errorf("the gateway %s is not responding", r.Gw)
+	}
+	return found, nil
+}
+
+// reachedElsewhere asks the other hosts to probe the service. An answer to one of them shows that the fault lies with
+// this host, for example in its firewall. An address that is private to each host may be another guest's there.
+func (p probeTarget) reachedElsewhere(ctx context.Context, o core.Protection) bool {
+	const margin = 2 * time.Second
+	stored, _ := p.node.Reached.Load(o.Probe.URL)
+	working, _ := stored.(route)
+	if o.Probe.Agent || o.OwnNetworks != "" || working.target.IsLoopback() {
+		return false
+	}
+	nodes := otherHosts(p.node)
+	ctx, cancel := context.WithTimeout(ctx, o.Probe.Timeout+margin)
+	defer cancel()
+	answers := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) (struct{}, error) {
+		return struct{}{}, p.node.Host(nodes[name]).Probe(ctx, o.Probe)
+	})
+	for name := range answers {
+		p.log.Warn("the guest is not reset, because its probe fails only from this host", "succeeds_from", name)
+	}
+	return len(answers) > 0
+}

@@ -1,0 +1,138 @@
+package guestwatch
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+const (
+	// reachInterval is how often the guest's connection to the network is checked.
+	reachInterval = 5 * time.Second
+	// broadcastTestInterval is how often the other hosts are asked to listen for test packets, as long as the guest has
+	// received nothing.
+	broadcastTestInterval = 30 * time.Second
+	// broadcastTestTimeout bounds the wait for their replies.
+	broadcastTestTimeout = 20 * time.Second
+)
+
+// Reachability notices when a guest is cut off from its network.
+type Reachability struct {
+	node    *node.Node
+	domain  string
+	log     *slog.Logger
+	problem atomic.Value // a string; empty if no problem is known
+}
+
+// NewReachability returns the network check of a guest.
+func NewReachability(host *node.Node, guest string, log *slog.Logger) *Reachability {
+	return &Reachability{node: host, domain: guest, log: log}
+}
+
+// Run checks that the guest is connected to its network, for as long as it runs on this host. It repairs
+// nothing, because a disconnection may be intentional.
+//
+// A problem is reported only if two consecutive checks find it, so a restart of the host's network raises no alarm. The
+// first check is delayed, because a restored guest first receives its replayed packets.
+func (r *Reachability) Run(ctx context.Context) {
+	var w reachWatch
+	defer w.close()
+	for last := ""; wait.Sleep(ctx, reachInterval) == nil; {
+		o, runs := runsHere(r.node, r.domain)
+		if !runs {
+			w.close()
+			r.problem.Store("")
+			continue
+		}
+		now, err := r.checkReach(ctx, &w, o.Generation)
+		switch {
+		case err != nil:
+			r.log.Debug("could not check whether the guest is reachable", "err", err)
+		case now == last:
+			r.problem.Store(now)
+		}
+		last = now
+	}
+}
+
+// reachWatch is the state of Run.
+type reachWatch struct {
+	hostnet.Reach        // its Guest is empty until the first check
+	generation    uint64 // the generation in which the interfaces were listed
+	confirmed     bool   // another host has received a test packet, or the guest has received traffic
+	problem       string // why the last broadcast test failed
+	lastTest      time.Time
+}
+
+func (w *reachWatch) close() {
+	w.Close()
+	*w = reachWatch{}
+}
+
+// checkReach returns the reason why the guest is unreachable, or "" if none is known.
+func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation uint64) (string, error) {
+	if w.Guest == "" || w.generation != generation {
+		ask, cancel := context.WithTimeout(ctx, inspectTimeout)
+		defer cancel()
+		info, err := r.node.Libvirt.Inspect(ask, r.domain)
+		if err != nil {
+			return "", err
+		}
+		if w.Guest == "" || !slices.Equal(w.NICs, info.NICs) {
+			w.close()
+			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: info.NICs}, time.Now()
+		}
+		w.generation = generation
+	}
+	now, err := w.Look(ctx, virt.DisabledLinks(r.domain))
+	switch {
+	case err != nil || now != "":
+		return now, err
+	case w.Proven():
+		w.confirmed, w.problem = true, ""
+	case !w.confirmed && time.Since(w.lastTest) >= broadcastTestInterval:
+		w.confirmed, w.problem = r.testBroadcasts(ctx, w.NICs)
+		w.lastTest = time.Now()
+	}
+	return w.problem, nil
+}
+
+// testBroadcasts sends test packets on the guest's bridges, and asks the other hosts whether they receive them. If none
+// does, it describes the problem. Hosts that lack such a bridge or do not respond are ignored.
+func (r *Reachability) testBroadcasts(ctx context.Context, nics []virt.NIC) (confirmed bool, problem string) {
+	ctx, cancel := context.WithTimeout(ctx, broadcastTestTimeout)
+	defer cancel()
+	bridges, err := hostnet.Call(nics)
+	if err != nil || len(bridges) == 0 {
+		return false, ""
+	}
+	q := apiv1.BridgeCheck{Host: r.node.Name, Bridges: bridges, Hear: true}
+	nodes := otherHosts(r.node)
+	problems := hosts.Ask(slices.Collect(maps.Keys(nodes)), func(name string) ([]string, error) {
+		return r.node.Host(nodes[name]).CompareBridges(ctx, q)
+	})
+	unreached := slices.Sorted(maps.Keys(problems))
+	confirmed = slices.ContainsFunc(unreached, func(name string) bool { return len(problems[name]) == 0 })
+	if confirmed || len(unreached) == 0 {
+		return confirmed, ""
+	}
+	return false, hostnet.Unheard(bridges, unreached)
+}
+
+// Problem returns the reported reason why the guest is unreachable, or "" if there is none.
+func (r *Reachability) Problem() string {
+	if why, _ := r.problem.Load().(string); why != "" {
+		return "on " + r.node.Name + ", " + why
+	}
+	return ""
+}

@@ -1,0 +1,78 @@
+package guestwatch
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/test/bridge"
+)
+
+// other is another host that listens for test packets.
+type other struct {
+	hears func(apiv1.BridgeCheck) ([]string, error)
+}
+
+func (o *other) CompareBridges(_ context.Context, q apiv1.BridgeCheck) ([]string, error) {
+	return o.hears(q)
+}
+
+// TestAskOthers checks that a guest counts as cut off only if no other host receives the test packets from its bridge.
+// Hosts that cannot tell are ignored.
+func TestAskOthers(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	host.Tap("vnet0", "br0")
+
+	nodes := map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}, "w": {Name: "w", Witness: true}}
+	r := NewReachability(newNode(core.State{Nodes: nodes}), "g1", slog.New(slog.DiscardHandler))
+	for _, c := range []struct {
+		what      string
+		h2        []string
+		h3        error
+		confirmed bool
+		want      string
+	}{
+		{"h2 hears it", nil, errors.New("it has no such bridge"), true, ""},
+		{"h2 does not", []string{"br0"}, errors.New("it has no such bridge"), false, "probes from br0 do not arrive at h2: its bridge br0 has no uplink"},
+		{"h3 alone does", []string{"br0"}, nil, true, ""},
+		{"nobody knows", nil, errors.New("it is older"), false, ""},
+	} {
+		r.node.Host = func(host core.Node) hosts.Host {
+			return hosts.Local(&other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
+				switch {
+				case host.Name == "h3":
+					return nil, c.h3
+				case host.Name != "h2" || !q.Hear || len(q.Bridges) != 1:
+					t.Errorf("%s was asked %+v", host.Name, q)
+				case c.what == "nobody knows":
+					return nil, c.h3
+				}
+				return c.h2, nil
+			}})
+		}
+		confirmed, why := r.testBroadcasts(t.Context(), []virt.NIC{{Tap: "vnet0", Bridge: "br0"}})
+		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
+			t.Errorf("%s: %v, %q", c.what, confirmed, why)
+		}
+	}
+}
+
+// fixedCluster is a cluster whose state never changes.
+type fixedCluster struct {
+	node.Cluster
+	state core.State
+}
+
+func (c fixedCluster) State() core.State { return c.state }
+
+func newNode(s core.State) *node.Node {
+	return &node.Node{Config: node.Config{Name: "h1"}, Cluster: fixedCluster{state: s}}
+}

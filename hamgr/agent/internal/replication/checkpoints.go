@@ -1,0 +1,294 @@
+package replication
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// captureTimeout limits the wait for QEMU's checkpoint (invariant I6).
+	captureTimeout = 5 * time.Second
+	// QEMU counts as hung after watchdogTicks ticks, which is less than captureTimeout.
+	watchdogTick, watchdogTicks = 500 * time.Millisecond, 8
+	// disarmTimeout limits the wait for QEMU to stop its checkpoints.
+	disarmTimeout = 5 * time.Second
+	// maxKeptInput is how many copies of incoming packets the backup host may hold before epochs become shorter.
+	maxKeptInput = 1024
+	// longEpoch is the length from which an epoch without output suggests that the guest will stay quiet.
+	longEpoch = 300 * time.Millisecond
+	// smallCheckpoint is the size in bytes below which a slow checkpoint indicates a busy host, to whose load shorter
+	// epochs would only add. A link of 1 Gbit/s carries that much in about one default epoch.
+	smallCheckpoint = 4 << 20
+)
+
+// checkpoints is the mode that replicates memory and disks. It pauses the guest at the end of each epoch.
+type checkpoints struct {
+	*link
+	cluster    Cluster
+	output     Output
+	process    *QEMU
+	events     *guestwatch.EventLog
+	stats      *Stats
+	disks      *diskmirror.Mirror
+	input      *inputCopies
+	limit      *delayLimit
+	suspension *suspension
+	throttled  *atomic.Bool // receives whether the operator should be told about flow control
+
+	source   source            // nil until the memory has been copied
+	watchdog wait.Watchdog     // covers the waits for source
+	running  <-chan resumption // see expectResumption
+	timer    epochTimer
+	flow     flowControl
+	seen     *core.Protection // the policy at the end of the previous epoch
+	panicked virt.Info        // see watchPanics
+
+	checkpoint *wire.Checkpoint // the latest one; its buffers are reused
+	resumed    time.Time        // when the guest started running in the latest epoch
+	stopped    time.Time        // when QEMU was asked for the latest checkpoint; zero before the first
+	held       bool             // flow control keeps the guest paused until that checkpoint is committed
+	commitTime time.Duration    // how long the latest commit took
+	keptInput  uint64           // the packets that the backup host held at that commit
+}
+
+// resumption is the time at which the guest was seen running again, or the reason why it was not.
+type resumption struct {
+	at  time.Time
+	err error
+}
+
+// Copy sends all of the guest's memory, and starts the first epoch.
+func (c *checkpoints) Copy() error {
+	defer c.endTurn()
+	if err := c.copyMemory(); err != nil {
+		return c.rootCause(err)
+	}
+	c.expectResumption()
+	// A device may have been attached during the disk sync. From now on, QEMU refuses that.
+	if err := checkDevices(c.link); err != nil {
+		return c.rootCause(err)
+	}
+	cpus := findVCPUs(c.info.PID)
+	context.AfterFunc(c.ctx, cpus.close)
+	c.timer.guestIdle = cpus.idle
+	c.timer.pacer = pacing.Pacer{Epoch: c.policy.Epoch, MaxQuiet: c.node.QuietEpoch}
+	c.timer.pacer.Start(time.Now())
+	c.workers.Go(func() {
+		if c.watchdog.Hangs(c.ctx.Done(), time.Tick(watchdogTick), watchdogTicks) {
+			const silence = watchdogTick * watchdogTicks
+			c.abort(fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, silence))
+		}
+	})
+	return nil
+}
+
+// expectResumption waits in the background for the proof that QEMU has resumed the guest. Incoming packets wait for
+// that proof, but the commit does not.
+func (c *checkpoints) expectResumption() {
+	running, resumeInput := make(chan resumption, 1), c.input.resumer()
+	c.running = running
+	c.workers.Go(func() {
+		err := c.watchdog.During(func() error { return c.source.WaitRequest(c.ctx) })
+		if err == nil {
+			resumeInput()
+		}
+		running <- resumption{time.Now(), err}
+	})
+}
+
+// Run returns when the epoch is over, and QEMU can take a checkpoint. The epoch of a suspended guest lasts until it is
+// resumed.
+func (c *checkpoints) Run() error {
+	if sent := c.timer.firstOutput; !sent.IsZero() {
+		c.stats.output(time.Since(sent))
+	}
+	guest := <-c.running
+	err := guest.err
+	if err == nil {
+		c.beginEpoch(guest.at)
+		err = c.awaitEnd()
+	}
+	if err == nil {
+		err = c.awaitCapturable()
+	}
+	c.seen, _ = c.cluster.Policy()
+	return c.rootCause(err)
+}
+
+// beginEpoch accounts for the previous checkpoint, whose pause ended at the given time.
+func (c *checkpoints) beginEpoch(resumed time.Time) {
+	c.resumed = resumed
+	if c.stopped.IsZero() {
+		return
+	}
+	paused := resumed.Sub(c.stopped)
+	c.stats.epoch(paused, c.commitTime, c.timer.endedIdle, c.checkpoint)
+	slow := c.checkpoint.Pages.Bytes() >= smallCheckpoint && max(paused, c.commitTime) > c.timer.pacer.Epoch
+	c.timer.next(resumed, paused, slow || c.keptInput > maxKeptInput)
+}
+
+// awaitEnd waits until the next checkpoint is due. A new policy or a large amount of disk writes ends the epoch early.
+func (c *checkpoints) awaitEnd() error {
+	policy, changed := c.cluster.Policy()
+	if policy != c.seen {
+		return nil
+	}
+	ctx, cancel := wait.WithEvents(c.ctx, changed, c.disks.CommitDue())
+	defer cancel()
+	if c.flow.slice > 0 { // The guest is throttled, and may run only for its time slice.
+		_ = wait.Sleep(ctx, time.Until(c.resumed.Add(c.flow.slice)))
+	} else if err := c.timer.await(ctx); err != nil {
+		return err
+	}
+	return c.ctx.Err()
+}
+
+// Capture reads the epoch's pages and the device state into memory, and starts sending them. To keep the pause short,
+// the guest is resumed while QEMU is still writing the device state. If that fails, its output simply stays held.
+func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
+	ctx, cancel := context.WithTimeout(c.ctx, captureTimeout)
+	defer cancel()
+	c.checkpoint.Reset(e.Number)
+	c.sender.Begin(c.checkpoint)
+	c.stopped, c.held = time.Now(), false
+	c.source.SetQuiet(c.timer.firstOutput.IsZero() && c.ran() >= longEpoch)
+	boundary, suspended := c.event(trace.Boundary, e.Number), false
+	onStopped := func() error {
+		boundary.Time = time.Now()
+		err := stopped()
+		c.checkpoint.DiskWrites = e.DiskWrites
+		return err
+	}
+	onSaved := func() error {
+		c.held = !e.Order.Moving && e.Number > 1 && c.flow.holds(c.checkpoint.Pages.Bytes(), c.ran())
+		if e.Order.Moving || c.held {
+			return nil
+		}
+		suspended = c.suspension.byUser()
+		return c.source.Resume()
+	}
+	err := c.watchdog.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
+	if err == nil && !e.Order.Moving && !c.held {
+		c.expectResumption()
+	}
+	c.suspension.restore(suspended)
+	if err != nil {
+		return c.rootCause(err)
+	}
+	c.limit.throttled = c.held
+	c.timer.follow(e.Order)
+	boundary.Asked, boundary.Queued = c.stopped, e.InputQueued
+	c.node.Trace.Write(boundary)
+	return nil
+}
+
+// ran returns how long the guest ran in the epoch that is being captured or committed.
+func (c *checkpoints) ran() time.Duration { return c.stopped.Sub(c.resumed) }
+
+// Commit sends the rest of the checkpoint, and waits for the backup host. It then resumes a throttled guest.
+func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
+	began := time.Now()
+	if err := c.disks.AwaitSent(e.Number); err != nil {
+		return err
+	}
+	if err := c.sender.Ship(c.ctx, c.checkpoint); err != nil {
+		return fmt.Errorf("backup host %s: %w", c.policy.Backup, err)
+	}
+	releaseEarly(c.output)
+	if e.Answer, err = c.awaitCommit(e.Number); err != nil {
+		return err
+	}
+	now := time.Now()
+	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
+	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), now.Sub(c.stopped), c.held)
+	c.throttled.Store(c.flow.lasting(now))
+	if c.held {
+		return c.resume(c.suspension.byUser())
+	}
+	return nil
+}
+
+// Resume resumes a guest whose planned move has failed.
+func (c *checkpoints) Resume() error { return c.rootCause(c.resume(c.suspension.reported)) }
+
+func (c *checkpoints) resume(suspendedByUser bool) error {
+	c.held = false
+	err := c.source.Resume()
+	if err == nil {
+		c.expectResumption()
+	}
+	c.suspension.restore(suspendedByUser)
+	return err
+}
+
+// releaseDeadline keeps output from here from mixing with that of a restored guest (invariant I2). After a late commit
+// or a pause of this process, it checks that the backup host has not closed the connection, as it does when it takes
+// over. After a silence that is long enough for a failover, the managers must also confirm the owner. A gap of one
+// network delay remains.
+func (c *checkpoints) releaseDeadline(ctx context.Context, expired bool) (until time.Time, err error) {
+	if mutant.Is(mutant.IgnoreFailedCommit) {
+		return time.Now().Add(time.Hour), nil
+	}
+	if !expired && c.recentlyConfirmed() {
+		return c.confirmed.Add(confirmedFor), nil
+	}
+	silent := time.Since(c.confirmed)
+	if silent >= cmp.Or(c.node.Patience, pacing.MaxDelay) && !c.cluster.ConfirmOwner(ctx) {
+		return until, fmt.Errorf("the commit from backup host %s was %v late, "+
+			"and the managers have not confirmed who owns the guest", c.policy.Backup, silent.Round(time.Millisecond))
+	}
+	if err := wait.Sleep(ctx, closeDelay); err != nil {
+		return until, err
+	}
+	now := time.Now()
+	if transport.ClosedByPeer(c.conn) {
+		return until, fmt.Errorf("backup host %s disconnected after its commit %v ago",
+			c.policy.Backup, now.Sub(c.confirmed).Round(time.Millisecond))
+	}
+	c.confirmed = now
+	return now.Add(closeDelay), nil
+}
+
+// leave stops QEMU's checkpoints, which resumes a paused guest.
+func (c *checkpoints) leave() {
+	c.abort(nil)
+	if c.source != nil {
+		c.disarm()
+	}
+	if errors.Is(context.Cause(c.ctx), errPanicked) {
+		c.preserveMemory()
+	}
+}
+
+func (c *checkpoints) disarm() {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), disarmTimeout)
+	defer cancel()
+	suspended := c.suspension.byUser()
+	err := c.source.Disarm(ctx)
+	c.process.stuck = err != nil
+	if err != nil && !errors.Is(err, errCannotDisarm) {
+		c.log.Warn("QEMU did not leave its replication session", "err", err)
+		c.cluster.Report(c.command(core.Trouble, "QEMU is not responding, and the guest may be frozen"), nil)
+	}
+	if c.held {
+		c.held = false
+		c.stats.otherPause(time.Since(c.stopped))
+	}
+	c.suspension.restore(suspended)
+}

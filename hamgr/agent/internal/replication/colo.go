@@ -1,0 +1,83 @@
+package replication
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/colo"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// This is the only file in the agent that knows that checkpoints come from QEMU's COLO stream.
+
+// source delivers the checkpoints of a guest. After any error, only Disarm may be called.
+type source interface {
+	// Ready resumes the guest after the initial copy.
+	Ready() error
+	// SetQuiet announces that the next epoch will probably be long.
+	SetQuiet(quiet bool)
+	// WaitRequest waits until the guest is running, and the next checkpoint can be taken.
+	WaitRequest(ctx context.Context) error
+	// Checkpoint pauses the guest, calls stopped, and reads the changed pages and the device state into c. It calls
+	// saved as soon as the guest may be resumed.
+	Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error
+	// Resume resumes the guest after a checkpoint.
+	Resume() error
+	// Disarm stops the checkpoints, and leaves the guest running.
+	Disarm(ctx context.Context) error
+}
+
+// errCannotDisarm means that QEMU responds, but cannot stop its checkpoints until the guest has woken up.
+var errCannotDisarm = colo.ErrStays
+
+// sourceClosed reports whether QEMU has closed the stream.
+func sourceClosed(err error) bool { return errors.Is(err, colo.ErrTruncated) }
+
+// recoverSource stops checkpoints that were not disarmed, for example those of an earlier process.
+func recoverSource(ctx context.Context, monitor *qmp.Client) error { return colo.Recover(ctx, monitor) }
+
+// armSource copies the guest's memory, and returns with the guest paused. After an error, the guest runs.
+func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, onRunning func(throttle int)) (source, error) {
+	s, err := colo.Arm(to.ctx, monitor, colo.Options{MaxBandwidth: bandwidth, OnRunning: onRunning}, copySink{to})
+	if err != nil {
+		return nil, err
+	}
+	return coloSource{s}, nil
+}
+
+type coloSource struct{ *colo.Session }
+
+func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error {
+	state, err := s.CaptureEarly(ctx, stopped, saved, checkpointSink{c})
+	if err == nil {
+		c.SetDeviceState(state)
+	}
+	return err
+}
+
+type copySink struct{ *memoryCopy }
+
+func (s copySink) Layout(configuration []byte, blocks []colo.Block) error {
+	l := wire.Layout{Configuration: configuration}
+	for _, b := range blocks {
+		l.Blocks = append(l.Blocks, wire.Block{Name: b.Name, Size: b.Size})
+		s.total += b.Size
+	}
+	return s.sender.Layout(l)
+}
+
+// checkpointSink collects an epoch's pages in memory while the guest is paused.
+type checkpointSink struct{ c *wire.Checkpoint }
+
+func (s checkpointSink) Layout([]byte, []colo.Block) error { return nil }
+
+func (s checkpointSink) Page(block int, offset uint64, data []byte) error {
+	s.c.Add(block, offset, data)
+	return nil
+}
+
+func (s checkpointSink) Fill(block int, offset uint64, value byte) error {
+	s.c.AddFill(block, offset, value)
+	return nil
+}

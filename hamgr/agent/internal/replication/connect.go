@@ -1,0 +1,168 @@
+package replication
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// Connect checks the guest, and returns once the backup host is ready for its data. It first waits until notBefore.
+func (s *Session) Connect(notBefore time.Time) error {
+	l := s.link
+	l.workers.Go(func() { watchGeneration(l, s.guest.Cluster) })
+	if err := wait.Sleep(l.ctx, time.Until(notBefore)); err != nil {
+		return err
+	}
+	volumes, err := s.prepareGuest()
+	if err != nil {
+		return l.rootCause(err)
+	}
+	hello := wire.Hello{Disks: node.WireDisks(volumes), Boot: l.policy.Mode == core.ModeRestart, AwaitsTrial: true}
+	if len(volumes) > 0 {
+		hello.Session, hello.Known = rand.Text(), s.guest.Disks.TrackedSince(l.ctx, volumes)
+	}
+	if l.policy.Input && !hello.Boot {
+		hello.InputNICs = len(l.info.NICs)
+	}
+	if err := l.dial(hello); err != nil {
+		return l.rootCause(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))
+	}
+	s.assemble(hello.Session, volumes)
+	l.workers.Go(func() { watchDefinition(l, &s.degraded.outdated) })
+	return nil
+}
+
+// prepareGuest checks the guest, starts watching its QEMU, and returns the volumes to replicate.
+func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
+	g, l, o := s.guest, s.link, s.link.policy
+	if l.info, err = g.Node.Libvirt.Lookup(l.ctx, o.Domain); err != nil {
+		return nil, err
+	}
+	if err := checkGuest(l); err != nil {
+		return nil, err
+	}
+	s.suspension.pauseReason() // This records that the guest was running.
+	if err := g.QEMU.watch(l.info.PID); err != nil {
+		return nil, err
+	}
+	l.qemu = g.QEMU.Process()
+	l.workers.Go(func() { watchProcess(l, g.Events) })
+	l.workers.Go(func() { watchFullDisk(l, &s.degraded.diskFull) })
+	if err := l.awaitTurn(); err != nil {
+		return nil, err
+	}
+	if volumes, err = findDisks(l); err != nil {
+		return nil, err
+	}
+	s.reportSize(len(volumes) > 0)
+	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
+		firmware, err := image.FirmwareDisks(l.ctx, g.Node.Libvirt, l.info)
+		if err != nil {
+			return nil, err
+		}
+		volumes = append(volumes, firmware...)
+	}
+	if err := g.Output.Attach(node.Taps(l.info.NICs)); err != nil {
+		return nil, err
+	}
+	g.QEMU.Recover(l.ctx, false)
+	return volumes, errors.Join(g.Node.Notes.Primary(o), g.Node.Changes.Copied(o))
+}
+
+// assemble creates the objects that need the connection.
+func (s *Session) assemble(id string, volumes []image.Disk) {
+	g, l := s.guest, s.link
+	var memory uint64 // the part of the initial sync that follows the disks
+	s.disks = g.Disks.NewMirror(l.ctx, diskmirror.Session{
+		ID: id, Policy: l.policy, Info: l.info, QEMU: l.qemu, Volumes: volumes, Sender: l.sender, Accepted: l.accepted,
+		Abort: l.abort, Progress: func(done, total uint64) { g.Stats.sync(done, total+memory) },
+	})
+	s.input = &inputCopies{link: l, stats: g.Stats}
+	s.priority = &syncPriority{sender: l.sender, budget: g.Node.SyncBudget}
+	seen, _ := g.Cluster.Policy()
+	if l.policy.Mode == core.ModeRestart {
+		s.mode = &diskWrites{
+			link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
+			disks: s.disks, limit: s.limit, suspension: s.suspension, unbootable: &s.degraded.unbootable,
+			seen: seen, checkpoint: wire.NewCheckpoint(),
+		}
+		return
+	}
+	memory = l.info.MemoryBytes
+	c := &checkpoints{
+		link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
+		disks: s.disks, limit: s.limit, suspension: s.suspension, input: s.input, throttled: &s.degraded.throttled,
+		seen: seen, checkpoint: wire.NewCheckpoint(), timer: epochTimer{output: g.Output},
+	}
+	s.mode = c
+	l.workers.Go(c.watchPanics)
+}
+
+// checkGuest returns an error if the guest cannot be replicated as it is now. It may have changed since it was
+// protected.
+func checkGuest(l *link) error {
+	o, find := l.policy, guestxml.Problems
+	if o.Mode == core.ModeRestart {
+		find = guestxml.BootProblems
+	}
+	if problems := find(l.info.Domain); len(problems) > 0 {
+		return fmt.Errorf("%s cannot be protected in its current state: %s", o.Domain, strings.Join(problems, "; "))
+	}
+	if o.Mode != core.ModeRestart && !guestxml.HasPlainMemory(l.info.Domain) {
+		if err := l.node.Cluster.State().Nodes[o.Backup].CheckSpecialMemory(); err != nil {
+			return fmt.Errorf("backup host %s: %w", o.Backup, err)
+		}
+	}
+	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
+	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
+	if err == nil && disks.RunsOlder() { // A replica of these disks would replace the newest copy.
+		return fmt.Errorf("%s would use outdated disks: %s; %s, "+
+			"or run hamgr unprotect and then hamgr protect --lose-newer-writes",
+			o.Domain, disks.Problem(), disks.Advice())
+	}
+	return nil
+}
+
+// findDisks returns the guest's writable disks. It first puts an overlay on each disk on shared storage, so
+// that the backup host needs only a copy of the overlay.
+func findDisks(l *link) ([]image.Disk, error) {
+	host, o := l.node.Libvirt, l.policy
+	volumes, err := image.Disks(l.ctx, host, l.info)
+	if err != nil || o.CopyShared || !slices.ContainsFunc(volumes, image.Disk.TakesOverlay) {
+		return volumes, err
+	}
+	dir := filepath.Join(l.node.DisksOf(o.Domain, o.UUID), strconv.FormatUint(o.Generation, 10))
+	if err := image.CreateOverlays(l.ctx, host, o.Domain, dir, volumes); err != nil {
+		return nil, err
+	}
+	if l.info, err = host.Lookup(l.ctx, o.Domain); err != nil {
+		return nil, err
+	}
+	return image.Disks(l.ctx, host, l.info)
+}
+
+// reportSize updates the guest's memory and disks in the cluster state, if they have changed.
+func (s *Session) reportSize(hasDisks bool) {
+	state, o, info := s.guest.Node.Cluster.State(), s.link.policy, s.link.info
+	now := core.Order{Memory: info.MemoryBytes, Disks: hasDisks}
+	now.HugePages = state.AsHugePages(preflight.HugePagesOf(info.Domain))
+	if (now.Memory != o.Memory || now.Disks != o.Disks || now.HugePages != o.HugePages) && state.Knows(core.Resized) {
+		c := s.link.command(core.Resized, "")
+		c.Protection = &core.Protection{Order: now}
+		s.guest.Cluster.Report(c, nil)
+	}
+}

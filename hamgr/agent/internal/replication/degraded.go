@@ -1,0 +1,93 @@
+package replication
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// A guest is degraded if it is protected, but something needs the operator's attention. For example, the guest is
+// throttled, or a failover would lose incoming packets.
+
+// degradation tells the cluster when a protected guest becomes degraded, and when it recovers.
+type degradation struct {
+	cluster     Cluster
+	log         *slog.Logger
+	unreachable func() string
+
+	// The session's watchers set these.
+	diskFull   atomic.Bool // see watchFullDisk
+	throttled  atomic.Bool // see flowControl
+	unbootable cause       // see watchBootable
+	outdated   cause       // see watchDefinition
+
+	reported  problems    // what the cluster was last told
+	reporting atomic.Bool // a report is in flight; a second one could overtake it
+}
+
+// cause is the description of a problem, or "" if there is none. It is safe for concurrent use.
+type cause struct{ text atomic.Pointer[string] }
+
+func (c *cause) set(text string) { c.text.Store(&text) }
+
+func (c *cause) get() string {
+	if text := c.text.Load(); text != nil {
+		return *text
+	}
+	return ""
+}
+
+// problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
+// counters that change constantly.
+type problems struct {
+	diskFull, unreachable, unbootable, outdated, throttled string
+	losesInput                                             bool
+}
+
+// report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
+func (d *degradation) report(o core.Protection, loss string) {
+	now := problems{
+		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
+		losesInput: loss != "",
+	}
+	if d.diskFull.Load() {
+		now.diskFull = diskFullCause
+	}
+	if d.throttled.Load() {
+		now.throttled = throttledCause
+	}
+	if o.Phase != core.Protected || o.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
+		return
+	}
+	c := core.Command{
+		Kind: core.FullyProtected, Domain: o.Domain, Generation: o.Generation, Cause: d.reported.resolved(o.Backup),
+	}
+	d.reported = now
+	if now != (problems{}) {
+		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, now.throttled, loss}
+		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
+		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
+		d.log.Warn("the guest's protection is degraded", "cause", c.Cause)
+	}
+	d.cluster.Report(c, func() { d.reporting.Store(false) })
+}
+
+// resolved returns the message that announces the end of the most serious problem.
+func (s problems) resolved(backup string) string {
+	switch {
+	case s.diskFull != "":
+		return "the guest's disk has free space again"
+	case s.unreachable != "":
+		return "the guest is reachable again"
+	case s.unbootable != "":
+		return backup + " can boot the guest again"
+	case s.throttled != "":
+		return "the guest is no longer throttled"
+	case s.outdated != "":
+		return backup + " has an up-to-date replica again"
+	}
+	return "incoming packets are being copied to the backup host again"
+}

@@ -1,0 +1,49 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
+)
+
+// delayLimit ends a session that delays its guest for longer than pacing.MaxDelay. It is the only time limit between
+// the end of an epoch and the release of its output, so slow steps cannot add up.
+type delayLimit struct {
+	link      *link
+	stats     *Stats
+	throttled bool // flow control keeps the guest paused during the current delay
+
+	allowance pacing.Allowance
+	deadline  time.Time   // of the current delay; zero if there is none
+	timer     *time.Timer // nil unless the deadline is enforced
+}
+
+// begin starts a delay.
+func (d *delayLimit) begin() {
+	d.deadline, d.throttled = d.allowance.Begin(time.Now()), false
+	d.stats.delayBegins()
+}
+
+// enforce ends the session at the deadline, unless end or cancel is called first.
+func (d *delayLimit) enforce() {
+	d.cancel()
+	d.timer = time.AfterFunc(time.Until(d.deadline), func() { d.link.abort(d.link.tooSlow()) })
+}
+
+// cancel undoes enforce.
+func (d *delayLimit) cancel() {
+	if d.timer != nil {
+		d.timer.Stop()
+		d.timer = nil
+	}
+}
+
+// end completes the current delay, if there is one.
+func (d *delayLimit) end() {
+	d.cancel()
+	if !d.deadline.IsZero() {
+		d.deadline = time.Time{}
+		d.allowance.End(time.Now(), d.throttled)
+		d.stats.delayEnds(d.throttled)
+	}
+}

@@ -1,0 +1,188 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// commitInterval is the length of an epoch with disk writes, if no output is waiting for its commit.
+	commitInterval = 10 * time.Millisecond
+	// confirmInterval is the interval at which an idle guest's backup host is asked for a sign of life, and at which QEMU's
+	// mirror jobs are checked.
+	confirmInterval = time.Second
+)
+
+// diskWrites implements restart mode. It replicates only disk writes, and never pauses the guest. An epoch
+// ends first for the output, and then for the disks. So every write that was complete when a packet was sent
+// belongs to the packet's epoch or an earlier one.
+//
+// A packet need not wait for a commit if nothing was written. However, a host that is cut off must not answer any
+// request while the guest is booted elsewhere. Output is therefore released only if the backup host has answered very
+// recently; otherwise it is asked again. Nothing else counts as a sign of life.
+type diskWrites struct {
+	*link
+	cluster    Cluster
+	output     Output
+	process    *QEMU
+	events     *guestwatch.EventLog
+	stats      *Stats
+	disks      *diskmirror.Mirror
+	limit      *delayLimit
+	suspension *suspension
+	unbootable *cause // receives why the backup host could not boot the guest
+
+	seen          *core.Protection // the policy at the end of the previous epoch
+	epoch         uint64           // the latest closed epoch, or 0
+	checkpoint    *wire.Checkpoint // its end marker, which has no pages
+	sent          time.Time        // when output was noticed in the current epoch; zero if there is none
+	began         time.Time        // when the current epoch started
+	moveRequested bool             // a move was requested
+	move          *move            // the last attempt to move; nil if there was none
+	switching     atomic.Bool      // the mirror jobs are being stopped to complete a move
+}
+
+// Copy only starts the watchers, because there is no memory to copy.
+func (w *diskWrites) Copy() error {
+	w.endTurn()
+	w.workers.Go(w.watchCompleteness)
+	w.workers.Go(func() { watchBootable(w.link, w.unbootable) })
+	return nil
+}
+
+// watchCompleteness ends the session if the replica would become incomplete. That happens when somebody cancels a mirror job,
+// because QEMU then stops mirroring before it closes the socket. It also happens when a disk or a network interface is
+// attached, because that would be neither replicated nor buffered.
+func (w *diskWrites) watchCompleteness() {
+	for wait.Sleep(w.ctx, confirmInterval) == nil {
+		err := w.disks.CheckJobs(w.ctx)
+		if w.switching.Load() {
+			return
+		}
+		if !errors.Is(err, diskmirror.ErrStopped) {
+			err = checkDevices(w.link)
+		}
+		incomplete := errors.Is(err, diskmirror.ErrStopped) || errors.Is(err, errDevices)
+		// If QEMU has exited, that is the real cause.
+		if incomplete && !guestwatch.ExitsWithin(w.ctx, w.qemu, guestwatch.ExitTimeout) {
+			w.abort(err)
+		}
+	}
+}
+
+// Run returns when there are writes to commit, or when the backup host must be asked for a sign of life.
+func (w *diskWrites) Run() error {
+	if !w.sent.IsZero() {
+		w.stats.output(time.Since(w.sent))
+		w.sent = time.Time{}
+	}
+	policy, changed := w.cluster.Policy()
+	if policy != w.seen || !w.output.Held() {
+		w.seen = policy
+		return w.rootCause(w.ctx.Err())
+	}
+	sent, err := w.awaitOutput(w.began.Add(confirmInterval), changed, w.disks.Written())
+	if err == nil && !sent && w.disks.PendingWrites() > 0 {
+		sent, err = w.awaitOutput(w.began.Add(commitInterval), changed, w.disks.CommitDue())
+	}
+	if sent {
+		w.sent = time.Now()
+	}
+	return w.rootCause(err)
+}
+
+// awaitOutput returns true when the guest has sent a packet. It returns false at the deadline, when one of the channels
+// is ready, or when the guest is paused for a move.
+func (w *diskWrites) awaitOutput(until time.Time, changed, disks <-chan struct{}) (bool, error) {
+	var paused <-chan struct{}
+	if w.move != nil {
+		paused = w.move.paused
+	}
+	ctx, end := wait.WithEvents(w.ctx, changed, disks, paused, guestwatch.Exited(w.qemu))
+	defer end()
+	sent, err := w.output.AwaitOutput(ctx, until)
+	if err == nil {
+		err = w.ctx.Err()
+	}
+	ended := w.qemu != nil && w.qemu.HasEnded()
+	if err == nil && !sent && ended && w.shutDownForMove() {
+		err = w.move.shutdownCause()
+	}
+	return sent, err
+}
+
+// Capture ends the epoch without pausing the guest. It also starts a requested move.
+func (w *diskWrites) Capture(e *protocol.Epoch, stopped func() error) error {
+	switch {
+	case w.move.isPaused() && !e.Order.Moving:
+		return errNotTransferred
+	case e.Order.Moving && !w.moveRequested:
+		m := newMove()
+		w.move = m
+		w.workers.Go(func() { w.runMove(m) })
+	}
+	w.moveRequested = e.Order.Moving
+	e.Order.Moving = w.move.isPaused() // until it is paused, the guest keeps running here
+	if e.Order.Moving && w.suspension.byUser() {
+		_ = w.cluster.Propose(w.command(core.Suspended, "")) // after an error the guest runs on its new host
+	}
+	w.began, w.epoch = time.Now(), e.Number
+	w.checkpoint.Reset(e.Number)
+	err := stopped()
+	w.checkpoint.DiskWrites = e.DiskWrites
+	return w.rootCause(err)
+}
+
+// Commit returns when the backup host has committed the epoch's writes.
+func (w *diskWrites) Commit(e *protocol.Epoch) error {
+	if e.Number > 1 && !e.Order.Moving && e.DiskWrites == 0 && w.recentlyConfirmed() {
+		return nil
+	}
+	if err := w.disks.AwaitSent(e.Number); err != nil {
+		return err
+	}
+	var err error
+	if e.Answer, err = w.requestCommit(); err != nil {
+		return err
+	}
+	w.stats.epoch(0, time.Since(w.began), true, w.checkpoint)
+	if e.Order.Moving {
+		return w.switchOver()
+	}
+	return nil
+}
+
+// requestCommit makes the backup host commit the epoch. If it already has, it only acknowledges it again.
+func (w *diskWrites) requestCommit() (wire.Committed, error) {
+	if err := w.sender.End(w.ctx, w.checkpoint); err != nil {
+		return wire.Committed{}, err
+	}
+	releaseEarly(w.output)
+	return w.awaitCommit(w.epoch)
+}
+
+// releaseDeadline asks the backup host again, unless it has answered very recently.
+func (w *diskWrites) releaseDeadline(_ context.Context, expired bool) (until time.Time, err error) {
+	if expired || !w.recentlyConfirmed() {
+		_, err = w.requestCommit()
+	}
+	return w.confirmed.Add(confirmedFor), err
+}
+
+// leave commits the last writes of a guest that was shut down to move, or cancels a migration.
+func (w *diskWrites) leave() {
+	if w.epoch > 0 && w.shutDownForMove() {
+		w.commitRest()
+	}
+	w.abort(nil)
+	w.cancelMove()
+}

@@ -1,0 +1,137 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// Output without disk writes needs no commit, but only if the backup host has answered very recently.
+func TestOutputNeedsTheBackupHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.ModeRestart)
+		commits := f.serve(gigabit, 0)
+		for i, step := range []struct {
+			after   time.Duration
+			late    int
+			commits int32
+		}{{0, 0, 1}, {confirmedFor / 4, 0, 1}, {0, 1, 2}, {time.Second, 0, 3}} {
+			<-time.After(step.after)
+			f.output.late = step.late
+			check.Must(t, f.epoch())
+			until, err := f.releaseDeadline(t.Context(), false)
+			if got := commits.Load(); got != step.commits || err != nil || until.Sub(f.link.confirmed) != confirmedFor {
+				t.Errorf("step %d: got %d commits, deadline %v and error %v, want %d", i, got, until, err, step.commits)
+			}
+		}
+		f.backup.Close()
+		<-time.After(time.Second)
+		if err := f.Release(&protocol.Epoch{}); err == nil {
+			t.Error("got a release after the backup host disconnected, want an error")
+		}
+	})
+}
+
+type bootingHost struct{ err error }
+
+func (h bootingHost) CanTake(context.Context, apiv1.GuestNeeds) error { return h.err }
+
+func TestUnbootableGuestIsReportedOnce(t *testing.T) {
+	f := newFixture(t, core.ModeRestart)
+	const first = "h2 could not boot it now: 100 huge pages are free"
+	for _, step := range []struct {
+		err  error
+		want string
+	}{
+		{errors.New("no answer"), ""},
+		{hosts.Refused(errors.New("100 huge pages are free")), first},
+		{hosts.Refused(errors.New("99 huge pages are free")), first},
+		{errors.New("no answer"), first},
+		{nil, ""},
+	} {
+		f.link.node.Host = func(core.Node) hosts.Host { return hosts.Local(bootingHost{step.err}) }
+		checkBootable(f.link, apiv1.GuestNeeds{Domain: "g1"}, f.writes.unbootable)
+		f.degraded.report(f.cluster.policy, "")
+		if got := f.degraded.unbootable.get(); got != step.want {
+			t.Errorf("%v: got %q, want %q", step.err, got, step.want)
+		}
+	}
+	if want := []core.Kind{core.Degraded, core.FullyProtected}; !slices.Equal(f.cluster.reported, want) {
+		t.Errorf("got reports %v, want %v", f.cluster.reported, want)
+	}
+}
+
+// A guest that shuts down before its first epoch has no replica to complete.
+func TestShutdownDuringTheInitialSync(t *testing.T) {
+	f := newFixture(t, core.ModeRestart)
+	commits := f.serve(gigabit, 0)
+	check.Must(t, f.guest.QEMU.watch(program(t, "qemu", "true")))
+	defer f.guest.QEMU.Close()
+	f.link.qemu = f.guest.QEMU.Process()
+	f.guest.Events.ShutdownRequested()
+	if f.Leave(); f.link.ctx.Err() == nil || commits.Load() != 0 {
+		t.Errorf("got %d commits, want the session ended without one", commits.Load())
+	}
+}
+
+// TestHandedOverWhenItStandsStill: a guest that is to move is served here until it stands still. Only the epoch that ends then is its last one here.
+func TestHandedOverWhenItStandsStill(t *testing.T) {
+	s := newFixture(t, core.ModeRestart).writes
+	s.move, s.moveRequested = newMove(), true
+	ended := 0
+	capture := func(moving bool) (last bool, err error) {
+		e := &protocol.Epoch{Number: 7, Order: core.Protection{Remarks: core.Remarks{Moving: moving}}}
+		err = s.Capture(e, func() error { ended++; return nil })
+		return e.Order.Moving, err
+	}
+	if last, err := capture(true); err != nil || last || ended != 1 {
+		t.Errorf("while it runs: last %v, %v; %d epochs have ended", last, err, ended)
+	}
+	close(s.move.paused)
+	if last, err := capture(true); err != nil || !last || ended != 2 {
+		t.Errorf("when it stands still: last %v, %v; %d epochs have ended", last, err, ended)
+	}
+	if _, err := capture(false); err == nil || ended != 2 {
+		t.Errorf("it stands still and is not to move any more: %v; %d epochs have ended", err, ended)
+	}
+	if err := s.Resume(); err == nil {
+		t.Error("the session goes on without mirrors")
+	}
+}
+
+// TestShutDownSaysWhy: the event log says why a guest was rebooted.
+func TestShutDownSaysWhy(t *testing.T) {
+	m, why := newMove(), "it uses devices of its host"
+	if err := m.shutdownCause(); !errors.Is(err, errShutDown) {
+		t.Error(err)
+	}
+	m.reboot.Store(&why)
+	if err := m.shutdownCause(); err.Error() != why {
+		t.Error(err)
+	}
+}
+
+// TestLeaveWaitsForTheMove: the end of a session does not overtake an attempt to move, which could stop the guest after that.
+func TestLeaveWaitsForTheMove(t *testing.T) {
+	s := newFixture(t, core.ModeRestart).writes
+	s.move = newMove()
+	left := make(chan struct{})
+	go func() { s.leave(); close(left) }()
+	<-s.ctx.Done()
+	select {
+	case <-left:
+		t.Error("it has left")
+	case <-time.After(10 * time.Millisecond):
+	}
+	close(s.move.over)
+	check.Receive(t, left, "the end of Leave")
+}

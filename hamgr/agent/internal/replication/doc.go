@@ -1,0 +1,30 @@
+// Package replication sends a running guest's state to its backup host.
+//
+// A Session lasts from the choice of a backup host until the first error or the next change of hosts. Everything that
+// it uses is created for it and discarded with it, except for the collaborators in Guest. Package protocol calls the
+// Session from one goroutine, in this order:
+//
+//	Connect    checks the guest, and opens the link to the backup host
+//	Ready      copies the disks (package diskmirror), and prepares the copying of incoming packets
+//	Copy       copies the memory while the guest runs
+//
+//	Run        lets the guest run until the epoch ends; the calls from here to Committed repeat
+//	Stopping   holds back incoming packets
+//	Capture    pauses the guest, calls Stopped to close the epoch of the disks, reads the changes and resumes it
+//	Resumed    lets a full disk queue slow the guest down again
+//	Commit     waits until the backup host has acknowledged the epoch
+//	Release    lets the epoch's outgoing packets leave the host
+//	Committed  frees what the epoch needed, and reports problems to the cluster
+//
+//	Leave      lets the guest run on without replication
+//	Over       stops the disk mirror and the packet copies
+//	Close      disconnects, after the managers have been told why the session ended
+//
+// The guest is protected after the first commit. In a planned move, it stays paused at its last Capture, and HandOver
+// follows Committed. Leave is skipped while the backup host takes the guest over, and follows Close if that fails. The
+// end of a session never releases output; only a decision of the managers does.
+//
+// The steps that depend on the mode are implemented by checkpoints, and for restart mode by diskWrites, which never
+// pauses the guest. Both use the same link. Any goroutine can end the session by cancelling the link's context with a
+// cause: a watcher, the disk mirror, or the delayLimit, which gives up the replica if it delays the guest for too long.
+package replication

@@ -1,0 +1,182 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/detector/lease"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// helloTimeout limits the wait for the backup host to accept a session, in addition to its time for allocating disks.
+	helloTimeout = 30 * time.Second
+	// exitDelay is how long the process of a QEMU that has closed its stream may still exist.
+	exitDelay = 100 * time.Millisecond
+	// confirmedFor is how long an acknowledgement proves that the backup host has not taken over. It is a little
+	// shorter than the silence after which a host can be declared dead.
+	confirmedFor = lease.LeastSilence - 20*time.Millisecond
+	// closeDelay is how much later than its last data the end of a connection may arrive. A restore takes longer.
+	closeDelay = 10 * time.Millisecond
+)
+
+// link is a session's connection to the backup host, together with the context and the goroutines that end with it.
+type link struct {
+	lifetime context.Context         // outlasts the session; for cleaning up
+	ctx      context.Context         // its cause says why the session ended
+	abort    context.CancelCauseFunc // ends the session; any goroutine may call it
+	workers  sync.WaitGroup          // goroutines that return when ctx ends
+	node     *node.Node
+	log      *slog.Logger
+	policy   core.Protection // at the start; the hosts and the generation never change within a session
+
+	// Session.Connect sets these, and they are constant afterwards.
+	info     virt.Info
+	qemu     *detector.Process // nil if the process is unknown
+	conn     net.Conn
+	sender   *wire.Sender
+	accepted wire.Accepted
+
+	hasTurn   bool      // the session holds one of the host's slots for initial syncs
+	confirmed time.Time // the backup host had not taken over at this time
+}
+
+func newLink(lifetime context.Context, n *node.Node, log *slog.Logger, o core.Protection) *link {
+	l := &link{lifetime: lifetime, node: n, log: log, policy: o}
+	l.ctx, l.abort = context.WithCancelCause(lifetime)
+	return l
+}
+
+// dial connects to the backup host, and waits until it has accepted the session. It adds the guest to the greeting.
+func (l *link) dial(hello wire.Hello) (err error) {
+	state := l.node.Cluster.State()
+	l.conn, err = l.node.Endpoint.Dial(l.ctx, transport.Checkpoint, state.Nodes[l.policy.Backup].Addr)
+	if err != nil {
+		return err
+	}
+	l.sender = wire.NewSender(l.conn)
+	hello.Primary, hello.Generation, hello.RaftIndex = l.policy.Primary, l.policy.Generation, state.Index
+	hello.Domain, hello.UUID, hello.DomainXML = l.info.Name, l.info.UUID, l.info.XML
+	hello.QEMUVersion, hello.MemoryBytes = l.info.QEMUVersion, l.info.MemoryBytes
+	ctx, cancel := context.WithTimeout(l.ctx, helloTimeout+hello.AllocationTime())
+	defer cancel()
+	if l.accepted, err = l.sender.Hello(ctx, hello); err != nil {
+		return err
+	}
+	var cache uint64
+	if !hello.Boot {
+		cache = min(l.node.DeltaCache, l.info.MemoryBytes/8)
+	}
+	return l.sender.Compact(l.accepted, cache)
+}
+
+// awaitCommit waits for the backup host to acknowledge the epoch that was sent last.
+func (l *link) awaitCommit(epoch uint64) (wire.Committed, error) {
+	l.confirmed = time.Now() // An acknowledgement proves only that the backup host was waiting after this moment.
+	got, err := l.sender.WaitCommit(l.ctx)
+	if mutant.Is(mutant.IgnoreFailedCommit) {
+		return got, nil
+	}
+	if err == nil && got.Epoch != epoch {
+		err = fmt.Errorf("it committed epoch %d", got.Epoch)
+	}
+	if err != nil {
+		return got, fmt.Errorf("backup host %s did not commit epoch %d: %w", l.policy.Backup, epoch, err)
+	}
+	l.node.Trace.Write(l.event(trace.Acked, epoch))
+	return got, nil
+}
+
+// releaseEarly is a deliberate bug that tests the checkers. It does nothing in a normal build.
+func releaseEarly(out Output) {
+	if mutant.Is(mutant.ReleaseWhenWritten) && out.Held() {
+		_ = out.ReleaseUntil(time.Now().Add(time.Hour))
+	}
+}
+
+// recentlyConfirmed reports whether the last acknowledgement still leaves time to release output.
+func (l *link) recentlyConfirmed() bool { return time.Since(l.confirmed) < confirmedFor-closeDelay }
+
+func (l *link) tooSlow() error {
+	return fmt.Errorf("%w: it had to wait %v for backup host %s; check that host and the link to it",
+		pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup)
+}
+
+func (l *link) backupHost() hosts.Host {
+	return l.node.Host(l.node.Cluster.State().Nodes[l.policy.Backup])
+}
+
+// command returns a command that is valid only in the session's generation.
+func (l *link) command(kind core.Kind, cause string) core.Command {
+	return core.Command{Kind: kind, Domain: l.policy.Domain, Generation: l.policy.Generation, Cause: cause}
+}
+
+// rootCause returns the reason why the session ended, if it has, instead of the error that resulted from it. If the
+// stream broke off because QEMU is exiting, it returns protocol.ErrDied.
+func (l *link) rootCause(err error) error {
+	if err == nil {
+		return nil
+	}
+	if cause := context.Cause(l.ctx); cause != nil {
+		return cause
+	}
+	if sourceClosed(err) && guestwatch.ExitsWithin(l.ctx, l.qemu, exitDelay) {
+		return protocol.ErrDied
+	}
+	return err
+}
+
+func (l *link) event(k trace.Kind, epoch uint64) trace.Event {
+	return trace.Event{Kind: k, Domain: l.policy.Domain, Generation: l.policy.Generation, Epoch: epoch}
+}
+
+// awaitTurn waits for one of this host's limited slots for initial syncs.
+func (l *link) awaitTurn() error {
+	select {
+	case l.node.Copies <- struct{}{}:
+		l.hasTurn = true
+		return nil
+	case <-l.ctx.Done():
+		return context.Cause(l.ctx)
+	}
+}
+
+// endTurn releases the slot of awaitTurn, if the session holds one.
+func (l *link) endTurn() {
+	if l.hasTurn {
+		l.hasTurn = false
+		<-l.node.Copies
+	}
+}
+
+// setClass sets the traffic class of the connection to the backup host. Replication also works without one.
+func (l *link) setClass(class qos.Class) {
+	if err := qos.Set(l.conn, class); err != nil {
+		l.log.Debug("could not prioritise the replication traffic", "err", err)
+	}
+}
+
+func (l *link) close() {
+	l.abort(nil)
+	l.endTurn()
+	if l.sender != nil {
+		l.sender.Close()
+	}
+	l.workers.Wait()
+}

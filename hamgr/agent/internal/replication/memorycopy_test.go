@@ -1,0 +1,58 @@
+package replication
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// TestLastPart: the end of the first copy is announced once, with so much of it to come.
+func TestLastPart(t *testing.T) {
+	var page [wire.PageSize]byte
+	for last, want := range map[uint64]int{10: 90, 100: 1, 0: 100} {
+		s, announced, read := memoryCopy{ctx: t.Context(), total: 100 * wire.PageSize, last: last * wire.PageSize, onProgress: func() {}}, 0, 0
+		s.onNearEnd = func() { announced = read }
+		for read = 1; read <= 100; read++ {
+			if err := s.Page(0, uint64(read-1)*wire.PageSize, page[:]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if announced != want {
+			t.Errorf("the last %d of 100 pages were announced at page %d, not %d", last, announced, want)
+		}
+	}
+	for bandwidth, want := range map[uint64]uint64{0: maxLastPart, 1 << 20: minLastPart, 200 << 20: 20 << 20, 10 << 30: maxLastPart} {
+		if got := lastPartOf(bandwidth); got != want {
+			t.Errorf("of a copy bound to %d bytes/s it is %d, not %d", bandwidth, got, want)
+		}
+	}
+}
+
+// TestCopyLimit: a first copy has all the time that it needs, while it gets on.
+func TestCopyLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		pages uint64        // one a minute, of 1000
+		took  time.Duration // until it was given up
+		why   error
+	}{
+		"stalled": {900, 900*time.Minute + stallTimeout + 8*reserveTimeout, errStalled},
+		"endless": {3000, 2000 * time.Minute, errEndless}, // as long again as the memory took once
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			ctx, limit := limitCopy(t.Context(), 8<<30)
+			defer limit.end()
+			for done := uint64(1); done <= c.pages && ctx.Err() == nil; done++ {
+				time.Sleep(time.Minute)
+				limit.progress(done, 1000)
+			}
+			<-ctx.Done()
+			if took := time.Since(began); took < c.took || took > c.took+time.Minute || context.Cause(ctx) != c.why {
+				t.Errorf("%s: given up after %v: %v", name, took, context.Cause(ctx))
+			}
+		})
+	}
+}

@@ -1,0 +1,196 @@
+package replication
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/migration"
+)
+
+// A guest in restart mode is moved by live migration, if QEMU supports that for its devices. While the guest runs, its
+// memory is sent to a QEMU on the backup host. When little is left, the guest is paused, its last writes are committed,
+// the disk mirrors are stopped, and the remaining memory is sent. The cluster then transfers the ownership. If anything
+// fails before that, the guest continues on this host.
+
+const (
+	// expectTimeout bounds the wait for the backup host to start its QEMU.
+	expectTimeout = node.MergeMost + 30*time.Second
+	// downtime is how long a KVM guest may be paused while its remaining memory is sent.
+	downtime = 300 * time.Millisecond
+)
+
+// move is one attempt to move the guest. The switchover is its last step, in which the guest is paused and the
+// destination takes over.
+type move struct {
+	source *migration.Source
+	begun  bool                   // QEMU has been told to migrate
+	since  time.Time              // when the guest was paused
+	paused chan struct{}          // closed when the guest is paused and QEMU waits for the switchover
+	over   chan struct{}          // closed when runMove returns
+	reboot atomic.Pointer[string] // why the guest is rebooted instead of migrated, if it is
+}
+
+func newMove() *move { return &move{paused: make(chan struct{}), over: make(chan struct{})} }
+
+// isPaused reports whether the guest is paused for the switchover. m may be nil.
+func (m *move) isPaused() bool { return m != nil && wait.IsClosed(m.paused) }
+
+// needsRebootError means that the guest can only be moved by shutting it down and booting it on the backup host.
+type needsRebootError struct{ why string }
+
+func (e needsRebootError) Error() string { return e.why }
+
+// runMove moves the guest, by live migration if possible, or reports to the cluster why the move failed.
+func (w *diskWrites) runMove(m *move) {
+	defer close(m.over)
+	err := w.migrate(m)
+	if err == nil || w.ctx.Err() != nil {
+		return
+	}
+	if m.begun {
+		ctx, cancel := context.WithTimeout(w.ctx, RecoverTimeout)
+		defer cancel()
+		if err := RecoverGuest(ctx, w.node.Libvirt, w.policy.Domain); err != nil {
+			w.abort(err) // cancelMove retries.
+			return
+		}
+	}
+	if reboot, ok := errors.AsType[needsRebootError](err); ok {
+		w.log.Info("shutting the guest down to boot it on its backup host", "why", reboot.why)
+		m.reboot.Store(&reboot.why)
+		if err = w.shutDown(); err != nil {
+			err = fmt.Errorf("%w; live migration is not possible: %s", err, reboot.why)
+		}
+	}
+	if err != nil && w.ctx.Err() == nil {
+		w.cluster.Report(w.command(core.MoveFailed, err.Error()), nil)
+	}
+}
+
+// migrate starts the live migration. It returns when the guest is paused for the switchover.
+func (w *diskWrites) migrate(m *move) error {
+	name := w.policy.Domain
+	if why := virt.PauseReason(name); why != "" && why != virt.PausedByUser {
+		return fmt.Errorf("it is not running (%s); move it when it resumes", why)
+	}
+	if why := w.info.Stays(); why != "" {
+		return needsRebootError{why}
+	}
+	client := w.node.Libvirt.Monitor(name)
+	blocked, err := migration.Blocked(w.ctx, client)
+	if err != nil {
+		return err
+	}
+	if len(blocked) > 0 {
+		return needsRebootError{"QEMU cannot migrate it live: " + strings.Join(blocked, "; ")}
+	}
+	conn, err := w.dialDestination()
+	if err != nil {
+		return err
+	}
+	m.begun = true
+	options := migration.Options{Bandwidth: w.node.SyncBandwidth, Downtime: downtime}
+	source, ours, err := migration.Start(w.ctx, client, options)
+	if err != nil {
+		conn.Close()
+		if refused, ok := errors.AsType[*qmp.CommandError](err); ok && refused.Command == "migrate" {
+			return needsRebootError{refused.Error()}
+		}
+		return err
+	}
+	w.workers.Go(func() {
+		closeBoth := func() { _ = errors.Join(conn.Close(), ours.Close()) }
+		defer closeBoth()
+		defer context.AfterFunc(w.ctx, closeBoth)()
+		node.Relay(conn, ours)
+	})
+	m.source = source
+	if err := source.AwaitSwitch(w.ctx); err != nil {
+		return err
+	}
+	m.since = time.Now()
+	close(m.paused)
+	return nil
+}
+
+// dialDestination asks the backup host to start a QEMU for the guest, and returns the connection for the migration stream.
+func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
+	n, o := w.node, w.policy
+	on, err := preflight.Platform(w.ctx, n.Libvirt, w.info)
+	if err != nil {
+		return conn, err
+	}
+	c, err := n.Endpoint.Dial(w.ctx, transport.Move, n.Cluster.State().Nodes[o.Backup].Addr)
+	if errors.Is(err, transport.ErrNoService) {
+		return conn, needsRebootError{"hamgr on " + o.Backup + " is too old to accept a live migration"}
+	}
+	if err != nil {
+		return conn, err
+	}
+	defer context.AfterFunc(w.ctx, func() { c.Close() })()
+	c.SetDeadline(time.Now().Add(expectTimeout))
+	var answer node.MoveAnswer
+	err = json.NewEncoder(c).Encode(node.MoveRequest{Domain: o.Domain, Generation: o.Generation, RunsOn: on})
+	if err == nil {
+		err = json.NewDecoder(c).Decode(&answer)
+	}
+	switch {
+	case err != nil:
+		err = fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
+	case answer.Boots:
+		err = needsRebootError{answer.Refused}
+	case answer.Refused != "":
+		err = errors.New(answer.Refused)
+	}
+	if err != nil {
+		return conn, errors.Join(err, c.Close())
+	}
+	return c.(transport.Conn), c.SetDeadline(time.Time{})
+}
+
+// switchOver completes the migration. The guest must be paused, and its last writes must be committed.
+func (w *diskWrites) switchOver() error {
+	committed := time.Now()
+	if err := w.disks.CheckJobs(w.ctx); err != nil {
+		return err
+	}
+	w.switching.Store(true)
+	if err := w.disks.ReleaseImages(w.ctx); err != nil {
+		return err
+	}
+	mirrored := time.Now()
+	err := w.move.source.Switch(w.ctx)
+	w.log.Info("paused the guest to complete the move",
+		"until_committed", committed.Sub(w.move.since), "until_not_mirrored", mirrored.Sub(committed),
+		"until_there", time.Since(mirrored), "err", err)
+	return err
+}
+
+var errNotTransferred = errors.New("the managers did not transfer the guest to its backup host, so it keeps running here")
+
+// Resume is called if the handover has failed. It ends the session, because the disks are no longer mirrored.
+func (w *diskWrites) Resume() error { return errNotTransferred }
+
+// cancelMove cancels an unfinished move at the end of a session, so that the guest continues on this host.
+func (w *diskWrites) cancelMove() {
+	if w.move == nil {
+		return
+	}
+	<-w.move.over
+	if w.move.begun {
+		w.process.stuck = true
+		_ = w.process.recoverOnce(context.WithoutCancel(w.lifetime)) // If this fails, QEMU.Recover retries.
+	}
+}

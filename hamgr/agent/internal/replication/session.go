@@ -1,0 +1,198 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/qos"
+)
+
+// handOverTimeout limits how long a paused guest waits for the managers to approve its move.
+const handOverTimeout = 2 * time.Second
+
+// mode has the steps of a session that depend on what is replicated. The package comment describes them.
+type mode interface {
+	Copy() error
+	Run() error
+	Capture(e *protocol.Epoch, stopped func() error) error
+	Commit(e *protocol.Epoch) error
+	// Resume lets the guest continue here after a failed HandOver.
+	Resume() error
+
+	leave()
+	// releaseDeadline returns the time until which the backup host cannot have taken the guest over. expired means that
+	// the previous deadline passed before all output was sent.
+	releaseDeadline(ctx context.Context, expired bool) (time.Time, error)
+}
+
+// Session replicates a guest to one backup host. It must not be reused after Close.
+type Session struct {
+	guest      Guest
+	link       *link
+	limit      *delayLimit
+	suspension *suspension
+	degraded   *degradation
+
+	// These are nil unless Connect has succeeded.
+	mode
+	disks    *diskmirror.Mirror
+	input    *inputCopies
+	priority *syncPriority
+}
+
+// NewSession returns a session for the generation of o. ctx must last for as long as the guest is on this host.
+func NewSession(ctx context.Context, g Guest, o core.Protection) *Session {
+	l := newLink(ctx, g.Node, g.Log, o)
+	g.Stats.session(true)
+	return &Session{
+		guest: g, link: l, limit: &delayLimit{link: l, stats: g.Stats},
+		suspension: &suspension{link: l, cluster: g.Cluster, reported: o.Suspended},
+		degraded:   &degradation{cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable},
+	}
+}
+
+// Ready copies the disks, and prepares the copying of incoming packets.
+func (s *Session) Ready(core.Protection) error {
+	s.link.setClass(qos.Bulk)
+	copied, err := s.disks.Sync()
+	if err != nil {
+		return s.link.rootCause(err)
+	}
+	s.guest.Stats.Update(func(now *apiv1.Stats) { now.DiskCopied = copied })
+	s.input.open()
+	return nil
+}
+
+// Stopping prepares for the end of an epoch.
+func (s *Session) Stopping(e *protocol.Epoch) {
+	s.limit.begin()
+	if e.Number == 1 {
+		s.link.setClass(qos.Default)
+	}
+	s.disks.LiftLimit()
+	e.InputQueued = s.input.pause(captureTimeout)
+}
+
+// Stopped closes the epoch of the disks. If a mirror has failed, the epoch must not be committed, unless the mirror
+// ended because the guest was shut down for a move.
+func (s *Session) Stopped(e *protocol.Epoch) (err error) {
+	if e.DiskWrites, err = s.disks.EndEpoch(); mutant.Is(mutant.IgnoreFailedMirror) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := s.disks.CheckConnections(); err != nil && !s.guest.Events.ShutDownForMove(s.link.lifetime, s.link.qemu) {
+		return err
+	}
+	return nil
+}
+
+// Resumed is called after Capture, whether that has succeeded or not.
+func (s *Session) Resumed(*protocol.Epoch) {
+	s.disks.RestoreLimit()
+	s.priority.captured = time.Now()
+}
+
+// Commit waits until the backup host has the epoch. The delay limit is enforced only from here on, because a QEMU that
+// hangs in Capture needs its replica for a failover.
+func (s *Session) Commit(e *protocol.Epoch) error {
+	s.limit.enforce()
+	return s.link.rootCause(s.mode.Commit(e))
+}
+
+// Release sends the output of a committed epoch. This process may be stopped between any two packets, so the kernel
+// enforces a deadline, which is renewed for as long as the backup host cannot have taken over.
+func (s *Session) Release(e *protocol.Epoch) error {
+	l := s.link
+	for expired := false; ; expired = true {
+		deadline, err := s.releaseDeadline(l.ctx, expired)
+		if err != nil {
+			return l.rootCause(err)
+		}
+		if err = s.guest.Output.ReleaseUntil(deadline); err == nil {
+			l.node.Trace.Write(l.event(trace.Released, e.Number))
+			return nil
+		}
+		if !errors.Is(err, bufferqdisc.ErrLate) || l.ctx.Err() != nil {
+			return l.rootCause(fmt.Errorf("output buffer: %w", err))
+		}
+	}
+}
+
+// Committed completes an epoch whose output has been released.
+func (s *Session) Committed(e *protocol.Epoch) error {
+	defer s.limit.end()
+	s.priority.committed(e)
+	if e.Answer.Epoch == e.Number { // Otherwise there was nothing to commit.
+		s.disks.Committed(e.Number, e.Order.Moving)
+	}
+	if err := s.input.committed(e); err != nil {
+		return s.link.rootCause(err)
+	}
+	s.degraded.report(e.Order, s.input.loss.problem)
+	return nil
+}
+
+// HandOver proposes a planned move while the guest is paused, and retries for up to handOverTimeout.
+func (s *Session) HandOver(c core.Command) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), handOverTimeout)
+	defer cancel()
+	n := s.guest.Node
+	c.KeepsDisks = s.disks.Reusable() && n.Cluster.State().Level() >= core.Since["Command.keeps_disks"]
+	err := n.Tell(ctx, c)
+	if err != nil {
+		s.guest.Log.Warn("handover failed; the guest keeps running here", "err", err)
+	}
+	return err
+}
+
+// Leave ends the session, and lets the guest run on. Its output stays as it is.
+func (s *Session) Leave() {
+	if s.mode != nil {
+		s.leave()
+	}
+	s.link.abort(nil)
+}
+
+// Hangs reports whether Leave has failed, so that the guest may still be paused.
+func (s *Session) Hangs() bool { return s.guest.QEMU.stuck }
+
+// Over stops the disk mirror and the packet copies. If the guest is failing over, the network keeps sending its packets
+// here for a moment, so the copies continue; see StopLateCopies.
+func (s *Session) Over(failingOver bool) {
+	if s.mode != nil {
+		s.disks.Close(failingOver)
+		s.input.close(failingOver)
+	}
+}
+
+// HasLateCopies reports whether Over has left the packet copies running. s may be nil.
+func (s *Session) HasLateCopies() bool { return s != nil && s.input != nil && s.input.late != nil }
+
+// StopLateCopies stops those copies, which otherwise end after LateLimit. s may be nil.
+func (s *Session) StopLateCopies() {
+	if s.HasLateCopies() {
+		s.input.stopLate()
+	}
+}
+
+// Close disconnects from the backup host, and waits for the session's goroutines.
+func (s *Session) Close() {
+	s.link.close()
+	s.limit.end()
+	s.guest.Stats.session(false)
+}
+
+// TooSlow reports whether the session was ended because it delayed the guest for too long.
+func (s *Session) TooSlow() bool { return errors.Is(context.Cause(s.link.ctx), pacing.ErrTooSlow) }

@@ -1,0 +1,105 @@
+package replication
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// The initial syncs of a host share one bandwidth budget, and yield to the checkpoints of other guests. This file
+// connects a session to that budget.
+
+// syncPriority reports the duration of commits to the budget, which slows the initial syncs if they delay them.
+type syncPriority struct {
+	sender *wire.Sender
+	budget *syncbudget.Budget
+
+	baseline syncbudget.Baseline
+	captured time.Time // when the current checkpoint was captured
+	sent     uint64    // bytes that the session had sent by the previous commit
+}
+
+// committed reports the commit, unless it is the first one, which includes the end of the sync.
+func (p *syncPriority) committed(e *protocol.Epoch) {
+	sent := p.sender.Sent()
+	if e.Number > 1 && e.Answer.Epoch == e.Number {
+		p.budget.Committed(&p.baseline, time.Since(p.captured), sent-p.sent)
+	}
+	p.sent = sent
+}
+
+// A paused guest must not wait for the budget. However, QEMU answers no queries while it sends the last pass of a
+// paused guest. So the guest counts as running only for a short time after QEMU has last confirmed that.
+const (
+	runningFor        = time.Second
+	runningForNearEnd = 100 * time.Millisecond // once the last pass may start at any moment
+)
+
+// memoryPacer keeps the initial sync of a guest's memory within the budget.
+type memoryPacer struct {
+	budget     *syncbudget.Budget
+	setClass   func(qos.Class)
+	onThrottle func(percent int)
+
+	seenRunning atomic.Pointer[time.Time]
+	urgent      bool // the guest may be paused
+}
+
+func newMemoryPacer(l *link, stats *Stats) *memoryPacer {
+	logged := false
+	p := &memoryPacer{budget: l.node.SyncBudget, setClass: l.setClass}
+	p.onThrottle = func(percent int) {
+		stats.Update(func(now *apiv1.Stats) { now.SyncThrottle = percent })
+		if percent > 0 && !logged {
+			logged = true
+			l.log.Warn("throttling the guest until its initial sync is complete; " +
+				"it changes memory faster than the sync can send")
+		}
+	}
+	p.running(0)
+	return p
+}
+
+// running records that QEMU has confirmed that the guest runs. It may be called concurrently with pace.
+func (p *memoryPacer) running(throttlePercent int) {
+	p.seenRunning.Store(new(time.Now()))
+	p.onThrottle(throttlePercent)
+}
+
+// pace charges sent bytes to the budget. It then waits for the budget, but only for as long as the guest is running.
+func (p *memoryPacer) pace(ctx context.Context, bytes int, nearEnd bool) error {
+	trust := runningFor
+	if nearEnd {
+		trust = runningForNearEnd
+	}
+	running := func() time.Duration { return trust - time.Since(*p.seenRunning.Load()) }
+	p.setUrgent(running() <= 0)
+	if p.urgent {
+		p.budget.Charge(bytes)
+		return nil
+	}
+	end := time.Now().Add(p.budget.Reserve(bytes))
+	for time.Now().Before(end) && running() > 0 {
+		if err := wait.Sleep(ctx, min(time.Until(end), running())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *memoryPacer) setUrgent(urgent bool) {
+	switch {
+	case urgent && !p.urgent:
+		p.setClass(qos.Default)
+	case !urgent && p.urgent:
+		p.setClass(qos.Bulk)
+	}
+	p.urgent = urgent
+}

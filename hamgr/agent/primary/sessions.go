@@ -1,0 +1,107 @@
+package primary
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/mutant"
+)
+
+const (
+	// restoreDelay is how long a restored guest may work off its waiting requests before its memory is copied again.
+	restoreDelay = 400 * time.Millisecond
+	// After a session that was too slow, the next one is delayed, because it may interrupt the guest again. The
+	// managers' own backoff is not enough, as it restarts with each other host and after each successful sync.
+	minRetryDelay, maxRetryDelay = 2 * time.Second, 2 * time.Minute
+	// stableAfter is how long a guest must have been protected for that delay to start again at its minimum.
+	stableAfter = time.Minute
+)
+
+// sessions presents a sequence of replication sessions to package protocol, as one Stream and one Part.
+type sessions struct {
+	*replication.Session // the current or latest one; nil before the first
+
+	lifetime context.Context
+	guest    replication.Guest
+	network  *network
+	retry    retrySchedule
+}
+
+// Connect starts a new session.
+func (s *sessions) Connect(o core.Protection) error {
+	s.StopLateCopies()
+	s.Session = replication.NewSession(s.lifetime, s.guest, o)
+	return s.Session.Connect(s.retry.notBefore)
+}
+
+// Copy completes the initial sync.
+func (s *sessions) Copy() error {
+	defer s.retry.synced()
+	return s.Session.Copy()
+}
+
+// Leave lets the guest run on without the session.
+func (s *sessions) Leave() {
+	if mutant.Is(mutant.ReleaseOnError) && s.network.Held() {
+		_ = s.network.Open()
+	}
+	s.Session.Leave()
+}
+
+// Close closes the session, and schedules the next one.
+func (s *sessions) Close() {
+	s.Session.Close()
+	s.network.taps = nil
+	if delay := s.retry.ended(s.TooSlow()); delay > 0 {
+		s.guest.Log.Warn("gave up the replica because it delayed the guest", "retry_in", delay)
+	}
+}
+
+// Remove removes what sessions of this or an earlier process have left on the guest's taps. If the protection has
+// ended, it also removes QEMU's dirty bitmaps.
+func (s *sessions) Remove() {
+	g := s.guest
+	if o, _ := g.Cluster.Policy(); o == nil {
+		err := diskmirror.RemoveBitmaps(context.WithoutCancel(s.lifetime), g.Node.Libvirt, s.network.domain)
+		if err != nil {
+			g.Log.Info("could not remove QEMU's dirty bitmaps; this is harmless", "err", err)
+		}
+	}
+	s.StopLateCopies()
+	taps, err := s.network.devices()
+	if err == nil {
+		err = input.Clear(taps)
+	}
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		g.Log.Warn("the input handler was not removed cleanly", "err", err)
+	}
+}
+
+// retrySchedule decides when the next session may start. The zero value lets it start immediately.
+type retrySchedule struct {
+	notBefore time.Time
+	delay     time.Duration // the latest delay, or 0 after a stable session
+	syncedAt  time.Time     // the end of the current session's initial sync, or zero
+}
+
+func (r *retrySchedule) synced() { r.syncedAt = time.Now() }
+
+// ended records the end of a session, and returns the delay that it causes.
+func (r *retrySchedule) ended(tooSlow bool) time.Duration {
+	if !r.syncedAt.IsZero() && time.Since(r.syncedAt) >= stableAfter {
+		r.delay = 0
+	}
+	r.syncedAt = time.Time{}
+	if !tooSlow {
+		return 0
+	}
+	r.delay = min(max(2*r.delay, minRetryDelay), maxRetryDelay)
+	r.notBefore = time.Now().Add(r.delay)
+	return r.delay
+}

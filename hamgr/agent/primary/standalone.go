@@ -1,0 +1,50 @@
+package primary
+
+import (
+	"context"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/replication"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// These functions work on a guest that has no Job.
+
+// Free ends a session that an earlier process has left in a guest's QEMU, so that the guest runs on.
+func Free(ctx context.Context, host *virt.Host, name string) error {
+	return replication.RecoverGuest(ctx, host, name)
+}
+
+// Unmark removes hamgr's dirty bitmaps from a guest's QEMU.
+func Unmark(ctx context.Context, host *virt.Host, name string) error {
+	return diskmirror.RemoveBitmaps(ctx, host, name)
+}
+
+// TrackWrites creates a dirty bitmap for a guest that has just started.
+func TrackWrites(ctx context.Context, n *node.Node, o core.Protection) {
+	diskmirror.TrackWrites(ctx, n, o)
+}
+
+// ImagesChanged reports whether somebody may have written to the images of a guest that is off.
+func ImagesChanged(n *node.Node, o core.Protection) bool { return diskmirror.ImagesChanged(n, o) }
+
+// WatchImages notices changes to those images that preserve their modification time. isOff must ask libvirt afresh.
+func WatchImages(n *node.Node, o core.Protection, isOff func() bool) error {
+	return diskmirror.WatchImages(n, o, isOff)
+}
+
+// DisksRedefined reports whether the definition of a guest that is off has a disk that its replica lacks.
+func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
+	return diskmirror.DisksRedefined(n, o, info)
+}
+
+// Probe asks a service once, from this host.
+func Probe(ctx context.Context, q core.Probe) error { return guestwatch.Probe(ctx, q) }
+
+// ProbeFrom returns a Probe for one guest, which can also ask its agent.
+func ProbeFrom(n *node.Node, guest string) func(context.Context, core.Probe) error {
+	return func(ctx context.Context, q core.Probe) error { return guestwatch.ProbeGuest(ctx, n, guest, q) }
+}

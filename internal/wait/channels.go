@@ -1,0 +1,33 @@
+package wait
+
+import (
+	"context"
+)
+
+// WithEvents returns a context that is also cancelled when one of the channels is ready. It ignores nil channels.
+func WithEvents(ctx context.Context, events ...<-chan struct{}) (context.Context, context.CancelFunc) {
+	ctx, end := context.WithCancel(ctx)
+	for _, c := range events {
+		if c == nil {
+			continue
+		}
+		go func() {
+			defer end()
+			select {
+			case <-ctx.Done():
+			case <-c:
+			}
+		}()
+	}
+	return ctx, end
+}
+
+// IsClosed reports whether a channel that is only ever closed has been closed.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
