@@ -24,7 +24,9 @@ import (
 // TestNothingComesBeforeTheGuestRuns: QEMU throws away what it takes from a tap before the guest runs. So nothing may be
 // there from the stop until QEMU has let the guest run, which is later than when it was told to; also where nothing is copied.
 func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
-	tap := bridge.NewHost(t).Tap("g0", "")
+	host := bridge.NewHost(t)
+	host.Up("lo")
+	tap := host.Tap("g0", "")
 	send := packetsTo(t, "g0")
 	for what, o := range map[string]core.Protection{
 		"without copies":             {Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}},
