@@ -50,6 +50,9 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	if now.Phase == core.Off {
 		return j.RunCommand(ctx, command, hostEnv)
 	}
+	if err := j.checkVirsh(ctx, status.Node, now.Protection, command); err != nil {
+		return &exitStatus{exitNotRun, err}
+	}
 	j.previousEnd = now.Alone
 	defer j.finish(ctx)
 	if err := j.renewIfDue(ctx, now.Protection); err != nil {
