@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/backup"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
@@ -50,6 +51,7 @@ type Agent struct {
 
 	rehearsals jobs.Registry[apiv1.Rehearsal]
 	moves      jobs.Registry[move]
+	consoles   console.Sessions
 
 	lookingAtDisks atomic.Bool // a goroutine is in checkNewestDisks
 	disksSeen      time.Time   // when that began last; of watchCopies

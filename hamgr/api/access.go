@@ -22,6 +22,7 @@ const (
 	lostLogRoute    = "POST /v1/nodes/{node}/lost-log"
 	logStatusRoute  = "GET /v1/log-status"
 	definitionRoute = "GET /v1/agent/domains/{name}/definition"
+	consoleRoute    = "POST /v1/protections/{domain}/console"
 )
 
 // credentialKey is the context key of the identity.Credential of a remote caller.
@@ -86,7 +87,7 @@ func (s *Server) checkRoute(who identity.Credential, standing identity.Standing,
 				"%s is a witness and not the leader, so it has no use for definitions", who.Name)
 		}
 		unknown := rt.pattern == "" // answered with "not found", which tells the caller that this node is older
-		if unknown || rt.allows(apiv1.Operator) || rt.least == anyNode {
+		if unknown || rt.allows(apiv1.Operator) && rt.pattern != consoleRoute || rt.least == anyNode {
 			return nil
 		}
 		return apiv1.Failure(apiv1.CodeForbidden, "run the command on a host",

@@ -106,6 +106,12 @@ func (s *Server) routes() []route {
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(taking(s.failover)),
 			"FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the " +
 				"destination the guest's preferred host."},
+		{"POST /v1/protections/{domain}/stop", apiv1.Operator, s.afterCatchUp(s.power(false)),
+			"PowerRequest -> core.Protection: Shut a guest down. The shutdown continues in the background."},
+		{"POST /v1/protections/{domain}/reboot", apiv1.Operator, s.afterCatchUp(s.power(true)),
+			"PowerRequest -> core.Protection: Reboot a guest. The reboot continues in the background."},
+		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(taking(s.console)),
+			"ConsoleRequest -> Console: Open or use a guest's serial console or display. Witnesses are refused."},
 		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(taking(s.keepCopy)),
 			"KeepRequest -> core.Protection: Choose between a guest's diverged copies. The switch continues in " +
 				"the background."},

@@ -50,6 +50,11 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		SetMode:      {apply: ofGuest(changeMode)},
 		Change:       {apply: ofGuest(changeOptions)},
 
+		// Entries in the event log, which change nothing.
+		StopRequested:   {apply: ofGuest(trouble), since: 6},
+		RebootRequested: {apply: ofGuest(trouble), since: 6},
+		ConsoleOpened:   {apply: ofGuest(trouble), since: 6},
+
 		// Changes of a protection's phase.
 		Assign: {urgency: 12, step: step{from: []Phase{Solo}, to: Syncing, raises: true, change: assign}},
 		Synced: {step: step{from: []Phase{Syncing}, to: Protected, change: synced}},

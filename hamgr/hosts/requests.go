@@ -76,6 +76,16 @@ type Host struct {
 		ctx context.Context, name string, list []apiv1.Connection,
 	) error `route:"PUT /v1/agent/domains/{name}/connections"`
 
+	// Power stops or reboots a protected guest on this host. The event log attributes that to the given user.
+	Power func(
+		ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest,
+	) error `route:"POST /v1/agent/domains/{name}/power?reboot&user" witness:"allowed"`
+
+	// Console opens or uses the console of a protected guest on this host, on behalf of the given user.
+	Console func(ctx context.Context, name, user string, q apiv1.ConsoleRequest) (
+		apiv1.Console, error,
+	) `route:"POST /v1/agent/domains/{name}/console?user"`
+
 	// Probe runs a health probe once from this host. If the probe fails, the error has the code "refused" and contains
 	// the reason. The URL of a guest agent is agent:GUEST.
 	Probe func(ctx context.Context, p core.Probe) error `route:"POST /v1/agent/probe" witness:"allowed"`

@@ -224,6 +224,8 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		"POST /v1/protections":                   c.order(c.protectOrder),
 		"DELETE /v1/protections/{domain}":        c.order(c.unprotectOrder),
 		"POST /v1/protections/{domain}/failover": c.order(c.moveOrder),
+		"POST /v1/protections/{domain}/stop":     c.order(c.powerOrder(core.ShutDown)),
+		"POST /v1/protections/{domain}/reboot":   c.order(c.powerOrder(core.RebootRequested)),
 		"POST /v1/nodes/{node}/drain":            c.order(c.drainOrder(core.Drain)),
 		"POST /v1/nodes/{node}/undrain":          c.order(c.drainOrder(core.Undrain)),
 	} {
@@ -413,6 +415,13 @@ func (c *cluster) moveOrder(r *http.Request) (any, error) {
 	p := c.state.Protections[r.PathValue("domain")]
 	err := c.agree(core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Cause: "asked by alice"})
 	return c.state.Protections[p.Domain], err
+}
+
+func (c *cluster) powerOrder(kind core.Kind) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		p := c.state.Protections[r.PathValue("domain")]
+		return p, c.agree(core.Command{Kind: kind, Domain: p.Domain, Generation: p.Generation})
+	}
 }
 
 func (c *cluster) drainOrder(kind core.Kind) func(*http.Request) (any, error) {

@@ -52,6 +52,7 @@ func TestPage(t *testing.T) {
 		"names are never markup":         seesStrangeNames,
 		"an order by keyboard alone":     movesByKeyboard,
 		"an order that the API refuses":  isRefused,
+		"stop and reboot":                stopsAndReboots,
 		"the cluster has changed":        isAskedAgain,
 		"protect, empty a host, use it":  protectsAndDrains,
 		"500 guests":                     seesMany,
@@ -180,6 +181,21 @@ func isRefused(_ *testing.T, open opener) {
 	x.untilText("dialog .will", "db1 will keep running on h1. Its replica on h3 will be deleted. It will stop if h1 fails.")
 	x.click("#do")
 	x.untilText("dialog .progress", "alice may only look ask an administrator for the role operator")
+}
+
+func stopsAndReboots(t *testing.T, open opener) {
+	for action, result := range map[string]string{"reboot": "web1 is rebooting.", "stop": "web1 is off."} {
+		c := small()
+		x := open(c, desk, "#guest/web1")
+		x.click("#" + action)
+		x.untilText("dialog .will", "on h1.")
+		x.click("#force")
+		x.click("#do")
+		x.untilText("dialog .progress", result)
+		if given := c.orders(); !strings.Contains(given, "/web1/"+action) {
+			t.Errorf("got the requests %q, want %s", given, action)
+		}
+	}
 }
 
 // isAskedAgain: what was said before is not what would happen now.

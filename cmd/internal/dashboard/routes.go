@@ -27,6 +27,8 @@ var proxiedRoutes = []string{
 	"PATCH /v1/protections/{domain}",
 	"DELETE /v1/protections/{domain}",
 	"POST /v1/protections/{domain}/failover",
+	"POST /v1/protections/{domain}/stop",
+	"POST /v1/protections/{domain}/reboot",
 	"POST /v1/nodes/{node}/drain",
 	"POST /v1/nodes/{node}/undrain",
 	"POST /v1/scale-groups",

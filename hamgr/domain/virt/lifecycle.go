@@ -72,6 +72,11 @@ func (h *Host) Reset(ctx context.Context, name string) error {
 	return h.WithDomain(ctx, name, "reset", func(d *libvirt.Domain) error { return d.Reset(0) })
 }
 
+// Reboot asks the guest's operating system to reboot. Errors: ErrNoDomain.
+func (h *Host) Reboot(ctx context.Context, name string) error {
+	return h.WithDomain(ctx, name, "reboot", func(d *libvirt.Domain) error { return d.Reboot(0) })
+}
+
 // Shutdown acts like the machine's power button. It first sets on_poweroff to "destroy" for the current run, so that
 // libvirt does not boot the guest again. StayOn undoes that. Errors: ErrNoDomain.
 func (h *Host) Shutdown(ctx context.Context, name string) error {

@@ -8,7 +8,7 @@ import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest} from './picture.js';
 import {known, question} from './store.js';
-import {moveGuest, protectGuest, unprotectGuest} from './orders.js';
+import {canPower, moveGuest, powerGuest, protectGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
 
 const find = (name) => known.status && known.status.protections.find((p) => p.domain === name);
@@ -193,6 +193,9 @@ export function guestView(name) {
               p.phase === 'protected' &&
                 !p.moving &&
                 h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),
+              canPower(p) &&
+                h('button', {type: 'button', id: 'reboot', onclick: () => powerGuest(name, 'Reboot')}, 'Reboot…'),
+              canPower(p) && h('button', {type: 'button', id: 'stop', onclick: () => powerGuest(name, 'Stop')}, 'Stop…'),
               h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Unprotect…'),
             ]
           : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect…'),

@@ -126,6 +126,39 @@ export function moveGuest(name) {
   });
 }
 
+export const canPower = (p) => ['solo', 'syncing', 'protected'].includes(p?.phase) && !p.moving && !p.function;
+
+// powerGuest stops or reboots a guest. verb is Stop or Reboot.
+export function powerGuest(name, verb) {
+  const stop = verb === 'Stop';
+  let force = false;
+  const plan = () => {
+    const p = find(name);
+    const title = [verb, ...say` ${name}`];
+    if (!canPower(p)) return {title, what: [], stamp: stampOf(p), no: 'The guest is not running, or is being moved.'};
+    const box = h('input', {type: 'checkbox', id: 'force', checked: force, onchange: (e) => (force = e.target.checked)});
+    return {
+      title,
+      stamp: p.primary,
+      verb: `${verb} guest`,
+      fields: h('label', null, box, ' Force it, and lose any unsaved data'),
+      what: stop
+        ? [say`${name} will shut down on ${p.primary}.`, 'Run hamgr start to start it again.']
+        : [say`${name} will reboot on ${p.primary}.`, 'Its connections will be dropped.'],
+    };
+  };
+  ask(plan, async (tell, closed) => {
+    await order('POST', `${guestPath(name)}/${verb.toLowerCase()}`, {force});
+    if (!stop) return tell('good', say`${name} is rebooting.`);
+    tell('busy', say`Waiting for ${name} to shut down…`);
+    await each(guestPath(name), closed, (p) => {
+      if (p.phase === 'lost') throw new Refusal({message: `${name} is lost: ${ours(p.reason || '')}`});
+      if (p.phase === 'off') tell('good', say`${name} is off.`, true);
+      return p.phase === 'off';
+    });
+  });
+}
+
 export function unprotectGuest(name) {
   const plan = () => {
     const p = find(name);

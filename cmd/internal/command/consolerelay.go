@@ -1,0 +1,99 @@
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+)
+
+// remoteConsole turns the API's console requests into a stream.
+type remoteConsole struct {
+	client *client.Client
+	guest  string
+	vnc    bool
+}
+
+// request has a short time limit, because a host that loses power does not close its connections.
+func (r remoteConsole) request(ctx context.Context, q apiv1.ConsoleRequest) (c apiv1.Console, err error) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	err = r.client.Do(ctx, http.MethodPost, protectionPath(r.guest)+"/console", q, &c)
+	return c, err
+}
+
+func (r remoteConsole) open(ctx context.Context) (apiv1.Console, error) {
+	return r.request(ctx, apiv1.ConsoleRequest{VNC: r.vnc})
+}
+
+// close frees the console. If that fails, the host does so after a few seconds.
+func (r remoteConsole) close(ctx context.Context, id string) {
+	_, _ = r.request(context.WithoutCancel(ctx), apiv1.ConsoleRequest{ID: id, Close: true})
+}
+
+// relay copies in both directions, and then closes the console. It returns nil after the end of the input and one more
+// request for output. Input is never sent twice, because a failed request may have taken effect.
+func (r remoteConsole) relay(ctx context.Context, id string, in <-chan []byte, out io.Writer) error {
+	defer r.close(ctx, id)
+	ctx, fail := context.WithCancelCause(ctx)
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	defer fail(nil)
+	var ended atomic.Bool
+	sender.Go(func() {
+		for ctx.Err() == nil && !ended.Load() {
+			select {
+			case <-ctx.Done():
+			case data, more := <-in:
+				if !more {
+					ended.Store(true)
+				} else if _, err := r.request(ctx, apiv1.ConsoleRequest{ID: id, Input: data}); err != nil {
+					fail(err)
+				}
+			}
+		}
+	})
+	for {
+		last := ended.Load()
+		c, err := r.request(ctx, apiv1.ConsoleRequest{ID: id})
+		if err == nil {
+			_, err = out.Write(c.Output)
+		}
+		if err != nil || last {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// readChunks delivers the input until it ends. If onEscape is set, it is called for consoleEscape, and some input is
+// buffered so that the key also works while the console is reconnecting.
+func readChunks(ctx context.Context, in io.Reader, onEscape func()) <-chan []byte {
+	chunks := make(chan []byte) // The socket of a viewer merges its events while a request is in progress.
+	if onEscape != nil {
+		chunks = make(chan []byte, 256)
+	}
+	go func() {
+		defer close(chunks)
+		for buf := make([]byte, 1024); ctx.Err() == nil; {
+			n, err := in.Read(buf)
+			if onEscape != nil && bytes.IndexByte(buf[:n], consoleEscape) >= 0 {
+				onEscape()
+			} else if n > 0 {
+				select {
+				case chunks <- bytes.Clone(buf[:n]):
+				case <-ctx.Done():
+				}
+			}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	return chunks
+}

@@ -1,0 +1,55 @@
+package command
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestStop(t *testing.T) {
+	n := newNode(t)
+	running := protection(core.Protected, 1, nil)
+	n.Answers["POST /v1/protections/web1/stop"] = []any{running.Protections[0].Protection}
+	n.Answers["GET /v1/status"] = []any{running}
+	n.Want(t, 0, "web1 is shutting down on h1", "", "stop", "web1", "--wait=false")
+	n.Want(t, 1, "", "web1 is still running after 1ms", "stop", "web1", "--timeout", "1ms")
+
+	for phase, exit := range map[core.Phase]int{core.Off: 0, core.Lost: 1} {
+		n := newNode(t)
+		n.Answers["POST /v1/protections/web1/stop"] = []any{running.Protections[0].Protection}
+		n.Answers["GET /v1/status"] = []any{running, protection(phase, 2, nil)}
+		code, out, errOut := n.Hamgr(t, "stop", "web1", "--force")
+		if code != exit || !strings.Contains(out+errOut, "web1 is "+string(phase)) || !strings.Contains(n.Asked[0], `"force":true`) {
+			t.Errorf("%s: got exit code %d, %q and %q after %v", phase, code, out, errOut, n.Asked)
+		}
+	}
+}
+
+func TestDisplayIsOfferedOnlyLocally(t *testing.T) {
+	n := newNode(t)
+	for _, address := range []string{":5901", "0.0.0.0:5901", "[::]:5901", "127.0.0.1"} {
+		n.Want(t, 2, "", "must be a loopback address", "console", "web1", "--vnc", "--listen", address)
+	}
+}
+
+func TestSoloKeepsTheReplicaIfVirshCannotReachTheGuest(t *testing.T) {
+	virsh := filepath.Join(t.TempDir(), "virsh")
+	check.Must(t, os.Symlink("/bin/false", virsh))
+	for _, command := range [][]string{
+		{virsh, "blockresize", "web1", "vda", "1G"},
+		{"sudo", virsh, "-c", "qemu:///system", "blockresize", "--domain=web1"},
+		{virsh, "blockresize web1 vda 1G"},
+		{virsh, "--connect=qemu+ssh://h3/system", "blockresize", "web1"},
+	} {
+		n := newNode(t)
+		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
+		n.Want(t, exitNotRun, "", "cannot reach", append([]string{"solo", "--socket", n.Socket, "web1", "--"}, command...)...)
+		if asked := strings.Join(n.Asked, "; "); strings.Contains(asked, "PATCH") {
+			t.Errorf("%q: got %s, want no change of the protection", command, asked)
+		}
+	}
+}
