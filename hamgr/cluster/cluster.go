@@ -255,6 +255,9 @@ type Config struct {
 	// LeaseWait is package lease's W, the same as the detector's timeout; 250 ms if 0.
 	LeaseWait time.Duration
 
+	// RebootDelay is how long a host must have been suspected before its guests are booted on other hosts.
+	RebootDelay time.Duration
+
 	// ReadyWithin is for how long a hamgr that was started again may take to register, which it does when libvirt answers; 30 s if 0.
 	ReadyWithin time.Duration
 

@@ -48,7 +48,10 @@ func (a agreement) LeaderName() string          { name, _ := a.Leader(); return 
 func (a agreement) Changing() bool              { return a.changing.Load() }
 
 func (c *Cluster) newManager() *lead.Manager {
-	return lead.New(lead.Config{Node: c.cfg.Node, LeaseWait: c.cfg.LeaseWait, ReadyWithin: c.cfg.ReadyWithin, ReplaceAfter: replaceAfter, CandidateDelay: c.cfg.Heartbeat * 2 / 5, EmptyLog: c.emptyLog}, agreement{c})
+	return lead.New(lead.Config{
+		Node: c.cfg.Node, LeaseWait: c.cfg.LeaseWait, ReadyWithin: c.cfg.ReadyWithin, ReplaceAfter: replaceAfter,
+		CandidateDelay: c.cfg.Heartbeat * 2 / 5, EmptyLog: c.emptyLog, RebootDelay: c.cfg.RebootDelay,
+	}, agreement{c})
 }
 
 // Voter is for the detector: what this node may say about leases at this moment.

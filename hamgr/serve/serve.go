@@ -73,6 +73,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
 		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
+		RebootDelay: cfg.Heartbeat.RebootDelay,
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {
@@ -92,6 +93,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	n.report("second_addr", onePath)
 	endpoint.SetStanding(n.cluster.Standing)
 	n.Network = &netcheck.Network{Node: cfg.Node, Endpoint: endpoint, State: n.cluster.LastKnown, Host: n.Host, Heard: func() map[string]detector.PeerStatus { return n.detector.Status() }}
+	n.Network.Heartbeat = cfg.Heartbeat
 	defer n.startWatchdog()()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -221,7 +223,7 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 	of := detector.Config{
 		Self: n.Config.Node, Listen: n.Config.HeartbeatAddr(n.Config.Addr), Second: n.Config.HeartbeatAddr(n.Config.Second), Peers: n.peers(), Cluster: n.Config.Cluster, Key: n.Endpoint.Identity.Heartbeats, Incarnation: n.started,
 		Interval: n.Config.Heartbeat.Interval, Timeout: n.Config.Heartbeat.Timeout, SecondPathTimeout: n.Config.Heartbeat.SecondPathTimeout, ProcessGrace: n.Config.Heartbeat.RestartGrace,
-		Voter: n.cluster.Voter, Answers: n.Network.Answers,
+		Voter: n.cluster.Voter, Answers: n.Network.Answers, MinTimeout: n.Config.Heartbeat.MinTimeout,
 	}
 	role.Watch(&of, part)
 	if n.detector, err = detector.New(of); err != nil {
