@@ -41,13 +41,13 @@ func TestSoloKeepsTheReplicaIfVirshCannotReachTheGuest(t *testing.T) {
 	check.Must(t, os.Symlink("/bin/false", virsh))
 	for _, command := range [][]string{
 		{virsh, "blockresize", "web1", "vda", "1G"},
-		{"sudo", virsh, "-c", "qemu:///system", "blockresize", "--domain=web1"},
+		{virsh, "-c", "qemu:///system", "blockresize", "--domain=web1"},
 		{virsh, "blockresize web1 vda 1G"},
 		{virsh, "--connect=qemu+ssh://h3/system", "blockresize", "web1"},
 	} {
 		n := newNode(t)
 		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 1, nil)}
-		n.Want(t, exitNotRun, "", "cannot reach", append([]string{"solo", "--socket", n.Socket, "web1", "--"}, command...)...)
+		n.Want(t, exitNotRun, "", "cannot reach", append([]string{"solo", "--url", n.URL, "web1", "--"}, command...)...)
 		if asked := strings.Join(n.Asked, "; "); strings.Contains(asked, "PATCH") {
 			t.Errorf("%q: got %s, want no change of the protection", command, asked)
 		}
