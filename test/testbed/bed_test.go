@@ -87,7 +87,7 @@ func (sharedLog) Write(p []byte) (int, error) { return testLog{shared.user}.Writ
 type testLog struct{ t *testing.T }
 
 func (l testLog) Write(p []byte) (int, error) {
-	l.t.Log(strings.TrimSuffix(string(p), "\n"))
+	l.t.Log(time.Now().Format(time.TimeOnly), strings.TrimSuffix(string(p), "\n"))
 	return len(p), nil
 }
 
@@ -102,7 +102,11 @@ func use(t *testing.T) *Bed {
 		must(t, err)
 		shared.dir = dir
 		kind := cmp.Or(lab.Kind(os.Getenv(hostsVariable)), lab.Stock)
-		b, err := Up(context.WithoutCancel(t.Context()), Options{Hosts: 3, Kind: kind, Out: dir, Progress: sharedLog{}, Config: hostEvents})
+		o := Options{Hosts: 3, Kind: kind, Out: dir, Progress: sharedLog{}, Config: hostEvents}
+		if kind == lab.Stock { // Tests with a lab of their own cover the default delay.
+			o.Config += "heartbeat: {reboot_delay: 0s}\n"
+		}
+		b, err := Up(context.WithoutCancel(t.Context()), o)
 		must(t, err)
 		shared.Bed = b
 	}

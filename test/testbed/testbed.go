@@ -444,7 +444,10 @@ func (b *Bed) WaitNodes(ctx context.Context, want int) error {
 func (b *Bed) Check(ctx context.Context) error {
 	for _, h := range b.hosts {
 		for end := time.Now().Add(b.patience * time.Minute); ; time.Sleep(time.Second) {
-			_, err := b.Hamgr(ctx, h, "check")
+			text, err := b.Hamgr(ctx, h, "check")
+			if err == nil && !strings.Contains(text, "supports COLO") { // hamgr only warns about this.
+				err = fmt.Errorf("QEMU on %s did not pass the COLO probe: %s", h, text)
+			}
 			if err == nil {
 				break
 			}
