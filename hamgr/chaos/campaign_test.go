@@ -196,7 +196,7 @@ func TestOnTheGuestsHost(t *testing.T) {
 	c := campaign(t, newFake())
 	c.Here = "h1"
 	p, err := c.DryRun(t.Context())
-	if err != nil || !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == "h1" && s.Help == "run it on a host that does not have web1" }) {
+	if err != nil || !slices.ContainsFunc(p.Left, func(s Skipped) bool { return s.Host == "h1" && s.Help == "run it on a host that does not run web1" }) {
 		t.Errorf("%+v, %v", p.Left, err)
 	}
 }

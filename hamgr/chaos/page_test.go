@@ -21,7 +21,7 @@ func TestPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := b.String()
-	for _, want := range []string{"0.34 s", "1 request lost", "not done: no way", "<svg>drawn</svg>", "width: 100%", "&lt;img src=x", "Not passed", "<details open>"} {
+	for _, want := range []string{"0.34 s", "1 request lost", "skipped: no way", "<svg>drawn</svg>", "width: 100%", "&lt;img src=x", "Failed", "<details open>"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q", want)
 		}
@@ -38,7 +38,7 @@ func TestVerdict(t *testing.T) {
 	for want, r := range map[string]Report{
 		"Passed:":            {Failures: []Done{{Felt: []Felt{{Outage: time.Second}}}}},
 		"Nothing was tested": {Failures: []Done{{Missed: "no way"}}},
-		"Not passed:":        {Failures: []Done{{Felt: []Felt{{Outage: time.Second}}}}, Problem: "g1 is solo"},
+		"Failed:":            {Failures: []Done{{Felt: []Felt{{Outage: time.Second}}}}, Problem: "g1 is solo"},
 	} {
 		var b strings.Builder
 		if err := r.Page(&b, nil); err != nil || !strings.Contains(b.String(), want) {

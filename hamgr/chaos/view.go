@@ -133,7 +133,7 @@ func (v view) refuse(s Step, o Options) *refusal {
 	h := v.hosts[s.Host]
 	switch {
 	case i < 0:
-		return &refusal{Why: fmt.Sprintf("no host is %s of %s", s.On, s.Guest)}
+		return &refusal{Why: fmt.Sprintf("%s has no %s host", s.Guest, s.On)}
 	case s.fault.Guest && s.fault.Order == "" && v.isFunction(s.Guest):
 		return &refusal{Why: s.Guest + " is not a virtual machine"}
 	case h.Lacks[s.Fault] != "" && !s.byCommand(o):
@@ -161,7 +161,7 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 		if s.On == catalogue.Primary { // the campaign would never test a failover
 			return &refusal{
 				Why:  "this command is running there, and so is " + s.Guest,
-				Help: "run it on a host that does not have " + s.Guest,
+				Help: "run it on a host that does not run " + s.Guest,
 			}
 		}
 		return &refusal{"this command is running there", "run it on another host as well"}
