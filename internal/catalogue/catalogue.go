@@ -7,6 +7,7 @@ import (
 	"cmp"
 	_ "embed"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -45,6 +46,7 @@ const (
 	StoragePowerCut = "power-cut" // unsynced data is discarded
 	StorageEIO      = "eio"       // reads and write-back fail
 	StorageThinFull = "thin-full" // write-back fails for blocks that were never written
+	StorageStall    = "stall"     // writes to the device block
 )
 
 // Values of Fault.Users. A fault without one is used only by the tests.
@@ -81,6 +83,9 @@ type Fault struct {
 	Seen  string              `yaml:"seen"`       // script that checks that it took effect
 
 	Storage string `yaml:"storage"` // injected by the caller, like Power
+	Switch  bool   `yaml:"switch"`  // the caller has the switch drop the host's frames
+
+	Limit map[Role]string `yaml:"limit"` // names the availability limit for a guest, by the host's role for it
 
 	Vars  map[string]string `yaml:"-"` // the element of Each that this fault was expanded from
 	Entry int               `yaml:"-"` // index of its entry in the catalogue
@@ -115,8 +120,8 @@ func Parse(text []byte) (out []Fault, err error) {
 			f.Each = []map[string]string{{}}
 		}
 		for _, vars := range f.Each {
-			one := f.expand(vars)
-			if err := one.check(); err != nil {
+			one, err := f.expand(vars)
+			if err := cmp.Or(err, one.check()); err != nil {
 				return nil, fmt.Errorf("catalogue: %s: %w", one.Name, err)
 			}
 			out = append(out, one)
@@ -125,18 +130,25 @@ func Parse(text []byte) (out []Fault, err error) {
 	return out, nil
 }
 
-// expand returns the fault for one set of variables, which it also substitutes in the name and the description.
-func (f Fault) expand(vars map[string]string) Fault {
-	f.Vars, f.Each = vars, nil
+// expand returns the fault for one set of variables, which it also substitutes in the name, description and limits.
+func (f Fault) expand(vars map[string]string) (_ Fault, err error) {
+	f.Vars, f.Each, f.Limit = vars, nil, maps.Clone(f.Limit)
 	for k, v := range vars {
 		f.Name = strings.ReplaceAll(f.Name, "{"+k+"}", v)
 		f.What = strings.ReplaceAll(f.What, "{"+k+"}", v)
+		for role, limit := range f.Limit {
+			f.Limit[role] = strings.ReplaceAll(limit, "{"+k+"}", v)
+		}
+	}
+	if lasts := vars["lasts"]; lasts != "" {
+		f.Lasts[0], err = time.ParseDuration(lasts)
+		f.Lasts[1] = f.Lasts[0]
 	}
 	if e := vars["ends"]; e != "" {
 		f.Ends = append(slices.Clone(f.Ends), e)
 	}
 	f.Users = cmp.Or(vars["users"], f.Users)
-	return f
+	return f, err
 }
 
 func (f Fault) check() error {
@@ -160,17 +172,20 @@ func (f Fault) check() error {
 		return fmt.Errorf("a host cannot inject and revert it on its own")
 	case f.Order != "" && (f.Order != Move && f.Order != MoveNow || f.Users != UsersOnly || !f.Guest):
 		return fmt.Errorf("order %q", f.Order)
-	case !slices.Contains([]string{"", StoragePowerCut, StorageEIO, StorageThinFull}, f.Storage):
+	case !slices.Contains([]string{"", StoragePowerCut, StorageEIO, StorageThinFull, StorageStall}, f.Storage):
 		return fmt.Errorf("unknown storage fault %q", f.Storage)
-	case lasting != (f.Power || f.Storage != "" || f.Then == IsOff || f.Undo != ""):
+	case lasting != (f.External() || f.Then == IsOff || f.Undo != ""):
 		return fmt.Errorf("a fault must have a way to end if and only if it has a duration")
-	case f.Power || f.Storage != "" || f.Order != "":
+	case f.External() || f.Order != "":
 		return nil
 	case f.Do == "" || f.Seen == "" && f.Then == "":
 		return fmt.Errorf("do and seen are needed")
 	}
 	return nil
 }
+
+// External reports whether the fault is injected from outside the host: into its power, storage or switch ports.
+func (f Fault) External() bool { return f.Power || f.Storage != "" || f.Switch }
 
 // SupportsHost reports whether the fault can be injected into the given kind of host.
 func (f Fault) SupportsHost(kind string) bool {

@@ -4,6 +4,8 @@
 # that was left there: no network is needed for that.
 #
 #   on     whose host it may be: of a guest's primary, of its backup, or another; or each of them, one after another
+#   limit  how much it may disturb a guest, by the host's role for that guest. The values are rows of
+#          test/internal/availability, and the default for other hosts is "unrelated"
 #   hosts  kinds it may be done to: stock, container, uml; all by default. What a
 #          container or a stock host shares with its machine (clocks, disks) is not for them.
 #   users  hamgr chaos does it to its users' hosts: too, or only, and the tests do not. There a transient unit of systemd's
@@ -14,8 +16,9 @@
 #          fault is over at once.
 #   power  the host loses its power after `do`, and gets it back before `undo`, which is
 #          repeated until it succeeds
-#   storage how the volume under disk_dir fails: power-cut, eio or thin-full. Afterwards every guest is moved to its
-#          replica, and its disks are checked there
+#   storage how the volume under disk_dir fails: power-cut, eio, thin-full or stall. If that can lose data, every guest
+#          is then moved to its replica, and its disks are checked there
+#   switch the lab's switch drops all of the host's frames; a script could not time this precisely enough
 #   then   what the host does by itself after `do`: it `reboots`, or `is off` in the end, and
 #          is booted when `lasts` is over
 #   guest  it is done to one guest, not to all of the host
@@ -29,6 +32,7 @@
 - name: power-off
   what: the host loses power, nothing is flushed and nobody is told; then it boots
   on: [primary, backup, other]
+  limit: {primary: primary-fails, backup: backup-fails}
   lasts: [2s, 10s]
   power: true
   ends: [guest, replica]
@@ -36,6 +40,7 @@
 - name: power-off-everywhere
   what: all hosts lose their power, one after another, and boot, in any order
   on: [each]
+  limit: {primary: several, backup: several, other: several}
   lasts: [4s, 10s]
   power: true
   ends: [guest, replica]
@@ -44,6 +49,7 @@
   what: no guest can be booted on the host, as a file that all need is not there
   hosts: [stock, container]
   on: [backup]
+  limit: {primary: unrelated, backup: unrelated}
   needs: [mount]
   lasts: [2s, 10s]
   with: [power-off, qemu-killed]
@@ -58,6 +64,7 @@
     - {when: after, pause: "2"}
   hosts: [stock]
   on: [primary]
+  limit: {primary: primary-fails, backup: backup-fails}
   needs: [virsh]
   lasts: [2s, 10s]
   power: true
@@ -66,10 +73,11 @@
   undo: copies_ended
 
 - name: reboot
-  what: the host is rebooted, as an administrator does
+  what: the host is rebooted cleanly
   hosts: [stock]
   users: too
   on: [primary, backup, other]
+  limit: {primary: planned-move, backup: backup-fails}
   then: reboots
   do: systemctl --no-block reboot
 
@@ -77,6 +85,7 @@
   what: the host is shut down, as an administrator does; then it boots
   hosts: [stock]
   on: [primary, backup, other]
+  limit: {primary: planned-move, backup: backup-fails}
   lasts: [2s, 10s]
   then: is off
   do: systemctl --no-block poweroff
@@ -84,6 +93,7 @@
 - name: guest-suspended
   what: a guest's user suspends it, and resumes it
   on: [primary]
+  limit: {primary: guest-stops}
   guest: true
   needs: [virsh]
   lasts: [500ms, 10s]
@@ -101,6 +111,7 @@
   what: a guest suspends itself to its memory, and is woken where it is
   hosts: [stock, container]
   on: [primary]
+  limit: {primary: guest-stops}
   guest: true
   needs: [virsh, ledgerclient]
   lasts: [500ms, 10s]
@@ -119,6 +130,7 @@
     - {crash: preserve, left: 'crashed\|paused'} # hamgr pauses it, as QEMU does not stop at a panic while checkpoints are taken
   hosts: [stock, container]
   on: [primary]
+  limit: {primary: guest-stops}
   guest: true
   needs: [virsh, ledgerclient]
   lasts: [3s, 10s]
@@ -135,6 +147,7 @@
     - {starts: hamgr}
   hosts: [stock, container]
   on: [primary]
+  limit: {primary: guest-stops}
   guest: true
   needs: [virsh]
   lasts: [500ms, 10s]
@@ -148,6 +161,7 @@
   what: a guest's user ends it, and then its host loses power; the user starts it again with hamgr start
   hosts: [stock, container]
   on: [primary]
+  limit: {primary: several, backup: backup-fails}
   needs: [virsh]
   lasts: [2s, 10s]
   power: true
@@ -158,6 +172,7 @@
   what: a guest is backed up from its replica, as a whole and then incrementally
   hosts: [stock, container]
   on: [primary, backup, other]
+  limit: {primary: unrelated, backup: unrelated}
   guest: true
   lasts: [500ms, 3s]
   with: [power-off, qemu-killed, hamgr-killed, guest-off-virsh-start]
@@ -169,6 +184,7 @@
   what: a guest's replica is rehearsed
   hosts: [stock, container]
   on: [primary, backup, other]
+  limit: {primary: unrelated, backup: unrelated}
   guest: true
   lasts: [500ms, 3s]
   with: [power-off, qemu-killed, hamgr-killed]
@@ -180,6 +196,7 @@
   what: a guest gets this host as its home by hamgr apply, and hamgr balance moves it there
   hosts: [stock, container]
   on: [backup, other]
+  limit: {primary: planned-move, backup: planned-move, other: planned-move}
   guest: true
   lasts: [500ms, 3s]
   ends: [replica]
@@ -193,6 +210,7 @@
   what: hamgr's settings have a mistake, and it is restarted meanwhile
   hosts: [stock]
   on: [primary, backup, other]
+  limit: {primary: process-fails, backup: backup-fails}
   needs: [mount]
   lasts: [2s, 10s]
   ends: [replica]
@@ -206,6 +224,7 @@
   what: the host has another address on the management network, as a DHCP server may give it, and gets its own back
   hosts: [stock, container]
   on: [primary, backup, other]
+  limit: {primary: primary-cut-off, backup: backup-fails}
   needs: [ip]
   lasts: [500ms, 10s]
   do: |
@@ -218,6 +237,7 @@
   what: an administrator removes hamgr from the host, installs it again later, and has its guests protected as before
   hosts: [stock]
   on: [primary, backup, other]
+  limit: {primary: process-fails, backup: backup-fails}
   lasts: [2s, 10s]
   ends: [guest, replica]
   do: |
@@ -237,6 +257,7 @@
   what: a configuration tool defines a guest anew, with a disk of long ago; where the guest still runs later, it is defined as it was
   hosts: [stock]
   on: [primary]
+  limit: {primary: unrelated}
   guest: true
   needs: [virsh]
   lasts: [2s, 10s]
@@ -255,24 +276,27 @@
   what: the kernel has swapped out the memory of the host's guests and replicas
   hosts: [stock, container]
   on: [primary, backup, other]
+  limit: {primary: memory-short, backup: memory-short}
   needs: [swapout]
   do: swapout
   seen: cat /proc/swaps
 
 - name: "{process}-killed"
-  what: "{process} is killed; its supervisor starts it again"
+  what: "{process} is killed and restarts automatically"
   each:
-    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too}
-    - {process: libvirtd, match: -x libvirtd}
+    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too, primary: process-fails}
+    - {process: libvirtd, match: -x libvirtd, primary: unrelated}
   on: [primary, backup, other]
+  limit: {primary: "{primary}", backup: backup-fails}
   needs: [pkill]
   do: pkill -KILL $match
   seen: pgrep -o $match
 
 - name: qemu-killed
-  what: QEMU of the guest, or of its standby, is killed
+  what: the QEMU process of the guest or its standby is killed
   users: too
   on: [primary, backup]
+  limit: {primary: primary-fails, backup: backup-fails}
   guest: true
   needs: [pkill]
   ends: [guest, replica]
@@ -280,11 +304,12 @@
   seen: qemu pgrep -o
 
 - name: "{process}-stopped"
-  what: "{process} stands still, and goes on"
+  what: "{process} is frozen and then resumed"
   each:
-    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too}
-    - {process: libvirtd, match: -x libvirtd}
+    - {process: hamgr, match: '-f ^\S*hamgr.serve', ends: replica, users: too, primary: process-fails}
+    - {process: libvirtd, match: -x libvirtd, primary: unrelated}
   on: [primary, backup, other]
+  limit: {primary: "{primary}", backup: backup-fails}
   needs: [pkill]
   lasts: [50ms, 12s]
   do: pkill -STOP $match
@@ -292,8 +317,9 @@
   seen: pgrep --runstates T $match
 
 - name: qemu-stopped
-  what: QEMU of the guest stands still, and goes on unless it was given up; the longer times are those of a hang
+  what: the guest's QEMU process is frozen, and resumed unless the guest has failed over
   on: [primary]
+  limit: {primary: process-fails}
   guest: true
   needs: [pkill]
   lasts: [50ms, 12s]
@@ -305,13 +331,14 @@
 - name: "{network}-cut-{way}"
   what: "nothing passes between the host and the network: {network}, {way}"
   each:
-    - {network: management, way: in, dev: $mgmt, hooks: ingress}
-    - {network: management, way: out, dev: $mgmt, hooks: egress}
-    - {network: management, way: both, dev: $mgmt, hooks: ingress egress}
-    - {network: guest, way: in, dev: $guest, hooks: ingress}
-    - {network: guest, way: out, dev: $guest, hooks: egress}
-    - {network: guest, way: both, dev: $guest, hooks: ingress egress}
+    - {network: management, way: in, dev: $mgmt, hooks: ingress, primary: primary-cut-off}
+    - {network: management, way: out, dev: $mgmt, hooks: egress, primary: primary-cut-off}
+    - {network: management, way: both, dev: $mgmt, hooks: ingress egress, primary: primary-cut-off}
+    - {network: guest, way: in, dev: $guest, hooks: ingress, primary: guest-network-fails}
+    - {network: guest, way: out, dev: $guest, hooks: egress, primary: guest-network-fails}
+    - {network: guest, way: both, dev: $guest, hooks: ingress egress, primary: guest-network-fails}
   on: [primary, backup, other]
+  limit: {primary: "{primary}", backup: backup-fails}
   needs: [tc, iptables, ip6tables, ebtables]
   lasts: [50ms, 10s]
   do: for hook in $hooks; do drop $hook; done
@@ -321,21 +348,92 @@
 - name: "{network}-{trouble}"
   what: "what the host sends comes late, or not at all: {network}, {netem}"
   each:
-    - {network: management, trouble: delayed, dev: $mgmt, netem: delay 60ms 40ms}
-    - {network: management, trouble: lossy, dev: $mgmt, netem: loss 20%}
-    - {network: guest, trouble: delayed, dev: $guest, netem: delay 60ms 40ms}
-    - {network: guest, trouble: lossy, dev: $guest, netem: loss 20%}
+    - {network: management, trouble: delayed, dev: $mgmt, netem: delay 60ms 40ms, primary: primary-cut-off}
+    - {network: management, trouble: lossy, dev: $mgmt, netem: loss 20%, primary: primary-cut-off}
+    - {network: guest, trouble: delayed, dev: $guest, netem: delay 60ms 40ms, primary: guest-network-fails}
+    - {network: guest, trouble: lossy, dev: $guest, netem: loss 20%, primary: guest-network-fails}
   hosts: [uml]
   on: [primary, backup, other]
+  limit: {primary: "{primary}", backup: backup-fails}
   needs: [tc]
   lasts: [500ms, 10s]
   do: modprobe -q sch_netem; tc qdisc add dev $dev root netem $netem
   undo: tc qdisc del dev $dev root
   seen: tc qdisc show dev $dev | grep -q "qdisc netem"
 
+- name: firewall-reloaded
+  what: the host's firewall passes only established flows, as firewalld does during a reload
+  hosts: [stock, container]
+  on: [primary, backup]
+  limit: {primary: firewall-reload, backup: firewall-reload}
+  needs: [iptables]
+  lasts: [2s, 2s]
+  do: | # A real firewall has been tracking connections before its reload.
+    chain_add && chain -A -m conntrack --ctstate ESTABLISHED,RELATED -j RETURN && sleep 3 && chain -A -j DROP
+  undo: chain_remove
+  seen: chain -C -j DROP
+
+- name: both-paths-down-{lasts}
+  what: the host loses all networks for {lasts}, as when a bond switches links
+  each:
+    - {lasts: 100ms}
+    - {lasts: 300ms}
+    - {lasts: 900ms}
+  on: [primary, backup]
+  limit: {primary: links-flap, backup: backup-fails}
+  switch: true
+
+- name: replication-slow
+  what: the host sends only 4 Mbit/s on the management network, while the guest changes 8 MiB of memory per second
+  hosts: [stock, container]
+  on: [primary]
+  limit: {primary: bad-link, backup: bad-link}
+  needs: [tc, ledgerclient]
+  lasts: [12s, 16s]
+  do: |
+    ask 'disk?writes_per_s=200' 5s && shape 4mbit || return 1
+    ask 'dirty?pages_per_s=2048&mb=16' 1s || true # The response is likely to be held for longer.
+  undo: tc qdisc del dev $mgmt root && { ask 'dirty?pages_per_s=0&mb=0' 10s || true; }
+  seen: tc qdisc show dev $mgmt | grep -q "qdisc htb"
+
+- name: replication-lossy
+  what: the host loses 5% of its packets on the management network
+  hosts: [stock, container]
+  on: [primary, backup]
+  limit: {primary: bad-link, backup: bad-link}
+  needs: [iptables]
+  lasts: [8s, 12s]
+  do: chain_add && for way in -i -o; do chain -A $way $mgmt -m statistic --mode random --probability 0.05 -j DROP; done
+  undo: chain_remove
+  seen: chain -S | grep -q DROP
+
+- name: memory-exhausted
+  what: the host's memory is filled until its kernel kills a process
+  hosts: [uml]
+  on: [backup]
+  limit: {primary: memory-short, backup: memory-short}
+  needs: [mount, fallocate]
+  ends: [replica]
+  do: |
+    alone || { echo "this host shares its memory with others"; return 1; }
+    exhaust_memory
+  seen: oom_kills
+
+# These hosts share the machine's memory, so it must not really run out.
+- name: memory-short
+  what: the host's process with the highest OOM score is killed, as the kernel does when memory runs out
+  hosts: [stock, container]
+  on: [backup]
+  limit: {primary: memory-short, backup: memory-short}
+  needs: [ps]
+  ends: [replica]
+  do: kill -KILL $(oom_victim)
+  seen: oom_victim
+
 - name: memory-full
   what: the tmpfs with what replicas have beside their main memory has no room left
   on: [primary, backup, other]
+  limit: {primary: memory-short, backup: memory-short}
   needs: [findmnt, df]
   lasts: [500ms, 10s]
   do: |
@@ -350,6 +448,7 @@
   what: the file system with the disks of replicas, and of guests that were restored, has no room left
   hosts: [stock, container]
   on: [primary, backup, other]
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   needs: [findmnt, df]
   lasts: [500ms, 10s]
   ends: [guest, replica]
@@ -367,6 +466,7 @@
   what: the host loses power, and disk_dir and the data directory lose everything that was not synced; then it boots
   hosts: [stock]
   on: [primary, backup, each]
+  limit: {primary: primary-fails, backup: backup-fails}
   lasts: [1s, 3s]
   power: true
   storage: power-cut
@@ -376,6 +476,7 @@
   what: the device under disk_dir fails reads and write-back with EIO
   hosts: [stock]
   on: [backup]
+  limit: {primary: planned-move, backup: backup-fails}
   lasts: [1s, 6s]
   storage: eio
   ends: [guest, replica]
@@ -384,14 +485,25 @@
   what: the thin pool under disk_dir is full, so write-back fails with ENOSPC although the file system has free space
   hosts: [stock]
   on: [backup]
+  limit: {primary: planned-move, backup: backup-fails}
   lasts: [1s, 6s]
   storage: thin-full
   ends: [guest, replica]
+
+- name: storage-stalled
+  what: the device under disk_dir completes no writes
+  hosts: [stock]
+  on: [backup]
+  limit: {primary: planned-move, backup: backup-disk-stalls}
+  lasts: [10s, 12s]
+  storage: stall
+  with: [power-off]
 
 - name: disk-stalled
   what: writes under the managers' log wait
   hosts: [uml]
   on: [primary, backup, other]
+  limit: {primary: primary-disk-fails, backup: backup-fails}
   needs: [findmnt, fsfreeze]
   lasts: [500ms, 10s]
   do: |
@@ -408,6 +520,7 @@
     - {way: back, jump: -3600}
   hosts: [uml]
   on: [primary, backup, other]
+  limit: {primary: unrelated, backup: unrelated}
   needs: [date]
   lasts: [500ms, 10s]
   do: |
@@ -417,43 +530,43 @@
   seen: test -e $dir/clock && test $(clock) -ne $(cat $dir/clock)
 
 - name: planned-failover
-  what: the guest is handed over to its backup
+  what: the guest is moved to its backup host
   users: only
   on: [primary]
   guest: true
   order: move
 
 - name: forced-failover
-  what: the guest's backup goes on from the last checkpoint, without the primary's help
+  what: the guest fails over to its last checkpoint without the primary's cooperation
   users: only
   on: [primary]
   guest: true
   order: move now
 
 - name: "{path}-cut"
-  what: "hamgr on the host and on the others do not hear each other {where}"
+  what: "hamgr's port is blocked {where}"
   each:
     - {path: management-network, at: $address, where: on the management network}
-    - {path: second-path, at: $second, where: at second_addr}
+    - {path: second-path, at: $second, where: on the second heartbeat path}
   users: only
   on: [primary, backup, other]
   needs: [iptables, ip6tables]
   lasts: [500ms, 10s]
   do: |
-    test -n "$at" || { echo "this host has no address there"; return 1; }
+    test -n "$at" || { echo "this host has no address on that network"; return 1; }
     all_rules add $at
   undo: all_rules remove $at
   seen: all_rules has $at
 
 - name: libvirt-restarted
-  what: libvirt is restarted, as an upgrade does
+  what: libvirt is restarted, as during an upgrade
   users: only
   on: [primary, backup]
   do: for unit in libvirtd virtqemud; do ! systemctl -q is-active $unit || systemctl restart $unit || return 1; done
   seen: systemctl show -p ActiveEnterTimestamp libvirtd virtqemud
 
 - name: power-cut
-  what: the host boots at once, as if its power had failed; nothing is flushed and nobody is told
+  what: the host is reset without flushing its disks, as in a power failure
   hosts: [uml]
   users: only
   on: [primary, backup, other]

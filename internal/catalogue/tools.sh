@@ -70,3 +70,33 @@ all_rules() {
 add() { $tool -w -I "$@"; }
 has() { $tool -w -C "$@"; }
 remove() { ! $tool -w -C "$@" 2>/dev/null || $tool -w -D "$@"; }
+
+# chain COMMAND RULE edits the fault's own iptables chain. chain_add creates it and sends all IPv4 traffic of the host
+# through it, except on loopback.
+chain() { verb=$1; shift; iptables -w $verb ${dir##*/} "$@"; }
+chain_hooks() { iptables -w $1 INPUT ! -i lo -j ${dir##*/} && iptables -w $1 OUTPUT ! -o lo -j ${dir##*/}; }
+chain_add() { chain -N && chain_hooks -I; }
+chain_remove() { chain -F && chain_hooks -D && chain -X; }
+
+# shape RATE limits what the host sends on the management network. UDP has its own queue, as it would with fq_codel.
+shape() {
+	tc -batch - <<-END
+		qdisc add dev $mgmt root handle 1: htb default 2
+		class add dev $mgmt parent 1: classid 1:2 htb rate $1
+		class add dev $mgmt parent 1: classid 1:3 htb rate $1
+		filter add dev $mgmt parent 1: protocol ip u32 match ip protocol 17 0xff flowid 1:3
+	END
+}
+
+# oom_victim prints the process that the kernel would kill first. The scores are coarse, so the size breaks ties.
+oom_victim() { ps -e -o oom=,rss=,pid= | sort -k1,1n -k2,2n | sed -n '$s/.* //p'; }
+oom_kills() { grep '^oom_kill ' /proc/vmstat; }
+# exhaust_memory allocates up to 2 GiB that belong to no process, and frees them after the first OOM kill.
+exhaust_memory() {
+	before=$(oom_kills)
+	mount -t tmpfs -o size=2g hog $dir || return 1
+	for piece in $(seq 128); do
+		fallocate -l 16M $dir/$piece && test "$(oom_kills)" = "$before" || break
+	done
+	umount $dir && test "$(oom_kills)" != "$before"
+}

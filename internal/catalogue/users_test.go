@@ -112,7 +112,7 @@ esac
 			}
 		}
 	}
-	if got, err := run(f.Do, ""); err == nil || !strings.Contains(got, "no address there") {
+	if got, err := run(f.Do, ""); err == nil || !strings.Contains(got, "no address on that network") {
 		t.Errorf("%q, %v", got, err)
 	}
 }

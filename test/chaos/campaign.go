@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
 // steps are those of a run.
 func (o *options) steps(n int) ([]step, error) {
 	if o.schedule != "" {
-		return readSchedule(o.schedule, o.use, o.guests())
+		files := strings.Split(o.schedule, ",")
+		return readSchedule(files[(n-1)%len(files)], o.use, o.guests())
 	}
 	return draw(o.use, o.guests(), o.seed, n), nil
 }
@@ -67,11 +69,9 @@ func (o *options) campaign(ctx context.Context, schedule func(run int) ([]step, 
 				fmt.Fprintln(o.progress, "not all evidence could be kept:", err)
 			}
 		}
-		if v.over() || v.deaf {
+		if v.needsNewLab() {
 			w.Down()
 			w = nil
-		}
-		if v.over() {
 			os.Rename(filepath.Join(o.out, "logs"), filepath.Join(v.Evidence, "logs")) // there are none if hosts never came up
 		}
 		r.add(v)

@@ -40,7 +40,7 @@ func TestCatalogueIsSound(t *testing.T) {
 			t.Errorf("two faults are called %s", f.Name)
 		}
 		names[f.Name] = true
-		if f.Power || f.Storage != "" {
+		if f.External() {
 			continue
 		}
 		for _, script := range []string{script(f, f.Prelude(labSite, "id"), f.Lasts[1]), f.Prelude(labSite, "id") + f.Seen} {

@@ -40,7 +40,7 @@ type done struct {
 	Missed string    `json:"missed,omitempty"` // why it could not be done
 	Stuck  string    `json:"stuck,omitempty"`  // why the host did not go down, or come back, as it does without hamgr
 
-	heal func() error // ends a fault of the storage device
+	heal func() error // ends a fault of the storage device or the switch
 }
 
 // injector does faults, one after another, and waits for their ends.
@@ -140,8 +140,8 @@ func (i *injector) standing(guest string) (standing, error) {
 }
 
 func (i *injector) start(ctx context.Context, d *done, id string) error {
-	if d.fault.Storage != "" && !d.fault.Power {
-		return i.failStorage(ctx, d)
+	if d.fault.External() && !d.fault.Power {
+		return i.failDevice(ctx, d)
 	}
 	if d.fault.Do != "" {
 		ctx, cancel := context.WithTimeout(ctx, extra)

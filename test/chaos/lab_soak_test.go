@@ -70,6 +70,10 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	t.Cleanup(removeSwap)
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Power && f.Undo != "" || f.Vars["left"] == "shut off" }) // hamgr has to look after the guest
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return f.Storage != "" })                                         // see TestVolumes in test/lab
+	// TestIsolate in test/lab covers the switch. The memory faults would kill the only guest, as there is no standby.
+	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool {
+		return f.Switch || f.Name == "memory-short" || f.Name == "memory-exhausted"
+	})
 	slices.SortStableFunc(faults, func(x, y catalogue.Fault) int { return deadly(x) - deadly(y) })
 	for _, f := range faults {
 		t.Run(f.Name, func(t *testing.T) { b.tryOut(t, f) })

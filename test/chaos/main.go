@@ -3,7 +3,8 @@
 // promise was kept for each guest: that no frame left too early or from a host that was not to
 // emit (test/commit), that all answers are those of one ledger (porcupine), that the guest's disk has all that
 // it has called written and is what its memory knows, and that the guest answers and is protected again once the
-// faults are over.
+// faults are over. It also compares each replica's disks with the guest's, and checks that no outage, failover or
+// reboot exceeded the limits of package availability.
 //
 // hamgr chaos does so to a real cluster.
 package main
@@ -39,6 +40,7 @@ type options struct {
 	failures int
 	protect  string
 	disks    bool           // the guests have one each
+	writes   int            // per second to each disk; 0 keeps the guests' default
 	small    bool           // the hosts have the disks of replicas on a file system that can be filled
 	volumes  bool           // stock hosts have disk_dir and the data directory on volumes whose storage can fail
 	mutants  bool           // hamgr is built so that it can be told to make mistakes: in tests of this
@@ -59,13 +61,16 @@ func main() {
 	flag.IntVar(&o.nodes, "nodes", 3, "hosts of the lab")
 	flag.IntVar(&o.count, "guests", 0, "guests of the lab, spread over its hosts; 3, on uml hosts 1")
 	flag.BoolVar(&o.disks, "disks", true, "guests of the lab have disks, which are checked after each run; not on uml hosts")
+	flag.IntVar(&o.writes, "writes", 0,
+		"random writes per second to each disk; the default of 200 overloads a guest with less than half a core")
 	flag.BoolVar(&o.small, "small", false, "hosts of the lab have the disks of replicas on a tmpfs, which can be full, and is lost with their power")
 	flag.BoolVar(&o.volumes, "volumes", true,
 		"stock hosts keep disk_dir and the data directory on volumes, which the storage faults need; not with -small")
 	flag.StringVar(&o.protect, "protect", "", `more flags for hamgr protect in the lab, as "--mode checkpoint --epoch 10ms"`)
 	flag.StringVar(&o.out, "out", "out/chaos", "directory for the report, and what is kept of failed runs")
 	flag.StringVar(&o.faults, "faults", "", "names of the faults to choose from, with commas; all that fit by default")
-	flag.StringVar(&o.schedule, "schedule", "", "file with the steps of each run, instead of random ones; as a report has them")
+	flag.StringVar(&o.schedule, "schedule", "",
+		"files with the steps of a run as a report lists them, separated by commas; the runs use them in turn")
 	flag.DurationVar(&o.bound, "bound", 0, "until when after the faults the guests must be well again; 3m, on uml hosts 4m")
 	flag.IntVar(&o.failures, "failures", 5, "failed runs after which to stop")
 	flag.BoolVar(&o.list, "list", false, "show the catalogue, and stop")

@@ -54,6 +54,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 			return v, nil
 		}
 	}
+	v.injected = time.Now()
 	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n)}
 	if v.Faults, err = in.inject(ctx, steps); err != nil {
 		return v, err
@@ -230,6 +231,7 @@ func (w *world) well(ctx context.Context, g *guest) error {
 	if err := protected(ctx, g.now, look); err != nil {
 		return err
 	}
+	w.paceDisks(ctx, g)
 	if err := g.clients.Answered(ctx, 3); err != nil {
 		return err
 	}
@@ -282,6 +284,7 @@ func (w *world) judge(v *verdict, why []error) error {
 			}
 		}
 		v.deaf = g.judge(f, v.from, events, flows[i], why[i]) || v.deaf
+		f.checkAvailability(g.mode(), v.Faults, v.injected, w.slowdown())
 	}
 	w.Forget(v.from)
 	return nil
@@ -309,6 +312,9 @@ func (g *guest) judge(f *fate, from time.Time, events []trace.Event, flows []loa
 	if err != nil {
 		f.Unjudged = append(f.Unjudged, err.Error())
 		return true
+	}
+	if rep.Seen == 0 {
+		f.Unjudged = append(f.Unjudged, "frames: none were recorded")
 	}
 	f.frames(rep)
 	return false

@@ -189,14 +189,7 @@ func (s step) in(hosts []string, now standing) (string, error) {
 	}
 	var of []string
 	for _, h := range hosts {
-		is := other
-		switch h {
-		case now.Primary:
-			is = primary
-		case now.Backup:
-			is = backup
-		}
-		if is == s.On {
+		if now.roleOf(h) == s.On {
 			of = append(of, h)
 		}
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -13,22 +12,6 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/test/volume"
 )
-
-// storageExecutor is an executor whose hosts keep disk_dir on a device that can fail.
-type storageExecutor interface {
-	// failStorage starts a fault of the device, which lasts until heal is called.
-	failStorage(ctx context.Context, d done) (heal func() error, err error)
-}
-
-// failStorage starts the device fault of a step.
-func (i *injector) failStorage(ctx context.Context, d *done) (err error) {
-	storage, ok := i.executor.(storageExecutor)
-	if !ok {
-		return errors.New("these hosts have no volumes")
-	}
-	d.heal, err = storage.failStorage(ctx, *d)
-	return err
-}
 
 // failStorage first moves other guests off the host. They would get I/O errors, as they would without hamgr.
 func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
@@ -43,15 +26,23 @@ func (w *world) failStorage(ctx context.Context, d done) (func() error, error) {
 			}
 		}
 	}
-	if d.fault.Storage == catalogue.StorageEIO {
+	switch d.fault.Storage {
+	case catalogue.StorageEIO:
 		return v.Heal, v.FailIO()
+	case catalogue.StorageStall:
+		return v.Stall()
 	}
 	return v.Heal, v.FillPool()
 }
 
-// hitStorage reports whether a storage fault was injected in the run.
+// damagesStorage reports whether the fault is a storage fault that can lose data.
+func (d done) damagesStorage() bool {
+	return d.fault.Storage != "" && d.fault.Storage != catalogue.StorageStall
+}
+
+// hitStorage reports whether a storage fault that can lose data was injected in the run.
 func (v *verdict) hitStorage() bool {
-	return slices.ContainsFunc(v.Faults, func(d done) bool { return d.Missed == "" && d.fault.Storage != "" })
+	return slices.ContainsFunc(v.Faults, func(d done) bool { return d.Missed == "" && d.damagesStorage() })
 }
 
 // switchToReplicas moves every guest to its backup host. A replica that has silently lost writes is noticed only when
@@ -61,6 +52,7 @@ func (w *world) switchToReplicas(ctx context.Context, v *verdict) error {
 		if g.records == nil {
 			continue
 		}
+		v.Guests[i].stopWatching()
 		if err := w.switchToReplica(ctx, g); err != nil {
 			v.Guests[i].Unserved = err.Error()
 		}
@@ -132,6 +124,6 @@ func (f *fate) guaranteedUntil() time.Time {
 // mayLoseUnsynced reports whether a fault of the run can have discarded data that was not yet flushed.
 func (w *world) mayLoseUnsynced(v *verdict) bool {
 	return w.volumes && slices.ContainsFunc(v.Faults, func(d done) bool {
-		return d.Missed == "" && (d.fault.Power || d.fault.Storage != "")
+		return d.Missed == "" && (d.fault.Power || d.damagesStorage())
 	})
 }

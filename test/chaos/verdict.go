@@ -21,8 +21,9 @@ type verdict struct {
 	Guests   []*fate `json:"guests"`
 	Evidence string  `json:"evidence,omitempty"`
 
-	from time.Time
-	deaf bool // frames were not recorded: nor will the next run's be judged
+	from     time.Time
+	injected time.Time // when the guests were ready for the first fault
+	deaf     bool      // frames were not recorded: nor will the next run's be judged
 }
 
 // fate is what became of one guest in a run. Times in milliseconds.
@@ -43,6 +44,11 @@ type fate struct {
 	Revived    bool                `json:"revived,omitempty"` // somebody had to have it booted
 
 	Compared uint64 `json:"compared_bytes,omitempty"` // of its disks, with the replica
+
+	SilenceMS     float64   `json:"silence_ms"` // the part of the longest outage that counts against the limit
+	overLimit     bool      // one of the violations is that of the availability check
+	watchedUntil  time.Time // the end of the availability check
+	bootedByFault bool      // Booted at that time
 
 	faults []done // that concern it
 	asks   []load.Exchange
@@ -168,8 +174,16 @@ func (v *verdict) bad() bool { return v.any((*fate).bad) }
 // lost says that there is a guest less, as faults like these may have it.
 func (v *verdict) lost() bool { return v.any(func(f *fate) bool { return f.Lost }) }
 
-// over says that the guests are not ones to go on with.
+// over reports whether the run failed or lost a guest.
 func (v *verdict) over() bool { return v.bad() || v.lost() }
+
+// needsNewLab reports whether the next run cannot use these guests. An outage that was merely too long does them no harm.
+func (v *verdict) needsNewLab() bool {
+	return v.deaf || v.any(func(f *fate) bool {
+		damaged := f.Count > 1 || f.Count == 1 && !f.overLimit
+		return damaged || f.Lost || f.Unserved != "" || f.unexpectedGap() != ""
+	})
+}
 
 // unjudged says that not everything could be checked.
 func (v *verdict) unjudged() bool { return v.any(func(f *fate) bool { return len(f.Unjudged) > 0 }) }
@@ -206,7 +220,8 @@ func (v *verdict) line() string {
 		}
 	}
 	if ends == nil {
-		ends = []string{fmt.Sprintf("no answer for %.0f ms, %d failovers, well %.1f s after", v.outage(), moved, v.recovery()/1000)}
+		ends = []string{fmt.Sprintf("no answer for %.0f ms (%.0f ms count), %d failovers, well %.1f s after",
+			v.outage(), v.worst(func(f *fate) float64 { return f.SilenceMS }), moved, v.recovery()/1000)}
 	}
 	return strings.Join(faults, "; ") + ": " + strings.Join(ends, "; ")
 }

@@ -31,6 +31,7 @@ type world struct {
 	guests  []*guest
 	bound   time.Duration // until when they must be well again after the faults
 	volumes bool          // disk_dir and the data directory are on volumes
+	writes  int           // see options
 }
 
 // guest is one of them, with its clients.
@@ -44,7 +45,7 @@ type guest struct {
 
 // newWorld brings hosts up, with all guests protected.
 func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error) {
-	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes}
+	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes, writes: o.writes}
 	var volumes []lab.Volume
 	if o.volumes {
 		volumes = testbed.Volumes()
@@ -96,6 +97,16 @@ func (w *world) Down() {
 		}
 	}
 	w.Rig.Down()
+}
+
+// paceDisks sets the guest's write rate, which a reboot or a fault may have changed. If the guest does not respond, its
+// clients report that.
+func (w *world) paceDisks(ctx context.Context, g *guest) {
+	if w.writes > 0 {
+		address, _, _ := strings.Cut(g.IP, "/")
+		url := fmt.Sprintf("http://%s:7080/disk?writes_per_s=%d", address, w.writes)
+		_, _ = w.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", url)
+	}
 }
 
 func (w *world) hosts() []string { return w.Nodes() }

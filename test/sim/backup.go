@@ -230,6 +230,7 @@ func (b *backup) takeOver(o *core.Protection) {
 // Restore lets the guest run, behind the gate if it needs one.
 func (b *backup) Restore(o core.Protection) (string, error) {
 	b.restores.pause(20*time.Millisecond, 80*time.Millisecond)
+	b.awaitDisk(o)
 	p, r := b.a.p, &b.replica
 	if r.epoch == 0 || p.copies[b.vm] != nil || p.full > 0 || p.unfit > 0 && o.Mode == core.ModeRestart {
 		return "", errors.New("the guest could not be restored")

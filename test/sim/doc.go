@@ -14,6 +14,10 @@
 // Every tenth seed changes the managers while hosts are away (membership.go). All runs check that a live majority
 // elects a leader, and that every live host rejoins.
 //
+// Another tenth injects a single fault into a healthy cluster, and checks the outage against the manual's limits
+// (availability.go). This tests the real detector and decisions. Firewalls, slow links, stalled replicas and the OOM
+// killer are only modelled (degrade.go), so test/chaos has to show that real hosts behave like the model.
+//
 // # What is real
 //
 //	hamgr/core            Apply, Decide

@@ -13,6 +13,9 @@ func Draw(seed uint64) Schedule {
 	if seed%membershipEvery == membershipEvery-1 {
 		return drawMembership(seed)
 	}
+	if seed%timedEvery == timedEvery/2 {
+		return drawTimed(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]
@@ -68,6 +71,9 @@ func Draw(seed uint64) Schedule {
 	}
 	if s.Chosen = r.IntN(4) == 0; s.Chosen && s.Away == 0 && r.IntN(2) == 0 {
 		s.Managers = 1 // as a cluster begins
+	}
+	if r.IntN(8) == 0 {
+		s.addDegradation(r, quiet+time.Duration(r.Int64N(int64(window))))
 	}
 	return s
 }

@@ -45,6 +45,12 @@ var faults = []struct {
 	{AskManager, 5, 0, "operator: HOST is to be a manager"},
 	{AskDismiss, 5, 0, "operator: HOST is to be no manager"},
 	{AskLoss, 0, 0, "operator at HOST: another policy for a loss of GUEST"},
+	{Firewall, 0, 2 * time.Second, "the firewall of HOST passes only established flows"},
+	{LinksDown, 0, 900 * time.Millisecond, "HOST loses both networks"},
+	{SlowLink, 0, 10 * time.Second, "HOST sends checkpoints at 4 Mbit/s"},
+	{LossyLink, 0, 4 * time.Second, "HOST loses 5% of its packets"},
+	{ReplicaStall, 0, 10 * time.Second, "the disk under the replicas of HOST stalls"},
+	{OutOfMemory, 0, 0, "HOST runs out of memory"},
 }
 
 // told is a kind in words.
@@ -124,6 +130,7 @@ func (w *World) begins(i int) {
 		return
 	}
 	w.stats.Faults[f.Kind]++
+	w.expect(f, a)
 	a.on = f.For > 0
 	if w.say != nil {
 		w.tell("FAULT", "%s", f.told(a))
@@ -188,6 +195,10 @@ func (w *World) inflict(f Fault, a *active) bool {
 		h.full++
 	case NoBoot:
 		h.unfit++
+	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
+		w.degrade(a, f.Kind, 1)
+	case OutOfMemory:
+		return h.outOfMemory()
 	default:
 		return w.asks(f, h)
 	}
@@ -246,6 +257,8 @@ func (w *World) ends(i int) {
 		h.full--
 	case NoBoot:
 		h.unfit--
+	case Firewall, LinksDown, SlowLink, LossyLink, ReplicaStall:
+		w.degrade(a, f.Kind, -1)
 	case AskDrain:
 		w.undrain()
 	}

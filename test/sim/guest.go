@@ -26,6 +26,7 @@ type vm struct {
 	gone     bool          // and the guest has ended after that
 	heard    time.Duration // last, on the branch it is on
 	boot     string        // of its backup's hamgr, when it was last called protected
+	watch    *watch        // nil until the availability check begins
 }
 
 type branch struct {

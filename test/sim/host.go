@@ -29,6 +29,8 @@ type host struct {
 	full    int // faults that leave no memory for a standby
 	unfit   int // faults that let it boot no guest
 
+	degraded degradation
+
 	panicked [maxVMs]bool // the guest has ended here so
 
 	proc   *process

@@ -29,8 +29,15 @@ const (
 	GrantsOfFormerManagers Mutant = "grants-of-former-managers" // a grant does not tell of a change of the managers
 
 	VotesForKnownVoters Mutant = "votes-for-known-voters" // the voting rule of hashicorp/raft, unchanged
+
+	// These lose nothing, so only the availability check can find them.
+	OneWayHeartbeats   Mutant = "one-way-heartbeats"   // a firewall never considers heartbeats established
+	CommitWithoutLimit Mutant = "commit-without-limit" // output is held for as long as a slow link needs
+	RestoreSyncsDisk   Mutant = "restore-syncs-disk"   // a failover waits for the backup host's disk
+	GuestKilledFirst   Mutant = "guest-killed-first"   // the OOM killer prefers a guest to a standby
 )
 
 // Mutants are all of them.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
-	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters}
+	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
+	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst}

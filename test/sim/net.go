@@ -36,7 +36,7 @@ func (w *World) delay() time.Duration {
 // send is a datagram, or a request of which nobody knows whether it arrives. It is for
 // the process that the other host runs when it arrives.
 func (w *World) send(from, to int, k kind, msg any) {
-	if !w.reaches(from, to) {
+	if !w.reaches(from, to) || w.lostOnLink(from, to) {
 		return
 	}
 	copies := 1

@@ -27,6 +27,8 @@ type Schedule struct {
 	Away     int           `json:"away,omitempty"` // the host of that number, from 1, has no power then, until all is well without it
 	// Outage switches off the leader and a minority of the managers at Calm, until the other hosts have a leader.
 	Outage bool `json:"outage,omitempty"`
+	// Timed enables the availability check. The cluster must be healthy when the first fault begins.
+	Timed bool `json:"timed,omitempty"`
 }
 
 // Check says what is wrong with a schedule that was not drawn.
@@ -131,6 +133,13 @@ const (
 	AskBegin   FaultKind = "ask-protect"
 	AskManager FaultKind = "ask-manager-add"
 	AskDismiss FaultKind = "ask-manager-remove"
+
+	Firewall     FaultKind = "firewall"      // the target passes only established flows
+	LinksDown    FaultKind = "links-down"    // the target loses both networks for less than a second
+	SlowLink     FaultKind = "slow-link"     // the target sends checkpoints at 4 Mbit/s
+	LossyLink    FaultKind = "lossy-link"    // the target loses 5% of its packets on the management network
+	ReplicaStall FaultKind = "replica-stall" // the disk under the target's replicas stalls
+	OutOfMemory  FaultKind = "out-of-memory" // the kernel of a target with a standby kills one QEMU
 )
 
 const (

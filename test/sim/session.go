@@ -192,7 +192,11 @@ func (s *session) Commit(e *protocol.Epoch) error {
 	if s.j.a.p.w.mutant == ReleaseOnSend && s.j.output.held {
 		s.c.release(s.j.output.ended)
 	}
-	answered, err := s.during(commitTimeout, func() bool { return s.committed == e.Number || s.hungUp != "" })
+	limit := commitTimeout
+	if s.j.a.p.w.mutant == CommitWithoutLimit {
+		limit = patience
+	}
+	answered, err := s.during(limit, func() bool { return s.committed == e.Number || s.hungUp != "" })
 	switch {
 	case err != nil:
 		return err

@@ -61,7 +61,8 @@ func (s *stream) write(f frame) {
 	}
 	s.sent[f.to]++
 	f.s, f.n = s, s.sent[f.to]
-	w.q.push(event{at: w.now + w.delay(), kind: streamGot, to: uint8(s.ends[f.to].host.id), from: uint8(s.ends[1-f.to].host.id), msg: &f})
+	arrival := w.now + w.delay() + s.linkDelay(&f)
+	w.q.push(event{at: arrival, kind: streamGot, to: uint8(s.ends[f.to].host.id), from: uint8(s.ends[1-f.to].host.id), msg: &f})
 }
 
 // close is by the process at one end.
@@ -82,7 +83,7 @@ func (h *host) streamGot(e *event) {
 	switch {
 	case s.closed[f.to], s.dead[1-f.to], f.kind == hello && s.closed[0]:
 		return
-	case !w.reaches(from.id, h.id) || f.n != s.got[f.to]+1:
+	case !w.reaches(from.id, h.id) || f.kind == hello && w.firewalled(from.id, h.id) || f.n != s.got[f.to]+1:
 		late := *e
 		late.at = w.now + retransmit
 		if f.n != s.got[f.to]+1 {

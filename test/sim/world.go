@@ -41,7 +41,7 @@ type World struct {
 
 // Violation is what a checker found.
 type Violation struct {
-	Check string        `json:"check"` // I1 to I6, harm, raft, votes, Leaderless or Unserved
+	Check string        `json:"check"` // I1 to I6, harm, raft, votes, Leaderless, Unavailable or Unserved
 	At    time.Duration `json:"at_ns"`
 	What  string        `json:"what"`
 }
@@ -65,6 +65,7 @@ func (w *World) Run(s Schedule, m Mutant) (*Violation, Stats) {
 		w.stats.Events++
 		w.happen(&e)
 		w.checkEmitters()
+		w.checkAvailability()
 		if w.stable && w.settled() {
 			break
 		}
@@ -122,6 +123,10 @@ func (w *World) happen(e *event) {
 		h.guestActs(e.arg)
 	case streamGot:
 		h.streamGot(e)
+	case beatGot, secondGot:
+		if w.mutant != OneWayHeartbeats || !w.firewalled(int(e.from), h.id) {
+			h.toProcess(e)
+		}
 	default:
 		h.toProcess(e)
 	}

@@ -64,7 +64,7 @@ func (f *flow) ask(ctx, life context.Context) error {
 	for wait(ctx, time.Duration(f.random.ExpFloat64()*float64(f.load.Interval))) {
 		f.number++
 		f.result.Requests++
-		x := Exchange{Flow: f.name, Line: f.check.Next("text"), Sent: time.Now()}
+		x := Exchange{Flow: f.name, Line: f.check.Next("text"), Sent: time.Now(), UDP: f.network == "udp"}
 		answer, err := exchange(x.Line)
 		if f.load.Each != nil {
 			x.Answer, x.Got, x.Err = answer, time.Now(), err

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/commit/load"
+	"github.com/hamgr/hamgr/test/internal/availability"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// guestBoot is the longest time that an emulated guest may take to boot. Silence beyond that counts as an outage.
+const guestBoot = 45 * time.Second
+
+// slowdown returns the factor for all limits. UML hosts are configured with four times the default timeouts.
+func (w *world) slowdown() int {
+	if w.labKind == lab.UML {
+		return 4
+	}
+	return 1
+}
+
+// stopWatching ends the period of the availability check, for example before the test itself moves the guest.
+func (f *fate) stopWatching() {
+	if f.watchedUntil.IsZero() {
+		f.watchedUntil, f.bootedByFault = time.Now(), f.Booted
+	}
+}
+
+// checkAvailability records a violation if the guest was disturbed more than the faults of the run allow.
+func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, slowdown int) {
+	f.stopWatching()
+	var kinds []availability.Kind
+	var active []period
+	for _, d := range faults {
+		// A fault whose script failed counts too, because it may have taken effect in part.
+		if d.Host != "" && (!d.fault.Guest || d.Guest == f.Guest) {
+			kinds, active = append(kinds, d.kindFor(f.story)), append(active, period{d.From, d.Until})
+		}
+	}
+	limit, excused := availability.For(mode, kinds...), f.boots(from)
+	limit.Silence *= time.Duration(slowdown)
+	if limit.PlusDuration {
+		excused = append(excused, active...)
+	}
+	outcome := availability.Outcome{
+		Mode:       mode,
+		Silence:    silence(f.asks, period{from, f.watchedUntil}, excused),
+		FailedOver: failovers(f.story, from) > failovers(f.story, f.watchedUntil),
+		Rebooted:   f.bootedByFault,
+	}
+	f.SilenceMS = ms(outcome.Silence)
+	if err := limit.Check(outcome); err != nil && !f.Lost {
+		f.overLimit = true
+		f.broken("%v", err)
+	}
+}
+
+// kindFor returns the limit that the fault declares for the role that its host had in a guest's story.
+func (d done) kindFor(story []standing) availability.Kind {
+	var then standing
+	for _, s := range story {
+		if !s.Time.After(d.From) {
+			then = s
+		}
+	}
+	return cmp.Or(availability.Kind(d.fault.Limit[then.roleOf(d.Host)]), availability.Unrelated)
+}
+
+func (s standing) roleOf(host string) catalogue.Role {
+	switch host {
+	case s.Primary:
+		return primary
+	case s.Backup:
+		return backup
+	}
+	return other
+}
+
+// boots returns the periods in which a rebooted guest was booting: from its start by hamgr or by its user until its
+// first response.
+func (f *fate) boots(from time.Time) (periods []period) {
+	if !f.bootedByFault {
+		return nil
+	}
+	add := func(start time.Time) {
+		end := start.Add(guestBoot)
+		if i := slices.IndexFunc(f.asks, func(x load.Exchange) bool { return x.Err == nil && x.Got.After(start) }); i >= 0 {
+			end = earlier(end, f.asks[i].Got)
+		}
+		periods = append(periods, period{start, end})
+	}
+	for _, s := range f.story {
+		if s.Phase == core.Solo && s.Time.After(from) {
+			add(s.Time)
+		}
+	}
+	for _, d := range f.faults {
+		if mayEnd(d.fault, catalogue.EndsMemory) {
+			add(d.Until)
+		}
+	}
+	return periods
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/commit/load"
+	"github.com/hamgr/hamgr/test/internal/availability"
+)
+
+func TestEveryFaultDeclaresItsLimits(t *testing.T) {
+	for _, f := range all(t) {
+		for _, role := range []catalogue.Role{primary, backup, other} {
+			// A host can have either role for the other guests, whichever role it was chosen for.
+			required := role != other && (!f.Guest || slices.Contains(f.On, role))
+			if kind, declared := f.Limit[role]; (required || declared) && !availability.Kind(kind).Known() {
+				t.Errorf("%s on %s: got the limit %q, want a row of the table", f.Name, role, kind)
+			}
+		}
+	}
+}
+
+func udp(sent, got int) load.Exchange { return load.Exchange{UDP: true, Sent: at(sent), Got: at(got)} }
+
+func TestSilence(t *testing.T) {
+	tcp := func(sent, got int) load.Exchange { return load.Exchange{Sent: at(sent), Got: at(got)} }
+	failed := func(x load.Exchange) load.Exchange { x.Err = errSlow; return x }
+	for name, c := range map[string]struct {
+		asks    []load.Exchange
+		excused []period
+		want    float64
+	}{
+		"idle clients":          {asks: []load.Exchange{udp(0, 10), udp(900, 920)}, want: 20},
+		"TCP backoff":           {asks: []load.Exchange{udp(0, 10), tcp(0, 900)}, want: 10},
+		"another is answered":   {asks: []load.Exchange{tcp(500, 600), udp(100, 900)}, want: 500},
+		"errors are no answers": {asks: []load.Exchange{failed(tcp(0, 500)), failed(udp(100, 900))}, want: 800},
+		"outside the period":    {asks: []load.Exchange{udp(-900, -800), udp(-700, 50), udp(900, 5000)}, want: 100},
+		"overlapping excuses": {
+			asks: []load.Exchange{udp(0, 900)}, want: 500,
+			excused: []period{{at(800), at(2000)}, {at(100), at(400)}, {at(200), at(300)}},
+		},
+	} {
+		if got := ms(silence(c.asks, period{at(0), at(1000)}, c.excused)); got != c.want {
+			t.Errorf("%s: got %v ms, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestCheckAvailability(t *testing.T) {
+	const watched = 100_000
+	for _, c := range []struct {
+		fault, host   string // active for the first 10 s; h1 is the primary, and h2 the backup host
+		mode          core.Mode
+		moved, silent int // when the guest ran on h2 (0 means never), and when it responded
+		want          string
+	}{
+		{"firewall-reloaded", "h1", core.Buffer, 0, 100, ""},
+		{"firewall-reloaded", "h1", core.Buffer, 200, 300, "failed over"},
+		{"storage-eio", "h2", core.Buffer, watched + 1000, 100, ""},
+		{"both-paths-down-300ms", "h1", core.Buffer, 200, 300, ""},
+		{"both-paths-down-300ms", "h1", core.ModeRestart, 200, 300, "rebooted"},
+		{"replication-slow", "h1", core.Buffer, 0, 10_000, "no response"},
+		{"guest-cut-both", "h1", core.Buffer, 0, 11_000, ""},
+		{"guest-cut-both", "h1", core.Buffer, 0, 20_000, "no response"},
+		{"power-off", "h2", core.Buffer, 0, 5000, ""},
+		{"power-off", "h3", core.Buffer, 0, 5000, "no response"},
+		{"power-off", "h1", core.Buffer, 200, 30_000, "no response"},
+		{"power-off", "h1", core.ModeRestart, 5000, 30_000, ""},
+		{"power-off", "h1", core.ModeRestart, 25_000, 30_000, "no response"},
+		{"power-off", "h1", core.ModeRestart, 5000, 90_000, "no response"},
+	} {
+		f := fate{asks: []load.Exchange{udp(0, c.silent)}, watchedUntil: at(watched)}
+		f.story = []standing{{at(-1000), "h1", "h2", core.Protected, 2}}
+		if c.moved > 0 {
+			f.bootedByFault = c.mode == core.ModeRestart
+			f.story = append(f.story,
+				standing{at(c.moved - 50), "h2", "", core.Recovering, 3}, standing{at(c.moved), "h2", "", core.Solo, 3})
+		}
+		f.checkAvailability(c.mode, []done{did(t, c.fault, c.host, 0, 10_000)}, at(0), 1)
+		if f.bad() != (c.want != "") || !strings.Contains(f.end(), c.want) {
+			t.Errorf("%+v: got the verdict %q", c, f.end())
+		}
+	}
+}

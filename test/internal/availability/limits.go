@@ -1,0 +1,109 @@
+package availability
+
+import "time"
+
+// Kind names a row of the table. The faults in internal/catalogue refer to these names.
+type Kind string
+
+// The kinds of fault, from the point of view of one guest.
+const (
+	PrimaryFails      Kind = "primary-fails"
+	PrimaryCutOff     Kind = "primary-cut-off"
+	ProcessFails      Kind = "process-fails"
+	LinksFlap         Kind = "links-flap"
+	PlannedMove       Kind = "planned-move"
+	PrimaryDiskFails  Kind = "primary-disk-fails"
+	BackupFails       Kind = "backup-fails"
+	BackupDiskStalls  Kind = "backup-disk-stalls"
+	BadLink           Kind = "bad-link"
+	MemoryShort       Kind = "memory-short"
+	FirewallReload    Kind = "firewall-reload"
+	Unrelated         Kind = "unrelated"
+	GuestNetworkFails Kind = "guest-network-fails"
+	GuestStops        Kind = "guest-stops"
+	Several           Kind = "several"
+)
+
+// Known reports whether the table has a row for the kind.
+func (k Kind) Known() bool {
+	_, ok := limits[k]
+	return ok
+}
+
+var limits = map[Kind]Limit{
+	PrimaryFails: {
+		Fault:    "The primary loses power, or QEMU crashes",
+		Response: "Fails over, or restarts a crashed QEMU in place in `restart` mode",
+		Silence:  3 * time.Second, Recovery: FailOver,
+	},
+	PrimaryCutOff: {
+		Fault:    "The primary loses the management network",
+		Response: "Fails over unless the network returns in time",
+		Silence:  7 * time.Second, Recovery: FailOver,
+	},
+	ProcessFails: {
+		Fault:    "On the primary, QEMU hangs, or hamgr hangs or crashes",
+		Response: "Fails over unless the process recovers in time",
+		Silence:  15 * time.Second, Recovery: FailOver,
+	},
+	LinksFlap: {
+		Fault:    "The primary loses all networks for less than 1 s",
+		Response: "Fails over only if the guest keeps its memory",
+		Silence:  4 * time.Second, Recovery: KeepMemory,
+	},
+	PlannedMove: {
+		Fault:    "The primary is shut down, or the guest is moved",
+		Response: "Hands the guest over to the backup host",
+		Silence:  5 * time.Second, Recovery: FailOver,
+	},
+	PrimaryDiskFails: {
+		Fault:    "The primary's disk is full or stalls",
+		Response: "Waits for the disk, or fails over",
+		Silence:  15 * time.Second, PlusDuration: true, Recovery: FailOver,
+	},
+	BackupFails: {
+		Fault:    "The backup host, its network or the replica fails",
+		Response: "Runs the guest alone until it has a new replica",
+		Silence:  7 * time.Second, Recovery: Stay,
+	},
+	BackupDiskStalls: {
+		Fault:    "The backup host's disk stalls",
+		Response: "Keeps replicating, and gives up the replica if commits stop",
+		Silence:  7 * time.Second, Recovery: Stay,
+	},
+	BadLink: {
+		Fault:    "The replication link slows to 4 Mbit/s, or loses 5% of packets",
+		Response: "Throttles the guest, and gives up the replica if that is not enough",
+		Silence:  7 * time.Second, Recovery: Stay,
+	},
+	MemoryShort: {
+		Fault:    "A host with a replica runs out of memory",
+		Response: "Has the kernel kill a standby before a running guest",
+		Silence:  7 * time.Second, Recovery: Stay,
+	},
+	FirewallReload: {
+		Fault:    "A firewall passes only established flows for 2 s, as during a reload",
+		Response: "Nothing",
+		Silence:  2 * time.Second, Recovery: Stay,
+	},
+	Unrelated: {
+		Fault:    "Another host fails, libvirt restarts, or a backup or rehearsal runs",
+		Response: "Keeps replicating",
+		Silence:  3 * time.Second, Recovery: Stay,
+	},
+	GuestNetworkFails: {
+		Fault:    "The primary loses only the guests' network",
+		Response: "Leaves the guest where it is",
+		Silence:  3 * time.Second, PlusDuration: true, Recovery: Stay,
+	},
+	GuestStops: {
+		Fault:    "The guest is suspended or shut down, or its kernel panics",
+		Response: "Protects the guest again when it runs",
+		Silence:  7 * time.Second, PlusDuration: true, Recovery: Reboot,
+	},
+	Several: {
+		Fault:    "Several faults overlap",
+		Response: "Recovers once it has a quorum and a copy of the guest, which may need an operator",
+		Silence:  180 * time.Second, PlusDuration: true, Recovery: Reboot,
+	},
+}
