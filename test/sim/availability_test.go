@@ -11,7 +11,7 @@ import (
 func timed(mode core.Mode, faults ...Fault) Schedule {
 	const epoch = 100 * time.Millisecond
 	s := Schedule{
-		Timed: true, Hosts: 3, Managers: 3, Second: true, Seasoned: true, Latency: time.Millisecond,
+		Seed: 1, Timed: true, Hosts: 3, Managers: 3, Second: true, Seasoned: true, Latency: time.Millisecond,
 		VMs: []VM{{Primary: 0, Pinned: 1, Mode: mode, Epoch: epoch}, {Primary: 1, Pinned: 0, Mode: mode, Epoch: epoch}},
 	}
 	for _, f := range faults {

@@ -103,7 +103,8 @@ func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
 	}
 	s.take(e.Number)
 	now := s.j.a.p.clock()
-	s.clock.Next(now, 0)
+	s.deadline = s.allowance.Begin(now)
+	s.pacer.Next(now, 0, false)
 	return nil
 }
 

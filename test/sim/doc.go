@@ -25,6 +25,7 @@
 //	detector/judge        who is alive
 //	detector/lease        until when a host may emit what nothing holds
 //	hamgr/agent/protocol  what the two hosts of a protection do, and in which order
+//	internal/pacing       when an epoch ends, and how long a commit may take
 //
 // # What is modelled
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/pacing"
 )
 
 // quietEpoch is what real hosts have, too (config.Default).
@@ -21,7 +22,10 @@ type session struct {
 	committed  uint64 // the last epoch that the backup has acknowledged
 	hungUp     string // why the backup is not there any more
 
-	clock   protocol.Clock
+	pacer     pacing.Pacer
+	allowance pacing.Allowance
+	deadline  time.Time // for the commit of the captured checkpoint
+
 	ckpt    frame // captured, not committed
 	handing bool  // the guest stands still, and the cluster is asked to give it to the backup
 }
@@ -61,7 +65,8 @@ func (s *session) Connect(o core.Protection) error {
 	}
 	s.j.t.wait(0, func() bool { return !c.crashed || s.j.order == nil || s.j.order.Generation != o.Generation }) // the cluster gives no backup to a guest that stands still
 	to := p.w.hosts[hostOf(o.Backup)]
-	*s = session{j: s.j, generation: o.Generation, c: c, clock: protocol.Clock{Epoch: o.Epoch, Most: quietEpoch}, stream: p.w.dial(p, to)}
+	*s = session{j: s.j, generation: o.Generation, c: c, stream: p.w.dial(p, to)}
+	s.pacer = pacing.Pacer{Epoch: o.Epoch, MaxQuiet: quietEpoch}
 	s.stream.session = s
 	s.stream.write(frame{to: 1, kind: hello, gen: o.Generation, index: p.raft.state.index})
 	limit := dialTimeout
@@ -100,7 +105,7 @@ func (s *session) Copy() error {
 	s.c.dirty = [pages]bool{}
 	s.stream.write(frame{to: 1, kind: precopy, mem: s.c.pages})
 	_, err := s.during(s.j.a.p.w.between(20*time.Millisecond, 200*time.Millisecond), nil)
-	s.clock.Start(s.j.a.p.clock())
+	s.pacer.Start(s.j.a.p.clock())
 	return err
 }
 
@@ -111,8 +116,8 @@ func (s *session) Run() error {
 	}
 	p := s.j.a.p
 	for heard := false; ; heard = true {
-		rest := time.Duration(float64(s.clock.End().Sub(p.clock())) / p.rate)
-		sent, err := s.during(max(rest, time.Millisecond), func() bool { return !heard && s.clock.Budget > 0 && s.c.sent() })
+		rest := time.Duration(float64(s.pacer.End(false).Sub(p.clock())) / p.rate)
+		sent, err := s.during(max(rest, time.Millisecond), func() bool { return !heard && s.pacer.MaxPause > 0 && s.c.sent() })
 		if err != nil {
 			return err
 		}
@@ -122,7 +127,7 @@ func (s *session) Run() error {
 			}
 			return s.awake()
 		}
-		s.clock.Output(p.clock())
+		s.pacer.Output(p.clock())
 	}
 }
 
@@ -156,6 +161,7 @@ func (s *session) qemu() error {
 func (s *session) Capture(e *protocol.Epoch, stopped func() error) error {
 	w, c := s.j.a.p.w, s.c
 	asked := s.j.a.p.clock()
+	s.deadline = s.allowance.Begin(asked)
 	if c.asleep || c.crashed {
 		w.harmed("harm", "a checkpoint meets %s on %s, which sleeps or has panicked: QEMU ends", domains[c.vm.id], c.host.name)
 	}
@@ -178,11 +184,11 @@ func (s *session) Capture(e *protocol.Epoch, stopped func() error) error {
 	if !e.Order.Moving || w.mutant == MoveRunning {
 		c.resume()
 	}
-	if s.clock.Budget = 0; s.j.output.held {
-		s.clock.Budget = float64(e.Order.MaxPause) / 100
+	if s.pacer.MaxPause = 0; s.j.output.held {
+		s.pacer.MaxPause = e.Order.MaxPause
 	}
 	now := s.j.a.p.clock()
-	s.clock.Next(now, now.Sub(asked))
+	s.pacer.Next(now, now.Sub(asked), false)
 	return nil
 }
 
@@ -192,7 +198,7 @@ func (s *session) Commit(e *protocol.Epoch) error {
 	if s.j.a.p.w.mutant == ReleaseOnSend && s.j.output.held {
 		s.c.release(s.j.output.ended)
 	}
-	limit := commitTimeout
+	limit := max(s.deadline.Sub(s.j.a.p.clock()), time.Millisecond)
 	if s.j.a.p.w.mutant == CommitWithoutLimit {
 		limit = patience
 	}
@@ -205,6 +211,7 @@ func (s *session) Commit(e *protocol.Epoch) error {
 	case s.committed != e.Number:
 		return errors.New(s.hungUp)
 	}
+	s.allowance.End(s.j.a.p.clock(), false)
 	return nil
 }
 

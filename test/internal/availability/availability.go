@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // RebootAllowance is added to the limit of a guest that was rebooted. It covers the managers' wait before such a
 // failover and the start of QEMU, but not the guest's own boot time.
-const RebootAllowance = 7 * time.Second
+var RebootAllowance = config.Default().Heartbeat.RebootDelay + 2*time.Second
 
 // Limit is one row of the manual's table.
 type Limit struct {
