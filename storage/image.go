@@ -63,7 +63,13 @@ func allocateZeroed(f *os.File, size uint64) (file, error) {
 	case huge:
 		return mapZeroed(f, size)
 	case inPlace:
-		return vectored{f}, writeZeroes(vectored{f}, size)
+		if err := writeZeroes(vectored{f}, size); err != nil {
+			return nil, err
+		}
+	}
+	// A tmpfs with transparent huge pages has a larger block size, and would map more than one page at a time.
+	if fs.Type == unix.TMPFS_MAGIC && st.Blksize == wire.PageSize && size > smallImage {
+		return mapHotPages(f, size), nil
 	}
 	return vectored{f}, nil
 }
