@@ -20,6 +20,13 @@ const (
 	pausePerMiB  = 0.4 // copying the dirty pages
 )
 
+// The output of an idle guest is checkpointed immediately. That of a busy guest first waits until it has been quiet for
+// one pause, within these limits.
+const (
+	maxWaitPauses = 6
+	maxWait       = 100 // in milliseconds
+)
+
 const (
 	// throttledLatency is the transfer time that flow control aims at, in milliseconds.
 	throttledLatency = 100
@@ -101,8 +108,9 @@ func overheadRow(e *apiv1.Estimate) apiv1.CheckResult {
 		row.Advice = "use a faster link, or protect it with --mode restart"
 		return row
 	}
-	row.Detail = fmt.Sprintf("expect roughly %.0f ms of added latency at this load, and %.0f%% of the link "+
-		"before compression", e.LatencyMS, max(e.LinkPercent, 1))
+	row.Detail = fmt.Sprintf("expect roughly %.0f ms of added latency (%.0f to %.0f ms while a vCPU is busy), "+
+		"and %.0f%% of the link before compression", e.LatencyMS,
+		e.LatencyMS+min(e.PauseMS, maxWait), e.LatencyMS+min(maxWaitPauses*e.PauseMS, maxWait), max(e.LinkPercent, 1))
 	if e.LinkPercent > busyLink {
 		row.Advice = "consider a faster link, because it would be throttled during bursts"
 	}
