@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
@@ -120,7 +118,10 @@ func wantDiffer(t *testing.T, d *Disks, q wire.Sums, want ...bool) {
 
 // newFromImage returns a new replica that takes unchanged blocks from a file with this content.
 func newFromImage(t *testing.T, disk []byte) (d *Disks, image string) {
-	dir := t.TempDir()
+	return newFromImageIn(t, t.TempDir(), disk)
+}
+
+func newFromImageIn(t *testing.T, dir string, disk []byte) (d *Disks, image string) {
 	image = filepath.Join(dir, "image.raw")
 	check.Must(t, os.WriteFile(image, disk, 0o600))
 	check.Must(t, os.Chtimes(image, time.Time{}, time.Unix(1, 1)))
@@ -176,16 +177,19 @@ func TestRestoredModificationTimeIsNoticed(t *testing.T) {
 	})
 }
 
-// TestEqualBlocksAreShared needs TMPDIR on a file system with reflinks, such as XFS.
+func TestClonedBlocksAreCompared(t *testing.T) {
+	d, _ := newFromImageIn(t, volume.XFSDir(t), filledBlocks(1, 2, 3))
+	q := sumsOf(filledBlocks(1, 7, 3))
+	q.Sums[2] = wire.Unchanged
+	wantDiffer(t, d, q, false, true, false)
+	if d.compare.noClone[0] {
+		t.Error("got copied blocks, want cloned ones")
+	}
+}
+
 func TestEqualBlocksAreShared(t *testing.T) {
 	disk := bytes.Repeat(filledBlocks(1, 2), 128)
-	d, _ := newFromImage(t, disk)
-	probe, err := os.Create(filepath.Join(t.TempDir(), "probe"))
-	check.Must(t, err)
-	defer probe.Close()
-	if err := unix.IoctlFileClone(int(probe.Fd()), int(d.compare.older[0].(*os.File).Fd())); err != nil {
-		t.Skipf("the file system has no reflinks: %v", err)
-	}
+	d, _ := newFromImageIn(t, volume.XFSDir(t), disk)
 	before := Room(d.dir)
 	wantDiffer(t, d, sumsOf(disk), make([]bool, 256)...)
 	if used := int64(before) - int64(Room(d.dir)); used > mib || !bytes.Equal(content(t, d.Path(0)), disk) {

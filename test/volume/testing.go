@@ -16,13 +16,25 @@ type Test interface {
 // ForTest returns a volume that is closed when the test ends. It skips the test on a machine that cannot have one.
 func ForTest(t Test, size int64) *Volume {
 	t.Helper()
+	return forTest(t, "ext4", func() (*Volume, error) { return New(size) })
+}
+
+// XFSDir is like ForTest, but returns the root of an XFS file system with reflinks, which has about 200 MiB free.
+func XFSDir(t Test) string {
+	t.Helper()
+	const smallest = 300 << 20 // that mkfs.xfs accepts
+	return forTest(t, "xfs", func() (*Volume, error) { return newVolume("xfs", smallest) }).Dir()
+}
+
+func forTest(t Test, fsType string, create func() (*Volume, error)) *Volume {
+	t.Helper()
 	if _, err := os.Stat("/dev/loop-control"); err != nil || os.Geteuid() != 0 {
 		t.Skipf("a test volume needs root and loop devices")
 	}
-	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
-		t.Skipf("a test volume needs e2fsprogs: %v", err)
+	if _, err := exec.LookPath("mkfs." + fsType); err != nil {
+		t.Skipf("a test volume needs mkfs.%s: %v", fsType, err)
 	}
-	v, err := New(size)
+	v, err := create()
 	if err != nil {
 		t.Fatalf("%v", err)
 	}

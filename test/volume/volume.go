@@ -35,6 +35,7 @@ const (
 
 // Volume is an ext4 file system with injectable faults. It is safe for concurrent use.
 type Volume struct {
+	fsType   string
 	size     int64
 	metadata int64 // length of the journal and the tables, which are at the start of the device
 	dir      string
@@ -51,7 +52,11 @@ func New(size int64) (*Volume, error) {
 	if size < MinSize {
 		return nil, fmt.Errorf("create volume: size is %d bytes, want at least %d", size, MinSize)
 	}
-	v := &Volume{size: size / blockSize * blockSize}
+	return newVolume("ext4", size)
+}
+
+func newVolume(fsType string, size int64) (*Volume, error) {
+	v := &Volume{fsType: fsType, size: size / blockSize * blockSize}
 	if err := v.create(); err != nil {
 		return nil, errors.Join(fmt.Errorf("create volume: %w", err), v.Close())
 	}
@@ -73,7 +78,7 @@ func (v *Volume) create() (err error) {
 	if v.device, err = newDevice(image, v.size); err != nil {
 		return err
 	}
-	if err := format(v.device.path); err != nil {
+	if err := v.format(); err != nil {
 		return err
 	}
 	if v.root, err = v.mountDevice(); err != nil {
@@ -91,18 +96,23 @@ func (v *Volume) create() (err error) {
 	if err := unix.Fallocate(int(image.Fd()), 0, partitionStart, v.metadata); err != nil {
 		return fmt.Errorf("allocate the metadata: %w", err)
 	}
-	if err := os.Remove(v.dir + "/lost+found"); err != nil {
+	if err := os.RemoveAll(v.dir + "/lost+found"); err != nil {
 		return err
 	}
 	return v.Sync()
 }
 
-func format(device string) error {
-	out, err := exec.Command("mkfs.ext4", "-q", "-b", strconv.Itoa(blockSize), "-m", "0", "-J", "size=8", "-N", "8192",
-		"-O", "^resize_inode,sparse_super2",
-		"-E", "packed_meta_blocks=1,num_backup_sb=0,nodiscard,lazy_itable_init=0", device).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("mkfs.ext4: %w: %s", err, out)
+var formatOptions = map[string][]string{
+	"ext4": {"-b", strconv.Itoa(blockSize), "-m", "0", "-J", "size=8", "-N", "8192",
+		"-O", "^resize_inode,sparse_super2", "-E", "packed_meta_blocks=1,num_backup_sb=0,nodiscard,lazy_itable_init=0"},
+	"xfs": {"-m", "reflink=1"},
+}
+
+func (v *Volume) format() error {
+	mkfs := exec.Command("mkfs."+v.fsType, formatOptions[v.fsType]...)
+	mkfs.Args = append(mkfs.Args, "-q", v.device.path)
+	if out, err := mkfs.CombinedOutput(); err != nil {
+		return fmt.Errorf("mkfs.%s: %w: %s", v.fsType, err, out)
 	}
 	return nil
 }
@@ -119,7 +129,7 @@ func (v *Volume) Mount() (*os.File, error) {
 	return v.mountDevice()
 }
 
-func (v *Volume) mountDevice() (*os.File, error) { return mount("ext4", "source", v.device.path) }
+func (v *Volume) mountDevice() (*os.File, error) { return mount(v.fsType, "source", v.device.path) }
 
 // Attach makes a mount visible at dir. Call it only in a private mount namespace, which takes the mount with it when
 // its last process exits.
