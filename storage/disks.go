@@ -33,6 +33,7 @@ type Disks struct {
 	fails chan struct{} // closed when broken is set
 
 	syncing sync.Mutex // held while files are flushed or closed; taken before mu
+	marking sync.Mutex // held while the mark is written or closed; taken after mu
 
 	mu        sync.Mutex // guards what follows, and what is written into the files
 	files     []*diskFile
@@ -52,6 +53,7 @@ type Disks struct {
 	snapshots []*Snapshot
 	late      [][]byte // of the mistake LoseCommittedWrites
 
+	markBehind     bool // see catchUpMark
 	hasData        bool // a part of the initial copy is in the files
 	keepUnfinished bool // see KeepUnfinished
 }
@@ -261,6 +263,14 @@ func (d *Disks) Expect(epoch, writes uint64) {
 // Commit puts the writes of an epoch into the files, in the order in which they came. Epochs without writes may be left out, and the last
 // one may be committed again, which changes nothing. ErrIncomplete and ErrStale mean that the files are as they were.
 func (d *Disks) Commit(epoch uint64) error {
+	if err := d.commit(epoch); err != nil {
+		return err
+	}
+	return d.catchUpMark()
+}
+
+// commit is the part of Commit that a failover has to wait for.
+func (d *Disks) commit(epoch uint64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(); err != nil { // even a guest that only reads must not count as protected
@@ -389,7 +399,9 @@ func (d *Disks) closeFiles() {
 		}
 	}
 	if d.mark != nil {
+		d.marking.Lock()
 		d.mark.Close()
+		d.marking.Unlock()
 	}
 	d.files, d.mark = nil, nil
 }

@@ -255,7 +255,7 @@ func TestSealedCopyIsCleanAfterAPowerCut(t *testing.T) {
 
 func TestPromotionSurvivesAPowerCut(t *testing.T) {
 	f := newFaulty(t, rawDisk, mib)
-	check.Must(t, errors.Join(f.Freeze(2), f.Keep()))
+	check.Must(t, errors.Join(f.Freeze(2), f.Keep(), f.Check())) // Check waits for a slow promotion.
 	f.cutPower()
 	if info := f.wantState(Unclean); info.Role != RolePrimary {
 		t.Errorf("got role %q, want primary", info.Role)

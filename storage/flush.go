@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -123,24 +124,58 @@ func syncAll(files []*diskFile) error {
 	return nil
 }
 
-// Keep durably promotes the replica to a primary copy. Call it before a guest runs from the files. It does not flush
-// the images.
+// promotionWait is how long Keep waits for the device. A healthy one needs less.
+const promotionWait = 20 * time.Millisecond
+
+// Keep promotes the replica to a primary copy. Call it before a guest runs from the files. It does not flush the
+// images.
+//
+// On a slow device, Keep returns before the promotion is durable. All later calls wait for the promotion, and Sync
+// reports whether it has succeeded. If the process or the host fails before that, the caller must use Promote.
 func (d *Disks) Keep() error {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.kept || len(d.disks) == 0 {
-		return nil
-	}
 	if err := d.check(); err != nil {
+		d.mu.Unlock()
 		return err
 	}
-	if err := d.renameMark(replicaMark, promotedMark); err != nil {
+	done := make(chan error, 1)
+	go func() {
+		defer d.mu.Unlock()
+		done <- d.promote()
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(promotionWait):
+		return nil
+	}
+}
+
+// promote durably renames the mark. The caller holds d.mu.
+func (d *Disks) promote() (err error) {
+	switch {
+	case len(d.disks) == 0:
+	case d.kept: // An earlier call may have failed after the rename.
+		err = durable.SyncDir(d.dir)
+	default:
+		err = d.renameMark(replicaMark, promotedMark)
+	}
+	if err != nil {
 		return fmt.Errorf("storage: promote the replica: %w", err)
 	}
 	return nil
 }
 
-// Sync flushes the images and promotes the replica. If Keep was called before, the guest may already be running.
+// Promote completes an interrupted Keep for the copy in dir, which must not be open. It leaves the images as they are.
+func Promote(dir string) error {
+	err := os.Rename(filepath.Join(dir, replicaMark), filepath.Join(dir, promotedMark))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return durable.SyncDir(dir)
+}
+
+// Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.
 func (d *Disks) Sync() error {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
@@ -149,7 +184,12 @@ func (d *Disks) Sync() error {
 	}
 	// Without the seal the copy merely counts as Unclean after a reboot, which is no reason not to run the guest.
 	_ = d.seal()
-	return d.Keep()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	return d.promote()
 }
 
 // Return demotes the copy to the replica that it was, after a guest has failed to start from it. A copy that an earlier

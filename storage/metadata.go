@@ -83,26 +83,59 @@ var BootID = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(text))
 })
 
-// noteCommit records a commit in the mark, without waiting for the device.
+// noteCommit records a commit in the mark, without a flush. If only the epoch changes, the mark is still true, and the
+// write is left to catchUpMark.
 func (d *Disks) noteCommit(epoch uint64) error {
 	n := note{Moment: wire.Moment{Session: d.session, Epoch: epoch}, Boot: BootID()}
 	if d.staging != nil {
 		n.Boot, n.Later, n.Base = "", n.Boot, d.staging.base
 	}
 	d.until = time.Now()
+	advanced := d.noted
+	advanced.Epoch = epoch
+	if d.whole && advanced == n {
+		d.noted, d.markBehind = n, true
+		return nil
+	}
 	return d.writeMark(n)
+}
+
+// catchUpMark writes the epoch of the last commit to the mark. Even a write without a flush can wait for a stalled
+// device, so it holds no lock that a failover needs.
+func (d *Disks) catchUpMark() error {
+	d.mu.Lock()
+	mark, n := d.mark, d.noted
+	due := d.markBehind && mark != nil && !d.ended
+	d.markBehind = false
+	if !due {
+		d.mu.Unlock()
+		return nil
+	}
+	d.marking.Lock()
+	d.mu.Unlock()
+	err := n.writeTo(mark)
+	d.marking.Unlock()
+	if err != nil {
+		return d.Fail(err)
+	}
+	return nil
+}
+
+func (n note) writeTo(mark *os.File) error {
+	text, err := json.Marshal(n)
+	if err == nil {
+		_, err = mark.WriteAt(append(text, bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))...), 0)
+	}
+	return err
 }
 
 func (d *Disks) writeMark(n note) error {
 	if d.mark == nil {
 		return nil
 	}
-	text, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	text = append(text, bytes.Repeat([]byte{' '}, max(0, markSize-len(text)))...)
-	if _, err := d.mark.WriteAt(text, 0); err != nil {
+	d.marking.Lock()
+	defer d.marking.Unlock()
+	if err := n.writeTo(d.mark); err != nil {
 		return err
 	}
 	d.whole, d.noted = true, n
@@ -163,10 +196,11 @@ func withdrawClaims(dir string) error {
 // staged, the description of the old copy stays as well.
 func (d *Disks) WriteHello(h wire.Hello) error {
 	d.mu.Lock()
-	defer d.mu.Unlock()
 	if d.baseUnchanged() {
+		defer d.mu.Unlock()
 		return helloIn(d.dir, stagingSuffix).Store(h)
 	}
+	d.mu.Unlock() // A failover must not wait for the flushes below.
 	if err := helloIn(d.dir, "").Store(h); err != nil {
 		return err
 	}

@@ -243,7 +243,11 @@ func (r *Replica) Attach(d Disk) error {
 // but not its other disks.
 func (r *Replica) commitDisks(epoch uint64) error {
 	for i, d := range r.disks {
-		err := d.Commit(epoch)
+		commit := d.Commit
+		if own, ok := d.(*Disks); ok {
+			commit = own.commit // Replica.Commit writes the mark after it has released its lock.
+		}
+		err := commit(epoch)
 		if i == 0 && errors.Is(err, ErrIncomplete) {
 			return err // nothing has changed: the last commit can still be restored
 		}
@@ -350,6 +354,20 @@ func (r *Replica) KeepDeviceState(b []byte) {
 // Commit applies the staged checkpoint if it is whole and its generation still served.
 // From its return on a failover restores it; before, the one before it.
 func (r *Replica) Commit(generation, epoch, pages uint64) error {
+	if err := r.commit(generation, epoch, pages); err != nil {
+		return err
+	}
+	for _, d := range r.disks { // The list does not change after the first commit.
+		if own, ok := d.(*Disks); ok {
+			if err := own.catchUpMark(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *Replica) commit(generation, epoch, pages uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &r.stage

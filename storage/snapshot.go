@@ -50,18 +50,10 @@ type sectors [Block / cluster]uint32
 
 // Snapshot takes a snapshot of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
 func (d *Disks) Snapshot() (*Snapshot, error) {
-	if _, err := d.Committed(); err != nil {
+	if err := d.viewable(); err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch {
-	case d.ended:
-		return nil, ErrReplicaEnded
-	case d.staging != nil:
-		return nil, ErrMerging
-	}
-	s := &Snapshot{Epoch: d.committed, of: d}
+	s := &Snapshot{of: d} // Its files are created without the lock, because that can wait for the device.
 	for i, disk := range d.disks {
 		live, err := openDiskFile(d.Path(i), disk)
 		if err != nil {
@@ -78,7 +70,13 @@ func (d *Disks) Snapshot() (*Snapshot, error) {
 			return nil, err
 		}
 	}
-	d.snapshots = append(d.snapshots, s)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ended {
+		s.end(ErrReplicaEnded)
+		return nil, ErrReplicaEnded
+	}
+	s.Epoch, d.snapshots = d.committed, append(d.snapshots, s)
 	return s, nil
 }
 

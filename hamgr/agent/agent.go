@@ -83,6 +83,9 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	a.node.Libvirt, a.ctx = host, ctx
 	close(a.ready)
 	log := a.node.Log
+	if err := a.node.Disks().FinishPromotions(a.node.Cluster.State()); err != nil {
+		log.Error("could not complete the record of an interrupted failover; check disk_dir", "err", err)
+	}
 	if err := standby.CleanStale(ctx, host); err != nil {
 		log.Warn("could not remove leftover standbys", "err", err)
 	}

@@ -12,6 +12,7 @@
 //	handover.go       reusing the disks that a guest has left here in a planned move
 //	older.go          opening older disks for a checksum resync
 //	flush.go          flushing a replica's disks, and reporting their failure
+//	promotion.go      handing the disks to a guest without waiting for their device
 //	retention.go      deleting copies that are superseded
 //	snapshots.go      what hamgr backup reads of them
 //	trial.go          a trial start that shows whether the guest can run here

@@ -114,30 +114,31 @@ func (b *diskReplica) listen(context.Context, core.Protection, <-chan struct{}) 
 	return done
 }
 
-// run boots the guest from the last commit, or resumes it if it has arrived by live migration. The disks are flushed
-// first, because the guest will only flush its own writes.
-func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
+// run boots the guest from the last commit, or resumes it if it has arrived by live migration.
+func (b *diskReplica) run(o core.Protection) (from string, err error) {
 	start := time.Now()
 	b.set.endSnapshotsOf(o.Domain)
 	epoch, err := b.disks.Committed()
 	if err == nil {
 		err = b.disks.Freeze(o.Generation)
 	}
-	if err == nil {
-		err = b.disks.Sync()
-	}
 	if err != nil {
 		return "", err
 	}
-	from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
-		epoch, time.Since(start).Milliseconds())
+	ctx, cancel := b.untilDone(restoreTimeout)
+	defer cancel()
 	d, err := b.arrived(ctx)
 	switch {
 	case err != nil:
 	case d != nil:
-		from, err = "moved with its memory; it went on", b.resumeMigrated(ctx, o, d)
+		from, err = "moved with its memory; it went on", b.resumeMigrated(o, d)
 	default:
-		err = b.boot(ctx, o)
+		if err := b.disks.Sync(); err != nil { // A guest that boots will only flush its own writes.
+			return "", err
+		}
+		from = fmt.Sprintf("booted from its disks as of epoch %d; they were durable after %d ms, and it began to boot",
+			epoch, time.Since(start).Milliseconds())
+		err = b.boot(o)
 		b.spare = o.BootsSpare(b.set.node.Name)
 		if b.spare {
 			from = o.BootedSpare() + "; it began to boot"
@@ -152,7 +153,9 @@ func (b *diskReplica) run(ctx context.Context, o core.Protection) (from string, 
 	return fmt.Sprintf("%s after %d ms", from, time.Since(start).Milliseconds()), nil
 }
 
-func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
+func (b *diskReplica) boot(o core.Protection) (err error) {
+	ctx, cancel := b.untilDone(restoreTimeout)
+	defer cancel()
 	release, err := b.set.reserve(ctx, b.hello.Domain, nil) // this cancels a trial start
 	if err != nil {
 		return err
@@ -173,13 +176,13 @@ func (b *diskReplica) boot(ctx context.Context, o core.Protection) (err error) {
 }
 
 func (b *diskReplica) settle(core.Protection, time.Time) {
-	b.forgetHello()
-	if err := b.disks.Close(); err != nil {
+	if d := b.moves.domain; d != nil {
+		b.keepDisks()
+		b.makeOrdinary(d)
+	} else if err := b.disks.Close(); err != nil {
 		b.log.Warn("failed to close the guest's disks", "err", err)
 	}
-	if d := b.moves.domain; d != nil {
-		b.makeOrdinary(d)
-	}
+	b.forgetHello()
 }
 
 // end stops the QEMU of an incoming migration or of a failed boot.

@@ -181,6 +181,8 @@ func (s *standby) keepDisks() {
 	if err := s.disks.Sync(); err != nil {
 		s.log.Error("the restored guest's disks may have lost acknowledged writes", "err", err)
 		s.set.work.Go(func() { s.reportDamagedPrimary(err) })
+	} else {
+		_ = s.set.node.Disks().PromotionOf(s.hello.Session).Remove() // A leftover record is still true.
 	}
 	if err := s.disks.Close(); err != nil {
 		s.log.Warn("failed to close the guest's disks", "err", err)

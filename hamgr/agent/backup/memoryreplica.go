@@ -138,7 +138,7 @@ func (p *memoryReplica) memory() *storage.Replica {
 
 // run restores the guest from the last committed checkpoint, and describes that for the log. If the guest's output
 // depends on a lease, the gate is installed before its taps come up.
-func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string, err error) {
+func (p *memoryReplica) run(o core.Protection) (from string, err error) {
 	start := time.Now()
 	if protocol.Leased(o) {
 		p.gate, err = bufferqdisc.NewGate(o.Domain, node.Taps(p.domain.NICs), p.set.node.LeaseOf(o.Domain))
@@ -155,17 +155,15 @@ func (p *memoryReplica) run(ctx context.Context, o core.Protection) (from string
 	}
 	epoch, _ := r.Committed()
 	image := restoreImage(r)
+	if err := p.promote(p.moving.Load()); err != nil {
+		return "", err
+	}
+	ctx, cancel := p.resumeContext()
+	defer cancel()
 	if o.Suspended {
 		if err := p.domain.StaySuspended(ctx); err != nil {
 			p.log.Warn("failed to keep the guest suspended; it will run", "err", err)
 		}
-	}
-	promote := p.disks.Keep
-	if p.moving.Load() { // In a planned move, the previous host can take the guest back if the flush fails.
-		promote = p.disks.Sync
-	}
-	if err := promote(); err != nil {
-		return "", err
 	}
 	activated := time.Now()
 	if err := p.domain.Activate(ctx, func(w io.Writer) error { return colo.WriteRestore(w, image) }); err != nil {
@@ -197,10 +195,10 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	p.mu.Unlock()
 	p.set.owner.Stood(o.Domain, downtime)
 	p.log.Info("the guest is running", "took", fmt.Sprintf("%+v", p.domain.Timing))
-	p.keepDisks() // This must precede the persistent definition, which lets libvirt boot from these disks.
 	if err := p.set.node.Libvirt.FinishSleep(p.ctx, o.Domain); err != nil {
 		p.log.Warn("failed to complete the guest's suspend to RAM; if it hangs, run virsh reset", "err", err)
 	}
+	p.keepDisks() // This must precede the persistent definition, which lets libvirt boot from these disks.
 	p.makeOrdinary(p.domain)
 	p.forgetHello()
 	p.freeReplica()

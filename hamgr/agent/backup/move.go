@@ -167,7 +167,12 @@ func (b *diskReplica) arrived(ctx context.Context) (*domainstandby.Standby, erro
 }
 
 // resumeMigrated connects a migrated guest to the network and resumes it.
-func (b *diskReplica) resumeMigrated(ctx context.Context, o core.Protection, d *domainstandby.Standby) (err error) {
+func (b *diskReplica) resumeMigrated(o core.Protection, d *domainstandby.Standby) (err error) {
+	if err := b.promote(true); err != nil {
+		return err
+	}
+	ctx, cancel := b.resumeContext()
+	defer cancel()
 	b.cards = d.NICs
 	taps := node.Taps(d.NICs)
 	if protocol.Leased(o) {

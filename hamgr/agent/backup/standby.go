@@ -84,7 +84,7 @@ type guest interface {
 	// nothing more comes.
 	listen(ctx context.Context, o core.Protection, running <-chan struct{}) (done chan struct{})
 	// run lets the guest run from the last commit, behind standby.gate if it needs one, and says from which.
-	run(ctx context.Context, o core.Protection) (from string, err error)
+	run(o core.Protection) (from string, err error)
 	// settle is called when the guest runs, since a time: it needs the replica no more.
 	settle(o core.Protection, since time.Time)
 	// end leaves nothing of the guest, if it does not run. After an error something of it may still be there.
@@ -356,13 +356,14 @@ func (s *standby) restore(o core.Protection) {
 	n, received := s.set.node, time.Now()
 	s.conn.Close() // the former primary looks at that before it releases late output
 	n.Notes.Alone(o)
-	deliver, stop := s.untilDone(restoreTimeout)
+	deliver, stop := context.WithCancel(context.WithoutCancel(s.ctx))
 	defer stop()
 	running := make(chan struct{})
 	delivered := s.guest.listen(deliver, o, running)
 	replies := s.watchReplies()
 	c := protocol.TakeOver(o, s)
 	c.Time = time.Now()
+	defer time.AfterFunc(restoreTimeout, stop).Stop()
 	if b, ok := s.guest.(*diskReplica); ok && c.Kind == core.GiveBack && b.retriable() && knowsSpares(n.Cluster.State()) {
 		c.Spare = o.NotBooted(c.Cause)
 	}
@@ -396,9 +397,7 @@ func (s *standby) restore(o core.Protection) {
 }
 
 func (s *standby) Restore(o core.Protection) (from string, err error) {
-	ctx, cancel := s.untilDone(restoreTimeout)
-	defer cancel()
-	return s.guest.run(ctx, o)
+	return s.guest.run(o)
 }
 
 func (s *standby) announce(since time.Time) {

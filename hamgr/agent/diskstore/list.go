@@ -87,13 +87,18 @@ func (s Store) RememberFailure(session string, cause error) error {
 	return s.failureOf(session).Store(cause.Error())
 }
 
-// Inspect is storage.Inspect with the failures of RememberFailure.
+// Inspect is storage.Inspect with the records of RememberFailure and PromotionOf.
 func (s Store) Inspect(dir string) storage.Info {
 	info := storage.Inspect(dir)
 	if info.Commit.Session == "" {
 		return info
 	}
-	switch cause, found, err := s.failureOf(info.Commit.Session).Load(); {
+	promoted, _, promotionErr := s.PromotionOf(info.Commit.Session).Load()
+	if promoted {
+		info.Role = storage.RolePrimary
+	}
+	cause, found, failureErr := s.failureOf(info.Commit.Session).Load()
+	switch err := errors.Join(promotionErr, failureErr); {
 	case err != nil:
 		info.State, info.Err, info.Until = storage.Unknown, err, time.Time{}
 	case found:
@@ -167,7 +172,7 @@ func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 		return "", nil
 	}
 	dir := s.CopyDir(g, latest)
-	switch info := storage.Inspect(dir); info.Role {
+	switch info := s.Inspect(dir); info.Role {
 	case storage.RolePrimary:
 		return dir, nil
 	case storage.RoleReplica:

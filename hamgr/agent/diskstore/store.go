@@ -32,7 +32,7 @@ const maxName = 255 - 37
 type Store struct {
 	Host string
 	Dir  string
-	// RunDir is on a tmpfs, and holds the failures that the file system of Dir did not accept.
+	// RunDir is on a tmpfs, and holds the failures and promotions that the file system of Dir has not stored.
 	RunDir string
 }
 

@@ -1,0 +1,73 @@
+package diskstore
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// Disks that a guest has run from must never pass for a replica: they could be resynced, deleted or passed over for
+// older ones. A failover does not wait until a slow device has stored the promotion, so two other records cover that
+// time. A file in RunDir survives a crash of the daemon, and the managers' decision survives a power cut.
+
+// PromotionOf returns the record that makes the replica of a session count as a primary copy until the host reboots.
+// Store it before the guest runs, and remove it when the promotion is durable.
+func (s Store) PromotionOf(session string) durable.Record[bool] {
+	return durable.Record[bool](filepath.Join(s.RunDir, "promoted-replicas", fmt.Sprintf("%x", session)))
+}
+
+// FinishPromotions completes the promotions that an earlier process may have begun. Call it with the cluster's current
+// state, before any copy is used.
+func (s Store) FinishPromotions(state core.State) error {
+	guests, err := s.Guests(state)
+	errs := []error{err}
+	for _, g := range guests {
+		copies, err := s.Copies(g, state)
+		if len(copies) > 0 {
+			err = s.finishPromotion(copies[len(copies)-1], state)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func (s Store) finishPromotion(c Copy, state core.State) error {
+	if c.Info.Commit.Session == "" {
+		return nil
+	}
+	record := s.PromotionOf(c.Info.Commit.Session)
+	begun, _, err := record.Load()
+	if openAtPowerCut(c) && s.wasGivenTheGuest(c, state) {
+		begun, err = true, record.Store(true) // This counts even if the device refuses the promotion.
+	}
+	if !begun {
+		return err
+	}
+	if err := storage.Promote(c.Dir); err != nil {
+		return fmt.Errorf("promote the copy in %s: %w", c.Dir, err)
+	}
+	return record.Remove()
+}
+
+// openAtPowerCut reports whether c is a complete replica whose session had not ended when the host went down.
+func openAtPowerCut(c Copy) bool {
+	return c.Role == core.RoleReplica && c.State == core.CopyUnclean && c.Position.Generation == c.DirGeneration
+}
+
+// wasGivenTheGuest reports whether the managers have made this host the primary since it received its latest copy.
+func (s Store) wasGivenTheGuest(c Copy, state core.State) bool {
+	p, e := state.Protections[c.Domain], state.Ended[c.Domain]
+	switch {
+	case p.UUID != c.UUID:
+		return e.UUID == c.UUID && e.Primary == s.Host && !c.Diverged
+	case leftByEarlierProtection(c.Copy, state), p.Spare.Node == s.Host && !p.Spare.Ran:
+		return false
+	case c.Diverged: // An operator may have booted older disks elsewhere while this host was down.
+		return p.Newest == s.Host
+	}
+	return p.Primary == s.Host && p.Generation > c.DirGeneration
+}
