@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
@@ -34,6 +35,7 @@ type memoryReplica struct {
 	firstCopyDone bool                   // pages are now staged in checkpoints instead of written directly
 
 	trialLoad trialLoad
+	claimed   atomic.Bool // by run or by freeOrphan, whichever comes first
 
 	mu         sync.Mutex       // guards what follows
 	replica    *storage.Replica // nil until the primary has sent the memory layout
@@ -150,6 +152,10 @@ func (p *memoryReplica) run(o core.Protection) (from string, err error) {
 	if r == nil {
 		return "", storage.ErrEmpty
 	}
+	if p.claimed.Swap(true) {
+		return "", errors.New("the standby's QEMU has exited")
+	}
+	p.domain.MakeEssential()
 	if err := r.Freeze(o.Generation); err != nil {
 		return "", err
 	}
@@ -226,6 +232,14 @@ func (p *memoryReplica) end() (err error) {
 	}
 	p.freeReplica()
 	return err
+}
+
+// freeOrphan frees the replica of a QEMU that has died, without waiting for the managers. If the OOM killer chose that
+// QEMU, it gains little while this process has the RAM files open, and would go on to kill a guest.
+func (p *memoryReplica) freeOrphan() {
+	if !p.claimed.Swap(true) {
+		p.freeReplica()
+	}
 }
 
 func (p *memoryReplica) freeReplica() {

@@ -217,6 +217,9 @@ func (s *standby) watch() {
 	case <-s.over:
 		return
 	}
+	if p, ok := s.guest.(*memoryReplica); ok {
+		p.freeOrphan()
+	}
 	s.conn.Close()
 	s.giveUp("the standby on " + s.set.node.Name + " has ended")
 }

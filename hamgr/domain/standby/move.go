@@ -57,6 +57,7 @@ func (s *Standby) Arrived(ctx context.Context) (bool, error) {
 // Continue resumes a guest that has arrived. On success the guest is running, and the caller must call Settle. After an
 // error it is not running, and the caller must call Discard.
 func (s *Standby) Continue(ctx context.Context) error {
+	s.MakeEssential()
 	if err := hostnet.SetTaps(s.NICs, netlink.LinkSetUp); err != nil {
 		return err
 	}

@@ -58,6 +58,7 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 	nics := r.NICs
 	r.NICs = nil // The taps move to an isolated network, where Standby must not touch them.
 	err = r.awaitStart(ctx, nil)
+	r.guestScore = nil // A rehearsal stays expendable while it runs.
 	if err == nil {
 		r.Network, err = hostnet.Isolate(nics)
 	}

@@ -76,6 +76,8 @@ type Standby struct {
 	incoming *net.UnixConn // nil until QEMU waits for a live migration
 	bridges  sync.Map      // each tap's bridge as of the last Follow, by the tap's name
 	active   bool          // the standby has become the guest
+
+	guestScore []byte // the oom_score_adj that MakeEssential restores; nil if there is none
 }
 
 // Timing is how long the steps of Activate took.
@@ -158,6 +160,7 @@ func (s *Standby) awaitStart(ctx context.Context, muted map[string]bool) error {
 				return explainStartError(s.createErr)
 			}
 			s.PID = virt.QEMUPID(s.Name)
+			s.makeExpendable()
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("libvirt did not start it in time: %w", context.Cause(ctx))
@@ -222,6 +225,7 @@ func (s *Standby) Ended() <-chan struct{} { return s.stream.closed }
 // must call Discard.
 func (s *Standby) Activate(ctx context.Context, write func(io.Writer) error) error {
 	start := time.Now()
+	s.MakeEssential()
 	if err := s.activate(ctx, start, write); err != nil {
 		downErr := hostnet.SetTaps(s.NICs, netlink.LinkSetDown)
 		if errors.As(downErr, &netlink.LinkNotFoundError{}) {
