@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // This file deletes old copies of guests' disks from disk_dir. protocol.MayDelete decides whether a copy may go, and
@@ -148,9 +149,21 @@ func (b *Backups) tidy(ctx context.Context, c diskstore.Copy, s core.State) bool
 	return true
 }
 
+// superseded reports whether the replica of an ended session can be deleted immediately. The cluster's state is not
+// enough for that: a protection can be ended by force while the guest's host is unreachable, perhaps for good.
+func (s *standby) superseded() bool {
+	n, name := s.set.node, s.hello.Domain
+	state := n.Cluster.State()
+	if _, protected := state.Protections[name]; protected || !n.Disks().MayDelete(s.id(), s.hello.Generation, state) {
+		return false
+	}
+	unfinished := n.Disks().Inspect(s.diskDir()).State == storage.Inconsistent
+	return unfinished || s.set.ownerHas(s.ctx, state.Nodes[state.Ended[name].Primary], name)
+}
+
 // ownerHas reports whether the host that ran a guest when its protection ended still has its newest disks.
 func (b *Backups) ownerHas(ctx context.Context, owner core.Node, name string) bool {
-	if owner.Name == "" {
+	if owner.Name == "" || b.node.Host == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

@@ -330,10 +330,7 @@ func (s *standby) End() (err error) {
 	if err != nil {
 		s.disks.Spoil()
 	}
-	n := s.set.node
-	state := n.Cluster.State()
-	_, protected := state.Protections[s.hello.Domain]
-	if !protected && n.Disks().MayDelete(s.id(), s.hello.Generation, state) {
+	if s.superseded() {
 		return errors.Join(err, s.disks.Discard())
 	}
 	s.sealDisks()
