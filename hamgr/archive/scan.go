@@ -35,7 +35,7 @@ func (c *Chain) openDisk(d Disk) (_ *diskReader, err error) {
 	}
 	for _, b := range c.all {
 		if err := r.addLayer(b.path(d.imageName())); err != nil {
-			return nil, damage(err)
+			return nil, blockError{damage(err), d, 0}
 		}
 		if r.layers[len(r.layers)-1].Backing == "" {
 			return r, nil
@@ -126,7 +126,7 @@ func (r *diskReader) scan(ctx context.Context, s scan) error {
 func (r *diskReader) scanTable(ctx context.Context, s scan, first uint64) error {
 	found, err := r.locate(first)
 	if err != nil {
-		return err
+		return blockError{err, r.Disk, first}
 	}
 	want, err := r.sums.read(first, len(found))
 	if err != nil {
@@ -151,7 +151,7 @@ func (r *diskReader) scanTable(ctx context.Context, s scan, first uint64) error 
 			err = r.compare(block, at, inherited[i], want[i])
 		}
 		if err != nil {
-			return err
+			return blockError{err, r.Disk, block}
 		}
 	}
 	s.progress.add(r.bytesIn(first, len(found)))

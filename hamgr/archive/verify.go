@@ -31,7 +31,7 @@ func (v *Verifier) Verify(ctx context.Context, b Backup) error {
 		_, _, err = b.Guest(true)
 	}
 	if err != nil {
-		return b.record(err)
+		return c.record(err)
 	}
 	if v.good == nil {
 		v.good = map[string]bool{}
