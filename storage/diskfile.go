@@ -87,8 +87,8 @@ func (f *diskFile) place(offset uint64) int64 {
 }
 
 // reserve finds room for a write, so that its commit does not fail for want of it. A file system that cannot do this
-// finds it then.
-func (f *diskFile) reserve(w wire.DiskWrite) error {
+// finds it then. With unshare, blocks that are shared with a clone are copied now.
+func (f *diskFile) reserve(w wire.DiskWrite, unshare bool) error {
 	var parts []extent
 	if len(w.Data) > 0 {
 		parts = append(parts, extent{uint64(f.place(w.Offset)), w.Length})
@@ -98,13 +98,25 @@ func (f *diskFile) reserve(w wire.DiskWrite) error {
 	}
 	for _, p := range parts {
 		err := f.control("reserve", func(fd int) error {
-			return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, int64(p.offset), int64(p.length))
+			at, length := int64(p.offset), int64(p.length)
+			if err := unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, at, length); err != nil || !unshare {
+				return err
+			}
+			return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE|unix.FALLOC_FL_UNSHARE_RANGE, at, length)
 		})
 		if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
 			return err
 		}
 	}
 	return nil
+}
+
+// copiesOnWrite reports whether a directory is on a file system that writes all data to new blocks, and keeps the old
+// ones if a clone or a snapshot uses them.
+func copiesOnWrite(dir string) bool {
+	const zfsMagic = 0x2fc12fc1
+	var fs unix.Statfs_t
+	return unix.Statfs(dir, &fs) == nil && (uint32(fs.Type) == unix.BTRFS_SUPER_MAGIC || fs.Type == zfsMagic)
 }
 
 // Close closes all descriptors of the file.

@@ -164,18 +164,25 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 		return err
 	}
 	e := d.epoch(epoch)
-	e.writes += writes
 	if !d.copied && epoch <= 1 || mutant.Is(mutant.ApplyOpenEpoch) {
+		e.writes += writes
 		return d.applyAtOnce(payload)
 	}
 	if d.staged+len(payload) > maxStaged {
 		return fmt.Errorf("storage: more than %d MiB of disk writes are waiting for a commit", maxStaged>>20)
 	}
-	if err := d.reserve(payload); err != nil {
+	files, staged, toOverlay := d.files, d.staged, d.baseUnchanged()
+	d.mu.Unlock() // An allocation can wait for the device, and a failover must not.
+	err = reserve(d.dir, files, payload, staged, toOverlay)
+	d.mu.Lock()
+	if d.ended || epoch <= d.committed {
+		return fmt.Errorf("%w: a disk write of epoch %d", ErrStale, epoch)
+	}
+	if err != nil {
 		return err
 	}
 	d.staged += len(payload)
-	e.frames = append(e.frames, bytes.Clone(payload))
+	e.writes, e.frames = e.writes+writes, append(e.frames, bytes.Clone(payload))
 	return nil
 }
 
@@ -188,7 +195,7 @@ func (d *Disks) applyAtOnce(payload []byte) error {
 		return err
 	}
 	if d.staging == nil {
-		if err := d.reserve(payload); err != nil {
+		if err := reserve(d.dir, d.files, payload, 0, false); err != nil {
 			return err
 		}
 	}
@@ -199,17 +206,26 @@ func (d *Disks) applyAtOnce(payload []byte) error {
 	return nil
 }
 
-// reserve finds room for writes where there is not plenty: that takes longer than the writes.
-func (d *Disks) reserve(payload []byte) error {
-	before, err := roomIn(d.dir)
+// reserve makes sure that writes will fit when they are applied, together with the bytes that are already staged. It
+// allocates their blocks only if space is scarce, because that takes longer than the writes. It needs no lock.
+//
+// Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
+// Once the writes might not all fit, only those are accepted that provably take none.
+func reserve(dir string, files []*diskFile, payload []byte, staged int, toOverlay bool) error {
+	before, err := roomIn(dir)
 	if err != nil || before > plenty {
 		return err
 	}
-	if err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return d.files[w.Disk].reserve(w) }); err != nil {
+	tight := before < int64(staged+len(payload))
+	if tight && (toOverlay || copiesOnWrite(dir)) {
+		return errReserved(dir)
+	}
+	allocate := func(w wire.DiskWrite) error { return files[w.Disk].reserve(w, tight) }
+	if err := wire.ParseDisk(payload, allocate); err != nil {
 		return err
 	}
-	if after, err := roomIn(d.dir); err != nil || after < 0 && after < before {
-		return errors.Join(err, errReserved(d.dir))
+	if after, err := roomIn(dir); err != nil || after < before && (tight || after < 0) {
+		return errors.Join(err, errReserved(dir))
 	}
 	return nil
 }
