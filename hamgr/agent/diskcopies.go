@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -34,6 +35,9 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	i := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
 		return slices.ContainsFunc(images.Paths, func(path string) bool { return filepath.Dir(path) == c.Dir })
 	})
+	if i < 0 && isLeftover(a.node.Disks(), name, images, s) {
+		return copies, nil
+	}
 	if i < 0 {
 		own := core.DiskCopy{Host: a.node.Name, Role: core.RolePrimary, State: core.CopyOutdated}
 		i, copies = len(copies), append(copies, apiv1.DiskCopy{DiskCopy: own})
@@ -41,6 +45,21 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	describeDefined(&copies[i], images)
 	placeDefined(&copies[i], name, images.UUID, s)
 	return copies, nil
+}
+
+// isLeftover reports whether a definition on a previous host refers to a copy that hamgr has since reused or deleted.
+// Its files are missing, but nothing has failed.
+func isLeftover(store diskstore.Store, name string, images image.GuestImages, s core.State) bool {
+	known := s.DiskCopies(name, images.UUID)
+	expected := func(c core.DiskCopy) bool { return c.Host == store.Host && c.Role == core.RolePrimary }
+	if len(known) == 0 || slices.ContainsFunc(known, expected) {
+		return false
+	}
+	dir := store.GuestDir(diskstore.Guest{Name: name, UUID: images.UUID})
+	return slices.ContainsFunc(images.Paths, func(path string) bool {
+		_, err := os.Lstat(path)
+		return filepath.Dir(filepath.Dir(path)) == dir && errors.Is(err, fs.ErrNotExist)
+	})
 }
 
 // storedCopies lists the copies in disk_dir, including those of earlier guests with the same name.
