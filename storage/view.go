@@ -71,38 +71,54 @@ func (d *Disks) viewable() error {
 }
 
 // Sums returns the checksums of consecutive blocks of a disk. For an overlay, backing is its backing image.
-func (v *View) Sums(disk int, first, count uint64, backing io.ReaderAt) ([]wire.Sum, error) {
+func (v *View) Sums(disk int, first, count uint64, backing io.ReaderAt) (sums []wire.Sum, err error) {
+	err = v.Blocks(disk, first, count, backing, func(data []byte) error {
+		sum := unreadable
+		if data != nil {
+			sum = wire.SumOf(data)
+		}
+		sums = append(sums, sum)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return sums, nil
+}
+
+// Blocks is like Sums, but passes each block to visit, which must not keep it. A block that the device cannot read is
+// nil.
+func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit func(data []byte) error) error {
 	if disk < 0 || disk >= len(v.replica.disks) {
-		return nil, fmt.Errorf("the replica has no disk %d", disk)
+		return fmt.Errorf("the replica has no disk %d", disk)
 	}
 	d := v.replica.disks[disk]
 	if total := divideUp(d.Size, Block); first > total || count > total-first {
-		return nil, fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", count, first, d.Target)
+		return fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", count, first, d.Target)
 	}
 	if err := v.replica.viewable(); err != nil {
-		return nil, err
+		return err
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.buffer == nil {
-		return nil, os.ErrClosed
+		return os.ErrClosed
 	}
-	sums := make([]wire.Sum, 0, count)
 	for block := first; block < first+count; block++ {
 		data, has, err := v.readBlock(disk, block)
 		if errors.Is(err, unix.EIO) {
-			sums = append(sums, unreadable)
-			continue
-		}
-		if err == nil && d.Backing != nil {
+			data, err = nil, nil
+		} else if err == nil && d.Backing != nil {
 			err = fillIn(data, has, backing, int64(block*Block))
 		}
 		if err != nil {
-			return nil, fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
+			return fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
 		}
-		sums = append(sums, wire.SumOf(data))
+		if err := visit(data); err != nil {
+			return err
+		}
 	}
-	return sums, nil
+	return nil
 }
 
 // readBlock returns a block in v.buffer. For an overlay it also reports which sectors the overlay contains.

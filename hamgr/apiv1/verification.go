@@ -19,6 +19,8 @@ type Verification struct {
 	Node   string `json:"node"` // the guest's host, which runs the verification
 	Done   bool   `json:"done"`
 	Total  uint64 `json:"total_bytes"`
+	// Saved is the directory on the backup host with the previous content of the repaired blocks.
+	Saved string `json:"saved,omitempty"`
 	core.Verification
 }
 
@@ -30,4 +32,7 @@ type ChecksumRequest struct {
 	Count      uint64 `json:"count"`             // MaxSums at most
 	End        bool   `json:"end,omitempty"`     // no more requests follow, so the host can close its files
 	Damaged    bool   `json:"damaged,omitempty"` // a repair did not hold, so the host must mark the replica as failed
+	// Save lists blocks that are about to be repaired. The host saves them, and answers with their directory instead
+	// of checksums. The answer of a version that cannot save blocks is empty.
+	Save []uint64 `json:"save,omitempty"`
 }

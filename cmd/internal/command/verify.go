@@ -34,6 +34,9 @@ The exit status is 0 if the replica matches, and 1 if it differed or the verific
 			}
 			a.printText(func(w io.Writer) {
 				fmt.Fprintf(w, "%s: %s\n", v.Domain, v.Verification)
+				if v.Saved != "" {
+					fmt.Fprintf(w, "The replica's previous blocks are saved in %s on %s.\n", v.Saved, v.Backup)
+				}
 				if v.Mismatched > 0 {
 					fmt.Fprintf(w, "Check the storage of %s and %s. Then run %s verify %s again to end the alarm.\n",
 						v.Backup, v.Node, a.name(), shell.Arg(v.Domain))

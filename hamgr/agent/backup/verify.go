@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -42,12 +47,53 @@ func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRe
 	if err != nil {
 		return nil, err
 	}
+	if len(q.Save) > 0 {
+		dir, err := b.saveBlocks(s, q, under)
+		return apiv1.Octets(dir), err
+	}
 	sums, err := s.view.Sums(q.Disk, q.First, q.Count, under)
 	var data apiv1.Octets
 	for _, sum := range sums {
 		data = append(data, sum[:]...)
 	}
 	return data, err
+}
+
+const (
+	// savedBlocksDir is the subdirectory of DiskDir for the blocks that verifications have overwritten.
+	savedBlocksDir = "replaced-blocks"
+	// maxSaved limits the saved blocks of one guest, in bytes, because hamgr never deletes them.
+	maxSaved = 1 << 30
+)
+
+// saveBlocks durably saves blocks of a replica before their repair, because the guest's disk may be the damaged side.
+// It returns their directory.
+func (b *Backups) saveBlocks(s *snapshot, q apiv1.ChecksumRequest, under io.ReaderAt) (string, error) {
+	dir := filepath.Join(b.node.DiskDir, savedBlocksDir, filepath.Base(b.node.DisksOf(s.hello.Domain, s.hello.UUID)))
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	switch saved, err := os.ReadDir(dir); {
+	case err != nil:
+		return "", err
+	case len(saved)+len(q.Save) > maxSaved/storage.Block:
+		return "", fmt.Errorf("%s has reached its limit of %d MiB; move or delete its files", dir, maxSaved>>20)
+	case storage.Short(dir, uint64(len(q.Save))*storage.Block):
+		return "", fmt.Errorf("not enough free space in %s", dir)
+	}
+	prefix := time.Now().UTC().Format("20060102T150405.000Z") + "-" + s.hello.Disks[q.Disk].Target
+	for _, block := range q.Save {
+		err := s.view.Blocks(q.Disk, block, 1, under, func(data []byte) error {
+			if data == nil { // The device has lost the block.
+				return nil
+			}
+			return durable.Replace(filepath.Join(dir, fmt.Sprint(prefix, "-", block*storage.Block)), data)
+		})
+		if err != nil {
+			return "", err
+		}
+	}
+	return dir, nil
 }
 
 func (b *Backups) replicaIn(name string, generation uint64) (*standby, error) {

@@ -2,10 +2,14 @@ package backup
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // TestChecksumsComeFromTheDevice makes the device fail while the page cache still has the block. The checksum must
@@ -42,4 +46,36 @@ func TestUnrepairedReplicaFails(t *testing.T) {
 	c.wantEvent(core.GoSolo, errRepairLost.Error())
 	must(t, s.End())
 	c.wantStates(core.CopyFailed)
+}
+
+func TestBlocksAreSavedBeforeTheirRepair(t *testing.T) {
+	c, s := newSite(t)
+	s.set.enlist(s)
+	save := func(blocks ...uint64) (apiv1.Octets, error) {
+		return c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: s.hello.Generation, Save: blocks})
+	}
+	dir, err := save(0, 2)
+	must(t, err)
+	for want, blocks := range map[string][]uint64{
+		"beyond the end": {16}, "free space": make([]uint64, 2000), "limit": make([]uint64, maxSaved/storage.Block-1),
+	} {
+		if _, err := save(blocks...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+	must(t, c.volume.FillPool())
+	if _, err := save(1); err == nil {
+		t.Error("got no error from a failing device, want one")
+	}
+	c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: s.hello.Generation, End: true})
+	c.reboot(s)
+
+	disk, err := os.ReadFile(s.disks.Path(0))
+	must(t, err)
+	for suffix, want := range map[string][]byte{"-vda-0": disk, "-vda-131072": disk[131072:]} {
+		paths, _ := filepath.Glob(string(dir) + "/*" + suffix)
+		if got, err := os.ReadFile(strings.Join(paths, " ")); !bytes.Equal(got, want[:storage.Block]) {
+			t.Errorf("got other content in %v (%v), want the replica's block", paths, err)
+		}
+	}
 }
