@@ -58,7 +58,7 @@ func TestOverlay(t *testing.T) {
 		if value > 0 {
 			w.Data = bytes.Repeat([]byte{value}, int(w.Length))
 		}
-		if err := f.reserve(w); err != nil {
+		if err := f.reserve(w, false); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.write(w); err != nil {
