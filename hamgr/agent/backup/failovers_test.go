@@ -39,7 +39,7 @@ func (g restorable) listen(_ context.Context, _ core.Protection, running <-chan 
 	return done
 }
 
-func (g restorable) run(context.Context, core.Protection) (string, error) {
+func (g restorable) run(core.Protection) (string, error) {
 	g.s.loaded = time.Now()
 	return "restored epoch 7", nil
 }
