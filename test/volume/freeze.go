@@ -10,7 +10,7 @@ import (
 
 // freezeScript thaws the file system when its input ends, or after a time limit. It runs in a process of its own,
 // because a test that waits for a frozen file system cannot even be killed.
-const freezeScript = `trap '' PIPE; fsfreeze -f /dev/fd/3 && { echo; timeout 120 cat; fsfreeze -u /dev/fd/3; }`
+const freezeScript = `trap '' PIPE; fsfreeze -f /dev/fd/3 && { echo; timeout 180 cat; fsfreeze -u /dev/fd/3; }`
 
 // Freeze flushes the file system, and then blocks every change to it, as a journal on a stalled device does. It lasts
 // until thaw is called or the test ends.

@@ -1,0 +1,43 @@
+//go:build soak
+
+package testbed
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/test/guest/image"
+)
+
+// TestFailoverToAFrozenDisk checks that a guest resumes and answers while its new host cannot write to disk_dir. It
+// also checks the OOM score of its QEMU before and after.
+func TestFailoverToAFrozenDisk(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Volumes: Volumes()}, 3)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{}}
+	must(t, b.Start(t.Context(), "h1", g))
+	c := protect(t, b)
+	p := protectedNow(t, b)
+	score := func(host string) string {
+		return strings.TrimSpace(saidOn(t, b, host, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/oom_score_adj"))
+	}
+	ofGuest, ofStandby := score(p.Primary), score(p.Backup)
+	disk, err := b.Host(p.Backup).Volume(DiskDir)
+	must(t, err)
+
+	thaw := disk.Freeze(t)
+	powerOff(t, b, p.Primary)
+	waitAnswers(t, c, 50)
+	if restored := score(p.Backup); ofStandby != "1000" || restored != ofGuest {
+		t.Errorf("got the OOM scores %s and then %s, want 1000 and then %s", ofStandby, restored, ofGuest)
+	}
+	onHost(t, b, p.Backup, "ls "+DiskDir+"/g1.*/*/replica") // The disk is still frozen.
+	thaw()
+
+	awaitOn(t, b, p.Backup, "ls "+DiskDir+"/g1.*/*/replica.promoted")
+	protectedAfter(t, b, p.Generation)
+	decided, running, err := b.LastFailover(t.Context(), p.Backup)
+	must(t, err)
+	t.Logf("the guest ran %v after the decision", running.Sub(decided))
+	verdict(t, c)
+}
