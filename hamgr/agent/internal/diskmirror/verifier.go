@@ -186,7 +186,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 			disks = append(disks, verifiedDisk{v.node, run.policy, run.mirror.queue, i, read, stall})
 		}
 		for i, disk := range disks {
-			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, volumes[i].Target))
+			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))
 			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })
 			if err != nil {
 				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)
@@ -198,8 +198,8 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 
 // observer counts progress and limits the rate. It reports the first mismatch before the repair, so that the alarm is
 // raised even if this process ends.
-func (v *Verifier) observer(ctx context.Context, run *verification, target string) verify.Observer {
-	stepBegan := time.Now()
+func (v *Verifier) observer(ctx context.Context, run *verification, disk int) verify.Observer {
+	target, stepBegan := run.mirror.session.Volumes[disk].Target, time.Now()
 	return verify.Observer{
 		Compared: func(bytes, used uint64) error {
 			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
@@ -216,9 +216,26 @@ func (v *Verifier) observer(ctx context.Context, run *verification, target strin
 				now.Time, now.Incomplete = time.Now(), "it has not finished yet"
 				v.report(run, now.Verification)
 			}
-			return nil
+			return v.saveBlocks(ctx, run, disk, blocks)
 		},
 	}
+}
+
+// saveBlocks has the backup host save the blocks that a repair is about to overwrite.
+func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, blocks []uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
+	defer cancel()
+	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
+	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Disk: disk, Save: blocks}
+	dir, err := backup.ReplicaChecksums(ctx, v.domain, q)
+	if err != nil {
+		return fmt.Errorf("save the replica's blocks on %s before the repair: %w", run.policy.Backup, err)
+	}
+	if len(dir) == 0 {
+		v.log.Warn("the backup host is too old to save blocks before a repair", "backup", run.policy.Backup)
+	}
+	run.Update(func(p *apiv1.Verification) { p.Saved = string(dir) })
+	return nil
 }
 
 // closeReplica lets the backup host close its files now. Otherwise it does so when their lease expires.
