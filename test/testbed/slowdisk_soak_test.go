@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
 // TestFailoverToAFrozenDisk checks that a guest resumes and answers while its new host cannot write to disk_dir. It
 // also checks the OOM score of its QEMU before and after.
 func TestFailoverToAFrozenDisk(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Volumes: Volumes()}, 3)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()}, 3)
 	g := b.g1(128)
 	g.Disks = []image.Disk{{}}
 	must(t, b.Start(t.Context(), "h1", g))
