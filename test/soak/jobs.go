@@ -71,21 +71,29 @@ const tags = "-tags=libvirt_dlopen"
 // size limits the jobs that have no natural end.
 type size struct {
 	fuzzTime  string
-	campaigns [][]string // targets of the Makefile
+	campaigns [][]string          // targets of the Makefile
+	flags     map[string][]string // by the name of a test
 }
 
 // A timed soak searches for rare faults, whereas a single pass only shows that each job works.
 var (
-	thorough = size{"1m", [][]string{
-		{"sim", "SEEDS=50000"},
-		{"chaos", "RUNS=10", "FAILURES=1"},
-		{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
-	}}
-	brief = size{"2000x", [][]string{
-		{"sim", "SEEDS=1000"},
-		{"chaos", "RUNS=2", "FAILURES=1"},
-		{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
-	}}
+	thorough = size{
+		fuzzTime: "1m",
+		campaigns: [][]string{
+			{"sim", "SEEDS=50000"},
+			{"chaos", "RUNS=10", "FAILURES=1"},
+			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
+		},
+	}
+	brief = size{
+		fuzzTime: "2000x",
+		campaigns: [][]string{
+			{"sim", "SEEDS=1000"},
+			{"chaos", "RUNS=2", "FAILURES=1"},
+			{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
+		},
+		flags: map[string][]string{"TestAtRandom": {"-steps=25"}},
+	}
 )
 
 // onKVM lists the tests of test/testbed that also run on hosts with KVM.
@@ -150,7 +158,7 @@ func jobsInFile(pkg, source string, s size) (list []*job) {
 			list = append(list, goTest("fuzz", name+" "+pkg,
 				tags, "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+s.fuzzTime, pkg))
 		case tagged:
-			list = append(list, soakTest(name, pkg, costOf(pkg, f[0])))
+			list = append(list, soakTest(name, pkg, costOf(pkg, f[0]), s.flags[name]...))
 		}
 	}
 	return list
@@ -164,9 +172,12 @@ func campaign(target []string) *job {
 }
 
 // soakTest keeps the package's test binary, so that the go command links it only when the source has changed.
-func soakTest(name, pkg string, c cost) *job {
-	j := goTest("tests", name+" "+pkg, tags+",soak", "-o=out/bin/tests/"+fileName(pkg)+".test",
-		"-count=1", "-timeout="+c.limit().String(), "-run=^"+name+"$", pkg)
+func soakTest(name, pkg string, c cost, flags ...string) *job {
+	args := []string{
+		tags + ",soak", "-o=out/bin/tests/" + fileName(pkg) + ".test",
+		"-count=1", "-timeout=" + c.limit().String(), "-run=^" + name + "$", pkg,
+	}
+	j := goTest("tests", name+" "+pkg, slices.Concat(args, flags)...)
 	j.cost = c
 	return j
 }
