@@ -80,6 +80,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 	c.manager = c.newManager()
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.wg.Go(c.watchDisk)
+	c.watchRaft()
 	c.wg.Go(c.keepRoster)
 	c.wg.Go(func() { c.events.run(c.ctx) })
 	c.wg.Go(c.updateServers)
@@ -101,6 +102,10 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster: read the log: %w", err)
 	}
+	floor, err := c.store.readFloor()
+	if err != nil {
+		return nil, fmt.Errorf("cluster: read the position at which this node joined: %w", err)
+	}
 	log := quiet(c.cfg.Logger)
 	c.emptyLog = !known
 	stream, err := listen(c.cfg.Endpoint, c.joined)
@@ -110,14 +115,33 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 	c.transport = newPeers(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: stream, MaxPool: 3, Timeout: c.cfg.RPC, Logger: log,
 		MaxRPCsInFlight: 1, // with more, a leader that is deposed may wait for itself for ever, and so would Close
-	}), stream.open.Done())
-	r, err := raft.NewRaft(c.cfg.raft(log), c.machine, c.store.logs, c.store.wal, c.store.snapshots, c.transport)
+	}), floor, stream.open.Done())
+	votes := voteStore{c.store.wal, c.transport}
+	r, err := raft.NewRaft(c.cfg.raft(log), c.machine, c.store.logs, votes, c.store.snapshots, c.transport)
 	if err != nil {
 		c.transport.Close()
 		return nil, fmt.Errorf("cluster: start raft: %w", err)
 	}
 	c.transport.raft.Store(r)
 	return r, nil
+}
+
+// watchRaft makes the process exit if Raft stops before Close. With a frozen state, the host would look healthy, but
+// never take over a guest. systemd starts the daemon again.
+func (c *Cluster) watchRaft() {
+	stopped := make(chan raft.Observation, 1)
+	c.raft.RegisterObserver(raft.NewObserver(stopped, false, func(o *raft.Observation) bool {
+		return o.Data == raft.Shutdown
+	}))
+	c.wg.Go(func() {
+		select {
+		case <-stopped:
+		case <-c.ctx.Done():
+		}
+		if c.ctx.Err() == nil {
+			c.store.wal.exit("Raft has stopped unexpectedly; hamgr exits, and rejoins the cluster when it is restarted")
+		}
+	})
 }
 
 // Close leaves the cluster and waits until every goroutine has ended. The node remains a
@@ -326,6 +350,7 @@ func (c Config) raft(log hclog.Logger) *raft.Config {
 	r.LeaderLeaseTimeout, r.CommitTimeout = c.LeaderLease, c.Commit
 	r.SnapshotThreshold, r.TrailingLogs = c.SnapshotEvery, c.SnapshotEvery
 	r.SnapshotInterval = c.SnapshotInterval
+	r.ShutdownOnRemove = false // A leader that commits its own demotion must keep following the log.
 	r.NoLegacyTelemetry = true
 	return r
 }

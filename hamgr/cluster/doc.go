@@ -12,10 +12,11 @@
 // log. From then on State is never older than the start of this process.
 //
 // A node without a log is new, or has lost its disk. It must not begin a second cluster beside an
-// existing one, and must not vote twice. So it asks the others before it takes part (join).
+// existing one, and must not vote twice. So it asks the others before it takes part (join), and
+// records how far their log reached (floor.go).
 //
 // Goroutines, all ended by Close: those of hashicorp/raft; updateServers (Raft's servers and their
-// addresses), watchDisk, watchOutage, the relay of incoming RPCs, join, the event queue,
+// addresses), watchDisk, watchRaft, watchOutage, the relay of incoming RPCs, join, the event queue,
 // and one for each Propose, change of the managers or
 // question to possible backups under way.
 //

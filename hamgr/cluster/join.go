@@ -112,6 +112,9 @@ func (c *Cluster) tryJoin() error {
 		}
 	}
 	if !begun {
+		if err := c.setFloor(position{}); err != nil { // This node may have begun to join an earlier cluster.
+			return fmt.Errorf("create the cluster: %w", err)
+		}
 		if err := c.raft.BootstrapCluster(c.cfg.voters()).Error(); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)
 		}
@@ -123,7 +126,11 @@ func (c *Cluster) tryJoin() error {
 func (c *Cluster) joinExisting(name, addr string) error {
 	ctx, cancel := context.WithTimeout(c.ctx, lostLogTimeout)
 	defer cancel()
-	if err := c.cfg.Peer(addr).ReportLostLog(ctx, c.node()); err != nil {
+	err := c.cfg.Peer(addr).ReportLostLog(ctx, c.node())
+	if err == nil {
+		err = c.adoptFloor(ctx, addr)
+	}
+	if err != nil {
 		return fmt.Errorf("join the existing cluster through %s: %w", name, err)
 	}
 	return nil

@@ -121,17 +121,6 @@ type leader struct {
 // Stand does not wait for the votes.
 func (l *leader) Stand() { l.spawn(l.standForElection) }
 
-// standForElection has this node ask for votes now. Raft has a message for that, TimeoutNow, with which a leader
-// names its successor (Ongaro, Consensus: Bridging Theory and Practice, 3.10). The others then vote though they
-// have not given up the old leader themselves.
-func (c *Cluster) standForElection() {
-	self := raft.ServerAddress(c.cfg.Endpoint.Addr)
-	request := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-	if err := c.transport.TimeoutNow(raft.ServerID(c.cfg.Node), self, &request, new(raft.TimeoutNowResponse)); err != nil {
-		c.log.Warn("failed to start an early election", "err", err)
-	}
-}
-
 // Confirm does not wait, either.
 func (l *leader) Confirm(term uint64) {
 	l.spawn(func() {

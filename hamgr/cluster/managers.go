@@ -144,8 +144,12 @@ func (c *Cluster) updateServers() {
 		case <-changed:
 		case <-tick.C:
 		}
-		if c.IsLeader() {
+		switch {
+		case !c.IsLeader():
+		case c.hasVote():
 			c.alignServers()
+		default:
+			c.resign()
 		}
 	}
 }
@@ -259,6 +263,7 @@ type peers struct {
 
 	incoming chan raft.RPC             // see votes.go
 	raft     atomic.Pointer[raft.Raft] // nil until Raft has started
+	floor    atomic.Pointer[position]  // see floor.go
 }
 
 // absent are hosts that are gone for good. They seem to vote for this node if all that live do: one of these may

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,9 +32,9 @@ type outage struct {
 // LogStatus reports how far this node has followed the log, and the membership that its log ends with.
 func (c *Cluster) LogStatus() apiv1.LogStatus {
 	leader, _ := c.Leader()
-	term, _ := strconv.ParseUint(c.raft.Stats()["last_log_term"], 10, 64) // 0 sorts before every real term
+	last := lastEntry(c.raft)
 	return apiv1.LogStatus{
-		Last: c.raft.LastIndex(), LastTerm: term, Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers,
+		Last: last.Index, LastTerm: last.Term, Applied: c.raft.AppliedIndex(), Managers: c.cfg.Managers,
 		Voters: voters(c.raft.GetConfiguration().Configuration()), Leader: leader,
 	}
 }
@@ -110,6 +109,9 @@ func (c *Cluster) watchOutage() {
 		replies[c.cfg.Node] = reply{LogStatus: c.LogStatus()}
 		learned = newestVoters(c.cfg.Node, replies)
 		c.outage.survey.Store(diagnose(c.cfg.Node, learned, replies))
+		if blocksElection(c.cfg.Node, replies) {
+			c.startElection()
+		}
 	}
 }
 
@@ -117,8 +119,7 @@ func (c *Cluster) watchOutage() {
 func newestVoters(self string, replies map[string]reply) map[string]string {
 	newest := replies[self]
 	for _, r := range replies {
-		later := r.LastTerm > newest.LastTerm || r.LastTerm == newest.LastTerm && r.Last > newest.Last
-		if r.err == nil && len(r.Voters) > 0 && later {
+		if r.err == nil && len(r.Voters) > 0 && endOf(newest.LogStatus).before(endOf(r.LogStatus)) {
 			newest = r
 		}
 	}

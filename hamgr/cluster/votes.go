@@ -11,12 +11,14 @@ import (
 // Raft as published has no such rule: "servers process incoming RPC requests without consulting their current
 // configurations" (Ongaro, Consensus: Bridging Theory and Practice, section 4.1). The library uses the sender's ID in
 // a vote request for this check only, and records the vote by address. Replacing the ID with that of a known voter
-// restores the published rule. Terms, logs and leader stickiness are still checked, so a host that has lost its vote
-// cannot win: the entry that removed it is on a majority, and a log without that entry is too short.
+// restores the published rule. Terms, logs and leader stickiness are still checked, so a host that has missed its
+// demotion cannot win: that entry is on a majority, and a log without it is too short. election.go deals with a host
+// that has the entry.
 
 // newPeers wraps a transport. Its goroutine stops when closed is closed.
-func newPeers(t *raft.NetworkTransport, closed <-chan struct{}) *peers {
+func newPeers(t *raft.NetworkTransport, floor position, closed <-chan struct{}) *peers {
 	p := &peers{NetworkTransport: t, incoming: make(chan raft.RPC)}
+	p.floor.Store(&floor)
 	go p.relay(closed)
 	return p
 }
@@ -31,6 +33,9 @@ func (p *peers) relay(closed <-chan struct{}) {
 		case rpc = <-p.NetworkTransport.Consumer():
 		case <-closed:
 			return
+		}
+		if p.refuseBelowFloor(rpc) {
+			continue
 		}
 		switch q := rpc.Command.(type) {
 		case *raft.RequestPreVoteRequest:
