@@ -73,10 +73,12 @@ func (n *Node) reconcileKeys(ctx context.Context, s core.State) error {
 	hasCAKey, needsCAKey := err == nil, !n.witness && s.Managers[n.Config.Node] != ""
 	switch {
 	case needsCAKey && !hasCAKey:
-		return n.fetchCAKey(ctx, s)
+		if err := n.fetchCAKey(ctx, s); err != nil {
+			return errors.Join(err, n.fetchHostKey(ctx, s))
+		}
 	case hasCAKey && !needsCAKey:
 		return n.deleteCAKey(ctx, s)
-	case !hasCAKey && !n.witness && s.SealsDefinitions():
+	case !hasCAKey && !n.witness: // Definitions stay sealed after the witness has been removed.
 		return n.fetchHostKey(ctx, s)
 	}
 	return nil
