@@ -115,6 +115,7 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./...; status=$$?; \
 	echo "slowest:"; $(GO) run $(GOTESTSUM) tool slowest --num 10 --jsonfile $(OUT)/test.json; \
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
+	@$(GO) run ./test/skips < $(OUT)/test.json
 
 # UNIT lists the packages whose short tests need no root, no test hosts and no browser, apart from NEEDS_ROOT.
 NEEDS_ROOT := ^TestConnContext$$
@@ -143,6 +144,7 @@ lint: deps ## lint code changed since the baseline release, check the Go API, an
 	git cat-file -e $(BASELINE)^{commit} 2>/dev/null || git fetch -q --depth=1 origin $(BASELINE) || \
 	  { echo "this clone lacks the released commit: all findings are shown, and none counts"; new=--issues-exit-code=0; }; \
 	GOFLAGS= $(GO) run $(LINTER) run $$new ./...
+	$(GO) run ./test/surface -apidiff
 	$(GO) test -race $(PURE)
 
 deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)

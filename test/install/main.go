@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -44,7 +45,7 @@ func (r report) verdict() error {
 func main() {
 	lab.Init()
 	out := flag.String("out", "out/install", "directory for the report")
-	old := flag.String("old", testbed.FirstRelease, "what to install first: a package, or the commit of a release")
+	old := flag.String("old", release.Newest, "what to install first: a package, or the commit of a release")
 	next := flag.String("new", "", "package to upgrade to")
 	quick := flag.Bool("by-hand", false, "only what README.md says, without Ansible")
 	witness := flag.String("witness", "", "package of a witness: only install that, and two hosts")

@@ -129,7 +129,20 @@ func (l *list) edit(s *source, f *ast.File, tmp string, overlay map[string]strin
 
 func (l *list) offset(p token.Pos) int { return l.fset.Position(p).Offset }
 
-// output lists what a command prints with -o json. Its code is the function that begins at a line.
+// isAt reports whether n is the function that package inside has reported, in a program built with -trimpath.
+func (l *list) isAt(s *source, n ast.Node, position string) bool {
+	switch n := n.(type) {
+	case *ast.FuncLit:
+		at := l.fset.Position(n.Pos())
+		return position == fmt.Sprintf("%s/%s:%d", s.Path(), filepath.Base(at.Filename), at.Line)
+	case *ast.FuncDecl:
+		// The other methods of the type implement subcommands, whose RunE is only a wrapper.
+		return n.Recv != nil && strings.Contains(position, s.Name()+".("+types.ExprString(n.Recv.List[0].Type)+").")
+	}
+	return false
+}
+
+// output lists what a command prints with -o json. Its code is the function at the position.
 func (l *list) output(path, position string) {
 	ofCommands := func(s *source) bool {
 		return slices.ContainsFunc(s.Imports(), func(p *types.Package) bool { return p.Path() == "github.com/spf13/cobra" })
@@ -137,9 +150,8 @@ func (l *list) output(path, position string) {
 	for _, s := range l.packages {
 		for _, f := range s.files {
 			ast.Inspect(f, func(n ast.Node) bool {
-				run, ok := n.(*ast.FuncLit)
-				if at := l.fset.Position; ok && fmt.Sprintf("%s:%d", at(run.Pos()).Filename, at(run.Pos()).Line) == position {
-					l.reach(s, run, ofCommands, func(s *source, n ast.Node) {
+				if l.isAt(s, n, position) {
+					l.reach(s, n, ofCommands, func(s *source, n ast.Node) {
 						if call, ok := n.(*ast.CallExpr); ok && prints(s, call) {
 							l.written("output "+path+" -o json", s, call.Args[0])
 						}
@@ -158,6 +170,9 @@ func prints(s *source, call *ast.CallExpr) bool {
 		return false
 	}
 	m, ok := call.Fun.(*ast.SelectorExpr)
+	if ok && m.Sel.Name == "finish" { // App.finish passes its argument to App.Print.
+		return true
+	}
 	return f.Params().Len() == 2 && f.Params().At(1).Type().String() == "func(io.Writer)" ||
 		ok && s.Uses[m.Sel].String() == "func (*encoding/json.Encoder).Encode(v any) error"
 }

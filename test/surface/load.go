@@ -103,14 +103,14 @@ func load(dir string) (*tree, error) {
 
 // listed is a package as "go list" has it.
 type listed struct {
-	ImportPath, Dir, Export string
-	GoFiles                 []string
+	ImportPath, Name, Dir, Export string
+	GoFiles                       []string
 }
 
 func (p listed) ours() bool { return strings.HasPrefix(p.ImportPath, module+"/") }
 
 func packages(dir string, args ...string) (all []listed, err error) {
-	out, err := command(dir, "go", append([]string{"list", tags, "-json=ImportPath,Dir,GoFiles,Export"}, args...)...)
+	out, err := command(dir, "go", append([]string{"list", tags, "-json=ImportPath,Name,Dir,GoFiles,Export"}, args...)...)
 	for in := json.NewDecoder(bytes.NewReader(out)); err == nil; {
 		var p listed
 		if err = in.Decode(&p); err == nil {
@@ -130,7 +130,7 @@ func (i importing) Import(path string) (*types.Package, error) { return i(path) 
 
 func command(dir, name string, args ...string) ([]byte, error) {
 	c := exec.Command(name, args...)
-	c.Dir, c.Env = dir, append(os.Environ(), "GOFLAGS=") // with -trimpath, types have no places
+	c.Dir, c.Env = dir, append(os.Environ(), "GOFLAGS=-trimpath "+tags) // shares the Makefile's build cache
 	var errOut bytes.Buffer
 	c.Stderr = &errOut
 	out, err := c.Output()

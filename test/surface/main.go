@@ -1,10 +1,11 @@
 // Command surface lists everything that people build on: commands, flags, exit codes, JSON, routes, metrics, keys of the
-// configuration, variables of the Ansible collection, alarms, and the exported names of the packages for others. It reads
+// configuration, variables of the Ansible collection, alarms, and the exported names of the importable packages. It reads
 // the sources and asks the commands, and prints one item in a line.
 //
-// released.txt is that list of the last release. The test of this package fails when something in it is gone.
+// released.txt is that list for the releases so far. The test of this package fails when something in it is gone.
 //
-// With -reference, the command writes docs/reference from the same sources instead.
+// With -reference, the command writes docs/reference from the same sources instead. With -apidiff, it compares the Go
+// API with that of the newest release.
 package main
 
 import (
@@ -16,18 +17,32 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
+// header is the first line of released.txt.
+const header = "# The interfaces of the releases up to " + release.Newest + "\n"
+
 func main() {
 	reference := flag.Bool("reference", false, "regenerate "+referenceDir)
+	compare := flag.Bool("apidiff", false, "compare the Go API with that of a release")
+	against := flag.String("against", release.Newest, "the commit for -apidiff")
 	flag.Parse()
-	l, err := collect(cmp.Or(flag.Arg(0), "."))
+	log.SetFlags(0)
+	dir := cmp.Or(flag.Arg(0), ".")
+	if *compare {
+		if err := compareAPI(dir, *against); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	l, err := collect(dir)
 	if err != nil {
 		log.Fatal(err)
 	}
 	if !*reference {
-		fmt.Println(strings.Join(l.sorted(), "\n"))
+		fmt.Println(header + strings.Join(l.sorted(), "\n"))
 		return
 	}
 	if err := l.writeReference(); err != nil {

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// public are the packages for others, with those below them.
-var public = []string{
-	"hamgr/api", "hamgr/apiv1", "hamgr/client", "qmp", "bufferqdisc", "detector", "storage", "hamgr/vnf",
+// importable reports whether other modules can import a package.
+func importable(path, name string) bool {
+	return name != "main" && !slices.Contains(strings.Split(path, "/"), "internal")
 }
 
-// names lists what the public packages export. A type that lives elsewhere by now, and has an alias where it was, counts
-// as before; so does a field that has moved into an embedded struct.
+// names lists what the importable packages export. A type that has moved behind an alias counts as unchanged, and so
+// does a field that has moved into an embedded struct.
 func (l *list) names() {
 	for _, s := range l.packages {
 		path := strings.TrimPrefix(s.Path(), module+"/")
-		if strings.Contains(path, "internal") || !slices.ContainsFunc(public, func(p string) bool { return path == p || strings.HasPrefix(path, p+"/") }) {
+		if !importable(path, s.Name()) {
 			continue
 		}
 		for _, name := range s.Scope().Names() {
@@ -48,6 +48,7 @@ func (l *list) typeName(what string, t types.Type) {
 		}
 	case *types.Interface:
 		l.add("go %s: interface", what)
+		l.add("go %s, methods: %d", what, u.NumMethods()) // A new method breaks other people's implementations.
 	default:
 		l.add("go %s: %s", what, text(u))
 	}

@@ -25,11 +25,15 @@ func today() ([]string, error) {
 
 // TestNothingIsGone: what people have built on the last release goes on working.
 func TestNothingIsGone(t *testing.T) {
+	promised, current := strings.CutPrefix(released, header)
+	if !current {
+		t.Fatal(`released.txt does not record the newest release; see "Making a release" in CONTRIBUTING.md`)
+	}
 	now, err := today()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if list := gone(strings.Split(strings.TrimSpace(released), "\n"), now); len(list) > 0 {
+	if list := gone(strings.Split(strings.TrimSpace(promised), "\n"), now); len(list) > 0 {
 		t.Errorf("People may have built on what is not as it was in the last release. CONTRIBUTING.md says what to do.\n%s", strings.Join(list, "\n"))
 	}
 }

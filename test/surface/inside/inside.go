@@ -46,7 +46,11 @@ func commands(c *cobra.Command) {
 	if c.RunE != nil {
 		code := runtime.FuncForPC(reflect.ValueOf(c.RunE).Pointer())
 		file, line := code.FileLine(code.Entry())
-		fmt.Printf("at\t%s\t%s:%d\n", path, file, line)
+		position := fmt.Sprintf("%s:%d", file, line)
+		if method, ok := strings.CutSuffix(code.Name(), "-fm"); ok { // A method value has no position.
+			position = method
+		}
+		fmt.Printf("at\t%s\t%s\n", path, position)
 	}
 	for _, sub := range c.Commands() {
 		commands(sub)

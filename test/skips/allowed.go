@@ -1,0 +1,25 @@
+package main
+
+const (
+	inLab = "make test: the package's TestInLab runs them on a test host"
+	onUML = "make soak: the package's TestOnADistributionsKernel runs them on Debian's kernel"
+)
+
+// allowed lists the skips that make test accepts. Do not add a test that runs nowhere.
+var allowed = []rule{
+	{"hamgr/domain/integration", "TestLibvirt.*", "TestInLab runs it", inLab},
+	{"qmp/colo", "TestReal.*", "runs inside the lab: TestInLab", inLab},
+	{"qmp/migration", "TestMoves|TestStays|TestBlocked", "TestInLab runs it", inLab},
+	{"detector", "TestThreadedChild", "runs only as a child process", "make test: TestThreadExitRevealsKill starts it"},
+
+	{"bufferqdisc", ".*", "this kernel does not support the plug qdisc",
+		"make soak: TestAllOnKernelWithPlug runs them on Debian's kernel"},
+	{"bufferqdisc/input", "TestEncrypted", "this kernel has no ESP", onUML},
+
+	// These tests need kernel features that some development machines lack.
+	{"bufferqdisc", "TestSomethingInTheWay/.*", "not supported", "make test on Linux 6.6 or later"},
+	{"detector", "TestThreadExitRevealsKill/.*", "no pidfds for threads", "make test on Linux 6.9 or later"},
+	{"hamgr/domain/hostnet", "TestFilters|TestPackets", "no br_netfilter", "make test after modprobe br_netfilter"},
+	{"internal/qos", "TestSet/.*::1.*", "this machine lacks the address", "make test on a machine with IPv6"},
+	{"cmd/internal/dashboard", "TestRestrictLocalUsers/.*", "listen tcp", "make test on a machine with IPv6"},
+}
