@@ -33,6 +33,11 @@ type PlannedMove struct {
 	To       string `json:"to"`
 	Reboots  bool   `json:"may_reboot,omitempty"` // in restart mode, QEMU may be unable to live-migrate the guest
 	Obstacle string `json:"stays,omitempty"`      // why the guest cannot move; empty if it can
+
+	// Stays is a copy of Obstacle.
+	//
+	// Deprecated: Use Obstacle.
+	Stays string `json:"-"`
 }
 
 // Balance plans a move for each guest that is not on its preferred host, in the order of guests. usable reports whether
@@ -67,6 +72,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 				guests[near].Domain)
 			delete(moves, h.Domain)
 		}
+		list[i].Stays = list[i].Obstacle
 	}
 	return list
 }

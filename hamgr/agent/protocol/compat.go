@@ -24,5 +24,20 @@ const (
 // Deprecated: Use MayDelete.
 func Superseded(node string, c Copy, s core.State) bool {
 	c.Host = node
-	return c.State != "" && MayDelete(c, s.DiskCopies(c.Domain, c.UUID))
+	p, e := s.Protections[c.Domain], s.Ended[c.Domain]
+	switch {
+	case c.State != "":
+		return MayDelete(c, s.DiskCopies(c.Domain, c.UUID))
+	case c.Have == HalfDisks:
+		return true
+	case c.Generation == 0: // Nothing is known about the copy.
+		return false
+	case p.UUID == c.UUID && p.DisksSince > 0:
+		return c.Generation >= p.DisksSince
+	case p.UUID == c.UUID:
+		return p.Newest != node && !LostHere(node, c.UUID, e)
+	case e.UUID == c.UUID:
+		return c.Generation >= e.DisksSince && !e.Lost && (e.Primary != node || c.Have == ReplicasDisks)
+	}
+	return false
 }

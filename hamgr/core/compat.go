@@ -1,0 +1,16 @@
+package core
+
+import "encoding/json"
+
+// Homecoming is PlannedMove.
+//
+// Deprecated: Use [PlannedMove].
+type Homecoming = PlannedMove
+
+// UnmarshalJSON decodes a move, and also sets the deprecated field Stays.
+func (m *PlannedMove) UnmarshalJSON(data []byte) error {
+	type plain PlannedMove
+	err := json.Unmarshal(data, (*plain)(m))
+	m.Stays = m.Obstacle
+	return err
+}
