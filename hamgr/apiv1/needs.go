@@ -38,6 +38,9 @@ type Needs struct {
 	Files       []File `json:"files,omitempty"`    // the files that the guest only reads
 	Host        string `json:"host,omitempty"`     // the host that runs the guest
 
+	// GuestCPU accompanies HostCPU. It is the XML of the CPU that KVM gives the guest on its host.
+	GuestCPU string `json:"guest_cpu,omitempty"`
+
 	// AwaitsTrial means that the guest's host waits for a trial load, so the backup host may have a newer QEMU.
 	AwaitsTrial bool `json:"awaits_trial,omitempty"`
 
@@ -113,6 +116,7 @@ type Bridge struct {
 	Filters string `json:"filters,omitempty"` // the traffic that the host drops on this bridge
 	MAC     string `json:"mac,omitempty"`     // the source address of its probes; empty if it sends none
 	Routed  bool   `json:"routed,omitempty"`  // the bridge has no uplink port
+	VLAN    int    `json:"vlan,omitempty"`    // the guest's VLAN on the bridge
 }
 
 // BridgeCheck asks a host to compare its bridges with those of a guest's host, which are currently sending probes.

@@ -1,6 +1,7 @@
 package hostnet
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -26,55 +27,83 @@ var announceDelays = []time.Duration{50 * time.Millisecond, 150 * time.Milliseco
 // be wrong. Within this time the guest cannot have a new replica, so it cannot have moved again.
 const announceWindow = 600 * time.Millisecond
 
-// AnnounceAll calls Announce for all interfaces of a guest concurrently.
+// AnnounceAll calls Announce for all interfaces of a guest concurrently, in each of their VLANs. It also makes the
+// guest report its multicast groups.
 func AnnounceAll(ctx context.Context, nics []NIC, arrived time.Time) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(nics))
 	for i, n := range nics {
-		wg.Go(func() { errs[i] = Announce(ctx, n.Tap, n.MAC, arrived) })
+		wg.Go(func() { errs[i] = announceNIC(ctx, n, arrived) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
+// announceNIC sends the queries twice, because the guest or the switch may not be ready for the first ones.
+func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
+	queries, err := groupQueries()
+	if err != nil {
+		return err
+	}
+	tap, err := openDevice(n.Tap)
+	if err == nil {
+		defer tap.Close() // Closing takes milliseconds, so it must not precede the announcement.
+		queries = n.Port.inEachVLAN(queries...)
+		err = errors.Join(writeFrames(tap, queries), announce(ctx, n, arrived), writeFrames(tap, queries))
+	}
+	if err != nil {
+		return fmt.Errorf("announce %s on %s: %w", n.MAC, n.Tap, err)
+	}
+	return nil
+}
+
 // Announce tells the switches that a guest is now on this host. It broadcasts four RARP requests (RFC 903) from the
 // guest's MAC address within half a second, as QEMU does after a migration. dev is a bridge or the guest's tap. For a
-// tap, the requests are sent from its bridge, and the bridge's own forwarding table is updated too.
+// tap, the requests are sent through its bridge, and the bridge's own forwarding table is updated too.
 func Announce(ctx context.Context, dev, mac string, arrived time.Time) error {
-	if err := announce(ctx, dev, mac, arrived); err != nil {
+	if err := announce(ctx, NIC{Tap: dev, MAC: mac}, arrived); err != nil {
 		return fmt.Errorf("announce %s on %s: %w", mac, dev, err)
 	}
 	return nil
 }
 
-func announce(ctx context.Context, dev, mac string, arrived time.Time) error {
-	guest, err := net.ParseMAC(mac)
+func announce(ctx context.Context, n NIC, arrived time.Time) error {
+	guest, err := net.ParseMAC(n.MAC)
 	if err != nil {
 		return err
 	}
-	if bridge := BridgeOf(dev); bridge != "" {
-		if err := updateBridge(dev, guest); err != nil {
+	bridge, err := netlink.LinkByName(cmp.Or(BridgeOf(n.Tap), n.Tap))
+	if err != nil {
+		return err
+	}
+	attached, sender := bridge.Attrs().Name != n.Tap, bridge.Attrs().Name
+	if attached {
+		if err := updateBridge(n.Tap, guest); err != nil {
 			return err
 		}
-		dev = bridge
 	}
-	device, err := rtnl.Interface(dev)
+	if n.OpenVSwitch {
+		sender = n.Bridge
+	}
+	device, err := rtnl.Interface(sender)
 	if err != nil {
 		return err
 	}
-	c, err := packet.Listen(device, packet.Raw, unix.ETH_P_RARP, nil)
+	asHost, err := openDevice(sender)
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	frames := append([][]byte{rarpFrame(guest)}, gatewayFrames(device)...)
-	return repeatAnnouncement(ctx, arrived, func() error {
-		for _, f := range frames {
-			if _, err := c.WriteTo(f, &packet.Addr{HardwareAddr: broadcast}); err != nil {
-				return err
-			}
+	defer asHost.Close()
+	asGuest := asHost
+	if n.OpenVSwitch || attached && !isPlain(bridge) {
+		if asGuest, err = input.Inject(n.Tap); err != nil {
+			return err
 		}
-		return nil
+		defer asGuest.Close()
+	}
+	requests, gateways := n.Port.inEachVLAN(rarpFrame(guest)), gatewayFrames(device)
+	return repeatAnnouncement(ctx, arrived, func() error {
+		return errors.Join(writeFrames(asGuest, requests), writeFrames(asHost, gateways))
 	})
 }
 
@@ -82,7 +111,7 @@ func announce(ctx context.Context, dev, mac string, arrived time.Time) error {
 // is the gateway for its guests, as on libvirt's default network, the guest would otherwise keep using its former host.
 func gatewayFrames(bridge *net.Interface) (frames [][]byte) {
 	addrs, err := bridge.Addrs()
-	if err != nil || len(bridge.HardwareAddr) != 6 {
+	if err != nil || len(bridge.HardwareAddr) != 6 || bridge.Flags&net.FlagUp == 0 {
 		return nil
 	}
 	for _, a := range addrs {

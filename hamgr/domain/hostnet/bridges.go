@@ -2,6 +2,7 @@ package hostnet
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -9,10 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mdlayher/packet"
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/rtnl"
@@ -37,7 +37,7 @@ func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error
 	return bridges, err
 }
 
-// Call describes the Linux bridges of a guest on this host, and starts broadcasting probes from them. The probes
+// Call describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
 // continue in the background for probeDuration.
 func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
 	var links linkList
@@ -46,39 +46,50 @@ func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
 		return nil, err
 	}
 	for _, n := range nics {
-		_, link := links.tapAndBridge(n)
-		isDuplicate := func(b apiv1.Bridge) bool { return b.Name == link.Attrs().Name }
-		if !isBridge(link) || slices.ContainsFunc(bridges, isDuplicate) {
+		s, err := links.segmentOf(context.Background(), n)
+		if err != nil {
+			return nil, err
+		}
+		isDuplicate := func(b apiv1.Bridge) bool { return b.Name == s.name() && b.VLAN == s.vlan }
+		if s == nil || links.named(n.Tap) == nil || slices.ContainsFunc(bridges, isDuplicate) {
 			continue
 		}
-		hasUplink := uplinkProblem(link, links.uplinks(link, n.Tap)) == ""
-		b := apiv1.Bridge{Name: link.Attrs().Name, MTU: link.Attrs().MTU, Routed: !hasUplink}
-		if !n.Configured { // Otherwise the guest may be in another VLAN than the probes.
-			if err := startProbes(link.Attrs()); err != nil {
-				return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
-			}
-			b.MAC = link.Attrs().HardwareAddr.String()
+		b := apiv1.Bridge{Name: s.name(), VLAN: s.vlan, MTU: s.bridge.Attrs().MTU, Routed: s.uplinkProblem() != ""}
+		if b.MAC, err = startProbes(n, s); err != nil {
+			return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
 		}
 		bridges = append(bridges, b)
 	}
 	return bridges, nil
 }
 
-// startProbes broadcasts RARP requests from the bridge's own MAC address, so that switches learn nothing new from them.
-func startProbes(bridge *netlink.LinkAttrs) error {
-	device := &net.Interface{Index: bridge.Index, Name: bridge.Name, HardwareAddr: bridge.HardwareAddr}
-	c, err := packet.Listen(device, packet.Raw, unix.ETH_P_RARP, nil)
+// startProbes broadcasts RARP requests in an interface's segment. It returns their source address, or "" if it sends
+// none. The address is never the guest's, because the guest may move while the probes continue.
+func startProbes(n NIC, s *segment) (string, error) {
+	mac, open, device := s.bridge.Attrs().HardwareAddr, openDevice, s.name()
+	if !isPlain(s.bridge) {
+		if n.Filtered || s.opaque || !s.inVLAN { // The probes might be dropped although the guest's frames are not.
+			return "", nil
+		}
+		sum := sha256.Sum256(fmt.Append(nil, mac, n.MAC))
+		mac, open, device = append(net.HardwareAddr{0x02}, sum[:5]...), input.Inject, n.Tap
+	}
+	probe := rarpFrame(mac)
+	if s.vlan != n.Port.VLAN {
+		probe = withTag(probe, s.vlan)
+	}
+	w, err := open(device)
 	if err != nil {
-		return err
+		return "", err
 	}
 	go func() {
-		defer c.Close()
+		defer w.Close()
 		wait.Within(context.Background(), probeDuration, probeInterval, func() (stop bool) {
-			_, err := c.WriteTo(rarpFrame(bridge.HardwareAddr), &packet.Addr{HardwareAddr: broadcast})
+			_, err := w.Write(probe)
 			return err != nil // The bridge has been removed.
 		})
 	}()
-	return nil
+	return mac.String(), nil
 }
 
 // errCannotListen means that this host cannot tell whether another host's probes arrive.
@@ -94,26 +105,32 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 		return nil, err
 	}
 	for _, remote := range q.Bridges {
-		local := links.named(remote.Name)
-		if q.Hear && (!isBridge(local) || remote.MAC == "" || uplinkProblem(local, links.uplinks(local, "")) != "") {
+		local, err := links.segmentOf(ctx, NIC{Bridge: remote.Name, Port: Port{VLAN: remote.VLAN}})
+		if err != nil {
+			return nil, err
+		}
+		canListen := local != nil && !local.opaque && remote.MAC != ""
+		if q.Hear && (!canListen || local.uplinkProblem() != "") {
 			return nil, errCannotListen
 		}
-		if !isBridge(local) { // preflight.CheckHost reports a missing bridge.
+		if local == nil { // preflight.CheckHost reports a missing bridge.
 			continue
 		}
 		if !q.Hear {
-			differences, err := compareSettings(ctx, local, remote, q.Host)
+			differences, err := compareSettings(ctx, local.bridge, remote, q.Host)
 			if err != nil {
 				return nil, err
 			}
 			found = append(found, differences...)
-			if remote.MAC == "" || remote.Routed {
+			if remote.Routed {
 				continue
 			}
 		}
-		problem, err := listenForProbes(ctx, local, links.uplinks(local, ""), remote, q.Host)
-		if err != nil {
-			return nil, err
+		problem := local.uplinkProblem()
+		if problem == "" && canListen {
+			if problem, err = listenForProbes(ctx, local, remote, q.Host); err != nil {
+				return nil, err
+			}
 		}
 		if problem != "" {
 			found = append(found, finding.Warn(finding.BridgeUnreachable, "would make it unreachable: %s", problem))
@@ -139,16 +156,13 @@ func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridg
 }
 
 // listenForProbes returns why the probes from another host's bridge do not reach the local one, or "" if they do.
-func listenForProbes(ctx context.Context, local netlink.Link, uplinks linkList, remote apiv1.Bridge,
-	host string,
-) (problem string, err error) {
+func listenForProbes(ctx context.Context, local *segment, remote apiv1.Bridge, host string) (string, error) {
 	mac, err := net.ParseMAC(remote.MAC)
-	problem = uplinkProblem(local, uplinks)
 	// The bridges of cloned hosts have the same MAC address, so their probes cannot be told apart.
-	if problem != "" || err != nil || slices.Equal(mac, local.Attrs().HardwareAddr) {
-		return problem, err
+	if err != nil || slices.Equal(mac, local.bridge.Attrs().HardwareAddr) {
+		return "", err
 	}
-	probes, err := newCounter(fromMAC(mac), uplinks...)
+	probes, err := newCounter(fromMAC(mac), local.uplinks...)
 	if err != nil {
 		return "", err
 	}
@@ -163,7 +177,7 @@ func listenForProbes(ctx context.Context, local netlink.Link, uplinks linkList, 
 		}
 	}
 	return fmt.Sprintf("%s receives none of the probes that %s sends from its %s; "+
-		"check that the switch has %s in the same VLAN", remote.Name, host, remote.Name, uplinks), nil
+		"check that the switch has %s in the same VLAN", remote.Name, host, remote.Name, local.uplinks), nil
 }
 
 // Unheard returns the message for a guest whose host's probes reach none of the other hosts.

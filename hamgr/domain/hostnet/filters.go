@@ -67,6 +67,9 @@ const (
 // Filters tests a bridge, and returns which protocols the host's firewall drops on it, with advice. It returns "" if
 // nothing is dropped, or if spanning tree would block the test ports for too long.
 func Filters(ctx context.Context, bridge string) (string, error) {
+	if link, err := netlink.LinkByName(bridge); err == nil && isOpenVSwitch(link) {
+		return "", nil // Its frames bypass the firewall.
+	}
 	dropped, err := testBridge(ctx, bridge)
 	if err != nil {
 		return "", fmt.Errorf("test bridge %s: %w", bridge, err)

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
@@ -32,30 +31,9 @@ func (links linkList) named(name string) netlink.Link {
 	return links.find(func(a *netlink.LinkAttrs) bool { return a.Name == name })
 }
 
-// tapAndBridge returns an interface's tap, and the bridge that the tap is attached to. For a detached tap it returns
-// the bridge that the tap belongs in. A device that does not exist is nil.
-func (links linkList) tapAndBridge(n NIC) (tap, bridge netlink.Link) {
-	tap = links.named(n.Tap)
-	switch {
-	case tap == nil:
-		return nil, nil
-	case tap.Attrs().MasterIndex == 0:
-		return tap, links.named(n.Bridge)
-	}
-	return tap, links.find(func(a *netlink.LinkAttrs) bool { return a.Index == tap.Attrs().MasterIndex })
-}
-
-// uplinks returns the ports of a bridge that may lead to other hosts: all except guestTap and the taps that libvirt or
-// hamgr has named. Any other tap counts, because it may belong to a VPN.
-func (links linkList) uplinks(bridge netlink.Link, guestTap string) (ports linkList) {
-	for _, l := range links {
-		name := l.Attrs().Name
-		isGuest := name == guestTap || strings.HasPrefix(name, "vnet") || strings.HasPrefix(name, TapPrefix)
-		if l.Attrs().MasterIndex == bridge.Attrs().Index && !isGuest {
-			ports = append(ports, l)
-		}
-	}
-	return ports
+// masterOf returns the device that a link is attached to, or nil. The link may be nil.
+func (links linkList) masterOf(link netlink.Link) netlink.Link {
+	return links.find(func(a *netlink.LinkAttrs) bool { return link != nil && a.Index == link.Attrs().MasterIndex })
 }
 
 // String joins the names of the links for a message.
@@ -70,17 +48,10 @@ func (links linkList) String() string {
 // isBridge reports whether a link exists and is a Linux bridge, as opposed to an Open vSwitch.
 func isBridge(link netlink.Link) bool { return link != nil && link.Type() == "bridge" }
 
-// uplinkProblem returns why a bridge with these uplinks cannot reach other hosts, or "" if one of them is up.
-func uplinkProblem(bridge netlink.Link, uplinks linkList) string {
-	const up = unix.IFF_UP | unix.IFF_LOWER_UP
-	switch {
-	case len(uplinks) == 0:
-		return noUplinkMessage(bridge.Attrs().Name)
-	case slices.ContainsFunc(uplinks, func(l netlink.Link) bool { return l.Attrs().RawFlags&up == up }):
-		return ""
-	}
-	return fmt.Sprintf("%s, the uplink of its bridge %s, is down or has no carrier; "+
-		"run ip link set %s up, or check the cable", uplinks, bridge.Attrs().Name, uplinks[0].Attrs().Name)
+// filtersVLANs reports whether a link is a VLAN-aware Linux bridge.
+func filtersVLANs(link netlink.Link) bool {
+	b, ok := link.(*netlink.Bridge)
+	return ok && b.VlanFiltering != nil && *b.VlanFiltering
 }
 
 func noUplinkMessage(bridge string) string {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/vishvananda/netlink"
-
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -37,7 +35,7 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 		}
 	}
 	for _, n := range r.NICs {
-		problem, err := attachmentProblem(n, links)
+		problem, err := attachmentProblem(ctx, n, links)
 		if err != nil {
 			return "", err
 		}
@@ -50,7 +48,7 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 	if len(problems) > 0 {
 		r.Close() // Counting starts again after the repair, which may change the ports.
 	} else if r.monitors == nil {
-		return "", r.startMonitors(links)
+		return "", r.startMonitors(ctx, links)
 	}
 	for _, m := range r.monitors {
 		problem, err := m.check(ctx)
@@ -64,49 +62,64 @@ func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, err
 
 // attachmentProblem returns what is wrong with an interface's tap, bridge or uplinks, or "". Restarting the host's
 // network or recreating a bridge can detach the guests.
-func attachmentProblem(n NIC, links linkList) (string, error) {
-	tap, bridge := links.tapAndBridge(n)
+func attachmentProblem(ctx context.Context, n NIC, links linkList) (string, error) {
+	tap := links.named(n.Tap)
 	switch {
 	case tap == nil: // The guest's QEMU is exiting.
 		return "", nil
 	case tap.Attrs().Flags&net.FlagUp == 0:
 		return fmt.Sprintf("it is down; run ip link set %s up", n.Tap), nil
-	case n.Bridge == "" || n.OpenVSwitch:
+	case n.Bridge == "":
 		return "", nil
-	case bridge == nil:
-		return fmt.Sprintf("its bridge %s no longer exists; recreate it, then run ip link set %s master %s",
-			n.Bridge, n.Tap, n.Bridge), nil
-	case tap.Attrs().MasterIndex == 0 && n.Configured:
-		return fmt.Sprintf("it is not attached to a bridge, and libvirt must configure its port in %s; "+
-			"detach and reattach the interface, or restart the guest", n.Bridge), nil
-	case tap.Attrs().MasterIndex == 0:
-		return fmt.Sprintf("it is not attached to a bridge; run ip link set %s master %s", n.Tap, n.Bridge), nil
-	case !isBridge(bridge):
-		return "", nil
-	case bridge.Attrs().Flags&net.FlagUp == 0:
-		return fmt.Sprintf("its bridge is down; run ip link set %s up", bridge.Attrs().Name), nil
 	}
-	uplinks := links.uplinks(bridge, n.Tap)
-	if len(uplinks) == 0 { // That is normal for libvirt's own bridges, and for a bridge that the host routes to.
-		addrs, err := rtnl.AddrList(bridge)
-		routed := slices.ContainsFunc(addrs, func(a netlink.Addr) bool { return !a.IP.IsLinkLocalUnicast() })
-		if err != nil || routed || strings.HasPrefix(bridge.Attrs().Name, "virbr") {
+	s, err := links.segmentOf(ctx, n)
+	switch {
+	case err != nil:
+		return "", err
+	case s == nil:
+		return fmt.Sprintf("its bridge %s no longer exists; recreate it, then %s", n.Bridge, attachAdvice(n)), nil
+	case !s.attached && tap.Attrs().MasterIndex != 0: // A hook has attached it to another kind of device.
+		return "", nil
+	case !s.attached:
+		return "it is not attached to a bridge; " + attachAdvice(n), nil
+	case !s.inVLAN:
+		return fmt.Sprintf("its port in %s is not in VLAN %d; %s", s.name(), s.vlan, reattachAdvice), nil
+	case isBridge(s.bridge) && s.bridge.Attrs().Flags&net.FlagUp == 0:
+		return fmt.Sprintf("its bridge is down; run ip link set %s up", s.name()), nil
+	}
+	if len(s.uplinks) == 0 { // That is normal for libvirt's own bridges, and for a bridge that the host routes to.
+		routed, err := s.routed()
+		if err != nil || routed || n.HostLocal || strings.HasPrefix(s.name(), "virbr") {
 			return "", err
 		}
 	}
-	return uplinkProblem(bridge, uplinks), nil
+	return s.uplinkProblem(), nil
 }
 
-// startMonitors starts counting frames for each interface that is attached to a Linux bridge.
-func (r *Reach) startMonitors(links linkList) error {
+func attachAdvice(n NIC) string {
+	switch {
+	case n.OpenVSwitch:
+		return "run ovs-vsctl " + strings.Join(addPortArgs(n), " ")
+	case n.Configured:
+		return reattachAdvice + ", so that libvirt configures its port"
+	}
+	return fmt.Sprintf("run ip link set %s master %s", n.Tap, n.Bridge)
+}
+
+// startMonitors starts counting frames for each interface that is attached to a bridge.
+func (r *Reach) startMonitors(ctx context.Context, links linkList) error {
 	r.monitors = []*tapMonitor{}
 	for _, n := range r.NICs {
-		tap, bridge := links.tapAndBridge(n)
+		s, err := links.segmentOf(ctx, n)
+		if err != nil {
+			r.Close()
+			return err
+		}
 		mac, err := net.ParseMAC(n.MAC)
-		if !isBridge(bridge) || err != nil {
+		if s == nil || !s.attached || err != nil {
 			continue
 		}
-		m := &tapMonitor{tap: tap, bridge: bridge, uplinks: links.uplinks(bridge, n.Tap)}
+		m := &tapMonitor{tap: links.named(n.Tap), segment: s}
 		r.monitors = append(r.monitors, m)
 		if err := m.start(mac); err != nil {
 			r.Close()

@@ -27,10 +27,10 @@ const (
 
 // tapMonitor detects a bridge that does not forward frames from its uplinks to one tap.
 type tapMonitor struct {
-	tap, bridge netlink.Link
-	uplinks     linkList
-	protocols   []*protocolMonitor
-	fromGuest   counter // the frames that the guest sends; nil once it has sent one
+	*segment
+	tap       netlink.Link
+	protocols []*protocolMonitor
+	fromGuest counter // the frames that the guest sends; nil once it has sent one
 
 	testedAt time.Time // when the bridge was last tested
 	filtered bool      // that test found a packet filter
@@ -131,7 +131,7 @@ func (m *tapMonitor) diagnose(protocols string) string {
 			bridge, m.uplinks[i].Attrs().Name)
 	}
 	return fmt.Sprintf("%s packets for it arrive at this host, and %s does not forward them to %s; "+
-		"compare its ports (bridge -d link, bridge vlan)", protocols, bridge, tap)
+		"compare its ports (%s)", protocols, bridge, tap, m.listCommand())
 }
 
 // protocolMonitor counts the frames of one protocol on both sides of the bridge. It stops after the first frame has

@@ -23,6 +23,9 @@ type NIC struct {
 	Filtered    bool `json:"filtered,omitempty"`     // the interface has a libvirt network filter
 	OpenVSwitch bool `json:"open_vswitch,omitempty"` // the bridge is an Open vSwitch
 	Configured  bool `json:"configured,omitempty"`   // libvirt sets VLANs or isolation on the bridge port
+
+	Port      Port `json:"-"`
+	HostLocal bool `json:"-"` // libvirt has created the bridge for a NATed, routed or isolated network
 }
 
 // TapPrefix starts the name of every tap that hamgr creates.
@@ -65,27 +68,36 @@ func SetTaps(nics []NIC, set func(netlink.Link) error) error {
 }
 
 // Replug reattaches taps that are no longer in their bridges. A restart of the host's network may recreate the bridges
-// without the ports that libvirt added. A tap whose port libvirt had configured is reported as an error and left
-// detached, because without its VLANs the guest would be in the wrong network.
+// without the ports that libvirt added. A tap whose port cannot be configured as before stays detached.
 func Replug(nics []NIC) error {
 	var errs []error
 	for _, n := range nics {
-		if n.Bridge == "" || n.OpenVSwitch || BridgeOf(n.Tap) == n.Bridge {
-			continue
-		}
-		tap, err := netlink.LinkByName(n.Tap)
-		if n.Configured {
-			err = errors.New("libvirt must configure its port; detach and reattach the interface, or restart the guest")
-		}
-		if err == nil {
-			err = netlink.LinkSetMaster(tap, &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: n.Bridge}})
-		}
-		if err != nil {
+		if err := replug(n); err != nil {
 			errs = append(errs, fmt.Errorf("reattach %s to %s: %w", n.Tap, n.Bridge, err))
 		}
 	}
 	return errors.Join(errs...)
 }
+
+func replug(n NIC) error {
+	if n.Bridge == "" || BridgeOf(n.Tap) == n.Bridge {
+		return nil
+	}
+	tap, err := netlink.LinkByName(n.Tap)
+	switch {
+	case err != nil:
+		return err
+	case n.OpenVSwitch && tap.Attrs().MasterIndex != 0: // All ports have the kernel's datapath as their master.
+		return nil
+	case n.Configured && n.Port == Port{}:
+		return errors.New("the settings of its port are unknown; " + reattachAdvice)
+	case n.OpenVSwitch:
+		return attachToOpenVSwitch(n)
+	}
+	return n.Port.attach(tap, n.Bridge)
+}
+
+const reattachAdvice = "detach and reattach the interface, or restart the guest"
 
 // Exist reports whether any of the taps exists.
 func Exist(nics []NIC) bool {

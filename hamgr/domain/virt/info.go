@@ -134,37 +134,3 @@ func InspectDomain(d *libvirt.Domain) (Info, error) {
 	}
 	return info, nil
 }
-
-// NICsOf returns the interfaces in a domain's XML that have a named tap device.
-func NICsOf(d *libvirtxml.Domain) (nics []NIC) {
-	for _, n := range guestxml.Devices(d).Interfaces {
-		if deviceName(n) == "" || n.MAC == nil || !guestxml.HasTap(n) {
-			continue
-		}
-		port := n.VirtualPort
-		nic := NIC{
-			Tap:         n.Target.Dev,
-			MAC:         n.MAC.Address,
-			Network:     guestxml.NetworkOf(n),
-			Filtered:    n.FilterRef != nil,
-			OpenVSwitch: port != nil && port.Params != nil && port.Params.OpenVSwitch != nil,
-			Configured:  n.VLan != nil || n.PortOptions != nil,
-		}
-		switch {
-		case n.Source.Bridge != nil:
-			nic.Bridge = n.Source.Bridge.Bridge
-		case n.Source.Network != nil:
-			nic.Bridge = n.Source.Network.Bridge
-		}
-		nics = append(nics, nic)
-	}
-	return nics
-}
-
-// deviceName returns the name of the host's network device for an interface, or "" if it has none.
-func deviceName(n libvirtxml.DomainInterface) string {
-	if n.Target == nil {
-		return ""
-	}
-	return n.Target.Dev
-}

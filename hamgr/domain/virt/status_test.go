@@ -10,6 +10,8 @@ import (
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 // TestPauseReason: a guest that stands still for a checkpoint is none that somebody has suspended.
@@ -109,7 +111,8 @@ func TestNICs(t *testing.T) {
 	must(t, err)
 	want := []NIC{
 		{Tap: "vnet0", MAC: "52:54:00:00:00:01", Bridge: "br0", Network: "br0"},
-		{Tap: "vnet1", MAC: "52:54:00:00:00:02", Bridge: "ovs0", Network: "ovs0", OpenVSwitch: true},
+		{Tap: "vnet1", MAC: "52:54:00:00:00:02", Bridge: "ovs0", Network: "ovs0", OpenVSwitch: true,
+			Port: hostnet.Port{Interface: "fa634761-98f6-40c2-bc7a-8ceeb54e746e"}},
 		{Tap: "vnet2", MAC: "52:54:00:00:00:03", Bridge: "br0", Network: "br0", Filtered: true},
 	}
 	if got := NICsOf(&d); !slices.Equal(got, want) {

@@ -72,6 +72,9 @@ type reachWatch struct {
 	confirmed     bool   // another host has received a test packet, or the guest has received traffic
 	problem       string // why the last broadcast test failed
 	lastTest      time.Time
+
+	disabled map[string]bool // the links that were down when the interfaces were listed
+	failing  bool            // the last check found a problem, which a changed definition may explain
 }
 
 func (w *reachWatch) close() {
@@ -81,20 +84,22 @@ func (w *reachWatch) close() {
 
 // checkReach returns the reason why the guest is unreachable, or "" if none is known.
 func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation uint64) (string, error) {
-	if w.Guest == "" || w.generation != generation {
+	disabled := virt.DisabledLinks(r.domain)
+	if w.Guest == "" || w.generation != generation || w.failing || !maps.Equal(w.disabled, disabled) {
 		ask, cancel := context.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
-		info, err := r.node.Libvirt.Inspect(ask, r.domain)
+		nics, err := r.node.Libvirt.ConnectedNICs(ask, r.domain)
 		if err != nil {
 			return "", err
 		}
-		if w.Guest == "" || !slices.Equal(w.NICs, info.NICs) {
+		if w.Guest == "" || !slices.Equal(w.NICs, nics) {
 			w.close()
-			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: info.NICs}, time.Now()
+			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: nics}, time.Now()
 		}
-		w.generation = generation
+		w.generation, w.disabled = generation, disabled
 	}
-	now, err := w.Look(ctx, virt.DisabledLinks(r.domain))
+	now, err := w.Look(ctx, disabled)
+	w.failing = now != ""
 	switch {
 	case err != nil || now != "":
 		return now, err

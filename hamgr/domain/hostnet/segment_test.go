@@ -1,0 +1,189 @@
+package hostnet
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// awaitFrame calls send repeatedly, because a new port may not forward yet, until a device sees a matching frame.
+func awaitFrame(host bridge.Host, device, what string, send func(), matches func([]byte) bool) {
+	host.Helper()
+	c, err := packet.Listen(&net.Interface{Index: host.Link(device).Attrs().Index}, packet.Raw, unix.ETH_P_ALL, nil)
+	host.Must(err)
+	defer c.Close()
+	check.Until(host, what, func() bool {
+		send()
+		host.Must(c.SetReadDeadline(time.Now().Add(300 * time.Millisecond)))
+		for frame := make([]byte, 2000); ; {
+			n, _, err := c.ReadFrom(frame)
+			if err != nil || matches(frame[:n]) {
+				return err == nil
+			}
+		}
+	})
+}
+
+func runScript(host bridge.Host, script string) {
+	host.Helper()
+	if out, err := exec.CommandContext(host.Context(), "sh", "-ec", script).CombinedOutput(); err != nil {
+		host.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+// bridgeKind has the commands for one kind of bridge with VLANs.
+type bridgeKind struct {
+	create   string // creates br0 with the uplink eth1, which carries only VLAN 20, untagged
+	dropVLAN string // takes eth1 out of that VLAN
+	remove   string
+}
+
+// testBridgeKind takes a guest in VLAN 20 through what can happen to its bridge.
+func testBridgeKind(host bridge.Host, openVSwitch bool, kind bridgeKind) {
+	must, guest := host.Must, net.HardwareAddr{0x52, 0x54, 0, 0, 0, 1}
+	must(netlink.LinkAdd(&netlink.Veth{LinkAttrs: bridge.Named("eth1"), PeerName: "switch"}))
+	host.Tap("vnet0", "")
+	for _, port := range []Port{{VLAN: 20}, {Trunk: "20,30"}} {
+		nics := []NIC{{Tap: "vnet0", MAC: guest.String(), Bridge: "br0", OpenVSwitch: openVSwitch, Port: port}}
+		wantProblem := func(want string) {
+			host.Helper()
+			check.Until(host, "the problem is: "+want, func() bool {
+				reach := Reach{Guest: "g1", NICs: nics}
+				defer reach.Close()
+				got, err := reach.Look(host.Context(), nil)
+				return err == nil && strings.Contains(got, want) && (got == "") == (want == "")
+			})
+		}
+		runScript(host, kind.create)
+		host.Up("eth1", "switch", "vnet0")
+		wantProblem("not attached")
+		check.Until(host, "the tap is attached", func() bool { return Replug(nics) == nil })
+		wantProblem("")
+
+		once, cancel := context.WithCancel(host.Context())
+		cancel()
+		awaitFrame(host, "switch", "an announcement", func() {
+			if err := announceNIC(once, nics[0], time.Now()); !errors.Is(err, context.Canceled) {
+				must(err)
+			}
+		}, func(frame []byte) bool { return bytes.Equal(frame, rarpFrame(guest)) })
+		bridges, err := Call(nics)
+		must(err)
+		awaitFrame(host, "switch", "a probe", func() {}, func(frame []byte) bool {
+			return net.HardwareAddr(frame[sourceOffset:etherTypeOffset]).String() == bridges[0].MAC
+		})
+
+		must(netlink.LinkSetDown(host.Link("switch")))
+		wantProblem("no carrier")
+		host.Up("switch")
+		runScript(host, kind.dropVLAN)
+		wantProblem("does not carry VLAN 20")
+		found, err := CheckBridges(host.Context(), apiv1.BridgeCheck{Host: "h1", Bridges: bridges})
+		if err != nil || !strings.Contains(found.String(), "does not carry VLAN 20") {
+			host.Errorf("as a backup host: got %q (%v), want a warning about the VLAN", found, err)
+		}
+		runScript(host, kind.remove)
+		wantProblem("no longer exists")
+	}
+}
+
+func TestOpenVSwitch(t *testing.T) {
+	ovs, err := lab.PrepareOpenVSwitch(t.Context(), os.Stderr)
+	check.Must(t, err)
+	dir := t.TempDir()
+	for name, value := range ovs.Env(os.Getenv("PATH"), dir) {
+		t.Setenv(name, value)
+	}
+	host := bridge.NewHost(t)
+	start := func(name string, args ...string) (stop func()) {
+		c := exec.Command(name, args...)
+		host.Must(c.Start())
+		stop = func() { c.Process.Kill(); c.Wait() }
+		t.Cleanup(stop)
+		return stop
+	}
+	runScript(host, "ovsdb-tool create")
+	stopDatabase := start("ovsdb-server", "--remote=punix:"+filepath.Join(dir, "db.sock"))
+	check.Until(t, "the database runs", func() bool {
+		_, err := vsctl(t.Context(), "--no-wait", "init")
+		return err == nil
+	})
+	start("ovs-vswitchd")
+	kind := bridgeKind{
+		create:   "ovs-vsctl -t 60 add-br br0 -- set bridge br0 datapath_type=netdev -- add-port br0 eth1 tag=20",
+		dropVLAN: "ovs-vsctl -t 60 set port eth1 tag=40",
+		remove:   "ovs-vsctl -t 60 del-br br0",
+	}
+	testBridgeKind(host, true, kind)
+
+	runScript(host, kind.create)
+	stopDatabase()
+	reach := Reach{NICs: []NIC{{Tap: "vnet0", Bridge: "br0", OpenVSwitch: true}}}
+	if got, err := reach.Look(t.Context(), nil); got != "" || err == nil {
+		t.Errorf("without a database: got %q (%v), want only an error", got, err)
+	}
+}
+
+const ovsTables = `br0,p1 p2 p3
+p1,i1 i2,,,20 30
+p2,i3,native-untagged,10,20
+p3,i4,native-tagged,10,
+i1,eth1,
+i2,eth2,
+i3,eth3,system
+i4,vx0,vxlan
+`
+
+func TestOpenVSwitchBondsAndTrunks(t *testing.T) {
+	got, err := parseOpenVSwitch([]byte(ovsTables))
+	matches := func(i ovsInterface, vlans []int) bool { return i.bridge == "br0" && slices.Equal(i.vlans, vlans) }
+	if want := [][]int{{20, 30}, {20, 30}, {10, 20}, nil}; err != nil || !slices.EqualFunc(got, want, matches) {
+		t.Errorf("got %v (%v), want the VLANs %v", got, err, want)
+	}
+}
+
+func FuzzParseOpenVSwitch(f *testing.F) {
+	f.Add([]byte(ovsTables))
+	f.Fuzz(func(t *testing.T, tables []byte) {
+		if list, err := parseOpenVSwitch(tables); err != nil && list != nil {
+			t.Errorf("got both %v and %v", list, err)
+		}
+	})
+}
+
+func TestReplugKeepsAGuestOutOfTheWrongVLAN(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	host.Tap("vnet0", "")
+	err := Replug([]NIC{{Tap: "vnet0", Bridge: "br0", Port: Port{VLAN: 20}}})
+	if err == nil || BridgeOf("vnet0") != "" {
+		t.Errorf("got %v and the bridge %q, want an error and no bridge", err, BridgeOf("vnet0"))
+	}
+}
+
+func TestIsolatedNetworkNeedsNoUplink(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("private")
+	host.Tap("vnet0", "private")
+	reach := Reach{NICs: []NIC{{Tap: "vnet0", Bridge: "private", HostLocal: true}}}
+	if got, err := reach.Look(t.Context(), nil); got != "" || err != nil {
+		t.Errorf("got %q (%v), want no problem", got, err)
+	}
+}

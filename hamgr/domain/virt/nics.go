@@ -1,0 +1,86 @@
+package virt
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+)
+
+// NICsOf returns the interfaces in a domain's XML that have a named tap device. Only the XML of an active domain
+// includes the bridge and the settings that an interface inherits from its libvirt network and port group.
+func NICsOf(d *libvirtxml.Domain) (nics []NIC) {
+	for _, n := range guestxml.Devices(d).Interfaces {
+		if deviceName(n) == "" || n.MAC == nil || !guestxml.HasTap(n) {
+			continue
+		}
+		nic := NIC{
+			Tap: n.Target.Dev, MAC: n.MAC.Address, Network: guestxml.NetworkOf(n),
+			Filtered: n.FilterRef != nil, Port: portOf(n),
+		}
+		nic.Configured = nic.Port != hostnet.Port{}
+		if v := n.VirtualPort; v != nil && v.Params != nil && v.Params.OpenVSwitch != nil {
+			nic.OpenVSwitch, nic.Port.Interface = true, v.Params.OpenVSwitch.InterfaceID
+		}
+		switch {
+		case n.Source.Bridge != nil: // libvirt also reports a network with <forward mode='bridge'> in this way.
+			nic.Bridge = n.Source.Bridge.Bridge
+		case n.Source.Network != nil:
+			nic.Bridge, nic.HostLocal = n.Source.Network.Bridge, n.Source.Network.Bridge != ""
+		}
+		nics = append(nics, nic)
+	}
+	return nics
+}
+
+func portOf(n libvirtxml.DomainInterface) hostnet.Port {
+	p := hostnet.Port{Isolated: n.PortOptions != nil && n.PortOptions.Isolated == "yes"}
+	if n.VLan == nil {
+		return p
+	}
+	isTrunk := n.VLan.Trunk == "yes" || len(n.VLan.Tags) > 1
+	var tagged []string
+	for _, tag := range n.VLan.Tags {
+		if !isTrunk || tag.NativeMode != "" {
+			p.VLAN = int(tag.ID)
+		}
+		if isTrunk && tag.NativeMode != "untagged" {
+			tagged = append(tagged, fmt.Sprint(tag.ID))
+		}
+	}
+	p.Trunk = strings.Join(tagged, ",")
+	return p
+}
+
+// ConnectedNICs returns the interfaces through which a running guest is meant to be reachable. It omits those whose
+// link is down both now and in the guest's definition. Errors: ErrNoDomain.
+func (h *Host) ConnectedNICs(ctx context.Context, name string) ([]NIC, error) {
+	return Bounded(ctx, "list the interfaces of "+name, func() ([]NIC, error) {
+		return runOnDomain(h, name, alwaysRetry, func(d *libvirt.Domain) ([]NIC, error) {
+			live, persistent, err := LiveAndPersistent(d)
+			return slices.DeleteFunc(NICsOf(live), func(n NIC) bool {
+				return linkIsDown(live, n.MAC) && linkIsDown(persistent, n.MAC)
+			}), err
+		})
+	})
+}
+
+func linkIsDown(d *libvirtxml.Domain, mac string) bool {
+	return slices.ContainsFunc(guestxml.Devices(d).Interfaces, func(n libvirtxml.DomainInterface) bool {
+		return n.MAC != nil && n.MAC.Address == mac && n.Link != nil && n.Link.State == "down"
+	})
+}
+
+// deviceName returns the name of the host's network device for an interface, or "" if it has none.
+func deviceName(n libvirtxml.DomainInterface) string {
+	if n.Target == nil {
+		return ""
+	}
+	return n.Target.Dev
+}

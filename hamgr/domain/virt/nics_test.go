@@ -1,0 +1,53 @@
+package virt
+
+import (
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func withInterface(settings string) string {
+	return `<domain type='test'><name>nics</name><uuid>3b1f6b7e-5f0a-4c39-9d2e-6a54c1f0cd02</uuid><memory>1024</memory>
+		<os><type>hvm</type></os><devices><interface type='bridge'><mac address='52:54:00:00:00:01'/>
+		<source bridge='br0'/><target dev='tap0'/>` + settings + `</interface></devices></domain>`
+}
+
+func TestPortSettings(t *testing.T) {
+	for settings, want := range map[string]hostnet.Port{
+		"<port isolated='no'/>":                                           {},
+		"<port isolated='yes'/>":                                          {Isolated: true},
+		"<vlan><tag id='20'/></vlan>":                                     {VLAN: 20},
+		"<vlan trunk='yes'><tag id='20'/></vlan>":                         {Trunk: "20"},
+		"<vlan><tag id='20'/><tag id='30' nativeMode='untagged'/></vlan>": {VLAN: 30, Trunk: "20"},
+		"<vlan><tag id='20'/><tag id='30' nativeMode='tagged'/></vlan>":   {VLAN: 30, Trunk: "20,30"},
+	} {
+		d, err := guestxml.Parse(withInterface(settings))
+		check.Must(t, err)
+		if got := NICsOf(d)[0].Port; got != want {
+			t.Errorf("%s: got %+v, want %+v", settings, got, want)
+		}
+	}
+}
+
+func TestLinkThatIsDefinedAsDown(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	const down = "<link state='down'/>"
+	for _, c := range []struct {
+		live, defined string
+		want          int
+	}{{down, down, 0}, {down, "", 1}, {"", down, 1}} {
+		check.Must(t, h.Define(t.Context(), withInterface(c.live)))
+		check.Must(t, h.StartDomain(t.Context(), "nics", libvirt.DOMAIN_NONE, nil))
+		check.Must(t, h.Define(t.Context(), withInterface(c.defined)))
+		if got, err := h.ConnectedNICs(t.Context(), "nics"); err != nil || len(got) != c.want {
+			t.Errorf("%+v: got %v (%v)", c, got, err)
+		}
+		check.Must(t, h.Destroy(t.Context(), "nics"))
+	}
+}
