@@ -69,6 +69,7 @@ func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePl
 		if err != nil {
 			return nil, err
 		}
+		_ = image.ResolveTree(ctx, h, current) // See review.
 		d, err := current.Domain()
 		if err != nil {
 			return nil, err
@@ -81,8 +82,8 @@ func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePl
 	}
 	// The path in the backup is never used. Without a path, libvirt creates new variables in its own directory.
 	setNVRAMPath(p.tree, currentVariables)
-	p.detachAbsent()
-	return p, p.review(granted)
+	p.detachAbsent(ctx)
+	return p, p.review(ctx, granted)
 }
 
 // readRestored parses the definition in a backup, and makes sure that libvirt will see the same guest in it.
@@ -171,16 +172,22 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string) error {
 
 // detachAbsent removes media and disks that are neither in the backup nor on this host, because libvirt would not
 // start the guest with them. It warns about other missing files.
-func (p *RestorePlan) detachAbsent() {
+func (p *RestorePlan) detachAbsent(ctx context.Context) {
 	for _, disk := range p.tree.Devices("disk") {
 		target := virt.TargetDev(disk)
-		path := disk.SelectElement("source").NotNil().SelectAttrValue("file", "")
-		if slices.Contains(p.from.Targets, target) || !isAbsent(path) {
+		if slices.Contains(p.from.Targets, target) {
+			continue
+		}
+		path, err := image.Absent(ctx, p.host, disk)
+		if err != nil {
+			p.warn("%s stays attached, although its image could not be examined: %v", target, err)
+		}
+		if path == "" {
 			continue
 		}
 		action := "the disk is detached"
 		if image.IsRemovable(disk) {
-			guestxml.Put(disk, "source", nil)
+			image.Eject(disk)
 			action = "the drive is left empty"
 		} else {
 			disk.Remove()
@@ -205,7 +212,7 @@ func (p *RestorePlan) warn(format string, args ...any) {
 
 // review finds the access to the host that the new definition would add. It examines the definition in its final
 // form, with a random path in place of the files that the restore creates.
-func (p *RestorePlan) review(granted []guestxml.Access) error {
+func (p *RestorePlan) review(ctx context.Context, granted []guestxml.Access) error {
 	placeholder := "/" + rand.Text()
 	files := map[string]string{}
 	for _, target := range p.from.Targets {
@@ -222,6 +229,7 @@ func (p *RestorePlan) review(granted []guestxml.Access) error {
 	if err != nil {
 		return err
 	}
+	_ = image.ResolveTree(ctx, p.host, t) // A volume that is not resolved counts as a privilege.
 	currentVariables := p.tree.FindElement("os/nvram").NotNil().Text()
 	for _, a := range t.HostAccess(placeholder) {
 		switch {

@@ -1,6 +1,7 @@
 package definition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -46,9 +47,10 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	if err != nil {
 		return err
 	}
-	if newestDir != "" && !image.HasDiskIn(info.Domain, newestDir) {
-		return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+
-			"correct the paths with virsh edit %s, then start it", name, newestDir, shell.Arg(name))
+	resolved, err := image.Resolved(ctx, h, info.Domain)
+	if newestDir != "" && !image.HasDiskIn(resolved, newestDir) {
+		return cmp.Or(err, fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+
+			"correct the paths with virsh edit %s, then start it", name, newestDir, shell.Arg(name)))
 	}
 	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
@@ -59,13 +61,13 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil)
 }
 
-// ejectMissingMedia applies image.EjectMissing to a guest's persistent definition.
+// ejectMissingMedia applies image.EjectAbsent to a guest's persistent definition.
 func ejectMissingMedia(ctx context.Context, h *virt.Host, name string) error {
 	text, t, err := h.ReadDefinition(ctx, name)
 	if err != nil {
 		return err
 	}
-	ejected := image.EjectMissing(t)
+	ejected := image.EjectAbsent(ctx, h, t)
 	if !ejected {
 		return nil
 	}
@@ -85,14 +87,34 @@ func MakePersistent(h *virt.Host, c *libvirt.Connect, d *libvirt.Domain) error {
 	if err != nil {
 		return err
 	}
-	if current, err := definesSameDisks(d, xml); err != nil || current {
+	if current, err := definesSameDisks(d, xml); err != nil {
 		return err
+	} else if current {
+		return keepGenerationID(c, d, xml)
 	}
 	xml, err = virt.UserXML(xml)
 	if err != nil {
 		return err
 	}
 	return virt.DefineXML(c, xml)
+}
+
+// keepGenerationID copies a running guest's VM generation ID to its definition, which may have an earlier one.
+func keepGenerationID(c *libvirt.Connect, d *libvirt.Domain, runningXML string) error {
+	running, err := guestxml.Parse(runningXML)
+	if err != nil || running.GenID == nil {
+		return err
+	}
+	text, err := virt.DomainXML(d, virt.PersistentXML)
+	if err != nil {
+		return err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return err
+	}
+	t.SelectElement("genid").NotNil().SetText(running.GenID.Value)
+	return virt.DefineXML(c, t.String())
 }
 
 // definesSameDisks reports whether a domain has a persistent definition with the same writable files as runningXML.

@@ -8,7 +8,7 @@ import (
 
 // WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
 // for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard settings of the disks are
-// preserved.
+// preserved. The files come from a backup, so the guest gets a new VM generation ID.
 func WithImages(xml string, files map[string]string) (string, error) {
 	text, err := virt.UserXML(xml)
 	if err != nil {
@@ -19,6 +19,7 @@ func WithImages(xml string, files map[string]string) (string, error) {
 		return "", err
 	}
 	t.RemoveAttr("id")
+	t.RenewGenerationID()
 	for _, disk := range t.Devices("disk") {
 		path := files[virt.TargetDev(disk)]
 		if path == "" {

@@ -12,7 +12,8 @@ import (
 // AdmissionProblems returns the reasons to refuse a new protection in mode buffer or checkpoint. text is the definition
 // that d was parsed from, which is needed for the elements that libvirtxml does not know.
 func AdmissionProblems(text string, d *libvirtxml.Domain) []string {
-	return slices.Concat(Problems(d), VSockProblems(d), customTPMProblems(d), hostStateProblems(text))
+	return slices.Concat(Problems(d), VSockProblems(d), customTPMProblems(d), hyperVProblems(d),
+		hostStateProblems(text))
 }
 
 // BootAdmissionProblems is AdmissionProblems for mode restart. The result is never nil, because the API distinguishes
@@ -35,6 +36,15 @@ func hostStateProblems(text string) []string {
 			"it has persistent memory (nvdimm or virtio-pmem), whose file hamgr can neither replicate nor back up; " +
 				"move the data to a disk"},
 	)
+}
+
+// hyperVProblems refuses re-enlightenment without a fixed TSC frequency. Once the guest has enabled it, QEMU still
+// saves the guest's state, but refuses to load it on any host.
+func hyperVProblems(d *libvirtxml.Domain) []string {
+	enabled := valueOrZero(valueOrZero(valueOrZero(d.Features).HyperV).ReEnlightenment).State == "on"
+	return found(problem{enabled && !hasTSCFrequency(d),
+		"it has Hyper-V re-enlightenment without a TSC frequency, so QEMU could not load its checkpoints; " +
+			"remove <reenlightenment>, or set a frequency for the tsc timer"})
 }
 
 func customTPMProblems(d *libvirtxml.Domain) []string {

@@ -17,7 +17,7 @@ type Access struct {
 }
 
 var (
-	packagedEmulator = regexp.MustCompile(`^/usr/(local/)?(bin|libexec)/(qemu-system-\w+|qemu-kvm|kvm)$`)
+	packagedEmulator = regexp.MustCompile(`^/usr/(local/)?(bin|libexec)/(qemu-system-\w+|qemu-kvm|kvm)(-spice)?$`)
 	// globalProperty matches a boolean or numeric device property, such as those that hamgr tune sets with -global.
 	globalProperty = regexp.MustCompile(`^[\w-]+\.[\w-]+=(on|off|true|false|\d+)$`)
 	libvirtSocket  = regexp.MustCompile(`^/(var/lib|run|var/run)/libvirt/qemu/(channel/|domain-)`)

@@ -28,7 +28,7 @@ func BootProblems(d *libvirtxml.Domain) []string {
 	diskless := found(problem{len(WritableDisks(d)) == 0,
 		"it has no writable disk, so there is nothing to replicate in this mode; protect it in another mode"})
 	return slices.Concat(typeProblems(d), DiskProblems(d), nicProblems(d), externalStateProblems(d),
-		customTPMProblems(d), VSockProblems(d), diskless)
+		customTPMProblems(d), diskless)
 }
 
 // problem is a condition that prevents protection, and the message to report if it applies.
@@ -48,10 +48,12 @@ func found(all ...problem) (list []string) {
 }
 
 // VSockProblems refuses a vsock device. It is not part of Problems, so that guests with a vsock that were protected by
-// an earlier release stay protected.
+// an earlier release stay protected. Mode restart accepts the device: its peers are on the guest's host, and a reboot
+// ends all connections to them.
 func VSockProblems(d *libvirtxml.Domain) []string {
 	return found(problem{Devices(d).VSock != nil,
-		"it has a vsock device, whose output hamgr cannot buffer; remove <vsock>"})
+		"it has a vsock device, whose output hamgr cannot buffer; " +
+			"remove <vsock> (hamgr tune does, unless it has a fixed address), or use --mode restart"})
 }
 
 // Unheld returns a warning for each kind of port that sends output to the network without passing a tap device. Local
@@ -107,14 +109,18 @@ func cpuProblems(d *libvirtxml.Domain) []string {
 	invariantTSC := slices.ContainsFunc(cpu.Features, func(f libvirtxml.DomainCPUFeature) bool {
 		return f.Name == "invtsc" && f.Policy != "disable" && f.Policy != "forbid"
 	})
-	fixedFrequency := slices.ContainsFunc(valueOrZero(d.Clock).Timer, func(t libvirtxml.DomainTimer) bool {
-		return t.Name == "tsc" && t.Frequency != 0
-	})
 	return found(
 		problem{cpu.Migratable == "off", "its CPU is not migratable; remove migratable='off'"},
-		problem{invariantTSC && !fixedFrequency, "its CPU has invtsc, which does not survive a move to another host; " +
-			"disable the feature, or set a frequency for the tsc timer"},
+		problem{invariantTSC && !hasTSCFrequency(d),
+			"its CPU has invtsc, which does not survive a move to another host; " +
+				"disable the feature, or set a frequency for the tsc timer"},
 	)
+}
+
+func hasTSCFrequency(d *libvirtxml.Domain) bool {
+	return slices.ContainsFunc(valueOrZero(d.Clock).Timer, func(t libvirtxml.DomainTimer) bool {
+		return t.Name == "tsc" && t.Frequency != 0
+	})
 }
 
 // DiskProblems returns the reasons why a guest's disks cannot be replicated. Read-only disks need no replica: they must
@@ -151,6 +157,9 @@ func whyNotReplicable(disk *libvirtxml.DomainDisk) string {
 		return "is transient, but its replica would not be; remove <transient/>"
 	case disk.Encryption != nil || s.Encryption != nil:
 		return "is encrypted by QEMU, but its replica would not be; encrypt it inside the guest instead"
+	case slices.ContainsFunc(Chain(disk), func(s *libvirtxml.DomainDiskSource) bool { return s.Encryption != nil }):
+		return "has a backing image that is encrypted by QEMU, but its replica would not be; " +
+			"encrypt it inside the guest instead"
 	case !isImage && !isVhostDisk(*s): // DiskProblems has a better message for vhost.
 		return "is not a file, a block device or a network image; move it to one of these"
 	}

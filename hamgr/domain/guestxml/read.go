@@ -81,8 +81,29 @@ func WritableDisks(d *libvirtxml.Domain) (out []*libvirtxml.DomainDisk) {
 
 // IsWritable reports whether the guest can write to a disk. An empty drive is not writable.
 func IsWritable(disk *libvirtxml.DomainDisk) bool {
-	empty := disk.Source == nil || disk.Source.File != nil && disk.Source.File.File == ""
-	return disk.ReadOnly == nil && disk.Device != "cdrom" && disk.Target != nil && !empty
+	return disk.ReadOnly == nil && disk.Device != "cdrom" && disk.Target != nil && !isEmpty(disk.Source)
+}
+
+// isEmpty reports whether a source names no image. An empty drive keeps the type of its last medium.
+func isEmpty(s *libvirtxml.DomainDiskSource) bool {
+	switch {
+	case s == nil:
+		return true
+	case s.Block != nil:
+		return s.Block.Dev == ""
+	case s.Volume != nil:
+		return s.Volume.Pool == ""
+	}
+	return s.File != nil && s.File.File == ""
+}
+
+// Chain returns the images that the XML lists for a disk, from top to bottom, including external data files.
+func Chain(disk *libvirtxml.DomainDisk) (images []*libvirtxml.DomainDiskSource) {
+	top := &libvirtxml.DomainDiskBackingStore{Source: disk.Source, BackingStore: disk.BackingStore}
+	for layer := top; layer != nil; layer = layer.BackingStore {
+		images = append(images, layer.Source, valueOrZero(valueOrZero(layer.Source).DataStore).Source)
+	}
+	return slices.DeleteFunc(images, isEmpty)
 }
 
 // Cards returns a guest's network cards, in the order of its definition.

@@ -118,8 +118,12 @@ func Defined(ctx context.Context, h *virt.Host, name, uuid string) (map[string]I
 	if err != nil || i.UUID != uuid || i.PID != 0 {
 		return nil, err
 	}
+	d, err := Resolved(ctx, h, i.Domain)
+	if err != nil {
+		return nil, err
+	}
 	images := map[string]Image{}
-	for _, disk := range guestxml.WritableDisks(i.Domain) {
+	for _, disk := range guestxml.WritableDisks(d) {
 		if disk.Source.File != nil && disk.Driver != nil && disk.Driver.Type != "" {
 			images[disk.Target.Dev] = Image{Path: disk.Source.File.File, Format: disk.Driver.Type}
 		}
@@ -137,7 +141,7 @@ type GuestImages struct {
 // OfGuest returns the writable images of a guest. Errors: virt.ErrNoDomain.
 func OfGuest(ctx context.Context, h *virt.Host, name string) (g GuestImages, err error) {
 	err = h.WithDomain(ctx, name, "list the disks of", func(d *libvirt.Domain) error {
-		live, guest, err := virt.LiveAndPersistent(d)
+		live, guest, err := resolvedXML(ctx, h, d)
 		if err != nil {
 			return err
 		}

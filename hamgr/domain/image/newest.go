@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -62,15 +64,37 @@ func loadRecord(path string) (diskRecord, error) {
 	return r, nil
 }
 
+// resolve replaces the names of volumes, which earlier releases recorded, with their paths.
+func (r diskRecord) resolve(ctx context.Context, h *virt.Host) (err error) {
+	pathOf := func(name string) string {
+		at, locateErr := volume.Locate(ctx, h, name)
+		err = errors.Join(err, locateErr)
+		return cmp.Or(at.Path, name)
+	}
+	for target, image := range r.Disks {
+		image.Path = pathOf(image.Path)
+		r.Disks[target] = image
+	}
+	for i, name := range r.Older {
+		r.Older[i] = pathOf(name)
+	}
+	return err
+}
+
 // CheckNewest compares the images that a guest runs from, and those in its definition, with the record of its newest
 // images, and updates that record. It reports no disks for a standby. thisHost is the name of this host. With
 // acceptCurrent, the guest's current images become its newest, whatever the record says. Errors: virt.ErrNoDomain.
 func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string,
 	acceptCurrent bool,
 ) (report apiv1.GuestDisks, err error) {
+	if acceptCurrent {
+		if err := prepareRollback(ctx, h, name, last, thisHost); err != nil {
+			return report, err
+		}
+	}
 	report = apiv1.GuestDisks{Domain: name, Node: thisHost, Disks: []apiv1.DiskFile{}}
 	err = h.WithDomain(ctx, name, "inspect the disks of", func(d *libvirt.Domain) error {
-		live, persistent, err := virt.LiveAndPersistent(d)
+		live, persistent, err := resolvedXML(ctx, h, d)
 		if err != nil || live != nil && virt.IsStandby(live) {
 			return err
 		}
@@ -79,6 +103,9 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 			return err
 		}
 		stored, err := loadRecord(recordPath(h, name))
+		if err == nil {
+			err = stored.resolve(ctx, h)
+		}
 		if err != nil {
 			return err
 		}
@@ -103,6 +130,19 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		return updated.save(recordPath(h, name))
 	})
 	return report, err
+}
+
+// prepareRollback renews the VM generation ID of a guest that is off and will start from outdated images.
+func prepareRollback(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string) error {
+	report, err := CheckNewest(ctx, h, name, last, thisHost, false)
+	if err != nil || report.Running || report.Problem() == "" {
+		return err
+	}
+	text, t, err := h.ReadDefinition(ctx, name)
+	if err != nil || !t.RenewGenerationID() {
+		return err
+	}
+	return h.Redefine(ctx, name, text, t.String())
 }
 
 // allShared reports whether there are images, and all of them are known to be on shared storage.
@@ -159,11 +199,7 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 		}
 		newest := Image{Path: report.Disks[i].Newest, Format: report.Disks[i].Format}
 		SetSource(disk, newest, Image{})
-		if isDevice(newest.Path) {
-			disk.CreateAttr("type", "block")
-			disk.SelectElement("source").RemoveAttr("file")
-			disk.SelectElement("source").CreateAttr("dev", newest.Path)
-		}
+		setPath(disk.SelectElement("source"), newest.Path, isDevice(newest.Path))
 	}
 	return h.Redefine(ctx, report.Domain, text, t.String())
 }

@@ -40,10 +40,15 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 				return nil
 			})
 		})
+		for _, domains := range [][]*libvirtxml.Domain{current, obsolete} {
+			for i := 0; i < len(domains) && listErr == nil; i++ {
+				domains[i], listErr = Resolved(ctx, h, domains[i])
+			}
+		}
 		backing, readErr := backingChains(referencedPaths(slices.Concat(current, obsolete)...))
-		used := append(referencedPaths(current...), backing...)
+		used := withLinkTargets(append(referencedPaths(current...), backing...))
 		isUsed := func(path string) bool { return anyWithin(used, path) }
-		return slices.ContainsFunc(paths, isUsed), errors.Join(listErr, readErr)
+		return slices.ContainsFunc(withLinkTargets(paths), isUsed), errors.Join(listErr, readErr)
 	})
 }
 
@@ -51,7 +56,18 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 func HasDiskIn(d *libvirtxml.Domain, dir string) bool {
 	paths := referencedPaths(d)
 	backing, _ := backingChains(paths) // An unreadable chain can only make the result false.
-	return anyWithin(append(paths, backing...), dir)
+	return anyWithin(withLinkTargets(append(paths, backing...)), dir)
+}
+
+// withLinkTargets returns the paths, and the real paths of those that lead through symbolic links.
+func withLinkTargets(paths []string) []string {
+	all := slices.Clone(paths)
+	for _, path := range paths {
+		if target, err := filepath.EvalSymlinks(path); err == nil && target != path {
+			all = append(all, target)
+		}
+	}
+	return all
 }
 
 // anyWithin reports whether one of the paths is root itself or lies below it.

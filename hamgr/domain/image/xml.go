@@ -28,7 +28,7 @@ func SourceName(s *libvirtxml.DomainDiskSource) string {
 		return s.File.File
 	case s.Block != nil:
 		return s.Block.Dev
-	case s.Volume != nil:
+	case s.Volume != nil && s.Volume.Pool != "":
 		return s.Volume.Pool + "/" + s.Volume.Volume
 	}
 	return ""
@@ -64,14 +64,9 @@ func writableImages(d *libvirtxml.Domain) map[string]Image {
 // referencedPaths returns the paths of all disks of the domains, and of the backing files that their XML lists.
 func referencedPaths(domains ...*libvirtxml.Domain) (paths []string) {
 	for _, d := range domains {
-		for _, disk := range guestxml.Devices(d).Disks {
-			if disk.Source != nil {
-				paths = append(paths, PathOf(&disk))
-			}
-			for b := disk.BackingStore; b != nil; b = b.BackingStore {
-				if b.Source != nil && b.Source.File != nil {
-					paths = append(paths, b.Source.File.File)
-				}
+		for _, s := range sourcesOf(d) {
+			if s.Volume == nil {
+				paths = append(paths, SourceName(s))
 			}
 		}
 	}
@@ -143,7 +138,8 @@ func IsRemovable(disk *etree.Element) bool {
 // IsMedium reports whether the image at path is in one of the domain's CD-ROM or floppy drives.
 func IsMedium(d *libvirtxml.Domain, path string) bool {
 	return slices.ContainsFunc(guestxml.Devices(d).Disks, func(disk libvirtxml.DomainDisk) bool {
-		return slices.Contains(removableDevices, disk.Device) && disk.Source != nil && SourceName(disk.Source) == path
+		isPath := func(s *libvirtxml.DomainDiskSource) bool { return SourceName(s) == path }
+		return slices.Contains(removableDevices, disk.Device) && slices.ContainsFunc(guestxml.Chain(&disk), isPath)
 	})
 }
 

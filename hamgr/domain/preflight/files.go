@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -73,9 +73,8 @@ func requiredFiles(d *libvirtxml.Domain, withWritable bool) (files []File) {
 			continue
 		}
 		optional := disk.Source.StartupPolicy == "optional"
-		add(File{Path: image.SourceName(disk.Source), Optional: optional})
-		for b := disk.BackingStore; b != nil && b.Source != nil; b = b.BackingStore {
-			add(File{Path: image.SourceName(b.Source), Optional: optional})
+		for _, source := range guestxml.Chain(disk) {
+			add(File{Path: image.SourceName(source), Optional: optional})
 		}
 	}
 	return files
@@ -88,10 +87,11 @@ func describeFiles(ctx context.Context, h *virt.Host, i virt.Info) ([]File, erro
 	defer cancel()
 	files := requiredFiles(i.Domain, false)
 	for n, f := range files {
-		path, _, err := resolvePath(ctx, h, f.Path)
+		at, err := volume.Locate(ctx, h, f.Path)
 		if err != nil {
 			return nil, err
 		}
+		path := at.Path
 		if path == "" {
 			continue
 		}
@@ -139,15 +139,16 @@ func checkFiles(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, n Needs
 		}
 	}
 	for _, f := range files {
-		path, missing, err := resolvePath(ctx, h, f.Path)
+		at, err := volume.Locate(ctx, h, f.Path)
 		if err != nil {
 			return found, err
 		}
-		if isMissing(path) {
+		path, missing := at.Path, at.Missing
+		if missing == nil && isMissing(path) {
 			missing = finding.List{missingFile(d, n, f, path)}
 		}
 		if len(missing) > 0 {
-			ejectable := willBoot && image.IsMedium(d, f.Path) // See image.EjectMissing.
+			ejectable := willBoot && image.IsMedium(d, f.Path) // See image.EjectAbsent.
 			if !f.Optional && !ejectable {
 				found = append(found, missing...)
 			}
@@ -195,51 +196,4 @@ func copySource(n Needs, f File, localPath string) string {
 		return "the guest's host"
 	}
 	return fmt.Sprintf("%s (scp -p %s:%s %s)", n.Host, n.Host, f.Path, localPath)
-}
-
-// resolvePath returns the path on this host for a name from image.SourceName. The path is empty for a volume that QEMU
-// accesses over the network, and for one that this host lacks; missing then has the reason.
-func resolvePath(ctx context.Context, h *virt.Host, name string) (path string, missing finding.List, err error) {
-	if filepath.IsAbs(name) {
-		return name, nil, nil
-	}
-	pool, volume, _ := strings.Cut(name, "/")
-	err = h.WithConnection(ctx, "look for the volume "+name, func(c *libvirt.Connect) (err error) {
-		path, missing, err = volumePath(c, pool, volume)
-		return err
-	})
-	if !filepath.IsAbs(path) {
-		path = ""
-	}
-	return path, missing, err
-}
-
-func volumePath(c *libvirt.Connect, poolName, volumeName string) (path string, missing finding.List, err error) {
-	pool, err := c.LookupStoragePoolByName(poolName)
-	if virt.HasCode(err, libvirt.ERR_NO_STORAGE_POOL) {
-		return "", finding.List{finding.Block(finding.FileMissing,
-			"libvirt has no storage pool %s, which contains a disk of the guest", poolName).
-			Advise("define and start it (virsh pool-define)")}, nil
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	defer pool.Free()
-	if active, err := pool.IsActive(); err != nil || !active {
-		return "", finding.List{finding.Block(finding.FileMissing,
-			"libvirt's storage pool %s, which contains a disk of the guest, is not active", poolName).
-			Advise("run virsh pool-start %s", shell.Arg(poolName))}, err
-	}
-	volume, err := pool.LookupStorageVolByName(volumeName)
-	if virt.HasCode(err, libvirt.ERR_NO_STORAGE_VOL) {
-		return "", finding.List{finding.Block(finding.FileMissing,
-			"libvirt's storage pool %s has no volume %s, which the guest uses", poolName, volumeName).
-			Advise("copy it from the guest's host, and run virsh pool-refresh %s", shell.Arg(poolName))}, nil
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	defer volume.Free()
-	path, err = volume.GetPath()
-	return path, nil, err
 }

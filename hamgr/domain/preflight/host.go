@@ -27,7 +27,7 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 	found, err := virt.Query(ctx, h, op, func(c *libvirt.Connect) (finding.List, error) {
 		found, err := checkEmulator(c, d, n.QEMUVersion)
 		if err == nil && len(found) == 0 && d.Type == "kvm" { // An emulated CPU does not depend on the host.
-			found, err = CheckCPU(c, d, n.HostCPU)
+			found, err = checkRunningCPU(c, d, n.HostCPU, n.GuestCPU)
 		}
 		for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
 			if err != nil {
@@ -64,7 +64,7 @@ func CheckLiveMigration(ctx context.Context, h *virt.Host, xml string, on RunsOn
 		found, err := checkEmulator(c, d, "")
 		if err == nil && d.Type == "kvm" {
 			var cpu finding.List
-			cpu, err = CheckCPU(c, d, on.HostCPU)
+			cpu, err = checkRunningCPU(c, d, on.HostCPU, on.GuestCPU)
 			found = append(found, cpu...)
 		}
 		if err != nil {

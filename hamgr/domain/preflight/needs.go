@@ -33,9 +33,11 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 	n.Blocks = RAMBlocks(ctx, h, i.Name)
 	describeMemory(&n, i.Domain)
 	n.Around, err = hostSetup(ctx, h, i.Domain)
-	if err == nil && usesHostCPU(i.Domain) {
-		n.HostCPU, err = HostCPU(ctx, h)
+	if err != nil {
+		return n, err
 	}
+	on, err := Platform(ctx, h, i)
+	n.HostCPU, n.GuestCPU = on.HostCPU, on.GuestCPU
 	return n, err
 }
 
@@ -56,14 +58,18 @@ func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared 
 // RunsOn describes the QEMU and the CPU under a guest, for the destination of a live migration.
 type RunsOn struct {
 	QEMUVersion string `json:"qemu_version"`
-	HostCPU     string `json:"host_cpu,omitempty"` // the result of HostCPU, if the guest uses its host's CPU model
+	HostCPU     string `json:"host_cpu,omitempty"`  // the result of HostCPU, if the guest uses its host's CPU model
+	GuestCPU    string `json:"guest_cpu,omitempty"` // the XML of the CPU that such a guest has
 }
 
 // Platform returns the RunsOn of a guest that runs on this host.
 func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
 	on.QEMUVersion = i.QEMUVersion
-	if usesHostCPU(i.Domain) {
-		on.HostCPU, err = HostCPU(ctx, h)
+	if !usesHostCPU(i.Domain) {
+		return on, nil
+	}
+	if on.HostCPU, err = HostCPU(ctx, h); err == nil {
+		on.GuestCPU, err = guestCPU(ctx, h, i.Domain)
 	}
 	return on, err
 }

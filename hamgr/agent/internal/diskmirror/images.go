@@ -118,12 +118,15 @@ func takeImagesNote(n *node.Node, uuid string) (note imagesNote, ok bool) {
 // have at its shutdown, and that its replica therefore lacks.
 func DisksRedefined(n *node.Node, o core.Protection, info virt.Info) bool {
 	note, _, _ := imagesRecord(n, o.UUID).Load() // without a note, every disk counts as new
-	return slices.ContainsFunc(guestxml.WritableDisks(info.Domain), func(d *libvirtxml.DomainDisk) bool {
+	// After an error, volumes are compared at the next call.
+	defined, _ := image.Resolved(context.Background(), n.Libvirt, info.Domain)
+	return slices.ContainsFunc(guestxml.WritableDisks(defined), func(d *libvirtxml.DomainDisk) bool {
 		i := slices.IndexFunc(note.Images, func(i imageStat) bool { return i.Target == d.Target.Dev })
-		if i < 0 || d.Source.File == nil {
+		if i < 0 || image.PathOf(d) == "" {
 			return i < 0
 		}
-		return imageAt(d.Target.Dev, d.Source.File.File).Inode != note.Images[i].Inode
+		now, was := imageAt(d.Target.Dev, image.PathOf(d)), note.Images[i]
+		return now.Inode != was.Inode || now.Inode == 0 && now.Path != was.Path
 	})
 }
 

@@ -1,0 +1,48 @@
+package guestxml
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestAdmission(t *testing.T) {
+	const (
+		luks      = "<format type='qcow2'/><source file='/base'><encryption format='luks'/></source>"
+		plain     = "<backingStore type='file'><format type='qcow2'/><source file='/middle'/>"
+		hyperV    = "<features><hyperv><reenlightenment state='on'/></hyperv></features>"
+		frequency = "<clock><timer name='tsc' frequency='2000000000'/></clock>"
+		autoVSock = "<vsock model='virtio'><cid auto='yes'/></vsock>"
+	)
+	on := func(chain string) string {
+		return "<disk type='file'><source file='/top'/>" + chain + "</backingStore><target dev='vdb'/></disk>"
+	}
+	encrypted := "<backingStore type='file'>" + luks
+	for name, c := range map[string]struct{ elements, devices, buffer, restart, tuned string }{
+		"a snapshot":              {devices: on(plain)},
+		"a snapshot of LUKS":      {"", on(encrypted), "encrypted", "encrypted", "encrypted"},
+		"two snapshots of LUKS":   {"", on(plain + encrypted + "</backingStore>"), "backing", "backing", "backing"},
+		"an ejected volume":       {devices: "<disk type='volume' device='floppy'><target dev='fda'/></disk>"},
+		"the vsock of virt-v2v":   {devices: autoVSock, buffer: "vsock"},
+		"a vsock that is in use":  {"", "<vsock><cid auto='no' address='7'/></vsock>", "vsock", "", "vsock"},
+		"re-enlightenment":        {hyperV, "", "TSC frequency", "", "TSC frequency"},
+		"the same at a fixed TSC": {elements: hyperV + frequency},
+	} {
+		want := func(mode string, problems []string, part string) {
+			if got := strings.Join(problems, "; "); !strings.Contains(got, part) || (got == "") != (part == "") {
+				t.Errorf("%s, %s: got %q, want %q", name, mode, got, part)
+			}
+		}
+		text := "<domain type='kvm'>" + c.elements + "<devices>" + ownDisk + c.devices + "</devices></domain>"
+		d, err := Parse(text)
+		check.Must(t, err)
+		want("buffer", AdmissionProblems(text, d), c.buffer)
+		want("restart", BootAdmissionProblems(text, d), c.restart)
+		text, _, err = TunedXML(text, func(string) bool { return true })
+		check.Must(t, err)
+		d, err = Parse(text)
+		check.Must(t, err)
+		want("tuned", AdmissionProblems(text, d), c.tuned)
+	}
+}

@@ -1,0 +1,145 @@
+package image
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/beevik/etree"
+	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// A definition can name an image as a file, as a block device or as a volume of a storage pool, at any depth of a
+// backing chain. This file reduces those forms to paths, so that other code does not have to know about pools.
+
+// Resolved returns a view of a domain in which each local volume is a file or a block device. The view is valid only
+// on this host, and must not be defined. After an error, the result is d itself. d may be nil.
+func Resolved(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (*libvirtxml.Domain, error) {
+	if !slices.ContainsFunc(sourcesOf(d), func(s *libvirtxml.DomainDiskSource) bool { return s.Volume != nil }) {
+		return d, nil
+	}
+	t := guestxml.Tree{Element: guestxml.Build("domain", d)}
+	if err := ResolveTree(ctx, h, t); err != nil {
+		return d, err
+	}
+	view, err := t.Domain()
+	return cmp.Or(view, d), err
+}
+
+// resolvedXML returns the results of virt.LiveAndPersistent, both Resolved.
+func resolvedXML(ctx context.Context, h *virt.Host, d *libvirt.Domain) (live, next *libvirtxml.Domain, _ error) {
+	live, next, err := virt.LiveAndPersistent(d)
+	if err == nil {
+		live, err = Resolved(ctx, h, live)
+	}
+	if err == nil {
+		next, err = Resolved(ctx, h, next)
+	}
+	return live, next, err
+}
+
+// ResolveTree is Resolved for a tree, which it changes in place.
+func ResolveTree(ctx context.Context, h *virt.Host, t guestxml.Tree) error {
+	for _, source := range t.FindElements("devices/disk//source[@pool]") {
+		// In an untrusted definition, libvirt may read a prefixed attribute differently than this program.
+		prefixed := slices.ContainsFunc(slices.Concat(source.Attr, source.Parent().Attr),
+			func(a etree.Attr) bool { return a.Space != "" })
+		if prefixed || source.Parent().SelectAttrValue("type", "") != "volume" {
+			continue
+		}
+		at, err := volume.Locate(ctx, h, nameOf(source))
+		if err != nil {
+			return err
+		}
+		if at.Path != "" {
+			setPath(source, at.Path, at.Block)
+		}
+	}
+	return nil
+}
+
+// setPath makes a <source> element refer to a file or a block device.
+func setPath(source *etree.Element, path string, block bool) {
+	for _, attribute := range []string{"file", "dev", "pool", "volume", "mode"} {
+		source.RemoveAttr(attribute)
+	}
+	kind, attribute := "file", "file"
+	if block {
+		kind, attribute = "block", "dev"
+	}
+	source.Parent().CreateAttr("type", kind)
+	source.CreateAttr(attribute, path)
+}
+
+// nameOf is SourceName for a <source> element.
+func nameOf(source *etree.Element) string {
+	get := func(attribute string) string { return source.SelectAttrValue(attribute, "") }
+	if get("pool") != "" {
+		return get("pool") + "/" + get("volume")
+	}
+	return cmp.Or(get("file"), get("dev"), get("dir"))
+}
+
+// sourcesOf returns all images of all disks of a domain.
+func sourcesOf(d *libvirtxml.Domain) (all []*libvirtxml.DomainDiskSource) {
+	for _, disk := range guestxml.Devices(d).Disks {
+		all = append(all, guestxml.Chain(&disk)...)
+	}
+	return all
+}
+
+// Absent returns the name of the first image in the backing chain of a <disk> element that this host lacks, or "".
+func Absent(ctx context.Context, h *virt.Host, disk *etree.Element) (string, error) {
+	for _, source := range disk.FindElements(".//source") {
+		name := nameOf(source)
+		at, err := volume.Locate(ctx, h, name)
+		if err == nil && at.Path != "" && at.Missing == nil {
+			_, err = virt.Bounded(ctx, "look for "+name, func() (fs.FileInfo, error) { return os.Stat(at.Path) })
+		}
+		if errors.Is(err, fs.ErrNotExist) || err == nil && at.Missing != nil {
+			return name, nil
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+// Eject empties the drive of a <disk> element.
+func Eject(disk *etree.Element) {
+	disk.CreateAttr("type", "file")
+	for _, child := range []string{"source", "backingStore", "auth", "encryption"} {
+		guestxml.Put(disk, child, nil)
+	}
+}
+
+// mediaTimeout limits the search for a guest's media, which delays its boot.
+const mediaTimeout = 10 * time.Second
+
+// EjectAbsent empties the removable drives whose image this host lacks, because libvirt would refuse to start the
+// guest. This is common: the installation CD is still in the drive, but its image has been deleted. A medium that
+// cannot be examined stays in its drive, and libvirt reports the cause if it cannot use it either.
+func EjectAbsent(ctx context.Context, h *virt.Host, t guestxml.Tree) (ejected bool) {
+	ctx, cancel := context.WithTimeout(ctx, mediaTimeout)
+	defer cancel()
+	for _, disk := range t.Devices("disk") {
+		if !IsRemovable(disk) {
+			continue
+		}
+		if name, _ := Absent(ctx, h, disk); name != "" {
+			Eject(disk)
+			ejected = true
+		}
+	}
+	return ejected
+}
