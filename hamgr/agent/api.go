@@ -96,6 +96,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		if !r.OK {
 			d.Problems = append(d.Problems, r.Missing+"; "+r.Advice)
 		}
+		i.Domain, _ = image.Resolved(ctx, a.node.Libvirt, i.Domain) // After an error, only the paths are checked.
 		d.Warnings = append(guestxml.Unheld(i.Domain), preflight.MissingFiles(ctx, i)...)
 		d.Warnings = append(d.Warnings, image.SparseVolumeWarnings(disks)...)
 		d.Warnings = append(d.Warnings, a.encryptionWarnings()...)

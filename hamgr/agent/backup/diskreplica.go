@@ -161,7 +161,9 @@ func (b *diskReplica) boot(o core.Protection) (err error) {
 		return err
 	}
 	defer release()
-	b.cards, err = domainstandby.Boot(ctx, b.set.node.Libvirt, specOf(b.now(), b.disks))
+	spec := specOf(b.now(), b.disks)
+	spec.RollsBack = rollsBack(o, b.set.node.Name)
+	b.cards, err = domainstandby.Boot(ctx, b.set.node.Libvirt, spec)
 	b.tried, b.ran = !errors.Is(err, virt.ErrBusy), err == nil
 	if err == nil && protocol.Leased(o) && b.cards == nil {
 		err = errors.New("libvirt did not report its tap devices")

@@ -44,7 +44,9 @@ type memoryReplica struct {
 
 // prepare starts the paused QEMU, and begins to record the guest's input.
 func (p *memoryReplica) prepare(ctx context.Context) (err error) {
-	p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, specOf(p.hello, p.disks))
+	spec := specOf(p.hello, p.disks)
+	spec.RollsBack = rollsBack(p.set.node.Cluster.State().Protections[p.hello.Domain], p.set.node.Name)
+	p.domain, err = domainstandby.Prepare(ctx, p.set.node.Libvirt, spec)
 	if err != nil {
 		return err
 	}

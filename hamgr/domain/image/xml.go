@@ -1,8 +1,6 @@
 package image
 
 import (
-	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -141,20 +139,4 @@ func IsMedium(d *libvirtxml.Domain, path string) bool {
 		isPath := func(s *libvirtxml.DomainDiskSource) bool { return SourceName(s) == path }
 		return slices.Contains(removableDevices, disk.Device) && slices.ContainsFunc(guestxml.Chain(&disk), isPath)
 	})
-}
-
-// EjectMissing empties the removable drives whose image does not exist on this host, because libvirt would refuse to
-// start the guest. This is common: the installation CD is still in the drive, but its file has been deleted.
-func EjectMissing(t guestxml.Tree) (ejected bool) {
-	for _, disk := range t.Devices("disk") {
-		path := disk.SelectElement("source").NotNil().SelectAttrValue("file", "")
-		if !IsRemovable(disk) || path == "" {
-			continue
-		}
-		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-			guestxml.Put(disk, "source", nil)
-			ejected = true
-		}
-	}
-	return ejected
 }

@@ -21,7 +21,7 @@ import (
 //
 // After any error except virt.ErrBusy, the caller must call EndBooted.
 func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
-	d, text, err := bootXML(ctx, spec)
+	d, text, err := bootXML(ctx, h, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +78,13 @@ func installFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, sp
 }
 
 // bootXML returns the result of bootTree, both parsed and as text.
-func bootXML(ctx context.Context, spec Spec) (*libvirtxml.Domain, string, error) {
-	return render(bootTree(ctx, spec))
+func bootXML(ctx context.Context, h *virt.Host, spec Spec) (*libvirtxml.Domain, string, error) {
+	return render(bootTree(ctx, h, spec))
 }
 
 // bootTree returns the user's definition of a guest, with the replica's disks and without the media that this host
 // lacks.
-func bootTree(ctx context.Context, spec Spec) (guestxml.Tree, error) {
+func bootTree(ctx context.Context, h *virt.Host, spec Spec) (guestxml.Tree, error) {
 	text, err := virt.UserXML(spec.XML)
 	if err != nil {
 		return guestxml.Tree{}, err
@@ -94,7 +94,7 @@ func bootTree(ctx context.Context, spec Spec) (guestxml.Tree, error) {
 		return t, err
 	}
 	t.RemoveAttr("id")
-	image.EjectMissing(t)
+	image.EjectAbsent(ctx, h, t)
 	return t, useReplicas(ctx, t, spec)
 }
 

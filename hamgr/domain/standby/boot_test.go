@@ -46,7 +46,7 @@ func TestUseReplicas(t *testing.T) {
 // TestBootXML: the guest is what its user has defined, but for its disks.
 func TestBootXML(t *testing.T) {
 	text := "<domain type='kvm' id='7'><name>g1</name><cpu><numa><cell id='0' cpus='0' memory='65536'/></numa></cpu><devices>" + bootedDisk + "</devices></domain>"
-	_, got, err := bootXML(t.Context(), Spec{XML: text, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}})
+	_, got, err := bootXML(t.Context(), nil, Spec{XML: text, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}})
 	must(t, err)
 	for _, part := range []string{`file="/copies/vda.raw"`, `type="raw"`, `cache="none"`, "<numa>"} {
 		if !strings.Contains(got, part) {
@@ -56,7 +56,7 @@ func TestBootXML(t *testing.T) {
 	if strings.Contains(got, "/x/vda.qcow2") || strings.Contains(got, `id="7"`) {
 		t.Errorf("it is the running guest's:\n%s", got)
 	}
-	if _, _, err := bootXML(t.Context(), Spec{XML: text}); err == nil {
+	if _, _, err := bootXML(t.Context(), nil, Spec{XML: text}); err == nil {
 		t.Error("a guest without a copy of its disk is booted")
 	}
 }
@@ -65,7 +65,7 @@ func TestBootXML(t *testing.T) {
 func TestTrialOverFile(t *testing.T) {
 	shared := filepath.Join(t.TempDir(), "vda.raw")
 	must(t, os.WriteFile(shared, make([]byte, 512), 0o600))
-	d, _, err := bootTrial(t.Context(), Spec{
+	d, _, err := bootTrial(t.Context(), nil, Spec{
 		XML:   "<domain type='kvm'><name>g1</name><devices>" + bootedDisk + "</devices></domain>",
 		Disks: map[string]image.Image{"vda": {Path: "/copies/vda.qcow2", Format: "qcow2"}}, Under: map[string]image.Image{"vda": {Path: shared, Format: "raw"}},
 	}, "token")

@@ -54,26 +54,18 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 			lacks = append(lacks, c.what)
 		}
 	}
-	d, err := trees[2].Domain()
-	if err != nil {
-		return lacks, err
+	if !done["its interface"] {
+		return lacks, nil
 	}
-	for _, n := range virt.NICsOf(d) {
-		s.bridges.Store(n.Tap, n.Bridge)
+	nics, err := s.attachedNICs(ctx)
+	if err == nil {
+		s.followed.Store(&nics)
 	}
-	return lacks, nil
+	return lacks, err
 }
 
 // CurrentNICs returns the standby's interfaces, with their bridges as of the last Follow.
-func (s *Standby) CurrentNICs() []virt.NIC {
-	list := slices.Clone(s.NICs)
-	for i := range list {
-		if bridge, ok := s.bridges.Load(list[i].Tap); ok && bridge != "" {
-			list[i].Bridge = bridge.(string)
-		}
-	}
-	return list
-}
+func (s *Standby) CurrentNICs() []virt.NIC { return slices.Clone(*cmp.Or(s.followed.Load(), &s.NICs)) }
 
 // ignoredElements are not compared as a whole. They either have their own comparison, differ without a change by the
 // user, or differ in every standby.

@@ -40,6 +40,8 @@ var isolators = map[string]func(device *etree.Element) error{
 var isolatedOptions = map[string]bool{
 	"global": true, "cpu": true, "smbios": true, "acpitable": true, "fw_cfg": true, "boot": true, "rtc": true,
 	"overcommit": true, "msg": true, "compat": true, "no-hpet": false, "no-reboot": false,
+	"bios": true, "L": true, "option-rom": true, "kernel": true, "initrd": true, "append": true, "smp": true, "k": true,
+	"no-acpi": false, "no-fd-bootchk": false, "enable-kvm": false, "nodefaults": false, "no-user-config": false,
 }
 
 // isolate disconnects a definition from everything outside of the virtual machine, or returns ErrNotIsolated.

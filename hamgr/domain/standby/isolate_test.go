@@ -11,7 +11,7 @@ import (
 
 func rehearsalOf(t *testing.T, text string) (string, error) {
 	t.Helper()
-	tree, err := rehearsalTree(t.Context(), RehearsalSpec{Spec: Spec{XML: text}, Dir: "/r"}, "token")
+	tree, err := rehearsalTree(t.Context(), nil, RehearsalSpec{Spec: Spec{XML: text}, Dir: "/r"}, "token")
 	return tree.String(), err
 }
 
@@ -54,7 +54,7 @@ func TestRehearsalDisconnects(t *testing.T) {
 		"hwuuid": {`<hwuuid>abc</hwuuid><sysinfo type="smbios">` +
 			`<system><entry name="uuid">abc</entry></system></sysinfo>`,
 			`<entry name="uuid">abc<`},
-		"harmless arguments": {withArguments("--cpu", "-netdev", "-no-hpet"), `"-incoming"`},
+		"harmless arguments": {withArguments("--cpu", "-netdev", "-no-hpet", "-bios", "/b.bin"), `"-incoming"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := rehearsalOf(t, "<domain><name>g1</name>"+c.xml+"</domain>")

@@ -59,7 +59,7 @@ func TestRehearsalIsNotBoundToNodes(t *testing.T) {
 		"<cpu>", `<numatune><memory mode="strict" nodeset="1"/></numatune><cpu>`,
 		"</pagesize>", "</pagesize><nodemask>1</nodemask>",
 	).Replace(numaGuest)
-	tree, err := rehearsalTree(t.Context(), RehearsalSpec{Spec: Spec{XML: bound}}, "token")
+	tree, err := rehearsalTree(t.Context(), nil, RehearsalSpec{Spec: Spec{XML: bound}}, "token")
 	must(t, err)
 	for _, e := range findAll(tree, "//numatune", "//nodemask") {
 		t.Errorf("got <%s> in the rehearsal, want none", e.Tag)

@@ -43,7 +43,7 @@ func (s *Standby) listenForMigration(ctx context.Context, muted map[string]bool)
 		return errors.Join(err, conn.Close())
 	}
 	s.incoming = conn
-	return s.recordBridges(muted)
+	return s.recordBridges(ctx, muted)
 }
 
 // Incoming returns the socket that the caller must connect to the source QEMU, in both directions.

@@ -39,7 +39,7 @@ type Rehearsal struct {
 // is ErrNotIsolated if the guest has a device that cannot be isolated.
 func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal, error) {
 	token := rand.Text()
-	def, text, err := render(rehearsalTree(ctx, spec, token))
+	def, text, err := render(rehearsalTree(ctx, h, spec, token))
 	if err != nil {
 		return nil, err
 	}
@@ -88,9 +88,9 @@ func (r *Rehearsal) End() error {
 func removeRehearsalTPM() error { return os.RemoveAll(filepath.Join(guestxml.TPMDir, rehearsalUUID)) }
 
 // rehearsalTree returns the definition of a rehearsal.
-func rehearsalTree(ctx context.Context, spec RehearsalSpec, token string) (t guestxml.Tree, err error) {
+func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token string) (t guestxml.Tree, err error) {
 	if spec.Boot {
-		t, err = bootTree(ctx, spec.Spec)
+		t, err = bootTree(ctx, h, spec.Spec)
 	} else {
 		t, err = standbyTree(ctx, spec.Spec, token)
 	}

@@ -25,7 +25,7 @@ const wellConnected = `<domain type="kvm"><name>web1</name><uuid>11111111-2222-3
 func TestRehearsalSharesNothing(t *testing.T) {
 	for _, boot := range []bool{false, true} {
 		spec := RehearsalSpec{Spec: Spec{XML: wellConnected, Disks: map[string]image.Image{"vda": {Path: "/r/vda", Format: "qcow2"}}}, Boot: boot, Socket: "/r/nbd", Dir: "/r"}
-		tree, err := rehearsalTree(t.Context(), spec, "token")
+		tree, err := rehearsalTree(t.Context(), nil, spec, "token")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestRehearsalSharesNothing(t *testing.T) {
 			}
 		}
 		spec.XML = strings.Replace(wellConnected, "</domain>", `<commandline xmlns="http://libvirt.org/schemas/domain/qemu/1.0"><arg value="-netdev"/></commandline></domain>`, 1)
-		if _, err := rehearsalTree(t.Context(), spec, "token"); !errors.Is(err, ErrNotIsolated) {
+		if _, err := rehearsalTree(t.Context(), nil, spec, "token"); !errors.Is(err, ErrNotIsolated) {
 			t.Errorf("with a network of QEMU's own: %v", err)
 		}
 	}

@@ -1,13 +1,14 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -37,6 +38,7 @@ type Spec struct {
 	Moves bool                   // the copy is the destination of a live migration; see PrepareMove
 
 	QEMUVersion string // the version that the guest runs on; empty if any version will do
+	RollsBack   bool   // the copy may lack what the guest has already told others
 
 	// A copy that boots gets its UEFI variables and its TPM state from one of these.
 	Beside   map[string]string // paths of the replicated files, by image.NVRAMTarget and image.TPMTarget
@@ -74,10 +76,10 @@ type Standby struct {
 
 	stream   *stream       // nil until QEMU waits for a restore
 	incoming *net.UnixConn // nil until QEMU waits for a live migration
-	bridges  sync.Map      // each tap's bridge as of the last Follow, by the tap's name
 	active   bool          // the standby has become the guest
 
-	guestScore []byte // the oom_score_adj that MakeEssential restores; nil if there is none
+	guestScore []byte                     // the oom_score_adj that MakeEssential restores; nil if there is none
+	followed   atomic.Pointer[[]virt.NIC] // the interfaces as of the last Follow
 }
 
 // Timing is how long the steps of Activate took.
@@ -194,18 +196,36 @@ func (s *Standby) listenForRestore(
 	if err := s.host.Resume(ctx, s.Name); err != nil {
 		return err
 	}
-	return s.recordBridges(muted)
+	return s.recordBridges(ctx, muted)
 }
 
 // recordBridges mutes the remaining taps, and records to which bridges libvirt has attached them.
-func (s *Standby) recordBridges(muted map[string]bool) error {
-	if err := hostnet.Mute(s.NICs, muted); err != nil {
+func (s *Standby) recordBridges(ctx context.Context, muted map[string]bool) error {
+	if err := hostnet.Mute(s.NICs, muted); err != nil || len(s.NICs) == 0 {
 		return err
 	}
-	for i := range s.NICs {
-		s.NICs[i].Bridge = hostnet.BridgeOf(s.NICs[i].Tap)
+	nics, err := s.attachedNICs(ctx)
+	if err == nil {
+		s.NICs = nics
 	}
-	return nil
+	return err
+}
+
+// attachedNICs returns the interfaces with the bridges and VLANs that their libvirt networks have on this host.
+func (s *Standby) attachedNICs(ctx context.Context) ([]virt.NIC, error) {
+	info, err := s.host.Inspect(ctx, s.Name)
+	if err == nil && len(info.NICs) != len(s.NICs) {
+		err = fmt.Errorf("libvirt reports %d of its %d network interfaces", len(info.NICs), len(s.NICs))
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, n := range info.NICs {
+		if !n.OpenVSwitch { // A script or a hook may have chosen the bridge.
+			info.NICs[i].Bridge = cmp.Or(hostnet.BridgeOf(n.Tap), n.Bridge, s.NICs[i].Bridge)
+		}
+	}
+	return info.NICs, nil
 }
 
 // Takes returns an error if the standby could not load a guest with these RAM blocks. QEMU itself would report that

@@ -34,7 +34,7 @@ func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) err
 // the disks.
 func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
 	token := rand.Text()
-	d, text, err := bootTrial(ctx, spec, token)
+	d, text, err := bootTrial(ctx, h, spec, token)
 	if err != nil {
 		return err
 	}
@@ -54,8 +54,8 @@ func startAndDiscard(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, to
 }
 
 // bootTrial returns the definition for TryBoot.
-func bootTrial(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain, string, error) {
-	t, err := bootTree(ctx, spec)
+func bootTrial(ctx context.Context, h *virt.Host, spec Spec, token string) (*libvirtxml.Domain, string, error) {
+	t, err := bootTree(ctx, h, spec)
 	d, _, err := render(t, err)
 	if err != nil {
 		return nil, "", err

@@ -74,9 +74,9 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 		guestxml.Put(disk, "readonly", etree.NewElement("readonly")) // Only read-only disks can share an image.
 	}
 	for _, n := range t.Devices("interface") {
-		n.CreateAttr("type", "ethernet") // a tap that is in no bridge
-		guestxml.Put(n, "source", nil)
-		virt.SetTapName(n, "")
+		if err := isolateInterface(n); err != nil {
+			return nil, "", err
+		}
 	}
 	return render(t, nil)
 }

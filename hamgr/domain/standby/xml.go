@@ -69,7 +69,11 @@ func temporaryMark(token string) *virt.Mark {
 }
 
 // useReplicas points the writable disks at the replica's files. The devices that the guest sees do not change.
+// If the replica is behind the guest, it also renews the VM generation ID.
 func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
+	if spec.RollsBack {
+		t.RenewGenerationID()
+	}
 	d, err := t.Domain()
 	if err != nil {
 		return err

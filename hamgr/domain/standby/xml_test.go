@@ -107,7 +107,7 @@ func TestUnknownTravels(t *testing.T) {
 				_, out, err := standbyXML(t.Context(), withXML(spec, at), "token")
 				return out, err
 			},
-			func() (string, error) { _, out, err := bootXML(t.Context(), withXML(spec, at)); return out, err },
+			func() (string, error) { _, out, err := bootXML(t.Context(), nil, withXML(spec, at)); return out, err },
 			func() (string, error) {
 				tuned, _, err := guestxml.TunedXML(at, func(string) bool { return true })
 				must(t, err)
