@@ -73,3 +73,17 @@ func TestSuspectedFor(t *testing.T) {
 	r.beat("c")
 	step("a has heard c once", time.Second+r.timeout, time.Second, "c")
 }
+
+// Nodes that know the minimum have already waited for it when they report a failure.
+func TestMinimumIsNotAppliedTwice(t *testing.T) {
+	r := newRig(t, "b", "c")
+	r.SetMinimum(time.Second)
+	r.pass(time.Second, func() { r.beat("b") })
+	r.beat("b", "c")
+	if dead, _ := r.Suspected("c", threeVoters, r.now); !dead {
+		t.Error("c is not suspected after the minimum")
+	}
+	r.Heard(Heartbeat{Sender: "c", Incarnation: 1, Minimum: time.Second}, r.now)
+	r.pass(2*r.timeout, func() { r.beat("b"); r.beat("c", "c") })
+	r.want("c", Deaf, true)
+}
