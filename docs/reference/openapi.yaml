@@ -352,6 +352,39 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/console:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-console
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: user
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ConsoleRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Console'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Opens or uses the console of a protected guest on this host, on behalf of the given user
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/copies:
     get:
       description: 'Required role: root.'
@@ -537,6 +570,44 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Returns what a running guest requires from a backup host
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/domains/{name}/power:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-power
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: reboot
+          schema:
+            type: string
+        - description: The event log attributes that to the given user.
+          in: query
+          name: user
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PowerRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: object
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Stops or reboots a protected guest on this host
       tags:
         - internal
       x-required-role: root
@@ -1854,6 +1925,34 @@ paths:
       tags:
         - protections
       x-required-role: root
+  /v1/protections/{domain}/console:
+    post:
+      description: 'Witnesses are refused. Required role: operator.'
+      operationId: post-v1-protections-domain-console
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/ConsoleRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Console'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Open or use a guest's serial console or display
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/copy:
     get:
       description: 'Required role: viewer.'
@@ -2011,6 +2110,34 @@ paths:
       tags:
         - protections
       x-required-role: operator
+  /v1/protections/{domain}/reboot:
+    post:
+      description: 'The reboot continues in the background. Required role: operator.'
+      operationId: post-v1-protections-domain-reboot
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PowerRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Reboot a guest
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/rehearsal:
     post:
       description: 'Repeat the request until the rehearsal is done. Required role: operator.'
@@ -2036,6 +2163,34 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Test a guest's replica
+      tags:
+        - protections
+      x-required-role: operator
+  /v1/protections/{domain}/stop:
+    post:
+      description: 'The shutdown continues in the background. Required role: operator.'
+      operationId: post-v1-protections-domain-stop
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/PowerRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Shut a guest down
       tags:
         - protections
       x-required-role: operator
@@ -2466,6 +2621,8 @@ components:
           type: string
         routed:
           type: boolean
+        vlan:
+          type: integer
       type: object
     BridgeCheck:
       properties:
@@ -2606,6 +2763,12 @@ components:
           type: integer
         generation:
           type: integer
+        save:
+          items:
+            type: integer
+          type:
+            - array
+            - "null"
       type: object
     Connection:
       properties:
@@ -2617,6 +2780,32 @@ components:
           type: string
         via:
           type: string
+      type: object
+    Console:
+      properties:
+        id:
+          type: string
+        node:
+          type: string
+        output:
+          contentEncoding: base64
+          type:
+            - string
+            - "null"
+      type: object
+    ConsoleRequest:
+      properties:
+        close:
+          type: boolean
+        id:
+          type: string
+        input:
+          contentEncoding: base64
+          type:
+            - string
+            - "null"
+        vnc:
+          type: boolean
       type: object
     Disk:
       properties:
@@ -3198,6 +3387,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/talk.Function'
             - type: "null"
+        guest_cpu:
+          type: string
         host:
           type: string
         host_cpu:
@@ -3566,6 +3757,8 @@ components:
           type: string
         identity:
           type: string
+        lossy:
+          type: boolean
         most:
           type: integer
         mtu:
@@ -3615,6 +3808,11 @@ components:
           type: string
         memory_bytes:
           type: integer
+      type: object
+    PowerRequest:
+      properties:
+        force:
+          type: boolean
       type: object
     ProbeRequest:
       properties:
@@ -4657,6 +4855,8 @@ components:
           type: string
         repaired_blocks:
           type: integer
+        saved:
+          type: string
         time:
           format: date-time
           type: string
@@ -4725,7 +4925,7 @@ components:
         keeps_disks:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -4806,7 +5006,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
