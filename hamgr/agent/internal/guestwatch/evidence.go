@@ -73,13 +73,24 @@ func (p probeTarget) probe(ctx context.Context, q core.Probe) error {
 		return p.judgeAgent(p.node.Libvirt.ProbeAgent(ctx, p.domain, q.Timeout))
 	}
 	err := probeNetwork(ctx, p.node, q)
+	working := p.workingRoute(q.URL)
 	if err == nil {
 		return nil
 	}
-	stored, _ := p.node.Reached.Load(q.URL)
-	working, _ := stored.(route)
 	current, routeErr := routeTo(ctx, q)
 	return judgeNetwork(err, working, current, routeErr)
+}
+
+// workingRoute returns the route by which the guest last responded at a URL. It claims a new success for this guest,
+// so that the success does not count for a later guest with the same address.
+func (p probeTarget) workingRoute(url string) route {
+	own := [2]string{p.uuid, url}
+	if latest, found := p.node.Reached.LoadAndDelete(url); found {
+		p.node.Reached.Store(own, latest)
+	}
+	stored, _ := p.node.Reached.Load(own)
+	working, _ := stored.(route)
+	return working
 }
 
 // judgeAgent accepts a failure as evidence only if it is libvirt's own verdict on an agent that has responded before.
@@ -187,8 +198,7 @@ func lookUpRoute(target netip.Addr) (route, error) {
 // this host, for example in its firewall. An address that is private to each host may be another guest's there.
 func (p probeTarget) reachedElsewhere(ctx context.Context, o core.Protection) bool {
 	const margin = 2 * time.Second
-	stored, _ := p.node.Reached.Load(o.Probe.URL)
-	working, _ := stored.(route)
+	working := p.workingRoute(o.Probe.URL)
 	if o.Probe.Agent || o.OwnNetworks != "" || working.target.IsLoopback() {
 		return false
 	}

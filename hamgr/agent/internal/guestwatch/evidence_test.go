@@ -119,3 +119,14 @@ func TestSafetyThrottledGuestIsNotReset(t *testing.T) {
 		})
 	}
 }
+
+func TestSuccessDoesNotCountForTheNextGuestAtAnAddress(t *testing.T) {
+	service, err := net.Listen("tcp", "127.0.0.1:0")
+	check.Must(t, err)
+	n, q := newNode(core.State{}), core.Probe{URL: "tcp://" + service.Addr().String(), Timeout: time.Minute}
+	first, next := probeTarget{node: n, uuid: "first"}, probeTarget{node: n, uuid: "next"}
+	check.Must(t, errors.Join(first.probe(t.Context(), q), service.Close()))
+	if next.workingRoute(q.URL) != (route{}) || first.workingRoute(q.URL) == (route{}) {
+		t.Error("got the success attributed to the wrong guest")
+	}
+}

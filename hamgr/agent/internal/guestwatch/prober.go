@@ -76,7 +76,7 @@ func (r *Prober) round(ctx context.Context, o core.Protection) {
 		}
 		c.Kind, c.Cause = core.ProbePassed, o.Probe.URL+" is responding again"
 	default:
-		r.restartIfDue(ctx, o, err)
+		r.restartIfDue(ctx, now, err)
 		if r.failed++; r.failed < o.Probe.Failures || o.ProbeFailed != "" {
 			return
 		}
@@ -107,6 +107,9 @@ func (r *Prober) restartIfDue(ctx context.Context, o core.Protection, why error)
 	}
 	r.failingSince, r.proven = time.Now(), 0 // whatever happens now, the next reset needs a new run
 	if r.reachedElsewhere != nil && r.reachedElsewhere(ctx, o) {
+		return
+	}
+	if now, runs := r.state(); !runs || r.excused(now) { // Asking the other hosts has taken time.
 		return
 	}
 	c := core.Command{Kind: core.Reset, Domain: o.Domain, Generation: o.Generation,
