@@ -43,7 +43,11 @@ type Source struct {
 type Options struct {
 	Bandwidth uint64        // bytes per second while the guest is running; 0 means unlimited
 	Downtime  time.Duration // how long the guest may be paused for the last pass
+	stoppedAt      time.Time
 }
+
+// lastPassTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
+const lastPassTimeout = 3 * time.Second
 
 // Blocked returns the reasons why QEMU cannot migrate its guest, if there are any.
 func Blocked(ctx context.Context, c *qmp.Client) ([]string, error) {
@@ -107,7 +111,7 @@ func (s *Source) AwaitSwitch(ctx context.Context) error {
 			if err := s.client.Typed(ctx).Stop(); err != nil {
 				return err
 			}
-			s.progress.stopped = true
+			s.progress.stopped, s.progress.stoppedAt = true, time.Now()
 		}
 		pause := pollInterval
 		if s.progress.stopped || s.progress.passes > 0 && s.progress.passTime < time.Second {
@@ -141,7 +145,11 @@ type progress struct {
 	passStarted    time.Time     // when the current pass was first observed
 	firstPassEnded time.Time
 	stopped        bool // the guest has been paused for the last pass
+	stoppedAt      time.Time
 }
+
+// lastPassTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
+const lastPassTimeout = 3 * time.Second
 
 var (
 	errStalled       = errors.New("the migration has stalled; is the backup host reachable?")
@@ -162,7 +170,7 @@ func (p *progress) update(now migrate.Info, at time.Time) error {
 		p.passes, p.passStarted = now.RAM.Passes-1, at
 	}
 	switch {
-	case at.Sub(p.lastProgress) > stallTimeout:
+	case at.Sub(p.lastProgress) > stallTimeout, p.stopped && at.Sub(p.stoppedAt) > lastPassTimeout:
 		return errStalled
 	case p.passes > 0 && at.Sub(p.firstPassEnded) > max(convergeTimeout, p.firstPassEnded.Sub(p.started)):
 		return errNoConvergence

@@ -17,6 +17,10 @@ const (
 	maxQueued     = 16 << 20
 	// drainTarget is how long the link should need for a full queue. Every commit waits for that long.
 	drainTarget = 250 * time.Millisecond
+	// widening is the factor by which queue.widen enlarges the window.
+	widening = 4
+	// copyGranule is the usual minimum size of the writes with which QEMU copies a disk.
+	copyGranule = 64 << 10
 )
 
 // window is the capacity of the queue in bytes, between minQueued and maxQueued. It follows the speed of the link.
@@ -66,10 +70,10 @@ func (l *writeLimit) put(q *queue, w wire.DiskWrite) error {
 	timer := time.AfterFunc(pacing.MaxDelay-l.blocked, func() { q.abort(errWritesBlocked) })
 	err := q.put(w)
 	timer.Stop()
-	if waited := time.Since(began); waited > time.Millisecond {
+	if waited := time.Since(began); waited > time.Millisecond && w.Length >= copyGranule && q.open().epoch == 1 {
 		l.blocked, l.recent = l.blocked+waited, append(l.recent, blockedWrite{l.bytes, waited})
 		l.last = time.Now()
 	}
-	l.bytes += len(w.Data)
+	l.bytes += int(w.Length)
 	return err
 }

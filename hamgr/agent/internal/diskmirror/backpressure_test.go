@@ -76,3 +76,29 @@ func TestBlockedWritesEndTheSession(t *testing.T) {
 		})
 	}
 }
+
+// The short waits of a journal do not add up while another disk keeps the queue full.
+func TestBusyDiskDoesNotEndTheSessionOfAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		busy, _ := slowLink(t, 12e6)
+		journal := &target{queue: busy.queue, disk: 1}
+		for range 200 {
+			check.Must(t, busy.Write(0, megabyte))
+			check.Must(t, journal.Write(0, megabyte[:4096]))
+		}
+	})
+}
+
+func TestWidenedQueueKeepsALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1)
+		undo, accepted := to.queue.widen(), 0
+		for accepted < 100<<20 && to.Write(0, megabyte) == nil {
+			accepted += len(megabyte)
+		}
+		undo()
+		if accepted != widening*initialQueued || to.queue.capacity() != initialQueued {
+			t.Errorf("got %d bytes accepted, want %d", accepted, widening*initialQueued)
+		}
+	})
+}

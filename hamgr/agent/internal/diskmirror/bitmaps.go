@@ -65,8 +65,7 @@ func (b *bitmaps) committed(epoch uint64) {
 func (b *bitmaps) rotate() {
 	ctx, cancel := context.WithTimeout(b.ctx, commandTimeout)
 	defer cancel()
-	b.queue.liftLimit() // Each transaction in QEMU waits for all writes.
-	defer b.queue.restoreLimit()
+	defer b.queue.widen()()
 	err := mirror.Unmark(ctx, b.monitor, func(name string) bool {
 		moment, ok := momentOf(name)
 		return mirror.IsExported(name) || ok && moment.Session == b.session && moment.Epoch >= b.newest

@@ -32,6 +32,7 @@ type queue struct {
 	queued  int           // bytes that are in batches or being sent
 	window  window        // writes wait while queued has reached it, unless lifted is positive
 	lifted  int           // the number of liftLimit calls that are in force
+	widened int           // the number of widen calls that are in force
 	sending uint64        // the epoch of the writes that are being sent, or 0
 	failed  error         // once set, all writes are refused
 	reading *piece        // the range that copy is reading, or nil
@@ -99,7 +100,7 @@ func (q *queue) put(w wire.DiskWrite) error {
 // result.
 func (q *queue) add(share int, next func() wire.DiskWrite) error {
 	return q.await(func() bool {
-		if q.failed != nil || q.queued >= int(q.window)/share && q.lifted == 0 {
+		if q.failed != nil || q.queued >= q.capacity()/share && q.lifted == 0 {
 			return false
 		}
 		w, open := next(), &q.batches[len(q.batches)-1]
@@ -146,6 +147,27 @@ func (q *queue) restoreLimit() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.lifted--
+}
+
+// widen makes space for the writes in flight, for which each transaction in QEMU waits. Unlike liftLimit, it keeps a
+// limit, because the guest goes on writing.
+func (q *queue) widen() (undo func()) {
+	change := func(by int) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.widened += by
+		q.broadcast()
+	}
+	change(1)
+	return func() { change(-1) }
+}
+
+// capacity returns the number of bytes at which writes have to wait. The caller holds mu.
+func (q *queue) capacity() int {
+	if q.widened > 0 {
+		return widening * int(q.window)
+	}
+	return int(q.window)
 }
 
 // endEpoch opens the next epoch, and returns the number of writes in the previous one.

@@ -73,8 +73,7 @@ func (d verifiedDisk) Commit(ctx context.Context) error {
 func (d verifiedDisk) Drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
 	defer cancel()
-	d.queue.liftLimit() // QEMU holds new writes back meanwhile, so those in flight must not wait for space in the queue.
-	defer d.queue.restoreLimit()
+	defer d.queue.widen()()
 	return mirror.Drain(ctx, d.node.Libvirt.Monitor(d.policy.Domain))
 }
 

@@ -59,12 +59,12 @@ type checkpoints struct {
 	seen     *core.Protection // the policy at the end of the previous epoch
 	panicked virt.Info        // see watchPanics
 
-	checkpoint *wire.Checkpoint // the latest one; its buffers are reused
-	resumed    time.Time        // when the guest started running in the latest epoch
-	stopped    time.Time        // when QEMU was asked for the latest checkpoint; zero before the first
-	held       bool             // flow control keeps the guest paused until that checkpoint is committed
-	commitTime time.Duration    // how long the latest commit took
-	keptInput  uint64           // the packets that the backup host held at that commit
+	checkpoint  *wire.Checkpoint // the latest one; its buffers are reused
+	resumed     time.Time        // when the guest started running in the latest epoch
+	stopped     time.Time        // when QEMU was asked for the latest checkpoint; zero before the first
+	staysPaused bool             // flow control keeps the guest paused until that checkpoint is committed
+	commitTime  time.Duration    // how long the latest commit took
+	keptInput   uint64           // the packets that the backup host held at that commit
 }
 
 // resumption is the time at which the guest was seen running again, or the reason why it was not.
@@ -166,7 +166,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	defer cancel()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)
-	c.stopped, c.held = time.Now(), false
+	c.stopped, c.staysPaused = time.Now(), false
 	c.source.SetQuiet(c.timer.firstOutput.IsZero() && c.ran() >= longEpoch)
 	boundary, suspended := c.event(trace.Boundary, e.Number), false
 	onStopped := func() error {
@@ -176,22 +176,22 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		return err
 	}
 	onSaved := func() error {
-		c.held = !e.Order.Moving && e.Number > 1 && c.flow.holds(c.checkpoint.Pages.Bytes(), c.ran())
-		if e.Order.Moving || c.held {
+		c.staysPaused = !e.Order.Moving && e.Number > 1 && c.flow.holds(c.checkpoint.Pages.Bytes(), c.ran())
+		if e.Order.Moving || c.staysPaused {
 			return nil
 		}
 		suspended = c.suspension.byUser()
 		return c.source.Resume()
 	}
 	err := c.watchdog.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
-	if err == nil && !e.Order.Moving && !c.held {
+	if err == nil && !e.Order.Moving && !c.staysPaused {
 		c.expectResumption()
 	}
 	c.suspension.restore(suspended)
 	if err != nil {
 		return c.rootCause(err)
 	}
-	c.limit.throttled = c.held
+	c.limit.throttled = c.staysPaused
 	c.timer.follow(e.Order)
 	boundary.Asked, boundary.Queued = c.stopped, e.InputQueued
 	c.node.Trace.Write(boundary)
@@ -216,9 +216,9 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 	}
 	now := time.Now()
 	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
-	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), now.Sub(c.stopped), c.held)
+	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), now.Sub(c.stopped), c.staysPaused)
 	c.throttled.Store(c.flow.lasting(now))
-	if c.held {
+	if c.staysPaused {
 		return c.resume(c.suspension.byUser())
 	}
 	return nil
@@ -228,7 +228,7 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 func (c *checkpoints) Resume() error { return c.rootCause(c.resume(c.suspension.reported)) }
 
 func (c *checkpoints) resume(suspendedByUser bool) error {
-	c.held = false
+	c.staysPaused = false
 	err := c.source.Resume()
 	if err == nil {
 		c.expectResumption()
@@ -286,8 +286,8 @@ func (c *checkpoints) disarm() {
 		c.log.Warn("QEMU did not leave its replication session", "err", err)
 		c.cluster.Report(c.command(core.Trouble, "QEMU is not responding, and the guest may be frozen"), nil)
 	}
-	if c.held {
-		c.held = false
+	if c.staysPaused {
+		c.staysPaused = false
 		c.stats.otherPause(time.Since(c.stopped))
 	}
 	c.suspension.restore(suspended)

@@ -60,6 +60,7 @@ func (l *copyLimit) end() {
 type lastPass struct {
 	mu          sync.Mutex // guards the fields below
 	limit       *delayLimit
+	possible    bool      // see approaching
 	seenRunning time.Time // zero until QEMU has first confirmed that the guest runs
 	inputHeld   time.Time // until then, even a running guest receives nothing
 }
@@ -68,7 +69,19 @@ type lastPass struct {
 func (p *lastPass) running() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.seenRunning = time.Now(); p.seenRunning.After(p.inputHeld) {
+	if p.seenRunning = time.Now(); p.possible && p.seenRunning.After(p.inputHeld) {
+		p.limit.begin()
+		p.limit.enforce()
+	}
+}
+
+// approaching starts the limit, because so little is left that QEMU may pause the guest. Until then, missing
+// confirmations only mean that libvirt is down.
+func (p *lastPass) approaching() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.possible {
+		p.possible = true
 		p.limit.begin()
 		p.limit.enforce()
 	}
@@ -86,7 +99,7 @@ func (p *lastPass) end() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.limit.end()
-	if p.seenRunning.IsZero() {
+	if !p.possible || p.seenRunning.IsZero() {
 		return 0
 	}
 	return time.Since(p.seenRunning)

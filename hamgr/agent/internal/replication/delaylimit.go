@@ -24,6 +24,9 @@ func (d *delayLimit) begin() {
 	d.stats.delayBegins()
 }
 
+// renew grants the whole limit again, for a commit that neither the guest nor its output waits for.
+func (d *delayLimit) renew() { d.deadline = time.Now().Add(pacing.MaxDelay) }
+
 // enforce ends the session at the deadline, unless end or cancel is called first.
 func (d *delayLimit) enforce() {
 	d.cancel()

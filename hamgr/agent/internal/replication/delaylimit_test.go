@@ -91,6 +91,9 @@ func TestLastPassIsBounded(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, core.Buffer)
 			p := lastPass{limit: f.limit}
+			p.running()
+			check.Must(t, wait.Sleep(f.link.ctx, time.Minute)) // libvirt is down early in the copy.
+			p.approaching()
 			for range 60 { // A guest that runs may be copied for any length of time.
 				check.Must(t, wait.Sleep(f.link.ctx, time.Second))
 				p.running()
@@ -105,4 +108,25 @@ func TestLastPassIsBounded(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCommitsThatDelayNothingDoNotAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Checkpoint)
+		f.output.open = true
+		f.serve(gigabit, 3*time.Second)
+		check.Must(t, cmp.Or(f.epoch(), f.epoch()))
+	})
+}
+
+// Output stays held from the end of a session until the managers respond, which is no evidence against the guest.
+func TestWaitForTheManagersCountsAsDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		f.Over(false)
+		<-time.After(time.Minute)
+		if delay, _ := f.guest.Stats.Delays(); delay != time.Minute {
+			t.Errorf("got a delay of %v, want a minute", delay)
+		}
+	})
 }

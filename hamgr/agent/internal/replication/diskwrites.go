@@ -180,7 +180,7 @@ func (w *diskWrites) releaseDeadline(_ context.Context, expired bool) (until tim
 
 // leave commits the last writes of a guest that was shut down to move, or cancels a migration.
 func (w *diskWrites) leave() {
-	if w.epoch > 0 && w.shutDownForMove() {
+	if w.epoch > 0 && w.ctx.Err() == nil && w.shutDownForMove() {
 		w.commitRest()
 	}
 	w.abort(nil)

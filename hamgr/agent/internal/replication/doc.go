@@ -20,9 +20,13 @@
 //	Over       stops the disk mirror and the packet copies
 //	Close      disconnects, after the managers have been told why the session ended
 //
-// The guest is protected after the first commit. In a planned move, it stays paused at its last Capture, and HandOver
-// follows Committed. Leave is skipped while the backup host takes the guest over, and follows Close if that fails. The
-// end of a session never releases output; only a decision of the managers does.
+// The guest is protected once the backup host has a commit that it can restore. In a planned move, the guest stays paused
+// at its last Capture, and HandOver follows Committed. Leave is skipped while the backup host takes the guest over, and
+// follows Close if that fails.
+//
+// The end of a session never releases output. The managers decide what happens next, and raise the guest's generation,
+// a counter that invalidates all earlier commands. When they have assigned a backup host again, package primary starts
+// a new Session. ARCHITECTURE.md lists the invariants I1 to I7.
 //
 // The steps that depend on the mode are implemented by checkpoints, and for restart mode by diskWrites, which never
 // pauses the guest. Both use the same link. Any goroutine can end the session by cancelling the link's context with a

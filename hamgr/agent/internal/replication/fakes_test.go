@@ -47,15 +47,16 @@ func (c fakeManagers) Report(cmd core.Command, done func()) {
 	}
 }
 
-// fakeOutput is a buffer that holds, and misses the deadline of some releases.
+// fakeOutput is a buffer that misses the deadline of some releases.
 type fakeOutput struct {
 	Output
+	open     bool
 	late     int
 	onLate   func()
 	released int
 }
 
-func (*fakeOutput) Held() bool { return true }
+func (o *fakeOutput) Held() bool { return !o.open }
 
 func (o *fakeOutput) ReleaseUntil(time.Time) error {
 	if o.late == 0 {

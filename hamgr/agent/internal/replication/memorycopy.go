@@ -31,6 +31,10 @@ func (c *checkpoints) copyMemory() (err error) {
 		c.stats.sync(to.done, to.total)
 		limit.progress(to.done, to.total)
 		c.input.updateCounters()
+		// With KVM, QEMU pauses the guest once the rest would take 300 ms.
+		if to.nearEnd() || c.info.KVM && (bandwidth == 0 || to.done+to.last+bandwidth/2 >= to.total) {
+			pause.approaching()
+		}
 	}
 	if !c.info.KVM { // An emulated guest is paused soon after the first pass. With KVM, the time is unpredictable.
 		to.onNearEnd = func() {

@@ -17,8 +17,9 @@ import (
 	"github.com/hamgr/hamgr/internal/qos"
 )
 
-// handOverTimeout limits how long a paused guest waits for the managers to approve its move.
-const handOverTimeout = 2 * time.Second
+// handOverTimeout limits how long a paused guest waits for the managers to approve its move. After a slow commit, it
+// shrinks to minHandOverTimeout.
+const handOverTimeout, minHandOverTimeout = 2 * time.Second, 500 * time.Millisecond
 
 // mode has the steps of a session that depend on what is replicated. The package comment describes them.
 type mode interface {
@@ -80,6 +81,8 @@ func (s *Session) Stopping(e *protocol.Epoch) {
 		s.link.setClass(qos.Default)
 	}
 	s.disks.LiftLimit()
+	s.limit.enforce() // This step can wait for the link; see inputExpiry.
+	defer s.limit.cancel()
 	e.InputQueued = s.input.pause(captureTimeout)
 }
 
@@ -104,9 +107,12 @@ func (s *Session) Resumed(*protocol.Epoch) {
 	s.priority.captured = time.Now()
 }
 
-// Commit waits until the backup host has the epoch. The delay limit is enforced only from here on, because a QEMU that
-// hangs in Capture needs its replica for a failover.
+// Commit waits until the backup host has the epoch. The delay limit is not enforced during Capture, because a QEMU that
+// hangs there needs its replica for a failover.
 func (s *Session) Commit(e *protocol.Epoch) error {
+	if !s.guest.Output.Held() && !s.limit.throttled {
+		s.limit.renew()
+	}
 	s.limit.enforce()
 	return s.link.rootCause(s.mode.Commit(e))
 }
@@ -146,7 +152,10 @@ func (s *Session) Committed(e *protocol.Epoch) error {
 
 // HandOver proposes a planned move while the guest is paused, and retries for up to handOverTimeout.
 func (s *Session) HandOver(c core.Command) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), handOverTimeout)
+	s.limit.begin()
+	defer s.limit.end()
+	timeout := min(handOverTimeout, time.Until(s.limit.deadline)+minHandOverTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), timeout)
 	defer cancel()
 	n := s.guest.Node
 	c.KeepsDisks = s.disks.Reusable() && n.Cluster.State().Level() >= core.Since["Command.keeps_disks"]
@@ -171,6 +180,9 @@ func (s *Session) Hangs() bool { return s.guest.QEMU.stuck }
 // Over stops the disk mirror and the packet copies. If the guest is failing over, the network keeps sending its packets
 // here for a moment, so the copies continue; see StopLateCopies.
 func (s *Session) Over(failingOver bool) {
+	if s.limit.deadline.IsZero() { // The output stays held until the managers decide.
+		s.limit.begin()
+	}
 	if s.mode != nil {
 		s.disks.Close(failingOver)
 		s.input.close(failingOver)

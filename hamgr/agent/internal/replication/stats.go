@@ -48,7 +48,7 @@ func NewStats() *Stats {
 	return &Stats{pause: h(), commit: h(), dirty: h(), held: h(), last: totals{at: time.Now()}}
 }
 
-// Update changes the values that Snapshot reports unchanged.
+// Update sets fields of the result of Snapshot that are not computed from epochs.
 func (s *Stats) Update(change func(now *apiv1.Stats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
