@@ -116,3 +116,20 @@ func TestStalledDiskDoesNotExpireARestore(t *testing.T) {
 		})
 	}
 }
+
+func TestPromotionIsFinishedWithoutAFirstFlush(t *testing.T) {
+	for kind, want := range map[core.Kind]storage.Role{
+		core.FailOver: storage.RolePrimary, core.GoSolo: storage.RoleReplica,
+	} {
+		c, s := newSite(t)
+		c.apply(core.Command{Kind: core.GoSolo})
+		must(t, s.End())
+		s = c.connect("b", 1<<20)
+		c.commit(s)
+		c.apply(core.Command{Kind: kind})
+		c.reboot(s)
+		c.wantStates(core.CopyOutdated, core.CopyInconsistent)
+		must(t, c.node.Disks().FinishPromotions(c.State()))
+		wantRole(t, storage.Inspect(s.diskDir()), want)
+	}
+}

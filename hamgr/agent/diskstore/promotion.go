@@ -36,6 +36,12 @@ func (s Store) FinishPromotions(state core.State) error {
 }
 
 func (s Store) finishPromotion(c Copy, state core.State) error {
+	// The guest may have failed over before the replica's first flush, and the power cut has left no commit.
+	onTimeline := !c.Diverged && state.Protections[c.Domain].DisksSince > 0
+	hasSpare := state.Protections[c.Domain].Spare.Node == s.Host
+	if c.State == core.CopyInconsistent && onTimeline && !hasSpare && s.wasGivenTheGuest(c, state) {
+		return storage.Promote(c.Dir)
+	}
 	if c.Info.Commit.Session == "" {
 		return nil
 	}
