@@ -279,10 +279,7 @@ func (d *Disks) Expect(epoch, writes uint64) {
 // Commit puts the writes of an epoch into the files, in the order in which they came. Epochs without writes may be left out, and the last
 // one may be committed again, which changes nothing. ErrIncomplete and ErrStale mean that the files are as they were.
 func (d *Disks) Commit(epoch uint64) error {
-	if err := d.commit(epoch); err != nil {
-		return err
-	}
-	return d.catchUpMark()
+	return commitTo([]Disk{d}, epoch, func() error { return d.commit(epoch) })
 }
 
 // commit is the part of Commit that a failover has to wait for.

@@ -142,8 +142,13 @@ var deviceFaults = map[string]func(*volume.Volume) error{"EIO": (*volume.Volume)
 
 func TestWriteBackErrorIsFinal(t *testing.T) {
 	operations := map[string]func(*faulty) error{
-		"flush":           func(f *faulty) error { _, err := f.Flush(); return err },
-		"commit":          func(f *faulty) error { return f.commit(3, 0, 512, 'c') },
+		"flush":  func(f *faulty) error { _, err := f.Flush(); return err },
+		"commit": func(f *faulty) error { return f.commit(3, 0, 512, 'c') },
+		"discard": func(f *faulty) error {
+			err := f.Add(3, payload(f.T, wire.DiskWrite{Length: 4096}))
+			f.Expect(3, 1)
+			return errors.Join(err, f.Commit(3))
+		},
 		"repeated commit": func(f *faulty) error { return f.Commit(2) },
 		"failover":        func(f *faulty) error { return f.Freeze(2) },
 		"promotion":       func(f *faulty) error { return f.Keep() },

@@ -245,7 +245,7 @@ func (r *Replica) commitDisks(epoch uint64) error {
 	for i, d := range r.disks {
 		commit := d.Commit
 		if own, ok := d.(*Disks); ok {
-			commit = own.commit // Replica.Commit writes the mark after it has released its lock.
+			commit = own.commit // commitTo does the rest without the lock.
 		}
 		err := commit(epoch)
 		if i == 0 && errors.Is(err, ErrIncomplete) {
@@ -354,17 +354,10 @@ func (r *Replica) KeepDeviceState(b []byte) {
 // Commit applies the staged checkpoint if it is whole and its generation still served.
 // From its return on a failover restores it; before, the one before it.
 func (r *Replica) Commit(generation, epoch, pages uint64) error {
-	if err := r.commit(generation, epoch, pages); err != nil {
-		return err
-	}
-	for _, d := range r.disks { // The list does not change after the first commit.
-		if own, ok := d.(*Disks); ok {
-			if err := own.catchUpMark(); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	r.mu.Lock()
+	disks := r.disks
+	r.mu.Unlock()
+	return commitTo(disks, epoch, func() error { return r.commit(generation, epoch, pages) })
 }
 
 func (r *Replica) commit(generation, epoch, pages uint64) error {

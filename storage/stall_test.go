@@ -2,6 +2,8 @@ package storage
 
 import (
 	"errors"
+	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/storage/wire"
@@ -35,13 +37,7 @@ func TestSafetyFailoverDoesNotWaitForTheDevice(t *testing.T) {
 	hello := inBackground(func() error { return f.WriteHello(wire.Hello{Session: "a"}) })
 	snapshot := inBackground(func() error { _, err := f.Snapshot(); return err })
 	commit := inBackground(func() error { return checkpoint(3) })
-	check.Until(t, "the commit writes the mark", func() bool {
-		free := f.marking.TryLock()
-		if free {
-			f.marking.Unlock()
-		}
-		return !free
-	})
+	awaitCall(t, "storage.note.writeTo")
 	failover := inBackground(func() error { return errors.Join(r.Freeze(2), f.Keep()) })
 	check.Must(t, check.Receive(t, failover, "the failover continues without the device"))
 
@@ -53,5 +49,43 @@ func TestSafetyFailoverDoesNotWaitForTheDevice(t *testing.T) {
 	f.cutPower()
 	if role := Inspect(f.path).Role; role != RolePrimary {
 		t.Errorf("got role %q, want primary", role)
+	}
+}
+
+// awaitCall waits until a goroutine is inside a function.
+func awaitCall(t *testing.T, function string) {
+	t.Helper()
+	stacks := make([]byte, mib)
+	check.Until(t, "a call of "+function, func() bool {
+		return strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), function)
+	})
+}
+
+func TestFailoverSkipsACommitThatWaitsForTheDevice(t *testing.T) {
+	for blockedIn, block := range map[string]func(*faulty) (unblock func()){
+		"writeTo": func(f *faulty) func() { return f.volume.Freeze(f) },
+		"awaitPunch": func(f *faulty) func() {
+			resume, err := f.volume.Stall()
+			check.Must(f, err)
+			f.Cleanup(func() { resume() })
+			return func() { check.Must(f, resume()) }
+		},
+	} {
+		t.Run(blockedIn, func(t *testing.T) {
+			f := newFaulty(t, rawDisk, mib)
+			check.Must(t, f.commit(2, 0, mib, 'b'))
+			check.Must(t, f.Add(3, payload(t, data(0, 0, 'c', 4096), wire.DiskWrite{Offset: 8192, Length: 4096})))
+			f.Expect(3, 2)
+			unblock := block(f)
+			commit := inBackground(func() error { return f.Commit(3) })
+			awaitCall(t, blockedIn)
+			failover := inBackground(func() error { return errors.Join(f.Freeze(2), f.Keep()) })
+			check.Must(t, check.Receive(t, failover, "the failover continues without the device"))
+			unblock()
+			if err := check.Receive(t, commit, "the commit"); !errors.Is(err, ErrStale) {
+				t.Errorf("got %v for the commit, want ErrStale", err)
+			}
+			f.wantAll(content(t, f.Path(0))[:mib], 'b')
+		})
 	}
 }

@@ -26,7 +26,16 @@ func TestFailoverToAFrozenDisk(t *testing.T) {
 	disk, err := b.Host(p.Backup).Volume(DiskDir)
 	must(t, err)
 
+	// A freeze occasionally interrupts a commit, which a failover must wait for. Otherwise the daemon blocks in the
+	// write of the replica's mark, which has 512 bytes.
+	const atMark = `timeout 1 sh -c 'until grep -s " 0x200 0x0 " /proc/$(pgrep -ox hamgr)/task/*/syscall; do :; done'; :`
 	thaw := disk.Freeze(t)
+	for attempt := 1; attempt < 4 && saidOn(t, b, p.Backup, atMark) == ""; attempt++ {
+		t.Log("the freeze has interrupted a commit; trying again")
+		thaw()
+		waitAnswers(t, c, 20)
+		thaw = disk.Freeze(t)
+	}
 	powerOff(t, b, p.Primary)
 	waitAnswers(t, c, 50)
 	if restored := score(p.Backup); ofStandby != "1000" || restored != ofGuest {
