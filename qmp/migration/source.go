@@ -148,8 +148,8 @@ type progress struct {
 	stoppedAt      time.Time
 }
 
-// lastPassTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
-const lastPassTimeout = 3 * time.Second
+// pausedTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
+const pausedTimeout = 3 * time.Second
 
 var (
 	errStalled       = errors.New("the migration has stalled; is the backup host reachable?")
@@ -170,7 +170,7 @@ func (p *progress) update(now migrate.Info, at time.Time) error {
 		p.passes, p.passStarted = now.RAM.Passes-1, at
 	}
 	switch {
-	case at.Sub(p.lastProgress) > stallTimeout, p.stopped && at.Sub(p.stoppedAt) > lastPassTimeout:
+	case at.Sub(p.lastProgress) > stallTimeout, p.stopped && at.Sub(p.stoppedAt) > pausedTimeout:
 		return errStalled
 	case p.passes > 0 && at.Sub(p.firstPassEnded) > max(convergeTimeout, p.firstPassEnded.Sub(p.started)):
 		return errNoConvergence
