@@ -43,11 +43,7 @@ type Source struct {
 type Options struct {
 	Bandwidth uint64        // bytes per second while the guest is running; 0 means unlimited
 	Downtime  time.Duration // how long the guest may be paused for the last pass
-	stoppedAt      time.Time
 }
-
-// lastPassTimeout limits how long a guest that AwaitSwitch has paused waits for its remaining pages.
-const lastPassTimeout = 3 * time.Second
 
 // Blocked returns the reasons why QEMU cannot migrate its guest, if there are any.
 func Blocked(ctx context.Context, c *qmp.Client) ([]string, error) {
