@@ -5,6 +5,7 @@ package testbed
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
@@ -37,7 +38,7 @@ func TestFailoverToAFrozenDisk(t *testing.T) {
 		thaw = disk.Freeze(t)
 	}
 	powerOff(t, b, p.Primary)
-	waitAnswers(t, c, 50)
+	waitAnswers(t, c, int(4*time.Second/requestEvery)) // This includes the time when replication would resume.
 	if restored := score(p.Backup); ofStandby != "1000" || restored != ofGuest {
 		t.Errorf("got the OOM scores %s and then %s, want 1000 and then %s", ofStandby, restored, ofGuest)
 	}

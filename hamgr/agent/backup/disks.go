@@ -178,6 +178,7 @@ func specOf(h wire.Hello, disks *storage.Disks) domainstandby.Spec {
 // keepDisks flushes the disks that a guest has just been restored from, and closes them. The guest flushes its own
 // writes from then on.
 func (s *standby) keepDisks() {
+	defer s.set.node.Flushing.Delete(s.hello.Domain)
 	if err := s.disks.Sync(); err != nil {
 		s.log.Error("the restored guest's disks may have lost acknowledged writes", "err", err)
 		s.set.work.Go(func() { s.reportDamagedPrimary(err) })

@@ -38,6 +38,7 @@ func (s *standby) promote(planned bool) error {
 		s.log.Warn("failed to record the failover in run_dir; waiting for the disk instead", "err", err)
 		return s.disks.Sync()
 	}
+	s.set.node.Flushing.Store(s.hello.Domain, true)
 	return s.disks.Keep()
 }
 

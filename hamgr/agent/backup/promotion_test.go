@@ -31,8 +31,12 @@ func TestPromotionOnAStalledDisk(t *testing.T) {
 			if dir, err := c.node.RestoredDisks(c.guest()); dir != s.diskDir() {
 				t.Errorf("got %q (%v) as the guest's disks, want %s", dir, err, s.diskDir())
 			}
+			_, before := c.node.Flushing.Load("g1")
 			thaw()
 			s.keepDisks()
+			if _, after := c.node.Flushing.Load("g1"); !before || after {
+				t.Errorf("got flushing = %v and then %v, want true until the disk responds", before, after)
+			}
 			c.reboot(s)
 			wantRole(t, storage.Inspect(s.diskDir()), storage.RolePrimary)
 		})

@@ -378,6 +378,7 @@ func (s *standby) restore(o core.Protection) {
 		s.guest.settle(o, c.Time)
 	} else {
 		stop()
+		n.Flushing.Delete(o.Domain)
 		s.log.Error("the guest could not be restored", "err", c.Cause)
 		if s.gate != nil {
 			s.gate.Abandon()

@@ -80,6 +80,9 @@ type Node struct {
 	// Verifying is held during an automatic verification, so that only one at a time reads this host's disks.
 	Verifying sync.Mutex
 
+	// Flushing has the names of the guests that were restored here, and whose disks have not been flushed since.
+	Flushing sync.Map
+
 	// Reached has the URLs of probes that have answered this host.
 	Reached sync.Map
 

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -20,11 +21,22 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// flushLimit is how long a session waits for the flush that follows a failover.
+const flushLimit = time.Minute
+
 // Connect checks the guest, and returns once the backup host is ready for its data. It first waits until notBefore.
 func (s *Session) Connect(notBefore time.Time) error {
 	l := s.link
 	l.workers.Go(func() { watchGeneration(l, s.guest.Cluster) })
 	if err := wait.Sleep(l.ctx, time.Until(notBefore)); err != nil {
+		return err
+	}
+	// Setting up a mirror drains the guest's disk requests, which stops the whole guest while its device is stalled.
+	wait.Within(l.ctx, flushLimit, node.Pause, func() bool {
+		_, flushing := s.guest.Node.Flushing.Load(l.policy.Domain)
+		return !flushing
+	})
+	if err := context.Cause(l.ctx); err != nil {
 		return err
 	}
 	volumes, err := s.prepareGuest()
