@@ -29,9 +29,9 @@ func TestFailoverToAFrozenDisk(t *testing.T) {
 
 	// A freeze occasionally interrupts a commit, which a failover must wait for. Otherwise the daemon blocks in the
 	// write of the replica's mark, which has 512 bytes.
-	const atMark = `timeout 1 sh -c 'until grep -s " 0x200 0x0 " /proc/$(pgrep -ox hamgr)/task/*/syscall; do :; done'; :`
+	const probe = `timeout 1 sh -c 'until grep -s " 0x200 0x0 " /proc/$(pgrep -ox hamgr)/task/*/syscall; do :; done'; :`
 	thaw := disk.Freeze(t)
-	for attempt := 1; attempt < 4 && saidOn(t, b, p.Backup, atMark) == ""; attempt++ {
+	for attempt := 1; attempt < 4 && saidOn(t, b, p.Backup, probe) == ""; attempt++ {
 		t.Log("the freeze has interrupted a commit; trying again")
 		thaw()
 		waitAnswers(t, c, 20)
