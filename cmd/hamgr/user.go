@@ -86,7 +86,7 @@ that user. To renew a certificate or replace a lost one, create the user again. 
 keeps the role unless you pass --role.
 
   viewer    has read-only access to status, events and metrics
-  operator  can also protect, change and move guests, and drain hosts
+  operator  can also protect, change, move, stop and reboot guests, use their consoles, and drain hosts
   monitor   can only report failing hosts (hamgr node report)`,
 		Example: "  hamgr user create alice --role operator\n  hamgr-client --as alice.pem --url https://10.0.0.1:7400 status",
 		RunE: func(cmd *cobra.Command, args []string) error {

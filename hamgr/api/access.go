@@ -14,8 +14,9 @@ import (
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
-// This file decides which requests another node may make. docs/security.md lists the same rules, and a test in package
-// serve compares the two. A caller's standing (identity.Standing) is how far the cluster trusts its certificate.
+// This file decides which requests another node may make. docs/contributing/access-control.md lists the same
+// rules, and a test in package serve compares the two.
+// A caller's standing (identity.Standing) is how far the cluster trusts its certificate.
 
 const (
 	proposeRoute    = "POST /v1/propose"

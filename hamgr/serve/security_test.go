@@ -26,7 +26,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// accessRule is a row of the table "API access rules" in docs/security.md.
+// accessRule is a row of the table "API access rules" in docs/contributing/access-control.md.
 type accessRule struct {
 	selectors []string          // the code spans in the first column
 	cells     map[string]string // by column heading
@@ -38,7 +38,7 @@ var (
 )
 
 func readAccessRules(t *testing.T) (rules []accessRule, columns []string) {
-	text, err := os.ReadFile("../../docs/security.md")
+	text, err := os.ReadFile("../../docs/contributing/access-control.md")
 	check.Must(t, err)
 	_, section, _ := strings.Cut(string(text), "## API access rules\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -104,7 +104,7 @@ func (m accessMatrix) compare(t *testing.T, at *testNode, hasLeader bool) {
 	for _, route := range slices.Sorted(maps.Keys(m.routes)) {
 		i := slices.IndexFunc(m.rules, func(r accessRule) bool { return r.matches(route, m.routes[route]) })
 		if i < 0 {
-			t.Fatalf("no rule in docs/security.md matches %s", route)
+			t.Fatalf("no rule in docs/contributing/access-control.md matches %s", route)
 		}
 		for column, callers := range m.callers {
 			cell := m.rules[i].cells[column]
@@ -120,7 +120,7 @@ func (m accessMatrix) compare(t *testing.T, at *testNode, hasLeader bool) {
 	}
 }
 
-// TestAccessRules calls every route with every kind of certificate, and compares the results with docs/security.md.
+// TestAccessRules calls every route with every kind of certificate, and compares the results with the table.
 func TestAccessRules(t *testing.T) {
 	s, h1 := newSite(t)
 	h2, w1 := s.join(h1, "h2").start(), s.join(h1, "w1").start()
@@ -147,7 +147,7 @@ func TestAccessRules(t *testing.T) {
 	var columns []string
 	m.rules, columns = readAccessRules(t)
 	if slices.Sort(columns); !slices.Equal(columns, slices.Sorted(maps.Keys(m.callers))) {
-		t.Fatalf("got the columns %v in docs/security.md, want one for each kind of caller", columns)
+		t.Fatalf("got the columns %v, want one for each kind of caller", columns)
 	}
 	addOns := []addon.AddOn{scale.AddOn{}, function.AddOn{}}
 	m.routes = (&api.Server{Registry: prometheus.NewRegistry(), AddOns: addOns}).Routes()

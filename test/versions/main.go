@@ -1,5 +1,5 @@
 // Command versions runs one short scenario on hosts of each release of Debian, with that release's own QEMU, libvirt, virt-install and
-// Ansible. It writes the table of tested versions that docs/installation.md has.
+// Ansible. It writes the table of tested versions that docs/contributing/internals.md has.
 package main
 
 import (
