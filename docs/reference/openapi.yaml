@@ -2764,11 +2764,13 @@ components:
         generation:
           type: integer
         save:
-          items:
-            type: integer
-          type:
-            - array
-            - "null"
+          anyOf:
+            - items:
+                type: integer
+              type:
+                - array
+                - "null"
+            - type: "null"
       type: object
     Connection:
       properties:

@@ -34,5 +34,5 @@ type ChecksumRequest struct {
 	Damaged    bool   `json:"damaged,omitempty"` // a repair did not hold, so the host must mark the replica as failed
 	// Save lists blocks that are about to be repaired. The host saves them, and answers with their directory instead
 	// of checksums. The answer of a version that cannot save blocks is empty.
-	Save []uint64 `json:"save,omitempty"`
+	Save *[]uint64 `json:"save,omitempty"`
 }

@@ -47,7 +47,7 @@ func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRe
 	if err != nil {
 		return nil, err
 	}
-	if len(q.Save) > 0 {
+	if q.Save != nil {
 		dir, err := b.saveBlocks(s, q, under)
 		return apiv1.Octets(dir), err
 	}
@@ -76,13 +76,13 @@ func (b *Backups) saveBlocks(s *snapshot, q apiv1.ChecksumRequest, under io.Read
 	switch saved, err := os.ReadDir(dir); {
 	case err != nil:
 		return "", err
-	case len(saved)+len(q.Save) > maxSaved/storage.Block:
+	case len(saved)+len(*q.Save) > maxSaved/storage.Block:
 		return "", fmt.Errorf("%s has reached its limit of %d MiB; move or delete its files", dir, maxSaved>>20)
-	case storage.Short(dir, uint64(len(q.Save))*storage.Block):
+	case storage.Short(dir, uint64(len(*q.Save))*storage.Block):
 		return "", fmt.Errorf("not enough free space in %s", dir)
 	}
 	prefix := time.Now().UTC().Format("20060102T150405.000Z") + "-" + s.hello.Disks[q.Disk].Target
-	for _, block := range q.Save {
+	for _, block := range *q.Save {
 		err := s.view.Blocks(q.Disk, block, 1, under, func(data []byte) error {
 			if data == nil { // The device has lost the block.
 				return nil

@@ -52,7 +52,7 @@ func TestBlocksAreSavedBeforeTheirRepair(t *testing.T) {
 	c, s := newSite(t)
 	s.set.enlist(s)
 	save := func(blocks ...uint64) (apiv1.Octets, error) {
-		return c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: s.hello.Generation, Save: blocks})
+		return c.Checksums(t.Context(), "g1", apiv1.ChecksumRequest{Generation: s.hello.Generation, Save: &blocks})
 	}
 	dir, err := save(0, 2)
 	must(t, err)

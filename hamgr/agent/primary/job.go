@@ -28,7 +28,6 @@ type Job struct {
 	UUID string // of the guest: another one may have its name later
 
 	lifetime context.Context // package protocol passes no contexts
-	cancel   context.CancelFunc
 	node     *node.Node
 	domain   string
 	orders   *orders
@@ -63,7 +62,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	ctx, cancel := context.WithCancel(context.Background())
 	name, log := o.Domain, n.Log.With("domain", o.Domain, "side", "primary")
 	j := &Job{
-		UUID: o.UUID, lifetime: ctx, cancel: cancel, node: n, domain: name, adopt: adopt, done: make(chan struct{}),
+		UUID: o.UUID, lifetime: ctx, node: n, domain: name, adopt: adopt, done: make(chan struct{}),
 		orders: &orders{node: n, known: known, order: &o, changed: make(chan struct{})},
 		stats:  replication.NewStats(), disks: diskmirror.NewTracker(n, name, log), events: guestwatch.NewEventLog(),
 		connections: guestwatch.NewConnections(n, name, o.UUID, log), reach: guestwatch.NewReachability(n, name, log),
@@ -78,7 +77,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.network = &network{lifetime: ctx, node: n, domain: name, log: log, orders: j.orders}
 	j.network.release = func(e *protocol.Epoch) error { return j.sessions.Release(e) }
 	j.reporter = &reporter{
-		lifetime: ctx, node: n, log: log, events: j.events, order: j.Order, silence: j.network.silence,
+		lifetime: ctx, endJob: cancel, node: n, log: log, events: j.events, order: j.Order, silence: j.network.silence,
 	}
 	j.sessions = &sessions{lifetime: ctx, network: j.network, guest: replication.Guest{
 		Node: n, Log: log, Cluster: managers{j.orders, j.reporter}, Output: j.network, QEMU: process,
@@ -111,7 +110,7 @@ func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 
 // Start gives the job its goroutine. It ends with ctx.
 func (j *Job) Start(ctx context.Context) {
-	unlink := context.AfterFunc(ctx, j.cancel)
+	unlink := context.AfterFunc(ctx, j.reporter.endJob)
 	output := &protocol.Output{Network: j.network, Cluster: j}
 	p := protocol.Primary{
 		Node: j.node.Name, Adopt: j.adopt, Cluster: j, Machine: j.machine, Stream: j.sessions,
@@ -129,7 +128,7 @@ func (j *Job) Start(ctx context.Context) {
 		p.Run()
 		j.disks.Finish(j.lifetime, j.Order())
 		j.machine.close()
-		j.reporter.stopReporting(j.cancel)
+		j.reporter.stopReporting()
 		observers.Wait()
 	}()
 }

@@ -50,7 +50,7 @@ func (c *fakeCluster) Propose(_ context.Context, cmd core.Command) error {
 func newJob(t *testing.T, c *fakeCluster, o core.Protection) *Job {
 	n := node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, c)
 	j := New(n, core.State{}, o, false)
-	t.Cleanup(j.cancel)
+	t.Cleanup(j.reporter.endJob)
 	return j
 }
 

@@ -16,6 +16,7 @@ import (
 // reporter sends a primary's commands to the cluster.
 type reporter struct {
 	lifetime context.Context
+	endJob   context.CancelFunc // cancels lifetime
 	node     *node.Node
 	log      *slog.Logger
 	events   *guestwatch.EventLog
@@ -85,11 +86,11 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 }
 
 // stopReporting rejects further commands, cancels the job's context, and waits for the commands in flight.
-func (r *reporter) stopReporting(end context.CancelFunc) {
+func (r *reporter) stopReporting() {
 	r.mu.Lock()
 	r.closed = true
 	r.mu.Unlock()
-	end()
+	r.endJob()
 	r.senders.Wait()
 }
 

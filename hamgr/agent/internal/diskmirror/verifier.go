@@ -226,7 +226,7 @@ func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, 
 	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
 	defer cancel()
 	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
-	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Disk: disk, Save: blocks}
+	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Disk: disk, Save: &blocks}
 	dir, err := backup.ReplicaChecksums(ctx, v.domain, q)
 	if err != nil {
 		return fmt.Errorf("save the replica's blocks on %s before the repair: %w", run.policy.Backup, err)
