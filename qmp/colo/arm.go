@@ -20,7 +20,7 @@ var ErrUnsupported = errors.New("colo: this QEMU does not support COLO")
 
 // Options tune a session; zero values take the defaults given.
 type Options struct {
-	CheckpointDelay time.Duration // QEMU's own timer between checkpoints, in whole ms; default 2 ms
+	CheckpointDelay time.Duration // QEMU's own timer between checkpoints, in whole ms; default 1 ms
 	MaxBandwidth    uint64        // of the first copy while the guest runs, bytes a second; default 10 GiB/s
 	DowntimeLimit   time.Duration // of the end of the first copy, in whole ms, with KVM; default 300 ms
 
@@ -32,7 +32,7 @@ type Options struct {
 }
 
 func (o *Options) defaults() {
-	o.CheckpointDelay = cmp.Or(o.CheckpointDelay, 2*time.Millisecond)
+	o.CheckpointDelay = cmp.Or(o.CheckpointDelay, time.Millisecond)
 	o.MaxBandwidth = cmp.Or(o.MaxBandwidth, 10<<30)
 	o.DowntimeLimit = cmp.Or(o.DowntimeLimit, 300*time.Millisecond)
 	o.lastPassMost = cmp.Or(o.lastPassMost, lastPassMost)

@@ -11,7 +11,7 @@ func TestRealQuietTimer(t *testing.T) {
 	g.waitCount(t, 10)
 	s := g.session(t, drain{})
 	for _, quiet := range []bool{true, false, true} {
-		want := 2 * time.Millisecond
+		want := time.Millisecond
 		if quiet {
 			want = quietDelay
 		}
