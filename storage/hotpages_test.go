@@ -95,6 +95,36 @@ func TestHotPagesFollowTheWorkingSet(t *testing.T) {
 	}
 }
 
+// Only whole mapped pages bypass the file, which is closed here so that every system call fails.
+func TestHotPagesNeedNoSystemCall(t *testing.T) {
+	h, f := newHotPages(t, 64)
+	data := make([]byte, 2*wire.PageSize)
+	_, err := h.ReadAt(data[:wire.PageSize], 0)
+	check.Must(t, err)
+	check.Must(t, f.Close())
+	for _, tc := range []struct {
+		off, length int64
+		mapped      bool
+	}{{0, wire.PageSize, true}, {1, wire.PageSize, false}, {0, 2 * wire.PageSize, false}} {
+		_, readErr := h.ReadAt(data[:tc.length], tc.off)
+		writeErr := h.WriteAllAt([][]byte{data[:tc.length]}, tc.off)
+		if (readErr == nil) != tc.mapped || (writeErr == nil) != tc.mapped {
+			t.Errorf("%+v: got %v from reading and %v from writing", tc, readErr, writeErr)
+		}
+	}
+}
+
+func TestOnlyLargeImagesAreMapped(t *testing.T) {
+	for size, want := range map[uint64]bool{wire.PageSize: false, smallImage + wire.PageSize: true} {
+		image, err := allocateZeroed(tmpfsFile(t, 1), size)
+		check.Must(t, err)
+		if _, got := image.(*hotPages); got != want {
+			t.Errorf("%d bytes: got mapped = %v, want %v", size, got, want)
+		}
+		check.Must(t, image.Close())
+	}
+}
+
 // A page that the kernel cannot provide is an error, whether or not it was mapped before. A full tmpfs raises the same
 // SIGBUS as this file, which has lost its pages and cannot grow.
 func TestHotPagesWithoutMemory(t *testing.T) {
