@@ -6,9 +6,9 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/test/bench/internal/load"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -33,6 +33,7 @@ virsh -q backup-begin debian /tmp/backup.xml && while virsh domjobinfo debian | 
 type backupLab struct {
 	*run
 	*testbed.Bed
+	client load.Client
 }
 
 func measureBackups(ctx context.Context, r *run) error {
@@ -42,12 +43,12 @@ func measureBackups(ctx context.Context, r *run) error {
 		return err
 	}
 	defer bed.Down()
-	b := backupLab{r, bed}
+	b := backupLab{run: r, Bed: bed}
 	fill := fmt.Sprintf("cd /var/lib/libvirt/images && head -c 64M /dev/urandom >noise && for i in $(seq %d); do cat noise; done >data.raw && sync data.raw && virsh -q attach-disk debian $PWD/data.raw vdb --config", *backupGiB*16)
 	if err := b.StartDebian(ctx, func(what string) { r.say("%s", what) }, append([]string{fill}, testbed.Tune...)...); err != nil {
 		return err
 	}
-	if _, err := b.Host("client").Exec(ctx, "sh", "-c", b.CopyToDebian("/opt/hamgr/bin/workload", "/root/workload")); err != nil {
+	if b.client, err = startWorkload(ctx, bed, 2*time.Second); err != nil {
 		return err
 	}
 	if err := b.compare(ctx, "libvirt", "virsh backup-begin, without protection", "h1", libvirtBackup); err != nil {
@@ -110,19 +111,15 @@ type backupSamples struct{ latency, writes []float64 }
 
 func (s *backupSamples) take(ctx context.Context, b backupLab, n int) error {
 	for range n {
-		latency, err := b.Host("client").Exec(ctx, "/opt/hamgr/bin/workload", "-for", "2s", "-clients", "1", "-rate", "20", "get", lab.DebianIP+":80")
+		latencies, err := b.client.Latencies(ctx, 1, sparseRate)
 		if err != nil {
 			return err
 		}
-		writes, err := b.InDebian(ctx, "/root/workload -for 2s write /root/noise")
+		writes, err := b.client.Writes(ctx)
 		if err != nil {
 			return err
 		}
-		var ms, perSecond float64
-		if _, err := fmt.Sscan(strings.Fields(latency + " none")[0]+" "+writes, &ms, &perSecond); err != nil {
-			return fmt.Errorf("%w in %q and %q", err, latency, writes)
-		}
-		s.latency, s.writes = append(s.latency, ms), append(s.writes, perSecond)
+		s.latency, s.writes = append(s.latency, median(latencies)), append(s.writes, writes)
 	}
 	return nil
 }

@@ -29,8 +29,13 @@ type guestLab struct {
 
 // lab makes one; whoever has it ends it.
 func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
+	return r.labOf(ctx, "", filepath.Join(r.out, fmt.Sprint(memoryMiB)), memoryMiB)
+}
+
+// labOf starts a lab with the given hamgr. An empty program is the current source.
+func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint) (*guestLab, error) {
 	r.say("a lab of three hosts, a guest of %d MiB", memoryMiB)
-	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Out: filepath.Join(r.out, fmt.Sprint(memoryMiB)), Progress: io.Discard})
+	bed, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Out: out, Program: program, Progress: io.Discard})
 	if err != nil {
 		return nil, err
 	}

@@ -22,3 +22,19 @@ func median(list []float64) float64 {
 	s := slices.Sorted(slices.Values(list))
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
+
+// medianOf returns a figure with the median and the range of some values.
+func medianOf(name, unit, how string, values []float64) Figure {
+	return Figure{
+		Name: name, Value: median(values), Unit: unit, Samples: len(values), How: how,
+		Parts: map[string]float64{"min": quantile(values, 0), "max": quantile(values, 1)},
+	}
+}
+
+// ratioOf returns a figure with the ratio of two medians.
+func ratioOf(name string, of, to []float64, target *Target) Figure {
+	return Figure{
+		Name: name, Value: median(of) / median(to), Target: target, Samples: min(len(of), len(to)),
+		How: "ratio of the medians",
+	}
+}

@@ -38,6 +38,7 @@ type Figure struct {
 	Samples int                `json:"samples"`          // what Value was taken from; How says which
 	Parts   map[string]float64 `json:"parts,omitempty"`  // what it consists of, in the same unit if their names say no other
 	How     string             `json:"how"`
+	Detail  bool               `json:"-"` // The figure is left out of the table.
 }
 
 // Target is a bound that a value must keep.
@@ -114,10 +115,22 @@ func (r *Report) Write(dir string) error {
 func (r *Report) Table(w io.Writer) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	defer t.Flush()
-	fmt.Fprintf(t, "FIGURE\tVALUE\tTARGET\tSAMPLES\n")
+	fmt.Fprintf(t, "FIGURE\tVALUE\tRANGE\tTARGET\tSAMPLES\n")
 	for _, f := range r.Figures {
-		fmt.Fprintf(t, "%s\t%s %s\t%s%s\t%d\n", f.Name, number(f.Value), f.Unit, f.Target, verdict(f), f.Samples)
+		if !f.Detail {
+			fmt.Fprintf(t, "%s\t%s %s\t%s\t%s%s\t%d\n",
+				f.Name, number(f.Value), f.Unit, spread(f), f.Target, verdict(f), f.Samples)
+		}
 	}
+}
+
+// spread returns the range of a figure's samples, if it is known.
+func spread(f Figure) string {
+	low, ok := f.Parts["min"]
+	if !ok || low >= f.Parts["max"] {
+		return ""
+	}
+	return number(low) + " to " + number(f.Parts["max"])
 }
 
 func verdict(f Figure) string {

@@ -43,7 +43,7 @@ type reprotectLab struct {
 }
 
 func measureReprotect(ctx context.Context, r *run) error {
-	release, err := testbed.Released(ctx, *loadAgainst)
+	release, err := r.release(ctx)
 	if err != nil {
 		return err
 	}

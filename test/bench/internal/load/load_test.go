@@ -1,0 +1,81 @@
+package load
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// clientOf returns a client whose connections are handled by serve.
+func clientOf(serve func(net.Conn)) Client {
+	return Client{Duration: 2 * time.Second, Dial: func(context.Context, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		go serve(theirs)
+		return ours, nil
+	}}
+}
+
+// webServer takes 100 ms for each response.
+func webServer(status string) func(net.Conn) {
+	return func(conn net.Conn) {
+		for in := bufio.NewReader(conn); ; {
+			if _, err := http.ReadRequest(in); err != nil {
+				return
+			}
+			time.Sleep(100 * time.Millisecond)
+			fmt.Fprintf(conn, "HTTP/1.1 %s\r\nContent-Length: 0\r\n\r\n", status)
+		}
+	}
+}
+
+func TestLatencies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clientOf(webServer("200 OK"))
+		pooled, err := c.Latencies(t.Context(), 4, 20)
+		check.Must(t, err)
+		if !slices.Equal(pooled, slices.Repeat([]float64{100}, 40)) {
+			t.Errorf("got %v with enough connections, want 40 times 100 ms", pooled)
+		}
+		// One connection carries half of the requests, so the queue is as long as the measurement at its end.
+		queued, err := c.Latencies(t.Context(), 1, 20)
+		check.Must(t, err)
+		if len(queued) != 40 || !slices.IsSorted(queued) || queued[39] < 2400 {
+			t.Errorf("got %v with one connection, want 40 latencies that grow to 2,400 ms", queued)
+		}
+	})
+}
+
+func TestLatenciesOfFailingServer(t *testing.T) {
+	for want, serve := range map[string]func(net.Conn){"503": webServer("503 Busy"), "deadline": func(net.Conn) {}} {
+		synctest.Test(t, func(t *testing.T) {
+			_, err := clientOf(serve).Latencies(t.Context(), 2, 20)
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %s", err, want)
+			}
+		})
+	}
+}
+
+// A counter's rate does not depend on how long its responses are held.
+func TestGrowthIgnoresHeldResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, held := time.Now(), time.Second
+		got, err := Client{Duration: time.Second}.steadyGrowth(t.Context(), time.Second, func() (float64, error) {
+			held *= 2
+			defer time.Sleep(held)
+			return 7 * time.Since(began).Seconds(), nil
+		})
+		if got != 7 || err != nil {
+			t.Errorf("got %v per second and error %v, want 7", got, err)
+		}
+	})
+}

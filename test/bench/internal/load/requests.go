@@ -1,0 +1,121 @@
+// Package load puts a guest under load. It takes all times on the client, because a guest's clock stops during
+// checkpoints.
+package load
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+const (
+	// warmUp precedes each measurement.
+	warmUp = 400 * time.Millisecond
+	// patience is how long a connection may outlast its measurement.
+	patience = 20 * time.Second
+)
+
+// Client measures one guest.
+type Client struct {
+	Dial     func(ctx context.Context, port string) (net.Conn, error)
+	Duration time.Duration // of each measurement
+	Seed     uint64        // of the arrival times
+}
+
+// connection is a buffered connection that ends with its context.
+type connection struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+// bound returns the context of one measurement.
+func (c Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, c.Duration+patience)
+}
+
+func (c Client) connect(ctx context.Context, port string) (connection, error) {
+	conn, err := c.Dial(ctx, port)
+	if err != nil {
+		return connection{}, err
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	return connection{conn, bufio.NewReader(conn)}, nil
+}
+
+// Latencies sends HTTP requests at a fixed rate per second, and returns their latencies in milliseconds. Each request
+// is due at a random time within its interval, and takes any free connection. Its latency includes the wait for that
+// connection, and every response is awaited, so a slow server cannot hide its queue.
+func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64, error) {
+	ctx, cancel := c.bound(ctx)
+	defer cancel()
+	free, err := c.pool(ctx, connections)
+	if err != nil {
+		return nil, err
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	interval := time.Second / time.Duration(rate)
+	skipped := int(warmUp / interval)
+	latencies := make([]float64, skipped+int(c.Duration/interval))
+	began, random := time.Now(), rand.New(rand.NewPCG(c.Seed, 0))
+	var requests sync.WaitGroup
+	for i := range latencies {
+		due := began.Add(time.Duration((float64(i) + random.Float64()) * float64(interval)))
+		if wait.Sleep(ctx, time.Until(due)) != nil {
+			break
+		}
+		arrived := time.Now() // The lateness of this process's timer is not the server's latency.
+		requests.Go(func() {
+			conn := <-free
+			if err := conn.get(); err != nil {
+				fail(err)
+			}
+			latencies[i] = float64(time.Since(arrived)) / float64(time.Millisecond)
+			free <- conn
+		})
+	}
+	requests.Wait()
+	return latencies[skipped:], context.Cause(ctx)
+}
+
+// pool opens connections to the web server concurrently, and waits until it has responded on each.
+func (c Client) pool(ctx context.Context, size int) (chan connection, error) {
+	free, errs := make(chan connection, size), make([]error, size)
+	var dialing sync.WaitGroup
+	for i := range size {
+		dialing.Go(func() {
+			var conn connection
+			if conn, errs[i] = c.connect(ctx, "80"); errs[i] == nil {
+				errs[i] = conn.get()
+			}
+			free <- conn
+		})
+	}
+	dialing.Wait()
+	return free, cmp.Or(ctx.Err(), cmp.Or(errs...))
+}
+
+func (c connection) get() error {
+	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: guest\r\n\r\n"); err != nil {
+		return err
+	}
+	response, err := http.ReadResponse(c.in, nil)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
+	}
+	_, err = io.Copy(io.Discard, response.Body)
+	return err
+}

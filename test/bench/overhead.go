@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"time"
+)
+
+// overhead measures what protection costs a tuned Debian guest. In each round, the variants take turns on that one
+// guest in a shuffled order, so that changes in the machine's speed affect them alike.
+var overhead = section{name: "overhead", limit: 2 * time.Hour, run: measureOverhead}
+
+var (
+	overheadRounds  = flag.Int("rounds", 5, "section overhead: number of rounds")
+	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload")
+	overheadWithin  = flag.Duration("within", 20*time.Minute,
+		"section overhead: omit the extra workloads from later rounds, if that is necessary to finish in this time")
+)
+
+// turnLimit bounds one turn, including its initial sync.
+const turnLimit = 5 * time.Minute
+
+// variant is one way to run the guest.
+type variant struct {
+	name    string
+	mode    way
+	release bool // The hosts run the release instead of the current source.
+	extra   bool // The variant is measured only in rounds with the extra workloads.
+}
+
+var (
+	bare       = variant{name: "unprotected", mode: unprotected}
+	current    = variant{name: "current", mode: buffer}
+	released   = variant{name: "release", mode: buffer, release: true}
+	restarting = variant{name: "restart", mode: restart, extra: true}
+	variants   = []variant{bare, current, released, restarting}
+)
+
+func measureOverhead(ctx context.Context, r *run) error {
+	if *overheadRounds < 1 || *overheadSeconds < 1 {
+		return errors.New("-rounds and -seconds must be at least 1")
+	}
+	l, err := newOverheadLab(ctx, r)
+	if err != nil {
+		return err
+	}
+	defer l.Down()
+	if err := l.prepare(ctx); err != nil {
+		return err
+	}
+	l.warmUp(ctx)
+	began, extraRounds := time.Now(), 0
+	for round := 0; round < *overheadRounds && ctx.Err() == nil; round++ {
+		extra := round == 0
+		if !extra {
+			perRound := (time.Since(began) - l.extraTime) / time.Duration(round)
+			needed := perRound*time.Duration(*overheadRounds-round) + l.extraTime/time.Duration(extraRounds)
+			extra = time.Since(r.began)+needed <= *overheadWithin
+		}
+		if extra {
+			extraRounds++
+		}
+		l.round(ctx, round+1, extra)
+	}
+	return errors.Join(append(l.failures, ctx.Err(), l.results.summarize(r.Report))...)
+}
+
+// round gives each variant one turn, and saves the results after each. A failed turn does not end the benchmark.
+func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
+	l.client.Seed = uint64(round)
+	for _, i := range rand.New(rand.NewPCG(l.client.Seed, 0)).Perm(len(variants)) {
+		v := variants[i]
+		if ctx.Err() != nil || v.extra && !extra {
+			continue
+		}
+		l.say("round %d of %d: %s", round, *overheadRounds, v.name)
+		began := time.Now()
+		l.fail(v.name, l.turn(ctx, v, extra))
+		if v.extra {
+			l.extraTime += time.Since(began)
+		}
+		_ = l.results.summarize(l.Report) // Missing figures are an error only at the end.
+		l.fail("save the results", l.Write(filepath.Dir(l.out)))
+	}
+}
+
+// turn measures one variant in a new cluster.
+func (l *overheadLab) turn(ctx context.Context, v variant, extra bool) error {
+	ctx, cancel := context.WithTimeout(ctx, turnLimit)
+	defer cancel()
+	if err := l.resetCluster(ctx, v); err != nil {
+		return err
+	}
+	measure := func() error {
+		if err := wait(ctx, time.Second); err != nil { // The guest catches up after its initial sync.
+			return err
+		}
+		l.measureAll(ctx, v, mainWorkloads)
+		if !extra {
+			return nil
+		}
+		began := time.Now()
+		if v.mode == buffer {
+			l.measureAll(ctx, v, linkWorkloads)
+		}
+		l.measureAll(ctx, v, ioWorkloads)
+		if !v.extra {
+			l.extraTime += time.Since(began)
+		}
+		return nil
+	}
+	if v.mode == unprotected {
+		return measure()
+	}
+	err := l.guest().while(ctx, v.mode, measure, "--backup", "h2")
+	if err != nil {
+		l.abandonTurn(ctx)
+	}
+	return err
+}
+
+func (l *overheadLab) measureAll(ctx context.Context, v variant, workloads []workload) {
+	for _, w := range workloads {
+		if ctx.Err() != nil {
+			return
+		}
+		s, err := l.measure(ctx, v, w)
+		l.record(w.name, v.name, s, err)
+	}
+}
+
+func (l *overheadLab) record(workload, variant string, s sample, err error) {
+	if err != nil {
+		l.fail(workload+", "+variant, err)
+		return
+	}
+	l.say("  %s: %v", workload, s)
+	l.results.add(workload, variant, s)
+}
+
+// fail records an error, if there is one.
+func (l *overheadLab) fail(what string, err error) {
+	if err != nil {
+		l.say("failed: %s: %v", what, err)
+		l.failures = append(l.failures, fmt.Errorf("%s: %w", what, err))
+	}
+}

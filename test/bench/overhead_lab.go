@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/bench/internal/load"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// overheadLab has the Debian guest on h1, and its replica on h2.
+type overheadLab struct {
+	*run
+	*testbed.Bed
+	client    load.Client
+	results   results
+	failures  []error
+	extraTime time.Duration // spent on the extra workloads and variants
+}
+
+const daemonPID = "/run/bench-daemon.pid"
+
+// newOverheadLab starts hosts that have both versions of hamgr.
+func newOverheadLab(ctx context.Context, r *run) (*overheadLab, error) {
+	release, err := r.release(ctx)
+	if err != nil {
+		return nil, err
+	}
+	program, err := os.ReadFile(release.Program)
+	if err != nil {
+		return nil, err
+	}
+	bed, err := testbed.Up(ctx, testbed.Options{
+		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard,
+		Config: "sync_mib_per_s: 4000\n",
+		Serve: func(args []string) []string {
+			return append([]string{"/bin/sh", "-c", `echo $$ > ` + daemonPID + `; exec "$@"`, "sh"}, args...)
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	l := &overheadLab{run: r, Bed: bed, results: results{}}
+	os.Remove(l.program(current.name)) // of an earlier run
+	err = errors.Join(os.Link(l.program("hamgr"), l.program(current.name)),
+		os.WriteFile(l.program(released.name), program, 0o755))
+	if err != nil {
+		bed.Down()
+		return nil, err
+	}
+	return l, nil
+}
+
+func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, "bin", name) }
+
+func (l *overheadLab) guest() subject { return subject{l.Bed, "h1", "debian"} }
+
+func (l *overheadLab) prepare(ctx context.Context) (err error) {
+	l.say("booting a tuned Debian guest")
+	// Polling the database slows the boot less than polling with SSH logins.
+	const booted = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+	if err := l.StartDebian(ctx, func(string) {}, append(testbed.Tune, booted)...); err != nil {
+		return err
+	}
+	l.say("installing the workloads")
+	if l.client, err = startWorkload(ctx, l.Bed, time.Duration(*overheadSeconds)*time.Second); err != nil {
+		return err
+	}
+	_, err = l.Host("client").Exec(ctx, "sh", "-c", createDatabase)
+	return err
+}
+
+// warmUp runs the workloads briefly, because the emulator translates code on its first use. It then records what
+// hamgr check predicts for them.
+func (l *overheadLab) warmUp(ctx context.Context) {
+	l.say("warming up")
+	brief := l.client
+	brief.Duration = time.Second
+	for _, w := range slices.Concat(ioWorkloads[:1], mainWorkloads) { // The transfers warm up by themselves.
+		_, err := w.run(ctx, l.Bed, brief)
+		l.fail("warm up "+w.name, err)
+	}
+	for _, w := range []workload{idleWorkload, steadyWorkload} {
+		s, err := l.predict(ctx, w)
+		l.record(w.name, "predicted", s, err)
+	}
+}
+
+// predict runs hamgr check while the unprotected guest is under a workload.
+func (l *overheadLab) predict(ctx context.Context, w workload) (sample, error) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	long := l.client
+	long.Duration = time.Minute
+	ended := make(chan error, 1)
+	go func() {
+		_, err := w.run(ctx, l.Bed, long)
+		ended <- err
+	}()
+	text, err := l.Host("h1").Command(ctx, "hamgr", "check", "debian", "-o", "json").Output()
+	if len(ended) > 0 {
+		return nil, errors.Join(errors.New("the workload ended before hamgr check"), <-ended)
+	}
+	stop()
+	<-ended
+	var rows []apiv1.CheckResult
+	if err := errors.Join(err, json.Unmarshal(text, &rows)); err != nil {
+		return nil, fmt.Errorf("hamgr check: %w: %s", err, text)
+	}
+	for _, row := range rows {
+		if o := row.Overhead; o != nil && o.Estimate != nil {
+			l.say("  hamgr check: %s", row.Detail)
+			return sample{addedLatency: o.Estimate.LatencyMS, pause: o.Estimate.PauseMS}, nil
+		}
+	}
+	return nil, fmt.Errorf("hamgr check made no prediction: %s", text)
+}
+
+// resetCluster replaces the cluster with an empty one of the variant's version, while the guest keeps running. The
+// state has to go, because a release cannot read what a newer version has stored.
+func (l *overheadLab) resetCluster(ctx context.Context, v variant) error {
+	os.Remove(l.program("hamgr")) // The hosts keep trying to restart their daemons until the program is back.
+	const stop = `pid=$(cat ` + daemonPID + `); kill -9 $pid; while kill -0 $pid; do sleep 0.02; done`
+	const wipe = `rm -rf ` + testbed.DataDir + ` ` + testbed.DiskDir
+	var errs []error
+	for _, script := range []string{stop, wipe} {
+		for _, host := range l.Nodes() {
+			_, err := l.Host(host).Exec(ctx, "sh", "-c", script)
+			errs = append(errs, err)
+		}
+	}
+	version := current.name
+	if v.release {
+		version = released.name
+	}
+	if err := errors.Join(append(errs, os.Link(l.program(version), l.program("hamgr")))...); err != nil {
+		return err
+	}
+	return l.WaitCluster(ctx)
+}
+
+// abandonTurn ends the protection that a failed turn may have left, unless the benchmark was interrupted.
+func (l *overheadLab) abandonTurn(ctx context.Context) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+	defer cancel()
+	_, _ = l.Tell(ctx, "h1", "unprotect", "debian") // This fails if the guest was never protected.
+	l.fail("release the guest", l.guest().released(ctx))
+}
+
+// counters are the totals of a protection.
+type counters struct {
+	at                    time.Time
+	generation            uint64
+	checkpoints, bytes    float64
+	paused                float64 // in ms
+	primaryCPU, backupCPU float64 // of the daemons, in ms
+}
+
+func (l *overheadLab) counters(ctx context.Context) (c counters, err error) {
+	s, err := l.WaitStatus(ctx, "h1", 30*time.Second, "the guest is protected on h1",
+		func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+			return g != nil && g.Phase == core.Protected && g.Primary == "h1" && g.Stats != nil
+		})
+	if err != nil {
+		return c, err
+	}
+	g := s.Protections[0]
+	c.at, c.generation = time.Now(), g.Generation
+	c.checkpoints, c.bytes = float64(g.Stats.Epochs), float64(g.Stats.BytesSent)
+	if g.Stats.Rate > 0 { // Rate and Stood are averages over the same period.
+		c.paused = g.Stats.Stood / 100 * c.bytes / g.Stats.Rate * 1000
+	}
+	if c.primaryCPU, err = daemonCPU(l.Host("h1").Pid()); err != nil {
+		return c, err
+	}
+	c.backupCPU, err = daemonCPU(l.Host("h2").Pid())
+	return c, err
+}
+
+// daemonCPU returns the CPU time of a host's daemon in milliseconds. It starts no process, which would disturb the
+// measurement.
+func daemonCPU(hostPID int) (total float64, err error) {
+	root := fmt.Sprintf("/proc/%d/root", hostPID)
+	pid, err := firstNumber(root + daemonPID)
+	if err != nil {
+		return 0, err
+	}
+	threads, err := filepath.Glob(fmt.Sprintf("%s/proc/%d/task/*/schedstat", root, pid))
+	for _, thread := range threads {
+		ns, _ := firstNumber(thread) // The thread may have exited.
+		total += ms(time.Duration(ns))
+	}
+	return total, err
+}
+
+func firstNumber(path string) (n int64, err error) {
+	text, err := os.ReadFile(path)
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &n)
+	}
+	return n, err
+}
+
+// measure runs a workload, and adds what its checkpoints have cost. A guest that was not protected throughout is an
+// error, because it would have been faster.
+func (l *overheadLab) measure(ctx context.Context, v variant, w workload) (sample, error) {
+	if v.mode == unprotected {
+		return w.run(ctx, l.Bed, l.client)
+	}
+	before, err := l.counters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := w.run(ctx, l.Bed, l.client)
+	if err != nil {
+		return nil, err
+	}
+	after, err := l.counters(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if after.generation != before.generation {
+		return nil, errors.New("the guest lost its replica")
+	}
+	if v.mode == buffer {
+		seconds, n := after.at.Sub(before.at).Seconds(), after.checkpoints-before.checkpoints
+		s[checkpoints], s[traffic] = n/seconds, (after.bytes-before.bytes)/seconds/1e6
+		s[pause] = (after.paused - before.paused) / n
+		s[primaryCPU], s[backupCPU] = (after.primaryCPU-before.primaryCPU)/n, (after.backupCPU-before.backupCPU)/n
+	}
+	return s, nil
+}
