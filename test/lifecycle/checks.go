@@ -1,0 +1,181 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// check waits until all guests are protected, and compares the cluster with the model.
+func (c *cluster) check(ctx context.Context) error {
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
+	return errors.Join(
+		c.eachGuest(ctx, c.checkData),
+		c.eachGuest(ctx, c.checkReplica),
+		c.eventually(ctx, func() error {
+			if err := c.checkHealth(ctx); err != nil {
+				return err
+			}
+			return errors.Join(c.eachGuest(ctx, c.checkCopies),
+				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
+		}),
+	)
+}
+
+// settle waits until all guests are protected on the expected hosts.
+func (c *cluster) settle(ctx context.Context) error {
+	return c.eventually(ctx, func() error {
+		_, err := c.checkPlacement(ctx)
+		return err
+	})
+}
+
+func (c *cluster) checkPlacement(ctx context.Context) (apiv1.Status, error) {
+	status, err := query[apiv1.Status](ctx, c, c.anyHost(), "status")
+	if err != nil || status.Stale != nil {
+		return status, cmp.Or(err, errors.New("the status is stale"))
+	}
+	for _, g := range c.guests {
+		p, err := status.Guest(g.name)
+		switch {
+		case err != nil:
+			return status, err
+		case p.Phase != core.Protected || p.Moving || p.Mode != cmp.Or(g.mode, p.Mode):
+			return status, fmt.Errorf("%s is %s in %s mode: %s", g.name, p.Phase, p.Mode, p.Reason)
+		case p.Primary != cmp.Or(g.host, p.Primary):
+			return status, fmt.Errorf("%s runs on %s, want %s", g.name, p.Primary, g.host)
+		case p.Backup != cmp.Or(g.nextBackup, p.Backup):
+			return status, fmt.Errorf("%s has its replica on %s, but hamgr explain predicted %s",
+				g.name, p.Backup, g.nextBackup)
+		}
+		g.host, g.backup, g.mode, g.nextBackup = p.Primary, p.Backup, p.Mode, ""
+	}
+	return status, nil
+}
+
+// checkHealth fails if the status shows a problem, or an alarm has not ended.
+func (c *cluster) checkHealth(ctx context.Context) error {
+	status, err := c.checkPlacement(ctx)
+	if err != nil {
+		return err
+	}
+	if health, _ := status.Health(""); !health.OK || len(status.Nodes) != hostCount {
+		return fmt.Errorf("the status of the %d hosts is: %s", len(status.Nodes), health.Text)
+	}
+	alarms, err := query[[]apiv1.Alarm](ctx, c, c.anyHost(), "alarm list")
+	if len(alarms) > 0 {
+		return fmt.Errorf("alarms are active: %+v", alarms)
+	}
+	return err
+}
+
+// checkReplica compares the replica with the guest's disks. An incomplete comparison is repeated, unless it has found a
+// mismatch, which it may have repaired.
+func (c *cluster) checkReplica(ctx context.Context, g *guest) error {
+	var result apiv1.Verification
+	err := c.eventually(ctx, func() (err error) {
+		result, err = query[apiv1.Verification](ctx, c, g.host, "verify --rate 1000", g.name)
+		if result.Mismatched > 0 {
+			return nil
+		}
+		return err
+	})
+	// The UEFI variables are smaller than 1 MiB.
+	size := int(result.Bytes>>20) - diskMiB*(len(g.disks)-1)
+	if err == nil && (!result.Clean() || size != g.size) {
+		return fmt.Errorf("want a matching replica with %d MiB in vda, got: %s", g.size, result)
+	}
+	return err
+}
+
+// inventoryScript prints what guests and replicas occupy on a host, and how often the daemon has crashed.
+const inventoryScript = `echo domains $(virsh -q list --name | sort) \
+qemu $(pgrep -c qemu-system) crashes $(systemctl show --value -p NRestarts hamgr)`
+
+// checkHost fails if something is left behind on a host, or if one of the user's images is gone.
+func (c *cluster) checkHost(ctx context.Context, host string) error {
+	script, domains := inventoryScript, []string{"domains"}
+	for _, g := range c.guests {
+		if g.host == host || g.backup == host && g.mode != core.ModeRestart {
+			domains = append(domains, g.name)
+		}
+		for _, path := range g.userImages[host] {
+			script += "\ntest -e " + path + " || echo missing " + path
+		}
+	}
+	if len(domains) == 1 { // How many tap devices a guest needs depends on the kernel, but an idle host has none.
+		script += "\nip -brief link show type tun"
+	}
+	got, err := c.output(ctx, host, script)
+	want := fmt.Sprintf("%s qemu %d crashes 0\n", strings.Join(domains, " "), len(domains)-1)
+	if err == nil && got != want {
+		return fmt.Errorf("%s has %q, want %q", host, got, want)
+	}
+	return err
+}
+
+func (c *cluster) checkCopies(ctx context.Context, g *guest) error {
+	disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
+	if err != nil {
+		return err
+	}
+	return g.copies.observe(disks.Copies, g.host, g.backup)
+}
+
+// copyHistory follows a guest's copies in disk_dir, which it names HOST:DIRECTORY.
+type copyHistory struct {
+	seen      []string // at the last check
+	abandoned []string // existed when a timeline ended, and may therefore be listed as diverged
+	diverged  []string // were listed as diverged, and must stay
+}
+
+// newTimeline is for a step after which hamgr cannot know that the guest has the writes of its existing copies.
+func (h *copyHistory) newTimeline() { h.abandoned = append(h.abandoned, h.seen...) }
+
+// observe checks the output of hamgr disks for a protected guest.
+func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) error {
+	running := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
+		return c.Host == primary && c.Running && c.State == core.CopyUpToDate
+	})
+	replica := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
+		return c.Host == backup && c.Role == core.RoleReplica && c.State == core.CopyUpToDate && !c.Diverged
+	})
+	if running < 0 || replica < 0 {
+		return fmt.Errorf("hamgr disks lacks an up-to-date copy on %s or %s", primary, backup)
+	}
+	var errs []error
+	var diverged []string
+	h.seen = nil
+	for i, c := range copies {
+		name := c.Host + ":" + c.Dir
+		h.seen = append(h.seen, name)
+		switch {
+		case i == running || i == replica:
+		case c.State == core.CopyUpToDate || c.State == core.CopyUnknown:
+			errs = append(errs, fmt.Errorf("the old copy %s is listed as %s", name, c.State))
+		case c.Diverged && slices.Contains(h.abandoned, name):
+			diverged = append(diverged, name)
+		case c.Compare(copies[running].DiskCopy) > 0:
+			errs = append(errs, fmt.Errorf("the old copy %s counts as newer than the guest's disks", name))
+		case c.Dir != "":
+			errs = append(errs, fmt.Errorf("the copy %s is left behind (%s, diverged: %t)", name, c.State, c.Diverged))
+		}
+	}
+	for _, name := range h.diverged {
+		if !slices.Contains(diverged, name) {
+			errs = append(errs, fmt.Errorf("the diverged copy %s is gone, or no longer protected from deletion", name))
+		}
+	}
+	if len(errs) == 0 {
+		h.diverged = diverged
+	}
+	return errors.Join(errs...)
+}

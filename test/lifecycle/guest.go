@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/guest/ledger/server"
+	"github.com/hamgr/hamgr/test/netspace"
+)
+
+// guest is the model of one guest. An empty host, mode or boot ID means that any is acceptable; the next check then
+// fills it in.
+type guest struct {
+	name, addr string
+	number     int
+	disks      []diskKind
+	uefi       bool
+
+	mode, savedMode core.Mode // savedMode is the one in stateFile
+	host, backup    string
+	nextBackup      string // the backup host that hamgr explain has predicted
+
+	content
+	mayLose int    // the number of records that the current step may undo
+	boot    string // the ID of the kernel's boot
+	backups []backup
+
+	copies     copyHistory
+	userImages map[string][]string  // by host; hamgr must never delete them
+	hangUp     func() client.Result // ends the client's connection; nil if there is none
+}
+
+// content is what a backup captures.
+type content struct {
+	records int // acknowledged as written to all disks
+	size    int // of vda, in MiB
+}
+
+type backup struct {
+	dir string
+	content
+}
+
+// counterVariable is the UEFI variable that mirrors the number of records. The firmware ignores its value, because the
+// guest has no such driver.
+const counterVariable = "/variable?name=DriverOrder"
+
+func guestName(index int) string { return fmt.Sprint("g", index+1) }
+
+func (c *cluster) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	return netspace.Dial(ctx, c.bed.Host("client").Pid(), network, addr)
+}
+
+// ask repeats a request to the guest's ledger until it is answered.
+func (c *cluster) ask(ctx context.Context, g *guest, path string, answer any) error {
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // A new attempt is faster than TCP's backoff.
+		defer cancel()
+		return c.dial(ctx, network, addr)
+	}
+	web := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: c.patience / 4}
+	return c.eventually(ctx, func() error {
+		response, err := web.Get("http://" + g.addr + ":7080" + path)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if err != nil || response.StatusCode != http.StatusOK {
+			return errors.Join(err, fmt.Errorf("%s: %s: %s", path, response.Status, body))
+		}
+		return json.Unmarshal(body, answer)
+	})
+}
+
+// write has the guest acknowledge another record, and connects a client unless there is one.
+func (c *cluster) write(ctx context.Context, g *guest) error {
+	if g.hangUp == nil {
+		c.connect(ctx, g)
+	}
+	g.records++
+	if g.uefi {
+		if err := c.ask(ctx, g, counterVariable+"&value="+counterValue(g.records), new(any)); err != nil {
+			return err
+		}
+	}
+	return c.ask(ctx, g, fmt.Sprint("/disk/record?n=", g.records), new(any))
+}
+
+// counterValue encodes a number as a non-volatile variable.
+func counterValue(n int) string { return fmt.Sprintf("07000000%04x", n) }
+
+// connect starts a client that checks the ledger's answers on one TCP connection, and waits for the first answer.
+func (c *cluster) connect(ctx context.Context, g *guest) {
+	ctx, stop := context.WithCancel(ctx)
+	connecting, connected := context.WithCancel(ctx)
+	result := make(chan client.Result, 1)
+	go func() {
+		defer connected()
+		result <- client.Run(ctx, client.Options{
+			Dial: c.dial, Addr: g.addr + ":7000", Name: fmt.Sprint("client", rand.Uint32()),
+			Interval: 500 * time.Millisecond, Patience: c.patience, Each: func(client.Sample) { connected() },
+		})
+	}()
+	<-connecting.Done()
+	g.hangUp = func() client.Result { stop(); return <-result }
+}
+
+// disconnect stops the client, and fails if its connection broke or an answer contradicted an earlier one.
+func (g *guest) disconnect() error {
+	if g.hangUp == nil {
+		return nil
+	}
+	result := g.hangUp()
+	if g.hangUp = nil; result.Error != "" {
+		return fmt.Errorf("the client of %s failed: %s", g.name, result.Error)
+	}
+	return nil
+}
+
+// expectBoot allows the guest to lose its memory in the current step.
+func (g *guest) expectBoot() error {
+	g.boot = ""
+	return g.disconnect()
+}
+
+// checkData compares the guest's disks, memory and UEFI variables with the model.
+func (c *cluster) checkData(ctx context.Context, g *guest) error {
+	var state server.DiskState
+	for _, path := range []string{"/disk?writes_per_s=2", "/disk/check", "/disk/records"} {
+		if err := c.ask(ctx, g, path, &state); err != nil {
+			return err
+		}
+	}
+	// After a rollback, the variable may be ahead of the disks.
+	compareVariable := g.uefi && g.records > 0 && g.mayLose == 0
+	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !compareVariable {
+		return err
+	}
+	var value string
+	err := c.ask(ctx, g, counterVariable, &value)
+	if want := counterValue(g.records); err == nil && value != want {
+		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
+	}
+	return err
+}
+
+// observe compares the guest's report with the model, and fills in what the model has left open.
+func (g *guest) observe(s server.DiskState) error {
+	switch {
+	case s.Disks != len(g.disks) || s.Bad > 0:
+		return fmt.Errorf("it has %d of %d disks, and %d bad blocks: %s", s.Disks, len(g.disks), s.Bad, s.Example)
+	case s.Records > g.records || s.Records < g.records-g.mayLose:
+		return fmt.Errorf("its disks have %d records, want %d", s.Records, g.records)
+	case g.boot != "" && g.boot != s.Boot:
+		return errors.New("it has rebooted")
+	}
+	g.records, g.mayLose, g.boot = s.Records, 0, s.Boot
+	return nil
+}

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/ledger/server"
+)
+
+// This file contains the procedures that concern one guest.
+
+// remotely runs a script on a host that has neither the guest nor its replica.
+func (c *cluster) remotely(ctx context.Context, g *guest, format string, args ...any) error {
+	return c.sh(ctx, c.hostOf(g, "other"), format, args...)
+}
+
+func (c *cluster) protect(ctx context.Context, g *guest) error {
+	return c.remotely(ctx, g, "hamgr protect %s --mode %s", g.name, g.mode)
+}
+
+func (c *cluster) move(ctx context.Context, g *guest, role string) error {
+	g.host = c.hostOf(g, role)
+	return c.remotely(ctx, g, "hamgr move %s %s --timeout %s", g.name, g.host, c.patience)
+}
+
+func (c *cluster) changeMode(ctx context.Context, g *guest, mode string) error {
+	g.mode = core.Mode(mode)
+	return c.remotely(ctx, g, "hamgr mode %s %s --timeout %s", g.name, mode, c.patience)
+}
+
+// stop shuts a guest down, and waits until its replica has the last writes.
+func (c *cluster) stop(ctx context.Context, g *guest) error {
+	if err := errors.Join(g.expectBoot(), c.remotely(ctx, g, "hamgr stop %s", g.name)); err != nil {
+		return err
+	}
+	return c.eventually(ctx, func() error {
+		p, err := c.protection(ctx, g)
+		if err == nil && (p.Phase != core.Off || !p.Spare.Complete) {
+			return fmt.Errorf("%s is %s, and its replica is %+v", g.name, p.Phase, p.Spare)
+		}
+		return err
+	})
+}
+
+func (c *cluster) stopAndStart(ctx context.Context, g *guest, variant string) error {
+	if variant == "force" {
+		return errors.Join(g.expectBoot(), c.remotely(ctx, g, "hamgr stop --force %s; hamgr start %[1]s", g.name))
+	}
+	if err := c.stop(ctx, g); err != nil {
+		return err
+	}
+	start := func() error { return c.remotely(ctx, g, "hamgr start %s", g.name) }
+	switch variant {
+	case "virsh":
+		return c.sh(ctx, g.host, "virsh start %s", g.name)
+	case "host-down":
+		return c.withoutHost(ctx, g.host, func() error {
+			g.host = g.backup
+			return c.eventually(ctx, start) // The command fails until the cluster has noticed the failure.
+		})
+	}
+	return start()
+}
+
+func (c *cluster) reboot(ctx context.Context, g *guest, role string) error {
+	before := g.boot
+	if err := errors.Join(g.expectBoot(), c.sh(ctx, c.hostOf(g, role), "hamgr reboot %s", g.name)); err != nil {
+		return err
+	}
+	return c.eventually(ctx, func() error {
+		var state server.DiskState
+		err := c.ask(ctx, g, "/disk", &state)
+		if state.Boot == before {
+			return fmt.Errorf("%s has not rebooted", g.name)
+		}
+		return err
+	})
+}
+
+// console relies on the guest's terminal, which echoes a control character as ^A.
+func (c *cluster) console(ctx context.Context, g *guest, role string) error {
+	return c.sh(ctx, c.hostOf(g, role), `printf '\001%d\n' | hamgr console %s | grep -F '^A%[1]d'`, g.records, g.name)
+}
+
+func (c *cluster) solo(ctx context.Context, g *guest, _ string) error {
+	return inOrder(
+		func() error { return c.remotely(ctx, g, "hamgr solo %s --for 1h", g.name) },
+		func() error { return c.write(ctx, g) },
+		func() error { return c.remotely(ctx, g, "hamgr protect %s", g.name) },
+	)
+}
+
+func (c *cluster) resize(ctx context.Context, g *guest, _ string) error {
+	g.size++
+	return c.sh(ctx, g.host, "hamgr solo %s -- virsh blockresize %[1]s vda %dMiB", g.name, g.size)
+}
+
+func (c *cluster) reprotect(ctx context.Context, g *guest, variant string) error {
+	script := "hamgr unprotect " + g.name
+	if variant == "move-disks" {
+		script = "dir=$(mktemp -d -p /var/lib/libvirt/images); chmod 755 $dir; " + script + " --disks $dir"
+	}
+	return inOrder(
+		func() error { return c.sh(ctx, g.host, "%s", script) },
+		func() error { return c.write(ctx, g) },
+		func() error { return c.protect(ctx, g) },
+	)
+}
+
+func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
+	args := []string{"backup", g.name, backupDir}
+	if variant == "incremental" {
+		args = append(args, "--since last")
+	}
+	made, err := query[archive.Backup](ctx, c, c.hostOf(g, "other"), args...)
+	if err == nil {
+		g.backups = append(g.backups, backup{made.Dir, g.content})
+	}
+	return err
+}
+
+// needBackup makes sure that the guest has a backup, and has written since.
+func (c *cluster) needBackup(ctx context.Context, g *guest) error {
+	if len(g.backups) > 0 {
+		return nil
+	}
+	return errors.Join(c.backUp(ctx, g, "full"), c.write(ctx, g))
+}
+
+func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
+	if err := c.needBackup(ctx, g); err != nil {
+		return err
+	}
+	if err := c.remotely(ctx, g, "hamgr backup prune %s %s --keep-last %s", g.name, backupDir, count); err != nil {
+		return err
+	}
+	intact, err := query[[]archive.Backup](ctx, c, g.host, "backup verify", g.name, backupDir)
+	if err != nil {
+		return err
+	}
+	gone := func(b backup) bool {
+		return !slices.ContainsFunc(intact, func(a archive.Backup) bool { return a.Dir == b.dir })
+	}
+	keep, _ := strconv.Atoi(count)
+	if wanted := g.backups[max(0, len(g.backups)-keep):]; slices.ContainsFunc(wanted, gone) {
+		return fmt.Errorf("pruning has removed one of %v", wanted)
+	}
+	g.backups = slices.DeleteFunc(g.backups, gone)
+	return nil
+}
+
+// goBack chooses one of the guest's backups, and resets the model to it.
+func (g *guest) goBack() (dir string) {
+	chosen := g.backups[g.records%len(g.backups)]
+	g.content = chosen.content
+	g.copies.newTimeline()
+	return chosen.dir
+}
+
+// restore follows "Restore a guest" in docs/backups.md.
+func (c *cluster) restore(ctx context.Context, g *guest, role string) error {
+	return inOrder(
+		func() error { return c.needBackup(ctx, g) },
+		func() error { return c.stop(ctx, g) },
+		func() error {
+			g.host = c.hostOf(g, role)
+			return c.sh(ctx, g.host, "hamgr unprotect %s; hamgr restore %[1]s %s --yes; virsh start %[1]s",
+				g.name, g.goBack())
+		},
+		func() error { return c.checkData(ctx, g) },
+		func() error { return c.protect(ctx, g) },
+	)
+}

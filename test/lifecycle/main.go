@@ -1,0 +1,125 @@
+// Command lifecycle runs a random sequence of the manual's procedures on one long-lived cluster. It finds the faults
+// that need a history, such as stored data that outlives the state that described it.
+//
+// Every step starts and ends with all hosts up and all guests protected. After each step, the cluster is compared with
+// a model of what the guests have acknowledged (checks.go). To add a procedure, add a row to the table in steps.go.
+//
+// The seed determines the guests and the steps. Steps refer to hosts by their role for a guest, so any part of a
+// sequence can be replayed with -replay.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+const (
+	setupLimit = 10 * time.Minute
+	stepLimit  = 10 * time.Minute
+)
+
+type options struct {
+	seed          uint64
+	steps, guests int
+	replay, out   string
+	keepGoing     bool
+	patience      time.Duration
+}
+
+func main() {
+	lab.Init()
+	var o options
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64N(1e6), "seed for the guests and the steps")
+	flag.IntVar(&o.steps, "steps", 60, "number of steps")
+	flag.IntVar(&o.guests, "guests", 2, "number of guests, up to 9")
+	flag.StringVar(&o.replay, "replay", "", "run these steps instead of random ones, as in move:g1:other,replace-ca")
+	flag.StringVar(&o.out, "out", "out/lifecycle", "directory for the transcript, and the hosts' logs and disks")
+	flag.BoolVar(&o.keepGoing, "keep-going", false, "continue after a failure, as long as all guests are protected")
+	flag.DurationVar(&o.patience, "patience", 3*time.Minute, "time limit for each command and each expected state")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, o)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "lifecycle:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, o options) error {
+	steps, err := o.sequence()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("seed %d, %d steps\n", o.seed, len(steps))
+	c, err := startHosts(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	if err := c.setUp(ctx); err != nil {
+		return fmt.Errorf("set up the cluster: %w", err)
+	}
+	var done []string
+	failures := 0
+	for i, s := range steps {
+		done = append(done, s.String())
+		began := time.Now()
+		c.log.Printf("== step %d: %s", i+1, s)
+		err := c.perform(ctx, s)
+		fmt.Printf("%3d  %-26s %5.1f s  %s\n", i+1, s, time.Since(began).Seconds(), c.placement())
+		if err == nil {
+			continue
+		}
+		failures++
+		fmt.Println("FAILED:", err)
+		c.recordState(ctx)
+		if !o.keepGoing || c.resetModel(ctx) != nil {
+			break
+		}
+	}
+	if failures > 0 {
+		return fmt.Errorf("%d of %d steps failed; see %s. To replay them, run:\n"+
+			"make lifecycle SEED=%d GUESTS=%d REPLAY=%s",
+			failures, len(done), o.out, o.seed, o.guests, strings.Join(done, ","))
+	}
+	fmt.Printf("seed %d passed\n", o.seed)
+	return nil
+}
+
+// perform runs one step and all checks. Each guest acknowledges a write immediately before the step.
+func (c *cluster) perform(ctx context.Context, s step) error {
+	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	defer cancel()
+	if err := c.eachGuest(ctx, c.write); err != nil {
+		return err
+	}
+	if err := s.run(c, ctx, c.guests[s.guest], s.variant); err != nil {
+		return err
+	}
+	return c.check(ctx)
+}
+
+// resetModel accepts the guests' hosts and data as they are, so that one fault does not fail all later steps.
+func (c *cluster) resetModel(ctx context.Context) error {
+	for _, g := range c.guests {
+		g.host, g.mode, g.nextBackup, g.mayLose = "", "", "", g.records
+		g.copies.diverged = nil
+		g.copies.newTimeline()
+		_ = g.expectBoot()
+	}
+	if err := c.settle(ctx); err != nil {
+		return err
+	}
+	return errors.Join(c.eachGuest(ctx, c.checkData), ctx.Err())
+}
