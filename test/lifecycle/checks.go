@@ -140,6 +140,13 @@ type copyHistory struct {
 // newTimeline is for a step after which hamgr cannot know that the guest has the writes of its existing copies.
 func (h *copyHistory) newTimeline() { h.abandoned = append(h.abandoned, h.seen...) }
 
+func (h *copyHistory) remember(copies []apiv1.DiskCopy) {
+	h.seen = nil
+	for _, c := range copies {
+		h.seen = append(h.seen, c.Host+":"+c.Dir)
+	}
+}
+
 // observe checks the output of hamgr disks for a protected guest.
 func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) error {
 	running := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
@@ -153,10 +160,9 @@ func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) e
 	}
 	var errs []error
 	var diverged []string
-	h.seen = nil
+	h.remember(copies)
 	for i, c := range copies {
-		name := c.Host + ":" + c.Dir
-		h.seen = append(h.seen, name)
+		name := h.seen[i]
 		switch {
 		case i == running || i == replica:
 		case c.State == core.CopyUpToDate || c.State == core.CopyUnknown:

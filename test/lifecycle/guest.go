@@ -50,9 +50,9 @@ type backup struct {
 	content
 }
 
-// counterVariable is the UEFI variable that mirrors the number of records. The firmware ignores its value, because the
-// guest has no such driver.
-const counterVariable = "/variable?name=DriverOrder"
+// counterVariable is the UEFI variable that mirrors the number of records. The firmware leaves it alone, because
+// DriverOrder does not list it.
+const counterVariable = "/variable?name=Driver00F0"
 
 func guestName(index int) string { return fmt.Sprint("g", index+1) }
 
@@ -96,8 +96,11 @@ func (c *cluster) write(ctx context.Context, g *guest) error {
 	return c.ask(ctx, g, fmt.Sprint("/disk/record?n=", g.records), new(any))
 }
 
-// counterValue encodes a number as a non-volatile variable.
-func counterValue(n int) string { return fmt.Sprintf("07000000%04x", n) }
+// counterValue encodes a number as the optional data of a non-volatile EFI_LOAD_OPTION.
+func counterValue(n int) string {
+	const attributes, header, description, path = "07000000", "000000000a00", "78000000", "0101060000007fff0400"
+	return attributes + header + description + path + fmt.Sprintf("%04x", n)
+}
 
 // connect starts a client that checks the ledger's answers on one TCP connection, and waits for the first answer.
 func (c *cluster) connect(ctx context.Context, g *guest) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/ledger/server"
@@ -167,6 +168,11 @@ func (c *cluster) restore(ctx context.Context, g *guest, role string) error {
 	return inOrder(
 		func() error { return c.needBackup(ctx, g) },
 		func() error { return c.stop(ctx, g) },
+		func() error { // The shutdown has renamed the replica's directory.
+			disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
+			g.copies.remember(disks.Copies)
+			return err
+		},
 		func() error {
 			g.host = c.hostOf(g, role)
 			return c.sh(ctx, g.host, "hamgr unprotect %s; hamgr restore %[1]s %s --yes; virsh start %[1]s",
