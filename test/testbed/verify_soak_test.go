@@ -5,6 +5,7 @@ package testbed
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -76,6 +77,22 @@ func TestVerify(t *testing.T) {
 			verdict(t, c)
 		})
 	}
+}
+
+// TestVerifyStartsDuringCheckpoints starts many verifications of a guest with several disks and short epochs. QEMU
+// hangs if one of their NBD handshakes completes during a checkpoint.
+func TestVerifyStartsDuringCheckpoints(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Config: slowHosts}, 3)
+	g := b.g1(128)
+	g.Disks = slices.Repeat([]image.Disk{{SizeMiB: 16}}, 4)
+	must(t, b.Start(t.Context(), "h1", g))
+	c := protect(t, b, "--epoch", "10ms")
+	for i := range 60 {
+		if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
+			t.Fatalf("verification %d: got %+v, want a clean result", i, v)
+		}
+	}
+	verdict(t, c)
 }
 
 // TestVerifyAutomatically checks that a host verifies its guests without being asked.

@@ -32,6 +32,7 @@ type bitmaps struct {
 	monitor *qmp.Client
 	disks   []mirror.Disk
 	queue   *queue
+	drains  *drainLocks
 	log     *slog.Logger
 
 	due      time.Time   // the time of the next rotation
@@ -41,7 +42,9 @@ type bitmaps struct {
 }
 
 func (m *Mirror) newBitmaps() *bitmaps {
-	b := &bitmaps{session: m.session.ID, monitor: m.monitor(), disks: m.mirrored(), queue: m.queue, log: m.log}
+	b := &bitmaps{
+		session: m.session.ID, monitor: m.monitor(), disks: m.mirrored(), queue: m.queue, drains: &m.drains, log: m.log,
+	}
 	b.ctx, b.stop = context.WithCancel(m.ctx)
 	return b
 }
@@ -63,6 +66,8 @@ func (b *bitmaps) committed(epoch uint64) {
 
 // rotate removes the bitmaps that are no longer needed, and starts a new one.
 func (b *bitmaps) rotate() {
+	b.drains.rotation.Lock()
+	defer b.drains.rotation.Unlock()
 	ctx, cancel := context.WithTimeout(b.ctx, commandTimeout)
 	defer cancel()
 	defer b.queue.widen()()

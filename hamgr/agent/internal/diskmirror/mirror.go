@@ -61,6 +61,7 @@ type Mirror struct {
 	servers sync.WaitGroup  // the goroutines that serve conns
 	cache   *writeback      // nil in restart mode, where the guest is never paused
 	tpm     tpm
+	drains  drainLocks
 	bitmaps *bitmaps           // nil until Sync has copied the disks
 	atExit  <-chan []imageStat // see watchExit; nil until then too
 

@@ -17,7 +17,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
-	"github.com/hamgr/hamgr/storage/nbd"
 )
 
 const (
@@ -179,7 +178,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 		})()
 		var disks []verifiedDisk
 		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
-			read, err := nbd.Open(conn, volumes[i].Target, "")
+			read, err := run.mirror.drains.open(conn, volumes[i].Target)
 			if err != nil {
 				return err
 			}

@@ -183,7 +183,10 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		suspended = c.suspension.byUser()
 		return c.source.Resume()
 	}
-	err := c.watchdog.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
+	err := c.watchdog.During(func() error {
+		defer c.disks.BlockHandshakes()()
+		return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved)
+	})
 	if err == nil && !e.Order.Moving && !c.staysPaused {
 		c.expectResumption()
 	}
