@@ -70,6 +70,10 @@ chaos: deps ## inject random faults and check the invariants; results go to out/
 	@$(GO) build -o $(OUT)/bin/chaos ./test/chaos
 	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small) $(ARGS)
 
+lifecycle: deps ## run the manual's procedures in random order on one cluster; results go to out/lifecycle (SEED=n STEPS=60 GUESTS=2 REPLAY=steps ARGS=flags)
+	@$(GO) build -o $(OUT)/bin/lifecycle ./test/lifecycle
+	@$(OUT)/bin/lifecycle $(if $(SEED),-seed $(SEED)) -steps $(or $(STEPS),60) -guests $(or $(GUESTS),2) -replay "$(REPLAY)" $(ARGS)
+
 soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m ONLY=regexp ARGS=flags; ONCE=1 runs every job once)
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@$(OUT)/bin/soak -for $(FOR) -only "$(ONLY)" $(if $(filter 1,$(ONCE)),-once) $(ARGS)
@@ -154,4 +158,4 @@ deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)
 clean: ## remove out/
 	rm -rf $(OUT)
 
-.PHONY: help build package client demo demo-scale lab bench sim chaos soak mutate test test-unit reference test-install test-reboot test-versions lint deps clean
+.PHONY: help build package client demo demo-scale lab bench sim chaos lifecycle soak mutate test test-unit reference test-install test-reboot test-versions lint deps clean

@@ -26,7 +26,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %s of %q requires one of the phases %v, but the guest is %s", ErrWrongPhase, c.Kind, c.Domain, step.from, p.Phase)
 	}
 	if step.raises {
-		p.Generation++
+		p.Generation = max(p.Generation+1, c.SkipTo)
 	}
 	if p.Phase != step.to {
 		p.Phase, p.Since, p.Reason = step.to, c.Time, c.Cause

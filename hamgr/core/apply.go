@@ -80,6 +80,9 @@ func register(s *State, c Command) (Event, bool, error) {
 		s.Certificates = with(s.Certificates, n.Name, n.Certificate)
 	}
 	s.GenerationFloor = max(s.GenerationFloor, c.Generation)
+	if c.Inventory != nil {
+		inherit(s, n.Name, *c.Inventory)
+	}
 	old, known := s.Nodes[n.Name]
 	n.Drained, n.Reported, n.Leaving, n.Silent = old.Drained, old.Reported, old.Leaving && old.RunID == n.RunID, old.Silent && n.Witness
 	if known && old == n {

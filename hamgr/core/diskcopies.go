@@ -150,6 +150,8 @@ func (r Spare) Warning() string {
 func (s State) CopyDiverged(name, uuid, host string, generation uint64) bool {
 	p, e := s.Protections[name], s.Ended[name]
 	switch {
+	case s.Inherits(host, uuid, generation):
+		return true
 	case p.UUID == uuid && p.DisksSince > 0:
 		return generation < p.DisksSince
 	case p.UUID == uuid: // protected by a version that recorded no timelines

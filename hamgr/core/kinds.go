@@ -221,6 +221,9 @@ type Command struct {
 
 	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
 
+	Inventory *Inventory `json:"inventory,omitempty"` // RegisterNode: the copies in the host's disk_dir
+	SkipTo    uint64     `json:"skip_to,omitempty"`   // Assign: the lowest generation that the new replica may have
+
 	// LeavesNewer, for Restart, BootSpare and DisksOlder, means that the guest is started from older disks than its
 	// newest ones, which must be kept.
 	LeavesNewer bool `json:"leaves_newer,omitempty"`

@@ -23,6 +23,8 @@ var Since = map[string]int{
 
 	"Protection.huge_pages": 5, "HugePages.2m": 5, "HugePages.1g": 5,
 
+	"Command.inventory": 6, "Command.skip_to": 6,
+
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2,
 	"ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,

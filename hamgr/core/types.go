@@ -257,6 +257,9 @@ type State struct {
 	// numbers never go back, whatever its name.
 	GenerationFloor uint64 `json:"generation_floor,omitempty"`
 
+	// Inherited lists, by host, the copies of disks that come from outside this cluster's history; see inherited.go.
+	Inherited map[string]Inventory `json:"inherited,omitempty"`
+
 	// OwnersIndex is the index of the newest change of any guest's owner. A host that has not
 	// got that far gets no lease (package lease, R2).
 	OwnersIndex uint64 `json:"owners_index,omitempty"`

@@ -27,10 +27,10 @@ func (c Copy) Bootable() bool {
 	return protocol.Usable(c.State) && c.Info.Hello != nil && !c.Info.Until.IsZero()
 }
 
-// Copies lists this host's copies of a guest by ascending directory generation. A copy that cannot be read is listed
-// with the state unknown. Images that the guest's user created outside the store are not listed.
+// Copies lists this host's copies of a guest from old to new. A copy that cannot be read is listed with the state
+// unknown. Images that the guest's user created outside the store are not listed.
 func (s Store) Copies(g Guest, state core.State) ([]Copy, error) {
-	generations, err := s.generations(g)
+	generations, err := s.history(g, state)
 	if err != nil {
 		return nil, err
 	}
@@ -162,13 +162,13 @@ func leftByEarlierProtection(c protocol.Copy, state core.State) bool {
 // there is none, or if a later replica shows that the guest has run elsewhere since.
 func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 	g := Guest{Name: p.Domain, UUID: p.UUID}
-	generations, err := s.generations(g)
+	generations, err := s.history(g, state)
 	if err != nil || len(generations) == 0 {
 		return "", err
 	}
 	latest := generations[len(generations)-1]
-	ended := state.Ended[p.Domain]
-	if ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince {
+	ended, inherited := state.Ended[p.Domain], state.Inherits(s.Host, p.UUID, latest)
+	if ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince || inherited {
 		return "", nil
 	}
 	dir := s.CopyDir(g, latest)

@@ -45,7 +45,23 @@ type diskRecord struct {
 	Replaced bool `json:"replaced,omitempty"`
 }
 
-func recordDir(h *virt.Host) string { return filepath.Join(h.Images.Own, "newest") }
+const recordDirName = "newest"
+
+func recordDir(h *virt.Host) string { return filepath.Join(h.Images.Own, recordDirName) }
+
+// RecordedGeneration returns the highest generation in the records of a disk_dir. A new cluster must continue above it,
+// or it would not notice that a guest has run elsewhere since a record was written.
+func RecordedGeneration(diskDir string) (highest uint64, err error) {
+	entries, err := os.ReadDir(filepath.Join(diskDir, recordDirName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	}
+	for _, entry := range entries {
+		r, unread := loadRecord(filepath.Join(diskDir, recordDirName, entry.Name()))
+		highest, err = max(highest, r.Generation), errors.Join(err, unread)
+	}
+	return highest, err
+}
 
 // recordPath hashes the guest's name, which can be as long as the longest file name.
 func recordPath(h *virt.Host, name string) string {

@@ -3,6 +3,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"sync/atomic"
@@ -11,9 +12,11 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/agent"
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/function/programs"
@@ -54,8 +57,19 @@ type host struct {
 }
 
 // Register implements serve.Role. It tells the cluster the highest generation (failover number) that this host has
-// recorded for any guest.
-func (h *host) Register(c *cluster.Config) { c.Noted = node.Noted(h.cfg.RunDir, h.log) }
+// recorded for any guest, and which copies of disks it has. The host registers even if disk_dir is unreadable, because
+// its guests depend on the daemon.
+func (h *host) Register(c *cluster.Config) {
+	copies, stored, listErr := diskstore.Store{Dir: h.cfg.DiskDir}.Inventory()
+	recorded, recordErr := image.RecordedGeneration(h.cfg.DiskDir)
+	if err := errors.Join(listErr, recordErr); err != nil {
+		h.log.Error("cannot tell the cluster about all disks in disk_dir; repair it and restart hamgr", "err", err)
+	}
+	c.Noted = max(node.Noted(h.cfg.RunDir, h.log), stored, recorded)
+	if len(copies) > 0 {
+		c.Copies = &copies
+	}
+}
 
 // Watch implements serve.Role. It adds this host's free memory and its released guests to the heartbeats. runTask runs
 // a named goroutine for as long as the node runs, and stops the node if the goroutine fails.
