@@ -4922,6 +4922,18 @@ components:
           type: string
         host_down:
           type: boolean
+        inventory:
+          anyOf:
+            - additionalProperties:
+                items:
+                  type: integer
+                type:
+                  - array
+                  - "null"
+              type:
+                - object
+                - "null"
+            - type: "null"
         keep:
           type: boolean
         keeps_disks:
@@ -4968,6 +4980,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.ScaleStep'
             - type: "null"
+        skip_to:
+          type: integer
         spare:
           anyOf:
             - $ref: '#/components/schemas/core.Spare'
