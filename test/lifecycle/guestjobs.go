@@ -60,6 +60,7 @@ func (c *cluster) stopAndStart(ctx context.Context, g *guest, variant string) er
 	case "virsh":
 		return c.sh(ctx, g.host, "virsh start %s", g.name)
 	case "host-down":
+		g.copies.newTimeline() // The guest may have been started on its old host since the last heartbeat.
 		return c.withoutHost(ctx, g.host, func() error {
 			g.host = g.backup
 			return c.eventually(ctx, start) // The command fails until the cluster has noticed the failure.
