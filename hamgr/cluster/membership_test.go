@@ -60,7 +60,9 @@ func runSchedule(t *testing.T, seed uint64, steps int) {
 	want := s.settled()
 	s.checkState("the leader", want)
 	for name, c := range s.hosts {
-		s.until(name+" has the leader's guests", func() bool { return describe(*c.machine.state.Load()) == describe(want) })
+		s.until(name+" has the leader's guests", func() bool {
+			return describe(*c.machine.state.Load()) == describe(want)
+		})
 	}
 	t.Logf("%d of %d writes were acknowledged, in %d terms", len(s.acknowledged), steps, len(s.leaders))
 }

@@ -68,7 +68,8 @@ func findMutations(ctx context.Context, o *options) ([]mutation, error) {
 			}
 			source := string(data)
 			visit(file, p.TypesInfo, func(n ast.Node, op operator) {
-				m := mutation{op, name, source, positions.Line(n.Pos()), positions.Offset(n.Pos()), positions.Offset(n.End())}
+				start := positions.Position(n.Pos())
+				m := mutation{op, name, source, start.Line, start.Offset, positions.Offset(n.End())}
 				if changed.contains(name, m.line) && o.match.MatchString(m.String()) {
 					all = append(all, m)
 				}
@@ -81,7 +82,8 @@ func findMutations(ctx context.Context, o *options) ([]mutation, error) {
 func loadPackages(ctx context.Context, changed changes) ([]*packages.Package, error) {
 	var dirs []string
 	for name := range changed {
-		if strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") && !strings.Contains(name, "testdata/") {
+		forTests := strings.HasSuffix(name, "_test.go") || strings.Contains(name, "testdata/")
+		if strings.HasSuffix(name, ".go") && !forTests {
 			dirs = append(dirs, "./"+filepath.Dir(name))
 		}
 	}

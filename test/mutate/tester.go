@@ -78,7 +78,8 @@ func (t *tester) build(ctx context.Context, pkg, overlay string) error {
 	if err := os.RemoveAll(t.binary()); err != nil {
 		return err
 	}
-	return t.execute(ctx, ".", "go", "test", "-c", "-vet=off", "-ldflags=-w", "-overlay="+overlay, "-o", t.binary(), pkg)
+	return t.execute(ctx, ".",
+		"go", "test", "-c", "-vet=off", "-ldflags=-w", "-overlay="+overlay, "-o", t.binary(), pkg)
 }
 
 func (t *tester) test(ctx context.Context, pkg string) error {

@@ -59,7 +59,7 @@ func unlisted(events io.Reader, rules []rule) (skips []string, err error) {
 			}
 		case logLine.MatchString(text):
 			messages[name] = text
-			if strings.Contains(text, "--- SKIP") { // The test has logged the output of tests that it ran on a test host.
+			if strings.Contains(text, "--- SKIP") { // the output of tests that ran on a test host
 				skips = append(skips, name+": "+text)
 			}
 		}

@@ -110,7 +110,8 @@ type listed struct {
 func (p listed) ours() bool { return strings.HasPrefix(p.ImportPath, module+"/") }
 
 func packages(dir string, args ...string) (all []listed, err error) {
-	out, err := command(dir, "go", append([]string{"list", tags, "-json=ImportPath,Name,Dir,GoFiles,Export"}, args...)...)
+	args = append([]string{"list", tags, "-json=ImportPath,Name,Dir,GoFiles,Export"}, args...)
+	out, err := command(dir, "go", args...)
 	for in := json.NewDecoder(bytes.NewReader(out)); err == nil; {
 		var p listed
 		if err = in.Decode(&p); err == nil {

@@ -1,5 +1,5 @@
 // Command surface lists everything that people build on: commands, flags, exit codes, JSON, routes, metrics, keys of the
-// configuration, variables of the Ansible collection, alarms, and the exported names of the importable packages. It reads
+// configuration, variables of the Ansible collection, alarms, and the exported names of importable packages. It reads
 // the sources and asks the commands, and prints one item in a line.
 //
 // released.txt is that list for the releases so far. The test of this package fails when something in it is gone.

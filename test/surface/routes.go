@@ -5,6 +5,7 @@ import (
 	"go/constant"
 	"go/types"
 	"regexp"
+	"strings"
 )
 
 var route = regexp.MustCompile(`^[A-Z]+ /`)
@@ -15,6 +16,9 @@ func (l *list) routes() {
 	for _, s := range l.packages {
 		for _, f := range s.files {
 			ast.PreorderStack(f, nil, func(n ast.Node, around []ast.Node) bool {
+				if call, ok := n.(*ast.CallExpr); ok && strings.HasPrefix(types.ExprString(call.Fun), "strings.") {
+					return false // This code examines patterns, and defines none.
+				}
 				text, ok := n.(*ast.BasicLit)
 				if !ok || s.Types[text].Value == nil || s.Types[text].Value.Kind() != constant.String {
 					return true
