@@ -37,7 +37,8 @@ func (l *drainLocks) open(conn net.Conn, export string) (*nbd.Client, error) {
 	return client, conn.SetDeadline(time.Time{})
 }
 
-// BlockHandshakes keeps verifications from connecting to QEMU until unblock is called. It must enclose each checkpoint.
+// BlockHandshakes keeps verifications from connecting to QEMU until unblock is called. It must enclose both pausing
+// and resuming the guest, because QEMU drains the disks for each.
 func (m *Mirror) BlockHandshakes() (unblock func()) {
 	m.drains.checkpoint.Lock()
 	return m.drains.checkpoint.Unlock

@@ -79,7 +79,7 @@ func (c *checkpoints) Copy() error {
 	if err := c.copyMemory(); err != nil {
 		return c.rootCause(err)
 	}
-	c.expectResumption()
+	c.expectResumption(c.disks.BlockHandshakes())
 	// A device may have been attached during the disk sync. From now on, QEMU refuses that.
 	if err := checkDevices(c.link); err != nil {
 		return c.rootCause(err)
@@ -99,12 +99,13 @@ func (c *checkpoints) Copy() error {
 }
 
 // expectResumption waits in the background for the proof that QEMU has resumed the guest. Incoming packets wait for
-// that proof, but the commit does not.
-func (c *checkpoints) expectResumption() {
+// that proof, but the commit does not. It calls done when the wait has ended.
+func (c *checkpoints) expectResumption(done func()) {
 	running, resumeInput := make(chan resumption, 1), c.input.resumer()
 	c.running = running
 	c.workers.Go(func() {
 		err := c.watchdog.During(func() error { return c.source.WaitRequest(c.ctx) })
+		done()
 		if err == nil {
 			resumeInput()
 		}
@@ -164,6 +165,7 @@ func (c *checkpoints) awaitEnd() error {
 func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, captureTimeout)
 	defer cancel()
+	unblock := c.disks.BlockHandshakes()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)
 	c.stopped, c.staysPaused = time.Now(), false
@@ -183,12 +185,11 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		suspended = c.suspension.byUser()
 		return c.source.Resume()
 	}
-	err := c.watchdog.During(func() error {
-		defer c.disks.BlockHandshakes()()
-		return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved)
-	})
+	err := c.watchdog.During(func() error { return c.source.Checkpoint(ctx, c.checkpoint, onStopped, onSaved) })
 	if err == nil && !e.Order.Moving && !c.staysPaused {
-		c.expectResumption()
+		c.expectResumption(unblock)
+	} else {
+		unblock()
 	}
 	c.suspension.restore(suspended)
 	if err != nil {
@@ -232,9 +233,12 @@ func (c *checkpoints) Resume() error { return c.rootCause(c.resume(c.suspension.
 
 func (c *checkpoints) resume(suspendedByUser bool) error {
 	c.staysPaused = false
+	unblock := c.disks.BlockHandshakes()
 	err := c.source.Resume()
 	if err == nil {
-		c.expectResumption()
+		c.expectResumption(unblock)
+	} else {
+		unblock()
 	}
 	c.suspension.restore(suspendedByUser)
 	return err

@@ -43,7 +43,7 @@ func TestNothingComesBeforeTheGuestRuns(t *testing.T) {
 			send()
 			runs := make(chan struct{})
 			f.source.runs = runs
-			f.checkpoints.expectResumption()
+			f.checkpoints.expectResumption(func() {})
 			f.Resumed(e)
 			if err := f.Committed(e); err != nil {
 				t.Fatal(err)
