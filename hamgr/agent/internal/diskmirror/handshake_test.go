@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 	"testing/synctest"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestHandshakeExcludesDrains checks that no drain can start during a handshake, and that a silent QEMU ends it.
@@ -23,7 +25,7 @@ func TestHandshakeExcludesDrains(t *testing.T) {
 		if m.drains.checkpoint.TryLock() || m.drains.rotation.TryLock() {
 			t.Fatal("a drain can start during a handshake")
 		}
-		if err := <-result; !errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := check.Receive(t, result, "the handshake ends"); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("got %v from the handshake, want a timeout", err)
 		}
 		if _, err := qemu.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
