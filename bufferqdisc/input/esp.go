@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -52,6 +53,9 @@ type encryption struct {
 	state    *netlink.XfrmState
 	policies []*netlink.XfrmPolicy
 	ports    [][]uint16 // that are encrypted, for each NIC
+	guard    *guard     // drops the copies while the policies are missing; nil if they are sub-policies
+	socket   xfrmSocket
+	stop     func() // stops the espKeeper; nil until it runs
 }
 
 // encrypt is for one direction: packets that this host sends from one address to the other, or that it receives. They have
@@ -70,6 +74,11 @@ func encrypt(h *rtnl.Handle, direction netlink.Dir, from, to netip.Addr, esp ESP
 	if err := h.XfrmStateAdd(e.state); err != nil {
 		return nil, fmt.Errorf("this kernel cannot encrypt packet copies (ESP; modprobe esp4 esp6): %w", err)
 	}
+	var err, unguarded error
+	if e.socket, err = openXfrm(); err != nil {
+		return nil, errors.Join(err, e.close(h))
+	}
+	e.guard, unguarded = newGuard(fmt.Sprintf("hamgr-%08x", spi), direction, to, slices.Concat(ports...))
 	for _, nic := range ports {
 		var usable []uint16
 		for _, port := range nic {
@@ -78,16 +87,19 @@ func encrypt(h *rtnl.Handle, direction netlink.Dir, from, to netip.Addr, esp ESP
 				Dir: direction, Priority: espPriority,
 				Tmpls: []netlink.XfrmPolicyTmpl{{Src: e.state.Src, Dst: e.state.Dst, Proto: e.state.Proto, Mode: e.state.Mode, Spi: spi, Reqid: espID}},
 			}
-			err := h.XfrmPolicyAdd(p)
+			err := e.table(h).XfrmPolicyAdd(p)
 			if errors.Is(err, unix.EEXIST) && direction == netlink.XFRM_DIR_OUT {
 				continue // another guest's late copies go there
 			}
 			if err != nil {
-				return nil, errors.Join(fmt.Errorf("encrypt traffic to port %d: %w", port, err), e.close(h))
+				return nil, errors.Join(unguarded, fmt.Errorf("encrypt traffic to port %d: %w", port, err), e.close(h))
 			}
 			e.policies, usable = append(e.policies, p), append(usable, port)
 		}
 		e.ports = append(e.ports, usable)
+	}
+	if err := e.keepInstalled(); err != nil {
+		return nil, errors.Join(err, e.close(h))
 	}
 	return e, nil
 }
@@ -97,12 +109,13 @@ func (e *encryption) close(h *rtnl.Handle) error {
 	if e == nil || e.state == nil {
 		return nil
 	}
-	errs := []error{h.XfrmStateDel(e.state)}
-	for _, p := range e.policies {
-		errs = append(errs, h.XfrmPolicyDel(p))
+	if e.stop != nil {
+		e.stop()
 	}
+	err := errors.Join(e.uninstall(h), e.guard.close())
+	e.socket.Close()
 	e.state, e.policies = nil, nil
-	if err := errors.Join(errs...); err != nil {
+	if err != nil {
 		return fmt.Errorf("remove the key for packet copies: %w", err)
 	}
 	return nil
@@ -129,7 +142,9 @@ func Sweep() error {
 	}
 	states, err := h.XfrmStateList(netlink.FAMILY_ALL)
 	policies, err2 := h.XfrmPolicyList(netlink.FAMILY_ALL)
-	errs = []error{err, err2}
+	sub, err3 := openXfrm()
+	defer sub.Close()
+	errs = []error{err, err2, err3}
 	for _, s := range states {
 		if s.Reqid == espID {
 			errs = append(errs, h.XfrmStateDel(&s))
@@ -137,7 +152,10 @@ func Sweep() error {
 	}
 	for _, p := range policies {
 		if len(p.Tmpls) > 0 && p.Tmpls[0].Reqid == espID {
-			errs = append(errs, h.XfrmPolicyDel(&p))
+			if err = h.XfrmPolicyDel(&p); isRemoved(err) && err3 == nil {
+				err = sub.XfrmPolicyDel(&p)
+			}
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)
@@ -159,6 +177,6 @@ func ProbeESP() error {
 	}
 	defer h.Close()
 	nobody := netip.AddrFrom4([4]byte{192, 0, 2, 1}) // for documentation (RFC 5737)
-	e, err := encrypt(h, netlink.XFRM_DIR_OUT, nobody, nobody, ESP{1, newSecret()}, nil)
+	e, err := encrypt(h, netlink.XFRM_DIR_OUT, nobody, nobody, ESP{1, newSecret()}, [][]uint16{{9}})
 	return errors.Join(err, e.close(h))
 }

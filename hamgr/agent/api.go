@@ -303,7 +303,7 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 		"run modprobe -a vxlan cls_bpf sch_ingress, or protect guests with --input=off")
 	if a.node.EncryptInput {
 		add("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)",
-			"run modprobe -a esp4 esp6; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
+			"run modprobe -a esp4 esp6 nf_tables; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
 	}
 	if len(a.node.Switches) > 0 {
 		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "the switches can divide the flows of scale groups",

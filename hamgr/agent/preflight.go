@@ -35,5 +35,5 @@ func (a *Agent) encryptionWarnings() []string {
 		return nil
 	}
 	return []string{apiv1.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +
-		"run modprobe -a esp4 esp6, use --input=off, or on a trusted network set encrypt_input: false"}
+		"run modprobe -a esp4 esp6 nf_tables, use --input=off, or on a trusted network set encrypt_input: false"}
 }

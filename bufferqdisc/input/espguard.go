@@ -1,0 +1,137 @@
+package input
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"syscall"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// Without its IPsec policies, the kernel would send and accept copies in plain text, and IPsec daemons flush all
+// policies when they restart. An nftables table therefore drops the copies that have not passed through IPsec. The
+// table belongs to a netlink socket: no other process can change or flush it, and it disappears with the socket.
+
+// Constants of linux/netfilter/nf_tables.h and linux/netfilter.h that package unix lacks.
+const (
+	nftTableOwner  = 2
+	nftRouteIPsec  = 4
+	nftMetaSecpath = 25
+	nfDrop         = 0
+)
+
+// guard is the socket that owns such a table.
+type guard struct{ socket int }
+
+// newGuard drops unencrypted UDP datagrams for an address that have one of the ports at both ends.
+func newGuard(name string, direction netlink.Dir, to netip.Addr, ports []uint16) (*guard, error) {
+	family, destinationOffset := uint8(unix.NFPROTO_IPV6), uint32(24)
+	if to.Is4() {
+		family, destinationOffset = unix.NFPROTO_IPV4, 16
+	}
+	hook, loadEncrypted := uint32(unix.NF_INET_LOCAL_IN), nftLoad("meta", nftMetaSecpath)
+	if direction == netlink.XFRM_DIR_OUT {
+		hook, loadEncrypted = unix.NF_INET_LOCAL_OUT, nftLoad("rt", nftRouteIPsec)
+	}
+	const chain = "unencrypted"
+	batch := [][]byte{
+		nftCreate(unix.NFT_MSG_NEWTABLE, family,
+			nftString(unix.NFTA_TABLE_NAME, name), nftNumber(unix.NFTA_TABLE_FLAGS, nftTableOwner)),
+		nftCreate(unix.NFT_MSG_NEWCHAIN, family,
+			nftString(unix.NFTA_CHAIN_TABLE, name), nftString(unix.NFTA_CHAIN_NAME, chain),
+			nftNested(unix.NFTA_CHAIN_HOOK,
+				nftNumber(unix.NFTA_HOOK_HOOKNUM, hook), nftNumber(unix.NFTA_HOOK_PRIORITY, 0))),
+	}
+	drop := nftExpression("immediate", nftNumber(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT),
+		nftNested(unix.NFTA_IMMEDIATE_DATA,
+			nftNested(unix.NFTA_DATA_VERDICT, nftNumber(unix.NFTA_VERDICT_CODE, nfDrop))))
+	for _, port := range ports {
+		batch = append(batch, nftCreate(unix.NFT_MSG_NEWRULE, family,
+			nftString(unix.NFTA_RULE_TABLE, name), nftString(unix.NFTA_RULE_CHAIN, chain),
+			nftNested(unix.NFTA_RULE_EXPRESSIONS,
+				nftLoad("meta", unix.NFT_META_L4PROTO), nftEquals(unix.IPPROTO_UDP),
+				nftMatch(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 0, slices.Repeat(nl.BEUint16Attr(port), 2)),
+				nftMatch(unix.NFT_PAYLOAD_NETWORK_HEADER, destinationOffset, to.AsSlice()),
+				loadEncrypted, nftEquals(0), drop)))
+	}
+	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
+	if err == nil {
+		if err = nftCommit(socket, batch); err == nil {
+			return &guard{socket}, nil
+		}
+		unix.Close(socket)
+	}
+	return nil, fmt.Errorf("this kernel cannot block unencrypted packet copies (modprobe nf_tables): %w", err)
+}
+
+// close removes the table. It may be called on nil.
+func (g *guard) close() error {
+	if g == nil {
+		return nil
+	}
+	return unix.Close(g.socket)
+}
+
+// nftCommit applies messages in one transaction. The kernel handles it during the write, and replies only to errors.
+func nftCommit(socket int, messages [][]byte) error {
+	begin, end := nftMessage(unix.NFNL_MSG_BATCH_BEGIN, 0, 0), nftMessage(unix.NFNL_MSG_BATCH_END, 0, 0)
+	if _, err := unix.Write(socket, slices.Concat(begin, slices.Concat(messages...), end)); err != nil {
+		return err
+	}
+	reply := make([]byte, unix.SizeofNlMsghdr+unix.SizeofNlMsgerr)
+	if _, _, err := unix.Recvfrom(socket, reply, unix.MSG_DONTWAIT); errors.Is(err, unix.EAGAIN) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return syscall.Errno(-int32(binary.NativeEndian.Uint32(reply[unix.SizeofNlMsghdr:])))
+}
+
+func nftMessage(kind, flags int, family uint8, attributes ...[]byte) []byte {
+	r := nl.NewNetlinkRequest(kind, flags)
+	r.AddRawData([]byte{family, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}) // struct nfgenmsg
+	r.AddRawData(slices.Concat(attributes...))
+	return r.Serialize()
+}
+
+func nftCreate(kind int, family uint8, attributes ...[]byte) []byte {
+	return nftMessage(unix.NFNL_SUBSYS_NFTABLES<<8|kind, unix.NLM_F_CREATE, family, attributes...)
+}
+
+func nftString(kind int, s string) []byte {
+	return nl.NewRtAttr(kind, nl.ZeroTerminated(s)).Serialize()
+}
+func nftNumber(kind int, n uint32) []byte { return nl.NewRtAttr(kind, nl.BEUint32Attr(n)).Serialize() }
+
+func nftNested(kind int, attributes ...[]byte) []byte {
+	return nl.NewRtAttr(kind|unix.NLA_F_NESTED, slices.Concat(attributes...)).Serialize()
+}
+
+func nftExpression(name string, attributes ...[]byte) []byte {
+	return nftNested(unix.NFTA_LIST_ELEM,
+		nftString(unix.NFTA_EXPR_NAME, name), nftNested(unix.NFTA_EXPR_DATA, attributes...))
+}
+
+// nftLoad loads a property of the packet ("meta") or its route ("rt"). Both expressions have the same attributes.
+func nftLoad(name string, key uint32) []byte {
+	return nftExpression(name, nftNumber(unix.NFTA_META_DREG, unix.NFT_REG_1), nftNumber(unix.NFTA_META_KEY, key))
+}
+
+// nftEquals compares the value that was loaded last.
+func nftEquals(value ...byte) []byte {
+	return nftExpression("cmp", nftNumber(unix.NFTA_CMP_SREG, unix.NFT_REG_1),
+		nftNumber(unix.NFTA_CMP_OP, unix.NFT_CMP_EQ),
+		nftNested(unix.NFTA_CMP_DATA, nl.NewRtAttr(unix.NFTA_DATA_VALUE, value).Serialize()))
+}
+
+// nftMatch compares a part of one of the packet's headers.
+func nftMatch(header, offset uint32, value []byte) []byte {
+	return append(nftExpression("payload", nftNumber(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1),
+		nftNumber(unix.NFTA_PAYLOAD_BASE, header), nftNumber(unix.NFTA_PAYLOAD_OFFSET, offset),
+		nftNumber(unix.NFTA_PAYLOAD_LEN, uint32(len(value)))), nftEquals(value...)...)
+}
