@@ -56,6 +56,8 @@ type Needs struct {
 type GuestChange struct {
 	Generation uint64 `json:"generation"` // of the replica
 	XML        string `json:"xml"`        // as in Needs
+
+	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
 }
 
 // Block is one RAM block of a guest. The field names are also its JSON keys.

@@ -26,6 +26,8 @@ type Hello struct {
 	Disks       []Disk `json:"disks,omitempty"`      // that are to be copied
 	Boot        bool   `json:"boot,omitempty"`       // nothing else is copied: the guest would be booted from them
 
+	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start; empty if it is unknown
+
 	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
 
 	Session string   `json:"session,omitempty"` // its name; no other has had it

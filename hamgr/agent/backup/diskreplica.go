@@ -184,6 +184,7 @@ func (b *diskReplica) settle(core.Protection, time.Time) {
 	} else if err := b.disks.Close(); err != nil {
 		b.log.Warn("failed to close the guest's disks", "err", err)
 	}
+	b.installNext()
 	b.forgetHello()
 }
 

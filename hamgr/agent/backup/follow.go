@@ -3,10 +3,14 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -28,7 +32,7 @@ func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) 
 	if err != nil {
 		return lacks, err
 	}
-	s.xml.Store(&c.XML)
+	s.xml.Store(&c)
 	if len(s.hello.Disks) > 0 {
 		err = s.writeHello()
 	}
@@ -38,8 +42,8 @@ func (b *Backups) Follow(ctx context.Context, name string, c apiv1.GuestChange) 
 // now returns the session's HELLO with the guest's current definition.
 func (s *standby) now() wire.Hello {
 	h := s.hello
-	if text := s.xml.Load(); text != nil {
-		h.DomainXML = *text
+	if c := s.xml.Load(); c != nil {
+		h.DomainXML, h.NextXML = c.XML, c.NextXML
 	}
 	return h
 }
@@ -59,4 +63,24 @@ func (s *standby) unreplicatedDisks(text string) (list []string, err error) {
 		}
 	}
 	return list, nil
+}
+
+// installNext gives a guest that has taken over here the changes that were waiting for its next start.
+func (s *standby) installNext() {
+	ctx, cancel := s.untilDone(restoreTimeout)
+	defer cancel()
+	n := s.set.node
+	err := definition.InstallNext(ctx, n.Libvirt, s.now())
+	if err == nil || errors.Is(err, virt.ErrNoDomain) {
+		return
+	}
+	cause := fmt.Sprintf("the changes for its next start could not be applied on %s (%v); repeat them there", n.Name, err)
+	s.log.Warn(cause)
+	s.set.work.Go(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, reportTimeout)
+		defer cancel()
+		s.tellCurrent(ctx, func(p core.Protection) (core.Command, bool) {
+			return core.Command{Kind: core.Trouble, Cause: cause}, p.Primary == n.Name
+		})
+	})
 }

@@ -208,6 +208,7 @@ func (p *memoryReplica) settle(o core.Protection, since time.Time) {
 	}
 	p.keepDisks() // This must precede the persistent definition, which lets libvirt boot from these disks.
 	p.makeOrdinary(p.domain)
+	p.installNext()
 	p.forgetHello()
 	p.freeReplica()
 }

@@ -43,8 +43,8 @@ type standby struct {
 	log   *slog.Logger
 	hello wire.Hello
 
-	following sync.Mutex             // held while what follows changes
-	xml       atomic.Pointer[string] // of the guest since hello; nil: it is the same
+	following sync.Mutex                        // held while what follows changes
+	xml       atomic.Pointer[apiv1.GuestChange] // of the guest since hello; nil: it is the same
 
 	conn     net.Conn
 	receiver *wire.Receiver

@@ -57,8 +57,8 @@ func Record(ctx context.Context, h *virt.Host, name string) error {
 	})
 }
 
-// RecordDomain records a domain's definition as removable if it matches the running guest, and otherwise deletes the
-// record. created means that hamgr has just created the definition.
+// RecordDomain records a domain's definition as removable if it matches the running guest or the existing record, and
+// otherwise deletes the record. created means that hamgr has just created the definition.
 func RecordDomain(h *virt.Host, d *libvirt.Domain, created bool) error {
 	uuid, err := d.GetUUIDString()
 	if err != nil {
@@ -75,10 +75,19 @@ func RecordDomain(h *virt.Host, d *libvirt.Domain, created bool) error {
 	if err != nil {
 		return err
 	}
-	if runningDigest, err := digestXML(running); err != nil || runningDigest != digest {
+	old := loadRecord(h, uuid)
+	if runningDigest, err := digestXML(running); err != nil || runningDigest != digest && old.Digest != digest {
 		return errors.Join(err, Forget(h, uuid))
 	}
-	return saveRecord(h, uuid, record{Digest: digest, Created: created || loadRecord(h, uuid).Created})
+	return saveRecord(h, uuid, record{Digest: digest, Created: created || old.Created})
+}
+
+// RecordReplicated records a definition as removable, because its pending changes follow the guest to other hosts. If
+// that fails, an unused definition is left behind, which does no harm.
+func RecordReplicated(h *virt.Host, uuid, xml string) {
+	if digest, err := digestXML(xml); err == nil {
+		_ = saveRecord(h, uuid, record{Digest: digest, Created: loadRecord(h, uuid).Created})
+	}
 }
 
 // RecordLegacy records a definition that was created by a version of hamgr that kept no records. remoteXML describes

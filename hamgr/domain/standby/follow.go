@@ -187,6 +187,9 @@ func ioTuneParameters(limits *etree.Element) *libvirt.DomainBlockIoTuneParameter
 func metadataChanges(was, is guestxml.Tree) (list []change) {
 	set := func(what string, kind libvirt.DomainMetadataType, text, key, space string) {
 		list = append(list, change{what, func(d *libvirt.Domain) error {
+			if m, _ := virt.LiveMark(d); kind == libvirt.DOMAIN_METADATA_TITLE && m != nil && m.State == virt.MarkWaiting {
+				text = virt.ReplicaTitle(text)
+			}
 			err := d.SetMetadata(kind, text, key, space, libvirt.DOMAIN_AFFECT_LIVE)
 			if text == "" && virt.HasCode(err, libvirt.ERR_NO_DOMAIN_METADATA) {
 				return nil

@@ -3,12 +3,15 @@ package standby
 import (
 	"context"
 	"errors"
+	"path/filepath"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // CleanStale handles the standbys that an earlier daemon on this host has left behind. It recognizes them by
@@ -44,9 +47,23 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 			errs = append(errs, destroyStandby(ctx, h, s.name, s.mark.Token))
 		default:
 			errs = append(errs, settle(ctx, h, s.name, s.mark.Token))
+			installStoredNext(ctx, h, s.name)
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// installStoredNext calls definition.InstallNext with the description that is stored beside the guest's disks.
+func installStoredNext(ctx context.Context, h *virt.Host, name string) {
+	images, err := image.OfGuest(ctx, h, name)
+	if len(images.Paths) > 0 {
+		if hello := storage.Inspect(filepath.Dir(images.Paths[0])).Hello; hello != nil {
+			err = definition.InstallNext(ctx, h, *hello)
+		}
+	}
+	if err != nil {
+		h.Log.Warn("the changes for the guest's next start could not be applied", "domain", name, "err", err)
+	}
 }
 
 // destroyStandby destroys a domain if it is still waiting and its mark has the token of the given standby.
@@ -72,6 +89,10 @@ func settle(ctx context.Context, h *virt.Host, name, token string) error {
 				return errors.New("hamgr's marker is missing from its metadata")
 			}
 			m.State = virt.MarkActive
+			if title, err := d.GetMetadata(libvirt.DOMAIN_METADATA_TITLE, "", libvirt.DOMAIN_AFFECT_LIVE); err == nil {
+				// A wrong title is no reason to leave the guest without a definition.
+				_ = d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, virt.GuestTitle(title), "", "", libvirt.DOMAIN_AFFECT_LIVE)
+			}
 			wasDefined, queryErr := d.IsPersistent()
 			markErr := d.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, guestxml.Text(m.Element()),
 				"hamgr", virt.MarkNamespace, libvirt.DOMAIN_AFFECT_LIVE)

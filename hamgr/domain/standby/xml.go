@@ -47,6 +47,7 @@ func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, e
 	t.RecordPrivateDIMMs(m.Original)
 	t.SetOwn(virt.MarkNamespace, m.Element())
 	t.RemoveAttr("id")
+	virt.Retitle(t, virt.ReplicaTitle)
 	switch {
 	case spec.Moves: // QEMU receives the memory itself, so the user's settings apply.
 		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))

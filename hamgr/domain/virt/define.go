@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"time"
 
 	"libvirt.org/go/libvirt"
 
@@ -76,4 +78,14 @@ func (h *Host) Redefine(ctx context.Context, name, old, updated string) error {
 // SetAutostart sets whether libvirt starts a domain when the host boots. Errors: ErrNoDomain.
 func (h *Host) SetAutostart(ctx context.Context, name string, on bool) error {
 	return h.WithDomain(ctx, name, "set autostart of", func(d *libvirt.Domain) error { return d.SetAutostart(on) })
+}
+
+// DefinitionModified returns when libvirt last stored a guest's definition, or the zero time if that is unknown. It is
+// much cheaper than a request to libvirt.
+func DefinitionModified(name string) time.Time {
+	st, err := os.Stat("/etc/libvirt/qemu/" + name + ".xml")
+	if err != nil {
+		return time.Time{}
+	}
+	return st.ModTime()
 }

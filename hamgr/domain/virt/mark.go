@@ -118,6 +118,7 @@ func OriginalOf(t guestxml.Tree) *etree.Element {
 // restoreOriginal removes the mark from t, and restores the settings that the mark has kept.
 func restoreOriginal(t guestxml.Tree, m *Mark) {
 	t.SetOwn(MarkNamespace, nil)
+	Retitle(t, GuestTitle)
 	guestxml.Put(t.Element, "memoryBacking", CopyElement(m.Original.SelectElement("memoryBacking")))
 	if cpu := m.Original.SelectElement("cpu"); cpu != nil { // Older versions neither kept nor changed the CPU.
 		guestxml.Put(t.Element, "cpu", cpu.Copy())

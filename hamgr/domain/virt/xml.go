@@ -52,6 +52,7 @@ func PortableXML(migratable, live string) (string, error) {
 		return "", err
 	}
 	pinCPU(t, liveTree)
+	Retitle(t, GuestTitle) // A guest that has just been restored still has its standby's title.
 	_, utcOffset := time.Now().Zone()
 	if err := pinTimeZone(t, "/etc/localtime", utcOffset); err != nil {
 		return "", err

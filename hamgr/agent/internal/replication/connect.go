@@ -50,11 +50,15 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if l.policy.Input && !hello.Boot {
 		hello.InputNICs = len(l.info.NICs)
 	}
+	if s.definitions, err = newDefinitionWatcher(l, &s.degraded.outdated); err != nil {
+		return l.rootCause(err)
+	}
+	hello.NextXML = s.definitions.sent.NextXML
 	if err := l.dial(hello); err != nil {
 		return l.rootCause(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))
 	}
 	s.assemble(hello.Session, volumes)
-	l.workers.Go(func() { watchDefinition(l, &s.degraded.outdated) })
+	l.workers.Go(s.definitions.run)
 	return nil
 }
 

@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -16,34 +20,94 @@ import (
 const (
 	// definitionInterval is the interval at which the guest's live definition is checked for changes.
 	definitionInterval = 5 * time.Second
+	// editInterval is the same for the definition of its next start.
+	editInterval = 200 * time.Millisecond
 	// changeTimeout limits the wait for the backup host's answer.
 	changeTimeout = 20 * time.Second
 )
 
-// watchDefinition sends changes of the guest's live definition to the backup host, such as an ejected CD, another bridge or
-// a new password. It polls, because libvirt has events for only some of them.
-func watchDefinition(l *link, problem *cause) {
-	sent := l.info.XML
-	for wait.Sleep(l.ctx, definitionInterval) == nil {
-		now, err := l.node.Libvirt.Inspect(l.ctx, l.info.Name)
-		if err != nil || now.XML == sent || now.PID != l.info.PID {
-			continue
+// definitionWatcher sends changes of the guest's definitions to the backup host: live ones, such as an ejected CD, and
+// those for the next start. It polls, because libvirt has events for only some of them.
+type definitionWatcher struct {
+	link    *link
+	problem *cause
+
+	sent     apiv1.GuestChange
+	recorded string                    // the NextXML that was last passed to definition.RecordReplicated
+	modified atomic.Pointer[time.Time] // virt.DefinitionModified, from just before sent was read
+}
+
+// newDefinitionWatcher reads the definitions that the session starts with.
+func newDefinitionWatcher(l *link, problem *cause) (*definitionWatcher, error) {
+	w := &definitionWatcher{link: l, problem: problem}
+	w.modified.Store(new(virt.DefinitionModified(l.info.Name)))
+	next, err := l.node.Libvirt.PersistentDefinition(l.ctx, l.info.Name)
+	w.sent = apiv1.GuestChange{Generation: l.policy.Generation, XML: l.info.XML, NextXML: next}
+	return w, err
+}
+
+func (w *definitionWatcher) run() {
+	l := w.link
+	for {
+		wait.Within(l.ctx, definitionInterval, editInterval, w.edited)
+		if l.ctx.Err() != nil {
+			return
 		}
-		ctx, cancel := context.WithTimeout(l.ctx, changeTimeout)
-		backup := l.policy.Backup
-		change := apiv1.GuestChange{Generation: l.policy.Generation, XML: now.XML}
+		if err := w.update(); err != nil && wait.Sleep(l.ctx, time.Second) == nil {
+			l.log.Info("could not send the guest's changes to the backup host; retrying", "err", err)
+		}
+	}
+}
+
+// edited reports whether the backup host may lack an edit of the definition for the next start.
+func (w *definitionWatcher) edited() bool {
+	return !virt.DefinitionModified(w.link.info.Name).Equal(*w.modified.Load())
+}
+
+// flush waits until the backup host has the last edit, for as long as a planned move can afford that.
+func (w *definitionWatcher) flush(limit time.Duration) {
+	if !wait.Within(w.link.ctx, limit, virt.PollInterval, func() bool { return !w.edited() }) {
+		w.link.log.Warn("the last edit of the guest's definition has not reached the backup host")
+	}
+}
+
+func (w *definitionWatcher) update() error {
+	l, change := w.link, w.sent
+	ctx, cancel := context.WithTimeout(l.ctx, changeTimeout)
+	defer cancel()
+	modified := virt.DefinitionModified(l.info.Name)
+	now, err := l.node.Libvirt.Inspect(ctx, l.info.Name)
+	if err != nil {
+		return err
+	}
+	if now.PID == l.info.PID {
+		change.XML = now.XML
+	}
+	if modified.IsZero() || !modified.Equal(*w.modified.Load()) {
+		if change.NextXML, err = l.node.Libvirt.PersistentDefinition(ctx, l.info.Name); err != nil {
+			return err
+		}
+	}
+	if l.node.Cluster.State().Nodes[l.policy.Backup].Level() < core.Since["Request.next_xml"] {
+		change.NextXML, w.sent.NextXML = "", ""
+	}
+	if change != w.sent {
 		lacks, err := l.backupHost().Follow(ctx, l.info.Name, change)
-		cancel()
 		if err != nil && apiv1.AsError(err).Code == apiv1.CodeNotFound {
 			lacks, err = []string{"its definition (hamgr on the backup host is too old to follow changes)"}, nil
 		}
 		if err != nil {
-			l.log.Info("could not send the guest's changes to the backup host; retrying", "err", err)
-			continue
+			return err
 		}
-		sent = now.XML
-		problem.set(outdated(l.info.Name, backup, lacks))
+		w.problem.set(outdated(l.info.Name, l.policy.Backup, lacks))
 	}
+	w.sent = change
+	w.modified.Store(&modified)
+	if change.NextXML != w.recorded && w.problem.get() == "" {
+		definition.RecordReplicated(l.node.Libvirt, l.info.UUID, change.NextXML)
+		w.recorded = change.NextXML
+	}
+	return nil
 }
 
 // outdated describes the changes that the backup host could not apply. It returns "" if there are none.

@@ -22,7 +22,7 @@ type degradation struct {
 	diskFull   atomic.Bool // see watchFullDisk
 	throttled  atomic.Bool // see flowControl
 	unbootable cause       // see watchBootable
-	outdated   cause       // see watchDefinition
+	outdated   cause       // see definitionWatcher
 
 	reported  problems    // what the cluster was last told
 	reporting atomic.Bool // a report is in flight; a second one could overtake it

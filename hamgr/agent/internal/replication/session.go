@@ -46,9 +46,10 @@ type Session struct {
 
 	// These are nil unless Connect has succeeded.
 	mode
-	disks    *diskmirror.Mirror
-	input    *inputCopies
-	priority *syncPriority
+	disks       *diskmirror.Mirror
+	input       *inputCopies
+	priority    *syncPriority
+	definitions *definitionWatcher
 }
 
 // NewSession returns a session for the generation of o. ctx must last for as long as the guest is on this host.
@@ -154,6 +155,7 @@ func (s *Session) Committed(e *protocol.Epoch) error {
 func (s *Session) HandOver(c core.Command) error {
 	s.limit.begin()
 	defer s.limit.end()
+	s.definitions.flush(min(time.Second, time.Until(s.limit.deadline)))
 	timeout := min(handOverTimeout, time.Until(s.limit.deadline)+minHandOverTimeout)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), timeout)
 	defer cancel()

@@ -1,0 +1,109 @@
+package definition
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/beevik/etree"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A guest has two definitions: that of its current run, and that of its next start, which virsh edit and --config
+// change. A replica is made from the first. This file installs the second on the host that has taken the guest over.
+
+// InstallNext replaces the definition of a guest that has just arrived with hello.NextXML, if there is one. The guest
+// must already be defined with this host's disks, and keeps that definition after an error.
+func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
+	if hello.NextXML == "" {
+		return nil
+	}
+	text, local, err := h.ReadDefinition(ctx, hello.Domain)
+	if err != nil {
+		return err
+	}
+	next, unreplicated, err := mergeNext(hello, local)
+	if err != nil {
+		return err
+	}
+	for _, disk := range unreplicated {
+		if path, _ := image.Absent(ctx, h, disk); path != "" {
+			h.Log.Warn("an image for the guest's next start is missing on this host; the guest will start without it",
+				"domain", hello.Domain, "image", path)
+			disk.SelectElement("source").NotNil().CreateAttr("startupPolicy", "optional")
+		}
+	}
+	if err := h.Redefine(ctx, hello.Domain, text, next.String()); err != nil {
+		return err
+	}
+	if text, err = h.PersistentDefinition(ctx, hello.Domain); err == nil {
+		RecordReplicated(h, hello.UUID, text)
+	}
+	return nil
+}
+
+// mergeNext returns hello.NextXML with the disks and the VM generation ID that the guest has on this host. It also
+// returns the disks of that definition that have no replica.
+func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unreplicated []*etree.Element, err error) {
+	if next, err = guestxml.ReadTree(hello.NextXML); err != nil {
+		return next, nil, err
+	}
+	previous, err := guestxml.ReadTree(hello.DomainXML)
+	if err != nil {
+		return next, nil, err
+	}
+	textOf := func(t guestxml.Tree, tag string) string { return t.SelectElement(tag).NotNil().Text() }
+	if textOf(next, "name") != textOf(local, "name") || textOf(next, "uuid") != textOf(local, "uuid") {
+		return next, nil, errors.New("the definition belongs to a different guest")
+	}
+	if id := textOf(local, "genid"); id != textOf(previous, "genid") {
+		next.SelectElement("genid").NotNil().SetText(id)
+	}
+	// A disk is recognized by its image first, because a change of its bus also changes its target. A disk with a known
+	// target and another image gets the replica too, because that image may be outdated.
+	sameTarget := func(a, b *etree.Element) bool { return virt.TargetDev(a) == virt.TargetDev(b) }
+	unreplicated, unmatched := next.Devices("disk"), slices.Clone(hello.Disks)
+	for _, same := range []func(a, b *etree.Element) bool{sameImage, sameTarget} {
+		unmatched = slices.DeleteFunc(unmatched, func(d wire.Disk) bool {
+			was, is := diskAt(previous, d.Target), diskAt(local, d.Target)
+			i := slices.IndexFunc(unreplicated, func(e *etree.Element) bool {
+				return was != nil && is != nil && same(was, e)
+			})
+			if i >= 0 {
+				copyStorage(unreplicated[i], is)
+				unreplicated = slices.Delete(unreplicated, i, i+1)
+			}
+			return i >= 0
+		})
+	}
+	return next, unreplicated, nil
+}
+
+func diskAt(t guestxml.Tree, target string) *etree.Element {
+	for _, disk := range t.Devices("disk") {
+		if virt.TargetDev(disk) == target {
+			return disk
+		}
+	}
+	return nil
+}
+
+func sameImage(a, b *etree.Element) bool {
+	a, b = a.SelectElement("source").NotNil(), b.SelectElement("source").NotNil()
+	return !slices.ContainsFunc([]string{"file", "dev", "pool", "volume", "protocol", "name"}, func(key string) bool {
+		return a.SelectAttrValue(key, "") != b.SelectAttrValue(key, "")
+	})
+}
+
+// copyStorage points a disk at the file of a former replica.
+func copyStorage(disk, from *etree.Element) {
+	image.SetSource(disk, image.Image{
+		Path:   from.SelectElement("source").NotNil().SelectAttrValue("file", ""),
+		Format: from.SelectElement("driver").NotNil().SelectAttrValue("type", ""),
+	}, image.Image{})
+	guestxml.Put(disk, "backingStore", virt.CopyElement(from.SelectElement("backingStore")))
+}
