@@ -102,7 +102,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	d.whole, d.noted, d.until = true, info.note, info.Until
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
-		f, err := openDiskFile(d.Path(i), disk)
+		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))
 		if err != nil {
 			return err
 		}
@@ -116,6 +116,11 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	if resume == nil {
 		d.copied, d.committed = true, info.Commit.Epoch
 		return nil
+	}
+	for i, f := range d.files {
+		if err := f.growTo(d.disks[i].Size); err != nil {
+			return err
+		}
 	}
 	if err := Move(d.dir, resume.Dir); err != nil {
 		return err

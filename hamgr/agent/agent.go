@@ -52,6 +52,7 @@ type Agent struct {
 	rehearsals jobs.Registry[apiv1.Rehearsal]
 	moves      jobs.Registry[move]
 	consoles   console.Sessions
+	growing    sync.Mutex // held by Grow
 
 	lookingAtDisks atomic.Bool // a goroutine is in checkNewestDisks
 	disksSeen      time.Time   // when that began last; of watchCopies

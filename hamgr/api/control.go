@@ -8,7 +8,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// This file passes requests to stop or reboot a guest, and for its console, to the host that runs it.
+// This file passes requests to stop or reboot a guest, to grow a disk, and for the console to the guest's host.
 
 // runningGuest returns the protection in the request's path, if the guest is running and its host is new enough.
 func (s *Server) runningGuest(r *http.Request) (core.Protection, error) {
@@ -48,4 +48,16 @@ func (s *Server) console(r *http.Request, q apiv1.ConsoleRequest) (any, error) {
 		return nil, err
 	}
 	return s.host(p.Primary).Console(r.Context(), p.Domain, s.user(r), q)
+}
+
+func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
+	p, err := s.runningGuest(r)
+	if err != nil {
+		return nil, err
+	}
+	if !q.DryRun && p.Phase != core.Solo {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "use hamgr grow, which suspends the replication",
+			"QEMU cannot resize a disk of %s while it is %s", p.Domain, p.Phase)
+	}
+	return s.host(p.Primary).Grow(r.Context(), p.Domain, s.user(r), q)
 }

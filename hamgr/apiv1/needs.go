@@ -74,6 +74,7 @@ type Disk struct {
 	Node      string `json:"-"`                 // the block node's name, valid until QEMU exits
 	Image     Image  `json:"-"`                 // the image that QEMU writes to
 	Shared    string `json:"-"`                 // the shared storage that holds Image; empty if it is local
+	File      bool   `json:"-"`                 // Image is a regular file
 	Network   bool   `json:"-"`                 // QEMU accesses Image through a network protocol
 	Backing   *Image `json:"backing,omitempty"` // the base of an overlay; only the overlay is copied
 }

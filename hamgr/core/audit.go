@@ -4,5 +4,6 @@ package core
 const (
 	StopRequested   Kind = "stop-requested"
 	RebootRequested Kind = "reboot-requested"
+	GrowRequested   Kind = "grow-requested"
 	ConsoleOpened   Kind = "console-opened"
 )

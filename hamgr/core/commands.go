@@ -52,6 +52,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 
 		// Entries in the event log, which change nothing.
 		StopRequested:   {apply: ofGuest(trouble), since: 6},
+		GrowRequested:   {apply: ofGuest(trouble), since: 6},
 		RebootRequested: {apply: ofGuest(trouble), since: 6},
 		ConsoleOpened:   {apply: ofGuest(trouble), since: 6},
 

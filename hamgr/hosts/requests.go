@@ -81,6 +81,11 @@ type Host struct {
 		ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest,
 	) error `route:"POST /v1/agent/domains/{name}/power?reboot&user" witness:"allowed"`
 
+	// Grow enlarges a disk of a protected guest on this host, on behalf of the given user.
+	Grow func(ctx context.Context, name, user string, q apiv1.GrowRequest) (
+		apiv1.Growth, error,
+	) `route:"POST /v1/agent/domains/{name}/grow?user"`
+
 	// Console opens or uses the console of a protected guest on this host, on behalf of the given user.
 	Console func(ctx context.Context, name, user string, q apiv1.ConsoleRequest) (
 		apiv1.Console, error,

@@ -16,6 +16,8 @@ type Disk struct {
 
 	Allocated uint64 `json:"allocated,omitempty"` // the most that a copy takes now, bytes
 	Backing   *Image `json:"backing,omitempty"`   // has all that is not sent: both hosts reach it, and nobody writes to it
+
+	GrowsEmpty bool `json:"grows_empty,omitempty"` // space that is added to the disk reads as zeroes, unlike on a device
 }
 
 // Image is one that QEMU opens.

@@ -170,7 +170,7 @@ func (a *App) Root() *cobra.Command {
 		a.protect(), a.unprotect(), a.apply(), a.move(), a.balance(), a.rehearse(), a.verify(), a.start(), a.tune(),
 		a.disks(), a.failover(), a.drain(), a.undrain(), a.mode(), a.solo(), a.scale(), a.status(), a.explain(),
 		a.trace(), a.node(), a.manager(), a.events(), a.event(), a.monitor(), a.alarm(), a.check(), a.dashboard(),
-		a.stop(), a.reboot(), a.console(), a.version())
+		a.stop(), a.reboot(), a.console(), a.grow(), a.version())
 	if a.ClientOnly {
 		c.Long = aboutClient + exitCodes
 		a.adaptHelp(c)

@@ -53,12 +53,17 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	if err := j.checkVirsh(ctx, status.Node, now.Protection, command); err != nil {
 		return &exitStatus{exitNotRun, err}
 	}
+	return j.during(ctx, now.Protection, func() error { return j.RunCommand(ctx, command, hostEnv) })
+}
+
+// during calls work while the guest has no replica, and then waits until it is protected again.
+func (j *soloJob) during(ctx context.Context, now core.Protection, work func() error) error {
 	j.previousEnd = now.Alone
 	defer j.finish(ctx)
-	if err := j.renewIfDue(ctx, now.Protection); err != nil {
+	if err := j.renewIfDue(ctx, now); err != nil {
 		return &exitStatus{exitNotRun, err}
 	}
-	solo, err := j.waitForSolo(ctx, now.Protection)
+	solo, err := j.waitForSolo(ctx, now)
 	if err == nil && solo.Primary != "" && solo.Primary != now.Primary {
 		err = apiv1.Failure(apiv1.CodeConflict, "run the command again",
 			"%s has just moved to %s", j.guest, solo.Primary)
@@ -72,7 +77,7 @@ func (j *soloJob) run(ctx context.Context, command []string) error {
 	renewCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	renewer.Go(func() { j.renewUntilDone(renewCtx) })
-	return j.RunCommand(ctx, command, hostEnv)
+	return work()
 }
 
 // checkDisks refuses to run the command if it would find outdated disks of the guest. It warns if it might.

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -52,17 +53,19 @@ func (s *standby) olderImages() (map[string]image.Image, error) {
 	return image.Defined(ctx, s.set.node.Libvirt, s.hello.Domain, s.hello.UUID)
 }
 
-// openImages opens one of images, which are indexed by target, for each disk of the guest.
+// openImages opens one of images, which are indexed by target, for each disk of the guest. Disks may have been added or
+// resized since, so it fails only if none can be opened.
 func (s *standby) openImages(images map[string]image.Image) (older []storage.Older, err error) {
+	var errs []error
 	for _, d := range s.hello.Disks {
 		disk, err := s.openImage(d, images[d.Target])
 		if err != nil {
-			for _, opened := range older {
-				opened.Close()
-			}
-			return nil, fmt.Errorf("disk %s: %w", d.Target, err)
+			disk, errs = emptyDisk{}, append(errs, fmt.Errorf("disk %s: %w", d.Target, err))
 		}
 		older = append(older, disk)
+	}
+	if len(errs) == len(older) {
+		return nil, errors.Join(errs...)
 	}
 	return older, nil
 }
@@ -71,36 +74,20 @@ func (s *standby) openImages(images map[string]image.Image) (older []storage.Old
 // guest.
 func (s *standby) openImage(d wire.Disk, from image.Image) (storage.Older, error) {
 	switch {
-	case image.IsFirmwareTarget(d.Target):
-		return emptyDisk{}, nil
-	case from.Path == "":
+	case from.Path == "" || image.IsFirmwareTarget(d.Target):
 		return nil, os.ErrNotExist
 	case from.Format == "raw":
-		f, err := os.Open(from.Path)
-		if err != nil {
-			return nil, err
-		}
-		size, _ := f.Seek(0, io.SeekEnd) // an error counts as another size
-		return requireSize(f, uint64(size), d.Size)
+		return os.Open(from.Path)
 	}
 	file := mirror.Image{Name: d.Target, Path: from.Path, Format: from.Format}
 	open, err := image.Open(s.ctx, s.set.node.Libvirt, readLimit, file)
 	if err != nil {
 		return nil, err
 	}
-	return requireSize(open[0], open[0].Size(), d.Size)
+	return open[0], nil
 }
 
-// requireSize returns disk if it has the wanted size, and closes it otherwise.
-func requireSize(disk storage.Older, size, want uint64) (storage.Older, error) {
-	if size != want {
-		disk.Close()
-		return nil, fmt.Errorf("it was resized from %d MiB to %d MiB", size>>20, want>>20)
-	}
-	return disk, nil
-}
-
-// emptyDisk stands for the UEFI variables and the TPM state, which are small enough to be sent in full.
+// emptyDisk stands for a disk that is sent in full: a new one, the UEFI variables or the TPM state.
 type emptyDisk struct{}
 
 func (emptyDisk) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -47,6 +48,7 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 		d := Disk{
 			Target: disk.Target.Dev, Size: top.Size, Node: drive.Node, Image: Image{Path: path, Format: top.Format},
 		}
+		d.File = disk.Source.Network == nil && disk.Source.Block == nil && filepath.IsAbs(path) && !isDevice(path)
 		switch {
 		case isOverlay(h.Images, d, top):
 			d.Backing, d.Allocated = &Image{Path: top.BackingFile, Format: top.BackingFormat}, top.Actual

@@ -58,6 +58,7 @@ const told = {
   'probe-failed': ['warn', (e) => say`The health probe of ${guest(e)} is failing.`],
   'probe-passed': ['good', (e) => say`The health probe of ${guest(e)} is passing again.`],
   'stop-requested': ['', (e) => say`An operator asked ${guest(e)} to stop.`],
+  'grow-requested': ['', (e) => say`An operator asked for a larger disk in ${guest(e)}.`],
   'reboot-requested': ['', (e) => say`An operator asked ${guest(e)} to reboot.`],
   'console-opened': ['', (e) => say`An operator opened the console of ${guest(e)}.`],
   'rehearsal-passed': ['good', (e) => say`The replica of ${guest(e)} on ${target(e)} passed its rehearsal.`],

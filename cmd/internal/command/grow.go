@@ -1,0 +1,83 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+func (a *App) grow() *cobra.Command {
+	job := soloJob{App: a, period: 2 * time.Minute}
+	c := &cobra.Command{
+		Use: "grow <guest> <disk> <size>", GroupID: "Guests", Args: cobra.ExactArgs(3),
+		Short: "Enlarge a disk of a running guest, wherever it runs",
+		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add. It needs
+one of the units M, G or T, which are powers of 1024. A disk is never made smaller.
+
+The guest cannot fail over until its memory has been copied to the backup host again. The data on its disks is not sent
+again. Afterwards, grow the partition and the file system in the guest.`,
+		Example:           "  hamgr grow web1 vda 40G\n  hamgr grow web1 vda +10G",
+		ValidArgsFunction: a.completeOneProtected,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			q, err := parseGrowth(args[2])
+			if err != nil {
+				return err
+			}
+			job.guest, q.Disk = args[0], args[1]
+			g, err := job.grow(cmd.Context(), q)
+			if err != nil {
+				return err
+			}
+			return a.Print(g, func(w io.Writer) {
+				fmt.Fprintf(w, "%s of %s has %d MiB (before: %d); now grow its partition and file system in the guest\n",
+					g.Disk, g.Domain, g.NewBytes>>20, g.OldBytes>>20)
+			})
+		},
+	}
+	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout, "how long to wait for protection afterwards")
+	return c
+}
+
+// grow checks the request first, so that a mistake does not cost the guest its replica.
+func (j *soloJob) grow(ctx context.Context, q apiv1.GrowRequest) (g apiv1.Growth, err error) {
+	send := func() error { return j.Client().Do(ctx, http.MethodPost, protectionPath(j.guest)+"/grow", q, &g) }
+	q.DryRun = true
+	if err := send(); err != nil || g.NewBytes == g.OldBytes {
+		return g, err
+	}
+	p, err := j.guestStatus(ctx, j.guest)
+	if err != nil {
+		return g, err
+	}
+	q = apiv1.GrowRequest{Disk: q.Disk, Bytes: g.NewBytes}
+	err = j.during(ctx, p.Protection, send)
+	if notRun, ok := errors.AsType[*exitStatus](err); ok { // Its exit code belongs to hamgr solo.
+		err = notRun.error
+	}
+	return g, err
+}
+
+var sizePattern = regexp.MustCompile(`^(\+?)(\d{1,7}(?:\.\d{1,3})?) ?([MGT])(?:I?B)?$`)
+
+// parseGrowth reads a size such as 40G or +1.5TiB, and rounds it up to whole MiB.
+func parseGrowth(text string) (apiv1.GrowRequest, error) {
+	match := sizePattern.FindStringSubmatch(strings.ToUpper(text))
+	if match == nil {
+		return apiv1.GrowRequest{}, apiv1.Failure(apiv1.CodeBadRequest, "use a size such as 40G or +512M",
+			"invalid size %q", text)
+	}
+	number, err := strconv.ParseFloat(match[2], 64)
+	mib := math.Ceil(math.Ldexp(number, 10*strings.Index("MGT", match[3])))
+	return apiv1.GrowRequest{Bytes: uint64(mib) << 20, Relative: match[1] != ""}, err
+}
