@@ -39,6 +39,7 @@ type backupJob struct {
 	restore                       bool
 	disks                         string
 	trustDefinition, skipFirmware bool
+	rollback                      *rollback // nil for a plain restore
 }
 
 const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for
@@ -149,7 +150,7 @@ func (j *backupJob) subcommand(
 		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
 		if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
 			advice := fmt.Sprintf("to %s backups, name the guest too: %s GUEST DIRECTORY", c.Name(), c.CommandPath())
-			return apiv1.Failure(e.Code, advice, "%s", e.Message)
+			return apiv1.Failure(e.Code, advice, "the guest's name is missing")
 		}
 		return err
 	}

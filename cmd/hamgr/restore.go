@@ -113,11 +113,17 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 	// ask whether the guest is meant to run from older disks.
 	requestCtx, cancel := cleanupContext(ctx)
 	defer cancel()
-	_, _ = j.Client().DisksHere(requestCtx, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
+	_, err = j.Client().DisksHere(requestCtx, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
-	return j.Print(r, r.describe)
+	if j.rollback != nil {
+		return j.rollback.finish(ctx, r, err)
+	}
+	return j.Print(r, func(w io.Writer) {
+		r.describe(w)
+		fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
+	})
 }
 
 func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restoreResult, err error) {
@@ -135,7 +141,13 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if err != nil {
 		return r, err
 	}
-	if err := j.checkCluster(ctx, &guest, &r); err != nil {
+	if j.rollback != nil {
+		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
+		err = j.rollback.begin(cmd, b)
+	} else {
+		err = j.checkCluster(ctx, &guest, &r)
+	}
+	if err != nil {
 		return r, err
 	}
 	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
@@ -204,7 +216,8 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 	status, lookupErr := j.Client().Status(ctx)
 	for _, p := range status.Protections {
 		if p.Domain == guest.Name {
-			return apiv1.Failure(apiv1.CodeConflict, "shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
+			return apiv1.Failure(apiv1.CodeConflict,
+				"use hamgr rollback; or shut it down, and run hamgr unprotect "+shell.Arg(p.Domain),
 				"%s is still protected: it is %s on %s", p.Domain, p.Phase, p.Primary)
 		}
 	}
@@ -243,11 +256,11 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
 	}
 	var questions []string
-	if plan.Replaces {
+	if plan.Replaces && j.rollback == nil {
 		questions = append(questions, fmt.Sprintf("%s is defined on this host and would go back to %s. "+
 			"Its current images and a copy of its definition are kept.", j.guest, b.Time.Format(time.RFC3339)))
 	}
-	if plan.ReplacesTPM {
+	if plan.ReplacesTPM && j.rollback == nil {
 		questions = append(questions, "Its TPM state is replaced, and a copy is kept.")
 	}
 	if len(plan.Reads) > 0 && !j.trustDefinition {
@@ -281,7 +294,12 @@ func (j *backupJob) install(
 	if err != nil {
 		return err
 	}
-	r.Previous, err = plan.Install(ctx, r.Images)
+	if j.rollback != nil {
+		err = j.rollback.stop(ctx)
+	}
+	if err == nil {
+		r.Previous, err = plan.Install(ctx, r.Images)
+	}
 	if errors.Is(err, definition.ErrOutcomeUnknown) {
 		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
 		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
@@ -307,5 +325,4 @@ func (r restoreResult) describe(w io.Writer) {
 	if r.Previous.TPM != "" {
 		fmt.Fprintf(w, "  cp %s %s  # its TPM state\n", shell.Arg(r.Previous.TPM), shell.Arg(r.Previous.TPMPath))
 	}
-	fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
 }

@@ -123,6 +123,9 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	}
 	s := a.node.Cluster.State()
 	g, err := a.disksOf(ctx, s, name, q != nil && q.KeepOlder)
+	if err == nil && g.Replaced && q != nil && q.KeepOlder {
+		_ = a.reportDisks(ctx, s, name) // After an error, the next regular check reports the change.
+	}
 	wantsNewest := q != nil && !q.KeepOlder
 	if err != nil || !wantsNewest || g.Problem() == "" || g.Elsewhere != "" {
 		return g, err

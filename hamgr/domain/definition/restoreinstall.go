@@ -67,7 +67,7 @@ func (p *RestorePlan) keepPath(suffix string) string {
 // is ErrOutcomeUnknown. Install is not interrupted by ctx, as it takes only a moment.
 func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r Replaced, err error) {
 	ctx = context.WithoutCancel(ctx)
-	if current, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID); err != nil {
+	if current, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false); err != nil {
 		return r, err
 	} else if current != p.current {
 		return r, errors.New("the guest's definition was changed while its disks were being restored")
@@ -236,7 +236,7 @@ func (p *RestorePlan) define(ctx context.Context, text string) error {
 	if err == nil {
 		return nil
 	}
-	current, unknown := replaceable(ctx, p.host, p.from.Name, p.from.UUID)
+	current, unknown := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false)
 	if unknown != nil || current != p.current || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 	}

@@ -22,7 +22,7 @@ import (
 // nvramDir is libvirt's directory for UEFI variables.
 const nvramDir = "/var/lib/libvirt/qemu/nvram"
 
-// FromBackup describes a guest that is to be defined from a backup. All fields except KeepDir are untrusted.
+// FromBackup describes a guest that is to be defined from a backup. All fields before KeepDir are untrusted.
 type FromBackup struct {
 	Name, UUID string
 	XML        string
@@ -31,6 +31,7 @@ type FromBackup struct {
 	Autostart  *bool // nil leaves the setting as it is
 
 	KeepDir string // receives a subdirectory with the guest's previous definition and TPM state
+	MayRun  bool   // the guest may run until Install is called
 }
 
 // RestorePlan is a restore that has been validated but has not changed anything yet.
@@ -57,7 +58,7 @@ func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePl
 	if err != nil {
 		return nil, fmt.Errorf("the definition in the backup is invalid: %w", err)
 	}
-	p.current, err = replaceable(ctx, h, from.Name, from.UUID)
+	p.current, err = replaceable(ctx, h, from.Name, from.UUID, from.MayRun)
 	if err != nil {
 		return nil, err
 	}
@@ -125,11 +126,11 @@ func readRestored(from FromBackup) (guestxml.Tree, error) {
 }
 
 // replaceable returns the definition that a restore would replace, which is empty if the guest is not defined here.
-// It fails if the guest is not off, or if its name or its UUID belongs to another guest.
-func replaceable(ctx context.Context, h *virt.Host, name, uuid string) (string, error) {
+// It fails if the name or the UUID belongs to another guest, and without mayRun if the guest is not off.
+func replaceable(ctx context.Context, h *virt.Host, name, uuid string, mayRun bool) (string, error) {
 	return virt.Query(ctx, h, "look for "+name, func(c *libvirt.Connect) (text string, err error) {
 		err = virt.WithNamedDomain(c, name, func(d *libvirt.Domain) error {
-			if err := checkReplaceable(d, name, uuid); err != nil {
+			if err := checkReplaceable(d, name, uuid, mayRun); err != nil {
 				return err
 			}
 			text, err = virt.DomainXML(d, virt.PersistentXML)
@@ -152,7 +153,7 @@ func replaceable(ctx context.Context, h *virt.Host, name, uuid string) (string, 
 	})
 }
 
-func checkReplaceable(d *libvirt.Domain, name, uuid string) error {
+func checkReplaceable(d *libvirt.Domain, name, uuid string, mayRun bool) error {
 	i, err := virt.InspectDomain(d)
 	if err != nil {
 		return err
@@ -161,7 +162,7 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string) error {
 	switch {
 	case i.UUID != uuid:
 		return fmt.Errorf("another guest (UUID %s) has this name; rename it with virsh domrename", i.UUID)
-	case !i.IsOff():
+	case !i.IsOff() && !mayRun:
 		return fmt.Errorf("the guest is %s; shut it down first", i.State)
 	case saved:
 		return fmt.Errorf("the guest would resume from its saved memory; discard that with virsh managedsave-remove %s",

@@ -1,0 +1,53 @@
+package command
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// This file offers the work of hamgr move, stop and start to commands that consist of several steps.
+
+// MoveGuest waits until a guest has a replica, and moves it to a host. It keeps the guest's preferred host.
+func (a *App) MoveGuest(ctx context.Context, guest, to string, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if err := a.waitProtected(ctx, guest, limit); err != nil {
+		return err
+	}
+	if p, err := a.guestStatus(ctx, guest); err != nil || p.Primary == to { // An earlier request has moved it.
+		return err
+	}
+	return a.runAndProtect(ctx, guest, apiv1.FailoverRequest{To: to}, limit)
+}
+
+// StopGuest shuts a guest down, and waits until it is off.
+func (a *App) StopGuest(ctx context.Context, guest string, force bool, limit time.Duration) error {
+	var p core.Protection
+	q := apiv1.PowerRequest{Force: force}
+	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/stop", q, &p); err != nil {
+		return err
+	}
+	return a.waitOff(ctx, &p, limit)
+}
+
+// StartGuest starts a guest that is off, and waits until it is protected.
+func (a *App) StartGuest(ctx context.Context, guest string, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return a.runAndProtect(ctx, guest, apiv1.FailoverRequest{}, limit)
+}
+
+func (a *App) runAndProtect(ctx context.Context, guest string, q apiv1.FailoverRequest, limit time.Duration) error {
+	var p core.Protection
+	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/failover", q, &p); err != nil {
+		return err
+	}
+	if _, err := a.waitUntilRunning(ctx, p); err != nil {
+		return err
+	}
+	return a.waitProtected(ctx, guest, limit)
+}
