@@ -103,6 +103,10 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		settings, _ := preflight.UnsuitableSettings() // hamgr check has the error
 		d.Warnings = append(d.Warnings, settings.Texts()...)
 	}
+	g := apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: a.node.Libvirt.CountSnapshots(ctx, name)}
+	if g.Snapshots > 0 {
+		d.Warnings = append(d.Warnings, g.SnapshotWarning())
+	}
 	return d, nil
 }
 

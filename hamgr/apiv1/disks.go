@@ -23,6 +23,8 @@ type GuestDisks struct {
 	// Replaced is set if the guest runs from files that were created after the ones it used before. They may or may not
 	// be copies of those.
 	Replaced bool `json:"replaced,omitempty"`
+	// Reverted is set if the guest has just been reverted to a libvirt snapshot, so older disks are intended.
+	Reverted bool `json:"reverted,omitempty"`
 	// Changed is set if the request has changed the guest's definition.
 	Changed bool `json:"changed,omitempty"`
 }
@@ -94,9 +96,11 @@ func (g GuestDisks) Advice() string {
 	switch {
 	case g.Elsewhere != "":
 		return fmt.Sprintf("shut it down, and start it on %s", g.Elsewhere)
+	case g.Reverted:
+		return fmt.Sprintf("it was reverted to a snapshot, so run hamgr disks %s --keep-older to confirm that", name)
 	case g.RunsOlder():
-		return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, then shut it down and start it",
-			name)
+		return fmt.Sprintf("if that is intended, as after a snapshot revert, run hamgr disks %s --keep-older; "+
+			"otherwise run hamgr disks %[1]s --use-newest to correct its definition, then shut it down and start it", name)
 	}
 	return fmt.Sprintf("run hamgr disks %s --use-newest to correct its definition, "+
 		"or --keep-older to accept the older disks", name)

@@ -128,6 +128,16 @@ type HostGuest struct {
 	MemoryBytes uint64 `json:"memory_bytes"`
 	Running     bool   `json:"running"` // also true while it is paused
 	Protected   bool   `json:"protected"`
+	Snapshots   int    `json:"snapshots,omitempty"` // the number of its libvirt snapshots on this host
+}
+
+// SnapshotWarning says what a move or a failover does to the guest's libvirt snapshots. It is empty if there are none.
+func (g HostGuest) SnapshotWarning() string {
+	if g.Snapshots == 0 {
+		return ""
+	}
+	return "the libvirt snapshots of " + g.Domain + " stay on " + g.Node + " with its current images, " +
+		"and cannot be used on another host (hamgr backup and hamgr rollback work on all hosts)"
 }
 
 // CheckResult is one row in the output of hamgr check. A result that is OK and has advice is a warning.

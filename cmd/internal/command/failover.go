@@ -77,6 +77,7 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 			case needsCopy:
 				q.To = args[1]
 			}
+			a.warnAboutSnapshots(cmd.Context(), p.Protection)
 			if p.Mode == core.ModeRestart {
 				return Confirm(cmd, "If live migration is not possible, %s will be rebooted on %s.",
 					p.Domain, cmp.Or(q.To, p.Backup))
@@ -87,6 +88,18 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
 	c.ValidArgsFunction = a.completeMove
 	return c
+}
+
+// warnAboutSnapshots prints nothing if the hosts do not respond in time.
+func (a *App) warnAboutSnapshots(ctx context.Context, p core.Protection) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	guests, _ := a.allGuests(ctx)
+	for _, g := range guests {
+		if g.UUID == p.UUID && g.Node == p.Primary && g.Snapshots > 0 {
+			fmt.Fprintln(a.ErrOut, "warning:", g.SnapshotWarning())
+		}
+	}
 }
 
 func (a *App) start() *cobra.Command {

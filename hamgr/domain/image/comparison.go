@@ -43,7 +43,7 @@ const (
 
 // evaluate fills in the report, and returns the updated record.
 func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
-	report.Running = c.run.ID != ""
+	report.Running, report.Reverted = c.run.ID != "", c.run.Reverted
 	unrecorded := len(c.record.Disks) == 0 // for example after an upgrade of hamgr
 	updated := diskRecord{Disks: c.running, Run: c.run.ID, Generation: c.last.Generation, Replaced: c.record.Replaced}
 	var rolledBack map[string]string // the outdated images that the guest runs from, by target

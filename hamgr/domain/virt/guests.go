@@ -33,6 +33,7 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 		name, nameErr := d.GetName()
 		uuid, uuidErr := d.GetUUIDString()
 		g = apiv1.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !state.stopped()}
+		g.Snapshots, _ = d.SnapshotNum(0) // The number is only used for a warning.
 		return g, nameErr == nil && uuidErr == nil
 	})
 }
@@ -81,4 +82,11 @@ func (h *Host) List(ctx context.Context) (map[string]Summary, error) {
 		}
 		return all, add(libvirt.CONNECT_LIST_DOMAINS_AUTOSTART, true)
 	})
+}
+
+// CountSnapshots returns the number of a guest's libvirt snapshots for a warning, or 0 if it is unknown.
+func (h *Host) CountSnapshots(ctx context.Context, name string) int {
+	count, _ := queryDomain(ctx, h, name, "count the snapshots of "+name, alwaysRetry,
+		func(d *libvirt.Domain) (int, error) { return d.SnapshotNum(0) })
+	return count
 }

@@ -46,6 +46,7 @@ type Run struct {
 	ID       string
 	Started  time.Time
 	Migrated bool // libvirt migrated the guest to this host, with its disks as they were on the source host
+	Reverted bool // a revert to a snapshot is the last thing that changed the guest's state
 }
 
 // RunOf returns the current Run of a domain.
@@ -57,5 +58,5 @@ func RunOf(d *libvirt.Domain, name string) (Run, error) {
 	}
 	started := pidFile.ModTime()
 	id := fmt.Sprint(QEMUPID(name), " ", started.UnixNano())
-	return Run{ID: id, Started: started, Migrated: state.migrated()}, nil
+	return Run{ID: id, Started: started, Migrated: state.migrated(), Reverted: state.reasonName() == "from snapshot"}, nil
 }

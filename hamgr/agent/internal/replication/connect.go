@@ -146,9 +146,7 @@ func checkGuest(l *link) error {
 	last := image.LastRun{Host: o.Primary, UUID: o.UUID, Generation: o.Generation}
 	disks, err := image.CheckNewest(l.ctx, l.node.Libvirt, o.Domain, last, l.node.Name, false)
 	if err == nil && disks.RunsOlder() { // A replica of these disks would replace the newest copy.
-		return fmt.Errorf("%s would use outdated disks: %s; %s, "+
-			"or run hamgr unprotect and then hamgr protect --lose-newer-writes",
-			o.Domain, disks.Problem(), disks.Advice())
+		return fmt.Errorf("%s would use outdated disks: %s; %s", o.Domain, disks.Problem(), disks.Advice())
 	}
 	return nil
 }
