@@ -168,6 +168,9 @@ func showEventRows(w io.Writer, list []core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
+		if e.Kind == core.FailOver && strings.HasPrefix(e.Cause, "handed over by ") {
+			e.Kind = "planned-move" // The stored kind, which scripts and alarms see, is the same for both.
+		}
 		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(preciseTimeLayout),
 			singleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
 	}

@@ -38,8 +38,8 @@ async function request(method, path, body, patience) {
     if (e.name === 'TimeoutError') throw new Refusal({code: 'outcome-unknown', message: 'the request timed out'});
     throw new Refusal({
       code: 'gone',
-      message: 'the hamgr dashboard command has stopped, or its machine is down',
-      advice: 'run it again, on another host if necessary, and open the URL that it prints',
+      message: 'the browser cannot reach the hamgr dashboard command',
+      advice: 'if this lasts, run it again, on another host if necessary, and open the URL that it prints',
     });
   }
   if (answer.ok) return data;

@@ -80,6 +80,8 @@ func (s *Stats) session(on bool) {
 	defer s.mu.Unlock()
 	if s.now.Session = on; on {
 		s.sessions++
+	} else {
+		s.now.SyncPercent = 0
 	}
 }
 
@@ -99,7 +101,9 @@ func (s *Stats) output(held time.Duration) {
 }
 
 func (s *Stats) sync(done, total uint64) {
-	s.Update(func(now *apiv1.Stats) { now.SyncPercent = int(min(done, total) * 100 / max(total, 1)) })
+	s.Update(func(now *apiv1.Stats) {
+		now.SyncPercent = max(now.SyncPercent, int(min(done, total)*100/max(total, 1)))
+	})
 }
 
 // input records the current session's packet counters.
