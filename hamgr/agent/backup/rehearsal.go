@@ -39,9 +39,23 @@ type rehearsal struct {
 // Rehearse starts a copy of a guest from this host's replica, and waits up to timeout for it to pass its probe. It
 // stores the result in r, including a failure of the copy. An error means that the rehearsal was inconclusive.
 func (b *Backups) Rehearse(ctx context.Context, p core.Protection, timeout time.Duration, r *apiv1.Rehearsal) error {
+	failure, err := b.rehearse(ctx, p, timeout, r)
+	if err == nil && failure != nil {
+		r.Failed = failure.Error()
+	}
+	if r.Probe == "" || r.Failed != "" {
+		r.AnsweredMS = 0
+	}
+	return err
+}
+
+// rehearse has the results of rehearsal.start. failure counts only if err is nil.
+func (b *Backups) rehearse(
+	ctx context.Context, p core.Protection, timeout time.Duration, r *apiv1.Rehearsal,
+) (failure, err error) {
 	s := b.of(p.Domain)
 	if s == nil || s.hello.Generation != p.Generation {
-		return fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
+		return nil, fmt.Errorf("%s has no complete replica of %s now", b.node.Name, p.Domain)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -54,28 +68,21 @@ func (b *Backups) Rehearse(ctx context.Context, p core.Protection, timeout time.
 	}()
 	release, err := b.awaitRehearsalSlot(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer release()
 	if err := b.node.CheckMemory(p.Memory); err != nil {
-		return fmt.Errorf("not enough free space for a second copy: %w", err)
+		return nil, fmt.Errorf("not enough free space for a second copy: %w", err)
 	}
 	x := &rehearsal{standby: s}
 	defer x.end()
-	failure, err := x.start(ctx, r)
+	failure, err = x.start(ctx, r)
 	if err == nil && failure == nil {
 		began := time.Now()
 		failure = x.awaitProbe(ctx, p.Probe, timeout)
 		r.AnsweredMS = float64(time.Since(began).Milliseconds())
 	}
-	err = cmp.Or(context.Cause(ctx), err, x.disks.failure())
-	if err == nil && failure != nil {
-		r.Failed = failure.Error()
-	}
-	if r.Probe == "" || r.Failed != "" {
-		r.AnsweredMS = 0
-	}
-	return err
+	return failure, cmp.Or(context.Cause(ctx), err, x.disks.failure())
 }
 
 // start boots or restores the copy. failure is an error that a real failover would have too, and err is one that only
@@ -129,8 +136,14 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failure
 		return nil, err
 	}
 	write := func(w io.Writer) error { return colo.WriteRestore(w, restoreImage(fork)) }
-	return x.instance.Activate(ctx, write), nil
+	if err := x.instance.Activate(ctx, write); err != nil {
+		return fmt.Errorf("%w: %w", errRejected, err), nil
+	}
+	return nil, nil
 }
+
+// errRejected marks the failure of a copy that has started, but could not load the guest's state.
+var errRejected = errors.New("its checkpoint did not load")
 
 // awaitProbe repeats the probe until it passes. Without a probe, the copy only has to keep running for minRunTime.
 func (x *rehearsal) awaitProbe(ctx context.Context, q core.Probe, timeout time.Duration) error {

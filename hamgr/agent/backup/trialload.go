@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,27 +10,38 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A standby loads the guest's device state only during a failover, which is too late to learn that it cannot. So if it
-// has a newer QEMU than the guest, the backup host first restores a checkpoint in an isolated copy, as a rehearsal
-// does. Checkpoints continue meanwhile, but their commits are marked as unproven, and the primary does not report the
-// guest as protected.
+// A standby loads the guest's device state only during a failover, which is too late to learn that it cannot. So the
+// backup host restores a checkpoint in an isolated copy, as a rehearsal does, while checkpoints continue.
+//
+// Usually the trial load runs after the guest is protected, and only a state that QEMU rejects ends the session. If
+// there is reason for doubt, because the standby has a newer QEMU or an earlier trial has failed, the trial must pass
+// first. Commits are marked as unproven until then, and the primary does not report the guest as protected.
 
-// trialLoadTimeout bounds a trial load, including its wait for other trial loads and rehearsals.
-const trialLoadTimeout = 30 * time.Minute
+const (
+	// trialLoadTimeout bounds a trial load, including its wait for other trial loads and rehearsals.
+	trialLoadTimeout = 30 * time.Minute
+	// trialLoadDelay is the wait before a routine trial load. It is repeated while other guests are being synced.
+	trialLoadDelay = 10 * time.Second
+)
 
 // trialLoad tracks the trial load of one replica. Only the goroutine of the replica's connection uses it.
 type trialLoad struct {
-	pending bool       // the standby has a newer QEMU than the guest, and no trial has passed yet
+	pending bool       // the guest is not protected until a trial has passed
+	routine bool       // a trial is due, but the guest is protected meanwhile
 	result  chan error // nil until the trial has started
 }
+
+// trialSubject is what a trial load proves. The zero value records a failed trial.
+type trialSubject struct{ primary, xml, fromQEMU, toQEMU string }
 
 // advance is called after each commit. It starts run in the background the first time, and later returns its error.
 // It never waits.
 func (t *trialLoad) advance(start func(func()), run func() error) error {
-	if !t.pending {
+	if !t.pending && !t.routine {
 		return nil
 	}
 	if t.result == nil {
@@ -38,17 +50,23 @@ func (t *trialLoad) advance(start func(func()), run func() error) error {
 	}
 	select {
 	case err := <-t.result:
-		t.pending = err != nil
+		t.pending, t.routine = err != nil, false
 		return err
 	default:
 		return nil
 	}
 }
 
-// planTrialLoad decides whether the standby that has just started needs a trial load.
+func (p *memoryReplica) trialSubject() trialSubject {
+	return trialSubject{p.hello.Primary, p.hello.DomainXML, p.hello.QEMUVersion, p.domain.QEMUVersion}
+}
+
+// planTrialLoad decides which trial load the standby that has just started needs.
 func (p *memoryReplica) planTrialLoad() error {
 	here, guest := p.domain.QEMUVersion, p.hello.QEMUVersion
-	p.trialLoad.pending = qemuversion.Newer(here, guest)
+	last, _ := p.set.trialLoads.Load(p.hello.UUID)
+	p.trialLoad.pending = qemuversion.Newer(here, guest) || last == trialSubject{} && p.hello.AwaitsTrial
+	p.trialLoad.routine = last != p.trialSubject()
 	return qemuversion.CheckPrimary(here, guest, p.hello.AwaitsTrial)
 }
 
@@ -58,7 +76,11 @@ func (p *memoryReplica) advanceTrialLoad() error {
 	if merged, _ := p.disks.Merged(); !merged { // a failure of the disks is reported by the next commit
 		return nil
 	}
-	err := p.trialLoad.advance(p.set.work.Go, p.runTrialLoad)
+	run := p.runRoutineTrialLoad
+	if p.trialLoad.pending {
+		run = p.runTrialLoad
+	}
+	err := p.trialLoad.advance(p.set.work.Go, run)
 	if err == nil {
 		return nil
 	}
@@ -68,6 +90,45 @@ func (p *memoryReplica) advanceTrialLoad() error {
 	return err
 }
 
+// runRoutineTrialLoad returns an error only if QEMU has rejected two checkpoints. The first copy may have been killed
+// for lack of memory, and a trial that could not run is no reason to give up a replica.
+func (p *memoryReplica) runRoutineTrialLoad() error {
+	for deadline := time.Now().Add(trialLoadTimeout); ; {
+		select {
+		case <-p.over:
+			return nil
+		case <-p.ctx.Done():
+			return nil
+		case <-time.After(trialLoadDelay):
+		}
+		if !isRecovering(p.set.node.Cluster.State()) || time.Now().After(deadline) {
+			break
+		}
+	}
+	err := p.runTrialLoad()
+	if errors.Is(err, errRejected) {
+		err = p.runTrialLoad()
+	}
+	if errors.Is(err, errRejected) {
+		p.set.trialLoads.Store(p.hello.UUID, trialSubject{})
+		return err
+	}
+	if err != nil && !errors.Is(err, storage.ErrReplicaEnded) {
+		p.log.Warn("could not run a trial load of the guest's checkpoint; the replica is kept", "err", err)
+	}
+	return nil
+}
+
+// isRecovering reports whether guests are being restored or synced. They need the CPUs and the memory first.
+func isRecovering(s core.State) bool {
+	for _, p := range s.Protections {
+		if p.Phase == core.Syncing || p.Phase == core.Recovering {
+			return true
+		}
+	}
+	return false
+}
+
 // runTrialLoad restores the last checkpoint in an isolated copy, and verifies that the copy keeps running.
 func (p *memoryReplica) runTrialLoad() error {
 	ctx, cancel := context.WithTimeout(p.ctx, trialLoadTimeout)
@@ -75,18 +136,15 @@ func (p *memoryReplica) runTrialLoad() error {
 	started := time.Now()
 	var guest core.Protection
 	guest.Domain, guest.Generation, guest.Memory = p.hello.Domain, p.hello.Generation, p.hello.MemoryBytes
-	var result apiv1.Rehearsal
-	if err := p.set.Rehearse(ctx, guest, 0, &result); err != nil {
-		return err
-	}
-	if result.Failed != "" {
-		return errors.New(result.Failed)
+	if failure, err := p.set.rehearse(ctx, guest, 0, new(apiv1.Rehearsal)); err != nil || failure != nil {
+		return cmp.Or(err, failure)
 	}
 	// The copy ran the installed QEMU, which proves nothing about a standby that predates an update.
 	if replaced, _ := qemuversion.Replaced(p.domain.PID); replaced {
 		return errors.New("QEMU was updated again during the sync")
 	}
-	p.log.Info("a newer QEMU has loaded the guest's checkpoint",
+	p.set.trialLoads.Store(p.hello.UUID, p.trialSubject())
+	p.log.Info("the guest's checkpoint has passed a trial load",
 		"from", p.hello.QEMUVersion, "to", p.domain.QEMUVersion, "took", time.Since(started))
 	return nil
 }
