@@ -405,6 +405,9 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 	if err := a.up(ctx); err != nil {
 		return apiv1.Tuning{}, err
 	}
+	if q != nil && q.CPU && !q.Undo {
+		return a.tuneCPU(ctx, name, true)
+	}
 	how := definition.TunePreview
 	if q != nil {
 		how = definition.TuneApply
@@ -417,6 +420,10 @@ func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (ap
 		return t, err
 	}
 	t.Node = a.node.Name
+	if q == nil {
+		offer, _ := a.tuneCPU(ctx, name, false) // Without an answer from every host, there is no offer.
+		t.SharedCPU = offer.SharedCPU
+	}
 	if len(t.Changes) > 0 && how != definition.TuneUndo {
 		pause := 0.0
 		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {

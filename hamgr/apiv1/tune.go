@@ -23,6 +23,9 @@ type Tuning struct {
 	ExpectedMS float64 `json:"expected_ms,omitempty"`   // the median pause after the changes; 0 if unknown
 	Gain       string  `json:"gain,omitempty"`          // the benefit as a sentence; empty if there is none
 	Advice     string  `json:"advice,omitempty"`        // what else can be done inside the guest
+
+	// SharedCPU is a CPU model that all hosts support. It is set if the guest's CPU depends on its host.
+	SharedCPU string `json:"shared_cpu,omitempty"`
 }
 
 // Change is one change to a guest's definition.
@@ -41,6 +44,7 @@ type LeftOut struct {
 // TuneRequest applies the tuning to a guest's definition.
 type TuneRequest struct {
 	Undo bool `json:"undo,omitempty"` // revert the earlier changes instead
+	CPU  bool `json:"cpu,omitempty"`  // change only the CPU, to a model that all hosts support
 }
 
 // Expect fills in the expected benefit, from the current median pause in milliseconds and the percentage that the

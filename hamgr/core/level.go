@@ -23,7 +23,7 @@ var Since = map[string]int{
 
 	"Protection.huge_pages": 5, "HugePages.2m": 5, "HugePages.1g": 5,
 
-	"Command.inventory": 6, "Command.skip_to": 6, "Request.next_xml": 6,
+	"Command.inventory": 6, "Command.skip_to": 6, "Request.next_xml": 6, "Request.cpu": 6,
 
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2,

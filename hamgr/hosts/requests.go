@@ -105,6 +105,9 @@ type Host struct {
 		[]string, error,
 	) `route:"POST /v1/agent/bridges" witness:"allowed"`
 
+	// CPUModel returns a <cpu> element with all that this host offers to guests of a libvirt domain type, such as kvm.
+	CPUModel func(ctx context.Context, domainType string) (string, error) `route:"GET /v1/agent/cpu?type"`
+
 	// Paths tests the network from this node to the others. If "to" lists nodes, only those are tested.
 	Paths func(ctx context.Context, to []string) (apiv1.Paths, error) `route:"GET /v1/agent/paths?to" witness:"allowed"`
 

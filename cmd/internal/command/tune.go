@@ -15,7 +15,7 @@ import (
 )
 
 func (a *App) tune() *cobra.Command {
-	var yes, undo, diff bool
+	var yes, undo, diff, cpu bool
 	c := &cobra.Command{
 		Use: "tune <guest>", GroupID: "Guests", Short: "Optimize a guest for shorter checkpoint pauses",
 		Args: cobra.ExactArgs(1),
@@ -23,16 +23,20 @@ func (a *App) tune() *cobra.Command {
 them. They take effect after a full shutdown and start.
 
 Devices that the guest uses are kept, as are the names of its disks and network interfaces.
-No new hardware is added to Windows guests.`,
+No new hardware is added to Windows guests.
+
+A guest that uses its host's CPU model can only fail over to a host with the same CPU features, which a microcode update
+can change. --cpu gives it a named model that all hosts support, and changes nothing else.`,
 		Example: `  hamgr tune web1
   hamgr tune web1 --diff
   hamgr tune web1 --yes
+  hamgr tune web1 --cpu
   hamgr tune web1 --undo`,
 		ValidArgsFunction: a.completeGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *apiv1.TuneRequest // nil only asks for suggestions
-			if yes || undo {
-				q = &apiv1.TuneRequest{Undo: undo}
+			if yes || undo || cpu {
+				q = &apiv1.TuneRequest{Undo: undo, CPU: cpu}
 			}
 			t, err := a.Client().Tune(cmd.Context(), args[0], q)
 			if err != nil {
@@ -44,11 +48,12 @@ No new hardware is added to Windows guests.`,
 	f := c.Flags()
 	f.BoolVarP(&yes, "yes", "y", false, "apply the changes")
 	f.Bool("dry-run", false, "show the changes without applying them (the default without --yes)")
-	f.BoolVar(&undo, "undo", false, "revert the changes made by --yes, except for parts that were edited later")
+	f.BoolVar(&undo, "undo", false, "revert the changes made by --yes or --cpu, except for parts that were edited later")
+	f.BoolVar(&cpu, "cpu", false, "replace the host's CPU model with one that all hosts support")
 	f.BoolVar(&diff, "diff", false, "show the changes as XML")
 	c.MarkFlagsMutuallyExclusive("yes", "undo")
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
-	c.MarkFlagsMutuallyExclusive("undo", "dry-run")
+	c.MarkFlagsMutuallyExclusive("undo", "dry-run", "cpu")
 	return c
 }
 
@@ -63,6 +68,8 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
 	case len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
+	case t.Done && t.SharedCPU != "":
+		fmt.Fprintf(w, "Updated the definition of %s:\n", t.Domain)
 	case t.Done:
 		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, describeSaving(t))
 	case t.ExpectedMS > 0:
@@ -92,8 +99,16 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	case !t.Done && len(t.Changes) > 0:
 		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", shell.Arg(t.Domain))
 	}
+	showCPUOffer(w, t)
 	if t.Advice != "" && !t.Done && !undo {
 		fmt.Fprintln(w, "Tip:", t.Advice)
+	}
+}
+
+func showCPUOffer(w io.Writer, t apiv1.Tuning) {
+	if t.SharedCPU != "" && !t.Done {
+		fmt.Fprintf(w, "%s uses its host's CPU model, so a microcode update can leave it without a backup host. "+
+			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU, shell.Arg(t.Domain))
 	}
 }
 
@@ -140,7 +155,9 @@ func (a *App) showTuningHint(ctx context.Context, w io.Writer, p core.Protection
 	if p.Mode == core.ModeRestart || p.Function {
 		return
 	}
-	if t, err := a.Client().Tune(ctx, p.Domain, nil); err == nil && t.Gain != "" {
+	t, _ := a.Client().Tune(ctx, p.Domain, nil)
+	if t.Gain != "" {
 		fmt.Fprintln(w, t.Gain)
 	}
+	showCPUOffer(w, t)
 }

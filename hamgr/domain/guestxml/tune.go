@@ -103,7 +103,7 @@ func (t Tree) undo(c apiv1.Change) bool {
 		return false
 	}
 	parent := t.Element
-	if either.Tag != "commandline" {
+	if isDevice(either) {
 		parent = t.SelectElement("devices").NotNil()
 	}
 	current := parent.SelectElements(either.Tag)
@@ -125,6 +125,10 @@ func (t Tree) undo(c apiv1.Change) bool {
 		return true
 	}
 	return false
+}
+
+func isDevice(changed *etree.Element) bool {
+	return changed.Tag != "commandline" && changed.Tag != "cpu"
 }
 
 // withoutTakenAddress removes the address of a device that is being restored, if another device has that address now.
@@ -151,7 +155,7 @@ func comparableXML(e *etree.Element) string {
 	t := Tree{etree.NewElement("domain")}
 	t.CreateAttr("xmlns:qemu", qemuSpace)
 	parent := t.Element
-	if e.Tag != "commandline" {
+	if isDevice(e) {
 		parent = t.CreateElement("devices")
 	}
 	parent.AddChild(e.Copy())

@@ -34,6 +34,7 @@ func guestCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (string, 
 			}
 			cpu := libvirtxml.DomainCPU{
 				Model:    &libvirtxml.DomainCPUModel{Value: offered.Models[0].Name},
+				Vendor:   offered.Vendor,
 				Features: slices.Clone(d.CPU.Features),
 			}
 			for _, f := range offered.Features {
@@ -58,4 +59,16 @@ func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, features
 		return nil, fmt.Errorf("parse the guest's CPU: %w", err)
 	}
 	return CheckCPU(c, &explicit, "")
+}
+
+// OfferedCPU returns a <cpu> element with all that this host offers to guests of a domain type.
+func OfferedCPU(ctx context.Context, h *virt.Host, domainType string) (string, error) {
+	return guestCPU(ctx, h, &libvirtxml.Domain{Name: "this host", Type: domainType, CPU: &libvirtxml.DomainCPU{}})
+}
+
+// SharedCPU returns a <cpu> element with the migratable features that all results of OfferedCPU have.
+func SharedCPU(ctx context.Context, h *virt.Host, domainType string, offered []string) (string, error) {
+	return virt.Query(ctx, h, "compute a shared CPU model", func(c *libvirt.Connect) (string, error) {
+		return c.BaselineHypervisorCPU("", "", "", domainType, offered, libvirt.CONNECT_BASELINE_CPU_MIGRATABLE)
+	})
 }

@@ -79,7 +79,7 @@ func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
 // features even with host-model; see virt.PortableXML. A guest that uses its host's CPU model needs an identical CPU.
 // sourceCPU is then the HostCPU of the guest's host, or empty if the guest will be booted and can use any CPU.
 func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (finding.List, error) {
-	const advice = "choose a CPU model that all hosts support"
+	const advice = "choose a CPU model that all hosts support (hamgr tune GUEST --cpu)"
 	if d.CPU == nil || d.OS == nil || d.OS.Type == nil {
 		return nil, nil
 	}
