@@ -69,12 +69,12 @@ var limits = map[Kind]Limit{
 	BackupDiskStalls: {
 		Fault:    "The backup host's disk stalls",
 		Response: "Keeps replicating, and gives up the replica if commits stop",
-		Silence:  7 * time.Second, Recovery: Stay,
+		Silence:  5 * time.Second, Recovery: Stay,
 	},
 	BadLink: {
 		Fault:    "The replication link slows to 4 Mbit/s, or loses 5% of packets",
 		Response: "Throttles the guest, and gives up the replica if that is not enough",
-		Silence:  7 * time.Second, Recovery: Stay,
+		Silence:  5 * time.Second, Recovery: Stay,
 	},
 	MemoryShort: {
 		Fault:    "A host with a replica runs out of memory",
