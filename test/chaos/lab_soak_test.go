@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -74,6 +75,9 @@ func eachFault(t *testing.T, kind lab.Kind) {
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool {
 		return f.Switch || f.Name == "memory-short" || f.Name == "memory-exhausted"
 	})
+	// These need a protected guest with a disk, so only the campaigns can inject them.
+	needsProtection := regexp.MustCompile(`guest-off|guest-backed-up|guest-rehearsed|guest-balanced|defined-anew|disk-full`)
+	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return needsProtection.MatchString(f.Name) })
 	slices.SortStableFunc(faults, func(x, y catalogue.Fault) int { return deadly(x) - deadly(y) })
 	for _, f := range faults {
 		t.Run(f.Name, func(t *testing.T) { b.tryOut(t, f) })

@@ -125,7 +125,13 @@ func TestDiskMutants(t *testing.T) {
 			must(t, g.records.More(t.Context(), 20))
 			w := &provoker{world, o.use, 0}
 			seen := false
-			for range 3 { // an open epoch may have no write
+			attempts := 2
+			if m == mutant.ApplyOpenEpoch { // Most open epochs have no write.
+				attempts = 20
+				_, err := world.Disk(t.Context(), "/disk?writes_per_s=1000")
+				must(t, err)
+			}
+			for range attempts {
 				v := w.provoke(t, provocation{m, core.Buffer, step{Fault: "power-off", On: primary, Lasts: span{2 * time.Second}}})
 				seen = seen || slices.ContainsFunc(v.Guests[0].Violations, func(s string) bool { return strings.Contains(s, "disks") })
 				if m == "" && v.over() {

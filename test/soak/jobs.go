@@ -2,6 +2,9 @@ package main
 
 import (
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -104,11 +107,7 @@ var onKVM = []string{
 // raced are the folders whose tests run under the race detector, but for those that make labs.
 var raced = []string{"bufferqdisc", "cmd", "detector", "hamgr", "internal", "qmp", "storage"}
 
-var (
-	// function matches a test or a fuzz target, including its body.
-	function = regexp.MustCompile(`(?m)^func (Test|Fuzz)(\w+)\(\w+ \*testing\.[TF]\).*\n(?:\t.*\n|\n)*`)
-	soakTag  = regexp.MustCompile(`(?m)^//go:build.*[ (]soak\b`)
-)
+var soakTag = regexp.MustCompile(`(?m)^//go:build.*[ (]soak\b`)
 
 // jobs finds all of them in the source tree at root.
 func jobs(root string, s size) (list []*job, err error) {
@@ -151,14 +150,18 @@ func jobsInFile(pkg, source string, s size) (list []*job) {
 	if !tagged && !strings.Contains(source, "func Fuzz") {
 		return nil
 	}
-	for _, f := range function.FindAllStringSubmatch(source, -1) {
-		name := f[1] + f[2]
-		switch {
-		case f[1] == "Fuzz":
+	file, _ := parser.ParseFile(token.NewFileSet(), "", source, 0) // The jobs report any syntax error.
+	for _, declaration := range file.Decls {
+		f, ok := declaration.(*ast.FuncDecl)
+		if !ok || f.Recv != nil {
+			continue
+		}
+		switch name := f.Name.Name; {
+		case strings.HasPrefix(name, "Fuzz"):
 			list = append(list, goTest("fuzz", name+" "+pkg,
 				tags, "-run=^$", "-fuzz=^"+name+"$", "-fuzztime="+s.fuzzTime, pkg))
-		case tagged:
-			list = append(list, soakTest(name, pkg, costOf(pkg, f[0]), s.flags[name]...))
+		case tagged && strings.HasPrefix(name, "Test") && name != "TestMain":
+			list = append(list, soakTest(name, pkg, costOf(pkg, source[f.Pos()-1:f.End()-1]), s.flags[name]...))
 		}
 	}
 	return list

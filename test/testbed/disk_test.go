@@ -23,7 +23,7 @@ func TestDisk(t *testing.T) {
 	ctx := t.Context()
 	for range 2 {
 		p := protectedNow(t, b)
-		onHost(t, b, p.Primary, "for d in "+replicaDisks+"/g1.*/*/vda.raw; do if [ -e $d ]; then echo mine >$d.before-upgrade; fi; done")
+		onHost(t, b, p.Primary, "for d in "+replicaDisks+"/g1.*/*/vda.raw; do if [ -e $d ]; then echo mine >$d.before-upgrade && sync $d.before-upgrade; fi; done")
 		powerOff(t, b, p.Primary)
 		now := await(t, b, "g1 runs on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 			return g != nil && g.Primary == p.Backup && g.Phase != core.Recovering
