@@ -148,7 +148,7 @@ func (j *backupJob) subcommand(
 			return run(c)
 		}
 		err := j.runBackupCommand(c, append([]string{c.Name()}, args...))
-		if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound {
+		if e, ok := errors.AsType[*apiv1.Error](err); ok && e.Code == apiv1.CodeNotFound && !j.restore {
 			advice := fmt.Sprintf("to %s backups, name the guest too: %s GUEST DIRECTORY", c.Name(), c.CommandPath())
 			return apiv1.Failure(e.Code, advice, "the guest's name is missing")
 		}

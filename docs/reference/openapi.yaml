@@ -233,6 +233,29 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/cpu:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-cpu
+      parameters:
+        - description: See the description of the operation.
+          in: query
+          name: type
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: string
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Returns a <cpu> element with all that this host offers to guests of a libvirt domain type, such as kvm
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}:
     get:
       description: 'Required role: root.'
@@ -514,6 +537,39 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Makes this host learn the flows of a scale group's other members
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/domains/{name}/grow:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-grow
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: user
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/GrowRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Growth'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Enlarges a disk of a protected guest on this host, on behalf of the given user
       tags:
         - internal
       x-required-role: root
@@ -2082,6 +2138,34 @@ paths:
       tags:
         - protections
       x-required-role: viewer
+  /v1/protections/{domain}/grow:
+    post:
+      description: 'Required role: operator.'
+      operationId: post-v1-protections-domain-grow
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/GrowRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Growth'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Enlarge a disk of a guest that is solo
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/keep:
     post:
       description: 'The switch continues in the background. Required role: operator.'
@@ -3129,6 +3213,30 @@ components:
         turns:
           type: integer
       type: object
+    GrowRequest:
+      properties:
+        bytes:
+          type: integer
+        disk:
+          type: string
+        dry_run:
+          type: boolean
+        relative:
+          type: boolean
+      type: object
+    Growth:
+      properties:
+        disk:
+          type: string
+        domain:
+          type: string
+        new_bytes:
+          type: integer
+        node:
+          type: string
+        old_bytes:
+          type: integer
+      type: object
     Guest:
       properties:
         after:
@@ -3323,6 +3431,8 @@ components:
       properties:
         generation:
           type: integer
+        next_xml:
+          type: string
         xml:
           type: string
       type: object
@@ -3349,6 +3459,8 @@ components:
         ran_last_on:
           type: string
         replaced:
+          type: boolean
+        reverted:
           type: boolean
         running:
           type: boolean
@@ -3518,6 +3630,8 @@ components:
           type: boolean
         running:
           type: boolean
+        snapshots:
+          type: integer
         uuid:
           type: string
       type: object
@@ -4770,6 +4884,8 @@ components:
       type: object
     TuneRequest:
       properties:
+        cpu:
+          type: boolean
         undo:
           type: boolean
       type: object
@@ -4813,6 +4929,8 @@ components:
           type: boolean
         saves_percent:
           type: integer
+        shared_cpu:
+          type: string
       type: object
     Unprotected:
       properties:
@@ -4939,7 +5057,7 @@ components:
         keeps_disks:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -5022,7 +5140,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string

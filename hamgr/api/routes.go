@@ -111,7 +111,7 @@ func (s *Server) routes() []route {
 		{"POST /v1/protections/{domain}/reboot", apiv1.Operator, s.afterCatchUp(s.power(true)),
 			"PowerRequest -> core.Protection: Reboot a guest. The reboot continues in the background."},
 		{"POST /v1/protections/{domain}/grow", apiv1.Operator, s.afterCatchUp(taking(s.grow)),
-			"GrowRequest -> Growth: Enlarge a disk of a guest that is solo. Witnesses are refused."},
+			"GrowRequest -> Growth: Enlarge a disk of a guest that is solo."},
 		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(taking(s.console)),
 			"ConsoleRequest -> Console: Open or use a guest's serial console or display. Witnesses are refused."},
 		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(taking(s.keepCopy)),

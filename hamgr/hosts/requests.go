@@ -84,7 +84,7 @@ type Host struct {
 	// Grow enlarges a disk of a protected guest on this host, on behalf of the given user.
 	Grow func(ctx context.Context, name, user string, q apiv1.GrowRequest) (
 		apiv1.Growth, error,
-	) `route:"POST /v1/agent/domains/{name}/grow?user"`
+	) `route:"POST /v1/agent/domains/{name}/grow?user" witness:"allowed"`
 
 	// Console opens or uses the console of a protected guest on this host, on behalf of the given user.
 	Console func(ctx context.Context, name, user string, q apiv1.ConsoleRequest) (

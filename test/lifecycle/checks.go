@@ -24,7 +24,7 @@ func (c *cluster) check(ctx context.Context) error {
 			if err := c.checkHealth(ctx); err != nil {
 				return err
 			}
-			return errors.Join(c.eachGuest(ctx, c.checkCopies),
+			return errors.Join(c.eachGuest(ctx, c.checkCopies), c.eachGuest(ctx, c.checkDefinition),
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
 	)
@@ -122,6 +122,16 @@ func (c *cluster) checkHost(ctx context.Context, host string) error {
 	return err
 }
 
+// checkDefinition fails if an edit is lost, or if libvirt's tools cannot tell the guest from its replica.
+func (c *cluster) checkDefinition(ctx context.Context, g *guest) error {
+	_, err := c.output(ctx, g.host, fmt.Sprintf(`virsh dumpxml --inactive %s | grep '<memory.*>%d<'
+! virsh 'desc --title %[1]s; desc --title --config %[1]s' | grep replica`, g.name, g.memory<<10))
+	if err == nil && g.mode != core.ModeRestart {
+		_, err = c.output(ctx, g.backup, "virsh desc --title "+g.name+" | grep replica")
+	}
+	return err
+}
+
 func (c *cluster) checkCopies(ctx context.Context, g *guest) error {
 	disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
 	if err != nil {
@@ -167,6 +177,8 @@ func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) e
 		case i == running || i == replica:
 		case c.State == core.CopyUpToDate || c.State == core.CopyUnknown:
 			errs = append(errs, fmt.Errorf("the old copy %s is listed as %s", name, c.State))
+		case c.State == core.CopyFailed:
+			errs = append(errs, fmt.Errorf("the copy %s is listed as failed: %s", name, c.Problem))
 		case c.Diverged && slices.Contains(h.abandoned, name):
 			diverged = append(diverged, name)
 		case c.Compare(copies[running].DiskCopy) > 0:

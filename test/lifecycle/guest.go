@@ -43,6 +43,7 @@ type guest struct {
 type content struct {
 	records int // acknowledged as written to all disks
 	size    int // of vda, in MiB
+	memory  int // in the definition for the next start, in MiB
 }
 
 type backup struct {

@@ -97,9 +97,21 @@ func (c *cluster) solo(ctx context.Context, g *guest, _ string) error {
 	)
 }
 
-func (c *cluster) resize(ctx context.Context, g *guest, _ string) error {
-	g.size++
+func (c *cluster) resize(ctx context.Context, g *guest, variant string) error {
+	if g.size++; variant != "virsh" {
+		return c.sh(ctx, c.hostOf(g, variant), "hamgr grow %s vda +1M", g.name)
+	}
 	return c.sh(ctx, g.host, "hamgr solo %s -- virsh blockresize %[1]s vda %dMiB", g.name, g.size)
+}
+
+// edit adds memory for the guest's next start. It may move the guest immediately afterwards.
+func (c *cluster) edit(ctx context.Context, g *guest, variant string) error {
+	g.memory += 2
+	host, script := g.host, fmt.Sprintf("virsh setmaxmem %s %dM --config", g.name, g.memory)
+	if variant == "move" {
+		g.host, script = g.backup, script+"; hamgr move "+g.name
+	}
+	return c.sh(ctx, host, "%s", script)
 }
 
 func (c *cluster) reprotect(ctx context.Context, g *guest, variant string) error {
@@ -120,9 +132,16 @@ func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
 		args = append(args, "--since last")
 	}
 	made, err := query[archive.Backup](ctx, c, c.hostOf(g, "other"), args...)
-	if err == nil {
-		g.backups = append(g.backups, backup{made.Dir, g.content})
+	if err != nil {
+		return err
 	}
+	saved := backup{made.Dir, g.content}
+	// A backup has the definition that the guest runs with, without pending changes.
+	text, err := c.output(ctx, g.host, "virsh dominfo "+g.name+" | awk '/^Max memory/ {print $3 / 1024}'")
+	if err == nil {
+		_, err = fmt.Sscan(text, &saved.memory)
+	}
+	g.backups = append(g.backups, saved)
 	return err
 }
 
@@ -182,4 +201,20 @@ func (c *cluster) restore(ctx context.Context, g *guest, role string) error {
 		func() error { return c.checkData(ctx, g) },
 		func() error { return c.protect(ctx, g) },
 	)
+}
+
+// rollBack follows "Roll back to a backup" in docs/recipes.md.
+func (c *cluster) rollBack(ctx context.Context, g *guest, role string) error {
+	if err := errors.Join(c.needBackup(ctx, g), g.expectBoot()); err != nil {
+		return err
+	}
+	g.host = c.hostOf(g, role)
+	if err := c.sh(ctx, g.host, "hamgr rollback %s %s --yes", g.name, g.goBack()); err != nil {
+		return err
+	}
+	// The move and the shutdown have created copies that belong to the old timeline too.
+	disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
+	g.copies.remember(slices.DeleteFunc(disks.Copies, func(c apiv1.DiskCopy) bool { return c.State == core.CopyUpToDate }))
+	g.copies.newTimeline()
+	return err
 }

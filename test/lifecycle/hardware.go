@@ -43,7 +43,7 @@ func (o options) randomGuests() (guests []*guest) {
 		guests = append(guests, &guest{
 			name: guestName(i), number: i + 1, addr: fmt.Sprint("10.78.0.", 201+i), disks: disks, uefi: i%2 == 1,
 			mode: modes[i%len(modes)], host: fmt.Sprint("h", 1+random.IntN(hostCount)),
-			content: content{size: diskMiB}, userImages: map[string][]string{},
+			content: content{size: diskMiB, memory: 128 + i%2*64}, userImages: map[string][]string{},
 		})
 	}
 	return guests
@@ -52,7 +52,7 @@ func (o options) randomGuests() (guests []*guest) {
 // create makes a guest's disks, and defines and starts it.
 func (c *cluster) create(ctx context.Context, g *guest) error {
 	text, err := image.Guest{
-		Name: g.name, MemoryMiB: 128, Dir: "/opt/hamgr/guest", Disks: make([]image.Disk, len(g.disks)),
+		Name: g.name, MemoryMiB: uint(g.memory), Dir: "/opt/hamgr/guest", Disks: make([]image.Disk, len(g.disks)),
 		MAC: fmt.Sprintf("52:54:00:78:00:%02x", g.number), IP: g.addr + "/24",
 	}.XML()
 	var domain libvirtxml.Domain
@@ -62,7 +62,6 @@ func (c *cluster) create(ctx context.Context, g *guest) error {
 	domain.Devices.Serials[0].Source = &libvirtxml.DomainChardevSource{Pty: &libvirtxml.DomainChardevSourcePty{}}
 	if g.uefi {
 		const firmware = "/usr/share/OVMF/OVMF_"
-		domain.Memory.Value = 192
 		domain.OS.Loader = &libvirtxml.DomainLoader{Path: firmware + "CODE_4M.fd", Readonly: "yes", Type: "pflash"}
 		domain.OS.NVRam = &libvirtxml.DomainNVRam{Template: firmware + "VARS_4M.fd"}
 	}

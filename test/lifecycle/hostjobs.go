@@ -28,9 +28,16 @@ func (c *cluster) powerOff(ctx context.Context, g *guest, role string) error {
 // withoutHost cuts a host's power and calls meanwhile. It boots the host once the guests have recovered in the way that
 // hamgr explain has predicted.
 func (c *cluster) withoutHost(ctx context.Context, host string, meanwhile func() error) error {
+	competing := slices.DeleteFunc(slices.Clone(c.guests), func(g *guest) bool { return g.host != host && g.backup != host })
 	err := c.eachGuest(ctx, func(ctx context.Context, g *guest) error { return c.predict(ctx, g, host) })
 	if err != nil {
 		return err
+	}
+	// Guests that need a new replica at the same time get their hosts in the order in which they are ready.
+	for _, g := range competing {
+		if len(competing) > 1 {
+			g.nextBackup = ""
+		}
 	}
 	c.log.Print("powering off ", host)
 	h := c.bed.Host(host)

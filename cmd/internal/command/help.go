@@ -61,7 +61,7 @@ func (a *App) name() string {
 
 // clientCommand matches the mention of a hamgr command that hamgr-client also has.
 var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|` +
-	`stop|reboot|console|` +
+	`stop|reboot|console|grow|` +
 	`failover|drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|` +
 	`tune|disks|verify|dashboard|version)\b`)
 

@@ -38,8 +38,8 @@ The guest stays protected until you run hamgr unprotect or virsh undefine. If it
 starts.
 
 Run the command again to change the options of a protected guest. You can change --epoch, --max-pause, --mode,
---on-loss, --anti-affinity, --after, --prefer and --probe. Options that you omit keep their values, and the replica is
-kept unless you change to or from restart mode.`,
+--on-loss, --anti-affinity, --after, --prefer, and --probe with its options. Options that you omit keep their values,
+and the replica is kept unless you change to or from restart mode.`,
 		Example: `  hamgr protect web1
   hamgr protect web1 db1 mail
   hamgr protect web1 --backup h2 --epoch 10ms

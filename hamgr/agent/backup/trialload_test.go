@@ -27,9 +27,22 @@ func TestTrialLoadIsPendingUntilItPasses(t *testing.T) {
 	}
 }
 
-func TestSameQEMUNeedsNoTrialLoad(t *testing.T) {
+func TestProvenPairNeedsNoTrialLoad(t *testing.T) {
 	var trial trialLoad
 	if err := trial.advance(func(func()) { t.Error("got a trial, want none") }, nil); err != nil {
 		t.Errorf("got %v, want nil", err)
+	}
+}
+
+func TestRoutineTrialLoadDoesNotDelayProtection(t *testing.T) {
+	trial := trialLoad{routine: true}
+	var run func()
+	advance := func() error { return trial.advance(func(f func()) { run = f }, func() error { return errRejected }) }
+	if err := advance(); err != nil || trial.pending || run == nil {
+		t.Fatalf("got %v and pending = %v, want a trial in the background", err, trial.pending)
+	}
+	run()
+	if err := advance(); !errors.Is(err, errRejected) {
+		t.Errorf("got %v, want %v", err, errRejected)
 	}
 }
