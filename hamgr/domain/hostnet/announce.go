@@ -49,7 +49,8 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 	if err == nil {
 		defer tap.Close() // Closing takes milliseconds, so it must not precede the announcement.
 		queries = n.Port.inEachVLAN(queries...)
-		err = errors.Join(writeFrames(tap, queries), announce(ctx, n, arrived), writeFrames(tap, queries))
+		_ = writeFrames(tap, queries) // This fails while the tap is still muted.
+		err = errors.Join(announce(ctx, n, arrived), writeFrames(tap, queries))
 	}
 	if err != nil {
 		return fmt.Errorf("announce %s on %s: %w", n.MAC, n.Tap, err)

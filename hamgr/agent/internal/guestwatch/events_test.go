@@ -82,7 +82,7 @@ func TestPanicIsForgotten(t *testing.T) {
 	}
 }
 
-// TestWasRebooting: libvirt ends a guest that it could not let run after a reset. Nobody has asked for that end.
+// libvirt terminates a guest that it could not resume after a reset. That must not count as a requested shutdown.
 func TestWasRebooting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewEventLog()
