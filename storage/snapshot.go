@@ -50,10 +50,22 @@ type sectors [Block / cluster]uint32
 
 // Snapshot takes a snapshot of the last commit. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
 func (d *Disks) Snapshot() (*Snapshot, error) {
+	s, err := d.PrepareSnapshot()
+	if err == nil {
+		err = s.Begin()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// PrepareSnapshot is the part of Snapshot that can wait for the device. The result can be read after Begin.
+func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 	if err := d.viewable(); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{of: d} // Its files are created without the lock, because that can wait for the device.
+	s := &Snapshot{of: d}
 	for i, disk := range d.disks {
 		live, err := openDiskFile(d.Path(i), disk)
 		if err != nil {
@@ -70,14 +82,20 @@ func (d *Disks) Snapshot() (*Snapshot, error) {
 			return nil, err
 		}
 	}
+	return s, nil
+}
+
+// Begin fixes a prepared snapshot at the last commit.
+func (s *Snapshot) Begin() error {
+	d := s.of
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.ended {
 		s.end(ErrReplicaEnded)
-		return nil, ErrReplicaEnded
+		return ErrReplicaEnded
 	}
 	s.Epoch, d.snapshots = d.committed, append(d.snapshots, s)
-	return s, nil
+	return nil
 }
 
 // saveForSnapshots saves the blocks that an epoch is about to overwrite, and ends the snapshots for which that fails.

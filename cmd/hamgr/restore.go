@@ -305,6 +305,7 @@ func (j *backupJob) install(
 		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
 	}
 	if err != nil {
+		defer j.rollback.abort(ctx)
 		return errors.Join(err, archive.RemoveImages(r.Images))
 	}
 	return nil

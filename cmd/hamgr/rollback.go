@@ -21,8 +21,9 @@ import (
 // repeated after an interruption.
 type rollback struct {
 	*backupJob
-	force   bool
-	timeout time.Duration
+	force    bool
+	timeout  time.Duration
+	stopping bool // the guest was running, and was asked to shut down
 }
 
 func (a *app) rollback() *cobra.Command {
@@ -103,6 +104,7 @@ func (r *rollback) stop(ctx context.Context) error {
 		if err == nil && p.Primary != here {
 			return apiv1.Failure(apiv1.CodeConflict, "run the command again", "%s has moved to %s", r.guest, p.Primary)
 		}
+		r.stopping = r.stopping || err == nil && p.Phase != core.Off
 		return err
 	}
 	if err := stillHere(); err != nil {
@@ -112,6 +114,18 @@ func (r *rollback) stop(ctx context.Context) error {
 		return err
 	}
 	return stillHere()
+}
+
+// abort starts the guest from its unchanged disks, if the rollback has stopped it. r may be nil.
+func (r *rollback) abort(ctx context.Context) {
+	if r == nil || !r.stopping {
+		return
+	}
+	if p, _, err := r.locate(ctx); err == nil && p.Phase == core.Off && r.StartGuest(ctx, r.guest, r.timeout) == nil {
+		r.warn("%s was started again with its current disks", r.guest)
+		return
+	}
+	r.warn("%s was asked to shut down; if it is off, repeat the rollback or run hamgr start %s", r.guest, shell.Arg(r.guest))
 }
 
 // finish starts the restored guest. err is set if the daemon has not accepted the restored disks as the newest.

@@ -1,9 +1,11 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"libvirt.org/go/libvirt"
 
@@ -62,9 +64,9 @@ func planGrowth(name string, disks []image.Disk, q apiv1.GrowRequest) (apiv1.Gro
 	case g.NewBytes < g.OldBytes:
 		return g, apiv1.Failure(apiv1.CodeRefused, "to add space, put + before the size",
 			"%s of %s already has %d MiB, and shrinking it would destroy data", g.Disk, name, g.OldBytes>>20)
-	case !d.File && !d.Network:
+	case !d.File && !d.Network, d.Backing != nil && strings.HasPrefix(d.Backing.Path, "/dev/"):
 		return g, apiv1.Failure(apiv1.CodeRefused, "extend that device, and run virsh blockresize under hamgr solo",
-			"%s of %s is the block device %s", g.Disk, name, d.Image.Path)
+			"%s of %s is on the block device %s", g.Disk, name, cmp.Or(d.Backing, &d.Image).Path)
 	}
 	return g, nil
 }

@@ -10,7 +10,10 @@ import (
 )
 
 func TestPlanGrowth(t *testing.T) {
-	disks := []image.Disk{{Target: "vda", Size: 4096, File: true}, {Target: "vdb", Size: 4096}}
+	disks := []image.Disk{
+		{Target: "vda", Size: 4096, File: true}, {Target: "vdb", Size: 4096},
+		{Target: "sda", Size: 4096, File: true, Backing: &image.Image{Path: "/dev/san/g1"}},
+	}
 	for _, c := range []struct {
 		q       apiv1.GrowRequest
 		want    uint64
@@ -23,6 +26,7 @@ func TestPlanGrowth(t *testing.T) {
 		{q: apiv1.GrowRequest{Disk: "vda", Bytes: 5000}, refusal: "multiple of 512"},
 		{q: apiv1.GrowRequest{Disk: "vda", Bytes: 1<<64 - 512, Relative: true}, refusal: "at most"},
 		{q: apiv1.GrowRequest{Disk: "vdb", Bytes: 8192}, refusal: "block device"},
+		{q: apiv1.GrowRequest{Disk: "sda", Bytes: 8192}, refusal: "block device /dev/san/g1"},
 		{q: apiv1.GrowRequest{Disk: "vdc", Bytes: 8192}, refusal: "no writable disk"},
 	} {
 		g, err := planGrowth("g1", disks, c.q)

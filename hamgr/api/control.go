@@ -55,6 +55,9 @@ func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if p.Suspended || p.Moving { // A suspended guest would get no new replica.
+		return nil, apiv1.Failure(apiv1.CodeConflict, "try again when it runs", "%s is suspended or being moved", p.Domain)
+	}
 	if !q.DryRun && p.Phase != core.Solo {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "use hamgr grow, which suspends the replication",
 			"QEMU cannot resize a disk of %s while it is %s", p.Domain, p.Phase)

@@ -76,6 +76,9 @@ kill -9 $!; killed=$?; cat /tmp/log; exit $killed`))
 	if wantRecords(2); r.ask(t, "/disk").Boot != boot {
 		t.Error("a full disk has stopped the guest")
 	}
+	onHost(t, b, "h3", `mount -t tmpfs -o nr_inodes=2 full /var/log/lab/data/before-restore &&
+`+rollback+` --yes 2>&1 | grep 'started again' && umount /var/log/lab/data/before-restore`)
+	wantRecords(2)
 	killWhen("ls -A /var/lib/libvirt/images | grep g1")
 	killWhen("virsh domstate g1 | grep 'shut off'")
 	killWhen("grep /var/lib/libvirt/images /etc/libvirt/qemu/g1.xml")

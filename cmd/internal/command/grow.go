@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +25,7 @@ func (a *App) grow() *cobra.Command {
 one of the units M, G or T, which are powers of 1024. A disk is never made smaller.
 
 The guest cannot fail over until its memory has been copied to the backup host again. The data on its disks is not sent
-again. Afterwards, grow the partition and the file system in the guest.`,
+again, unless it has overlays on shared storage. Afterwards, grow the partition and the file system in the guest.`,
 		Example:           "  hamgr grow web1 vda 40G\n  hamgr grow web1 vda +10G",
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,7 +34,7 @@ again. Afterwards, grow the partition and the file system in the guest.`,
 				return err
 			}
 			job.guest, q.Disk = args[0], args[1]
-			g, err := job.grow(cmd.Context(), q)
+			g, err := job.grow(cmd, q)
 			if err != nil {
 				return err
 			}
@@ -46,17 +45,22 @@ again. Afterwards, grow the partition and the file system in the guest.`,
 		},
 	}
 	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout, "how long to wait for protection afterwards")
-	return c
+	return WithYesFlag(c)
 }
 
 // grow checks the request first, so that a mistake does not cost the guest its replica.
-func (j *soloJob) grow(ctx context.Context, q apiv1.GrowRequest) (g apiv1.Growth, err error) {
+func (j *soloJob) grow(cmd *cobra.Command, q apiv1.GrowRequest) (g apiv1.Growth, err error) {
+	const ext4Limit = 16 << 40
+	ctx := cmd.Context()
 	send := func() error { return j.Client().Do(ctx, http.MethodPost, protectionPath(j.guest)+"/grow", q, &g) }
 	q.DryRun = true
 	if err := send(); err != nil || g.NewBytes == g.OldBytes {
 		return g, err
 	}
 	p, err := j.guestStatus(ctx, j.guest)
+	if err == nil && g.OldBytes < ext4Limit && g.NewBytes >= ext4Limit {
+		err = ConfirmOrYes(cmd, "pass --yes to confirm", "A backup host with ext4 cannot hold a disk of 16 TiB or more.")
+	}
 	if err != nil {
 		return g, err
 	}

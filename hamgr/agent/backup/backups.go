@@ -75,7 +75,7 @@ type Backups struct {
 
 	trial      chan struct{} // one slot, taken by Try
 	rehearsing chan struct{} // one slot, see awaitRehearsalSlot
-	trialLoads sync.Map      // the trialSubject of each guest's last trial load, by UUID
+	trialLoads sync.Map      // the trialResult of each guest's last trial load, by UUID
 
 	dirs      sync.Mutex  // held while directories of disks are moved or removed
 	tidying   atomic.Bool // a goroutine is in tidyDisks, which uses what follows

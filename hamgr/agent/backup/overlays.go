@@ -103,16 +103,17 @@ func (o *overlays) serve(exports []nbd.Export) error {
 	return os.Chmod(dir, 0o711)
 }
 
-// over takes a snapshot of the last commit, and makes it the backing data of the overlays.
-func (o *overlays) over(disks *storage.Disks) (err error) {
+// over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
+// and failovers may wait for begin, which therefore does no I/O.
+func (o *overlays) over(disks *storage.Disks) (begin func() error, err error) {
 	if len(o.snapshot.hello.Disks) == 0 {
-		return nil
+		return func() error { return nil }, nil
 	}
-	s, err := disks.Snapshot()
+	s, err := disks.PrepareSnapshot()
 	o.snapshot.reading.Lock()
 	defer o.snapshot.reading.Unlock()
 	o.snapshot.Snapshot = s
-	return err
+	return s.Begin, err
 }
 
 // copyBeside copies the UEFI variables and the TPM state from the snapshot, for a rehearsal that boots the guest.

@@ -95,12 +95,12 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	if err != nil {
 		return nil, err
 	}
-	snapshot := func() error {
-		r.Of = time.Now()
-		return x.disks.over(x.standby.disks)
-	}
 	if hello.Boot {
-		if err := snapshot(); err != nil {
+		snapshot, err := x.disks.over(x.standby.disks)
+		if err == nil {
+			r.Of, err = time.Now(), snapshot()
+		}
+		if err != nil {
 			return nil, err
 		}
 		if err := x.disks.copyBeside(); err != nil {
@@ -116,6 +116,11 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	case hello.Boot:
 		return x.instance.Run(ctx), nil
 	}
+	snapshot, err := x.disks.over(x.standby.disks)
+	if err != nil {
+		return nil, err
+	}
+	r.Of = time.Now()
 	return x.restore(ctx, snapshot)
 }
 
@@ -137,7 +142,7 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failure
 	}
 	write := func(w io.Writer) error { return colo.WriteRestore(w, restoreImage(fork)) }
 	if err := x.instance.Activate(ctx, write); err != nil {
-		return fmt.Errorf("%w: %w", errRejected, err), nil
+		return fmt.Errorf("%w: %w", errRejected, err), ctx.Err() // A timeout says nothing about the state.
 	}
 	return nil, nil
 }

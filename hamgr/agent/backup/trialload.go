@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -24,7 +27,7 @@ import (
 const (
 	// trialLoadTimeout bounds a trial load, including its wait for other trial loads and rehearsals.
 	trialLoadTimeout = 30 * time.Minute
-	// trialLoadDelay is the wait before a routine trial load. It is repeated while other guests are being synced.
+	// trialLoadDelay is the wait before each attempt at a routine trial load.
 	trialLoadDelay = 10 * time.Second
 )
 
@@ -35,8 +38,11 @@ type trialLoad struct {
 	result  chan error // nil until the trial has started
 }
 
-// trialSubject is what a trial load proves. The zero value records a failed trial.
-type trialSubject struct{ primary, xml, fromQEMU, toQEMU string }
+// trialResult is the outcome of a trial load, and what it holds for.
+type trialResult struct {
+	passed                         bool
+	primary, xml, fromQEMU, toQEMU string
+}
 
 // advance is called after each commit. It starts run in the background the first time, and later returns its error.
 // It never waits.
@@ -57,16 +63,16 @@ func (t *trialLoad) advance(start func(func()), run func() error) error {
 	}
 }
 
-func (p *memoryReplica) trialSubject() trialSubject {
-	return trialSubject{p.hello.Primary, p.hello.DomainXML, p.hello.QEMUVersion, p.domain.QEMUVersion}
+func (p *memoryReplica) trialResult(passed bool) trialResult {
+	return trialResult{passed, p.hello.Primary, p.hello.DomainXML, p.hello.QEMUVersion, p.domain.QEMUVersion}
 }
 
 // planTrialLoad decides which trial load the standby that has just started needs.
 func (p *memoryReplica) planTrialLoad() error {
 	here, guest := p.domain.QEMUVersion, p.hello.QEMUVersion
 	last, _ := p.set.trialLoads.Load(p.hello.UUID)
-	p.trialLoad.pending = qemuversion.Newer(here, guest) || last == trialSubject{} && p.hello.AwaitsTrial
-	p.trialLoad.routine = last != p.trialSubject()
+	p.trialLoad.pending = qemuversion.Newer(here, guest) || last == p.trialResult(false) && p.hello.AwaitsTrial
+	p.trialLoad.routine = last != p.trialResult(true)
 	return qemuversion.CheckPrimary(here, guest, p.hello.AwaitsTrial)
 }
 
@@ -78,7 +84,7 @@ func (p *memoryReplica) advanceTrialLoad() error {
 	}
 	run := p.runRoutineTrialLoad
 	if p.trialLoad.pending {
-		run = p.runTrialLoad
+		run = func() error { return p.runTrialLoad(p.ctx) }
 	}
 	err := p.trialLoad.advance(p.set.work.Go, run)
 	if err == nil {
@@ -93,7 +99,7 @@ func (p *memoryReplica) advanceTrialLoad() error {
 // runRoutineTrialLoad returns an error only if QEMU has rejected two checkpoints. The first copy may have been killed
 // for lack of memory, and a trial that could not run is no reason to give up a replica.
 func (p *memoryReplica) runRoutineTrialLoad() error {
-	for deadline := time.Now().Add(trialLoadTimeout); ; {
+	for rejected := false; ; {
 		select {
 		case <-p.over:
 			return nil
@@ -101,37 +107,46 @@ func (p *memoryReplica) runRoutineTrialLoad() error {
 			return nil
 		case <-time.After(trialLoadDelay):
 		}
-		if !isRecovering(p.set.node.Cluster.State()) || time.Now().After(deadline) {
-			break
+		switch err := whileQuiet(p.ctx, p.set.node.Name, p.set.node.Cluster.State, p.runTrialLoad); {
+		case err == nil, errors.Is(err, storage.ErrReplicaEnded):
+			return nil
+		case errors.Is(err, errNotQuiet):
+		case !errors.Is(err, errRejected):
+			p.log.Warn("could not run a trial load of the guest's checkpoint; the replica is kept", "err", err)
+			return nil
+		case rejected:
+			p.set.trialLoads.Store(p.hello.UUID, p.trialResult(false))
+			return err
+		default:
+			rejected = true
 		}
 	}
-	err := p.runTrialLoad()
-	if errors.Is(err, errRejected) {
-		err = p.runTrialLoad()
-	}
-	if errors.Is(err, errRejected) {
-		p.set.trialLoads.Store(p.hello.UUID, trialSubject{})
-		return err
-	}
-	if err != nil && !errors.Is(err, storage.ErrReplicaEnded) {
-		p.log.Warn("could not run a trial load of the guest's checkpoint; the replica is kept", "err", err)
-	}
-	return nil
 }
 
-// isRecovering reports whether guests are being restored or synced. They need the CPUs and the memory first.
-func isRecovering(s core.State) bool {
-	for _, p := range s.Protections {
-		if p.Phase == core.Syncing || p.Phase == core.Recovering {
-			return true
+var errNotQuiet = errors.New("other guests need this host's CPUs and memory first")
+
+// whileQuiet calls work unless a guest is syncing to or from host. It cancels work as soon as any guest gets another
+// host or loses its replica.
+func whileQuiet(ctx context.Context, host string, state func() core.State, work func(context.Context) error) error {
+	before := state().Protections
+	for _, p := range before {
+		if p.Phase == core.Syncing && (p.Primary == host || p.Backup == host) {
+			return errNotQuiet
 		}
 	}
-	return false
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		same := func(a, b core.Protection) bool { return a.Generation == b.Generation }
+		_ = wait.Until(ctx, node.Pause, func() bool { return !maps.EqualFunc(before, state().Protections, same) })
+		cancel(errNotQuiet)
+	}()
+	return work(ctx)
 }
 
 // runTrialLoad restores the last checkpoint in an isolated copy, and verifies that the copy keeps running.
-func (p *memoryReplica) runTrialLoad() error {
-	ctx, cancel := context.WithTimeout(p.ctx, trialLoadTimeout)
+func (p *memoryReplica) runTrialLoad(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, trialLoadTimeout)
 	defer cancel()
 	started := time.Now()
 	var guest core.Protection
@@ -143,7 +158,7 @@ func (p *memoryReplica) runTrialLoad() error {
 	if replaced, _ := qemuversion.Replaced(p.domain.PID); replaced {
 		return errors.New("QEMU was updated again during the sync")
 	}
-	p.set.trialLoads.Store(p.hello.UUID, p.trialSubject())
+	p.set.trialLoads.Store(p.hello.UUID, p.trialResult(true))
 	p.log.Info("the guest's checkpoint has passed a trial load",
 		"from", p.hello.QEMUVersion, "to", p.domain.QEMUVersion, "took", time.Since(started))
 	return nil

@@ -1,8 +1,15 @@
 package backup
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 func TestTrialLoadIsPendingUntilItPasses(t *testing.T) {
@@ -45,4 +52,29 @@ func TestRoutineTrialLoadDoesNotDelayProtection(t *testing.T) {
 	if err := advance(); !errors.Is(err, errRejected) {
 		t.Errorf("got %v, want %v", err, errRejected)
 	}
+}
+
+func TestTrialLoadYieldsToOtherGuests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var other atomic.Pointer[core.Protection]
+		set := func(phase core.Phase, generation uint64) {
+			var p core.Protection
+			p.Backup, p.Phase, p.Generation = "h1", phase, generation
+			other.Store(&p)
+		}
+		state := func() core.State { return core.State{Protections: map[string]core.Protection{"g2": *other.Load()}} }
+		try := func(what string, want error) {
+			t.Helper()
+			work := func(ctx context.Context) error { return wait.Sleep(ctx, time.Minute) }
+			if err := whileQuiet(t.Context(), "h1", state, work); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", what, err, want)
+			}
+		}
+		set(core.Syncing, 1)
+		try("during a sync", errNotQuiet)
+		set(core.Protected, 1)
+		try("after the sync", nil)
+		time.AfterFunc(time.Second, func() { set(core.Solo, 2) })
+		try("with a failure during the trial", errNotQuiet)
+	})
 }

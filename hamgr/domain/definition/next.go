@@ -31,9 +31,9 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 		return err
 	}
 	for _, disk := range unreplicated {
-		if path, _ := image.Absent(ctx, h, disk); path != "" {
-			h.Log.Warn("an image for the guest's next start is missing on this host; the guest will start without it",
-				"domain", hello.Domain, "image", path)
+		if path, err := image.Absent(ctx, h, disk); path != "" || err != nil {
+			h.Log.Warn("an image for the guest's next start was not found on this host, so it is now optional",
+				"domain", hello.Domain, "image", path, "err", err)
 			disk.SelectElement("source").NotNil().CreateAttr("startupPolicy", "optional")
 		}
 	}

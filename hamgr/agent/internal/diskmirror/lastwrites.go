@@ -116,6 +116,7 @@ func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, 
 		DomainXML: l.definition(ctx, n), MemoryBytes: l.of.Info.MemoryBytes, Disks: node.WireDisks(l.of.Volumes),
 		Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
 	}
+	hello.NextXML, _ = n.Libvirt.PersistentDefinition(ctx, o.Domain) // The writes matter more than pending changes.
 	var err error
 	if hello.Firmware, err = image.ReadFirmware(l.of.Info.Domain); err != nil {
 		return err

@@ -88,9 +88,6 @@ func (w *definitionWatcher) update() error {
 			return err
 		}
 	}
-	if l.node.Cluster.State().Nodes[l.policy.Backup].Level() < core.Since["Request.next_xml"] {
-		change.NextXML, w.sent.NextXML = "", ""
-	}
 	if change != w.sent {
 		lacks, err := l.backupHost().Follow(ctx, l.info.Name, change)
 		if err != nil && apiv1.AsError(err).Code == apiv1.CodeNotFound {
@@ -103,7 +100,8 @@ func (w *definitionWatcher) update() error {
 	}
 	w.sent = change
 	w.modified.Store(&modified)
-	if change.NextXML != w.recorded && w.problem.get() == "" {
+	follows := l.node.Cluster.State().Level() >= core.Since["Request.next_xml"] // An older host ignores NextXML.
+	if follows && change.NextXML != w.recorded && w.problem.get() == "" {
 		definition.RecordReplicated(l.node.Libvirt, l.info.UUID, change.NextXML)
 		w.recorded = change.NextXML
 	}
