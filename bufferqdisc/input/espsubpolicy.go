@@ -35,6 +35,10 @@ func openXfrm() (xfrmSocket, error) {
 func (s xfrmSocket) request(kind, flags int, parts ...[]byte) ([]byte, error) {
 	r := nl.NewNetlinkRequest(kind, flags)
 	r.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_XFRM: s.SocketHandle}
+	var err error
+	if r.Pid, err = s.Socket.GetPid(); err != nil { // The reply to XFRM_MSG_GETAE is addressed to this field.
+		return nil, err
+	}
 	r.AddRawData(slices.Concat(parts...))
 	replies, err := r.Execute(unix.NETLINK_XFRM, 0)
 	return slices.Concat(replies...), err
