@@ -69,6 +69,9 @@ func TestCopiesThenLiveWindowThenLive(t *testing.T) {
 	l.primary.send(pg[0], 3, 4, 5) // in no checkpoint
 	l.primary.send(pg[1], 101, 102)
 	pg[0].wantSeqs(t, 3)
+	if first, second := len(k.kept(0, 5)), len(k.kept(1, 2)); first != 5 || second != 2 {
+		t.Fatalf("got %d and %d copies before the failover, want 5 and 2", first, second)
+	}
 	k.Forget(taken)
 
 	l.backup.send(bg[0], 6, 7)

@@ -16,11 +16,14 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
+// TestMain sets a time zone other than UTC. A test cannot do that, because other goroutines may read the clock.
+func TestMain(m *testing.M) {
+	time.Local = time.FixedZone("CET", 3600)
+	m.Run()
+}
+
 // TestZone: whichever host has written a time, also in the middle of a text, people read it in their own zone, which is named.
 func TestZone(t *testing.T) {
-	here := time.Local
-	t.Cleanup(func() { time.Local = here })
-	time.Local = time.FixedZone("CET", 3600)
 	n := newNode(t)
 	at := time.Date(2026, 12, 31, 23, 30, 0, 0, time.UTC)
 	e := core.Event{Index: 3, Time: at, Kind: core.GoSolo, Domain: "web1", Cause: "it is to run without a replica until 2026-12-31T23:30:00Z"}

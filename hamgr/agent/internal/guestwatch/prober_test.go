@@ -200,21 +200,20 @@ func TestProbeAsksWithinItsTime(t *testing.T) {
 // TestProbeResets: only after the time that was ordered, and not while the guest has an excuse or has used up its resets.
 func TestProbeResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, excused, resets := startProber(t), true, 0
+		s, excusedUntil := startProber(t), time.Now().Add(60*time.Second+time.Millisecond)
 		s.set(func() {
 			s.now.Probe.RestartAfter, s.now.Probe.Restarts, s.answer = 10*time.Second, 2, errRefused
-			s.excused = func(core.Protection) bool { return excused }
+			s.excused = func(core.Protection) bool { return time.Now().Before(excusedUntil) }
 			s.reset = func(context.Context) error {
-				resets++
 				s.set(func() { s.now.Resets = append(s.now.Resets, time.Now()) })
 				return nil
 			}
 		})
 		for _, step := range []struct{ seconds, resets int }{{60, 0}, {10, 0}, {1, 1}, {9, 1}, {1, 2}, {3000, 2}, {600, 4}} {
-			if s.rounds(step.seconds); resets != step.resets {
-				t.Fatalf("%d resets, want %+v", resets, step)
+			s.rounds(step.seconds)
+			if now, _ := s.state(); len(now.Resets) != step.resets {
+				t.Fatalf("%d resets, want %+v", len(now.Resets), step)
 			}
-			excused = false
 		}
 	})
 }
