@@ -65,7 +65,7 @@ func Open(cfg Config) (_ *Cluster, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Cluster{cfg: cfg, runID: core.NewRunID(uuid.NewString()), joined: make(chan struct{}), reported: make(chan struct{}, 1), down: make(chan struct{}), events: events{waiting: make(chan core.Event, eventsWaiting)}}
+	c := &Cluster{cfg: cfg, runID: cmp.Or(cfg.runID, core.NewRunID(uuid.NewString())), joined: make(chan struct{}), reported: make(chan struct{}, 1), down: make(chan struct{}), events: events{waiting: make(chan core.Event, eventsWaiting)}}
 	c.log = logs.HCLog(cfg.Logger, "cluster", nil)
 	c.machine = newMachine(c.applied)
 	c.machine.log = c.log
@@ -277,6 +277,10 @@ type Config struct {
 	// Candidates knows which hosts can take which guests; nil: every host can take every guest.
 	Candidates *Candidates
 
+	// Indispensable reports whether this process may hold the last copy of a guest's memory. It then waits for a log
+	// that hangs, instead of exiting. It may be nil.
+	Indispensable func(core.State) bool
+
 	// LeaseWait is package lease's W, the same as the detector's timeout; 250 ms if 0.
 	LeaseWait time.Duration
 
@@ -288,6 +292,8 @@ type Config struct {
 
 	SnapshotEvery    uint64        // entries between two snapshots; 1024 if 0
 	SnapshotInterval time.Duration // between two looks whether it is time; 30 s if 0
+
+	runID string // set only by tests, to pass for an older version
 }
 
 func (c *Config) setDefaults() {

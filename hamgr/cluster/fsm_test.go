@@ -21,8 +21,10 @@ func TestHalfUpgraded(t *testing.T) {
 	core.Since = map[string]int{"Options.on_loss": 2}
 	t.Cleanup(func() { core.Since = old })
 	l := newLab(t, nil)
-	l.start("h1", "h2", "h3", "h4")
-	l.hosts["h4"].runID = "of the first release"
+	l.start("h1", "h2", "h3")
+	l.tune = func(c *Config) { c.runID = "of the first release" }
+	l.start("h4")
+	l.tune = nil
 	l.register("h1", "h2", "h3", "h4")
 	l.protect("g1", "h1", "h2")
 	stop := core.Command{Kind: core.Change, Domain: "g1", Generation: 1, Options: &core.Options{OnLoss: core.OnLossStop}}

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -171,7 +172,8 @@ func TestDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock goes on only when the watch has dealt with a tick
 		ended := make(chan string, 1)
 		d := &watchedLog{dir: "/some/dir", exit: func(why string) { ended <- why }}
-		go d.watch(t.Context().Done(), time.Tick(hangTick))
+		var lastCopy atomic.Bool
+		go d.watch(t.Context().Done(), time.Tick(hangTick), lastCopy.Load)
 		time.Sleep(hangTick / 2) // writes begin and end between two ticks
 		write := func(ticks time.Duration) {
 			_ = d.writes.During(func() error { time.Sleep(ticks * hangTick); return nil })
@@ -181,6 +183,9 @@ func TestDiskHangs(t *testing.T) {
 			write(hangTicks)
 			time.Sleep(2 * hangTicks * hangTick) // nothing is written
 		}
+		lastCopy.Store(true)
+		write(5 * hangTicks)
+		lastCopy.Store(false)
 		if len(ended) > 0 {
 			t.Fatalf("a slow disk has ended the process: %s", check.Receive(t, ended, "the reason"))
 		}

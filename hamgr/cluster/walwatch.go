@@ -34,15 +34,27 @@ type watchedLog struct {
 	writes wait.Watchdog
 }
 
-// watch terminates the process when a write hangs. It returns when stop is closed.
-func (d *watchedLog) watch(stop <-chan struct{}, tick <-chan time.Time) {
-	if d.writes.Hangs(stop, tick, hangTicks) {
+// watch terminates the process when a write hangs, unless it must stay. It returns when stop is closed.
+func (d *watchedLog) watch(stop <-chan struct{}, tick <-chan time.Time, mustStay func() bool) {
+	for d.writes.Hangs(stop, tick, hangTicks) {
+		if mustStay() {
+			continue
+		}
 		d.exit(fmt.Sprintf("the disk hangs: a write in %s has not returned for %v; hamgr exits, so that the other "+
 			"hosts continue without this one; check the disk", d.dir, hangTicks*hangTick))
+		return
 	}
 }
 
-func (c *Cluster) watchDisk() { c.store.wal.watch(c.down, time.Tick(hangTick)) }
+func (c *Cluster) watchDisk() {
+	c.store.wal.watch(c.down, time.Tick(hangTick), func() bool {
+		stay := c.cfg.Indispensable != nil && c.cfg.Indispensable(c.State())
+		if stay {
+			go c.log.Error("the disk of the Raft log hangs; hamgr waits for it, because it may have the last copy of a guest")
+		}
+		return stay
+	})
+}
 
 // StoreLogs implements raft.LogStore. If raft-wal has failed to start a new segment, it rejects all entries until it is
 // opened again, so the process exits.

@@ -73,7 +73,8 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	of := cluster.Config{
 		Node: cfg.Node, Started: n.started, Boot: storage.BootID(), ID: id, Endpoint: endpoint, Second: cfg.Second, Version: version, Managers: cfg.Managers, Others: cfg.Others, Dir: RaftDir(cfg.DataDir),
 		Heartbeat: cfg.ElectionTimeout, LeaseWait: cfg.Heartbeat.Timeout, Logger: log, Peer: func(addr string) cluster.Peer { return client.NewPeerClient(endpoint, addr) }, Candidates: n.candidates,
-		RebootDelay: cfg.Heartbeat.RebootDelay,
+		RebootDelay:   cfg.Heartbeat.RebootDelay,
+		Indispensable: func(s core.State) bool { return holdsLastCopy(cfg.Node, s, n.Host) },
 	}
 	role.Register(&of)
 	if n.cluster, err = cluster.Open(of); err != nil {

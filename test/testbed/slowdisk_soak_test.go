@@ -52,3 +52,22 @@ func TestFailoverToAFrozenDisk(t *testing.T) {
 	t.Logf("the guest ran %v after the decision", running.Sub(decided))
 	verdict(t, c)
 }
+
+// TestFailoverToAFrozenLog checks that a backup host whose Raft log hangs keeps the only copy of a guest's memory.
+func TestFailoverToAFrozenLog(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()}, 3)
+	must(t, b.StartGuest(t.Context(), "h1", 128))
+	fillMemory(t, b, 8)
+	tell(t, b, "h1", "protect", "g1")
+	p := protectedNow(t, b)
+	disk, err := b.Host(p.Backup).Volume(DataDir)
+	must(t, err)
+	thaw := disk.Freeze(t)
+	powerOff(t, b, p.Primary)
+	awaitOn(t, b, p.Backup, "grep -q 'the last copy of a guest' /var/log/lab/hamgr.log")
+	thaw()
+	runsOn(t, b, p.Backup)
+	must(t, b.WaitPing(t.Context(), guestAddr))
+	checkMemory(t, b)
+	wantText(t, "the events", tell(t, b, p.Backup, "events", "g1"), "restored epoch")
+}
