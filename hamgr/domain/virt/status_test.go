@@ -36,16 +36,16 @@ func TestPauseReason(t *testing.T) {
 func TestPauseWhile(t *testing.T) {
 	for ignored := range 3 {
 		synctest.Test(t, func(t *testing.T) {
-			running, pauses := true, 0
-			err := pauseUntilStopped(t.Context(), func() (bool, error) { return running, nil }, func() error {
+			resumed, pauses := time.Now(), 0
+			running := func() bool { return !time.Now().Before(resumed) }
+			err := pauseUntilStopped(t.Context(), func() (bool, error) { return running(), nil }, func() error {
 				if pauses++; pauses > ignored {
-					running = false
-					time.AfterFunc(time.Millisecond, func() { running = true })
+					resumed = time.Now().Add(time.Millisecond)
 				}
 				return nil
 			})
-			if time.Sleep(time.Second); err != nil || pauses != ignored+1 || !running {
-				t.Errorf("%d ignored, %d pauses; it runs: %v; %v", ignored, pauses, running, err)
+			if time.Sleep(time.Second); err != nil || pauses != ignored+1 || !running() {
+				t.Errorf("%d ignored, %d pauses; it runs: %v; %v", ignored, pauses, running(), err)
 			}
 		})
 	}

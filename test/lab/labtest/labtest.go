@@ -56,6 +56,13 @@ func Run(t *testing.T, kind lab.Kind, env ...string) {
 	}
 	// Tests read their testdata from where their package's source is.
 	binds := []lab.Bind{{From: filepath.Dir(self), To: selfDir}, {From: dir, To: dir}}
+	if kind == lab.KVM {
+		machine, err := lab.PrepareKVM(t.Context(), p, p, os.Stderr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		binds = append(binds, machine)
+	}
 	l, err := lab.Up(ctx, lab.Spec{Root: p.Root, RunDir: t.TempDir(), Hosts: 1, Kind: kind, Binds: binds})
 	if err != nil {
 		t.Fatal(err)
