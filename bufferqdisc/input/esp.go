@@ -143,7 +143,9 @@ func Sweep() error {
 	states, err := h.XfrmStateList(netlink.FAMILY_ALL)
 	policies, err2 := h.XfrmPolicyList(netlink.FAMILY_ALL)
 	sub, err3 := openXfrm()
-	defer sub.Close()
+	if err3 == nil {
+		defer sub.Close()
+	}
 	errs = []error{err, err2, err3}
 	for _, s := range states {
 		if s.Reqid == espID {
