@@ -153,3 +153,24 @@ func (g firmware) secret() string {
 	g.Helper()
 	return string(g.command("0000014e", tpmOwner+tpmPlace+tpmNoAuth+"00100000", 0)[2:18])
 }
+
+// TestUEFIVariablesAreCheckpointed writes a variable while the guest is protected. The firmware caches variables in
+// memory, so only a cold boot shows whether the flash has it after a failover.
+func TestUEFIVariablesAreCheckpointed(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
+	onHost(t, b, "h1", fmt.Sprintf(bootDisk, image.CommandLine(image.NIC{IP: guestAddr + "/24"})))
+	onHost(t, b, "h1", "virt-install --osinfo debian13 --name u1 --memory 384 --vcpus 1 --import --boot uefi "+
+		"--disk /var/lib/libvirt/images/u1.img,format=raw --network bridge=br0 --noautoconsole")
+	g := firmware{t, b}
+	g.bootedBy()
+	tell(t, b, "h1", "protect", "u1")
+	p := protectedNow(t, b)
+	g.prefer("00A0")
+	onHost(t, b, "h1", "! grep 'UEFI variables from their file' /var/log/lab/hamgr.log")
+	powerOff(t, b, p.Primary)
+	protectedAfter(t, b, p.Generation)
+	onHost(t, b, p.Backup, "hamgr stop --force u1 && hamgr start u1")
+	if got := g.bootedBy(); got != "00A0" {
+		t.Errorf("the firmware has booted entry %s, want 00A0", got)
+	}
+}

@@ -3,7 +3,10 @@ package replication
 import (
 	"context"
 	"errors"
+	"io"
+	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -43,13 +46,26 @@ func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, onRunning 
 	if err != nil {
 		return nil, err
 	}
-	return coloSource{s}, nil
+	return coloSource{s, &to.variables}, nil
 }
 
-type coloSource struct{ *colo.Session }
+type coloSource struct {
+	*colo.Session
+	variables *flashTracker
+}
 
 func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error {
-	state, err := s.CaptureEarly(ctx, stopped, saved, checkpointSink{c})
+	onStopped := func() error {
+		if err := stopped(); err != nil {
+			return err
+		}
+		err := s.variables.collect(c.Add)
+		if errors.Is(err, io.EOF) { // QEMU has exited.
+			return colo.ErrTruncated
+		}
+		return err
+	}
+	state, err := s.CaptureEarly(ctx, onStopped, saved, checkpointSink{c, s.variables})
 	if err == nil {
 		c.SetDeviceState(state)
 	}
@@ -64,20 +80,31 @@ func (s copySink) Layout(configuration []byte, blocks []colo.Block) error {
 		l.Blocks = append(l.Blocks, wire.Block{Name: b.Name, Size: b.Size})
 		s.total += b.Size
 	}
+	s.variables.block = slices.IndexFunc(blocks, func(b colo.Block) bool { return b.Name == image.FlashBlock })
+	if s.variables.block < 0 {
+		s.variables.flash = nil
+	}
 	return s.sender.Layout(l)
 }
 
 // checkpointSink collects an epoch's pages in memory while the guest is paused.
-type checkpointSink struct{ c *wire.Checkpoint }
+type checkpointSink struct {
+	c         *wire.Checkpoint
+	variables *flashTracker
+}
 
 func (s checkpointSink) Layout([]byte, []colo.Block) error { return nil }
 
 func (s checkpointSink) Page(block int, offset uint64, data []byte) error {
-	s.c.Add(block, offset, data)
+	if !s.variables.owns(block) {
+		s.c.Add(block, offset, data)
+	}
 	return nil
 }
 
 func (s checkpointSink) Fill(block int, offset uint64, value byte) error {
-	s.c.AddFill(block, offset, value)
+	if !s.variables.owns(block) {
+		s.c.AddFill(block, offset, value)
+	}
 	return nil
 }

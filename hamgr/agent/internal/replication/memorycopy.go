@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -27,6 +28,9 @@ func (c *checkpoints) copyMemory() (err error) {
 	defer func() { c.stats.otherPause(pause.end()) }()
 	bandwidth, pacer := c.node.SyncBandwidth, newMemoryPacer(c.link, c.stats)
 	to := &memoryCopy{ctx: ctx, sender: c.sender, pacer: pacer, last: lastPartOf(bandwidth)}
+	if to.variables.flash, err = image.OpenFlash(c.ctx, c.node.Libvirt, c.info); err != nil {
+		return err
+	}
 	to.onProgress = func() {
 		c.stats.sync(to.done, to.total)
 		limit.progress(to.done, to.total)
@@ -69,6 +73,8 @@ type memoryCopy struct {
 	last       uint64 // see lastPartOf
 	onProgress func() // called before each flush
 	onNearEnd  func() // called once, when nearEnd becomes true; may be nil
+
+	variables flashTracker // is passed on to the source
 
 	pages wire.Pages // not sent yet
 	total uint64     // the size of the guest's memory
