@@ -32,6 +32,10 @@ func TestInterruptedGrowthLeavesABootableCopy(t *testing.T) {
 	f := newGrown(t)
 	f.resync(mib)
 	f.cutPower()
+	larger := []wire.Disk{{Target: "vda", Size: 2 * rawDisk.Size, GrowsEmpty: true}}
+	if d, err := Open(f.path, OpenOptions{Session: "a", Disks: larger, Stale: true}); err == nil {
+		t.Errorf("got a bootable copy (%v) that is smaller than its disk", d.Close())
+	}
 	f.layout = []wire.Disk{rawDisk}
 	f.wantAll(f.boot()[:2*mib], 'a')
 }

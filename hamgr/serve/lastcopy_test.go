@@ -22,9 +22,10 @@ func TestHoldsLastCopy(t *testing.T) {
 		want   bool
 	}{
 		"the guest runs":            {"h2", core.Buffer, core.Protected, running, false},
-		"its QEMU has died":         {"h2", core.Buffer, core.Protected, []apiv1.HostGuest{{UUID: "u"}}, true},
+		"its QEMU has died":         {"h2", core.Buffer, core.Protected, []apiv1.HostGuest{{UUID: "u"}, {Running: true}}, true},
 		"its host hangs":            {"h2", core.Buffer, core.Protected, nil, true},
 		"it is being restored here": {"h1", core.Buffer, core.Recovering, running, true},
+		"it is restored elsewhere":  {"h3", core.Buffer, core.Recovering, nil, false},
 		"the replica is incomplete": {"h2", core.Buffer, core.Syncing, nil, false},
 		"the replica has no memory": {"h2", core.ModeRestart, core.Protected, nil, false},
 		"the replica is elsewhere":  {"h3", core.Buffer, core.Protected, nil, false},

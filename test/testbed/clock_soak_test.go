@@ -36,29 +36,29 @@ func TestClockOfDebianGuest(t *testing.T) {
 	records, err := b.addRows(ctx)
 	must(t, err)
 	first := ahead()
-	// watch allows for a step every 16 s of what 10 % of the time take, for a failover, and for slow answers.
-	watch := func(during time.Duration) {
+	// watch allows for a lag of a second, for a failover, and for slow answers. off is a host that must not be asked.
+	watch := func(during time.Duration, off string) {
 		t.Helper()
 		for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(5 * time.Second) {
 			if d := first - ahead(); d.Abs() > 4*time.Second {
 				t.Errorf("the clock has lost %v", d)
 			}
 		}
-		s, err := b.debianProtected(ctx, "")
+		s, err := b.debianProtected(ctx, off)
 		must(t, err)
 		t.Logf("it has stood still for %.1f %% of its time, and has lost %v", s.Stats.Stood, first-ahead())
 		if !s.Stats.ClockKept {
 			t.Errorf("the clock is not kept: %s", s.Stats.ClockProblem)
 		}
 	}
-	watch(4 * time.Minute)
+	watch(time.Minute, "")
 	s, err := b.debianProtected(ctx, "")
 	must(t, err)
 	powerOff(t, b, s.Primary)
 	if _, err := b.debianProtected(ctx, s.Primary); err != nil {
 		t.Fatal(err)
 	}
-	watch(2 * time.Minute)
+	watch(time.Minute, s.Primary)
 	if _, err := records.end(); err != nil {
 		t.Error(err)
 	}

@@ -2,6 +2,7 @@ package definition
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -63,5 +64,36 @@ func TestNextDefinitionOfAnotherGuestIsRefused(t *testing.T) {
 		if _, _, err := mergeNext(wire.Hello{DomainXML: own, NextXML: other}, local); err == nil {
 			t.Errorf("got no error for %s", other)
 		}
+	}
+}
+
+func TestInstallNext(t *testing.T) {
+	const uuid = "6e657874-0000-4000-8000-000000000001"
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	h.Images.Own, h.Log = t.TempDir(), slog.New(slog.DiscardHandler)
+	complete := strings.NewReplacer("<domain><name>g1</name><uuid>u", "<domain type='test'><name>next</name><uuid>"+uuid,
+		"<devices>", "<os><type>hvm</type></os><devices>", `<source file="/overlay"/>`,
+		`<source file="/overlay"/><backingStore type="file"><format type="raw"/><source file="/base"/></backingStore>`)
+	xml := func(memory, disks string) string {
+		return complete.Replace(domainWithDisks("<memory>"+memory+"</memory>", disks))
+	}
+	check.Must(t, h.Define(t.Context(), xml("1024", "vda=/overlay")))
+	hello := wire.Hello{Domain: "next", UUID: uuid, DomainXML: xml("1024", "vda=/a"), Disks: []wire.Disk{{Target: "vda"}}}
+	if hello.NextXML = xml("invalid", "vda=/a"); InstallNext(t.Context(), h, hello) == nil {
+		t.Error("got no error for a definition that libvirt rejects")
+	}
+	hello.NextXML = xml("2048", "vda=/a vdb=/missing vdc=/dev/null")
+	check.Must(t, InstallNext(t.Context(), h, hello))
+	got, err := h.PersistentDefinition(t.Context(), "next")
+	check.Must(t, err)
+	for _, want := range []string{">2048<", "'/overlay'/>", "'/base'/>", "'/missing' startupPolicy='optional'", "'/dev/null'/>"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s in it", got, want)
+		}
+	}
+	if removable, _ := IsRecorded(h, uuid); !removable {
+		t.Error("the definition would stay after the guest has left")
 	}
 }

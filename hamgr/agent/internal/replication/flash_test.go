@@ -12,6 +12,9 @@ import (
 func TestFlashChangesAreCollected(t *testing.T) {
 	flash := make([]byte, 3*wire.PageSize)
 	f := flashTracker{flash: io.NewSectionReader(bytes.NewReader(flash), 0, int64(len(flash))), block: 2}
+	if none := new(flashTracker); f.owns(0) || none.owns(0) || none.collect(nil) != nil {
+		t.Fatal("the guest's main memory is treated as flash")
+	}
 	replica := bytes.Repeat([]byte{0xff}, len(flash))
 	for _, step := range []struct {
 		value byte
