@@ -22,7 +22,8 @@ func storedDisk(path string, disk wire.Disk, last *wire.Hello, resume bool) wire
 	intact := last != nil && slices.ContainsFunc(last.Disks, func(d wire.Disk) bool {
 		return d.Target == disk.Target && d.Size <= size
 	})
-	if intact && (resume && disk.GrowsEmpty && size < disk.Size || !resume && size > disk.Size) {
+	willGrow, hasGrown := resume && disk.GrowsEmpty && size < disk.Size, !resume && size > disk.Size
+	if intact && (willGrow || hasGrown) {
 		disk.Size = size
 	}
 	return disk

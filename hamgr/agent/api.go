@@ -27,7 +27,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
-	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -398,44 +397,6 @@ func (a *Agent) Room() *apiv1.Room {
 
 // enoughEpochs tell how long a guest's pauses are. The first ones are longer.
 const enoughEpochs = 50
-
-// Tune looks at the definition of a guest of this host, or changes it so that the guest's pauses are shorter. Without q it changes nothing.
-// Errors: virt.ErrNoDomain.
-func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
-	if err := a.up(ctx); err != nil {
-		return apiv1.Tuning{}, err
-	}
-	if q != nil && q.CPU && !q.Undo {
-		return a.tuneCPU(ctx, name, true)
-	}
-	how := definition.TunePreview
-	if q != nil {
-		how = definition.TuneApply
-		if q.Undo {
-			how = definition.TuneUndo
-		}
-	}
-	t, percent, err := definition.Tune(ctx, a.node.Libvirt, name, how, standby.TryTuned)
-	if err != nil {
-		return t, err
-	}
-	t.Node = a.node.Name
-	if q == nil {
-		offer, _ := a.tuneCPU(ctx, name, false) // Without an answer from every host, there is no offer.
-		t.SharedCPU = offer.SharedCPU
-	}
-	if len(t.Changes) > 0 && how != definition.TuneUndo {
-		pause := 0.0
-		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {
-			pause = s.PauseP50
-		}
-		t.Expect(pause, percent)
-	}
-	if t.Done {
-		a.node.Log.Info("tuned the guest's definition, or reverted the tuning", "domain", name, "changes", t.Changes)
-	}
-	return t, nil
-}
 
 // measure finds out, once in each step, what the guests cost whose primary is here.
 func (a *Agent) measure() map[string]history.Sample {

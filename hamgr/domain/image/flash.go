@@ -33,7 +33,7 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	if err == nil {
 		f, err = os.Open(fmt.Sprintf("/proc/%d/mem", i.PID))
 	}
-	if err != nil && variables.Image.Format == "raw" {
+	if err != nil && (variables.Image.Format == "raw" || variables.Image.Format == "file") {
 		h.Log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
 		at = 0
 		f, err = os.Open(variables.Image.File)

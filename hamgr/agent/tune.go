@@ -5,10 +5,49 @@ import (
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
+
+// Tune lists the changes that would suit the definition of a guest on this host. With q, it applies or reverts them.
+// Errors: virt.ErrNoDomain.
+func (a *Agent) Tune(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
+	if err := a.up(ctx); err != nil {
+		return apiv1.Tuning{}, err
+	}
+	if q != nil && q.CPU && !q.Undo {
+		return a.tuneCPU(ctx, name, true)
+	}
+	how := definition.TunePreview
+	if q != nil {
+		how = definition.TuneApply
+		if q.Undo {
+			how = definition.TuneUndo
+		}
+	}
+	t, percent, err := definition.Tune(ctx, a.node.Libvirt, name, how, standby.TryTuned)
+	if err != nil {
+		return t, err
+	}
+	t.Node = a.node.Name
+	if q == nil {
+		offer, _ := a.tuneCPU(ctx, name, false) // Without an answer from every host, there is no offer.
+		t.SharedCPU = offer.SharedCPU
+	}
+	if len(t.Changes) > 0 && how != definition.TuneUndo {
+		pause := 0.0
+		if s := a.Stats()[name]; s.Epochs >= enoughEpochs {
+			pause = s.PauseP50
+		}
+		t.Expect(pause, percent)
+	}
+	if t.Done {
+		a.node.Log.Info("tuned the guest's definition, or reverted the tuning", "domain", name, "changes", t.Changes)
+	}
+	return t, nil
+}
 
 // A guest with its host's CPU model can only fail over to a host with the same features, and a microcode update can
 // change those. hamgr tune therefore offers a named model that all hosts support.
