@@ -126,10 +126,8 @@ func TestDiskMutants(t *testing.T) {
 			w := &provoker{world, o.use, 0}
 			seen := false
 			attempts := 2
-			if m == mutant.ApplyOpenEpoch { // Most open epochs have no write.
-				attempts = 20
-				_, err := world.Disk(t.Context(), "/disk?writes_per_s=1000")
-				must(t, err)
+			if m != "" { // The epoch of the failure may have no write.
+				attempts = 12
 			}
 			for range attempts {
 				v := w.provoke(t, provocation{m, core.Buffer, step{Fault: "power-off", On: primary, Lasts: span{2 * time.Second}}})

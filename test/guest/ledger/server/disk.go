@@ -133,7 +133,9 @@ func (d *disk) write() (time.Duration, error) {
 		version = 0
 	}
 	d.last++
-	at := rand.IntN(diskBlocks - n + 1)
+	// A restored guest draws the same random numbers again. Without the clock, it would repeat the writes of the lost
+	// epoch, and thereby hide those that have wrongly reached the replica.
+	at := (rand.IntN(diskBlocks) + time.Now().Nanosecond()) % (diskBlocks - n + 1)
 	buf := d.buf[:n*blockSize]
 	for i := range n {
 		fill(buf[i*blockSize:][:blockSize], at+i, version)
