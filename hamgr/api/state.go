@@ -68,6 +68,9 @@ func (s *Server) restoreState(r *http.Request, q apiv1.RestoreRequest) (any, err
 			"this cluster already protects %s; a saved state can only be restored into a cluster that protects nothing", strings.Join(names, ", "))
 	}
 	c, left, err := s.planRestore(r.Context(), file.State, now, q.Without)
+	if err == nil && file.State.AutoManagers && now.Knows(core.ManagersAuto) { // This comes first, as it can be repeated.
+		err = s.agree(r.Context(), core.Command{Kind: core.ManagersAuto, Cause: s.byUser(r)})
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -48,11 +48,12 @@ func TestSavedStateIsRestored(t *testing.T) {
 	}
 	h3 := s.State.Nodes["h3"]
 	h3.Drained = true
-	s.State.Nodes["h3"] = h3
+	s.State.Nodes["h3"], s.State.AutoManagers = h3, true
 	if file, err = saved.Encode(s); err != nil {
 		t.Fatal(err)
 	}
 	w := newWorld(t, "h2", "h1", "h2", "h3")
+	w.upgrade(t)
 	held(w)
 	r, err := restores(t, w, apiv1.RestoreRequest{File: file})
 	if err != nil || len(r.Left) > 0 || len(r.Restored) != 1 || len(r.Drained) != 1 || r.Drained[0] != "h3" {
@@ -60,6 +61,10 @@ func TestSavedStateIsRestored(t *testing.T) {
 	}
 	if p := r.Restored[0]; p.Phase != core.Solo || p.Generation != core.GenerationGap || p.Primary != "h1" || !strings.Contains(p.Reason, "was restored") {
 		t.Errorf("%+v", p)
+	}
+	var managers apiv1.Managers
+	if err := w.client("h2").Do(t.Context(), http.MethodGet, "/v1/managers", nil, &managers); !managers.Automatic {
+		t.Errorf("got %+v (%v), want managers that are chosen automatically, as before", managers, err)
 	}
 	_, err = restores(t, w, apiv1.RestoreRequest{File: file})
 	wantError(t, err, apiv1.CodeConflict, 4, "this cluster already protects web1", "hamgr protect for any guests that are missing")
