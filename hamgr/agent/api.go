@@ -76,6 +76,10 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 	if d.Running {
 		disks, err := image.Disks(ctx, a.node.Libvirt, i)
 		if err != nil {
+			// A block job may have just replaced an image, and deleted the old one.
+			if now, unknown := a.node.Libvirt.Inspect(ctx, name); unknown == nil && now.XML != i.XML {
+				return a.Domain(ctx, name, index)
+			}
 			return d, err
 		}
 		d.Disks = len(disks) > 0
