@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -293,6 +294,8 @@ func (n *node) Faults() []core.Unfit {
 
 // fakeAgent knows domains by name; broken is what it says to everything else.
 type fakeAgent struct {
+	awaited atomic.Uint64 // the index of the last call to Domain
+
 	older   string // the file from which guests run instead of their newest
 	scale   map[string]apiv1.ScaleStats
 	stories []apiv1.Failover
@@ -388,6 +391,7 @@ func (a *fakeAgent) Tune(_ context.Context, name string, q *apiv1.TuneRequest) (
 }
 
 func (a *fakeAgent) Domain(_ context.Context, name string, index uint64) (apiv1.DomainInfo, error) {
+	a.awaited.Store(index)
 	if a.behind && index > 0 {
 		return apiv1.DomainInfo{}, errNotSettled
 	}

@@ -27,8 +27,18 @@ func (s *Server) unprotect(r *http.Request, _ json.RawMessage) (any, error) {
 			return nil, err
 		}
 	}
-	return p, s.agree(r.Context(), core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: s.byUser(r)})
+	err = s.agree(r.Context(), core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: s.byUser(r)})
+	if err == nil && !p.Function && s.stateOf(p.Primary) == alive {
+		// Wait until the host has released the guest's output, because the caller may stop its daemon next. The
+		// protection has ended even if the host is too slow.
+		ctx, cancel := context.WithTimeout(r.Context(), releaseTimeout)
+		defer cancel()
+		_, _ = s.host(p.Primary).Domain(ctx, p.Domain, s.Cluster.State().Index)
+	}
+	return p, err
 }
+
+const releaseTimeout = 10 * time.Second
 
 // failover moves a domain to its backup: handed over by its primary at a checkpoint, so
 // that nothing is lost, or at once, from the last one.

@@ -150,6 +150,7 @@ func WithNamedDomain(c *libvirt.Connect, name string, f func(*libvirt.Domain) er
 }
 
 // ForEachDomain calls f for each domain that matches the filter, and stops at the first error. 0 matches all domains.
+// It skips a domain that disappears meanwhile.
 func ForEachDomain(c *libvirt.Connect, filter libvirt.ConnectListAllDomainsFlags, f func(*libvirt.Domain) error) error {
 	all, err := c.ListAllDomains(filter)
 	if err != nil {
@@ -158,6 +159,9 @@ func ForEachDomain(c *libvirt.Connect, filter libvirt.ConnectListAllDomainsFlags
 	for i := range all {
 		if err == nil {
 			err = f(&all[i])
+		}
+		if HasCode(err, libvirt.ERR_NO_DOMAIN) {
+			err = nil
 		}
 		all[i].Free()
 	}
