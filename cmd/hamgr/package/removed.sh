@@ -14,6 +14,10 @@ if [ "$1" = purge ]; then
   find /var/lib/hamgr /etc/hamgr -depth -type d -empty -delete 2>/dev/null
   [ ! -d /var/lib/hamgr/disks ] || echo "Keeping /var/lib/hamgr/disks, which may hold the only copy of a guest." >&2
 fi
+if [ "$1" = purge ] || [ "$1" = 0 ]; then # libvirt's files for trial loads; a power failure can leave the directories.
+  rm -f /var/log/libvirt/qemu/hamgr-rehearsal.log* /var/log/swtpm/libvirt/qemu/hamgr-rehearsal-swtpm.log*
+  rm -rf /var/lib/libvirt/qemu/domain-*-hamgr-rehearsal
+fi
 if [ "$1" = 0 ] && selinuxenabled 2>/dev/null; then # rpm, and no upgrade
   semodule -r hamgr || true
 fi
