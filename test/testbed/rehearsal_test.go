@@ -16,9 +16,7 @@ func TestRehearsal(t *testing.T) {
 	if text := order(t, b, "h1", "rehearse", "g1", "--timeout", "5m"); !strings.Contains(text, "g1 resumed from its replica") || !strings.Contains(text, "passed its probe after") {
 		t.Error(text)
 	}
-	if left := saidOn(t, b, p.Backup, leftOfRehearsal); left != "" {
-		t.Errorf("left on %s: %s", p.Backup, left)
-	}
+	nothingLeft(t, b, p.Backup, leftOfRehearsal) // A trial load may be running.
 	if now := protectedNow(t, b); now.Generation != p.Generation || now.Rehearsed.IsZero() {
 		t.Errorf("generation %d, and then %+v", p.Generation, now.Protection)
 	}

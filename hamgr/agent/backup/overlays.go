@@ -78,10 +78,12 @@ func (o *overlays) write(name string, fill func(*os.File) error) error {
 	return errors.Join(fill(f), f.Close())
 }
 
+const socketDirs = "/tmp/hamgr-rehearsal-*"
+
 // serve starts the NBD server in /tmp, where AppArmor lets QEMU connect. Only root can enter the directory until the
 // socket's mode is set.
 func (o *overlays) serve(exports []nbd.Export) error {
-	dir, err := os.MkdirTemp("/tmp", "hamgr-")
+	dir, err := os.MkdirTemp(filepath.Split(socketDirs))
 	if err != nil {
 		return err
 	}
@@ -166,6 +168,15 @@ func (o *overlays) close() {
 		_ = os.RemoveAll(filepath.Dir(o.socket))
 	}
 	removeRehearsal(o.node)
+}
+
+// removeLeftovers removes the files of a rehearsal during which an earlier process was killed.
+func removeLeftovers(n *node.Node) {
+	dirs, _ := filepath.Glob(socketDirs)
+	for _, dir := range dirs {
+		_ = os.RemoveAll(dir)
+	}
+	removeRehearsal(n)
 }
 
 func removeRehearsal(n *node.Node) {
