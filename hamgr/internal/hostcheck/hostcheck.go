@@ -54,7 +54,7 @@ func swap(read reader) (problem, advice string) {
 	if _, areas, _ := strings.Cut(read(swapsFile), "\n"); areas == "" { // The first line is a header.
 		return "", ""
 	}
-	return "swap is enabled, which can stall checkpoints, heartbeats and failovers when memory is short",
+	return "swap is enabled, which can stall checkpoints and failovers when memory is short",
 		"run swapoff -a, and remove the swap space from /etc/fstab"
 }
 
