@@ -294,7 +294,7 @@ func (n *node) Faults() []core.Unfit {
 
 // fakeAgent knows domains by name; broken is what it says to everything else.
 type fakeAgent struct {
-	awaited atomic.Uint64 // the index of the last call to Domain
+	awaited *atomic.Uint64 // if set, it receives the index of each call to Domain
 
 	older   string // the file from which guests run instead of their newest
 	scale   map[string]apiv1.ScaleStats
@@ -391,7 +391,9 @@ func (a *fakeAgent) Tune(_ context.Context, name string, q *apiv1.TuneRequest) (
 }
 
 func (a *fakeAgent) Domain(_ context.Context, name string, index uint64) (apiv1.DomainInfo, error) {
-	a.awaited.Store(index)
+	if a.awaited != nil {
+		a.awaited.Store(index)
+	}
 	if a.behind && index > 0 {
 		return apiv1.DomainInfo{}, errNotSettled
 	}
