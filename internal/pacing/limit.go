@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// MaxDelay is how long replication may keep a guest paused, its output held or its disk writes blocked, before it gives
-// up the replica. hamgr promises 5 s, which leaves one second for ending the session and for the managers' decision.
-const MaxDelay = 4 * time.Second
+// MaxDelay is how long replication may keep a guest paused or its output held, before it gives up the replica. hamgr
+// promises 5 s, which leaves 1.5 s for ending the session and for the managers' decision. That decision may have to
+// cross the same slow link.
+const MaxDelay = 3500 * time.Millisecond
 
 // ErrTooSlow is wrapped by the errors that end a session at MaxDelay.
 var ErrTooSlow = errors.New("replication was too slow for the guest")

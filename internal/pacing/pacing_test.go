@@ -81,8 +81,8 @@ func TestConsecutiveDelaysShareTheLimit(t *testing.T) {
 		gap, allowed, took time.Duration
 		throttled          bool
 	}{
-		{0, 4000, 1500, false}, {10, 2500, 1500, false}, {10, 2500, 1500, false},
-		{1000, 4000, 100, true}, {2, 3900, 100, true}, {2, 3900, 1500, true}, {2, 2400, 1500, true}, {2, 900, 0, true},
+		{0, 3500, 1500, false}, {10, 2000, 1500, false}, {10, 2000, 1500, false},
+		{1000, 3500, 100, true}, {2, 3400, 100, true}, {2, 3400, 1500, true}, {2, 1900, 1500, true}, {2, 400, 0, true},
 	} {
 		now = now.Add(step.gap * ms)
 		if got := a.Begin(now).Sub(now); got != step.allowed*ms {

@@ -17,6 +17,8 @@ const (
 	maxQueued     = 16 << 20
 	// drainTarget is how long the link should need for a full queue. Every commit waits for that long.
 	drainTarget = 250 * time.Millisecond
+	// maxBlocked is how long a write may wait. It exceeds pacing.MaxDelay, because writes continue without the managers.
+	maxBlocked = 4 * time.Second
 	// widening is the factor by which queue.widen enlarges the window.
 	widening = 4
 	// copyGranule is the usual minimum size of the writes with which QEMU copies a disk.
@@ -42,9 +44,9 @@ func (w *window) adjust(queued, sent int, took time.Duration) {
 }
 
 var errWritesBlocked = fmt.Errorf("%w: its disk writes were blocked for %v; "+
-	"check the link to the backup host, and that host's disk", pacing.ErrTooSlow, pacing.MaxDelay)
+	"check the link to the backup host, and that host's disk", pacing.ErrTooSlow, maxBlocked)
 
-// writeLimit ends the session before a write of the guest has been blocked for longer than pacing.MaxDelay.
+// writeLimit ends the session before a write of the guest has been blocked for longer than maxBlocked.
 //
 // During the initial sync, a guest's write shares its socket with up to mirror.CopyBuffer bytes of the copy, and cannot
 // be told apart from them. So the waits of that many preceding bytes count too. The zero value is ready to use.
@@ -67,7 +69,7 @@ func (l *writeLimit) put(q *queue, w wire.DiskWrite) error {
 	for len(l.recent) > 0 && (l.bytes-l.recent[0].position > mirror.CopyBuffer || began.Sub(l.last) > drainTarget) {
 		l.blocked, l.recent = l.blocked-l.recent[0].waited, l.recent[1:]
 	}
-	timer := time.AfterFunc(pacing.MaxDelay-l.blocked, func() { q.abort(errWritesBlocked) })
+	timer := time.AfterFunc(maxBlocked-l.blocked, func() { q.abort(errWritesBlocked) })
 	err := q.put(w)
 	timer.Stop()
 	if waited := time.Since(began); waited > time.Millisecond && w.Length >= copyGranule && q.open().epoch == 1 {

@@ -47,7 +47,7 @@ func TestQueueFollowsTheLink(t *testing.T) {
 			began := time.Now()
 			_, err := to.queue.endEpoch()
 			check.Must(t, errors.Join(err, to.queue.sent(1)))
-			if took := time.Since(began); took > pacing.MaxDelay/2 || to.queue.window != wantWindow {
+			if took := time.Since(began); took > maxBlocked/2 || to.queue.window != wantWindow {
 				t.Errorf("%d B/s: got a commit after %v and a window of %d, want %d", rate, took, to.queue.window, wantWindow)
 			}
 			if !slices.Equal(*arrived, want) {
@@ -70,8 +70,8 @@ func TestBlockedWritesEndTheSession(t *testing.T) {
 			for i := 0; i < 100 && err == nil; i++ {
 				err = to.Write(0, megabyte)
 			}
-			if took := time.Since(began); !errors.Is(err, pacing.ErrTooSlow) || took != pacing.MaxDelay {
-				t.Errorf("%d B/s: got %v after %v, want the replica given up after %v", rate, err, took, pacing.MaxDelay)
+			if took := time.Since(began); !errors.Is(err, pacing.ErrTooSlow) || took != maxBlocked {
+				t.Errorf("%d B/s: got %v after %v, want the replica given up after %v", rate, err, took, maxBlocked)
 			}
 		})
 	}

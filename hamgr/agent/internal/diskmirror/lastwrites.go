@@ -35,13 +35,14 @@ type lastWrites struct {
 }
 
 // qemuExited reports whether QEMU has exited during this session. If QEMU has closed all mirrors, it waits briefly for the
-// exit.
+// exit. QEMU also closes a mirror after a refused write. The guest's output is still held then, so there is no wait.
 func (m *Mirror) qemuExited() bool {
 	qemu := m.session.QEMU
 	if qemu == nil || m.atExit == nil {
 		return false
 	}
-	closed := !slices.ContainsFunc(m.conns, func(c *net.UnixConn) bool { return nbd.Alive(c) == nil })
+	_, _, complete := m.queue.uncommitted()
+	closed := complete && !slices.ContainsFunc(m.conns, func(c *net.UnixConn) bool { return nbd.Alive(c) == nil })
 	return qemu.HasEnded() || closed && guestwatch.ExitsWithin(context.WithoutCancel(m.ctx), qemu, guestwatch.ExitTimeout)
 }
 
