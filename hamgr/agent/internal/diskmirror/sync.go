@@ -163,6 +163,15 @@ const mirrorSpeedInterval = 250 * time.Millisecond
 type mirrorPacer struct {
 	updated time.Time
 	sent    uint64 // bytes that the session had sent by then
+	unused  uint64 // bytes of the share that QEMU has not sent yet
+}
+
+// copied returns how many of the sent bytes belong to the copy. Traffic beyond its share consists of the guest's own
+// writes. QEMU sends in bursts, so an unused share is carried over, up to the size of a burst.
+func (p *mirrorPacer) copied(sent, share, burst uint64) uint64 {
+	n := min(sent, p.unused+share)
+	p.unused = min(p.unused+share-n, burst)
+	return n
 }
 
 // update must be called repeatedly during the copy.
@@ -173,8 +182,9 @@ func (p *mirrorPacer) update(m *Mirror, c *qmp.Client) {
 	}
 	share := m.budget.total.Rate() / uint64(max(len(m.budget.syncs), 1))
 	sent := m.session.Sender.Sent()
-	if !p.updated.IsZero() { // Any traffic beyond the share consists of the guest's own writes.
-		m.budget.total.Charge(int(min(float64(sent-p.sent), float64(share)*elapsed.Seconds())))
+	if !p.updated.IsZero() {
+		burst := uint64(len(m.conns)) * mirror.CopyBuffer
+		m.budget.total.Charge(int(p.copied(sent-p.sent, uint64(float64(share)*elapsed.Seconds()), burst)))
 	}
 	p.updated, p.sent = time.Now(), sent
 	if err := mirror.SetSpeed(m.ctx, c, share); err != nil {
