@@ -351,10 +351,14 @@ func (t *Table) Gossip() []string {
 }
 
 // Echo is what was heard of a peer last, for package lease; the sender adds its term.
+// A peer that reports hearing nobody gets no echo, so its lease expires although its heartbeats arrive.
 func (t *Table) Echo(name string) lease.Echo {
 	p := t.peers[name]
 	if p == nil {
 		return lease.Echo{}
+	}
+	if !p.deafSince.IsZero() {
+		return lease.Echo{Incarnation: p.Started}
 	}
 	return lease.Echo{Incarnation: p.Started, Sequence: p.sequence}
 }
@@ -438,11 +442,14 @@ func (t *Table) HostSilence(peer string, now time.Time) time.Duration {
 }
 
 // SinceHeartbeat is for how long no heartbeat of peer has come, whatever its kernel answers. It is 0 for
-// an unknown peer.
+// an unknown peer. Heartbeats that Echo ignores do not count.
 func (t *Table) SinceHeartbeat(peer string, now time.Time) time.Duration {
 	p := t.peers[peer]
 	if p == nil {
 		return 0
+	}
+	if !p.deafSince.IsZero() {
+		return now.Sub(p.deafSince)
 	}
 	return now.Sub(p.LastHeard)
 }

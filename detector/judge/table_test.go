@@ -300,8 +300,14 @@ func TestDeaf(t *testing.T) {
 	if r.HostSilence("b", r.now) != 0 || r.Isolated() {
 		t.Fatal("b is heard")
 	}
+	if echo, since := r.Echo("b"), r.SinceHeartbeat("b", r.now); echo.Sequence != 0 || since < 250*time.Millisecond {
+		t.Errorf("got echo %+v after %v, want none, so that b's lease expires", echo, since)
+	}
 	r.beat("b")
 	r.want("b", Alive, false)
+	if echo, since := r.Echo("b"), r.SinceHeartbeat("b", r.now); echo.Sequence == 0 || since != 0 {
+		t.Errorf("got echo %+v after %v, want the latest heartbeat", echo, since)
+	}
 }
 
 // silentFor is how long it takes until b is suspected after its last heartbeat.

@@ -51,6 +51,9 @@
 // the host had sent it before that: M < p - W, and M + L < p. The same holds if that
 // manager is the host itself, which in term u no longer counts itself.
 //
+// A heartbeat in which the host reports hearing nobody counts as lost, for both R2 and R4.
+// Otherwise a host that can only send would keep its guests, without ever receiving a lease.
+//
 // The argument does not use the time after which a host is suspected. R4 is checked in
 // addition to any suspicion, and neither L nor W depends on the detector's minimum timeout
 // or on the reboot delay. Those two may therefore differ between nodes and change at any time.

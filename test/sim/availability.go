@@ -50,6 +50,12 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	OutOfMemory:  {availability.MemoryShort, availability.MemoryShort},
 }
 
+// mustBeDetected lists faults that usually end before their limit. Some of them last for the time outlasting instead,
+// so that only hamgr's own reaction can meet the limit.
+var mustBeDetected = []FaultKind{HangQEMU, StopHamgr, KillHamgr, StandStill, CutOff, Deaf, Mute, CutPair, DeafTo}
+
+const outlasting = 25 * time.Second
+
 // timedKinds is what drawTimed chooses from. Degradations are rare in other schedules, so they get more weight.
 var timedKinds = slices.Concat(slices.Sorted(maps.Keys(limits)), degradations, degradations)
 
@@ -64,6 +70,9 @@ func drawTimed(seed uint64) Schedule {
 	kind := timedKinds[r.IntN(len(timedKinds))]
 	f := Fault{Kind: kind, For: kind.drawDuration(r), Target: s.drawTarget(r), Peer: s.drawTarget(r)}
 	f.At = warmUp + time.Duration(r.IntN(200))*time.Millisecond
+	if slices.Contains(mustBeDetected, kind) && r.IntN(3) == 0 {
+		f.For = outlasting
+	}
 	if kind == ClockJump {
 		f.Jump = time.Duration(r.IntN(40)-20) * time.Second
 	}

@@ -68,11 +68,14 @@ func (w *World) beginOutage() {
 func (w *World) tolerates(down hostSet) bool {
 	committed := w.ledger.newest()
 	memberships := []hostSet{committed.managers}
-	for _, h := range w.hosts {
+	for id, h := range w.hosts {
 		for i, e := range h.disk.log {
 			agreed := i < committed.index && w.ledger.chain[i+1].order == e.order
 			if e.order.managers != 0 && !agreed {
 				memberships = append(memberships, e.order.managers)
+				// The model lacks blocksElection, which hamgr/cluster tests with the real library. Without it, a host
+				// that has its own demotion may neither vote nor stand.
+				down |= 1 << id &^ e.order.managers
 			}
 		}
 	}
@@ -116,6 +119,8 @@ func (w *World) joined() bool {
 	case why == "":
 		w.stats.Outages++
 		w.endOutage()
+	case w.outage != 0 && w.now < w.healed+suspectAfter && !w.tolerates(w.outage):
+		w.endOutage() // A host got a vote before anyone could notice that it was down.
 	case w.now > w.healed+patience:
 		w.harmed(Leaderless, "%s after the last fault: %s", ms(w.now-w.healed), why)
 	}

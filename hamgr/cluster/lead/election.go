@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -90,28 +91,38 @@ func (m *Manager) leaving() bool { return m.raft.State().Nodes[m.Node].Leaving }
 // without protected guests are best. Witnesses come next, because their disks may be slow. Any healthy manager is
 // better than this node if its host is drained or shutting down. The same holds while this daemon has not registered:
 // it may be waiting for libvirt, and its API does not know any guest yet.
+//
+// Contact with the guests' hosts matters more than the kind of manager. A host that cannot reach the leader gets no
+// lease and cannot give up a replica, so its guests are silent, although the majority sees no reason for a failover.
 func (m *Manager) betterLeader(status map[string]detector.PeerStatus) (best string) {
 	s := m.raft.State()
 	guests := map[string]bool{}
 	for _, p := range s.Protections {
 		guests[p.Primary] = true
 	}
-	rank := func(node string) int {
-		switch {
-		case guests[node]:
-			return 2
-		case s.Nodes[node].Witness:
-			return 1
+	rank := func(node string) (n int) {
+		for host := range guests {
+			if m.suspects(status, node, host) || m.suspects(status, host, node) {
+				n += 4
+			}
 		}
-		return 0
+		switch {
+		case s.Nodes[node].Drained:
+			return n + 3
+		case guests[node]:
+			return n + 2
+		case s.Nodes[node].Witness:
+			return n + 1
+		}
+		return n
 	}
 	least := rank(m.Node)
-	if m.leaving() || s.Nodes[m.Node].Drained || !m.raft.CaughtUp(s) {
-		least = 3
+	if m.leaving() || !m.raft.CaughtUp(s) {
+		least = math.MaxInt
 	}
 	for _, v := range s.Voters() {
 		seen := status[v]
-		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect
+		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect && !seen.Suspects[m.Node]
 		if v == m.Node || !healthy || rank(v) >= least {
 			continue
 		}
@@ -120,4 +131,12 @@ func (m *Manager) betterLeader(status map[string]detector.PeerStatus) (best stri
 		}
 	}
 	return best
+}
+
+// suspects reports whether one node is known to miss the heartbeats of another.
+func (m *Manager) suspects(status map[string]detector.PeerStatus, node, other string) bool {
+	if node == m.Node {
+		return status[other].Suspect
+	}
+	return status[node].State == detector.Alive && status[node].Suspects[other]
 }

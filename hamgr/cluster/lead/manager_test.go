@@ -175,12 +175,20 @@ func TestYield(t *testing.T) {
 	node := func(name string, change func(*core.Node)) func(*rig) {
 		return func(r *rig) { n := r.state.Nodes[name]; change(&n); r.state.Nodes[name] = n }
 	}
+	silent := func(r *rig) { r.hears("h2", detector.Silent, 1) }
+	misses := func(name, other string) func(*rig) {
+		return func(r *rig) { s := r.status[name]; s.Suspects = map[string]bool{other: true}; r.status[name] = s }
+	}
 	for _, c := range []struct {
 		what  string
 		is    []func(*rig)
 		after time.Duration
 		does  string
 	}{
+		{"only the leader misses a guest's host", []func(*rig){guest("h2", "h3"), silent}, yieldAfter, "h3 leads"},
+		{"a guest's host misses the leader", []func(*rig){guest("h2", "h3"), misses("h2", "h1")}, yieldAfter, "h3 leads"},
+		{"a guest's host is down", []func(*rig){guest("h2"), silent, misses("h3", "h2")}, time.Hour, ""},
+		{"the idle one misses a guest's host", []func(*rig){guest("h1", "h2"), misses("h3", "h2")}, time.Hour, ""},
 		{"no guest here", nil, time.Hour, ""},
 		{"a guest here", []func(*rig){guest("h1")}, yieldAfter, "h2 leads"},
 		{"not at once", []func(*rig){guest("h1")}, yieldAfter - 1, ""},
