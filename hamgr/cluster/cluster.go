@@ -116,6 +116,7 @@ func (c *Cluster) startRaft() (*raft.Raft, error) {
 		Stream: stream, MaxPool: 3, Timeout: c.cfg.RPC, Logger: log,
 		MaxRPCsInFlight: 1, // with more, a leader that is deposed may wait for itself for ever, and so would Close
 	}), floor, stream.open.Done())
+	c.transport.log = c.store.wal
 	votes := voteStore{c.store.wal, c.transport}
 	r, err := raft.NewRaft(c.cfg.raft(log), c.machine, c.store.logs, votes, c.store.snapshots, c.transport)
 	if err != nil {

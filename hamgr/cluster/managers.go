@@ -264,6 +264,7 @@ type peers struct {
 	incoming chan raft.RPC             // see votes.go
 	raft     atomic.Pointer[raft.Raft] // nil until Raft has started
 	floor    atomic.Pointer[position]  // see floor.go
+	log      *watchedLog
 }
 
 // absent are hosts that are gone for good. They seem to vote for this node if all that live do: one of these may
@@ -311,6 +312,9 @@ func (p *peers) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.Req
 }
 
 func (p *peers) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) error {
+	if p.log.hangs() {
+		return errLogHangs
+	}
 	if p.absentee(id) == nil {
 		return p.NetworkTransport.AppendEntries(id, to, q, answer)
 	}

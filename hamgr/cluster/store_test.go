@@ -184,7 +184,12 @@ func TestDiskHangs(t *testing.T) {
 			time.Sleep(2 * hangTicks * hangTick) // nothing is written
 		}
 		lastCopy.Store(true)
-		write(5 * hangTicks)
+		go write(5 * hangTicks)
+		for i, want := range []bool{true, true, false} {
+			if time.Sleep(2 * hangTicks * hangTick); d.hangs() != want {
+				t.Errorf("look %d: got hangs: %v", i, !want)
+			}
+		}
 		lastCopy.Store(false)
 		if len(ended) > 0 {
 			t.Fatalf("a slow disk has ended the process: %s", check.Receive(t, ended, "the reason"))

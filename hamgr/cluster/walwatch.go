@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -32,12 +33,24 @@ type watchedLog struct {
 	dir    string
 	exit   func(reason string) // terminates the process
 	writes wait.Watchdog
+	hung   atomic.Uint64 // the number of the last write that hung while the process had to stay
+}
+
+var errLogHangs = errors.New("the disk of the Raft log hangs")
+
+// hangs reports whether the process is still waiting for such a write. A leader must not contact its followers then,
+// so that they elect another one.
+func (d *watchedLog) hangs() bool {
+	begun, pending := d.writes.Calls()
+	return pending > 0 && begun == d.hung.Load()
 }
 
 // watch terminates the process when a write hangs, unless it must stay. It returns when stop is closed.
 func (d *watchedLog) watch(stop <-chan struct{}, tick <-chan time.Time, mustStay func() bool) {
 	for d.writes.Hangs(stop, tick, hangTicks) {
+		write, _ := d.writes.Calls()
 		if mustStay() {
+			d.hung.Store(write)
 			continue
 		}
 		d.exit(fmt.Sprintf("the disk hangs: a write in %s has not returned for %v; hamgr exits, so that the other "+

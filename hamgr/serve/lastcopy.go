@@ -17,10 +17,10 @@ func holdsLastCopy(here string, s core.State, host hosts.At) bool {
 	defer cancel()
 	for _, p := range s.Protections {
 		switch {
-		case p.Mode == core.ModeRestart || p.Function:
+		case p.Mode == core.ModeRestart || p.Function || p.Phase == core.Recovering && (p.Starting || p.ColdStart):
 		case p.Primary == here && p.Phase == core.Recovering:
 			return true
-		case p.Backup == here && p.Phase == core.Protected:
+		case p.Backup == here: // Even if s says that it is syncing, the replica may be complete by now.
 			guests, _ := host(s.Nodes[p.Primary]).Guests(ctx) // An error confirms nothing.
 			if !slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool { return g.UUID == p.UUID && g.Running }) {
 				return true

@@ -26,7 +26,7 @@ func TestHoldsLastCopy(t *testing.T) {
 		"its host hangs":            {"h2", core.Buffer, core.Protected, nil, true},
 		"it is being restored here": {"h1", core.Buffer, core.Recovering, running, true},
 		"it is restored elsewhere":  {"h3", core.Buffer, core.Recovering, nil, false},
-		"the replica is incomplete": {"h2", core.Buffer, core.Syncing, nil, false},
+		"the sync may have ended":   {"h2", core.Buffer, core.Syncing, nil, true},
 		"the replica has no memory": {"h2", core.ModeRestart, core.Protected, nil, false},
 		"the replica is elsewhere":  {"h3", core.Buffer, core.Protected, nil, false},
 	} {
