@@ -67,6 +67,9 @@ func (p *Protection) leaveSpare(host string, c Command) {
 	}
 }
 
+// LacksWrites reports whether a guest that is booted from the replica may go back in time.
+func (s Spare) LacksWrites() bool { return s.NotBooted == "" && !s.Complete }
+
 // BootsSpare reports whether node must boot the guest from its stale replica.
 func (p Protection) BootsSpare(node string) bool {
 	return p.Phase == Recovering && p.Primary == node && p.Spare.Node == node && !p.ColdStart

@@ -8,7 +8,7 @@ import "github.com/hamgr/hamgr/hamgr/core"
 // mode, both therefore count as a rollback.
 func rollsBack(o core.Protection, host string) bool {
 	if o.BootsSpare(host) {
-		return o.Spare.NotBooted == "" && !o.Spare.Complete
+		return o.Spare.LacksWrites()
 	}
 	return o.Mode == core.Checkpoint || o.WantedMode == core.Checkpoint
 }

@@ -151,6 +151,9 @@ func (m *machine) start(ctx context.Context, o core.Protection) error {
 			m.log.Warn("the guest's definition may point to outdated disks", "err", err)
 		}
 		restored, err := m.node.RestoredDisks(o)
+		if err == nil && o.BootsSpare(m.node.Name) && o.Spare.LacksWrites() {
+			err = domainimage.RenewGenerationID(ctx, m.node.Libvirt, o.Domain)
+		}
 		if err != nil {
 			return err
 		}

@@ -154,6 +154,11 @@ func prepareRollback(ctx context.Context, h *virt.Host, name string, last LastRu
 	if err != nil || report.Running || report.Problem() == "" {
 		return err
 	}
+	return RenewGenerationID(ctx, h, name)
+}
+
+// RenewGenerationID gives a guest's definition a new VM generation ID, if it has one.
+func RenewGenerationID(ctx context.Context, h *virt.Host, name string) error {
 	text, t, err := h.ReadDefinition(ctx, name)
 	if err != nil || !t.RenewGenerationID() {
 		return err
