@@ -2945,6 +2945,8 @@ components:
       properties:
         defined:
           type: string
+        error:
+          type: string
         format:
           type: string
         gone:

@@ -110,7 +110,7 @@ func (s *Server) hasOwnDisks(ctx context.Context, p core.Protection) bool {
 	ctx, cancel := context.WithTimeout(ctx, askDisksTimeout)
 	defer cancel()
 	g, err := s.host(p.Primary).Disks(ctx, p.Domain, nil)
-	gone := slices.ContainsFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Gone })
+	gone := slices.ContainsFunc(g.Disks, func(d apiv1.DiskFile) bool { return d.Gone || d.Error != "" })
 	return err == nil && len(g.Disks) > 0 && !gone
 }
 

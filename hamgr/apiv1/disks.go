@@ -39,6 +39,7 @@ type DiskFile struct {
 	Gone    bool      `json:"gone,omitempty"`        // Newest no longer exists
 	Runs    string    `json:"runs,omitempty"`        // an older file that the guest is running from
 	Defined string    `json:"defined,omitempty"`     // an older file that the definition refers to
+	Error   string    `json:"error,omitempty"`       // why Newest could not be examined
 }
 
 // DisksRequest points a guest's definition at its newest disks. With KeepOlder, it instead accepts the disks in the
@@ -56,9 +57,9 @@ func (g GuestDisks) RunsOlder() bool {
 	return g.Elsewhere != "" || slices.ContainsFunc(g.Disks, func(d DiskFile) bool { return d.Runs != "" })
 }
 
-// Whole reports whether the newest disks all exist, and the guest has not run from others since.
+// Whole reports whether the newest disks are all known to exist, and the guest has not run from others since.
 func (g GuestDisks) Whole() bool {
-	gone := slices.ContainsFunc(g.Disks, func(d DiskFile) bool { return d.Gone })
+	gone := slices.ContainsFunc(g.Disks, func(d DiskFile) bool { return d.Gone || d.Error != "" })
 	return len(g.Disks) > 0 && !gone && !g.RunsOlder() && !g.Replaced
 }
 

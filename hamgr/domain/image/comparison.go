@@ -76,13 +76,25 @@ func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
 	return updated
 }
 
+// successor returns the one of images that has taken the place of a disk's newest image. Targets can change, so an
+// image that is attached under another target has no successor, and does not succeed another disk either.
+func (c comparison) successor(images map[string]Image, target string, newest Image) (Image, bool) {
+	contains := func(images map[string]Image, path string) bool {
+		return slices.ContainsFunc(slices.Collect(maps.Values(images)), func(i Image) bool { return i.Path == path })
+	}
+	next, ok := images[target]
+	ofOtherDisk := c.record.Disks[target].Path != next.Path && contains(c.record.Disks, next.Path)
+	return next, ok && !contains(images, newest.Path) && !ofOtherDisk
+}
+
 // recordWithLaterCopies returns the record for a guest that is off. A defined image that was written after the recorded
 // one becomes the newest, because a user may have copied the disk to another place.
 func (c comparison) recordWithLaterCopies() diskRecord {
 	updated := c.record
 	updated.Disks = maps.Clone(c.record.Disks)
 	for target, newest := range c.record.Disks {
-		if defined, ok := c.defined[target]; ok && c.freshness(newest.Path, defined.Path, time.Time{}) == writtenLater {
+		defined, ok := c.successor(c.defined, target, newest)
+		if ok && c.freshness(newest.Path, defined.Path, time.Time{}) == writtenLater {
 			updated.Disks[target], updated.Replaced = defined, true
 		}
 	}
@@ -93,7 +105,8 @@ func (c comparison) recordWithLaterCopies() diskRecord {
 func (c comparison) runningImages(want freshness) map[string]string {
 	paths := map[string]string{}
 	for target, newest := range c.record.Disks {
-		if running, ok := c.running[target]; ok && c.freshness(newest.Path, running.Path, c.run.Started) == want {
+		running, ok := c.successor(c.running, target, newest)
+		if ok && c.freshness(newest.Path, running.Path, c.run.Started) == want {
 			paths[target] = running.Path
 		}
 	}
@@ -109,10 +122,13 @@ func (c comparison) describe(target string, newest Image, report *apiv1.GuestDis
 		Own:  virt.GenerationOf(c.diskDir, newest.Path) > 0,
 		Gone: errors.Is(err, fs.ErrNotExist) && filepath.IsAbs(newest.Path),
 	}
+	if err != nil && !file.Gone && filepath.IsAbs(newest.Path) {
+		file.Error = err.Error()
+	}
 	if err == nil && st.Mode().IsRegular() {
 		file.Written = st.ModTime()
 	}
-	if defined, ok := c.defined[target]; ok && report.Elsewhere == "" {
+	if defined, ok := c.successor(c.defined, target, newest); ok && report.Elsewhere == "" {
 		// A later copy also falls behind while the guest keeps writing to the newest image.
 		f := c.freshness(newest.Path, defined.Path, time.Time{})
 		if f == outdated || f == writtenLater && report.Running {
