@@ -31,9 +31,11 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 		return err
 	}
 	for _, disk := range unreplicated {
-		if path, err := image.Absent(ctx, h, disk); path != "" || err != nil {
+		if path, err := image.Absent(ctx, h, disk); err != nil {
+			h.Log.Warn("could not examine an image for the guest's next start", "domain", hello.Domain, "err", err)
+		} else if path != "" {
 			h.Log.Warn("an image for the guest's next start was not found on this host, so it is now optional",
-				"domain", hello.Domain, "image", path, "err", err)
+				"domain", hello.Domain, "image", path)
 			disk.SelectElement("source").NotNil().CreateAttr("startupPolicy", "optional")
 		}
 	}

@@ -84,11 +84,13 @@ func TestInstallNext(t *testing.T) {
 	if hello.NextXML = xml("invalid", "vda=/a"); InstallNext(t.Context(), h, hello) == nil {
 		t.Error("got no error for a definition that libvirt rejects")
 	}
-	hello.NextXML = xml("2048", "vda=/a vdb=/missing vdc=/dev/null")
+	hello.NextXML = xml("2048", "vda=/a vdb=/missing vdc=/dev/null vdd=/dev/null/unreadable")
 	check.Must(t, InstallNext(t.Context(), h, hello))
 	got, err := h.PersistentDefinition(t.Context(), "next")
 	check.Must(t, err)
-	for _, want := range []string{">2048<", "'/overlay'/>", "'/base'/>", "'/missing' startupPolicy='optional'", "'/dev/null'/>"} {
+	for _, want := range []string{
+		">2048<", "'/overlay'/>", "'/base'/>", "'/missing' startupPolicy='optional'", "'/dev/null'/>", "/unreadable'/>",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s in it", got, want)
 		}

@@ -158,12 +158,18 @@ func checkReplaceable(d *libvirt.Domain, name, uuid string, mayRun bool) error {
 	if err != nil {
 		return err
 	}
+	persistent, err := d.IsPersistent()
+	if err != nil {
+		return err
+	}
 	saved, err := d.HasManagedSaveImage(0)
 	switch {
 	case i.UUID != uuid:
 		return fmt.Errorf("another guest (UUID %s) has this name; rename it with virsh domrename", i.UUID)
 	case !i.IsOff() && !mayRun:
 		return fmt.Errorf("the guest is %s; shut it down first", i.State)
+	case !persistent:
+		return errors.New("it is a transient domain; make it persistent with virsh define")
 	case saved:
 		return fmt.Errorf("the guest would resume from its saved memory; discard that with virsh managedsave-remove %s",
 			shell.Arg(name))

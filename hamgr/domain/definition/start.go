@@ -3,6 +3,7 @@ package definition
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 
@@ -26,10 +27,7 @@ func Start(ctx context.Context, h *virt.Host, xml string) error {
 	if err := h.Define(ctx, xml); err != nil {
 		return err
 	}
-	if err := ejectMissingMedia(ctx, h, def.Name); err != nil {
-		return err
-	}
-	return ColdBoot(ctx, h, def.Name)
+	return withoutMissingMedia(ctx, h, def.Name, func() error { return ColdBoot(ctx, h, def.Name) })
 }
 
 // ColdBoot boots a defined domain. It does not resume from saved memory (virsh managedsave), which would be outdated.
@@ -55,25 +53,33 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	if err := h.CheckNameFree(ctx, info.Domain); err != nil {
 		return err
 	}
-	if err := ejectMissingMedia(ctx, h, name); err != nil {
-		return err
-	}
-	return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil)
+	return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
 }
 
-// ejectMissingMedia applies image.EjectAbsent to a guest's persistent definition.
-func ejectMissingMedia(ctx context.Context, h *virt.Host, name string) error {
+// withoutMissingMedia applies image.EjectAbsent to a guest's persistent definition, and calls start. If that fails, it
+// inserts the media again, because the guest's storage may merely be late after a boot of the host.
+func withoutMissingMedia(ctx context.Context, h *virt.Host, name string, start func() error) error {
 	text, t, err := h.ReadDefinition(ctx, name)
 	if err != nil {
 		return err
 	}
 	ejected := image.EjectAbsent(ctx, h, t)
 	if !ejected {
-		return nil
+		return start()
 	}
 	h.Log.Warn("the image in the guest's CD drive is missing on this host; starting the guest without it",
 		"domain", name)
-	return h.Redefine(ctx, name, text, t.String())
+	if err := h.Redefine(ctx, name, text, t.String()); err != nil {
+		return err
+	}
+	emptied, _, err := h.ReadDefinition(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := start(); err != nil {
+		return errors.Join(err, h.Redefine(ctx, name, emptied, text))
+	}
+	return nil
 }
 
 // MakePersistent defines a guest that has just taken over on this host, so that it can be started again. An existing

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // pool creates a storage pool with the guest's name in its directory, and a file for each volume.
@@ -159,4 +160,33 @@ func TestGoingBackRenewsTheGenerationID(t *testing.T) {
 	if len(seen) != 4 {
 		t.Errorf("got the IDs %v, want a new one for the older disks and for each restore", seen)
 	}
+}
+
+func TestFailedStartKeepsMissingMedia(t *testing.T) {
+	b := newRestoreBed(t)
+	const drive = "<disk type='file' device='cdrom'><source file='DIR/late.iso'/><target dev='hdc'/></disk>"
+	must(t, b.host.Define(t.Context(), b.with(drive)))
+	for _, result := range []error{os.ErrNotExist, nil} {
+		got := withoutMissingMedia(t.Context(), b.host, b.from.Name, func() error { return result })
+		text, err := b.host.PersistentDefinition(t.Context(), b.from.Name)
+		must(t, err)
+		if failed := result != nil; (got != nil) != failed || strings.Contains(text, "late.iso") != failed {
+			t.Errorf("after the result %v: got %v and %s", result, got, text)
+		}
+	}
+}
+
+func TestTransientGuestIsNotRolledBack(t *testing.T) {
+	b := newRestoreBed(t)
+	d, err := virt.Query(t.Context(), b.host, "create", func(c *libvirt.Connect) (*libvirt.Domain, error) {
+		return c.DomainCreateXML(b.from.XML, 0)
+	})
+	must(t, err)
+	defer d.Free()
+	must(t, d.Undefine())
+	b.from.MayRun = true
+	if _, err := PlanRestore(t.Context(), b.host, b.from); err == nil || !strings.Contains(err.Error(), "transient") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	must(t, d.Destroy())
 }
