@@ -295,7 +295,7 @@ func (j *backupJob) install(
 		return err
 	}
 	if j.rollback != nil {
-		err = j.rollback.stop(ctx)
+		err = j.rollback.stop(ctx, r.Images)
 	}
 	if err == nil {
 		r.Previous, err = plan.Install(ctx, r.Images)

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -70,6 +72,9 @@ func (r *rollback) locate(ctx context.Context) (p apiv1.ProtectionStatus, here s
 
 // begin asks for confirmation, and brings the guest to this host.
 func (r *rollback) begin(cmd *cobra.Command, b archive.Backup) error {
+	if err := unix.Access(r.disks+"/.", unix.W_OK); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("--disks %s: %w", r.disks, err)
+	}
 	p, here, err := r.locate(cmd.Context())
 	move := ""
 	switch {
@@ -97,8 +102,9 @@ func (r *rollback) begin(cmd *cobra.Command, b archive.Backup) error {
 	return r.MoveGuest(cmd.Context(), r.guest, here, r.timeout)
 }
 
-// stop shuts the guest down, unless it has left this host while the disks were copied.
-func (r *rollback) stop(ctx context.Context) error {
+// stop shuts the guest down, unless it has left this host while the disks were copied. It then dates the restored
+// images after the guest's last writes. After an interruption, the next start would otherwise replace them as outdated.
+func (r *rollback) stop(ctx context.Context, images map[string]string) error {
 	stillHere := func() error {
 		p, here, err := r.locate(ctx)
 		if err == nil && p.Primary != here {
@@ -112,6 +118,11 @@ func (r *rollback) stop(ctx context.Context) error {
 	}
 	if err := r.StopGuest(ctx, r.guest, r.force, r.timeout); err != nil {
 		return err
+	}
+	for _, path := range images {
+		if err := os.Chtimes(path, time.Time{}, time.Now()); err != nil {
+			return err
+		}
 	}
 	return stillHere()
 }

@@ -51,8 +51,16 @@ func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string
 	case q.Force:
 		cause, act = "forced, "+cause, (*virt.Host).Destroy
 	}
+	if !reboot {
+		if err := a.canStartAgain(ctx, name); err != nil {
+			return err
+		}
+	}
 	if err := a.logAction(ctx, name, kind, cause); err != nil {
 		return err
+	}
+	if job := a.job(name); job != nil && !reboot {
+		job.ExpectStop()
 	}
 	var err error
 	wait.Within(ctx, controlRetryTime, node.Pause, func() bool { // libvirt refuses during a checkpoint's pause.
@@ -61,6 +69,20 @@ func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string
 	})
 	if why := virt.PauseReason(name); err != nil && why != "" && !q.Force {
 		return apiv1.Failure(apiv1.CodeConflict, "resume it, or use --force", "%s is paused (%s)", name, why)
+	}
+	return err
+}
+
+// canStartAgain refuses a guest that libvirt would forget when it stops.
+func (a *Agent) canStartAgain(ctx context.Context, name string) error {
+	host, err := a.connection(ctx)
+	if err != nil {
+		return err
+	}
+	text, err := host.PersistentDefinition(ctx, name)
+	if err == nil && text == "" {
+		return apiv1.Failure(apiv1.CodeRefused, "make it persistent with virsh define, or stop it with virsh on "+a.node.Name,
+			"%s is a transient domain, so it could not be started again", name)
 	}
 	return err
 }

@@ -29,8 +29,10 @@ func (s *Server) runningGuest(r *http.Request) (core.Protection, error) {
 func (s *Server) power(reboot bool) handler {
 	return taking(func(r *http.Request, q apiv1.PowerRequest) (any, error) {
 		p, err := s.runningGuest(r)
-		if p.Phase == core.Off && !reboot && s.isOff(r.Context(), p) {
-			return p, nil
+		if p.Phase == core.Off && !reboot { // Only its host knows whether it has been started since.
+			if info, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil || !info.Running {
+				return p, err
+			}
 		}
 		if err != nil {
 			return nil, err

@@ -31,3 +31,23 @@ func TestProtectAfterStart(t *testing.T) {
 		t.Errorf("on somebody's order: %+v, %v", p, err)
 	}
 }
+
+func TestStopAsksTheHostOfAGuestThatIsOff(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.upgrade(t)
+	p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u", Mode: core.Buffer}}
+	p.Primary, p.Backup = "h2", "h3"
+	w.must(t, core.Command{Kind: core.Protect, Protection: &p})
+	w.must(t, core.Command{Kind: core.ShutDown, Domain: "web1", Generation: 1})
+	at := w.nodes["h2"].agent
+	for _, c := range []struct {
+		running bool
+		broken  error
+	}{{false, nil}, {true, nil}, {false, apiv1.Failure(apiv1.CodeUnreachable, "", "no response")}} {
+		at.domains["web1"], at.broken = apiv1.DomainInfo{Running: c.running}, c.broken
+		err := post(t, w.client("h1"), "/v1/protections/web1/stop", apiv1.PowerRequest{}, new(core.Protection))
+		if off := !c.running && c.broken == nil; (err == nil) != off {
+			t.Errorf("%+v: got %v, want success: %v", c, err, off)
+		}
+	}
+}

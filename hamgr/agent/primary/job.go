@@ -151,6 +151,9 @@ func (j *Job) Domain() string { return j.domain }
 // Done is closed when nothing of the job is left.
 func (j *Job) Done() <-chan struct{} { return j.done }
 
+// ExpectStop announces an operator's stop, so that it is not mistaken for the late end of a failed move.
+func (j *Job) ExpectStop() { j.events.StopRequested() }
+
 // Over reports whether Done is closed.
 func (j *Job) Over() bool { return wait.IsClosed(j.done) }
 

@@ -82,6 +82,9 @@ func (l *EventLog) Record(e virt.Event) virt.Event {
 // ShutdownRequested records that hamgr has asked the guest to shut down for a move.
 func (l *EventLog) ShutdownRequested() { l.update(func(h *History) { h.leaving = time.Now() }) }
 
+// StopRequested records that an operator wants the guest off, which overrides an earlier ShutdownRequested.
+func (l *EventLog) StopRequested() { l.update(func(h *History) { h.leaving = time.Time{} }) }
+
 // Attribute turns Ended into Left if hamgr requested the shutdown.
 func (h History) Attribute(g protocol.Guest) protocol.Guest {
 	if g == protocol.Ended && time.Since(h.leaving) < shutdownRequestValidity {

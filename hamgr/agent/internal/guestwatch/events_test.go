@@ -102,3 +102,13 @@ func TestWasRebooting(t *testing.T) {
 		}
 	})
 }
+
+func TestStopAfterAFailedMoveIsNoMove(t *testing.T) {
+	l := NewEventLog()
+	l.ShutdownRequested()
+	before := l.History().Attribute(protocol.Ended)
+	l.StopRequested()
+	if after := l.History().Attribute(protocol.Ended); before != protocol.Left || after != protocol.Ended {
+		t.Errorf("got %v and then %v, want Left and then Ended", before, after)
+	}
+}
