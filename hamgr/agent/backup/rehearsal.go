@@ -190,6 +190,9 @@ func (x *rehearsal) checkRunning(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the test copy exited; see /var/log/libvirt/qemu/%s.log: %w", x.instance.Name, err)
 	}
+	if state == "internal-error" { // KVM cannot run the CPU state.
+		return fmt.Errorf("%w: the test copy stopped in state %s", errRejected, state)
+	}
 	if state != "running" && state != "suspended" {
 		return fmt.Errorf("the test copy stopped in state %s", state)
 	}
