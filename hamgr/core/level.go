@@ -181,6 +181,9 @@ func (s State) mayRegister(n *Node) error {
 // operators have requested, not the progress that the cluster has recorded since.
 func (s State) Needs() int {
 	level := 1
+	if len(s.Inherited) > 0 { // An older node would not skip their generations.
+		level = Since["Command.inventory"]
+	}
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
 		p.DisksSince, p.Origins, p.Home = 0, nil, ""
