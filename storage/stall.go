@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -40,7 +41,7 @@ func (f *diskFile) awaitPunch(w wire.DiskWrite) error {
 	err := control(f.poll, "write back", func(fd int) error {
 		return unix.SyncFileRange(fd, f.place(w.Offset), int64(w.Length), unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
 	})
-	if errors.Is(err, errors.ErrUnsupported) {
+	if errors.Is(err, errors.ErrUnsupported) || mutant.Is(mutant.IgnoreFlushError) {
 		return nil
 	}
 	return err

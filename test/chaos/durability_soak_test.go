@@ -19,7 +19,7 @@ var durabilityTrials = map[mutant.Mistake]struct {
 	steps []step
 }{
 	// The guest is then moved to a replica whose new blocks never reached the device.
-	mutant.IgnoreFlushError: {"buffer", []step{{Fault: "storage-thin-full", On: backup, Lasts: span{15 * time.Second}}}},
+	mutant.IgnoreFlushError: {"buffer", []step{{Fault: "storage-thin-full", On: backup, Lasts: span{5 * time.Second}}}},
 	// The guest is then booted from a replica that lacks writes from before its last recorded flush.
 	mutant.SkipFlush: {"restart", []step{
 		{Fault: "storage-power-cut", On: backup},

@@ -356,7 +356,11 @@ func (s hostSpec) network() error {
 	if s.Client {
 		return address("eth1", guest...)
 	}
-	if err := addBridge("br0"); err != nil {
+	var mac []byte
+	if s.Kind == KVM { // These hosts share a machine ID, from which udev would derive the same address for each bridge.
+		mac = []byte{2, 0, 10, 78, 0, byte(s.Number)}
+	}
+	if err := addBridge("br0", mac...); err != nil {
 		return err
 	}
 	if err := address("br0", guest...); err != nil {
@@ -370,9 +374,9 @@ func (s hostSpec) network() error {
 	return enslave("eth1", "br0")
 }
 
-func addBridge(name string) error {
+func addBridge(name string, mac ...byte) error {
 	off := false
-	br := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name}, MulticastSnooping: &off}
+	br := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: name, HardwareAddr: mac}, MulticastSnooping: &off}
 	if err := netlink.LinkAdd(br); err != nil {
 		return fmt.Errorf("bridge %s: %w", name, err)
 	}

@@ -64,9 +64,11 @@ func dumpMemory(t *testing.T, b *Bed, host string) []byte {
 	var kib int
 	_, err := fmt.Sscan(saidOn(t, b, host, "virsh dominfo g1 | awk '/^Max memory/ {print $3}'"), &kib)
 	must(t, err)
-	const dump = `install -m 666 /dev/null /var/log/lab/memory
+	// AppArmor lets QEMU write only to its own directory.
+	const dump = `file=/var/lib/libvirt/qemu/domain-$(virsh -q domid g1)-g1/memory
 virsh qemu-monitor-command g1 '{"execute": "pmemsave",
-	"arguments": {"val": 0, "size": %d, "filename": "/var/log/lab/memory"}}'`
+	"arguments": {"val": 0, "size": %d, "filename": "'$file'"}}'
+cat $file > /var/log/lab/memory; rm -f $file`
 	answer := saidOn(t, b, host, fmt.Sprintf(dump, kib<<10))
 	file := filepath.Join(b.Out, "logs", host, "memory")
 	defer os.Remove(file)

@@ -150,8 +150,9 @@ func TestRebootAbandonsFullCopy(t *testing.T) {
 // TestInterruptedCopyResumes interrupts the initial sync in three ways. Each attempt continues the previous one.
 func TestInterruptedCopyResumes(t *testing.T) {
 	b := startWithData(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes(), Config: "sync_mib_per_s: 2\n"})
+	_, err := b.Disk(t.Context(), "/disk?writes_per_s=2") // The guest's own writes count as sent, too.
+	must(t, err)
 	onHost(t, b, "h1", "timeout 2 hamgr protect g1 --mode restart --backup h2; true")
-	r := b.startRecorder(t)
 	for i, interrupt := range []func(){
 		func() { onHost(t, b, "h1", "systemctl restart hamgr") },
 		func() { kill(t, b, "h2", "hamgr serve") },
@@ -168,6 +169,7 @@ func TestInterruptedCopyResumes(t *testing.T) {
 	if p.Stats.DiskCopied > (unused-32)<<20 {
 		t.Errorf("got %d MiB in the last attempt, want only what the others did not send", p.Stats.DiskCopied>>20)
 	}
+	r := b.startRecorder(t)
 	r.more(t, 10)
 	r.check(t)
 }
