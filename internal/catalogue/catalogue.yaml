@@ -172,7 +172,7 @@
   what: a guest is backed up from its replica, as a whole and then incrementally
   hosts: [stock, container]
   on: [primary, backup, other]
-  limit: {primary: unrelated, backup: unrelated}
+  limit: {primary: routine, backup: routine}
   guest: true
   lasts: [500ms, 3s]
   with: [power-off, qemu-killed, hamgr-killed, guest-off-virsh-start]
@@ -184,7 +184,7 @@
   what: a guest's replica is rehearsed
   hosts: [stock, container]
   on: [primary, backup, other]
-  limit: {primary: unrelated, backup: unrelated}
+  limit: {primary: routine, backup: routine}
   guest: true
   lasts: [500ms, 3s]
   with: [power-off, qemu-killed, hamgr-killed]
@@ -257,7 +257,7 @@
   what: a configuration tool defines a guest anew, with a disk of long ago; where the guest still runs later, it is defined as it was
   hosts: [stock]
   on: [primary]
-  limit: {primary: unrelated}
+  limit: {primary: routine}
   guest: true
   needs: [virsh]
   lasts: [2s, 10s]

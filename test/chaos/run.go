@@ -187,7 +187,13 @@ func (w *world) start(ctx context.Context, g *guest, f *fate) bool {
 // checkDisk looks for what the guest has written. What a client was told in mode checkpoint may be taken back, and what is only on the disks of
 // a host that is away.
 func (g *guest) checkDisk(ctx context.Context, f *fate) {
-	if g.records == nil || g.mode() == core.Checkpoint {
+	if g.records == nil {
+		return
+	}
+	if g.mode() == core.Checkpoint {
+		if _, err := g.records.CheckBlocks(ctx); err != nil {
+			f.broken("%v", err)
+		}
 		return
 	}
 	if until := f.guaranteedUntil(); !f.missing.IsZero() && (!f.Revived || !f.missing.After(until)) {

@@ -145,14 +145,14 @@ func (c *cluster) checkData(ctx context.Context, g *guest) error {
 			return err
 		}
 	}
-	// After a rollback, the variable may be ahead of the disks.
-	compareVariable := g.uefi && g.records > 0 && g.mayLose == 0
-	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !compareVariable {
+	// The variable is written first, so after a rollback it may be ahead of the disks.
+	newest := g.records
+	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !g.uefi || g.records == 0 {
 		return err
 	}
 	var value string
 	err := c.ask(ctx, g, counterVariable, &value)
-	if want := counterValue(g.records); err == nil && value != want {
+	if want := counterValue(g.records); err == nil && value != want && value != counterValue(newest) {
 		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
 	}
 	return err

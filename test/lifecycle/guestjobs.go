@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 
@@ -50,7 +51,9 @@ func (c *cluster) stop(ctx context.Context, g *guest) error {
 
 func (c *cluster) stopAndStart(ctx context.Context, g *guest, variant string) error {
 	if variant == "force" {
-		return errors.Join(g.expectBoot(), c.remotely(ctx, g, "hamgr stop --force %s; hamgr start %[1]s", g.name))
+		return c.mustBoot(ctx, g, func() error {
+			return c.remotely(ctx, g, "hamgr stop --force %s; hamgr start %[1]s", g.name)
+		})
 	}
 	if err := c.stop(ctx, g); err != nil {
 		return err
@@ -70,8 +73,13 @@ func (c *cluster) stopAndStart(ctx context.Context, g *guest, variant string) er
 }
 
 func (c *cluster) reboot(ctx context.Context, g *guest, role string) error {
+	return c.mustBoot(ctx, g, func() error { return c.sh(ctx, c.hostOf(g, role), "hamgr reboot %s", g.name) })
+}
+
+// mustBoot runs a job, and waits until the guest has booted again.
+func (c *cluster) mustBoot(ctx context.Context, g *guest, job func() error) error {
 	before := g.boot
-	if err := errors.Join(g.expectBoot(), c.sh(ctx, c.hostOf(g, role), "hamgr reboot %s", g.name)); err != nil {
+	if err := errors.Join(g.expectBoot(), job()); err != nil {
 		return err
 	}
 	return c.eventually(ctx, func() error {
@@ -172,6 +180,12 @@ func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
 		return fmt.Errorf("pruning has removed one of %v", wanted)
 	}
 	g.backups = slices.DeleteFunc(g.backups, gone)
+	for _, old := range g.backups[:max(0, len(g.backups)-keep)] {
+		needsIt := func(a archive.Backup) bool { return a.Since != "" && filepath.Join(a.Dir, a.Since) == old.dir }
+		if !slices.ContainsFunc(intact, needsIt) {
+			return fmt.Errorf("pruning has kept %s, although no backup depends on it", old.dir)
+		}
+	}
 	return nil
 }
 

@@ -86,8 +86,10 @@ func run(ctx context.Context, o *options, out io.Writer) error {
 	switch {
 	case count[survived] > 0:
 		return errSurvivors
-	case left > 0 && left == len(all):
-		return errors.New("no mutation was tried; allow more time, or select fewer tests")
+	case len(all) == 0:
+		return errors.New("no changed line matches the selection")
+	case count[caught]+count[timedOut] == 0:
+		return errors.New("no mutation was tested; allow more time, or select fewer tests")
 	}
 	return nil
 }

@@ -70,6 +70,10 @@ func TestMutateFindsAnUntestedFlush(t *testing.T) {
 	if err := run(t.Context(), o, &out); err == nil || !strings.Contains(err.Error(), "fail without a mutation") {
 		t.Errorf("got %v for a test that always fails, want it to be reported", err)
 	}
+	o.match = *regexp.MustCompile("flash")
+	if err := run(t.Context(), o, &out); err == nil || !strings.Contains(err.Error(), "no changed line") {
+		t.Errorf("got %v, want an error about the empty selection", err)
+	}
 	o.paths = []string{"dusk.go"}
 	if err := run(t.Context(), o, &out); err == nil || !strings.Contains(err.Error(), "dusk.go") {
 		t.Errorf("got %v, want an error about the mistyped path", err)

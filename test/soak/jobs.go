@@ -86,6 +86,7 @@ var (
 			{"sim", "SEEDS=50000"},
 			{"chaos", "RUNS=10", "FAILURES=1"},
 			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
+			{"lifecycle"},
 		},
 	}
 	brief = size{
@@ -94,6 +95,7 @@ var (
 			{"sim", "SEEDS=1000"},
 			{"chaos", "RUNS=2", "FAILURES=1"},
 			{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
+			{"lifecycle", "STEPS=10"},
 		},
 		flags: map[string][]string{"TestAtRandom": {"-steps=25"}},
 	}

@@ -132,9 +132,15 @@ func (r *Records) Check(ctx context.Context) (s server.DiskState, err error) {
 		return s, fmt.Errorf("the disks have %d records, and the guest has called %d written", s.Records, said)
 	}
 	records := s.Records
+	s, err = r.CheckBlocks(ctx)
+	s.Records = records
+	return s, err
+}
+
+// CheckBlocks compares the guest's disks with its memory only. Unlike Check, it also holds after a rollback.
+func (r *Records) CheckBlocks(ctx context.Context) (s server.DiskState, err error) {
 	if s, err = r.disk(ctx, "/disk/check"); err == nil && (s.Disks == 0 || s.Bad > 0) {
 		err = fmt.Errorf("the disks are not what the guest wrote: %+v", s)
 	}
-	s.Records = records
 	return s, err
 }

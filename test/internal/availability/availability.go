@@ -36,6 +36,12 @@ type Limit struct {
 
 // For returns the limit for a guest that was hit by faults of the given kinds.
 func For(mode core.Mode, kinds ...Kind) Limit {
+	// A routine job is no excuse for handling another fault slowly.
+	if faults := slices.DeleteFunc(slices.Clone(kinds), func(k Kind) bool { return k == Routine }); len(faults) > 0 {
+		kinds = faults
+	} else if len(kinds) > 0 {
+		return limits[Routine]
+	}
 	// A stalled disk on the backup host is no excuse for a slow failover, unless the guest has to boot from it.
 	if i := slices.Index(kinds, BackupDiskStalls); i >= 0 && len(kinds) == 2 && mode != core.ModeRestart {
 		limit := limits[kinds[1-i]]

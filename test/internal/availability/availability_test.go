@@ -64,6 +64,9 @@ func TestCheck(t *testing.T) {
 		{[]Kind{BackupDiskStalls, PrimaryFails}, moved(limit + 1), true},
 		{[]Kind{BackupDiskStalls, PrimaryFails}, moved(9 * time.Second), false},
 		{[]Kind{BackupDiskStalls, PrimaryFails}, rebooted(time.Minute), true},
+		{[]Kind{Routine, PrimaryFails}, moved(limit), true},
+		{[]Kind{Routine, PrimaryFails}, moved(limit + 1), false},
+		{[]Kind{Routine, Routine}, moved(0), false},
 		{[]Kind{BackupFails, PrimaryFails}, moved(time.Minute), true},
 	} {
 		if err := For(c.outcome.Mode, c.kinds...).Check(c.outcome); (err == nil) != c.allowed {

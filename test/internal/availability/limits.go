@@ -19,6 +19,7 @@ const (
 	MemoryShort       Kind = "memory-short"
 	FirewallReload    Kind = "firewall-reload"
 	Unrelated         Kind = "unrelated"
+	Routine           Kind = "routine"
 	GuestNetworkFails Kind = "guest-network-fails"
 	GuestStops        Kind = "guest-stops"
 	Several           Kind = "several"
@@ -87,7 +88,12 @@ var limits = map[Kind]Limit{
 		Silence:  2 * time.Second, Recovery: Stay,
 	},
 	Unrelated: {
-		Fault:    "Another host fails, libvirt restarts, or a backup or rehearsal runs",
+		Fault:    "Another host fails, or libvirt restarts",
+		Response: "Keeps replicating",
+		Silence:  3 * time.Second, Recovery: Stay,
+	},
+	Routine: {
+		Fault:    "A backup or rehearsal runs, or the guest is redefined",
 		Response: "Keeps replicating",
 		Silence:  3 * time.Second, Recovery: Stay,
 	},
