@@ -110,7 +110,9 @@ func TestMemoryBlocks(t *testing.T) {
 	t.Log(order(t, b, "h1", "backup", "g1", "/var/log/lab/backups"))
 
 	t.Log("a DIMM cannot be added during replication, but with hamgr solo")
-	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "dimm.xml"), []byte(privateDIMM), 0o644))
+	// libvirt backs a private DIMM with a file, which its AppArmor profile allows only at the guest's start.
+	dimm := strings.Replace(privateDIMM, " access='private'", "", 1)
+	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "dimm.xml"), []byte(dimm), 0o644))
 	const attach = "virsh attach-device g1 /opt/hamgr/guest/dimm.xml --live"
 	t.Log(wantFailure(t, b, p.Primary, attach))
 	waitAnswers(t, c, 20)
