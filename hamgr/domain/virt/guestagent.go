@@ -20,6 +20,7 @@ const (
 	agentCallTimeout = 15 * time.Second
 	// libvirt refuses agent commands while the guest is paused, as it is at every checkpoint, so they are retried.
 	agentRetryDelay  = 3 * time.Millisecond
+	agentRetryTime   = 500 * time.Millisecond // longer than the usual pause of a throttled guest
 	agentMaxAttempts = 20
 )
 
@@ -143,7 +144,7 @@ func reserveAgent(ctx context.Context, name string, slots *semaphore.Weighted) (
 func agentCommand[T any](d *libvirt.Domain, timeout time.Duration, command string) (result T, _ error) {
 	seconds := libvirt.DomainQemuAgentCommandTimeout(max(1, (timeout+time.Second-1)/time.Second))
 	text, err := d.QemuAgentCommand(command, seconds, 0)
-	for attempt := 1; HasCode(err, libvirt.ERR_OPERATION_INVALID) && attempt < agentMaxAttempts; attempt++ {
+	for end := time.Now().Add(agentRetryTime); HasCode(err, libvirt.ERR_OPERATION_INVALID) && time.Now().Before(end); {
 		time.Sleep(agentRetryDelay)
 		text, err = d.QemuAgentCommand(command, seconds, 0)
 	}

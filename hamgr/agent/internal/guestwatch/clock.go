@@ -17,9 +17,11 @@ import (
 const (
 	// clockTick is how often the need for a step is checked.
 	clockTick = 250 * time.Millisecond
-	// urgentLag is the lag that is corrected without waiting for minStepInterval. It leaves time for one tick and for
-	// the agent's reply before the clock lags by a second.
+	// urgentLag is the lag that is corrected without waiting for minStepInterval.
 	urgentLag = 600 * time.Millisecond
+	// stepDelay is the longest time until a step that is not started now takes effect. virt.Host.SetGuestClock waits
+	// for up to a second.
+	stepDelay = clockTick + time.Second
 	// minStepInterval is the minimum time between small steps. Each step makes systemd-timesyncd in the guest query
 	// its server, and SNTP allows one query every 15 s.
 	minStepInterval = 16 * time.Second
@@ -137,7 +139,9 @@ func (c *Clock) due(now time.Time) bool {
 		c.slack = startSlack
 	}
 	c.counted, c.sessions = paused, sessions
-	return !c.known || c.pending >= urgentLag || c.pending >= minClockStep && now.Sub(c.compared) >= minStepInterval
+	elapsed := now.Sub(c.compared)
+	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate
+	return !c.known || c.pending >= urgentLag || c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)
 }
 
 // compare returns how far the guest's clock lags because of pauses, and the offset that it should have. Reading the

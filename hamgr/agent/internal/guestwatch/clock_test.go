@@ -34,6 +34,7 @@ func (d *fakeClock) read(context.Context) (virt.ClockOffset, error) {
 }
 
 func (d *fakeClock) set(_ context.Context, ahead time.Duration) error {
+	d.pass(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // as virt.Host.SetGuestClock does
 	if d.err == nil {
 		d.sets = append(d.sets, ahead-time.Millisecond-d.now())
 		d.ahead = ahead - time.Millisecond + d.pending
@@ -67,7 +68,7 @@ func wantNear(t *testing.T, d *fakeClock, want time.Duration) {
 // TestGuestClock: a guest gets back what its pauses have taken, in small steps forward that are not too many, and keeps a time of its own.
 func TestGuestClock(t *testing.T) {
 	for name, d := range map[string]*fakeClock{
-		"busy": {share: 0.041}, "very busy": {share: 0.1}, "throttled": {share: 0.95},
+		"busy": {share: 0.041}, "very busy": {share: 0.1}, "at the limit": {share: 0.55}, "throttled": {share: 0.95},
 		"quiet": {share: 0.0026}, "in another year": {share: 0.041, ahead: -400 * 24 * time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +78,7 @@ func TestGuestClock(t *testing.T) {
 					c.runFor(t, d, time.Minute)
 					wantNear(t, d, want)
 				}
-				if len(d.sets) < 50 || len(d.sets) > max(int(time.Hour/minStepInterval), int(d.pending/urgentLag)+1) {
+				if len(d.sets) < 50 || len(d.sets) > max(int(time.Hour/minStepInterval), int(2*d.pending/urgentLag)) {
 					t.Errorf("%d steps", len(d.sets))
 				}
 				for _, by := range d.sets {
