@@ -71,7 +71,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.clock = guestwatch.NewClock(n, name, log, j.stats.Paused)
 	j.freezer = guestwatch.NewFreezer(n, name, j.stats.Epochs)
 	j.prober = guestwatch.NewProber(n, name, o.UUID, log,
-		guestwatch.Excuses{Events: j.events, Unreachable: j.reach.Problem, Delays: j.stats.Delays})
+		guestwatch.Excuses{Events: j.events, Unreachable: j.reach.Doubt, Delays: j.stats.Delays})
 
 	process := replication.NewQEMU(n.Libvirt, name, log, adopt)
 	j.network = &network{lifetime: ctx, node: n, domain: name, log: log, orders: j.orders}

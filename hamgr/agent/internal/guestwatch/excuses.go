@@ -15,7 +15,7 @@ const commitsPerProbe = 4
 // Excuses are the circumstances in which a healthy guest can fail its probe.
 type Excuses struct {
 	Events *EventLog
-	// Unreachable returns why the guest is cut off from its network, or "".
+	// Unreachable returns why the guest may be cut off from its network, or "".
 	Unreachable func() string
 	// Delays returns the longest time for which replication has delayed the guest since the previous call, and whether
 	// it has throttled the guest.

@@ -32,6 +32,7 @@ type Reachability struct {
 	domain  string
 	log     *slog.Logger
 	problem atomic.Value // a string; empty if no problem is known
+	unknown atomic.Bool  // the last check could not be completed
 }
 
 // NewReachability returns the network check of a guest.
@@ -83,7 +84,8 @@ func (w *reachWatch) close() {
 }
 
 // checkReach returns the reason why the guest is unreachable, or "" if none is known.
-func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation uint64) (string, error) {
+func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation uint64) (_ string, err error) {
+	defer func() { r.unknown.Store(err != nil) }()
 	disabled := virt.DisabledLinks(r.domain)
 	if w.Guest == "" || w.generation != generation || w.failing || !maps.Equal(w.disabled, disabled) {
 		ask, cancel := context.WithTimeout(ctx, inspectTimeout)
@@ -140,4 +142,12 @@ func (r *Reachability) Problem() string {
 		return "on " + r.node.Name + ", " + why
 	}
 	return ""
+}
+
+// Doubt is like Problem, but also reports a check that failed, as it does while Open vSwitch is down.
+func (r *Reachability) Doubt() string {
+	if r.unknown.Load() {
+		return "its network could not be checked"
+	}
+	return r.Problem()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/bridge"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // other is another host that listens for test packets.
@@ -75,4 +76,17 @@ func (c fixedCluster) State() core.State { return c.state }
 
 func newNode(s core.State) *node.Node {
 	return &node.Node{Config: node.Config{Name: "h1"}, Cluster: fixedCluster{state: s}}
+}
+
+func TestFailedCheckRaisesDoubtButNoAlarm(t *testing.T) {
+	host, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer host.Close()
+	r := NewReachability(newNode(core.State{}), "unknown", slog.New(slog.DiscardHandler))
+	r.node.Libvirt = host
+	before := r.Doubt()
+	_, err = r.checkReach(t.Context(), new(reachWatch), 1)
+	if before != "" || r.Doubt() == "" || r.Problem() != "" {
+		t.Errorf("got the doubts %q and %q, and the problem %q, after: %v", before, r.Doubt(), r.Problem(), err)
+	}
 }
