@@ -287,6 +287,9 @@ func (c *checkpoints) disarm() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), disarmTimeout)
 	defer cancel()
 	suspended := c.suspension.byUser()
+	if c.staysPaused { // Unlike Disarm, this also works while libvirt is down.
+		_ = c.source.Resume()
+	}
 	err := c.source.Disarm(ctx)
 	c.process.stuck = err != nil
 	if err != nil && !errors.Is(err, errCannotDisarm) {

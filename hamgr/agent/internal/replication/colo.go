@@ -14,7 +14,7 @@ import (
 
 // This is the only file in the agent that knows that checkpoints come from QEMU's COLO stream.
 
-// source delivers the checkpoints of a guest. After any error, only Disarm may be called.
+// source delivers the checkpoints of a guest. After any error, only Resume and Disarm may be called.
 type source interface {
 	// Ready resumes the guest after the initial copy.
 	Ready() error

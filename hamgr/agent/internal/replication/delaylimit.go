@@ -12,6 +12,7 @@ type delayLimit struct {
 	link      *link
 	stats     *Stats
 	throttled bool // flow control keeps the guest paused during the current delay
+	renewed   bool // renew was called during the current delay
 
 	allowance pacing.Allowance
 	deadline  time.Time   // of the current delay; zero if there is none
@@ -20,12 +21,13 @@ type delayLimit struct {
 
 // begin starts a delay.
 func (d *delayLimit) begin() {
-	d.deadline, d.throttled = d.allowance.Begin(time.Now()), false
+	d.deadline, d.throttled, d.renewed = d.allowance.Begin(time.Now()), false, false
 	d.stats.delayBegins()
 }
 
-// renew grants the whole limit again, for a commit that neither the guest nor its output waits for.
-func (d *delayLimit) renew() { d.deadline = time.Now().Add(pacing.MaxDelay) }
+// renew grants the whole limit again, for a commit that neither the guest nor its output waits for. Such a commit
+// does not count against the next delay either.
+func (d *delayLimit) renew() { d.deadline, d.renewed = time.Now().Add(pacing.MaxDelay), true }
 
 // enforce ends the session at the deadline, unless end or cancel is called first.
 func (d *delayLimit) enforce() {
@@ -46,7 +48,9 @@ func (d *delayLimit) end() {
 	d.cancel()
 	if !d.deadline.IsZero() {
 		d.deadline = time.Time{}
-		d.allowance.End(time.Now(), d.throttled)
+		if d.allowance.End(time.Now(), d.throttled); d.renewed {
+			d.allowance = pacing.Allowance{}
+		}
 		d.stats.delayEnds(d.throttled)
 	}
 }

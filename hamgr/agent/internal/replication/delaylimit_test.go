@@ -28,6 +28,7 @@ func TestSafetyThrottledPauseIsBounded(t *testing.T) {
 		if !errors.Is(err, pacing.ErrTooSlow) || !f.TooSlow() || !f.source.paused {
 			t.Fatalf("got %v, paused: %v; want the replica of a throttled guest given up", err, f.source.paused)
 		}
+		f.source.libvirtDown = true
 		f.Leave()
 		took := time.Since(began)
 		if took > pacing.MaxDelay || f.source.paused || f.output.released != 1 {
@@ -113,9 +114,13 @@ func TestLastPassIsBounded(t *testing.T) {
 func TestCommitsThatDelayNothingDoNotAddUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, core.Checkpoint)
-		f.output.open = true
+		f.output.open, f.source.bytes = true, 2<<20
 		f.serve(gigabit, 3*time.Second)
-		check.Must(t, cmp.Or(f.epoch(), f.epoch()))
+		check.Must(t, f.epoch())
+		f.source.bytes = 8 << 20
+		if check.Must(t, f.epoch()); !f.limit.throttled {
+			t.Error("the second checkpoint was not throttled")
+		}
 	})
 }
 

@@ -72,6 +72,8 @@ func (o *fakeOutput) ReleaseUntil(time.Time) error {
 
 // fakeSource delivers checkpoints of random pages.
 type fakeSource struct {
+	libvirtDown bool
+
 	source
 	bytes  uint64
 	takes  time.Duration // the length of a checkpoint
@@ -94,7 +96,12 @@ func (q *fakeSource) Resume() error {
 	return nil
 }
 
-func (q *fakeSource) Disarm(context.Context) error { return q.Resume() }
+func (q *fakeSource) Disarm(context.Context) error {
+	if q.libvirtDown {
+		return errors.New("libvirt is down")
+	}
+	return q.Resume()
+}
 
 func (q *fakeSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error {
 	q.paused = true

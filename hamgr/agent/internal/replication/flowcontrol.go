@@ -68,7 +68,8 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 		return
 	}
 	scale := min(float64(transferTarget)/float64(max(transfer, 1)), 2)
-	f.slice = max(time.Duration(float64(ran)*scale), minSlice)
+	// Output waits for the whole slice, and ran can be seconds long after a stalled commit.
+	f.slice = min(max(time.Duration(float64(ran)*scale), minSlice), throttleAbove)
 	if now.Sub(f.last) > throttledAfter+transfer {
 		f.since = now
 	}

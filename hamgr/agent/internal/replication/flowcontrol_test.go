@@ -55,3 +55,13 @@ func TestFlowControl(t *testing.T) {
 		}
 	}
 }
+
+func TestSliceAfterAStalledCommitIsShort(t *testing.T) {
+	const stall = 3 * time.Second
+	var f flowControl
+	f.committed(time.Now(), 1<<20, 25*time.Millisecond, stall, false)
+	f.committed(time.Now(), 4<<20, stall, 40*time.Millisecond, f.holds(4<<20, stall))
+	if f.slice > throttleAbove {
+		t.Errorf("got a slice of %v, for which the output would be held", f.slice)
+	}
+}
