@@ -139,7 +139,7 @@ func (l *leader) HandOver(to string) {
 	ctx, cancel := context.WithTimeout(l.ctx, yieldTimeout)
 	defer cancel()
 	if err := l.Cluster.HandOver(ctx, to); err != nil {
-		l.log.Warn("failed to transfer the leadership to a host without protected guests", "err", err)
+		l.log.Warn("failed to transfer the leadership", "to", to, "err", err)
 	}
 }
 

@@ -66,8 +66,8 @@ type yield struct {
 
 // yieldLeadership transfers the leadership to a better leader when that is due. The leader calls it in every round. A
 // host that is shutting down does not wait for yieldAfter.
-func (m *Manager) yieldLeadership(status map[string]detector.PeerStatus, now time.Time, do Actions) {
-	y, to := &m.yield, m.betterLeader(status)
+func (m *Manager) yieldLeadership(sight Sight, status map[string]detector.PeerStatus, now time.Time, do Actions) {
+	y, to := &m.yield, m.betterLeader(sight, status)
 	switch {
 	case to != "" && m.leaving():
 		y.betterSince = now.Add(-yieldAfter)
@@ -87,40 +87,51 @@ func (m *Manager) yieldLeadership(status map[string]detector.PeerStatus, now tim
 // leaving reports whether this host is shutting down.
 func (m *Manager) leaving() bool { return m.raft.State().Nodes[m.Node].Leaving }
 
-// betterLeader returns the healthy manager that is best suited to lead, or "" if none is better than this node. Hosts
-// without protected guests are best. Witnesses come next, because their disks may be slow. Any healthy manager is
-// better than this node if its host is drained or shutting down. The same holds while this daemon has not registered:
-// it may be waiting for libvirt, and its API does not know any guest yet.
-//
-// Contact with the guests' hosts matters more than the kind of manager. A host that cannot reach the leader gets no
-// lease and cannot give up a replica, so its guests are silent, although the majority sees no reason for a failover.
-func (m *Manager) betterLeader(status map[string]detector.PeerStatus) (best string) {
+// A manager's rank is the sum of these penalties, and the lowest rank is best.
+const (
+	isWitness  = 1 // its disk may be slow
+	runsGuests = 2
+	isDrained  = 3
+	// misjudgesHost counts once for each host with guests about which the manager disagrees with the majority. If the
+	// leader has no contact with a live host, that host gets no lease and cannot give up a replica. If the leader still
+	// hears a host that counts as dead, the lease of that host never counts as expired.
+	misjudgesHost = 4
+)
+
+// betterLeader returns the healthy manager that is best suited to lead, or "" if none is better than this node. Any
+// healthy manager is better if this host is shutting down. The same holds while this daemon has not registered: it may
+// be waiting for libvirt, and its API does not know any guest yet.
+func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatus) (best string) {
 	s := m.raft.State()
-	guests := map[string]bool{}
+	voters, dead := s.Voters(), map[string]bool{} // dead has an entry for each host with guests
 	for _, p := range s.Protections {
-		guests[p.Primary] = true
+		if _, known := dead[p.Primary]; !known && !m.removed(p.Primary) {
+			dead[p.Primary], _ = sight.Suspected(p.Primary, voters)
+		}
 	}
 	rank := func(node string) (n int) {
-		for host := range guests {
-			if m.suspects(status, node, host) || m.suspects(status, host, node) {
-				n += 4
+		for host := range dead {
+			if (m.suspects(status, node, host) || m.suspects(status, host, node)) != dead[host] {
+				n += misjudgesHost
 			}
 		}
-		switch {
+		switch _, guests := dead[node]; {
 		case s.Nodes[node].Drained:
-			return n + 3
-		case guests[node]:
-			return n + 2
+			return n + isDrained
+		case guests:
+			return n + runsGuests
 		case s.Nodes[node].Witness:
-			return n + 1
+			return n + isWitness
 		}
 		return n
 	}
 	least := rank(m.Node)
 	if m.leaving() || !m.raft.CaughtUp(s) {
 		least = math.MaxInt
+	} else if least >= misjudgesHost { // Two managers with incomplete views must not pass the leadership back and forth.
+		least -= least % misjudgesHost
 	}
-	for _, v := range s.Voters() {
+	for _, v := range voters {
 		seen := status[v]
 		healthy := seen.State == detector.Alive && seen.Started != 0 && !seen.Suspect && !seen.Suspects[m.Node]
 		if v == m.Node || !healthy || rank(v) >= least {

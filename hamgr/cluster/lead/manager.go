@@ -102,12 +102,12 @@ func (m *Manager) Step(sight Sight, now time.Time, do Actions) {
 		do.Confirm(term)
 	}
 	if m.leaving() { // let the next leader move this host's guests
-		m.yieldLeadership(status, now, do)
+		m.yieldLeadership(sight, status, now, do)
 	}
 	if m.raft.IsLeader() && !sight.SelfIsolated() {
 		m.noteUnregistered(status, now)
 		do.Decide()
-		m.yieldLeadership(status, now, do)
+		m.yieldLeadership(sight, status, now, do)
 	}
 }
 

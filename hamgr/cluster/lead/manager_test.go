@@ -19,6 +19,7 @@ type rig struct {
 	term     uint64
 	starting bool // h1 has not registered
 	isolated bool
+	outvoted bool // the majority does not share the suspicions of h1
 	status   map[string]detector.PeerStatus
 	now      time.Time
 	decided  bool   // in the last step
@@ -48,7 +49,7 @@ func (r *rig) LeaderName() string        { return r.leader }
 func (r *rig) Changing() bool            { return false }
 
 func (r *rig) Suspected(n string, _ []string) (bool, string) {
-	return r.status[n].Suspect, n + " is silent"
+	return r.status[n].Suspect && !r.outvoted, n + " is silent"
 }
 func (r *rig) HostSilence(string) time.Duration       { return 0 }
 func (r *rig) Status() map[string]detector.PeerStatus { return r.status }
@@ -176,6 +177,7 @@ func TestYield(t *testing.T) {
 		return func(r *rig) { n := r.state.Nodes[name]; change(&n); r.state.Nodes[name] = n }
 	}
 	silent := func(r *rig) { r.hears("h2", detector.Silent, 1) }
+	outvoted := func(r *rig) { r.outvoted = true }
 	misses := func(name, other string) func(*rig) {
 		return func(r *rig) { s := r.status[name]; s.Suspects = map[string]bool{other: true}; r.status[name] = s }
 	}
@@ -185,7 +187,9 @@ func TestYield(t *testing.T) {
 		after time.Duration
 		does  string
 	}{
-		{"only the leader misses a guest's host", []func(*rig){guest("h2", "h3"), silent}, yieldAfter, "h3 leads"},
+		{"only the leader misses a guest's host", []func(*rig){guest("h2", "h3"), silent, outvoted}, yieldAfter, "h3 leads"},
+		{"only the idle one hears a dead host", []func(*rig){guest("h1", "h2"), silent}, time.Hour, ""},
+		{"both miss a live host", []func(*rig){guest("h1", "h2"), silent, outvoted, misses("h3", "h2")}, time.Hour, ""},
 		{"a guest's host misses the leader", []func(*rig){guest("h2", "h3"), misses("h2", "h1")}, yieldAfter, "h3 leads"},
 		{"a guest's host is down", []func(*rig){guest("h2"), silent, misses("h3", "h2")}, time.Hour, ""},
 		{"the idle one misses a guest's host", []func(*rig){guest("h1", "h2"), misses("h3", "h2")}, time.Hour, ""},
