@@ -12,6 +12,7 @@ import (
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -189,4 +190,16 @@ func TestTransientGuestIsNotRolledBack(t *testing.T) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 	must(t, d.Destroy())
+}
+
+func TestNewestImageIsNotAttachedTwice(t *testing.T) {
+	b := newRestoreBed(t)
+	must(t, b.host.Define(t.Context(), b.with(diskByPath)))
+	for name, allowed := range map[string]bool{"data": false, "other": true} {
+		disk := apiv1.DiskFile{Target: "vda", Newest: filepath.Join(b.dir, name), Format: "raw", Defined: "older"}
+		err := image.UseNewest(t.Context(), b.host, apiv1.GuestDisks{Domain: b.from.Name, Disks: []apiv1.DiskFile{disk}})
+		if (err == nil) != allowed {
+			t.Errorf("%s: got %v, want success: %v", name, err, allowed)
+		}
+	}
 }

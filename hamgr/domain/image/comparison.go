@@ -76,15 +76,18 @@ func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
 	return updated
 }
 
-// successor returns the one of images that has taken the place of a disk's newest image. Targets can change, so an
-// image that is attached under another target has no successor, and does not succeed another disk either.
+// successor returns the one of images that has taken the place of a disk's newest image. Another disk's newest image
+// does not count, because targets can change. The exception is a missing disk beside an unknown image, which may be an
+// older copy of it.
 func (c comparison) successor(images map[string]Image, target string, newest Image) (Image, bool) {
-	contains := func(images map[string]Image, path string) bool {
-		return slices.ContainsFunc(slices.Collect(maps.Values(images)), func(i Image) bool { return i.Path == path })
+	attached, recorded := slices.Collect(maps.Values(images)), slices.Collect(maps.Values(c.record.Disks))
+	among := func(list []Image, image Image) bool {
+		return slices.ContainsFunc(list, func(i Image) bool { return i.Path == image.Path })
 	}
+	anyUnknown := slices.ContainsFunc(attached, func(i Image) bool { return !among(recorded, i) })
 	next, ok := images[target]
-	ofOtherDisk := c.record.Disks[target].Path != next.Path && contains(c.record.Disks, next.Path)
-	return next, ok && !contains(images, newest.Path) && !ofOtherDisk
+	ofOtherDisk := c.record.Disks[target].Path != next.Path && among(recorded, next)
+	return next, ok && (!ofOtherDisk || anyUnknown && !among(attached, newest))
 }
 
 // recordWithLaterCopies returns the record for a guest that is off. A defined image that was written after the recorded

@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/beevik/etree"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -221,6 +222,12 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 		newest := Image{Path: report.Disks[i].Newest, Format: report.Disks[i].Format}
 		SetSource(disk, newest, Image{})
 		setPath(disk.SelectElement("source"), newest.Path, isDevice(newest.Path))
+	}
+	for _, d := range report.Disks {
+		others := func(source *etree.Element) bool { return nameOf(source) != d.Newest }
+		if d.Defined != "" && len(slices.DeleteFunc(t.FindElements("devices/disk/source"), others)) > 1 {
+			return fmt.Errorf("%s is already attached under another target than %s", d.Newest, d.Target)
+		}
 	}
 	return h.Redefine(ctx, report.Domain, text, t.String())
 }
