@@ -50,8 +50,8 @@ func TestReplicaSkipsInheritedGenerations(t *testing.T) {
 		if got := s.Protections["g1"].Generation; got != want {
 			t.Errorf("beside copy %d: got generation %d (%v), want %d", inherited, got, err, want)
 		}
-		if inherited > 5 && s.Needs() != 6 {
-			t.Errorf("beside copy %d: a node of level %d could join, and would count differently", inherited, s.Needs())
+		if inherited > 5 && s.mayRegister(&Node{Name: "h9", RunID: "older/5"}) == nil {
+			t.Errorf("beside copy %d: an older node could join, and would count differently", inherited)
 		}
 	}
 }

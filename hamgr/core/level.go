@@ -171,6 +171,9 @@ func (s State) mayRegister(n *Node) error {
 	if len(s.Hosts()) < len(s.Nodes) {
 		needs = max(needs, Since["Node.witness"])
 	}
+	if len(s.Inherited) > 0 { // An older node would not skip their generations.
+		needs = max(needs, Since["Command.inventory"])
+	}
 	if known || n.Level() >= needs {
 		return nil
 	}
@@ -181,9 +184,6 @@ func (s State) mayRegister(n *Node) error {
 // operators have requested, not the progress that the cluster has recorded since.
 func (s State) Needs() int {
 	level := 1
-	if len(s.Inherited) > 0 { // An older node would not skip their generations.
-		level = Since["Command.inventory"]
-	}
 	for _, p := range s.Protections {
 		p = p.withoutProgress()
 		p.DisksSince, p.Origins, p.Home = 0, nil, ""
