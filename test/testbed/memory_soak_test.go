@@ -110,8 +110,9 @@ func TestMemoryBlocks(t *testing.T) {
 	t.Log(order(t, b, "h1", "backup", "g1", "/var/log/lab/backups"))
 
 	t.Log("a DIMM cannot be added during replication, but with hamgr solo")
-	// libvirt backs a private DIMM with a file, which its AppArmor profile allows only at the guest's start.
-	dimm := strings.Replace(privateDIMM, " access='private'", "", 1)
+	// libvirt would back any DIMM in the private cell with a file, which the confined QEMU may not create here.
+	const dimm = `<memory model='dimm'><source><pagesize unit='KiB'>4</pagesize></source>` +
+		`<target><size unit='MiB'>128</size><node>1</node></target></memory>`
 	must(t, os.WriteFile(filepath.Join(b.Out, "guest", "dimm.xml"), []byte(dimm), 0o644))
 	const attach = "virsh attach-device g1 /opt/hamgr/guest/dimm.xml --live"
 	t.Log(wantFailure(t, b, p.Primary, attach))
