@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -63,10 +64,18 @@ func fillMemory(t *testing.T, b *Bed, mib int) {
 	}
 }
 
+// describeGuest prints what tells a hung guest from a broken network.
+const describeGuest = `exec 2>&1; hamgr status g1; tail -n 60 /var/log/lab/g1-console.log; tc -s qdisc; bridge fdb
+for what in 'registers -a' 'lapic 0' 'lapic 1'; do virsh qemu-monitor-command g1 --hmp info $what | grep -v MM; done
+true`
+
 // checkMemory has g1 compare what fillMemory has allocated with what it should contain.
 func checkMemory(t *testing.T, b *Bed) {
 	t.Helper()
-	if m, err := b.Memory(t.Context(), "/checksum"); err != nil || m.Rewritten == 0 {
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
+	defer cancel()
+	if m, err := b.Memory(ctx, "/checksum"); err != nil || m.Rewritten == 0 {
+		t.Log(saidOn(t, b, protectedNow(t, b).Primary, describeGuest))
 		t.Fatalf("got memory %+v and error %v, want intact memory that is being rewritten", m, err)
 	}
 }
