@@ -141,7 +141,8 @@ func (c *Clock) due(now time.Time) bool {
 	c.counted, c.sessions = paused, sessions
 	elapsed := now.Sub(c.compared)
 	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate
-	return !c.known || c.pending >= urgentLag || c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)
+	worthAStep := c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)
+	return !c.known || c.pending >= urgentLag || worthAStep
 }
 
 // compare returns how far the guest's clock lags because of pauses, and the offset that it should have. Reading the
