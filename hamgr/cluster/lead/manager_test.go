@@ -193,6 +193,8 @@ func TestYield(t *testing.T) {
 		{"a guest's host misses the leader", []func(*rig){guest("h2", "h3"), misses("h2", "h1")}, yieldAfter, "h3 leads"},
 		{"a guest's host is down", []func(*rig){guest("h2"), silent, misses("h3", "h2")}, time.Hour, ""},
 		{"the idle one misses a guest's host", []func(*rig){guest("h1", "h2"), misses("h3", "h2")}, time.Hour, ""},
+		{"old suspicions of a silent host", []func(*rig){guest("h2"), silent, outvoted, misses("h2", "h3")}, yieldAfter, "h3 leads"},
+		{"a guest's host was removed", []func(*rig){guest("h1", "h3", "h9"), misses("h2", "h9")}, yieldAfter, "h2 leads"},
 		{"no guest here", nil, time.Hour, ""},
 		{"a guest here", []func(*rig){guest("h1")}, yieldAfter, "h2 leads"},
 		{"not at once", []func(*rig){guest("h1")}, yieldAfter - 1, ""},
