@@ -17,7 +17,8 @@ func holdsLastCopy(here string, s core.State, host hosts.At) bool {
 	defer cancel()
 	for _, p := range s.Protections {
 		switch {
-		case p.Mode == core.ModeRestart || p.Function || p.Phase == core.Recovering && (p.Starting || p.ColdStart):
+		case p.Mode == core.ModeRestart || p.Function:
+		case p.Phase == core.Recovering && (p.Starting || p.ColdStart): // It is booting, and has no memory to lose.
 		case p.Primary == here && p.Phase == core.Recovering:
 			return true
 		case p.Backup == here: // Even if s says that it is syncing, the replica may be complete by now.

@@ -29,7 +29,8 @@ func TestPartialNetworkFailures(t *testing.T) {
 	t.Log("the primary loses contact with the leader only")
 	onHost(t, b, "h1", "iptables -A INPUT -j DROP -s 10.77.0."+leader[1:])
 	respondsAfter("the third host leads and has the replica", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return s.Leader == third && g != nil && g.Primary == "h1" && g.Backup == third && g.Phase == core.Protected
+		protected := g != nil && g.Phase == core.Protected
+		return s.Leader == third && protected && g.Primary == "h1" && g.Backup == third
 	})
 
 	t.Log("the primary can only send")
