@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "4bbc3f4f883cae08bb6fa6ec615f41b00c2b5719"
+const Newest = "87524ade40a5355bbbae2ea7a7ab16fc7f10f96b"
