@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Page is one page record. Data is nil for a fill.
@@ -71,7 +72,7 @@ func (p *Pages) Bytes() (n int) {
 // Reset forgets the records and keeps memory for about as many again.
 func (p *Pages) Reset() {
 	if p.used < len(p.slabs)/4 && len(p.slabs) > 128 {
-		p.slabs = p.slabs[: len(p.slabs)/2 : len(p.slabs)/2]
+		p.slabs = slices.Clone(p.slabs[:len(p.slabs)/2]) // The old array would keep the other slabs alive.
 	}
 	p.used, p.gone, p.count, p.zero = 0, 0, 0, 0
 }
