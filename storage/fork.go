@@ -9,7 +9,7 @@ import (
 )
 
 // forkStep is how many pages a fork copies at a time. Commits wait meanwhile.
-const forkStep = 256
+const forkStep = 64
 
 // fork copies a replica's memory as of one commit, while later commits continue. A page is copied before a commit
 // overwrites it. An error fails the fork, and never the commit.
@@ -18,7 +18,7 @@ const forkStep = 256
 type fork struct {
 	to      *Replica
 	pending []bits // by block: the pages that are not copied yet
-	page    [wire.PageSize]byte
+	buffer  [forkStep * wire.PageSize]byte
 	err     error
 }
 
@@ -27,6 +27,11 @@ type fork struct {
 //
 // It returns ErrEmpty, ErrBroken, ErrReplicaEnded, the error of atCommit, or the cause of ctx.
 func (r *Replica) Fork(ctx context.Context, to *Replica, atCommit func() error) error {
+	return r.ForkGently(ctx, to, never, atCommit)
+}
+
+// ForkGently is Fork, but uses only a small share of a CPU while gentle returns true and commits are frequent.
+func (r *Replica) ForkGently(ctx context.Context, to *Replica, gentle func() bool, atCommit func() error) error {
 	f, err := r.beginFork(to, atCommit)
 	if err != nil {
 		return err
@@ -36,14 +41,14 @@ func (r *Replica) Fork(ctx context.Context, to *Replica, atCommit func() error) 
 		defer r.mu.Unlock()
 		r.forks = slices.DeleteFunc(r.forks, func(other *fork) bool { return other == f })
 	}()
-	for block, b := range r.layout.Blocks {
-		for first, pages := uint64(0), b.Size/wire.PageSize; first < pages; first += forkStep {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err := r.copyPages(f, block, first, min(first+forkStep, pages)); err != nil {
-				return err
-			}
+	for block := range r.layout.Blocks {
+		var next uint64
+		err := r.inBackground(ctx, gentle, func() (done bool, err error) {
+			next, err = r.copyPages(f, block, next)
+			return next >= r.layout.Blocks[block].Size/wire.PageSize, err
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -60,8 +65,12 @@ func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 		return nil, err
 	}
 	f := &fork{to: to}
-	for _, i := range r.images {
-		f.pending = append(f.pending, slices.Clone(i.written))
+	for block, i := range r.images {
+		pending := slices.Clone(i.written)
+		for word, old := range to.images[block].written { // These pages must be overwritten, even with zeroes.
+			pending[word] |= old
+		}
+		f.pending = append(f.pending, pending)
 	}
 	to.committed, to.device = r.committed, bytes.Clone(r.device)
 	if err := atCommit(); err != nil {
@@ -71,27 +80,32 @@ func (r *Replica) beginFork(to *Replica, atCommit func() error) (*fork, error) {
 	return f, nil
 }
 
-func (r *Replica) copyPages(f *fork, block int, first, end uint64) error {
+// copyPages copies the pending pages among forkStep pages from first on, and returns the page that follows them.
+func (r *Replica) copyPages(f *fork, block int, first uint64) (next uint64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.frozen != r.id.Generation { // After a failover, the guest may be running in this memory.
-		return ErrReplicaEnded
+		return first, ErrReplicaEnded
 	}
-	for page := first; page < end; page++ {
-		f.save(r.images[block], block, page)
+	end := min(first+forkStep, r.layout.Blocks[block].Size/wire.PageSize)
+	for page := first; page < end; {
+		page += max(1, f.save(r.images[block], block, page, end))
 	}
-	return f.err
+	return end, f.err
 }
 
-// save copies a page, unless it was already copied or was never written.
-func (f *fork) save(from *image, block int, page uint64) {
-	if f.err != nil || !f.pending[block].isSet(page) {
-		return
+// save copies the consecutive pending pages from first up to end, and returns their number. A page is not pending if it
+// was already copied or was never written.
+func (f *fork) save(from *image, block int, first, end uint64) (pages uint64) {
+	for ; f.err == nil && first+pages < end && f.pending[block].isSet(first+pages); pages++ {
+		f.pending[block].clear(first + pages)
 	}
-	f.pending[block].clear(page)
-	at := int64(page * wire.PageSize)
-	_, f.err = from.ReadAt(f.page[:], at)
-	if f.err == nil {
-		f.err = f.to.images[block].WriteAllAt([][]byte{f.page[:]}, at)
+	if pages == 0 {
+		return 0
 	}
+	data, at := f.buffer[:pages*wire.PageSize], int64(first*wire.PageSize)
+	if _, f.err = from.ReadAt(data, at); f.err == nil {
+		f.err = f.to.images[block].WriteAllAt([][]byte{data}, at)
+	}
+	return pages
 }

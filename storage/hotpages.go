@@ -36,8 +36,7 @@ type hotPages struct {
 	misses  int  // reads of other pages since count reached limit
 }
 
-// mapHotPages returns the file of an image whose memory is allocated. It uses only system calls if there is no address
-// space for the mapping.
+// mapHotPages returns the file of an image. It uses only system calls if there is no address space for the mapping.
 func mapHotPages(f *os.File, size uint64) file {
 	memory, err := unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {

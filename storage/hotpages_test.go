@@ -116,9 +116,9 @@ func TestHotPagesNeedNoSystemCall(t *testing.T) {
 
 func TestOnlyLargeImagesAreMapped(t *testing.T) {
 	for size, want := range map[uint64]bool{wire.PageSize: false, smallImage + wire.PageSize: true} {
-		image, err := allocateZeroed(tmpfsFile(t, 1), size)
+		image, err := openImage(procPath(tmpfsFile(t, 1)), size)
 		check.Must(t, err)
-		if _, got := image.(*hotPages); got != want {
+		if _, got := image.file.(*hotPages); got != want {
 			t.Errorf("%d bytes: got mapped = %v, want %v", size, got, want)
 		}
 		check.Must(t, image.Close())

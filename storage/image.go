@@ -17,61 +17,54 @@ type file interface {
 	Close() error
 }
 
-// image is the memory of one RAM block. It is zero at first, so that the many zero pages of a guest cost
-// nothing: writing them would take longer than all other pages together.
+// image is the memory of one RAM block. Only the pages in written may differ from zero, so that the many zero pages of
+// a guest cost nothing: writing them would take longer than all other pages together.
 type image struct {
 	file
-	written bits // pages
+	backing *os.File // file owns it
+	written bits     // pages
 }
 
-// newImage makes the file at path a zero image. All the memory that it will ever need is reserved.
-func newImage(path string, size uint64) (*image, error) {
+// openImage opens or creates the file of an image. It allocates no memory.
+//
+// QEMU has already allocated huge pages and locked memory, on the right NUMA nodes. These pages count as written, and
+// are overwritten in place: if they were freed, another process could take them, and their replacements would not be
+// locked. Any other file is emptied.
+func openImage(path string, size uint64) (_ *image, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	zeroed, err := allocateZeroed(f, size)
-	if err != nil {
-		f.Close()
-		return nil, err
-	}
-	return &image{zeroed, makeBits(size / wire.PageSize)}, nil
-}
-
-// allocateZeroed allocates the first size bytes of f, and sets them to zero.
-//
-// QEMU has already allocated huge pages and locked memory, on the right NUMA nodes. These pages are overwritten in
-// place: if they were freed, another process could take them, and their replacements would not be locked.
-func allocateZeroed(f *os.File, size uint64) (file, error) {
+	defer func() {
+		if err != nil {
+			f.Close()
+		}
+	}()
 	fd := int(f.Fd())
 	var st unix.Stat_t
 	var fs unix.Statfs_t
 	if err := errors.Join(unix.Fstat(fd, &st), unix.Fstatfs(fd, &fs)); err != nil {
 		return nil, err
 	}
+	i := &image{file: vectored{f}, backing: f, written: makeBits(size / wire.PageSize)}
 	huge := uint32(fs.Type) == unix.HUGETLBFS_MAGIC
-	inPlace := huge || uint64(st.Blocks)*512 >= size
-	if !inPlace {
-		if err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(size)); err != nil {
-			return nil, err
-		}
+	if huge || uint64(st.Blocks)*512 >= size {
+		i.written.setFirst(size / wire.PageSize)
+	} else {
+		err = unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(size))
 	}
-	if err := unix.Fallocate(fd, 0, 0, int64(size)); err != nil {
-		return nil, err
+	if err == nil && uint64(st.Size) < size {
+		err = f.Truncate(int64(size))
 	}
 	switch {
+	case err != nil:
 	case huge:
-		return mapZeroed(f, size)
-	case inPlace:
-		if err := writeZeroes(vectored{f}, size); err != nil {
-			return nil, err
-		}
-	}
+		i.file, err = mapFile(f, size)
 	// A tmpfs with transparent huge pages has a larger block size, and would map more than one page at a time.
-	if fs.Type == unix.TMPFS_MAGIC && st.Blksize == wire.PageSize && size > smallImage {
-		return mapHotPages(f, size), nil
+	case fs.Type == unix.TMPFS_MAGIC && st.Blksize == wire.PageSize && size > smallImage:
+		i.file = mapHotPages(f, size)
 	}
-	return vectored{f}, nil
+	return i, err
 }
 
 // writeZeroes overwrites the first size bytes of a file.
@@ -92,6 +85,14 @@ func makeBits(n uint64) bits        { return make(bits, n/64+1) }
 func (b bits) set(at uint64)        { b[at/64] |= 1 << (at % 64) }
 func (b bits) clear(at uint64)      { b[at/64] &^= 1 << (at % 64) }
 func (b bits) isSet(at uint64) bool { return b[at/64]>>(at%64)&1 == 1 }
+
+// setFirst sets the first n bits.
+func (b bits) setFirst(n uint64) {
+	for word := range n / 64 {
+		b[word] = ^uint64(0)
+	}
+	b[n/64] |= 1<<(n%64) - 1
+}
 
 // vectored is a file that takes many pieces in one call.
 type vectored struct{ *os.File }

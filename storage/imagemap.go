@@ -15,17 +15,13 @@ type mappedFile struct {
 	memory []byte // nil after Close
 }
 
-// mapZeroed maps the first size bytes of f, and sets them to zero. The result owns f, unless there is an error.
-func mapZeroed(f *os.File, size uint64) (file, error) {
+// mapFile maps the first size bytes of f. The result owns f, unless there is an error.
+func mapFile(f *os.File, size uint64) (file, error) {
 	memory, err := unix.Mmap(int(f.Fd()), 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
 		return nil, &os.PathError{Op: "mmap", Path: f.Name(), Err: err}
 	}
-	m := &mappedFile{f, memory}
-	if err := writeZeroes(m, size); err != nil {
-		return nil, errors.Join(err, unix.Munmap(memory))
-	}
-	return m, nil
+	return &mappedFile{f, memory}, nil
 }
 
 // WriteAllAt implements file.

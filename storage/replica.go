@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -49,6 +51,7 @@ type Replica struct {
 	stage     stage
 	broken    error
 	forks     []*fork
+	changed   time.Time // of the last commit, or of the last page that the first copy wrote
 }
 
 // Create is NewReplica for a guest whose QEMU shares only the block mainRAM, in the file at ramPath.
@@ -56,11 +59,31 @@ func Create(dir string, id Identity, layout wire.Layout, ramPath, mainRAM string
 	return NewReplica(dir, id, layout, map[string]string{mainRAM: ramPath})
 }
 
-// NewReplica creates an empty replica with one file for each RAM block. shared maps the names of the blocks that the
+// NewReplica is OpenReplica, but returns only when all memory is reserved and zero. That takes long for a large guest.
+func NewReplica(dir string, id Identity, layout wire.Layout, shared map[string]string) (*Replica, error) {
+	r, err := OpenReplica(dir, id, layout, shared)
+	if err != nil {
+		return nil, err
+	}
+	err = r.Reserve(context.Background())
+	for block, i := range r.images {
+		if err == nil && i.written.isSet(0) {
+			err = writeZeroes(i, layout.Blocks[block].Size)
+			clear(i.written)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Discard())
+	}
+	return r, nil
+}
+
+// OpenReplica creates an empty replica with one file for each RAM block. shared maps the names of the blocks that the
 // standby's QEMU has mapped to their existing files. The other blocks get new files in dir.
 //
-// All memory is allocated here, so that no commit can fail for lack of it.
-func NewReplica(dir string, id Identity, layout wire.Layout, shared map[string]string) (*Replica, error) {
+// It returns quickly, because it leaves the allocation of the shared blocks to Reserve. Their contents are undefined
+// until the first copy has described each page.
+func OpenReplica(dir string, id Identity, layout wire.Layout, shared map[string]string) (*Replica, error) {
 	var names []string
 	for _, b := range layout.Blocks {
 		names = append(names, b.Name)
@@ -75,13 +98,17 @@ func NewReplica(dir string, id Identity, layout wire.Layout, shared map[string]s
 	}
 	r := &Replica{id: id, dir: dir, layout: layout, shared: shared, frozen: id.Generation}
 	for i, b := range layout.Blocks {
-		f, err := newImage(cmp.Or(shared[b.Name], r.path(i)), b.Size)
+		f, err := openImage(cmp.Or(shared[b.Name], r.path(i)), b.Size)
 		if err != nil {
-			r.Discard()
-			return nil, fmt.Errorf("storage: replica of %s, %d MiB for block %s: %w; free memory on this host's tmpfs",
-				id.Domain, b.Size>>20, b.Name, err)
+			return nil, errors.Join(r.noMemory(b, err), r.Discard())
 		}
 		r.images = append(r.images, f)
+		if shared[b.Name] != "" {
+			continue
+		}
+		if err := r.allocate(i, 0, b.Size); err != nil { // This is firmware or a framebuffer.
+			return nil, errors.Join(err, r.Discard())
+		}
 	}
 	return r, nil
 }
@@ -102,6 +129,11 @@ var zeroPage [wire.PageSize]byte
 // apply writes page records into the images. A zero page that was never written is zero already.
 func (r *Replica) apply(payload []byte) error {
 	var w run
+	defer func() {
+		if w.image != nil {
+			r.changed = time.Now()
+		}
+	}()
 	err := wire.ParsePages(payload, func(p wire.Page) error {
 		if err := r.check(p); err != nil {
 			return err
@@ -116,9 +148,13 @@ func (r *Replica) apply(payload []byte) error {
 			}
 		}
 		for _, f := range r.forks {
-			f.save(i, p.Block, p.Offset/wire.PageSize)
+			f.save(i, p.Block, p.Offset/wire.PageSize, p.Offset/wire.PageSize+1)
 		}
-		i.written.set(p.Offset / wire.PageSize)
+		if p.Data == nil && p.Value == 0 {
+			i.written.clear(p.Offset / wire.PageSize)
+		} else {
+			i.written.set(p.Offset / wire.PageSize)
+		}
 		return w.add(i, p.Offset, data)
 	})
 	if err != nil {
@@ -197,12 +233,12 @@ func (r *Replica) OtherPages(yield func(block int, offset uint64, data []byte) e
 // Discard closes the images and removes their files, except those that belong to the standby's QEMU.
 func (r *Replica) Discard() error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.frozen = ^uint64(0)
-	for _, f := range r.images {
+	images := r.images
+	r.frozen, r.images, r.stage = ^uint64(0), nil, stage{}
+	r.mu.Unlock()
+	for _, f := range images { // The last close frees the memory, which takes seconds for a large guest.
 		f.Close()
 	}
-	r.images = nil
 	for i := range r.layout.Blocks { // the last one may have been made in part
 		if err := os.Remove(r.path(i)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -278,6 +314,16 @@ type stage struct {
 
 func (s *stage) reset(epoch uint64) {
 	s.epoch, s.used, s.count, s.device = epoch, 0, 0, nil
+}
+
+// minStageBuffers is the number of buffers that a stage keeps in any case.
+const minStageBuffers = 128
+
+// shrink frees half of the buffers if the staged checkpoint needs far fewer.
+func (s *stage) shrink() {
+	if s.used < len(s.pages)/4 && len(s.pages) > minStageBuffers {
+		s.pages = slices.Clone(s.pages[:len(s.pages)/2])
+	}
 }
 
 // buffer returns empty memory for the next payload. It counts as staged once it is stored in pages[used], and used is raised.
@@ -379,8 +425,8 @@ func (r *Replica) commit(generation, epoch, pages uint64) error {
 			return fmt.Errorf("%w: %w", ErrBroken, err)
 		}
 	}
-	r.committed = epoch
-	r.device = s.device
+	r.committed, r.device, r.changed = epoch, s.device, time.Now()
+	s.shrink()
 	s.reset(0)
 	return nil
 }

@@ -58,10 +58,10 @@ func TestReplicaRefusesUnknownSharedBlock(t *testing.T) {
 // A page that has disappeared from a mapped file is an error, and not the end of the process.
 func TestMappedFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ram")
-	check.Must(t, os.WriteFile(path, bytes.Repeat([]byte{1}, 3*wire.PageSize), 0o600))
+	check.Must(t, os.WriteFile(path, make([]byte, 3*wire.PageSize), 0o600))
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	check.Must(t, err)
-	m, err := mapZeroed(f, 3*wire.PageSize)
+	m, err := mapFile(f, 3*wire.PageSize)
 	check.Must(t, err)
 	defer m.Close()
 

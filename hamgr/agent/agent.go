@@ -234,6 +234,9 @@ func (a *Agent) Stood(name string, d time.Duration) {
 // settleTimeout bounds the wait for the end of a copy that this host has had.
 const settleTimeout = 10 * time.Second
 
+// freeTimePerGiB extends that wait for a large guest. The kernel reports no progress while it frees a process's memory.
+const freeTimePerGiB = 500 * time.Millisecond
+
 // AwaitEnded returns when this host has ended the copy of a guest whose primary it was. A standby of
 // the same name must not be taken for that copy.
 func (a *Agent) AwaitEnded(ctx context.Context, name string) error {
@@ -243,7 +246,8 @@ func (a *Agent) AwaitEnded(ctx context.Context, name string) error {
 // awaitSettled returns when this host has acted on the state of an index, and has nothing to do any
 // more with a guest that it has had.
 func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	freeing := time.Duration(a.node.Cluster.State().Protections[name].Memory>>30) * freeTimePerGiB
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout+freeing)
 	defer cancel()
 	for !a.settled(name, index) {
 		if wait.Sleep(ctx, 10*time.Millisecond) != nil {

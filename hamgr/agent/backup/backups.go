@@ -73,9 +73,11 @@ type Backups struct {
 	snapshots jobs.Registry[*snapshot]
 	views     jobs.Registry[*snapshot] // of verifications
 
-	trial      chan struct{} // one slot, taken by Try
-	rehearsing chan struct{} // one slot, see awaitRehearsalSlot
-	trialLoads sync.Map      // the trialResult of each guest's last trial load, by UUID
+	trial       chan struct{} // one slot, taken by Try
+	rehearsing  chan struct{} // one slot, see awaitRehearsalSlot
+	trialLoads  sync.Map      // the trialResult of each guest's last trial load, by UUID
+	trialDelays sync.Map      // see trialDelay
+	hurried     atomic.Int32  // see hurry
 
 	dirs      sync.Mutex  // held while directories of disks are moved or removed
 	tidying   atomic.Bool // a goroutine is in tidyDisks, which uses what follows

@@ -66,9 +66,10 @@ func (p *memoryReplica) accepted(a *wire.Accepted) {
 
 // committed says how many copies are here.
 func (p *memoryReplica) committed(c *wire.Committed) {
-	// A failover has to wait for the merge of a resync, so the guest does not count as protected until it is done.
+	// A failover has to wait for the merge of a resync, and a commit can fail until the memory is reserved. The guest
+	// does not count as protected before both are done.
 	merged, _ := p.disks.Merged() // the next commit reports a failure
-	c.Unproven = p.trialLoad.pending || !merged && p.hello.AwaitsTrial
+	c.Unproven = p.trialLoad.pending || (!merged || p.reserving.Load()) && p.hello.AwaitsTrial
 	if p.recorder == nil {
 		return
 	}

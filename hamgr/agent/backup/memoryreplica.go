@@ -36,9 +36,11 @@ type memoryReplica struct {
 
 	trialLoad trialLoad
 	claimed   atomic.Bool // by run or by freeOrphan, whichever comes first
+	reserving atomic.Bool // the replica's memory is still being allocated
 
 	mu         sync.Mutex       // guards what follows
 	replica    *storage.Replica // nil until the primary has sent the memory layout
+	freed      bool             // freeReplica was called, so no replica may be added
 	lastCommit time.Time
 }
 
@@ -61,6 +63,7 @@ func (p *memoryReplica) prepare(ctx context.Context) (err error) {
 	p.trackWrites(ctx)
 	// With its definition stored, the guest can still be booted from the disks if this host loses the memory.
 	if err := p.writeHello(); err != nil {
+		p.close()
 		return errors.Join(err, p.end())
 	}
 	return nil
@@ -93,8 +96,11 @@ func (p *memoryReplica) take(f wire.Frame) (err error) {
 	return err
 }
 
-// createReplica allocates the replica for the guest's memory layout. It tells the primary if that fails.
+// createReplica opens the replica for the guest's memory layout. It tells the primary if that fails.
 func (p *memoryReplica) createReplica(layout wire.Layout) error {
+	if p.replica != nil {
+		return fmt.Errorf("%w: the guest's memory is described twice", wire.ErrCorrupt)
+	}
 	var blocks []apiv1.Block
 	for _, b := range layout.Blocks {
 		blocks = append(blocks, apiv1.Block(b))
@@ -105,15 +111,33 @@ func (p *memoryReplica) createReplica(layout wire.Layout) error {
 	}
 	dir := filepath.Join(p.set.node.MemoryDir, "replicas", p.hello.Domain)
 	id := storage.Identity{Domain: p.hello.Domain, Generation: p.hello.Generation}
-	r, err := storage.NewReplica(dir, id, layout, p.domain.RAMFiles)
+	r, err := storage.OpenReplica(dir, id, layout, p.domain.RAMFiles)
 	if err != nil {
 		_ = p.receiver.Refuse(&wire.RefusedError{Code: wire.CodeNoMemory, Text: err.Error()})
 		return err
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.replica = r
+	freed := p.freed
+	p.mu.Unlock()
+	if freed {
+		return errors.Join(storage.ErrReplicaEnded, r.Discard())
+	}
+	p.reserving.Store(true)
+	p.set.work.Go(func() { p.reserveMemory(r) })
 	return r.Attach(p.disks)
+}
+
+// reserveMemory allocates the replica beside the connection, which must keep reading because the guest's disk writes
+// wait for it. The guest does not count as protected until that is done.
+func (p *memoryReplica) reserveMemory(r *storage.Replica) {
+	switch err := r.Reserve(p.ctx); {
+	case err == nil:
+		p.reserving.Store(false)
+	case !errors.Is(err, storage.ErrReplicaEnded) && p.ctx.Err() == nil:
+		p.giveUp(fmt.Sprintf("%s could not reserve memory for the replica: %v", p.set.node.Name, err))
+		p.conn.Close()
+	}
 }
 
 // commit applies the staged memory and disk writes atomically.
@@ -246,7 +270,11 @@ func (p *memoryReplica) freeOrphan() {
 }
 
 func (p *memoryReplica) freeReplica() {
-	if r := p.memory(); r != nil {
+	p.mu.Lock()
+	r := p.replica
+	p.freed = true
+	p.mu.Unlock()
+	if r != nil {
 		_ = r.Discard()
 	}
 }

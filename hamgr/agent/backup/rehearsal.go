@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// copyTimeout limits the start of a rehearsal, which copies the guest's memory.
-	copyTimeout = 10 * time.Minute
+	// qemuTimeout limits the start of the copy's QEMU, and the loading of its state. Neither grows with the guest.
+	qemuTimeout = 10 * time.Minute
 	// minRunTime is how long a guest without a probe has to keep running.
 	minRunTime = 2 * time.Second
 	// probeInterval is the pause between two attempts of the probe.
@@ -39,6 +39,7 @@ type rehearsal struct {
 // Rehearse starts a copy of a guest from this host's replica, and waits up to timeout for it to pass its probe. It
 // stores the result in r, including a failure of the copy. An error means that the rehearsal was inconclusive.
 func (b *Backups) Rehearse(ctx context.Context, p core.Protection, timeout time.Duration, r *apiv1.Rehearsal) error {
+	defer b.hurry()()
 	failure, err := b.rehearse(ctx, p, timeout, r)
 	if err == nil && failure != nil {
 		r.Failed = failure.Error()
@@ -88,7 +89,7 @@ func (b *Backups) rehearse(
 // start boots or restores the copy. failure is an error that a real failover would have too, and err is one that only
 // concerns the rehearsal.
 func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err error) {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	starting, cancel := context.WithTimeout(ctx, qemuTimeout)
 	defer cancel()
 	hello := x.now()
 	x.disks, err = newOverlays(ctx, x.set.node, hello)
@@ -107,14 +108,14 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 			return nil, err
 		}
 	}
-	x.instance, err = domainstandby.Rehearse(ctx, x.set.node.Libvirt, x.disks.spec())
+	x.instance, err = domainstandby.Rehearse(starting, x.set.node.Libvirt, x.disks.spec())
 	switch {
 	case errors.Is(err, domainstandby.ErrNotIsolated), errors.Is(err, virt.ErrBusy):
 		return nil, err
 	case err != nil:
 		return err, nil
 	case hello.Boot:
-		return x.instance.Run(ctx), nil
+		return x.instance.Run(starting), nil
 	}
 	snapshot, err := x.disks.over(x.standby.disks)
 	if err != nil {
@@ -132,14 +133,17 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failure
 		return nil, storage.ErrEmpty
 	}
 	dir := filepath.Join(x.set.node.MemoryDir, rehearsalDir)
-	fork, err := storage.NewReplica(dir, from.Identity(), from.Layout(), x.instance.RAMFiles)
+	fork, err := storage.OpenReplica(dir, from.Identity(), from.Layout(), x.instance.RAMFiles)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = fork.Discard() }() // The RAM files stay, because they belong to QEMU.
-	if err := from.Fork(ctx, fork, snapshot); err != nil {
+	unhurried := func() bool { return x.set.hurried.Load() == 0 }
+	if err := from.ForkGently(ctx, fork, unhurried, snapshot); err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, qemuTimeout)
+	defer cancel()
 	write := func(w io.Writer) error { return colo.WriteRestore(w, restoreImage(fork)) }
 	if err := x.instance.Activate(ctx, write); err != nil {
 		return fmt.Errorf("%w: %w", errRejected, err), ctx.Err() // A timeout says nothing about the state.

@@ -128,11 +128,6 @@ func (s *standby) CatchUp() (core.State, error) {
 // replica, has ended then.
 func (s *standby) Prepare() error {
 	n, h := s.set.node, s.hello
-	if !h.Boot { // else it takes none before it is booted
-		if err := n.CheckGuestMemory(s.ctx, apiv1.Needs{XML: h.DomainXML}, h.MemoryBytes); err != nil {
-			return err
-		}
-	}
 	if err := s.set.owner.AwaitEnded(s.ctx, h.Domain); err != nil {
 		return err
 	}
@@ -141,6 +136,12 @@ func (s *standby) Prepare() error {
 	}
 	if older := s.set.of(h.Domain); older != nil && older.hello.Generation < h.Generation {
 		older.discard()
+	}
+	// The earlier copies have freed their memory now. A host may not have enough for two copies of a large guest.
+	if !h.Boot { // else it takes none before it is booted
+		if err := n.CheckGuestMemory(s.ctx, apiv1.Needs{XML: h.DomainXML}, h.MemoryBytes); err != nil {
+			return err
+		}
 	}
 	release, err := s.set.reserve(s.ctx, h.Domain, nil)
 	if err != nil {

@@ -24,11 +24,11 @@ import (
 // there is reason for doubt, because the standby has a newer QEMU or an earlier trial has failed, the trial must pass
 // first. Commits are marked as unproven until then, and the primary does not report the guest as protected.
 
+// A routine trial load waits for trialLoadDelay before each attempt. Each interrupted attempt multiplies that by
+// trialLoadBackoff, also for the guest's later sessions, because the trial itself may have cost it the replica.
 const (
-	// trialLoadTimeout bounds a trial load, including its wait for other trial loads and rehearsals.
-	trialLoadTimeout = 30 * time.Minute
-	// trialLoadDelay is the wait before each attempt at a routine trial load.
-	trialLoadDelay = 10 * time.Second
+	trialLoadDelay, maxTrialLoadDelay = 10 * time.Second, time.Hour
+	trialLoadBackoff                  = 4
 )
 
 // trialLoad tracks the trial load of one replica. Only the goroutine of the replica's connection uses it.
@@ -77,14 +77,17 @@ func (p *memoryReplica) planTrialLoad() error {
 }
 
 // advanceTrialLoad refuses the guest if its trial load has failed. The trial needs a snapshot of the disks, so it
-// starts only after a resync has been merged into them.
+// starts only after a resync has been merged into them. It also must not take memory that the replica still needs.
 func (p *memoryReplica) advanceTrialLoad() error {
-	if merged, _ := p.disks.Merged(); !merged { // a failure of the disks is reported by the next commit
+	if merged, _ := p.disks.Merged(); !merged || p.reserving.Load() { // The next commit reports a failure of the disks.
 		return nil
 	}
 	run := p.runRoutineTrialLoad
 	if p.trialLoad.pending {
-		run = func() error { return p.runTrialLoad(p.ctx) }
+		run = func() error {
+			defer p.set.hurry()()
+			return p.runTrialLoad(p.ctx)
+		}
 	}
 	err := p.trialLoad.advance(p.set.work.Go, run)
 	if err == nil {
@@ -99,15 +102,16 @@ func (p *memoryReplica) advanceTrialLoad() error {
 // runRoutineTrialLoad returns an error only if QEMU has rejected two checkpoints. The first copy may have been killed
 // for lack of memory, and a trial that could not run is no reason to give up a replica.
 func (p *memoryReplica) runRoutineTrialLoad() error {
+	attempt := func(ctx context.Context) error { return p.set.recordTrial(p.hello.UUID, p.runTrialLoad(ctx)) }
 	for rejected := false; ; {
 		select {
 		case <-p.over:
 			return nil
 		case <-p.ctx.Done():
 			return nil
-		case <-time.After(trialLoadDelay):
+		case <-time.After(p.set.trialDelay(p.hello.UUID)):
 		}
-		switch err := whileQuiet(p.ctx, p.set.node.Name, p.set.node.Cluster.State, p.runTrialLoad); {
+		switch err := whileQuiet(p.ctx, p.set.node.Name, p.set.node.Cluster.State, attempt); {
 		case err == nil, errors.Is(err, storage.ErrReplicaEnded):
 			return nil
 		case errors.Is(err, errNotQuiet):
@@ -121,6 +125,23 @@ func (p *memoryReplica) runRoutineTrialLoad() error {
 			rejected = true
 		}
 	}
+}
+
+// trialDelay returns the wait before the next routine trial load of a guest.
+func (b *Backups) trialDelay(uuid string) time.Duration {
+	stored, _ := b.trialDelays.Load(uuid)
+	delay, _ := stored.(time.Duration)
+	return max(delay, trialLoadDelay)
+}
+
+// recordTrial adjusts the guest's trialDelay to the result of an attempt, and returns that result.
+func (b *Backups) recordTrial(uuid string, result error) error {
+	if errors.Is(result, storage.ErrReplicaEnded) || errors.Is(result, errNotQuiet) {
+		b.trialDelays.Store(uuid, min(trialLoadBackoff*b.trialDelay(uuid), maxTrialLoadDelay))
+	} else {
+		b.trialDelays.Delete(uuid)
+	}
+	return result
 }
 
 var errNotQuiet = errors.New("other guests need this host's CPUs and memory first")
@@ -146,8 +167,6 @@ func whileQuiet(ctx context.Context, host string, state func() core.State, work 
 
 // runTrialLoad restores the last checkpoint in an isolated copy, and verifies that the copy keeps running.
 func (p *memoryReplica) runTrialLoad(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, trialLoadTimeout)
-	defer cancel()
 	started := time.Now()
 	var guest core.Protection
 	guest.Domain, guest.Generation, guest.Memory = p.hello.Domain, p.hello.Generation, p.hello.MemoryBytes
@@ -162,6 +181,12 @@ func (p *memoryReplica) runTrialLoad(ctx context.Context) error {
 	p.log.Info("the guest's checkpoint has passed a trial load",
 		"from", p.hello.QEMUVersion, "to", p.domain.QEMUVersion, "took", time.Since(started))
 	return nil
+}
+
+// hurry records that an operator or an unprotected guest waits for the rehearsal slot's work, until done is called.
+func (b *Backups) hurry() (done func()) {
+	b.hurried.Add(1)
+	return func() { b.hurried.Add(-1) }
 }
 
 // awaitRehearsalSlot waits until no other rehearsal or trial load runs on this host, because all of them use the same

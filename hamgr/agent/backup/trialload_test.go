@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 )
 
 func TestTrialLoadIsPendingUntilItPasses(t *testing.T) {
@@ -77,4 +78,23 @@ func TestTrialLoadYieldsToOtherGuests(t *testing.T) {
 		time.AfterFunc(time.Second, func() { set(core.Solo, 2) })
 		try("with a failure during the trial", errNotQuiet)
 	})
+}
+
+func TestInterruptedTrialLoadBacksOff(t *testing.T) {
+	var b Backups
+	for i, step := range []struct {
+		result error
+		want   time.Duration
+	}{
+		{storage.ErrReplicaEnded, 40 * time.Second}, {errNotQuiet, 160 * time.Second},
+		{storage.ErrReplicaEnded, 640 * time.Second}, {errNotQuiet, 2560 * time.Second}, {errNotQuiet, time.Hour},
+		{nil, trialLoadDelay},
+	} {
+		if err := b.recordTrial("a", step.result); !errors.Is(err, step.result) {
+			t.Errorf("attempt %d: got %v, want %v", i, err, step.result)
+		}
+		if got, other := b.trialDelay("a"), b.trialDelay("b"); got != step.want || other != trialLoadDelay {
+			t.Errorf("attempt %d: got a delay of %v, and %v for another guest; want %v", i, got, other, step.want)
+		}
+	}
 }

@@ -22,6 +22,9 @@ func TestCommitIsUnprovenUntilTrialAndMergeAreDone(t *testing.T) {
 	p.trialLoad.pending = true
 	wantUnproven("during the trial load", true)
 	p.trialLoad.pending = false
+	p.reserving.Store(true)
+	wantUnproven("while the memory is reserved", true)
+	p.reserving.Store(false)
 	wantUnproven("after the trial load", false)
 
 	must(t, disks.KeepOlder(nil))

@@ -60,6 +60,7 @@ func Rehearse(ctx context.Context, h *virt.Host, spec RehearsalSpec) (*Rehearsal
 	err = r.awaitStart(ctx, nil)
 	r.guestScore = nil // A rehearsal stays expendable while it runs.
 	if err == nil {
+		r.lowerPriority(ctx)
 		r.Network, err = hostnet.Isolate(nics)
 	}
 	if err == nil && !spec.Boot {

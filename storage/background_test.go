@@ -1,0 +1,194 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func procPath(f *os.File) string { return fmt.Sprint("/proc/self/fd/", f.Fd()) }
+
+// openInMemory returns an unreserved replica whose memory is in a file like a standby's.
+func openInMemory(t testing.TB, ram *os.File, size uint64) *Replica {
+	layout := wire.Layout{Blocks: []wire.Block{{Name: "pc.ram", Size: size}}}
+	r, err := OpenReplica(t.TempDir(), Identity{"g1", 7}, layout, map[string]string{"pc.ram": procPath(ram)})
+	check.Must(t, err)
+	t.Cleanup(func() { r.Discard() })
+	return r
+}
+
+func allocatedBytes(t *testing.T, f *os.File) int64 {
+	var st unix.Stat_t
+	check.Must(t, unix.Fstat(int(f.Fd()), &st))
+	return st.Blocks * 512
+}
+
+// fillRecord returns the record of a page whose bytes all have one value.
+func fillRecord(page uint64, value byte) []byte {
+	record := make([]byte, 16)
+	record[2], record[3] = 1, value
+	for i := range 8 {
+		record[15-i] = byte(page * wire.PageSize >> (8 * i))
+	}
+	return record
+}
+
+// commitFills commits the next epoch, which fills the first pages with a value. It stages one frame for each page.
+func commitFills(t testing.TB, r *Replica, pages uint64, value byte) {
+	epoch, _ := r.Committed()
+	check.Must(t, r.Begin(7, epoch+1))
+	for page := range pages {
+		check.Must(t, r.AddPages(fillRecord(page, value)))
+	}
+	r.SetDeviceState([]byte{1})
+	check.Must(t, r.Commit(7, epoch+1, pages))
+}
+
+// countingFile counts the bytes that are written to it.
+type countingFile struct {
+	file
+	written *int
+}
+
+func (f countingFile) WriteAllAt(pieces [][]byte, off int64) error {
+	*f.written += len(pieces[0])
+	return f.file.WriteAllAt(pieces, off)
+}
+
+func TestReserveKeepsPagesThatHaveArrived(t *testing.T) {
+	const size = 8 * mib
+	ram := tmpfsFile(t, 1)
+	r := openInMemory(t, ram, size)
+	if got := allocatedBytes(t, ram); got != 0 {
+		t.Fatalf("got %d bytes allocated before Reserve, want none", got)
+	}
+	commitFills(t, r, 3, 9)
+	check.Must(t, r.Reserve(t.Context()))
+	want := append(bytes.Repeat([]byte{9}, 3*wire.PageSize), make([]byte, size-3*wire.PageSize)...)
+	if got := allocatedBytes(t, ram); got < size || !bytes.Equal(content(t, procPath(ram)), want) {
+		t.Errorf("got %d bytes allocated or changed pages, want %d and the commit", got, size)
+	}
+}
+
+func TestReserveEndsWithTheReplica(t *testing.T) {
+	for name, end := range map[string]func(*Replica){
+		"failover": func(r *Replica) { r.Freeze(8) },
+		"discard":  func(r *Replica) { r.Discard() },
+	} {
+		ram := tmpfsFile(t, 1)
+		r := openInMemory(t, ram, 8*mib)
+		err := r.Reserve(&between{t.Context(), func() { end(r) }})
+		if got := allocatedBytes(t, ram); !errors.Is(err, ErrReplicaEnded) || got != 0 {
+			t.Errorf("%s: got %v and %d allocated bytes, want ErrReplicaEnded and none", name, err, got)
+		}
+	}
+}
+
+func TestReserveReportsMissingMemory(t *testing.T) {
+	ram := tmpfsFile(t, 1)
+	r := openInMemory(t, ram, 8*mib)
+	check.Must(t, ram.Truncate(mib))
+	_, err := unix.FcntlInt(ram.Fd(), unix.F_ADD_SEALS, unix.F_SEAL_GROW)
+	check.Must(t, err)
+	if err := r.Reserve(t.Context()); !errors.Is(err, unix.EPERM) {
+		t.Errorf("got %v, want the error of the allocation", err)
+	}
+}
+
+// Huge pages and locked memory are not cleared in advance, so the first copy and a fork must write their zero pages.
+func TestAllocatedMemoryIsOverwritten(t *testing.T) {
+	const pages = 70
+	used := func() (*os.File, *Replica) {
+		ram := tmpfsFile(t, pages)
+		_, err := ram.Write(bytes.Repeat([]byte{1}, pages*wire.PageSize))
+		check.Must(t, err)
+		return ram, openInMemory(t, ram, pages*wire.PageSize)
+	}
+	ram, r := used()
+	for page := range uint64(pages) {
+		check.Must(t, r.WritePages(fillRecord(page, 0)))
+	}
+	commitFills(t, r, 1, 5)
+	copied, to := used()
+	check.Must(t, r.Fork(t.Context(), to, func() error { return nil }))
+	want := append(bytes.Repeat([]byte{5}, wire.PageSize), make([]byte, (pages-1)*wire.PageSize)...)
+	if !bytes.Equal(content(t, procPath(ram)), want) || !bytes.Equal(content(t, procPath(copied)), want) {
+		t.Error("got old contents in the replica or in its fork, want zeroes")
+	}
+}
+
+// A trial load copies the whole replica while the guest is protected. If it took the lock between the frames of a
+// checkpoint, the primary would throttle the guest and give up the replica.
+func TestTrialLoadDoesNotStarveCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, staged = 32 * mib, 5 * maxYield
+		r, trial := openInMemory(t, tmpfsFile(t, 1), size), openInMemory(t, tmpfsFile(t, 1), size)
+		commitFills(t, r, size/wire.PageSize, 1)
+		copied := 0
+		trial.images[0].file = countingFile{trial.images[0].file, &copied}
+		check.Must(t, r.Begin(7, 2))
+		forked := make(chan error, 1)
+		go func() { forked <- r.Fork(t.Context(), trial, func() error { return nil }) }()
+		<-time.After(staged + maxYield/2)
+		r.mu.Lock()
+		if want := int(staged/maxYield) * forkStep * wire.PageSize; copied != want {
+			t.Errorf("got %d KiB copied while a checkpoint arrived, want the minimum of %d", copied>>10, want>>10)
+		}
+		r.mu.Unlock()
+		began := time.Now()
+		commitFills(t, r, 1, 2)
+		check.Must(t, <-forked)
+		if took := time.Since(began); copied != size || took > 2*yieldInterval {
+			t.Errorf("got %d bytes %v after the commit, want all %d without further waits", copied, took, size)
+		}
+	})
+}
+
+func TestGentleWorkLeavesTheCPUToABusyGuest(t *testing.T) {
+	const steps = 50
+	for _, c := range []struct{ gentle, busy, slow bool }{{true, true, true}, {true, false, false}, {false, true, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := openInMemory(t, tmpfsFile(t, 1), mib)
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			began, done := time.Now(), 0
+			check.Must(t, r.inBackground(ctx, func() bool { return c.gentle }, func() (bool, error) {
+				if c.busy {
+					commitFills(t, r, 1, 1)
+				}
+				<-time.After(yieldInterval)
+				done++
+				return done == steps, nil
+			}))
+			if share := float64(steps*yieldInterval) / float64(time.Since(began)); share < 0.1 != c.slow {
+				t.Errorf("%+v: got a share of %.2f", c, share)
+			}
+		})
+	}
+}
+
+func TestLargeStageIsFreed(t *testing.T) {
+	const burst = 4096
+	r := openInMemory(t, tmpfsFile(t, 1), burst*wire.PageSize)
+	commitFills(t, r, burst, 1)
+	commitFills(t, r, burst, 2)
+	if got := len(r.stage.pages); got != burst {
+		t.Errorf("got %d buffers during the burst, want all %d reused", got, burst)
+	}
+	for range 10 {
+		commitFills(t, r, 1, 3)
+	}
+	if got := cap(r.stage.pages); got > 2*minStageBuffers {
+		t.Errorf("got %d buffers after the burst, want about %d", got, minStageBuffers)
+	}
+}
