@@ -9,7 +9,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A guest that writes faster than the link can carry has to wait for the queue. This file keeps those waits short.
+// A guest has to wait if it writes faster than the link can carry, or than the backup host can commit. This file keeps
+// those waits short.
 
 const (
 	minQueued     = 2 << 20
@@ -40,6 +41,31 @@ func (w *window) adjust(queued, sent int, took time.Duration) {
 		*w = max(*w/2, minQueued)
 	default:
 		*w = min(*w+window(sent/4), maxQueued)
+	}
+}
+
+const (
+	minEpochBytes = 4 << 20
+	maxEpochBytes = 64 << 20
+	// commitTarget is how long the backup host should need to commit the writes of a full epoch.
+	commitTarget = 500 * time.Millisecond
+	// maxUncommitted is well below the 256 MiB that a backup host keeps in memory, because writes do not wait while an
+	// epoch ends.
+	maxUncommitted = 160 << 20
+)
+
+// epochSize is how many bytes a guest may write before its epoch ends early, between minEpochBytes and maxEpochBytes.
+// It follows the speed of the backup host's disk.
+type epochSize int
+
+// adjust records that the commit of so many bytes has taken a certain time.
+func (s *epochSize) adjust(bytes int, took time.Duration) {
+	switch {
+	case bytes < minEpochBytes:
+	case took > commitTarget:
+		*s = max(min(*s, epochSize(float64(bytes)*commitTarget.Seconds()/took.Seconds())), minEpochBytes)
+	case bytes >= int(*s):
+		*s = min(*s+*s/8, maxEpochBytes)
 	}
 }
 

@@ -10,13 +10,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-const (
-	// maxEpochBytes is how much a guest may write before its epoch ends early. The backup host keeps an epoch in
-	// memory until the commit.
-	maxEpochBytes = 64 << 20
-	// gatherTime is how long a write may wait for others that are sent with it. It is much shorter than an epoch.
-	gatherTime = 500 * time.Microsecond
-)
+// gatherTime is how long a write may wait for others that are sent with it. It is much shorter than an epoch.
+const gatherTime = 500 * time.Microsecond
 
 // queue holds a guest's disk writes, by epoch, until they are sent. A write is complete for the guest as soon as it is
 // in the queue. It is safe for concurrent use.
@@ -31,6 +26,7 @@ type queue struct {
 	batches []batch       // never empty; the last one belongs to the open epoch
 	queued  int           // bytes that are in batches or being sent
 	window  window        // writes wait while queued has reached it, unless lifted is positive
+	epochs  epochSize     // the same for the writes of the open epoch
 	lifted  int           // the number of liftLimit calls that are in force
 	widened int           // the number of widen calls that are in force
 	sending uint64        // the epoch of the writes that are being sent, or 0
@@ -50,7 +46,7 @@ type batch struct {
 
 func newQueue(ctx context.Context, abort func(error)) *queue {
 	return &queue{
-		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued,
+		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued, epochs: maxEpochBytes,
 		changed: make(chan struct{}), wrote: make(chan struct{}, 1), full: make(chan struct{}, 1),
 	}
 }
@@ -100,7 +96,7 @@ func (q *queue) put(w wire.DiskWrite) error {
 // result.
 func (q *queue) add(share int, next func() wire.DiskWrite) error {
 	return q.await(func() bool {
-		if q.failed != nil || q.queued >= q.capacity()/share && q.lifted == 0 {
+		if q.failed != nil || q.lifted == 0 && (q.queued >= q.capacity()/share || q.awaitsCommit()) {
 			return false
 		}
 		w, open := next(), &q.batches[len(q.batches)-1]
@@ -113,11 +109,24 @@ func (q *queue) add(share int, next func() wire.DiskWrite) error {
 			q.broadcast()
 		}
 		wait.Notify(q.wrote)
-		if open.bytes >= maxEpochBytes {
+		if open.bytes >= int(q.epochs) {
 			wait.Notify(q.full)
 		}
 		return true
 	})
+}
+
+// awaitsCommit reports whether writes must wait because too many are uncommitted. The first epoch is exempt, because
+// the backup host does not keep it in memory. The caller holds mu.
+//
+// Normally they wait only for the commit of the previous epoch, which does not depend on QEMU. The end of the open epoch
+// does, and QEMU may itself be waiting for a write.
+func (q *queue) awaitsCommit() bool {
+	open := q.batches[len(q.batches)-1]
+	if q.tail.committed+1 < open.epoch && open.bytes >= int(q.epochs) {
+		return true
+	}
+	return q.tail.bytes() >= maxUncommitted
 }
 
 // drain discards a pending signal.
@@ -181,6 +190,8 @@ func (q *queue) endEpoch() (writes uint64, err error) {
 	q.batches = append(q.batches, batch{epoch: open.epoch + 1})
 	drain(q.full)
 	drain(q.wrote)
+	q.tail.closed = time.Now()
+	q.broadcast()
 	return open.count, q.failed
 }
 

@@ -3,6 +3,7 @@ package diskmirror
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -10,9 +11,18 @@ import (
 
 // tail holds the writes since the last commit. If the guest shuts down, its replica lacks exactly these.
 type tail struct {
-	committed uint64  // the last committed epoch, or 0
-	batches   []batch // the writes of later epochs
-	broken    bool    // a write was refused
+	committed uint64    // the last committed epoch, or 0
+	batches   []batch   // the writes of later epochs
+	broken    bool      // a write was refused
+	closed    time.Time // when the latest epoch ended
+}
+
+// bytes returns the size of the writes.
+func (t *tail) bytes() (n int) {
+	for _, b := range t.batches {
+		n += b.bytes
+	}
+	return n
 }
 
 // add records a write, unless it belongs to the first epoch, which contains the whole disks.
@@ -24,15 +34,20 @@ func (t *tail) add(epoch uint64, w wire.DiskWrite) {
 		t.batches = append(t.batches, batch{epoch: epoch})
 	}
 	last := &t.batches[len(t.batches)-1]
-	last.writes = append(last.writes, w)
+	last.writes, last.bytes = append(last.writes, w), last.bytes+len(w.Data)
 }
 
 // committed forgets the writes of an epoch that the backup has acknowledged.
 func (q *queue) committed(epoch uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	before := q.tail.bytes()
 	q.tail.committed = epoch
 	q.tail.batches = slices.DeleteFunc(q.tail.batches, func(b batch) bool { return b.epoch <= epoch })
+	q.epochs.adjust(before-q.tail.bytes(), time.Since(q.tail.closed))
+	if q.batches[len(q.batches)-1].bytes >= int(q.epochs) {
+		wait.Notify(q.full)
+	}
 	q.broadcast()
 }
 
