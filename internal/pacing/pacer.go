@@ -13,6 +13,9 @@ import (
 const (
 	// batchPauses is how long output waits for further output at most, in typical pauses.
 	batchPauses = 6
+	// Output that starts only after sparsePauses typical pauses shows that no requests are queued in the guest, and
+	// that checkpoints are too rare to slow it much. Further output is then awaited for only 1/sparseQuiet of a pause.
+	sparsePauses, sparseQuiet = 2, 8
 	// afterOutput is the length of an epoch without output that follows one with output.
 	afterOutput = 200 * time.Millisecond
 	// busyPauses is how long a guest that sends nothing may be busy, in typical pauses. It keeps the first checkpoint
@@ -21,7 +24,8 @@ const (
 )
 
 // Pacer decides when an epoch ends. When output is waiting, the epoch ends once the guest is idle, the output has been
-// quiet for one pause, or it has waited for six. Epochs without output grow longer for as long as they are cheap.
+// quiet for one pause, or it has waited for six. Sparse output hardly waits. Epochs without output grow longer for as
+// long as they are cheap.
 //
 // The exported fields may be changed before each call of Next.
 type Pacer struct {
@@ -30,6 +34,8 @@ type Pacer struct {
 	Epoch time.Duration
 	// MaxQuiet is the longest epoch without output.
 	MaxQuiet time.Duration
+	// MaxBusy is the longest epoch of a busy guest without output, if it is not 0.
+	MaxBusy time.Duration
 	// MaxPause is the percentage of the time for which a busy guest may be paused.
 	MaxPause int
 
@@ -59,9 +65,16 @@ func (p *Pacer) End(idle bool) time.Time {
 	}
 	shortest := min(p.pause*time.Duration(100-p.MaxPause)/time.Duration(p.MaxPause), longest)
 	length := min(p.length, max(busyPauses*p.pause, afterOutput))
+	if p.MaxBusy > 0 {
+		length = min(length, p.MaxBusy)
+	}
 	if waiting {
 		first, last := p.firstOutput.Sub(p.began), p.lastOutput.Sub(p.began)
-		length = min(last+p.pause, first+batchPauses*p.pause, longest)
+		quiet := p.pause
+		if first >= sparsePauses*p.pause {
+			quiet /= sparseQuiet
+		}
+		length = min(last+quiet, first+batchPauses*p.pause, longest)
 	}
 	return p.began.Add(max(length, shortest))
 }

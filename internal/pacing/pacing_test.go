@@ -29,8 +29,9 @@ func TestEndOfEpoch(t *testing.T) {
 		want     time.Duration
 	}{
 		"an idle guest is not kept waiting":    {10, 5, []time.Duration{1}, true, 1},
-		"output is quiet for one pause":        {50, 5, []time.Duration{10, 13}, false, 18},
-		"output has waited for six pauses":     {50, 5, []time.Duration{10, 39}, false, 40},
+		"output is quiet for one pause":        {50, 5, []time.Duration{9, 13}, false, 18},
+		"sparse output hardly waits":           {50, 8, []time.Duration{16, 17}, false, 18},
+		"output has waited for six pauses":     {50, 5, []time.Duration{9, 38}, false, 39},
 		"long pauses":                          {50, 60, []time.Duration{10, 90}, false, 100},
 		"an administrator's limit":             {10, 5, []time.Duration{1}, false, 45},
 		"the limit yields to the longest wait": {1, 5, []time.Duration{1}, false, 100},

@@ -27,6 +27,8 @@ type Options struct {
 	// OnRunning is called frequently during the first copy, whenever QEMU confirms that the guest is running. Its
 	// argument is the share of the guest's CPU time that QEMU withholds so that the copy converges. It may be nil.
 	OnRunning func(throttlePercent int)
+	// OnStopping is called before Arm itself stops the guest for the last pass. It may be nil.
+	OnStopping func()
 
 	lastPassMost time.Duration // default 5 s
 }

@@ -93,6 +93,9 @@ func endCopy(ctx context.Context, c *qmp.Client, o Options) error {
 		if !p.endless(s.RAM, asked, time.Now()) || !running {
 			continue
 		}
+		if o.OnStopping != nil {
+			o.OnStopping()
+		}
 		stopped, err := stop(ctx, c)
 		if err != nil {
 			return err

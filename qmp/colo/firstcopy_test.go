@@ -69,7 +69,11 @@ func TestNotEndless(t *testing.T) {
 func TestBusyGuest(t *testing.T) {
 	q, c := newFake(t, tiny(11))
 	q.busy = true
-	s, err := Arm(within(t), c, Options{}, drain{})
+	announced := 0
+	s, err := Arm(within(t), c, Options{OnStopping: func() { announced++ }}, drain{})
+	if announced != 1 {
+		t.Errorf("got %d announcements of the stop, want 1", announced)
+	}
 	if err == nil {
 		if left, err := stoppedForLastPass(within(t), c); left || err != nil {
 			t.Errorf("a user who pauses the guest now would not be believed: %v", err)

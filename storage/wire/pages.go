@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Page is one page record. Data is nil for a fill.
@@ -132,6 +133,8 @@ type Checkpoint struct {
 	state []byte
 	sent  int // bytes of the frame that said what is new in state
 	saved int // bytes that delta encoding and compression have saved
+
+	ending time.Time // see Ending
 }
 
 // NewCheckpoint makes an empty one; Reset readies it for an epoch.
@@ -148,6 +151,10 @@ func (c *Checkpoint) Bytes() int {
 	const begin, end = headerSize + 8, headerSize + 24
 	return begin + c.Pages.Bytes() - c.saved + c.sent + end
 }
+
+// Ending returns a time shortly before Ship or End last sent the end of the checkpoint. The acknowledgement was sent
+// after that time, however late it is read.
+func (c *Checkpoint) Ending() time.Time { return c.ending }
 
 // SetDeviceState adds the device state, which is not copied.
 func (c *Checkpoint) SetDeviceState(s []byte) { c.state = s }

@@ -214,7 +214,7 @@ func (s *Sender) Ship(ctx context.Context, c *Checkpoint) error {
 	s.way.finish(c.rest(), s.frame, c.end())
 	return s.during(ctx, func() error {
 		err := s.way.wait()
-		c.saved = s.way.saved
+		c.saved, c.ending = s.way.saved, s.way.ending
 		s.way = nil
 		return err
 	})
@@ -222,6 +222,7 @@ func (s *Sender) Ship(ctx context.Context, c *Checkpoint) error {
 
 // End ends an epoch in which nothing but disks was copied. Sent again, it asks whether the backup has the epoch.
 func (s *Sender) End(ctx context.Context, c *Checkpoint) error {
+	c.ending = time.Now()
 	return s.during(ctx, func() error { return s.out.write(c.end()) })
 }
 

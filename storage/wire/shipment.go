@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // shipment writes a checkpoint's frames while later ones are still being filled: between a
@@ -20,8 +21,9 @@ type shipment struct {
 	last  [][]byte   // frames; set once nothing more is to come
 	whole bool       // last is set
 
-	err   error // of the first write that failed; to be read when done is closed
-	saved int   // bytes that the encoder has saved; likewise
+	err    error     // of the first write that failed; to be read when done is closed
+	saved  int       // bytes that the encoder has saved; likewise
+	ending time.Time // when the write of the last frames began; likewise
 }
 
 // atOnce is how many slabs are written before a frame of a disk can go: the guest's next writes wait for that.
@@ -68,7 +70,9 @@ func (h *shipment) run(out *writer, pages *pageEncoder, epoch uint64) {
 			slabs = slabs[atOnce:]
 		}
 		if h.err == nil {
-			h.err = out.write(append(h.encode(pages, slabs, epoch), last...)...)
+			frames := append(h.encode(pages, slabs, epoch), last...)
+			h.ending = time.Now()
+			h.err = out.write(frames...)
 		}
 		if whole {
 			return

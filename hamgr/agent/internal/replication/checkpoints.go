@@ -134,7 +134,7 @@ func (c *checkpoints) Run() error {
 
 // beginEpoch accounts for the previous checkpoint, whose pause ended at the given time.
 func (c *checkpoints) beginEpoch(resumed time.Time) {
-	c.resumed = resumed
+	c.resumed, c.timer.pacer.MaxBusy = resumed, c.flow.longestBurst(c.info.MemoryBytes)
 	if c.stopped.IsZero() {
 		return
 	}
@@ -178,7 +178,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		return err
 	}
 	onSaved := func() error {
-		c.staysPaused = !e.Order.Moving && e.Number > 1 && c.flow.holds(c.checkpoint.Pages.Bytes(), c.ran())
+		c.staysPaused = !e.Order.Moving && c.flow.holds(c.checkpoint.Pages.Bytes(), c.ran())
 		if e.Order.Moving || c.staysPaused {
 			return nil
 		}
@@ -215,11 +215,12 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 		return fmt.Errorf("backup host %s: %w", c.policy.Backup, err)
 	}
 	releaseEarly(c.output)
-	if e.Answer, err = c.awaitCommit(e.Number); err != nil {
+	if e.Answer, err = c.awaitCommit(c.checkpoint, e.Number); err != nil {
 		return err
 	}
 	now := time.Now()
 	c.commitTime, c.keptInput = now.Sub(began), e.Answer.Kept
+	c.flow.carried(uint64(c.checkpoint.Bytes()), now.Sub(c.stopped))
 	c.flow.committed(now, c.checkpoint.Pages.Bytes(), c.ran(), now.Sub(c.stopped), c.staysPaused)
 	c.throttled.Store(c.flow.lasting(now))
 	if c.staysPaused {

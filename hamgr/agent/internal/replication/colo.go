@@ -41,17 +41,33 @@ func sourceClosed(err error) bool { return errors.Is(err, colo.ErrTruncated) }
 func recoverSource(ctx context.Context, monitor *qmp.Client) error { return colo.Recover(ctx, monitor) }
 
 // armSource copies the guest's memory, and returns with the guest paused. After an error, the guest runs.
-func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, onRunning func(throttle int)) (source, error) {
-	s, err := colo.Arm(to.ctx, monitor, colo.Options{MaxBandwidth: bandwidth, OnRunning: onRunning}, copySink{to})
+func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, pause *lastPass) (source, error) {
+	options := colo.Options{MaxBandwidth: bandwidth, OnStopping: pause.holdInput}
+	options.OnRunning = func(throttle int) {
+		pause.running()
+		to.pacer.running(throttle)
+	}
+	s, err := colo.Arm(to.ctx, monitor, options, copySink{to})
 	if err != nil {
 		return nil, err
 	}
-	return coloSource{s, &to.variables}, nil
+	return coloSource{s, &to.variables, pause.limit}, nil
+}
+
+// coloSession is the part of colo.Session that coloSource uses.
+type coloSession interface {
+	Ready() error
+	SetQuiet(quiet bool)
+	WaitRequest(ctx context.Context) error
+	CaptureEarly(ctx context.Context, stopped, saved func() error, sink colo.Sink) ([]byte, error)
+	Resume() error
+	Disarm(ctx context.Context) error
 }
 
 type coloSource struct {
-	*colo.Session
+	coloSession
 	variables *flashTracker
+	limit     *delayLimit
 }
 
 func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error {
@@ -65,7 +81,7 @@ func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped,
 		}
 		return err
 	}
-	state, err := s.CaptureEarly(ctx, onStopped, saved, checkpointSink{c, s.variables})
+	state, err := s.CaptureEarly(ctx, onStopped, saved, checkpointSink{c, s.variables, s.limit})
 	if err == nil {
 		c.SetDeviceState(state)
 	}
@@ -91,6 +107,7 @@ func (s copySink) Layout(configuration []byte, blocks []colo.Block) error {
 type checkpointSink struct {
 	c         *wire.Checkpoint
 	variables *flashTracker
+	limit     *delayLimit
 }
 
 func (s checkpointSink) Layout([]byte, []colo.Block) error { return nil }
@@ -99,12 +116,22 @@ func (s checkpointSink) Page(block int, offset uint64, data []byte) error {
 	if !s.variables.owns(block) {
 		s.c.Add(block, offset, data)
 	}
-	return nil
+	return s.inTime()
+}
+
+// inTime gives up the replica if a checkpoint is too large to be read within the delay limit. Otherwise the watchdog
+// would mistake the long pause for a hung QEMU, and cause a failover.
+func (s checkpointSink) inTime() error {
+	const pagesPerCheck = 4096
+	if s.c.Count()%pagesPerCheck != pagesPerCheck-1 {
+		return nil
+	}
+	return s.limit.check()
 }
 
 func (s checkpointSink) Fill(block int, offset uint64, value byte) error {
 	if !s.variables.owns(block) {
 		s.c.AddFill(block, offset, value)
 	}
-	return nil
+	return s.inTime()
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/pacing"
@@ -33,6 +34,14 @@ func (d *delayLimit) renew() { d.deadline, d.renewed = time.Now().Add(pacing.Max
 func (d *delayLimit) enforce() {
 	d.cancel()
 	d.timer = time.AfterFunc(time.Until(d.deadline), func() { d.link.abort(d.link.tooSlow()) })
+}
+
+// check ends the session if the deadline has passed, and then returns the cause.
+func (d *delayLimit) check() error {
+	if time.Now().After(d.deadline) {
+		d.link.abort(d.link.tooSlow())
+	}
+	return context.Cause(d.link.ctx)
 }
 
 // cancel undoes enforce.

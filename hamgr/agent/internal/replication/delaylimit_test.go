@@ -91,7 +91,7 @@ func TestLastPassIsBounded(t *testing.T) {
 	for hold, want := range map[time.Duration]time.Duration{0: time.Second + pacing.MaxDelay, lastPassInputHold: pacing.MaxDelay} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, core.Buffer)
-			p := lastPass{limit: f.limit}
+			p := lastPass{limit: f.limit, input: f.input}
 			p.running()
 			check.Must(t, wait.Sleep(f.link.ctx, time.Minute)) // libvirt is down early in the copy.
 			p.approaching()
@@ -100,7 +100,9 @@ func TestLastPassIsBounded(t *testing.T) {
 				p.running()
 			}
 			began := time.Now()
-			p.holdingInput(hold)
+			if hold > 0 {
+				p.holdInput()
+			}
 			<-time.After(time.Second)
 			p.running()
 			err := wait.Sleep(f.link.ctx, time.Hour)
@@ -109,6 +111,25 @@ func TestLastPassIsBounded(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A large guest needs further passes, which can take seconds. Its clients must be served meanwhile.
+func TestInputFlowsDuringFurtherPasses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		p := lastPass{limit: f.limit, input: f.input}
+		p.holdInput()
+		for i, step := range []struct {
+			after          time.Duration
+			sentOnce, held bool
+		}{{time.Second, false, true}, {0, true, true}, {furtherPasses / 2, true, true}, {furtherPasses, true, false}} {
+			<-time.After(step.after)
+			p.progress(step.sentOnce)
+			if p.running(); p.inputHeld.IsZero() == step.held {
+				t.Errorf("step %d: got held = %v, want %v", i, !step.held, step.held)
+			}
+		}
+	})
 }
 
 func TestCommitsThatDelayNothingDoNotAddUp(t *testing.T) {

@@ -167,7 +167,7 @@ func (w *diskWrites) requestCommit() (wire.Committed, error) {
 		return wire.Committed{}, err
 	}
 	releaseEarly(w.output)
-	return w.awaitCommit(w.epoch)
+	return w.awaitCommit(w.checkpoint, w.epoch)
 }
 
 // releaseDeadline asks the backup host again, unless it has answered very recently.

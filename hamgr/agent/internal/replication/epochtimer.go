@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -9,7 +10,8 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// loadInterval is how often the vCPUs of a guest without output are sampled. Two busy samples in a row count as load.
+// loadInterval is how often the vCPUs of a guest without output are sampled, unless a slow link needs shorter epochs.
+// Two busy samples in a row count as load.
 const loadInterval = 100 * time.Millisecond
 
 // epochTimer observes the guest's output and vCPUs for a pacing.Pacer, and waits until that ends the epoch.
@@ -42,12 +44,13 @@ func (t *epochTimer) await(ctx context.Context) error {
 		_ = wait.Sleep(ctx, time.Until(t.pacer.End(false)))
 		return nil
 	}
+	interval := min(loadInterval, cmp.Or(t.pacer.MaxBusy/2, loadInterval))
 	for busy := 0; ctx.Err() == nil; {
 		left := time.Until(t.pacer.End(busy < 2))
 		if left <= 0 {
 			break
 		}
-		sent, err := t.awaitOutput(ctx, min(left, loadInterval))
+		sent, err := t.awaitOutput(ctx, min(left, interval))
 		if sent {
 			t.awaitBatch(ctx)
 		}

@@ -183,11 +183,16 @@ func (c slowConn) Read(b []byte) (int, error) {
 
 // epoch ends an epoch in which the guest has run for 10 ms, with the calls that package protocol makes.
 func (f *fixture) epoch() error {
-	f.epochs++
-	e := &protocol.Epoch{Number: f.epochs, Order: f.cluster.policy}
 	if f.checkpoints != nil {
 		f.checkpoints.resumed = time.Now().Add(-10 * time.Millisecond)
 	}
+	return f.endEpoch()
+}
+
+// endEpoch makes the calls that follow Run.
+func (f *fixture) endEpoch() error {
+	f.epochs++
+	e := &protocol.Epoch{Number: f.epochs, Order: f.cluster.policy}
 	f.Stopping(e)
 	err := f.Capture(e, func() error { return f.Stopped(e) })
 	f.Resumed(e)

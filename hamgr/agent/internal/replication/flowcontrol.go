@@ -1,18 +1,32 @@
 package replication
 
 import (
+	"cmp"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
 )
 
 // A guest that changes its memory faster than the link can carry it makes each checkpoint larger than the one before.
 // Flow control breaks that cycle: after a checkpoint that will take long to send, the guest stays paused until the
 // commit, and then runs for a slice of time that is short enough to keep the next checkpoint small.
+//
+// A checkpoint cannot be made smaller once it is taken, and one that exceeds pacing.MaxDelay costs the replica. So the
+// guest must never run for long enough to produce one, neither during a commit nor in an epoch without output. These
+// two limits assume that the next pages will not compress.
 
 const (
 	// transferTarget is the transfer time that flow control aims at. Output waits for about that long.
 	transferTarget = 100 * time.Millisecond
 	// throttleAbove is the expected transfer time above which the guest stays paused until the commit.
 	throttleAbove = 300 * time.Millisecond
+	// maxBacklog is the time in which the link must be able to carry a checkpoint and the next one.
+	maxBacklog = 2 * time.Second
+	// A guest may suddenly change its memory at burstRate bytes per second. The link must be able to carry the first
+	// checkpoint of such a burst within burstTransfer.
+	burstRate, burstTransfer = 3 << 30, pacing.MaxDelay - 500*time.Millisecond
+	// burstGrowth is the factor by which a checkpoint must exceed the previous one to count as the start of a burst.
+	burstGrowth = 4
 	// minSlice is the shortest time for which a throttled guest runs.
 	minSlice = 2 * time.Millisecond
 	// largeCheckpoint is the size below which the time of a commit says more about latency than about bandwidth, in
@@ -26,18 +40,23 @@ const (
 
 // flowControl decides when a guest is throttled.
 type flowControl struct {
-	rate  float64       // bytes of pages per second, before encoding; 0 until measured
-	slice time.Duration // how long the guest may run in this epoch; 0 if it is not throttled
-	since time.Time     // when the present period of throttling began
-	last  time.Time     // when the guest was last throttled
+	rate     float64       // bytes of pages per second, before encoding; 0 until measured
+	peak     float64       // the most bytes per second that the link has carried, after encoding
+	previous int           // the size of the last checkpoint that did not follow a slice, before encoding
+	slice    time.Duration // how long the guest may run in this epoch; 0 if it is not throttled
+	since    time.Time     // when the present period of throttling began
+	last     time.Time     // when the guest was last throttled
 }
 
 // transferTime estimates how long pages take to reach the backup host.
 func (f *flowControl) transferTime(bytes int) time.Duration {
-	rate := f.rate
-	if rate == 0 {
-		rate = assumedRate
-	}
+	return timeFor(bytes, cmp.Or(f.rate, assumedRate))
+}
+
+// plainRate returns the rate for pages that do not compress.
+func (f *flowControl) plainRate() float64 { return max(f.peak, assumedRate) }
+
+func timeFor(bytes int, rate float64) time.Duration {
 	return time.Duration(float64(bytes) / rate * float64(time.Second))
 }
 
@@ -45,13 +64,43 @@ func (f *flowControl) transferTime(bytes int) time.Duration {
 // guest ran to produce it.
 func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	transfer := f.transferTime(bytes)
-	if bytes < largeCheckpoint {
-		return false
+	if f.slice > 0 && transfer > ran { // Throttling continues until the link keeps up with the guest.
+		return true
 	}
-	if f.slice > 0 { // Throttling continues until the link keeps up with the guest.
-		return transfer > ran
+	return bytes >= largeCheckpoint && (transfer > max(throttleAbove, ran) || f.backlog(bytes, ran) > 1)
+}
+
+// backlog returns the share of maxBacklog that a checkpoint and the next one may need, if the guest runs during the
+// commit.
+func (f *flowControl) backlog(bytes int, ran time.Duration) float64 {
+	transfer := max(f.transferTime(bytes), timeFor(bytes, f.plainRate())).Seconds()
+	next := transfer * transfer / f.busyTime(bytes, ran).Seconds()
+	return (transfer + next) / maxBacklog.Seconds()
+}
+
+// busyTime returns the time in which the guest has changed the pages of a checkpoint. If that is much larger than the
+// previous one, a burst may have begun just before the end of the epoch.
+func (f *flowControl) busyTime(bytes int, ran time.Duration) time.Duration {
+	if bytes > burstGrowth*f.previous {
+		ran = min(ran, timeFor(bytes, burstRate))
 	}
-	return transfer > throttleAbove && transfer > ran
+	return max(ran, minSlice)
+}
+
+// longestBurst returns how long a busy guest with so much memory may run before its next checkpoint, or 0 for no limit.
+func (f *flowControl) longestBurst(memory uint64) time.Duration {
+	carried := f.plainRate() * burstTransfer.Seconds()
+	if float64(memory) <= carried {
+		return 0
+	}
+	return timeFor(int(carried), burstRate)
+}
+
+// carried records that the link has carried bytes within a time.
+func (f *flowControl) carried(bytes uint64, took time.Duration) {
+	if bytes >= largeCheckpoint && took > 0 {
+		f.peak = max(f.peak, float64(bytes)/took.Seconds())
+	}
 }
 
 // committed takes the measurements of an epoch, and sets the slice of the next one.
@@ -63,17 +112,29 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 		}
 		f.rate += (measured - f.rate) / 4
 	}
-	if !held {
-		f.slice = 0
-		return
+	sliced := f.slice > 0
+	if f.slice = 0; held {
+		f.slice = f.nextSlice(bytes, ran, transfer)
 	}
+	if !sliced {
+		f.previous = bytes
+	}
+	if held && transfer > ran { // Otherwise the pause was only a precaution.
+		if now.Sub(f.last) > throttledAfter+transfer {
+			f.since = now
+		}
+		f.last = now
+	}
+}
+
+// nextSlice returns how long a guest may run after a commit for which it was paused.
+func (f *flowControl) nextSlice(bytes int, ran, transfer time.Duration) time.Duration {
 	scale := min(float64(transferTarget)/float64(max(transfer, 1)), 2)
-	// Output waits for the whole slice, and ran can be seconds long after a stalled commit.
-	f.slice = min(max(time.Duration(float64(ran)*scale), minSlice), throttleAbove)
-	if now.Sub(f.last) > throttledAfter+transfer {
-		f.since = now
+	if transfer <= ran { // The link keeps up, and a shorter epoch spares the guest the next such pause.
+		scale = min(scale, 0.5/f.backlog(bytes, ran))
 	}
-	f.last = now
+	// Output waits for the whole slice, and ran can be seconds long after a stalled commit.
+	return min(max(time.Duration(float64(f.busyTime(bytes, ran))*scale), minSlice), throttleAbove)
 }
 
 // lasting reports whether the guest has been throttled for long enough to tell the operator.

@@ -2,8 +2,11 @@ package replication
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
 )
 
 // simulatedLink runs epochs of a guest that changes its memory at a constant rate.
@@ -63,5 +66,53 @@ func TestSliceAfterAStalledCommitIsShort(t *testing.T) {
 	f.committed(time.Now(), 4<<20, stall, 40*time.Millisecond, f.holds(4<<20, stall))
 	if f.slice > throttleAbove {
 		t.Errorf("got a slice of %v, for which the output would be held", f.slice)
+	}
+}
+
+// Deltas make the link appear fast. Holding such a guest once must not throttle it for good.
+func TestCompressibleGuestIsReleased(t *testing.T) {
+	l := &simulatedLink{rate: 2000e6, now: time.Unix(1e9, 0), held: true}
+	l.flow = flowControl{rate: l.rate, peak: 400e6, slice: throttleAbove}
+	if l.run(1000e6, time.Minute); l.held || l.flow.lasting(l.now) {
+		t.Errorf("got a guest that is still throttled, with a slice of %v", l.flow.slice)
+	}
+}
+
+func TestOnlySlowLinksShortenBusyEpochs(t *testing.T) {
+	var f flowControl
+	if small, large := f.longestBurst(256<<20), f.longestBurst(8<<30); small != 0 || large > 110*time.Millisecond {
+		t.Errorf("got %v for a small guest and %v for a large one, want no limit and about 100 ms", small, large)
+	}
+	f.carried(400<<20, time.Second)
+	f.carried(1<<20, time.Second)
+	if got := f.longestBurst(8 << 30); got < 350*time.Millisecond {
+		t.Errorf("got %v after a sync at 400 MiB/s, want a longer limit", got)
+	}
+}
+
+// The guest starts a burst at a random moment of an epoch, after a time with small deltas or with none.
+func TestNoBurstExceedsTheDelayLimit(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 10_000 {
+		link, dirty := []float64{117e6, 1170e6}[random.IntN(2)], random.Float64()*burstRate
+		f := flowControl{rate: []float64{0, link, 5e9}[random.IntN(3)], peak: min(link, 400<<20), previous: 100 << 10}
+		busy := time.Duration(random.Int64N(int64(f.longestBurst(128 << 30))))
+		ran, now := busy+time.Duration(random.Int64N(int64(time.Second))), time.Unix(1e9, 0)
+		var allowance pacing.Allowance
+		for epoch := range 20 {
+			bytes := int(dirty * busy.Seconds())
+			held, transfer := f.holds(bytes, ran), timeFor(bytes, link)
+			if deadline := allowance.Begin(now); now.Add(transfer).After(deadline) {
+				t.Fatalf("%.0f MB/s on %.0f MB/s: epoch %d needs %v, but only %v are left",
+					dirty/1e6, link/1e6, epoch, transfer, deadline.Sub(now))
+			}
+			now = now.Add(transfer)
+			allowance.End(now, held)
+			f.committed(now, bytes, ran, transfer, held)
+			if ran = max(transfer, 25*time.Millisecond); held {
+				ran = f.slice
+			}
+			busy = ran
+		}
 	}
 }

@@ -86,9 +86,9 @@ func (l *link) dial(hello wire.Hello) (err error) {
 	return l.sender.Compact(l.accepted, cache)
 }
 
-// awaitCommit waits for the backup host to acknowledge the epoch that was sent last.
-func (l *link) awaitCommit(epoch uint64) (wire.Committed, error) {
-	l.confirmed = time.Now() // An acknowledgement proves only that the backup host was waiting after this moment.
+// awaitCommit waits for the backup host to acknowledge the checkpoint that was sent last.
+func (l *link) awaitCommit(c *wire.Checkpoint, epoch uint64) (wire.Committed, error) {
+	l.confirmed = c.Ending() // An acknowledgement proves only that the backup host was waiting after this moment.
 	got, err := l.sender.WaitCommit(l.ctx)
 	if mutant.Is(mutant.IgnoreFailedCommit) {
 		return got, nil

@@ -15,45 +15,47 @@ const (
 	// QEMU can be ahead of the reader by one socket buffer, which is 4 MiB of pages, or far more if they are zero. The
 	// copy therefore counts as nearly complete between minLastPart and maxLastPart before its end.
 	minLastPart, maxLastPart = 8 << 20, 32 << 20
-	// lastPassInputHold limits how long incoming packets are held in expectation of the last pass. A TCP client
-	// retransmits 3 s after its first attempt, and then not before 6 s.
-	lastPassInputHold = 2500 * time.Millisecond
+	// rateSample is the number of bytes over which the copy measures the link's rate. It is far more than fits into the
+	// socket's buffers.
+	rateSample = 64 << 20
 )
 
 // copyMemory sends the guest's memory while it runs, pauses it for the last pass, and resumes it.
 func (c *checkpoints) copyMemory() (err error) {
-	ctx, limit := limitCopy(c.ctx, c.info.MemoryBytes)
+	ctx, limit := limitCopy(c.ctx)
 	defer limit.end()
-	pause := &lastPass{limit: c.limit}
+	pause := &lastPass{limit: c.limit, input: c.input}
 	defer func() { c.stats.otherPause(pause.end()) }()
 	bandwidth, pacer := c.node.SyncBandwidth, newMemoryPacer(c.link, c.stats)
 	to := &memoryCopy{ctx: ctx, sender: c.sender, pacer: pacer, last: lastPartOf(bandwidth)}
 	if to.variables.flash, err = image.OpenFlash(c.ctx, c.node.Libvirt, c.info); err != nil {
 		return err
 	}
+	sampled, sent := time.Now(), c.sender.Sent()
 	to.onProgress = func() {
+		if now := c.sender.Sent(); now-sent >= rateSample {
+			c.flow.carried(now-sent, time.Since(sampled))
+			sampled, sent = time.Now(), now
+		}
 		c.stats.sync(to.done, to.total)
 		limit.progress(to.done, to.total)
-		c.input.updateCounters()
+		pause.progress(to.done >= to.total)
 		// With KVM, QEMU pauses the guest once the rest would take 300 ms.
 		if to.nearEnd() || c.info.KVM && (bandwidth == 0 || to.done+to.last+bandwidth/2 >= to.total) {
 			pause.approaching()
 		}
 	}
 	if !c.info.KVM { // An emulated guest is paused soon after the first pass. With KVM, the time is unpredictable.
-		to.onNearEnd = func() {
-			pause.holdingInput(lastPassInputHold)
-			c.input.pause(lastPassInputHold)
-		}
+		to.onNearEnd = pause.holdInput
 	}
-	c.source, err = armSource(c.node.Libvirt.Monitor(c.policy.Domain), bandwidth, to, func(throttle int) {
-		pause.running()
-		pacer.running(throttle)
-	})
+	c.source, err = armSource(c.node.Libvirt.Monitor(c.policy.Domain), bandwidth, to, pause)
 	pacer.onThrottle(0) // QEMU has lifted the throttle.
 	if err != nil {
 		c.process.stuck = true // libvirt may have been down when QEMU was to leave the session.
 		return fmt.Errorf("checkpoints of %s: %w", c.policy.Domain, err)
+	}
+	if pacer.throttled { // The guest outruns the sync, so the link may be slower than flow control would assume.
+		c.flow.rate = c.flow.peak
 	}
 	c.stats.sync(to.total, to.total)
 	if err := to.flush(); err != nil {

@@ -38,12 +38,12 @@ func TestCopyLimit(t *testing.T) {
 		took  time.Duration // until it was given up
 		why   error
 	}{
-		"stalled": {900, 900*time.Minute + stallTimeout + 8*reserveTimeout, errStalled},
+		"stalled": {900, 900*time.Minute + stallTimeout, errStalled},
 		"endless": {3000, 2000 * time.Minute, errEndless}, // as long again as the memory took once
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			ctx, limit := limitCopy(t.Context(), 8<<30)
+			ctx, limit := limitCopy(t.Context())
 			defer limit.end()
 			for done := uint64(1); done <= c.pages && ctx.Err() == nil; done++ {
 				time.Sleep(time.Minute)

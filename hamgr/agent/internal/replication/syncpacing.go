@@ -50,15 +50,15 @@ type memoryPacer struct {
 
 	seenRunning atomic.Pointer[time.Time]
 	urgent      bool // the guest may be paused
+	throttled   bool // QEMU has throttled the guest at some time; only onThrottle may use it during the copy
 }
 
 func newMemoryPacer(l *link, stats *Stats) *memoryPacer {
-	logged := false
 	p := &memoryPacer{budget: l.node.SyncBudget, setClass: l.setClass}
 	p.onThrottle = func(percent int) {
 		stats.Update(func(now *apiv1.Stats) { now.SyncThrottle = percent })
-		if percent > 0 && !logged {
-			logged = true
+		if percent > 0 && !p.throttled {
+			p.throttled = true
 			l.log.Warn("throttling the guest until its initial sync is complete; " +
 				"it changes memory faster than the sync can send")
 		}
