@@ -1,48 +1,152 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"os"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// This file finds the blocks of a replica that may contain data. A block is empty if it is a hole in the replica's file
+// and, for an overlay, also in the backing image. It then does not matter which of the two provides it.
+
+// nextBlock returns the first block at or after from that is not a hole in the file of a disk.
+func nextBlock(f *os.File, disk wire.Disk, from uint64) uint64 {
+	var base uint64
+	if disk.Backing != nil {
+		base = layoutOf(disk.Size).data * cluster
+	}
+	return sparse.InFile(f, base, Block, from)
+}
+
+// backingData finds the blocks of a backing image that may contain data. These are all, unless it has a method NextData
+// that works like a sparse.Source for bytes.
+func backingData(disk wire.Disk, under io.ReaderAt) sparse.Source {
+	return func(from uint64) (start, end uint64, err error) {
+		if disk.Backing == nil {
+			return sparse.None, sparse.None, nil
+		}
+		mapped, ok := under.(interface {
+			NextData(offset uint64) (start, end uint64, err error)
+		})
+		if !ok {
+			return from, sparse.None, nil
+		}
+		start, end, err = mapped.NextData(from * Block)
+		return start / Block, end / Block, err
+	}
+}
+
+// checkRange returns an error unless a disk exists and contains n blocks from first on.
+func (d *Disks) checkRange(disk int, first, n uint64) error {
+	if disk < 0 || disk >= len(d.disks) {
+		return fmt.Errorf("the replica has no disk %d", disk)
+	}
+	if total := divideUp(d.disks[disk].Size, Block); first > total || n > total-first {
+		return fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", n, first, d.disks[disk].Target)
+	}
+	return nil
+}
+
+// NextData returns a block at or after first, such that all blocks in between are empty. It may be beyond the end of
+// the disk. For an overlay, backing is its backing image.
+func (v *View) NextData(disk int, first uint64, backing io.ReaderAt) (uint64, error) {
+	if err := v.check(disk, first, 0); err != nil {
+		return first, err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.buffer == nil {
+		return first, os.ErrClosed
+	}
+	next, _, err := backingData(v.replica.disks[disk], backing)(first)
+	return min(next, nextBlock(v.files[disk], v.replica.disks[disk], first)), err
+}
+
+// NextData is like View.NextData.
+func (s *Snapshot) NextData(disk int, first uint64, under io.ReaderAt) (uint64, error) {
+	if err := s.of.checkRange(disk, first, 0); err != nil {
+		return first, err
+	}
+	return s.dataIn(disk, under)(first)
+}
+
+func (s *Snapshot) dataIn(disk int, under io.ReaderAt) func(from uint64) (uint64, error) {
+	own := func(from uint64) (start, end uint64, err error) {
+		// A block is saved before it changes, so the live file must be searched first.
+		start = nextBlock(s.live[disk].File, s.of.disks[disk], from)
+		start = min(start, sparse.InFile(s.saved[disk], 0, Block, from))
+		_, _, err = s.lookUp(disk, from) // Blocks are no longer saved once the snapshot has ended.
+		return start, start, err
+	}
+	return sparse.Any(own, backingData(s.of.disks[disk], under))
+}
+
 // Allocation returns one byte for each of n blocks, starting at first: 0 if the block is certainly empty, otherwise
-// 1. It reads no data unless the disk is an overlay, for which under is the backing image.
+// 1. It reads no data. For an overlay, under is the backing image.
 func (s *Snapshot) Allocation(disk int, first, n uint64, under io.ReaderAt) ([]byte, error) {
-	if disk < 0 || disk >= len(s.live) {
-		return nil, fmt.Errorf("storage: there is no disk %d", disk)
+	if err := s.of.checkRange(disk, first, n); err != nil {
+		return nil, err
 	}
-	if total := divideUp(s.of.disks[disk].Size, Block); first > total || n > total-first {
-		return nil, fmt.Errorf("storage: disk %d has only %d blocks", disk, total)
-	}
-	allocated := make([]byte, n)
-	var buf [Block]byte
-	for i := range n {
-		empty, err := s.isEmpty(&buf, disk, first+i, under)
-		if err != nil {
+	allocated, nextData := make([]byte, n), s.dataIn(disk, under)
+	for block := first; block < first+n; block++ {
+		var err error
+		if block, err = nextData(block); err != nil {
 			return nil, err
 		}
-		if !empty {
-			allocated[i] = 1
+		if block >= first+n {
+			break
 		}
+		allocated[block-first] = 1
 	}
 	return allocated, nil
 }
 
-func (s *Snapshot) isEmpty(buf *[Block]byte, disk int, block uint64, under io.ReaderAt) (bool, error) {
-	live := s.live[disk]
-	if live.overlay != nil {
-		data, err := s.Read(buf, disk, block, under)
-		return wire.IsZero(data), err
+// NextLeftover answers a checksum request without checksums. It returns the offset of the next block in which an
+// interrupted copy may have left data. The primary need not send checksums for its empty blocks before that.
+func (d *Disks) NextLeftover(q wire.Sums) (uint64, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.checkRequest(q); err != nil {
+		return 0, err
 	}
-	at := live.place(block * Block)
-	next, err := live.Seek(at, unix.SEEK_DATA)
-	hole := errors.Is(err, unix.ENXIO) || err == nil && next >= at+Block
-	// A block is saved before it changes. If it is still not saved, the hole existed when the snapshot was taken.
-	_, saved, err := s.lookUp(disk, block)
-	return hole && !saved, err
+	disk := d.disks[q.Disk]
+	if !d.compare.continued {
+		return disk.Size, nil
+	}
+	next := nextBlock(d.files[q.Disk].File, disk, q.Offset/Block)
+	return min(next, divideUp(disk.Size, Block)) * Block, nil
+}
+
+// zeroStep is how much of a write of zeroes is applied before effective looks for holes again, in bytes.
+const zeroStep = 4 << 20
+
+// effective yields the parts of a write that can change a disk which consists of these files, with its image first. It
+// omits zeroes that fall into holes, because guests discard their whole free space at once.
+func effective(w wire.DiskWrite, files ...*diskFile) iter.Seq[wire.DiskWrite] {
+	return func(yield func(wire.DiskWrite) bool) {
+		if w.Data != nil || files[0].overlay != nil {
+			yield(w)
+			return
+		}
+		for at, end := w.Offset, w.Offset+w.Length; at < end; {
+			next := divideUp(end, Block)
+			for _, f := range files {
+				next = min(next, sparse.InFile(f.File, uint64(f.place(0)), Block, at/Block))
+			}
+			start := max(at, next*Block)
+			at = min(end, next*Block+zeroStep)
+			if start < at && !yield(wire.DiskWrite{Disk: w.Disk, Offset: start, Length: at - start}) {
+				return
+			}
+		}
+	}
+}
+
+// nextTable returns the first L2 table at or after from that an overlay has ever written to, or the number of tables.
+func (f *diskFile) nextTable(from uint64) uint64 {
+	return min(sparse.InFile(f.File, f.overlay.l2*cluster, cluster, from), f.overlay.tables)
 }

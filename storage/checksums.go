@@ -98,8 +98,8 @@ func (c *comparison) touch(w wire.DiskWrite) {
 func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.compare == nil || d.copied || d.ended || !d.contains(q) {
-		return nil, fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
+	if err := d.checkRequest(q); err != nil {
+		return nil, err
 	}
 	if Short(d.dir, 1) { // no free space is left for replicas
 		return nil, errReserved(d.dir)
@@ -113,12 +113,13 @@ func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
 	return r.missing, nil
 }
 
-// contains reports whether a request is about whole blocks of one of the disks.
-func (d *Disks) contains(q wire.Sums) bool {
-	if q.Disk < 0 || q.Disk >= len(d.disks) || q.Offset%wire.SumBlock != 0 {
-		return false
+// checkRequest returns an error unless a resync is in progress, and the request is about whole blocks of a disk.
+func (d *Disks) checkRequest(q wire.Sums) error {
+	inside := q.Offset%Block == 0 && d.checkRange(q.Disk, q.Offset/Block, uint64(len(q.Sums))) == nil
+	if d.compare == nil || d.copied || d.ended || !inside {
+		return fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
 	}
-	return q.Offset/wire.SumBlock+uint64(len(q.Sums)) <= divideUp(d.disks[q.Disk].Size, wire.SumBlock)
+	return nil
 }
 
 // sumRequest is one call of Differ. Its methods address blocks by their index in the request.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -18,6 +19,9 @@ const (
 	// mergeBatchSize is the number of clusters between two flushes. It bounds both the dirty pages and the space that
 	// is used twice.
 	mergeBatchSize = 16 * mergeStepSize
+	// The flush for which commits wait is preceded by up to flushRounds others, until one takes less than quickFlush.
+	flushRounds = 5
+	quickFlush  = 100 * time.Millisecond
 )
 
 // Merged reports whether all committed writes are in the disk files, so that Freeze need not wait.
@@ -63,8 +67,14 @@ func (d *Disks) mergeBatch() (more bool) {
 
 // recordStaging durably replaces the old copy by the new one, before the merge changes any of it.
 func (d *Disks) recordStaging() error {
-	if err := d.syncFiles(); err != nil { // most of the data, while commits continue
-		return err
+	for range flushRounds { // Each round flushes what was committed during the previous one.
+		began := time.Now()
+		if err := d.syncFiles(); err != nil {
+			return err
+		}
+		if time.Since(began) < quickFlush {
+			break
+		}
 	}
 	// Commits wait from here on. They could otherwise add table entries that reach the device before their data.
 	d.mu.Lock()
@@ -97,6 +107,10 @@ func (d *Disks) moveBatch(s *staging) error {
 	last := divideUp(size, cluster)
 	var moved []extent
 	for count := 0; count < mergeBatchSize && s.next < last; {
+		// A commit adds no table entries during the merge, so the search needs no lock.
+		if s.next = max(s.next, min(from.nextTable(s.next/perTable)*perTable, last)); s.next == last {
+			break
+		}
 		d.mu.Lock()
 		next, n, err := from.overlay.copyTo(from, to, size, s.next, last)
 		d.mu.Unlock()
@@ -143,17 +157,24 @@ func (d *Disks) free(staged *diskFile, moved []extent) error {
 // endMerge removes the overlays once the mark no longer refers to them.
 func (d *Disks) endMerge() error {
 	d.mu.Lock()
-	defer d.mu.Unlock()
-	if err := d.check(); err != nil {
-		return err
-	}
-	n := d.noted
+	s, n := d.staging, d.noted
 	n.Boot, n.Later = n.Boot+n.Later, ""
-	if err := d.syncMark(n); err != nil {
+	err := d.check()
+	if err == nil {
+		err = d.syncMark(n)
+	}
+	if err != nil {
+		d.mu.Unlock()
 		return err
 	}
-	d.dropStaging(d.staging)
+	for i := range s.files { // The files are still open, so this frees no blocks yet.
+		_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
+	}
 	d.staging = nil
+	d.mu.Unlock()
+	for _, f := range s.files {
+		f.Close()
+	}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -102,8 +103,16 @@ func (s *Snapshot) Begin() error {
 func (d *Disks) saveForSnapshots(frames [][]byte) {
 	deadline := time.Now().Add(saveLimit)
 	d.snapshots = slices.DeleteFunc(d.snapshots, func(s *Snapshot) bool {
+		save := func(w wire.DiskWrite) error {
+			for part := range effective(w, s.live[w.Disk]) {
+				if err := s.save(part, deadline); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
 		for _, payload := range frames {
-			if err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return s.save(w, deadline) }); err != nil {
+			if err := wire.ParseDisk(payload, save); err != nil {
 				s.end(err)
 				return true
 			}
@@ -225,8 +234,7 @@ func sectorsIn(entries []byte) (has sectors) {
 
 // readSparse is like ReadAt, but skips holes, because reading them would fill the page cache with zeroes.
 func readSparse(f *os.File, data []byte, at int64) error {
-	next, err := f.Seek(at, unix.SEEK_DATA)
-	if errors.Is(err, unix.ENXIO) || err == nil && next >= at+int64(len(data)) {
+	if sparse.InFile(f, uint64(at), Block, 0) > 0 {
 		clear(data)
 		return nil
 	}

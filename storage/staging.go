@@ -145,6 +145,15 @@ func (d *Disks) put(w wire.DiskWrite) error {
 	if err != nil {
 		return err
 	}
+	for part := range effective(w, d.files[w.Disk], d.staging.files[w.Disk]) {
+		if err := d.putStaged(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *Disks) putStaged(w wire.DiskWrite) error {
 	staged := d.staging.files[w.Disk]
 	if d.baseUnchanged() {
 		return staged.write(w)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -50,7 +51,7 @@ func (f *diskFile) trackTable(flags int) error {
 	}
 	f.table = &flushedTable{file: file, dirty: makeBits(f.overlay.tables)}
 	if flags&os.O_TRUNC == 0 { // An earlier process may have changed any table.
-		for i := range f.overlay.tables {
+		for i := f.nextTable(0); i < f.overlay.tables; i = f.nextTable(i + 1) {
 			f.table.dirty.set(i)
 		}
 	}
@@ -133,7 +134,8 @@ func (f *diskFile) restoreTable() error {
 		return nil
 	}
 	flushed, current := make([]byte, cluster), make([]byte, cluster)
-	for i := range f.overlay.tables {
+	next := func(from uint64) uint64 { return min(f.nextTable(from), sparse.InFile(f.table.file, 0, cluster, from)) }
+	for i := next(0); i < f.overlay.tables; i = next(i + 1) {
 		at := int64((f.overlay.l2 + i) * cluster)
 		if _, err := f.table.file.ReadAt(flushed, int64(i*cluster)); err != nil {
 			return err

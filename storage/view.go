@@ -89,16 +89,10 @@ func (v *View) Sums(disk int, first, count uint64, backing io.ReaderAt) (sums []
 // Blocks is like Sums, but passes each block to visit, which must not keep it. A block that the device cannot read is
 // nil.
 func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit func(data []byte) error) error {
-	if disk < 0 || disk >= len(v.replica.disks) {
-		return fmt.Errorf("the replica has no disk %d", disk)
-	}
-	d := v.replica.disks[disk]
-	if total := divideUp(d.Size, Block); first > total || count > total-first {
-		return fmt.Errorf("%d blocks from block %d are beyond the end of disk %s", count, first, d.Target)
-	}
-	if err := v.replica.viewable(); err != nil {
+	if err := v.check(disk, first, count); err != nil {
 		return err
 	}
+	d := v.replica.disks[disk]
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.buffer == nil {
@@ -119,6 +113,13 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 		}
 	}
 	return nil
+}
+
+func (v *View) check(disk int, first, count uint64) error {
+	if err := v.replica.checkRange(disk, first, count); err != nil {
+		return err
+	}
+	return v.replica.viewable()
 }
 
 // readBlock returns a block in v.buffer. For an overlay it also reports which sectors the overlay contains.

@@ -2,12 +2,15 @@ package nbd
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net"
 	"slices"
+
+	"github.com/hamgr/hamgr/internal/sparse"
 )
 
 const (
@@ -23,11 +26,16 @@ const (
 	chunkError  = 1 << 15
 	lastChunk   = 1 << 0  // of a chunk's flags
 	maxChunk    = 2 << 20 // bytes; QEMU's longest is a little more than 1 MiB
-	statusPiece = 1 << 30 // bytes of the disk that one request asks about
 	isDirty     = 1 << 0  // of the flags of a part of the disk
 	isZero      = 1 << 1  // likewise, in the context Allocation
 	bitmaps     = "qemu:dirty-bitmap:"
 )
+
+// statusPiece is the most that one request asks about, in bytes. The protocol's limit is just below 4 GiB.
+const statusPiece = 1<<32 - 1<<20
+
+// SearchAhead is a distance for NextData, in bytes. It takes few enough requests to count as one step of a timeout.
+const SearchAhead = 256 << 30
 
 // Client reads a disk that QEMU exports, and which parts of it a dirty bitmap has. For one goroutine.
 type Client struct {
@@ -45,7 +53,8 @@ func (c *Client) Size() uint64 { return c.size }
 // Open begins to use a connection to QEMU's server, which stays the caller's. Without a bitmap, there is no Dirty.
 func Open(conn net.Conn, export, bitmap string) (*Client, error) { return open(conn, export, bitmap) }
 
-// OpenMapped is like Open, but also asks the server which ranges are zero. That makes Dirty slower and Blocks exact.
+// OpenMapped is like Open, but also asks the server which ranges are zero. That makes Dirty slower, and Blocks and
+// NextData exact.
 func OpenMapped(conn net.Conn, export, bitmap string) (*Client, error) {
 	return open(conn, export, bitmap, Allocation)
 }
@@ -73,18 +82,25 @@ func (c *Client) handshake(export, bitmap string, contexts []string) error {
 		return err
 	}
 	if bitmap != "" {
-		query := append(be.AppendUint32(text(export), uint32(1+len(contexts))), text(bitmaps+bitmap)...)
+		contexts = append(contexts, bitmaps+bitmap)
+	}
+	if len(contexts) > 0 {
+		query := be.AppendUint32(text(export), uint32(len(contexts)))
 		for _, name := range contexts {
 			query = append(query, text(name)...)
 		}
 		if err := c.option(optMetaContext, query); err != nil {
 			return err
 		}
-		if !slices.Contains(slices.Collect(maps.Values(c.contexts)), bitmaps+bitmap) {
-			return fmt.Errorf("there is no bitmap %s", bitmap)
-		}
+	}
+	if bitmap != "" && !c.hasContext(bitmaps+bitmap) {
+		return fmt.Errorf("there is no bitmap %s", bitmap)
 	}
 	return c.option(optGo, append(text(export), 0, 0))
+}
+
+func (c *Client) hasContext(name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(c.contexts)), name)
 }
 
 func text(s string) []byte { return append(be.AppendUint32(nil, uint32(len(s))), s...) }
@@ -122,11 +138,11 @@ func (c *Client) option(number uint32, data []byte) error {
 }
 
 // ask sends a request and gives each chunk of its answer to take.
-func (c *Client) ask(command uint16, offset uint64, length uint32, take func(kind uint16, data []byte) error) error {
+func (c *Client) ask(r request, take func(kind uint16, data []byte) error) error {
 	c.cookie++
-	b := be.AppendUint16(be.AppendUint16(be.AppendUint32(nil, requestMagic), 0), command)
-	b = be.AppendUint64(be.AppendUint64(b, c.cookie), offset)
-	if _, err := c.conn.Write(be.AppendUint32(b, length)); err != nil {
+	b := be.AppendUint16(be.AppendUint16(be.AppendUint32(nil, requestMagic), r.flags), r.command)
+	b = be.AppendUint64(be.AppendUint64(b, c.cookie), r.offset)
+	if _, err := c.conn.Write(be.AppendUint32(b, uint32(r.length))); err != nil {
 		return err
 	}
 	for {
@@ -161,9 +177,10 @@ type extent struct {
 }
 
 // status returns the extents of the dirty bitmap and of the allocation, both from offset on. Each list may end anywhere
-// within length. The first one is never empty, and the second one is empty if the server does not report allocation.
-func (c *Client) status(offset, length uint64) (dirty, allocated []extent, err error) {
-	err = c.ask(cmdStatus, offset, uint32(length), func(kind uint16, data []byte) error {
+// within length, and is empty if its context was not negotiated.
+func (c *Client) status(offset, length uint64, flags uint16) (dirty, allocated []extent, err error) {
+	r := request{flags: flags, command: cmdStatus, offset: offset, length: length}
+	err = c.ask(r, func(kind uint16, data []byte) error {
 		if kind != chunkStatus || len(data) < 4 {
 			return nil
 		}
@@ -181,21 +198,45 @@ func (c *Client) status(offset, length uint64) (dirty, allocated []extent, err e
 		}
 		return nil
 	})
-	if err == nil && len(dirty) == 0 {
+	if err == nil && len(dirty) == 0 && (len(allocated) == 0 || len(c.contexts) > 1) {
 		err = errors.New("the server returned no extents")
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("nbd: read the dirty bitmap at offset %d: %w", offset, err)
+		return nil, nil, fmt.Errorf("nbd: read the block status at offset %d: %w", offset, err)
 	}
 	return dirty, allocated, nil
+}
+
+var errNoBitmap = errors.New("nbd: the export was opened without a bitmap")
+
+// NextData returns the first range between offset and limit that may not be zero. Both results are limit if there is
+// none, or the largest uint64 if the disk has ended.
+func (c *Client) NextData(offset, limit uint64) (start, end uint64, err error) {
+	for stop := min(limit, c.size); offset < stop; {
+		if !c.hasContext(Allocation) {
+			return offset, stop, nil
+		}
+		_, allocated, err := c.status(offset, min(stop-offset, statusPiece), oneExtent)
+		if err != nil || len(allocated) == 0 {
+			return offset, stop, err
+		}
+		e := allocated[0]
+		if offset += e.length; e.flags&isZero == 0 {
+			return e.offset, offset, nil
+		}
+	}
+	if offset >= c.size {
+		offset = sparse.None
+	}
+	return offset, offset, nil
 }
 
 // Dirty yields the ranges that are set in the bitmap, in ascending order. yield may call Read.
 func (c *Client) Dirty(yield func(offset, length uint64) error) error {
 	for at := uint64(0); at < c.size; {
-		dirty, _, err := c.status(at, min(c.size-at, statusPiece))
-		if err != nil {
-			return err
+		dirty, _, err := c.status(at, min(c.size-at, statusPiece), 0)
+		if err != nil || len(dirty) == 0 {
+			return cmp.Or(err, errNoBitmap)
 		}
 		for _, e := range dirty {
 			at += e.length
@@ -221,9 +262,9 @@ func (c *Client) Blocks(offset, length, size uint64) ([]Block, error) {
 	blocks := make([]Block, (length+size-1)/size)
 	within := func(e extent) []Block { return blocks[(e.offset-offset)/size : (e.offset+e.length-offset+size-1)/size] }
 	for at, end := offset, offset+length; at < end; {
-		dirty, allocated, err := c.status(at, end-at)
-		if err != nil {
-			return nil, err
+		dirty, allocated, err := c.status(at, end-at, 0)
+		if err != nil || len(dirty) == 0 {
+			return nil, cmp.Or(err, errNoBitmap)
 		}
 		if len(allocated) == 0 {
 			allocated = []extent{{offset: at, length: end - at}}
@@ -249,7 +290,7 @@ func (c *Client) Blocks(offset, length, size uint64) ([]Block, error) {
 // Read fills b, of MaxWrite bytes at most, with what the disk has at offset.
 func (c *Client) Read(b []byte, offset uint64) error {
 	clear(b) // holes are not sent
-	err := c.ask(cmdRead, offset, uint32(len(b)), func(kind uint16, data []byte) error {
+	err := c.ask(request{command: cmdRead, offset: offset, length: uint64(len(b))}, func(kind uint16, data []byte) error {
 		if kind != chunkData {
 			return nil
 		}

@@ -20,6 +20,9 @@ type Export struct {
 	// Contexts maps the name of each metadata context to a function that returns the flags of a block.
 	Contexts map[string]func(block uint64) (uint32, error)
 	Block    uint64 // the size of those blocks, in bytes
+	// NextData returns the first block at or after from that is not empty and unchanged. All blocks before it have the
+	// flags of from. It may be nil.
+	NextData func(from uint64) uint64
 }
 
 // The names and flags of the metadata contexts. They are the same as QEMU's.
@@ -41,7 +44,7 @@ const (
 
 	readOnlyFlags = 1<<0 | 1<<1 | 1<<8 // NBD_FLAG_HAS_FLAGS, NBD_FLAG_READ_ONLY, NBD_FLAG_CAN_MULTI_CONN
 	oneExtent     = 1 << 3             // NBD_CMD_FLAG_REQ_ONE
-	statusBlocks  = 1 << 14            // the most blocks that one status reply describes
+	statusBlocks  = 1 << 14            // the most blocks that are looked up for one status reply
 )
 
 // exporter serves the exports to one client.
@@ -193,12 +196,16 @@ func (s *exporter) status(r request) error {
 // extents encodes the status of the requested range as pairs of a length and flags.
 func (s *exporter) extents(r request, flagsOf func(uint64) (uint32, error)) (list []byte, err error) {
 	size := s.chosen.Block
-	for at, end := r.offset, r.offset+min(r.length, statusBlocks*size); at < end; {
+	for n, at, end := 0, r.offset, r.offset+r.length; n < statusBlocks && at < end; n++ {
 		flags, err := flagsOf(at / size)
 		if err != nil {
 			return nil, err
 		}
-		length := uint32(min(end, (at/size+1)*size) - at)
+		next := at/size + 1
+		if s.chosen.NextData != nil {
+			next = max(next, min(s.chosen.NextData(at/size), end/size))
+		}
+		length := uint32(min(end, next*size) - at)
 		at += uint64(length)
 		switch last := len(list) - 8; {
 		case last >= 0 && be.Uint32(list[last+4:]) == flags:

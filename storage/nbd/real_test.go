@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/test/check"
@@ -164,7 +165,7 @@ func TestRealChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a QEMU")
 	}
-	const size = 3<<30 + 512 // more than one question about the bitmap
+	const size = 5<<30 + 512 // more than one question about the bitmap
 	source := filepath.Join(t.TempDir(), "source")
 	if err := os.WriteFile(source, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -258,5 +259,38 @@ func TestRealBlocks(t *testing.T) {
 	written := Block{Dirty: true, HasData: true}
 	if want := []Block{{HasData: true}, {}, written, {}, written}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v, want %v", got, err, want)
+	}
+}
+
+func TestRealNextData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	const size, used = 2 << 40, 1<<40 + 1<<20
+	source := filepath.Join(t.TempDir(), "source")
+	check.Must(t, errors.Join(os.WriteFile(source, nil, 0o600), os.Truncate(source, size)))
+	ctx, q := startQEMU(t, source)
+	execute(ctx, t, q, "human-monitor-command", map[string]any{"command-line": `qemu-io guest "write 1048577M 1M"`}, nil)
+	disks := []mirror.Disk{{Name: "vda", Node: "vda"}}
+	for _, c := range []struct {
+		open                       func(net.Conn, string, string) (*Client, error)
+		bitmap                     string
+		offset, limit, start, stop uint64
+	}{
+		{OpenMapped, "", 0, size, used, used + 1<<20},
+		{OpenMapped, mirror.Changes, 0, size, used, used + 1<<20},
+		{OpenMapped, "", 0, 5 << 30, 5 << 30, 5 << 30},
+		{OpenMapped, "", used + 1<<20, 2 * size, sparse.None, sparse.None},
+		{Open, "", 0, size, 0, size}, // Nothing is known about its holes.
+	} {
+		check.Must(t, mirror.ReadChanges(ctx, q, disks, "", func(conns []net.Conn) error {
+			client, err := c.open(conns[0], "vda", c.bitmap)
+			check.Must(t, err)
+			start, stop, err := client.NextData(c.offset, c.limit)
+			if start != c.start || stop != c.stop {
+				t.Errorf("from %d to %d: got %d to %d, want %d to %d", c.offset, c.limit, start, stop, c.start, c.stop)
+			}
+			return err
+		}))
 	}
 }

@@ -108,17 +108,18 @@ func (r *Reader) readAt(what string, data []byte, at uint64) error {
 	return fmt.Errorf("qcow2: read the %s at offset %d: %w", what, at, err)
 }
 
+// HasTable reports whether Table has entries for an index.
+func (r *Reader) HasTable(index uint64) bool {
+	return index < uint64(len(r.l1)/8) && be.Uint64(r.l1[index*8:])&^copied != 0
+}
+
 // Table returns the TableEntries entries that start at cluster index*TableEntries. It returns nil if all of these
 // clusters are inherited.
 func (r *Reader) Table(index uint64) ([]Entry, error) {
-	if index >= uint64(len(r.l1)/8) {
+	if !r.HasTable(index) {
 		return nil, nil
 	}
-	at := be.Uint64(r.l1[index*8:]) &^ copied
-	if at == 0 {
-		return nil, nil
-	}
-	data, err := r.load("L2 table", at, Cluster)
+	data, err := r.load("L2 table", be.Uint64(r.l1[index*8:])&^copied, Cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+
+	"github.com/hamgr/hamgr/internal/sparse"
 )
 
 // Disk is a writable disk of the guest.
@@ -166,6 +168,25 @@ func (s *Sender) Differ(ctx context.Context) (differ []bool, err error) {
 		return err
 	})
 	return differ, err
+}
+
+// NextLeftover asks where, at or after offset, the backup host's new copy may have old data. It returns that range in
+// bytes. All earlier calls of Sums must have been answered.
+func (s *Sender) NextLeftover(ctx context.Context, disk int, offset uint64) (start, end uint64, err error) {
+	if err := s.Sums(ctx, Sums{Disk: disk, Offset: offset}); err != nil {
+		return 0, 0, err
+	}
+	err = s.during(ctx, func() error {
+		p, err := s.answer(TypeDiffer)
+		start, end = sparse.Decode(p, offset)
+		return err
+	})
+	return start, end, err
+}
+
+// NextLeftover answers a SUMS frame without checksums.
+func (r *Receiver) NextLeftover(offset uint64) error {
+	return r.send(TypeDiffer, sparse.Encode(offset))
 }
 
 func parseSums(p []byte) (q Sums, err error) {

@@ -41,7 +41,7 @@ func Open(ctx context.Context, h *virt.Host, readTimeout time.Duration, images .
 	var readers []*Reader
 	for i, conn := range conns {
 		_ = conn.SetDeadline(time.Now().Add(openTimeout))
-		client, err := nbd.Open(conn, images[i].Name, "")
+		client, err := nbd.OpenMapped(conn, images[i].Name, "")
 		if err != nil {
 			stop()
 			return nil, err
@@ -68,6 +68,12 @@ func (r *Reader) ReadAt(b []byte, offset int64) (int, error) {
 		return 0, err
 	}
 	return len(b), eof
+}
+
+// NextData returns a range of bytes at or after offset that may contain data. Everything before it is zero.
+func (r *Reader) NextData(offset uint64) (start, end uint64, err error) {
+	_ = r.conn.SetDeadline(time.Now().Add(r.readTimeout))
+	return r.client.NextData(offset, offset+nbd.SearchAhead)
 }
 
 // Close stops the QEMU, and thereby closes all readers from the same call to Open.
