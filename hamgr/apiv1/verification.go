@@ -35,4 +35,6 @@ type ChecksumRequest struct {
 	// Save lists blocks that are about to be repaired. The host saves them, and answers with their directory instead
 	// of checksums. The answer of a version that cannot save blocks is empty.
 	Save *[]uint64 `json:"save,omitempty"`
+	// NextData asks where the data continues instead of for checksums, as in SnapshotRead.
+	NextData bool `json:"next_data,omitempty"`
 }

@@ -79,7 +79,7 @@ type Backups struct {
 	trialDelays sync.Map      // see trialDelay
 	hurried     atomic.Int32  // see hurry
 
-	dirs      sync.Mutex  // held while directories of disks are moved or removed
+	dirs      sync.Map    // see dirsOf
 	tidying   atomic.Bool // a goroutine is in tidyDisks, which uses what follows
 	tidyAgain time.Time
 	unwanted  map[string]time.Time // since when, by directory

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -23,6 +24,13 @@ func (s *standby) diskDir() string { return s.set.node.Disks().CopyDir(s.id(), s
 
 func (b *Backups) copiesOf(g diskstore.Guest) ([]diskstore.Copy, error) {
 	return b.node.Disks().Copies(g, b.node.Cluster.State())
+}
+
+// dirsOf returns the lock that is held while the copies of a guest are opened, moved or removed. That can take long, so
+// each guest has its own.
+func (b *Backups) dirsOf(uuid string) *sync.Mutex {
+	lock, _ := b.dirs.LoadOrStore(uuid, new(sync.Mutex))
+	return lock.(*sync.Mutex)
 }
 
 // openDisks chooses the cheapest resync that this host's copies allow, and opens or creates the replica for it.
@@ -68,8 +76,9 @@ func (s *standby) stageResync() error {
 // resumeDisks opens a copy that the primary can bring up to date from its dirty bitmap, if there is one.
 func (s *standby) resumeDisks() error {
 	h := s.hello
-	s.set.dirs.Lock()
-	defer s.set.dirs.Unlock()
+	dirs := s.set.dirsOf(s.hello.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
 	if s.set.Has(h.Domain) {
 		return s.second()
 	}
@@ -119,8 +128,9 @@ func (s *standby) createDisks() (err error) {
 
 // continueDisks opens the latest unfinished copy of the same disks, and reports whether there is one.
 func (s *standby) continueDisks() bool {
-	s.set.dirs.Lock()
-	defer s.set.dirs.Unlock()
+	dirs := s.set.dirsOf(s.hello.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
 	copies, _ := s.set.copiesOf(s.id()) // makeRoom reports the error
 	for _, c := range slices.Backward(copies) {
 		if !c.Unfinished() || len(s.hello.Disks) == 0 {
@@ -157,6 +167,22 @@ func (s *standby) makeRoom() error {
 		}
 	}
 	return err
+}
+
+// answerSums answers a request of a checksum resync.
+func (s *standby) answerSums(q wire.Sums) error {
+	if len(q.Sums) == 0 {
+		next, err := s.disks.NextLeftover(q)
+		if err != nil {
+			return err
+		}
+		return s.receiver.NextLeftover(next)
+	}
+	differ, err := s.disks.Differ(q)
+	if err != nil {
+		return err
+	}
+	return s.receiver.Differ(differ)
 }
 
 // specOf is what a standby is to be.

@@ -95,7 +95,7 @@ func (s *standby) demote(c diskstore.Copy, h *node.Handover) error {
 	ctx, cancel := context.WithTimeout(s.ctx, askTimeout) // limits asking libvirt whether the files are in use
 	defer cancel()
 	n := s.set.node
-	return n.Disks().Release(c, s.set.deletion(ctx, c.UUID), func() error {
+	return n.Disks().Release(c, s.set.deletion(ctx, c, c.UUID), func() error {
 		if err := storage.CheckVersions(h.Files); err != nil {
 			return err
 		}

@@ -180,7 +180,7 @@ func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	foreign, err := b.node.Disks().Delete(c, b.deletion(ctx, former))
+	foreign, err := b.node.Disks().Delete(c, b.deletion(ctx, c, former))
 	switch log := b.node.Log.With("domain", c.Domain, "dir", c.Dir); {
 	case errors.Is(err, diskstore.ErrNeeded):
 	case errors.Is(err, diskstore.ErrInUse):
@@ -195,10 +195,10 @@ func (b *Backups) deleteCopy(ctx context.Context, c diskstore.Copy, former strin
 	return err == nil
 }
 
-func (b *Backups) deletion(ctx context.Context, former string) diskstore.Deletion {
+func (b *Backups) deletion(ctx context.Context, c diskstore.Copy, former string) diskstore.Deletion {
 	return diskstore.Deletion{
 		State: b.node.Cluster.State,
 		InUse: func(files []string) (bool, error) { return image.InUse(ctx, b.node.Libvirt, files, former) },
-		Lock:  &b.dirs,
+		Lock:  b.dirsOf(c.UUID),
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -39,8 +40,9 @@ func (b *Backups) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	out := apiv1.Snapshot{
 		Node: b.node.Name, Domain: p.Domain, UUID: p.UUID, Time: time.Now(), Consistency: apiv1.CrashConsistent,
 	}
-	b.dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
-	defer b.dirs.Unlock()
+	dirs := b.dirsOf(p.UUID)
+	dirs.Lock() // keeps a new session from opening the replica before this snapshot is registered
+	defer dirs.Unlock()
 	disks, err := b.disksOf(p, s)
 	if err == nil {
 		s.Snapshot, err = disks.Snapshot()
@@ -86,7 +88,7 @@ func (b *Backups) disksOf(p core.Protection, s *snapshot) (disks *storage.Disks,
 // anyGuest is the guest of every snapshot's job, because a request to read a snapshot has only its ID.
 const anyGuest = ""
 
-// addSnapshot starts the job that keeps s open, and returns its ID. The caller holds b.dirs.
+// addSnapshot starts the job that keeps s open, and returns its ID.
 func (b *Backups) addSnapshot(s *snapshot) (id string, err error) {
 	if len(b.snapshots.Running()) >= maxSnapshots {
 		return "", fmt.Errorf("%d backups are already reading from %s", maxSnapshots, b.node.Name)
@@ -140,7 +142,7 @@ func (s *snapshot) close() {
 	}()
 }
 
-// ReadSnapshot returns the requested checksums followed by the requested blocks, or else the allocation of a range.
+// ReadSnapshot returns the requested checksums followed by the requested blocks, or else which blocks are in use.
 func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
 	job := b.snapshots.Get(anyGuest, id)
 	if job == nil {
@@ -164,14 +166,24 @@ func (b *Backups) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotR
 	if err != nil {
 		return nil, err
 	}
-	if q.Allocation {
+	var allocated []byte
+	switch {
+	case q.NextData:
+		var next uint64
+		next, err = s.NextData(q.Disk, q.First, under)
+		data = sparse.Encode(next)
+	case q.Allocation:
 		return s.Allocation(q.Disk, q.First, q.Sums, under)
+	case q.Sums > 0:
+		allocated, err = s.Allocation(q.Disk, q.First, q.Sums, under)
 	}
 	var buf [storage.Block]byte
 	data = slices.Grow(data, len(q.Blocks)*storage.Block)
-	for i := uint64(0); i < q.Sums && err == nil; i++ {
+	for i := 0; i < len(allocated) && err == nil; i++ {
 		var block []byte
-		block, err = s.Read(&buf, q.Disk, q.First+i, under)
+		if allocated[i] != 0 {
+			block, err = s.Read(&buf, q.Disk, q.First+uint64(i), under)
+		}
 		sum := wire.SumOf(block)
 		data = append(data, sum[:]...)
 	}

@@ -52,10 +52,11 @@ func (b *Backups) findSpare(o core.Protection) (busy bool) {
 	if _, err := os.Lstat(to); err == nil {
 		return false
 	}
-	if !b.dirs.TryLock() { // a deletion can take long
+	dirs := b.dirsOf(o.UUID)
+	if !dirs.TryLock() {
 		return true
 	}
-	defer b.dirs.Unlock()
+	defer dirs.Unlock()
 	c, err := b.newestBootable(o)
 	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // a primary copy is started from its definition
 		return false

@@ -262,10 +262,7 @@ func (s *standby) Receive() (epoch uint64, err error) {
 		case wire.TypeDisk:
 			err = s.disks.Add(f.Epoch, f.Payload)
 		case wire.TypeSums:
-			var differ []bool
-			if differ, err = s.disks.Differ(f.Sums); err == nil {
-				err = s.receiver.Differ(differ)
-			}
+			err = s.answerSums(f.Sums)
 		case wire.TypeEnd:
 			s.begun, s.records = true, f.Count
 			s.disks.Expect(f.Epoch, f.DiskWrites)

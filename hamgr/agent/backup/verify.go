@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -50,6 +51,10 @@ func (b *Backups) Checksums(ctx context.Context, name string, q apiv1.ChecksumRe
 	if q.Save != nil {
 		dir, err := b.saveBlocks(s, q, under)
 		return apiv1.Octets(dir), err
+	}
+	if q.NextData {
+		next, err := s.view.NextData(q.Disk, q.First, under)
+		return sparse.Encode(next), err
 	}
 	sums, err := s.view.Sums(q.Disk, q.First, q.Count, under)
 	var data apiv1.Octets

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -35,15 +37,29 @@ type Deletion struct {
 // Delete removes a copy if protocol.MayDelete allows it and nothing uses it. The copy stays if either cannot be
 // determined. Delete returns the files in the directory that hamgr did not create, which always stay.
 func (s Store) Delete(c Copy, d Deletion) (foreign []string, err error) {
+	// The file system frees the blocks of an open file only when it is closed, which is after d.Lock was released.
+	var open []int
 	err = s.Release(c, d, func() error {
 		if _, err := storage.Remove(filepath.Join(c.Dir, TrialDir)); err != nil { // left by a process that was killed
 			return err
 		}
-		if foreign, err = storage.Remove(c.Dir); err == nil {
-			_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
+		for _, path := range c.Info.Files {
+			if fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0); err == nil {
+				open = append(open, fd)
+			}
 		}
+		foreign, err = storage.Remove(c.Dir)
 		return err
 	})
+	for _, fd := range open {
+		unix.Close(fd)
+	}
+	if err == nil {
+		d.Lock.Lock()
+		defer d.Lock.Unlock()
+		_ = os.Remove(c.Dir)               // NFS keeps a directory until its deleted files are closed.
+		_ = os.Remove(filepath.Dir(c.Dir)) // fails unless this was the guest's last copy
+	}
 	return foreign, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -158,5 +159,35 @@ func TestDelete(t *testing.T) {
 				t.Errorf("got deleted %v and error %v, want deleted %v", gone, err, c.deleted)
 			}
 		})
+	}
+}
+
+// watchedLock records whether a deleted image is still open, and so still has its blocks, at each Unlock.
+type watchedLock struct {
+	sync.Mutex
+	image string
+	open  []bool
+}
+
+func (l *watchedLock) Unlock() {
+	fds, _ := filepath.Glob("/proc/self/fd/*")
+	l.open = append(l.open, slices.ContainsFunc(fds, func(fd string) bool {
+		path, _ := os.Readlink(fd)
+		return path == l.image+" (deleted)"
+	}))
+	l.Mutex.Unlock()
+}
+
+func TestBlocksAreFreedOutsideTheLock(t *testing.T) {
+	s, state := Store{Host: "h3", Dir: t.TempDir()}, protectedOn("h1", "h2", 9)
+	dir := s.put(t, 5, files{"replica": mark, "hello": hello})
+	lock := &watchedLock{image: dir + "/vda.raw"}
+	_, err := s.Delete(s.list(t, state)[0], Deletion{
+		State: func() core.State { return state },
+		InUse: func([]string) (bool, error) { return false, nil },
+		Lock:  lock,
+	})
+	if want := []bool{true, false}; err != nil || !slices.Equal(lock.open, want) || !isGone(filepath.Dir(dir)) {
+		t.Errorf("got error %v and an open image %v, want %v and no directory", err, lock.open, want)
 	}
 }
