@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -47,13 +48,25 @@ type Disk interface {
 	Resend(offset, length uint64) error
 }
 
-// Observer follows a comparison. An error from either function ends it.
+// SparseDisk is a Disk that knows its holes. Blocks that are holes on both hosts are not compared.
+type SparseDisk interface {
+	Disk
+	// NextData returns a range of blocks that may contain data on the guest's disk. The blocks from first up to that
+	// range are empty.
+	NextData(first uint64) (start, end uint64, err error)
+	// NextReplicaData is NextData for the replica.
+	NextReplicaData(ctx context.Context, first uint64) (start, end uint64, err error)
+}
+
+// Observer follows a comparison. An error from one of its functions ends it.
 type Observer struct {
 	// Compared is called after each step with the number of bytes in it, and how many of those belong to blocks that
 	// are not empty. It may wait, to limit the rate.
 	Compared func(bytes, used uint64) error
 	// Mismatched is called with the numbers of blocks that differ, before they are repaired.
 	Mismatched func(blocks []uint64) error
+	// Skipped is called with the number of bytes that are holes on both hosts. It may be nil.
+	Skipped func(bytes uint64)
 }
 
 // Run compares a disk of the given size with its replica. It returns the number of mismatched blocks that it has
@@ -61,7 +74,18 @@ type Observer struct {
 func Run(ctx context.Context, disk Disk, size uint64, observer Observer) (repaired int, err error) {
 	c := comparison{disk: disk, size: size, buffer: make([]byte, blocksPerRead*BlockSize)}
 	total := (size + BlockSize - 1) / BlockSize
+	nextData := dataIn(ctx, disk)
 	for first := uint64(0); first < total; first += blocksPerStep {
+		next, err := nextData(first)
+		if err != nil {
+			return repaired, fmt.Errorf("find the used blocks: %w", err)
+		}
+		if observer.Skipped != nil && next > first {
+			observer.Skipped(c.length(first, min(next, total)-first))
+		}
+		if first = next; first >= total {
+			break
+		}
 		count := min(blocksPerStep, total-first)
 		suspects, used, err := c.scan(ctx, first, count)
 		if err != nil {
@@ -77,6 +101,15 @@ func Run(ctx context.Context, disk Disk, size uint64, observer Observer) (repair
 		}
 	}
 	return repaired, nil
+}
+
+// dataIn returns a function that finds the next block that may contain data on either host.
+func dataIn(ctx context.Context, disk Disk) func(first uint64) (uint64, error) {
+	d, ok := disk.(SparseDisk)
+	if !ok {
+		return func(first uint64) (uint64, error) { return first, nil }
+	}
+	return sparse.Any(d.NextData, func(first uint64) (start, end uint64, err error) { return d.NextReplicaData(ctx, first) })
 }
 
 type comparison struct {

@@ -29,7 +29,7 @@ func (l *drainLocks) open(conn net.Conn, export string) (*nbd.Client, error) {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, err
 	}
-	client, err := nbd.Open(conn, export, "")
+	client, err := nbd.OpenMapped(conn, export, "")
 	if err != nil {
 		_ = conn.Close() // QEMU must not complete the handshake later.
 		return nil, err

@@ -9,30 +9,39 @@ type piece struct {
 	disk   int
 	offset uint64
 	data   []byte
+	hole   uint64           // the length of a piece without data
 	newer  []wire.DiskWrite // overlapping writes since the read started
 }
 
 func (p *piece) overlaps(w wire.DiskWrite) bool {
-	return w.Disk == p.disk && w.Offset < p.offset+uint64(len(p.data)) && p.offset < w.Offset+w.Length
+	return w.Disk == p.disk && w.Offset < p.offset+uint64(len(p.data))+p.hole && p.offset < w.Offset+w.Length
+}
+
+// track makes the queue collect the writes that overlap a piece, until stop is called.
+func (q *queue) track(p *piece) (stop func()) {
+	set := func(p *piece) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.reading = p
+	}
+	set(p)
+	return func() { set(nil) }
 }
 
 // copy reads a piece and queues it like a write of the guest. Writes that arrive during the read are ahead of it in the
 // queue but may be newer, so they are merged into it. Half of the queue stays free for the guest.
 func (q *queue) copy(p *piece, read func(data []byte, offset uint64) error) error {
-	q.mu.Lock()
-	q.reading = p
-	q.mu.Unlock()
+	defer q.track(p)()
 	err := read(p.data, p.offset)
-	if err == nil {
-		err = q.add(2, p.write)
+	for err == nil && len(p.data) > 0 {
+		err = q.add(2, p.take)
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.reading = nil
 	return err
 }
 
-func (p *piece) write() wire.DiskWrite {
+// take removes the first part of the piece, which is either all zeroes or has data in every block. The backup host
+// stores zeroes as a hole.
+func (p *piece) take() wire.DiskWrite {
 	length := uint64(len(p.data))
 	for _, w := range p.newer {
 		from, to := max(w.Offset, p.offset), min(w.Offset+w.Length, p.offset+length)
@@ -41,9 +50,29 @@ func (p *piece) write() wire.DiskWrite {
 			copy(there, w.Data[from-w.Offset:])
 		}
 	}
-	w := wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length, Data: p.data}
-	if wire.IsZero(p.data) { // The backup host stores a hole.
-		w.Data = nil
-	}
+	w := withoutZeroes(wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length, Data: p.data})[0]
+	p.offset, p.data, p.newer = p.offset+w.Length, p.data[w.Length:], nil
 	return w
 }
+
+// copyHole queues zeroes for the hole at the start of a piece, up to the first block that the guest writes to
+// meanwhile. It returns their length, which may be 0.
+func (q *queue) copyHole(p *piece, from export) (length uint64, err error) {
+	defer q.track(p)()
+	end, _, err := from.NextData(p.offset, p.offset+p.hole)
+	if err != nil || end < p.offset+wire.SumBlock {
+		return 0, err
+	}
+	err = q.add(2, func() wire.DiskWrite {
+		end = min(end, p.offset+p.hole)
+		for _, w := range p.newer {
+			end = min(end, max(w.Offset, p.offset))
+		}
+		length = blockStart(end - p.offset)
+		return wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length}
+	})
+	return length, err
+}
+
+// blockStart rounds an offset down to a block.
+func blockStart(offset uint64) uint64 { return offset - offset%wire.SumBlock }

@@ -8,32 +8,86 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A backup host that has an older copy of the disks receives only the blocks that differ. Meanwhile, the mirror jobs
-// send the guest's new writes.
+// This file sends the data that a backup host lacks: the used blocks, or only those that differ from its older copy.
+// Meanwhile, the mirror jobs send the guest's new writes. A hole therefore needs no attention once it has been seen.
 
-// resyncMethod returns the function that sends those blocks, or nil if the backup host needs the whole disks.
-func (m *Mirror) resyncMethod() func() error {
+const (
+	// sumsAtOnce is the number of bytes that one checksum request covers.
+	sumsAtOnce = 16 << 20
+	// largeRange is the length from which a dirty range is searched for holes.
+	largeRange = 16 << 20
+	// maxHole is the most that the backup host has to discard in one step, in bytes.
+	maxHole = 1 << 30
+)
+
+// sendOld sends what the backup host lacks of the data from before the mirror jobs started.
+func (m *Mirror) sendOld() error {
 	switch a := m.session.Accepted; {
 	case a.Since != nil:
-		return func() error { return m.copyDirty(*a.Since) }
+		return m.copyDirty(*a.Since)
 	case a.Older:
-		return func() error { return m.copyDifferent(a.Unchanged) }
+		return m.copyDifferent(a.Unchanged)
+	}
+	return m.read("", nbd.OpenMapped, m.copyUsed)
+}
+
+// copyUsed fills an empty replica. It leaves overlays to their mirror jobs, which know what the top image contains.
+func (m *Mirror) copyUsed(disks []*reader) error {
+	disks = slices.DeleteFunc(disks, func(r *reader) bool { return m.session.Volumes[r.disk].Backing != nil })
+	var done, total uint64
+	for _, from := range disks {
+		if err := from.used(func(_, length uint64) error { total += length; return nil }); err != nil {
+			return err
+		}
+	}
+	for _, from := range disks {
+		from.sent = func(length uint64) {
+			done += length
+			m.session.Progress(done, max(done, total))
+		}
+		if err := from.used(from.send); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// copyDirty sends the blocks that were written since a moment.
+// copyDirty sends the blocks that were written since a moment. A guest that discards its free space makes all of that
+// dirty, so large ranges are searched for holes. That needs a second export, as it would slow down reading the bitmap.
 func (m *Mirror) copyDirty(since wire.Moment) error {
-	return m.read(since.Bitmap(), nbd.Open, func(disk int, from *reader, send sendRange) error {
-		if v := m.session.Volumes[disk]; image.IsFirmwareTarget(v.Target) {
-			return send(0, v.Size) // The firmware writes before TrackWrites can create a bitmap.
+	type dirtyRange struct {
+		disk           int
+		offset, length uint64
+	}
+	var large []dirtyRange
+	err := m.read(since.Bitmap(), nbd.Open, eachDisk(func(from *reader) error {
+		if image.IsFirmwareTarget(m.session.Volumes[from.disk].Target) {
+			return from.send(0, from.size) // The firmware writes before TrackWrites can create a bitmap.
 		}
-		return from.Dirty(send)
+		return from.Dirty(func(offset, length uint64) error {
+			if length < largeRange {
+				return from.send(offset, length)
+			}
+			large = append(large, dirtyRange{from.disk, offset, length})
+			return nil
+		})
+	}))
+	if err != nil || len(large) == 0 {
+		return err
+	}
+	return m.read("", nbd.OpenMapped, func(disks []*reader) error {
+		for _, r := range large {
+			if err := disks[r.disk].sendSparse(r.offset, r.length); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -48,46 +102,57 @@ func (m *Mirror) copyDifferent(unchanged *wire.Moment) error {
 	for _, volume := range s.Volumes {
 		total += volume.Size
 	}
-	return m.read(bitmap, nbd.OpenMapped, func(disk int, from *reader, send sendRange) error {
-		size, asked := s.Volumes[disk].Size, []wire.Sums{}
-		var err error
-		for at := uint64(0); err == nil && (at < size || len(asked) > 0); {
-			if at == size || len(asked) == 2 { // the backup host compares while the next checksums are computed
-				err = m.sendDifferent(asked[0], size, send)
-				asked = asked[1:]
-				s.Progress(done+at, total)
-				continue
-			}
-			q := wire.Sums{Disk: disk, Offset: at}
-			length := min(sumsAtOnce, size-at)
-			at += length
-			if q.Sums, err = from.sums(q.Offset, length, unchanged != nil); err == nil {
-				err = s.Sender.Sums(m.ctx, q)
-			}
-			if err == nil {
-				asked = append(asked, q)
-			}
-		}
-		for range asked { // the session may continue with a full copy, which does not expect these answers
-			_, unanswered := s.Sender.Differ(m.ctx)
-			err = errors.Join(err, unanswered)
-		}
-		done += size
-		return err
-	})
+	return m.read(bitmap, nbd.OpenMapped, eachDisk(func(from *reader) error {
+		defer func() { done += from.size }()
+		return m.compare(from, unchanged != nil, func(at uint64) { s.Progress(done+at, total) })
+	}))
 }
 
-// sumsAtOnce is the number of bytes that one checksum request covers.
-const sumsAtOnce = 16 << 20
-
-type (
-	// openExport is nbd.Open or nbd.OpenMapped.
-	openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
-	// copyDisk calls send for each range of a disk that the backup host lacks.
-	copyDisk func(disk int, from *reader, send sendRange) error
-	// sendRange sends a range of a disk to the backup host.
-	sendRange func(offset, length uint64) error
-)
+// compare is copyDifferent for one disk. It skips the ranges that are empty on both hosts.
+func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64)) (err error) {
+	sender := m.session.Sender
+	var asked []wire.Sums // the backup host compares while the next checksums are computed
+	defer func() {
+		for range asked { // the session may continue with a full copy, which does not expect these answers
+			_, unanswered := sender.Differ(m.ctx)
+			err = errors.Join(err, unanswered)
+		}
+	}()
+	settle := func(keep int) (err error) {
+		for ; len(asked) > keep && err == nil; asked = asked[1:] {
+			err = m.sendDifferent(asked[0], from)
+		}
+		return err
+	}
+	nextData := sparse.Any(from.nextData, func(at uint64) (start, end uint64, err error) {
+		if err := settle(0); err != nil {
+			return 0, 0, err
+		}
+		return sender.NextLeftover(m.ctx, from.disk, at)
+	})
+	for at := uint64(0); at < from.size; at += sumsAtOnce {
+		if at, err = nextData(at); err != nil {
+			return err
+		}
+		if at >= from.size {
+			break
+		}
+		at = blockStart(at)
+		q := wire.Sums{Disk: from.disk, Offset: at}
+		if q.Sums, err = from.sums(at, min(sumsAtOnce, from.size-at), onlyDirty); err != nil {
+			return err
+		}
+		if err := sender.Sums(m.ctx, q); err != nil {
+			return err
+		}
+		asked = append(asked, q)
+		if err := settle(1); err != nil {
+			return err
+		}
+		progress(at)
+	}
+	return settle(0)
+}
 
 // sums returns the checksums of a range. It does not read blocks that QEMU knows to be empty, and with onlyDirty it does
 // not read unchanged blocks either.
@@ -126,27 +191,91 @@ func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error)
 	return sums, nil
 }
 
-func (m *Mirror) sendDifferent(q wire.Sums, size uint64, send sendRange) error {
+func (m *Mirror) sendDifferent(q wire.Sums, from *reader) error {
 	differ, err := m.session.Sender.Differ(m.ctx)
 	if err == nil && len(differ) != len(q.Sums) {
 		err = errors.New("the backup host compared a different range")
 	}
 	for i := 0; i < len(differ) && err == nil; i++ {
-		from := i
+		first := i
 		for i < len(differ) && differ[i] {
 			i++
 		}
-		if start := q.Offset + uint64(from)*wire.SumBlock; i > from {
-			err = send(start, min(uint64(i-from)*wire.SumBlock, size-start))
+		if start := q.Offset + uint64(first)*wire.SumBlock; i > first {
+			err = from.send(start, min(uint64(i-first)*wire.SumBlock, from.size-start))
 		}
 	}
 	return err
 }
 
-// reader reads an exported disk. The session ends if it is not used for stallTimeout.
+// reader reads an exported disk for a Mirror. The session ends if it is not used for stallTimeout.
 type reader struct {
 	export
-	stall *time.Timer
+	stall  *time.Timer
+	mirror *Mirror
+	disk   int
+	size   uint64
+	sent   func(length uint64) // follows the progress of send; may be nil
+}
+
+// nextData is a sparse.Source.
+func (r *reader) nextData(offset uint64) (start, end uint64, err error) {
+	r.stall.Reset(stallTimeout)
+	return r.NextData(offset, offset+nbd.SearchAhead)
+}
+
+// used yields the ranges that may contain data, extended to whole blocks.
+func (r *reader) used(yield func(offset, length uint64) error) error {
+	for at := uint64(0); at < r.size; {
+		start, end, err := r.nextData(at)
+		if err != nil || start >= r.size {
+			return err
+		}
+		if start == end {
+			at = end
+			continue
+		}
+		at = min(blockStart(end+wire.SumBlock-1), r.size)
+		if err := yield(blockStart(start), at-blockStart(start)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// send sends a range to the backup host.
+func (r *reader) send(offset, length uint64) error {
+	m := r.mirror
+	for end := offset + length; offset < end; offset += nbd.MaxWrite {
+		n := min(end-offset, nbd.MaxWrite)
+		if err := m.queue.copy(&piece{disk: r.disk, offset: offset, data: make([]byte, n)}, r.Read); err != nil {
+			return err
+		}
+		if r.sent != nil {
+			r.sent(n)
+		}
+		if err := m.budget.total.Wait(m.ctx, int(n)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendSparse is like send, but does not read holes.
+func (r *reader) sendSparse(offset, length uint64) error {
+	for end := offset + length; offset < end; {
+		r.stall.Reset(stallTimeout)
+		n, err := r.mirror.queue.copyHole(&piece{disk: r.disk, offset: offset, hole: min(end-offset, maxHole)}, r)
+		if err == nil && n == 0 {
+			n = min(end-offset, largeRange)
+			err = r.send(offset, n)
+		}
+		if err != nil {
+			return err
+		}
+		offset += n
+	}
+	return nil
 }
 
 func (r *reader) Read(b []byte, offset uint64) error {
@@ -157,8 +286,11 @@ func (r *reader) Read(b []byte, offset uint64) error {
 var errCopyStall = errors.New("the disk sync has stalled; " +
 	"check that the backup host is reachable and that its disk is fast enough")
 
-// read makes QEMU export the disks together with a dirty bitmap, and calls each for one disk after another.
-func (m *Mirror) read(bitmap string, open openExport, each copyDisk) error {
+// openExport is nbd.Open or nbd.OpenMapped.
+type openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
+
+// read makes QEMU export the disks together with a dirty bitmap, and passes them to use.
+func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) error {
 	m.exporting.Lock()
 	defer m.exporting.Unlock()
 	s := m.session
@@ -176,34 +308,29 @@ func (m *Mirror) read(bitmap string, open openExport, each copyDisk) error {
 			if err != nil {
 				return err
 			}
-			disks = append(disks, &reader{client, stall})
+			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}
-		for i, from := range disks {
-			err := each(i, from, func(offset, length uint64) error {
-				for length > 0 {
-					n := min(length, nbd.MaxWrite)
-					p := &piece{disk: i, offset: offset, data: make([]byte, n)}
-					if err := m.queue.copy(p, from.Read); err != nil {
-						return err
-					}
-					offset, length = offset+n, length-n
-					if err := m.budget.total.Wait(m.ctx, int(n)); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-			if err != nil {
+		return use(disks)
+	})
+}
+
+// eachDisk returns a function that calls use for one disk after another.
+func eachDisk(use func(*reader) error) func([]*reader) error {
+	return func(disks []*reader) error {
+		for _, from := range disks {
+			from.stall.Reset(stallTimeout)
+			if err := use(from); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
+	}
 }
 
 // export is the part of *nbd.Client that a resync uses.
 type export interface {
 	Read(b []byte, offset uint64) error
 	Blocks(offset, length, size uint64) ([]nbd.Block, error)
+	NextData(offset, limit uint64) (start, end uint64, err error)
 	Dirty(each func(offset, length uint64) error) error
 }

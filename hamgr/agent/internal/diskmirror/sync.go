@@ -43,10 +43,9 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		m.cache = newWriteback(len(s.Volumes))
 		go m.cache.run(m.ctx, s.Volumes, startWriteback)
 	}
-	resync := m.resyncMethod()
-	err = m.copy(resync)
-	if err != nil && resync != nil && m.ctx.Err() == nil {
-		m.log.Warn("the incremental resync failed; sending the whole disks instead", "err", err)
+	err = m.copy()
+	if err != nil && m.ctx.Err() == nil {
+		m.log.Warn("could not read the disks from QEMU's NBD server; QEMU sends the whole disks instead", "err", err)
 		err = m.startOver()
 	}
 	if err != nil {
@@ -57,14 +56,17 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		return 0, err
 	}
 	copied = uint64(m.queue.open().bytes)
-	m.log.Info("the disk sync is complete", "sent", copied, "all", resync == nil)
+	m.log.Info("the disk sync is complete", "sent", copied, "all", s.startsEmpty())
 	m.bitmaps = m.newBitmaps()
 	m.atExit = m.watchExit()
 	m.synced.Store(m)
 	return copied, nil
 }
 
-// startOver replaces a failed resync with a full copy.
+// startsEmpty reports whether the backup host has no older copy of the disks.
+func (s Session) startsEmpty() bool { return s.Accepted.Since == nil && !s.Accepted.Older }
+
+// startOver lets the mirror jobs copy the whole disks. That needs no NBD server in QEMU, but they also send every hole.
 func (m *Mirror) startOver() error {
 	if err := m.stopJobs(m.ctx); err != nil {
 		return err
@@ -74,21 +76,26 @@ func (m *Mirror) startOver() error {
 	if err := RemoveBitmaps(m.ctx, m.libvirt, m.session.Policy.Domain); err != nil {
 		return err
 	}
-	return m.copy(nil)
+	return m.startJobs(func(mirror.Disk) bool { return true })
 }
 
-// copy starts QEMU's mirror jobs. They copy the whole disks, unless there is a resync function to send the old data.
-func (m *Mirror) copy(resync func() error) error {
+// copy starts mirroring the guest's writes, and then sends the data from before.
+func (m *Mirror) copy() error {
+	if err := m.startJobs(func(disk mirror.Disk) bool { return disk.Top && m.session.startsEmpty() }); err != nil {
+		return err
+	}
+	return m.sendOld()
+}
+
+// startJobs starts QEMU's mirror jobs, and waits until they are in sync. whole selects those that also copy old data.
+func (m *Mirror) startJobs(whole func(mirror.Disk) bool) error {
 	for i, disk := range m.mirrored() {
-		disk.Rest = resync != nil
+		disk.Rest = !whole(disk)
 		if err := m.startJob(i, disk); err != nil {
 			return err
 		}
 	}
-	if err := m.awaitCopy(); err != nil || resync == nil {
-		return err
-	}
-	return resync()
+	return m.awaitCopy()
 }
 
 func (m *Mirror) mirrored() []mirror.Disk { return mirrored(m.session.Volumes, m.budget.most) }

@@ -26,7 +26,7 @@ const (
 	verifyCheckEvery = time.Minute
 	// verifyReportTimeout bounds the attempts to record a result in the cluster.
 	verifyReportTimeout = 20 * time.Second
-	// emptyDiscount is how much less an empty block counts towards the rate limit. Most are holes, which cost no I/O.
+	// emptyDiscount is how much less an empty block that had to be read counts towards the rate limit.
 	emptyDiscount = 16
 )
 
@@ -207,6 +207,7 @@ func (v *Verifier) observer(ctx context.Context, run *verification, disk int) ve
 			stepBegan = time.Now()
 			return err
 		},
+		Skipped: func(bytes uint64) { run.Update(func(p *apiv1.Verification) { p.Bytes += bytes }) },
 		Mismatched: func(blocks []uint64) error {
 			v.log.Warn("the replica differs from the guest's disk", "backup", run.policy.Backup, "disk", target,
 				"first_offset", blocks[0]*verify.BlockSize, "blocks", len(blocks))

@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -18,7 +19,7 @@ import (
 // verifyStepTimeout bounds each operation of a verification.
 const verifyStepTimeout = time.Minute
 
-// verifiedDisk connects package verify to one disk of a session (verify.Disk).
+// verifiedDisk connects package verify to one disk of a session (verify.SparseDisk).
 type verifiedDisk struct {
 	node   *node.Node
 	policy core.Protection
@@ -28,22 +29,42 @@ type verifiedDisk struct {
 	stall  *time.Timer // ends the verification when a read hangs
 }
 
+var _ verify.SparseDisk = verifiedDisk{}
+
 func (d verifiedDisk) Read(data []byte, offset uint64) error {
 	d.stall.Reset(verifyStepTimeout)
 	defer d.stall.Stop()
 	return d.read.Read(data, offset)
 }
 
-// ReplicaSums waits for a backup host that is still merging a resync.
-func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sums []wire.Sum, err error) {
+// ask sends a request about this disk to the backup host. It waits for one that is still merging a resync.
+func (d verifiedDisk) ask(ctx context.Context, q apiv1.ChecksumRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
 	defer cancel()
 	backup := d.node.Host(d.node.Cluster.State().Nodes[d.policy.Backup])
-	q := apiv1.ChecksumRequest{Generation: d.policy.Generation, Disk: d.index, First: first, Count: count}
+	q.Generation, q.Disk = d.policy.Generation, d.index
 	data, err := backup.ReplicaChecksums(ctx, d.policy.Domain, q)
 	for err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict && wait.Sleep(ctx, time.Second) == nil {
 		data, err = backup.ReplicaChecksums(ctx, d.policy.Domain, q)
 	}
+	return data, err
+}
+
+func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
+	d.stall.Reset(verifyStepTimeout)
+	defer d.stall.Stop()
+	start, end, err = d.read.NextData(first*verify.BlockSize, first*verify.BlockSize+nbd.SearchAhead)
+	return start / verify.BlockSize, end / verify.BlockSize, err
+}
+
+func (d verifiedDisk) NextReplicaData(ctx context.Context, first uint64) (start, end uint64, err error) {
+	data, err := d.ask(ctx, apiv1.ChecksumRequest{First: first, NextData: true})
+	start, end = sparse.Decode(data, first)
+	return start, end, err
+}
+
+func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sums []wire.Sum, err error) {
+	data, err := d.ask(ctx, apiv1.ChecksumRequest{First: first, Count: count})
 	for part := range slices.Chunk(data, len(wire.Sum{})) {
 		if len(part) == len(wire.Sum{}) {
 			sums = append(sums, wire.Sum(part))

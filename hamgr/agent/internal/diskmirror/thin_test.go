@@ -1,0 +1,218 @@
+package diskmirror
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+const (
+	block    = wire.SumBlock
+	thinSize = 2 << 40
+)
+
+// blocks is the content of a thin disk: the value of every byte, by the offset of its block.
+type blocks map[uint64]byte
+
+func (b blocks) next(offset uint64) uint64 {
+	next := uint64(thinSize)
+	for at := range b {
+		if at+block > offset {
+			next = min(next, max(at, offset))
+		}
+	}
+	return next
+}
+
+func (b blocks) sum(offset uint64) wire.Sum {
+	if b[offset] == 0 {
+		return wire.Sum{}
+	}
+	return wire.SumOf(bytes.Repeat([]byte{b[offset]}, block))
+}
+
+func (b blocks) apply(w wire.DiskWrite) {
+	maps.DeleteFunc(b, func(at uint64, _ byte) bool { return at >= w.Offset && at < w.Offset+w.Length })
+	for at := 0; at < len(w.Data); at += block {
+		b[w.Offset+uint64(at)] = w.Data[at]
+	}
+}
+
+// thinExport is a guest's disk. It fails once far more than its data has been read.
+type thinExport struct {
+	export
+	content  blocks
+	read     uint64
+	searched func() error // called before NextData returns
+}
+
+func (e *thinExport) NextData(offset, limit uint64) (start, end uint64, err error) {
+	start = min(e.content.next(offset), limit)
+	if end = start; e.content[blockStart(start)] != 0 {
+		end = blockStart(start) + block
+	}
+	if e.searched != nil {
+		err = e.searched()
+	}
+	return start, end, err
+}
+
+func (e *thinExport) Blocks(offset, length, _ uint64) (list []nbd.Block, err error) {
+	for at := offset; at < offset+length; at += block {
+		list = append(list, nbd.Block{HasData: e.content[at] != 0})
+	}
+	return list, nil
+}
+
+func (e *thinExport) Read(b []byte, offset uint64) error {
+	for at := 0; at < len(b); at += block {
+		copy(b[at:], bytes.Repeat([]byte{e.content[offset+uint64(at)]}, block))
+	}
+	if e.read += uint64(len(b)); e.read > 8*largeRange {
+		return errors.New("too much was read")
+	}
+	return nil
+}
+
+func newThinReader(t *testing.T, size uint64, content blocks) (*reader, *thinExport) {
+	t.Helper()
+	m := &Mirror{ctx: t.Context(), queue: newQueue(t.Context(), func(error) {})}
+	m.session = Session{Volumes: []image.Disk{{Size: size}}, Progress: func(_, _ uint64) {}}
+	e := &thinExport{content: content}
+	return &reader{export: e, stall: time.NewTimer(time.Hour), mirror: m, size: size}, e
+}
+
+// wantReplica applies the queued writes to a replica, and compares the result with the guest's disk.
+func wantReplica(t *testing.T, r *reader, replica, want blocks) {
+	t.Helper()
+	for _, w := range r.mirror.queue.open().writes {
+		replica.apply(w)
+	}
+	if !maps.Equal(replica, want) {
+		t.Errorf("got the replica %v, want %v", replica, want)
+	}
+}
+
+func TestFullSyncReadsOnlyUsedBlocks(t *testing.T) {
+	r, e := newThinReader(t, thinSize, blocks{0: 1, block: 2, 1 << 40: 3, thinSize - block: 4})
+	var progress []uint64
+	r.mirror.session.Progress = func(done, total uint64) { progress = append(progress, 100*done/total) }
+	check.Must(t, r.mirror.copyUsed([]*reader{r}))
+	wantReplica(t, r, blocks{}, e.content)
+	if want := []uint64{25, 50, 75, 100}; e.read != 4*block || !slices.Equal(progress, want) {
+		t.Errorf("read %d bytes with the progress %v, want four blocks and %v", e.read, progress, want)
+	}
+}
+
+func TestFailedSearchIsNoHole(t *testing.T) {
+	r, e := newThinReader(t, thinSize, blocks{})
+	e.searched = func() error { return syscall.EIO }
+	for method, err := range map[string]error{
+		"full":     r.mirror.copyUsed([]*reader{r}),
+		"bitmap":   r.sendSparse(0, thinSize),
+		"checksum": r.mirror.compare(r, false, func(uint64) {}),
+	} {
+		if !errors.Is(err, syscall.EIO) {
+			t.Errorf("%s: got %v, want the error of the search", method, err)
+		}
+	}
+	wantReplica(t, r, blocks{0: 1}, blocks{0: 1})
+}
+
+func TestDiscardedRangesAreNotRead(t *testing.T) {
+	r, e := newThinReader(t, thinSize, blocks{5 * block: 1, 1 << 40: 2})
+	racing := []uint64{2 * block, 1 << 30, 0}
+	e.searched = func() error { // The guest writes into a hole that has just been found.
+		if len(racing) == 0 {
+			return nil
+		}
+		w := wire.DiskWrite{Offset: racing[0], Length: block, Data: bytes.Repeat([]byte{9}, block)}
+		racing = racing[1:]
+		e.content.apply(w)
+		return r.mirror.queue.put(w)
+	}
+	check.Must(t, r.sendSparse(0, thinSize))
+	wantReplica(t, r, blocks{0: 7, 1 << 35: 7, thinSize - block: 7}, e.content)
+}
+
+func TestZeroesAreNotWrittenOverANewerWrite(t *testing.T) {
+	r, e := newThinReader(t, thinSize, blocks{})
+	w := wire.DiskWrite{Offset: 3*block + 512, Length: 512, Data: bytes.Repeat([]byte{9}, 512)}
+	e.searched = func() error { return r.mirror.queue.put(w) }
+	if n, err := r.mirror.queue.copyHole(&piece{hole: maxHole}, e); n != 3*block || err != nil {
+		t.Errorf("got a hole of %d bytes and error %v, want three blocks", n, err)
+	}
+}
+
+// socketPair returns a connection with buffers, as a resync sends requests before it reads the earlier answers.
+func socketPair(t *testing.T) (ours, theirs net.Conn) {
+	t.Helper()
+	ours, file, err := qmp.SocketPair()
+	check.Must(t, err)
+	defer file.Close()
+	theirs, err = net.FileConn(file)
+	check.Must(t, err)
+	t.Cleanup(func() { ours.Close() })
+	return ours, theirs
+}
+
+// answerSums plays a backup host with an interrupted copy. It gives up after a number of requests.
+func answerSums(r *wire.Receiver, replica blocks, old bool, requests int) error {
+	for range requests {
+		f, err := r.Next()
+		if err != nil {
+			return err
+		}
+		var differ []bool
+		for i, sum := range f.Sums.Sums {
+			differ = append(differ, sum != replica.sum(f.Sums.Offset+uint64(i)*block))
+		}
+		if len(differ) == 0 && !old {
+			err = r.NextLeftover(replica.next(f.Sums.Offset))
+		} else {
+			err = r.Differ(differ)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.New("too many requests")
+}
+
+func TestChecksumResyncSkipsWhatIsEmptyOnBothHosts(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		size uint64
+		old  bool
+	}{{"current", thinSize, false}, {"older backup host", 16 * sumsAtOnce, true}} {
+		t.Run(c.name, func(t *testing.T) {
+			r, e := newThinReader(t, c.size, blocks{block: 1, c.size / 2: 2, c.size - block: 3})
+			replica := blocks{block: 1, c.size / 4: 8, c.size / 2: 8, c.size/4*3 + block: 8}
+			ours, theirs := socketPair(t)
+			answered := make(chan error, 1)
+			go func() {
+				defer theirs.Close()
+				answered <- answerSums(wire.NewReceiver(theirs), replica, c.old, 30)
+			}()
+			r.mirror.session.Sender = wire.NewSender(ours)
+			check.Must(t, r.mirror.compare(r, false, func(uint64) {}))
+			ours.Close()
+			if err := check.Receive(t, answered, "the backup host ends"); !errors.Is(err, io.EOF) {
+				t.Errorf("got %v on the backup host, want the end of the connection", err)
+			}
+			wantReplica(t, r, replica, e.content)
+		})
+	}
+}
