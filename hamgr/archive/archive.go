@@ -6,7 +6,7 @@
 //	    domain.xml    the guest's definition, with the images in this directory as its disks
 //	    original.xml  the guest's definition, with its original paths
 //	    vda.qcow2     the disk, or only its changes, with the parent backup's image as the backing file
-//	    vda.sums      16 bytes for each 64 KiB block: the first half of its SHA-256, or zeroes for an empty block
+//	    vda.sums      16 bytes for each 64 KiB block: the first half of its SHA-256, or a hole for an empty block
 //	    nvram, tpm    the UEFI variables and the TPM state, if the guest has them
 //	    damaged       the reason, if a verification found damage
 //	    needed-by-*   the path of a backup in another directory that builds on this one
@@ -46,6 +46,9 @@ const (
 	tpmFile      = "tpm"
 	damagedFile  = "damaged"
 
+	// maxWholeSums is the largest disk whose .sums file is listed in Backup.Files.
+	maxWholeSums = 64 << 30
+
 	maxDisks    = 1024
 	maxDiskSize = 1 << 51 // the largest qcow2 image that QEMU opens
 )
@@ -69,6 +72,9 @@ type Backup struct {
 	Autostart *bool    `json:"autostart,omitempty"` // libvirt's autostart setting
 	Missing   []string `json:"missing,omitempty"`   // what the guest uses but the backup does not contain
 	Files     []File   `json:"files,omitempty"`
+	// Sums lists the .sums files of large disks, whose holes would take long to hash. Releases up to 87524ade ignore
+	// the field, and still compare those files with the images.
+	Sums []File `json:"sums,omitempty"`
 	// Checksum is the SHA-256 of the manifest file, with the digits of this value replaced by zeroes.
 	Checksum string `json:"manifest_sha256,omitempty"`
 
@@ -88,7 +94,8 @@ type File struct {
 	Name string `json:"name"`
 	Size int64  `json:"size"`
 	// SHA256 covers the whole file, except for an image. There it covers the qcow2 metadata, because the data
-	// clusters are covered by the disk's .sums file.
+	// clusters are covered by the disk's .sums file. In Backup.Sums, it covers each 4 KiB page that is not all zeroes,
+	// preceded by its number as 8 big-endian bytes.
 	SHA256 string `json:"sha256"`
 }
 
@@ -96,6 +103,9 @@ func (d Disk) imageName() string { return d.Target + imageSuffix }
 func (d Disk) sumsName() string  { return d.Target + ".sums" }
 
 func (b Backup) path(name string) string { return filepath.Join(b.Dir, name) }
+
+// listed returns all files that the manifest describes.
+func (b Backup) listed() []File { return slices.Concat(b.Files, b.Sums) }
 
 // Name returns the name of the backup's directory.
 func (b Backup) Name() string { return filepath.Base(b.Dir) }
@@ -180,7 +190,7 @@ func parseManifest(text []byte) (b Backup, err error) {
 		return b, fmt.Errorf("the backup has format %d, but this version of hamgr reads only format %d",
 			b.Format, format)
 	}
-	if b.Checksum != "" || len(b.Files) > 0 {
+	if b.Checksum != "" || len(b.listed()) > 0 {
 		zeroed := bytes.Replace(text, []byte(b.Checksum), []byte(zeroChecksum), 1)
 		if checksum(zeroed) != b.Checksum {
 			return b, damage(errors.New("the manifest does not match its checksum"))
@@ -191,7 +201,7 @@ func parseManifest(text []byte) (b Backup, err error) {
 
 // validate rejects values that could lead outside the backup's directory or exhaust memory.
 func (b Backup) validate() error {
-	if b.Domain == "" || len(b.Disks) > maxDisks || len(b.Files) > 3*maxDisks {
+	if b.Domain == "" || len(b.Disks) > maxDisks || len(b.listed()) > 3*maxDisks {
 		return errors.New("the manifest names no guest, or lists too many disks or files")
 	}
 	seen := map[string]bool{}
@@ -201,7 +211,7 @@ func (b Backup) validate() error {
 		}
 		seen[d.Target] = true
 	}
-	for _, f := range b.Files {
+	for _, f := range b.listed() {
 		if !filepath.IsLocal(f.Name) || f.Name != filepath.Base(f.Name) {
 			return fmt.Errorf("file %.80q is outside the backup", f.Name)
 		}

@@ -1,14 +1,15 @@
 package archive
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -16,10 +17,15 @@ import (
 // into batches. Each batch is fetched and hashed in its own goroutine. The caller writes the batches in order.
 //
 // A full backup asks only which blocks are allocated, so every block is read once and hashed once. An incremental
-// backup asks for checksums, and fetches the blocks that differ from the parent.
+// backup asks for checksums, and fetches the blocks that differ from the parent. Both skip the ranges that are
+// empty in the snapshot and in the parent.
 
 // batchesAhead limits the batches that wait to be written, and with them the memory in use.
 const batchesAhead = 3
+
+// surveyBlocks is the number of blocks that one request describes. The backup host may have to read them all within the
+// timeout of that request.
+const surveyBlocks = 1024
 
 // batch is a range of consecutive blocks, of which at most apiv1.MaxBlocks have to be fetched.
 type batch struct {
@@ -63,10 +69,11 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	}
 	defer out.file.Close()
 	c := &copier{from: p.from, index: i, disk: *d, parent: parent, useSums: parent != nil}
-	err = p.writeSums(*d, func(store func([]sum)) error {
+	err = p.writeSums(*d, func(store storeSums) error {
 		return c.run(ctx, func(b *batch) error {
-			store(b.now)
-			p.progress.add(d.bytesIn(b.first, len(b.now)))
+			if err := store(b.first, b.now); err != nil {
+				return err
+			}
 			return b.writeTo(out, d)
 		})
 	})
@@ -84,29 +91,67 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	return nil
 }
 
-// writeSums creates the checksum file of a disk from what fill stores.
-func (p *partial) writeSums(d Disk, fill func(store func([]sum)) error) error {
+// storeSums stores the checksums of consecutive blocks. The calls must be in ascending order.
+type storeSums func(first uint64, list []sum) error
+
+// writeSums creates the checksum file of a disk from what fill stores. Other blocks are empty, and remain holes.
+func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
 	f, err := os.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err := CheckSpace(p.Dir, d.blocks()*sumSize); err != nil {
-		return err
-	}
-	w := bufio.NewWriterSize(f, blockSize)
-	err = fill(func(list []sum) {
-		for i := range list {
-			_, _ = w.Write(list[i][:]) // Flush returns the first error
+	var done uint64 // bytes of the disk
+	err = fill(func(first uint64, list []sum) error {
+		end := first*blockSize + d.bytesIn(first, len(list))
+		p.progress.add(end - done)
+		done = end
+		if !slices.ContainsFunc(list, func(s sum) bool { return s != sum{} }) {
+			return nil
 		}
+		data := make([]byte, 0, len(list)*int(sumSize))
+		for _, s := range list {
+			data = append(data, s[:]...)
+		}
+		if err := CheckSpace(p.Dir, uint64(len(data))); err != nil {
+			return err
+		}
+		_, err := f.WriteAt(data, int64(first*sumSize))
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := w.Flush(); err != nil {
+	p.progress.add(d.Size - done)
+	if err := f.Truncate(int64(d.blocks() * sumSize)); err != nil {
 		return err
 	}
 	return f.Sync()
+}
+
+// eachUsed calls visit for ranges of blocks that cover all data of a disk in the snapshot and in parent.
+func (from Source) eachUsed(disk int, parent *sums, visit func(first uint64, n int) error) error {
+	nextData := sparse.Any(
+		func(first uint64) (start, end uint64, err error) {
+			start = parent.nextData(first)
+			return start, start, nil
+		},
+		func(first uint64) (start, end uint64, err error) {
+			answer, err := from.Read(apiv1.SnapshotRead{Disk: disk, First: first, NextData: true})
+			start, end = sparse.Decode(answer, first)
+			return start, end, err
+		})
+	total := Disk{Size: from.Disks[disk].Size}.blocks()
+	for first := uint64(0); first < total; first += surveyBlocks {
+		var err error
+		if first, err = nextData(first); err != nil || first >= total {
+			return err
+		}
+		if err := visit(first, int(min(surveyBlocks, total-first))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // writeTo adds the blocks that differ from the parent to an image.
@@ -133,9 +178,7 @@ func (c *copier) run(ctx context.Context, take func(*batch) error) error {
 	var planErr error
 	c.workers.Go(func() {
 		defer close(c.batches)
-		for first := uint64(0); first < c.disk.blocks() && planErr == nil; first += apiv1.MaxSums {
-			planErr = c.plan(ctx, first, int(min(apiv1.MaxSums, c.disk.blocks()-first)))
-		}
+		planErr = c.from.eachUsed(c.index, c.parent, func(first uint64, n int) error { return c.plan(ctx, first, n) })
 	})
 	for b := range c.batches {
 		<-b.done

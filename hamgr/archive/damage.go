@@ -119,7 +119,7 @@ func (b Backup) knownDamage() error {
 
 // requiredFiles returns the names of the files that the backup must contain, apart from the manifest.
 func (b Backup) requiredFiles() (names []string) {
-	for _, f := range b.Files {
+	for _, f := range b.listed() {
 		names = append(names, f.Name)
 	}
 	if !b.Legacy() {
@@ -135,9 +135,10 @@ func (b Backup) requiredFiles() (names []string) {
 }
 
 func (b Backup) file(name string) (File, bool) {
-	i := slices.IndexFunc(b.Files, func(f File) bool { return f.Name == name })
+	files := b.listed()
+	i := slices.IndexFunc(files, func(f File) bool { return f.Name == name })
 	if i < 0 {
 		return File{}, false
 	}
-	return b.Files[i], true
+	return files[i], true
 }

@@ -38,6 +38,7 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
 				Data: &remote{from, i, d, failed}, Contexts: contexts(before, now),
+				NextData: func(from uint64) uint64 { return min(before.nextData(from), now.nextData(from)) },
 			})
 		}
 		err := serve(exports)
@@ -51,17 +52,14 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 
 // copySums stores the checksums of a disk without its data.
 func (p *partial) copySums(i int) error {
-	d := p.Disks[i]
-	return p.writeSums(d, func(store func([]sum)) error {
-		for first := uint64(0); first < d.blocks(); first += apiv1.MaxSums {
-			list, err := readSums(p.from, i, first, int(min(apiv1.MaxSums, d.blocks()-first)))
+	return p.writeSums(p.Disks[i], func(store storeSums) error {
+		return p.from.eachUsed(i, nil, func(first uint64, n int) error {
+			list, err := readSums(p.from, i, first, n)
 			if err != nil {
 				return err
 			}
-			store(list)
-			p.progress.add(d.bytesIn(first, len(list)))
-		}
-		return nil
+			return store(first, list)
+		})
 	})
 }
 

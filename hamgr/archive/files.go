@@ -2,6 +2,7 @@ package archive
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -80,8 +82,8 @@ func dropCache(f *os.File) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
 }
 
-// describeFile computes the manifest entry of a file.
-func describeFile(path string) (File, error) {
+// describeFile computes the manifest entry of a file, for Backup.Sums or for Backup.Files.
+func describeFile(path string, isSums bool) (File, error) {
 	f, err := openRegular(path, os.O_RDONLY)
 	if err != nil {
 		return File{}, err
@@ -92,9 +94,12 @@ func describeFile(path string) (File, error) {
 		return File{}, err
 	}
 	hash := sha256.New()
-	if strings.HasSuffix(path, imageSuffix) {
+	switch {
+	case isSums:
+		err = writePages(hash, f, st.Size())
+	case strings.HasSuffix(path, imageSuffix):
 		err = writeMetadata(hash, f)
-	} else {
+	default:
 		_, err = io.Copy(hash, f)
 	}
 	if err != nil {
@@ -109,6 +114,28 @@ func writeMetadata(w io.Writer, image io.ReaderAt) error {
 		return err
 	}
 	return r.WriteMetadata(w)
+}
+
+// writePages writes the pages of a file that are not all zeroes, each after its number. The result does not depend on
+// which zeroes are stored as holes.
+func writePages(w io.Writer, f *os.File, size int64) error {
+	const page, atOnce = 4096, 16
+	buf, pages := make([]byte, atOnce*page), uint64(size+page-1)/page
+	for n := sparse.InFile(f, 0, page, 0); n < pages; n = sparse.InFile(f, 0, page, n) {
+		data := buf[:min(int64(len(buf)), size-int64(n*page))]
+		if _, err := f.ReadAt(data, int64(n*page)); err != nil {
+			return err
+		}
+		for part := range slices.Chunk(data, page) {
+			if !wire.IsZero(part) {
+				if _, err := w.Write(append(binary.BigEndian.AppendUint64(nil, n), part...)); err != nil {
+					return err
+				}
+			}
+			n++
+		}
+	}
+	return nil
 }
 
 func parseSums(data []byte) []sum {
@@ -138,6 +165,14 @@ func (s *sums) close() {
 	if s != nil {
 		s.Close()
 	}
+}
+
+// nextData returns a block at or after first, such that all blocks in between are empty.
+func (s *sums) nextData(first uint64) uint64 {
+	if s == nil {
+		return sparse.None
+	}
+	return sparse.InFile(s.File, 0, sumSize, first)
 }
 
 func (s *sums) read(first uint64, n int) ([]sum, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -112,6 +113,10 @@ func readAll(uint64, bool) bool { return true }
 
 func (r *diskReader) scan(ctx context.Context, s scan) error {
 	for first := uint64(0); first < r.blocks(); first += qcow2.TableEntries {
+		if r.isEmpty(first) {
+			s.progress.add(r.bytesIn(first, qcow2.TableEntries))
+			continue
+		}
 		if err := r.scanTable(ctx, s, first); err != nil {
 			return err
 		}
@@ -120,6 +125,12 @@ func (r *diskReader) scan(ctx context.Context, s scan) error {
 		}
 	}
 	return nil
+}
+
+// isEmpty reports whether the images and the checksums agree that all blocks of one qcow2 table are empty.
+func (r *diskReader) isEmpty(first uint64) bool {
+	hasTable := func(l layer) bool { return l.HasTable(first / qcow2.TableEntries) }
+	return !slices.ContainsFunc(r.layers, hasTable) && r.sums.nextData(first) >= first+qcow2.TableEntries
 }
 
 // scanTable scans the blocks that one qcow2 table maps, starting at the block first.

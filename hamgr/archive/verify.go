@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 )
 
 // Verifier checks backups by reading all of their data. If it is given the backups oldest first, it reads the data
@@ -70,7 +71,7 @@ func (c *Chain) Scrub(ctx context.Context, all bool, report Progress) error {
 
 // check compares the files of the newest backup with its manifest, and scans its disks.
 func (c *Chain) check(ctx context.Context, s scan, report Progress) error {
-	for _, want := range c.Files {
+	for _, want := range c.listed() {
 		if err := c.checkFile(want); err != nil {
 			return err
 		}
@@ -126,7 +127,7 @@ func (b Backup) CheckSums() error {
 }
 
 func (b Backup) checkFile(want File) error {
-	got, err := describeFile(b.path(want.Name))
+	got, err := describeFile(b.path(want.Name), slices.Contains(b.Sums, want))
 	if err == nil && got != want {
 		return b.mismatch(want.Name)
 	}

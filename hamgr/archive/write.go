@@ -149,7 +149,13 @@ func (p *partial) writeSmallFiles(final string) error {
 	var names []string
 	files := map[string]string{}
 	for _, d := range p.Disks {
-		names = append(names, d.sumsName())
+		if d.Size <= maxWholeSums {
+			names = append(names, d.sumsName())
+		} else if f, err := describeFile(p.path(d.sumsName()), true); err == nil {
+			p.Sums = append(p.Sums, f)
+		} else {
+			return err
+		}
 		if !p.External {
 			names = append(names, d.imageName())
 			files[d.Target] = filepath.Join(final, d.imageName())
@@ -175,7 +181,7 @@ func (p *partial) writeSmallFiles(final string) error {
 
 func (p *partial) writeManifest(names []string) error {
 	for _, name := range names {
-		f, err := describeFile(p.path(name))
+		f, err := describeFile(p.path(name), false)
 		if err != nil {
 			return err
 		}
