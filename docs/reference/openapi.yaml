@@ -2847,6 +2847,8 @@ components:
           type: integer
         generation:
           type: integer
+        next_data:
+          type: boolean
         save:
           anyOf:
             - items:
@@ -4687,6 +4689,8 @@ components:
           type: boolean
         first:
           type: integer
+        next_data:
+          type: boolean
         sums:
           type: integer
       type: object
