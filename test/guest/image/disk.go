@@ -17,6 +17,7 @@ type Disk struct {
 	Format  string // raw (also when empty) or qcow2
 	Bus     string // virtio (also when empty), scsi or sata
 	SizeMiB int    // 0: 256
+	Idle    bool   // the guest neither writes nor checks it
 }
 
 // complete returns the guest's disks with all that was left out, and what the guest calls each.

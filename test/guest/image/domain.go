@@ -85,11 +85,15 @@ func DomainXML(g Guest) (string, error) {
 		d.Devices.Interfaces = append(d.Devices.Interfaces, device)
 	}
 	disks, names := g.complete()
+	var written []string
 	for i, disk := range disks {
 		d.Devices.Disks = append(d.Devices.Disks, disk.device(names[i]))
+		if !disk.Idle {
+			written = append(written, names[i])
+		}
 	}
-	if len(names) > 0 {
-		d.OS.Cmdline += " ledger.disks=" + strings.Join(names, ",")
+	if len(written) > 0 {
+		d.OS.Cmdline += " ledger.disks=" + strings.Join(written, ",")
 		// libvirt's own choice is older than what the kernel has a driver for.
 		d.Devices.Controllers = append(d.Devices.Controllers, libvirtxml.DomainController{Type: "scsi", Model: "virtio-scsi"})
 	}
