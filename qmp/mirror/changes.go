@@ -17,8 +17,16 @@ import (
 // QEMU can note which parts of a disk are written from a moment on (block-dirty-bitmap-add): a mark. It goes
 // on when nothing is mirrored, and ends with QEMU.
 
-// granularity is how exactly a mark says what was written, bytes. It takes a bit of memory for each.
-const granularity = 64 << 10
+// granularity returns the number of bytes that one bit of a disk's bitmaps covers. QEMU clears and copies whole bitmaps
+// while the guest stands still, so they are limited to 512 KiB. That makes them coarser for disks above 256 GiB.
+func granularity(size uint64) uint64 {
+	const maxBits, largest = 4 << 20, 1 << 31
+	bytes := uint64(64 << 10)
+	for size > bytes*maxBits && bytes < largest {
+		bytes *= 2
+	}
+	return bytes
+}
 
 // Changes is the bitmap of what ReadChanges serves: a copy of a mark that does not go on, as QEMU exports no others
 // of a disk that is written.
@@ -51,7 +59,8 @@ func Mark(ctx context.Context, c *qmp.Client, disks []Disk, name func() string) 
 const nameless = "new"
 
 func newBitmap(d Disk, mark string) action {
-	return action{"block-dirty-bitmap-add", map[string]any{"node": d.Node, "name": jobs + mark, "granularity": granularity}}
+	data := map[string]any{"node": d.Node, "name": jobs + mark, "granularity": granularity(d.Size)}
+	return action{"block-dirty-bitmap-add", data}
 }
 
 func merge(d Disk, from, to string) action {

@@ -14,6 +14,9 @@ func MarkAll(ctx context.Context, c *qmp.Client, name string) error {
 		Inserted *struct {
 			Node     string `json:"node-name"`
 			ReadOnly bool   `json:"ro"`
+			Image    struct {
+				Size uint64 `json:"virtual-size"`
+			} `json:"image"`
 		} `json:"inserted"`
 	}
 	if err := c.Execute(ctx, "query-block", nil, &drives); err != nil {
@@ -22,7 +25,7 @@ func MarkAll(ctx context.Context, c *qmp.Client, name string) error {
 	var actions []action
 	for _, drive := range drives {
 		if medium := drive.Inserted; medium != nil && !medium.ReadOnly {
-			actions = append(actions, newBitmap(Disk{Node: medium.Node}, name))
+			actions = append(actions, newBitmap(Disk{Node: medium.Node, Size: medium.Image.Size}, name))
 		}
 	}
 	return transaction(ctx, c, actions)

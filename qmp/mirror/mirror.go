@@ -29,6 +29,7 @@ const pollEvery = 10 * time.Millisecond
 type Disk struct {
 	Name  string // the NBD export's, and part of the job's
 	Node  string // in QEMU's block graph (query-block, inserted.node-name)
+	Size  uint64 // in bytes; determines the granularity of dirty bitmaps
 	Speed uint64 // of the copy of what the disk has already, bytes a second; 0: no limit
 	Top   bool   // the server has the image below, too: only what lies over it is sent
 	Rest  bool   // the server has all of it already, or gets it otherwise: only what is written from now on is sent

@@ -294,3 +294,48 @@ func TestRealNextData(t *testing.T) {
 		}))
 	}
 }
+
+// TestRealBitmapsOfLargeDisks checks that bitmaps become coarser instead of larger, and that the finer ones of an
+// earlier version can still be read.
+func TestRealBitmapsOfLargeDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	const size = 2 << 40
+	source := filepath.Join(t.TempDir(), "source")
+	check.Must(t, errors.Join(os.WriteFile(source, nil, 0o600), os.Truncate(source, size)))
+	ctx, q := startQEMU(t, source)
+	disks := []mirror.Disk{{Name: "vda", Node: "vda", Size: size}}
+	check.Must(t, mirror.MarkAll(ctx, q, "move"))
+	check.Must(t, mirror.Mark(ctx, q, disks, func() string { return "coarse" }))
+	check.Must(t, mirror.Mark(ctx, q, []mirror.Disk{{Node: "vda"}}, func() string { return "fine" }))
+	execute(ctx, t, q, "human-monitor-command", map[string]any{"command-line": `qemu-io guest "write 1T 512"`}, nil)
+
+	var drives []struct {
+		Inserted struct {
+			Bitmaps []struct {
+				Name        string
+				Granularity uint64
+			} `json:"dirty-bitmaps"`
+		}
+	}
+	execute(ctx, t, q, "query-block", nil, &drives)
+	got := map[string]uint64{}
+	for _, b := range drives[0].Inserted.Bitmaps {
+		got[b.Name] = b.Granularity >> 10
+	}
+	if want := map[string]uint64{"hamgr-move": 512, "hamgr-coarse": 512, "hamgr-fine": 64}; !maps.Equal(got, want) {
+		t.Errorf("got the granularities %v in KiB, want %v", got, want)
+	}
+	for _, mark := range []string{"move", "coarse", "fine"} {
+		var dirty []uint64
+		check.Must(t, mirror.ReadChanges(ctx, q, disks, mark, func(conns []net.Conn) error {
+			c, err := Open(conns[0], "vda", mirror.Changes)
+			check.Must(t, err)
+			return c.Dirty(func(offset, length uint64) error { dirty = append(dirty, offset, length); return nil })
+		}))
+		if want := []uint64{1 << 40, 512 << 10}; !slices.Equal(dirty, want) {
+			t.Errorf("bitmap %s: got the dirty range %v, want %v", mark, dirty, want)
+		}
+	}
+}

@@ -106,7 +106,9 @@ func mirrored(volumes []image.Disk, speed uint64) (list []mirror.Disk) {
 		if disk.Target == image.TPMTarget {
 			continue
 		}
-		list = append(list, mirror.Disk{Name: disk.Target, Node: disk.Node, Speed: speed, Top: disk.Backing != nil})
+		list = append(list, mirror.Disk{
+			Name: disk.Target, Node: disk.Node, Size: disk.Size, Speed: speed, Top: disk.Backing != nil,
+		})
 	}
 	return list
 }
