@@ -27,7 +27,7 @@ func measureDecision(ctx context.Context, r *run) error {
 			break
 		}
 		program := ""
-		if v.release {
+		if v == released {
 			program = release.Program
 		}
 		measured, err := r.decisions(ctx, fmt.Sprint(i+1, "-", v.name), program)

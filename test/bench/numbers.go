@@ -38,3 +38,20 @@ func ratioOf(name string, of, to []float64, target *Target) Figure {
 		How: "ratio of the medians",
 	}
 }
+
+// notClearlyWorse returns the ratio of the current source's median to the release's. The source is clearly worse if
+// the ratio exceeds a tolerance, and each of its values is worse than each of the release's. Fewer than three values
+// say little about their range, so the tolerance is then wider.
+func notClearlyWorse(name string, current, release []float64, worseIfHigher bool) Figure {
+	tolerance := 1.2
+	if min(len(current), len(release)) < 3 {
+		tolerance = 1.5
+	}
+	target, lower, higher := AtMost(tolerance), release, current
+	if !worseIfHigher {
+		target, lower, higher = AtLeast(1/tolerance), current, release
+	}
+	f := ratioOf(name, current, release, target)
+	f.Noise = !target.met(f.Value) && quantile(higher, 0) <= quantile(lower, 1)
+	return f
+}

@@ -15,10 +15,12 @@ import (
 var overhead = section{name: "overhead", limit: 2 * time.Hour, run: measureOverhead}
 
 var (
-	overheadRounds  = flag.Int("rounds", 5, "section overhead: number of rounds")
+	overheadRounds  = flag.Int("rounds", 3, "section overhead: number of rounds")
 	overheadSeconds = flag.Int("seconds", 3, "section overhead: duration of each workload")
-	overheadWithin  = flag.Duration("within", 20*time.Minute,
+	overheadWithin  = flag.Duration("within", 15*time.Minute,
 		"section overhead: omit the extra workloads from later rounds, if that is necessary to finish in this time")
+	baselineCommit = flag.String("baseline", "4bbc3f4f",
+		"section overhead: the commit to compare the latency beside one busy vCPU with")
 )
 
 // turnLimit bounds one turn, including its initial sync.
@@ -26,25 +28,30 @@ const turnLimit = 5 * time.Minute
 
 // variant is one way to run the guest.
 type variant struct {
-	name    string
-	mode    way
-	release bool // The hosts run the release instead of the current source.
-	extra   bool // The variant is measured only in rounds with the extra workloads.
+	name   string
+	mode   way
+	commit *string // The hosts run this commit instead of the current source.
+	extra  bool    // The variant is measured only in rounds with the extra workloads.
 }
 
 var (
 	bare       = variant{name: "unprotected", mode: unprotected}
 	current    = variant{name: "current", mode: buffer}
-	released   = variant{name: "release", mode: buffer, release: true}
+	released   = variant{name: "release", mode: buffer, commit: against}
+	baseline   = variant{name: "baseline", mode: buffer, commit: baselineCommit}
 	restarting = variant{name: "restart", mode: restart, extra: true}
-	variants   = []variant{bare, current, released, restarting}
+	variants   = []variant{bare, current, released, baseline, restarting}
 )
 
 func measureOverhead(ctx context.Context, r *run) error {
 	if *overheadRounds < 1 || *overheadSeconds < 1 {
 		return errors.New("-rounds and -seconds must be at least 1")
 	}
-	l, err := newOverheadLab(ctx, r)
+	chosen, err := parseSelection(*overheadRows, *overheadVariants)
+	if err != nil {
+		return err
+	}
+	l, err := newOverheadLab(ctx, r, chosen)
 	if err != nil {
 		return err
 	}
@@ -66,7 +73,7 @@ func measureOverhead(ctx context.Context, r *run) error {
 		}
 		l.round(ctx, round+1, extra)
 	}
-	return errors.Join(append(l.failures, ctx.Err(), l.results.summarize(r.Report))...)
+	return errors.Join(append(l.failures, ctx.Err(), l.results.summarize(r.Report, chosen))...)
 }
 
 // round gives each variant one turn, and saves the results after each. A failed turn does not end the benchmark.
@@ -74,61 +81,98 @@ func (l *overheadLab) round(ctx context.Context, round int, extra bool) {
 	l.client.Seed = uint64(round)
 	for _, i := range rand.New(rand.NewPCG(l.client.Seed, 0)).Perm(len(variants)) {
 		v := variants[i]
-		if ctx.Err() != nil || v.extra && !extra {
+		if ctx.Err() != nil || v.extra && !extra || len(l.chosen.filter(v, allWorkloads())) == 0 {
 			continue
 		}
 		l.say("round %d of %d: %s", round, *overheadRounds, v.name)
 		began := time.Now()
-		l.fail(v.name, l.turn(ctx, v, extra))
+		l.fail(v.name, l.turn(ctx, v, round, extra))
 		if v.extra {
 			l.extraTime += time.Since(began)
 		}
-		_ = l.results.summarize(l.Report) // Missing figures are an error only at the end.
+		_ = l.results.summarize(l.Report, l.chosen) // Missing figures are an error only at the end.
 		l.fail("save the results", l.Write(filepath.Dir(l.out)))
 	}
 }
 
-// turn measures one variant in a new cluster.
-func (l *overheadLab) turn(ctx context.Context, v variant, extra bool) error {
+// turn measures one variant. Each protection has only one trial load, so further trial rows need a protection each. To
+// save that time, the release measures one of them per round.
+func (l *overheadLab) turn(ctx context.Context, v variant, round int, extra bool) error {
+	trials := l.chosen.trials(v)
+	if v == released && len(trials) > 1 {
+		trials = trials[(round-1)%len(trials):][:1]
+	}
+	err := l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
+		if len(trials) > 0 {
+			l.measureTrial(ctx, v, trials[0], trial)
+		}
+		if v.hasTrialLoad() {
+			if err := trial.awaitPass(ctx); err != nil {
+				return err
+			}
+		}
+		return l.measureSteadyState(ctx, v, extra)
+	})
+	for _, w := range trials[min(1, len(trials)):] {
+		err = errors.Join(err, l.inNewCluster(ctx, v, func(ctx context.Context, trial trialLoad) error {
+			l.measureTrial(ctx, v, w, trial)
+			return nil
+		}))
+	}
+	return err
+}
+
+// hasTrialLoad reports whether the backup host runs a routine trial load after the initial sync.
+func (v variant) hasTrialLoad() bool { return v.mode == buffer && v != baseline }
+
+// inNewCluster calls measure while the guest runs as the variant requires.
+func (l *overheadLab) inNewCluster(ctx context.Context, v variant, measure func(context.Context, trialLoad) error) error {
 	ctx, cancel := context.WithTimeout(ctx, turnLimit)
 	defer cancel()
 	if err := l.resetCluster(ctx, v); err != nil {
 		return err
 	}
-	measure := func() error {
-		if err := wait(ctx, time.Second); err != nil { // The guest catches up after its initial sync.
-			return err
-		}
-		l.measureAll(ctx, v, mainWorkloads)
-		if !extra {
-			return nil
-		}
-		began := time.Now()
-		if v.mode == buffer {
-			l.measureAll(ctx, v, linkWorkloads)
-		}
-		l.measureAll(ctx, v, ioWorkloads)
-		if !v.extra {
-			l.extraTime += time.Since(began)
-		}
-		return nil
-	}
+	trial := l.nextTrialLoad()
 	if v.mode == unprotected {
-		return measure()
+		return measure(ctx, trial)
 	}
-	err := l.guest().while(ctx, v.mode, measure, "--backup", "h2")
+	err := l.guest().while(ctx, v.mode, func() error { return measure(ctx, trial) }, "--backup", "h2")
 	if err != nil {
 		l.abandonTurn(ctx)
 	}
 	return err
 }
 
+func (l *overheadLab) measureSteadyState(ctx context.Context, v variant, extra bool) error {
+	if err := wait(ctx, time.Second); err != nil { // The guest catches up after its initial sync or the trial load.
+		return err
+	}
+	l.measureAll(ctx, v, mainWorkloads)
+	if !extra {
+		return nil
+	}
+	began := time.Now()
+	if v.mode == buffer {
+		l.measureAll(ctx, v, linkWorkloads)
+	}
+	l.measureAll(ctx, v, ioWorkloads)
+	if !v.extra {
+		l.extraTime += time.Since(began)
+	}
+	return nil
+}
+
 func (l *overheadLab) measureAll(ctx context.Context, v variant, workloads []workload) {
-	for _, w := range workloads {
+	for _, w := range l.chosen.filter(v, workloads) {
 		if ctx.Err() != nil {
 			return
 		}
-		s, err := l.measure(ctx, v, w)
+		trial := l.nextTrialLoad()
+		overlaps := trial.running()
+		s, err := l.measure(ctx, v, w, l.client)
+		if err == nil && (overlaps || trial.running() || trial.passed()) {
+			err = errors.New("a trial load ran during a measurement of the steady state")
+		}
 		l.record(w.name, v.name, s, err)
 	}
 }

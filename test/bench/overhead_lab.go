@@ -23,6 +23,7 @@ type overheadLab struct {
 	*run
 	*testbed.Bed
 	client    load.Client
+	chosen    selection
 	results   results
 	failures  []error
 	extraTime time.Duration // spent on the extra workloads and variants
@@ -30,15 +31,20 @@ type overheadLab struct {
 
 const daemonPID = "/run/bench-daemon.pid"
 
-// newOverheadLab starts hosts that have both versions of hamgr.
-func newOverheadLab(ctx context.Context, r *run) (*overheadLab, error) {
-	release, err := r.release(ctx)
-	if err != nil {
-		return nil, err
-	}
-	program, err := os.ReadFile(release.Program)
-	if err != nil {
-		return nil, err
+// newOverheadLab starts hosts that have the hamgr of each chosen variant.
+func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab, error) {
+	older := map[string][]byte{}
+	for _, v := range variants {
+		if v.commit == nil || !chosen.hasVariant(v.name) {
+			continue
+		}
+		built, err := r.build(ctx, v.name, *v.commit)
+		if err != nil {
+			return nil, err
+		}
+		if older[v.name], err = os.ReadFile(built.Program); err != nil {
+			return nil, err
+		}
 	}
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard,
@@ -50,10 +56,13 @@ func newOverheadLab(ctx context.Context, r *run) (*overheadLab, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &overheadLab{run: r, Bed: bed, results: results{}}
+	l := &overheadLab{run: r, Bed: bed, chosen: chosen, results: results{}}
 	os.Remove(l.program(current.name)) // of an earlier run
-	err = errors.Join(os.Link(l.program("hamgr"), l.program(current.name)),
-		os.WriteFile(l.program(released.name), program, 0o755))
+	err = os.Link(l.program("hamgr"), l.program(current.name))
+	for name, program := range older {
+		os.Remove(l.program(name))
+		err = errors.Join(err, os.WriteFile(l.program(name), program, 0o755))
+	}
 	if err != nil {
 		bed.Down()
 		return nil, err
@@ -76,19 +85,25 @@ func (l *overheadLab) prepare(ctx context.Context) (err error) {
 	if l.client, err = startWorkload(ctx, l.Bed, time.Duration(*overheadSeconds)*time.Second); err != nil {
 		return err
 	}
-	_, err = l.Host("client").Exec(ctx, "sh", "-c", createDatabase)
+	if l.chosen.hasRow("pgbench") || l.chosen.hasRow("pgbench_1gbit") {
+		_, err = l.Host("client").Exec(ctx, "sh", "-c", createDatabase)
+	}
 	return err
 }
 
 // warmUp runs the workloads briefly, because the emulator translates code on its first use. It then records what
-// hamgr check predicts for them.
+// hamgr check predicts for them, unless only some rows are wanted.
 func (l *overheadLab) warmUp(ctx context.Context) {
 	l.say("warming up")
 	brief := l.client
 	brief.Duration = time.Second
-	for _, w := range slices.Concat(ioWorkloads[:1], mainWorkloads) { // The transfers warm up by themselves.
+	cold := slices.Concat(ioWorkloads[:1], mainWorkloads) // The transfers warm up by themselves.
+	for _, w := range l.chosen.filter(current, cold) {
 		_, err := w.run(ctx, l.Bed, brief)
 		l.fail("warm up "+w.name, err)
+	}
+	if l.chosen.rows != nil {
+		return
 	}
 	for _, w := range []workload{idleWorkload, steadyWorkload} {
 		s, err := l.predict(ctx, w)
@@ -140,8 +155,8 @@ func (l *overheadLab) resetCluster(ctx context.Context, v variant) error {
 		}
 	}
 	version := current.name
-	if v.release {
-		version = released.name
+	if v.commit != nil {
+		version = v.name
 	}
 	if err := errors.Join(append(errs, os.Link(l.program(version), l.program("hamgr")))...); err != nil {
 		return err
@@ -216,15 +231,15 @@ func firstNumber(path string) (n int64, err error) {
 
 // measure runs a workload, and adds what its checkpoints have cost. A guest that was not protected throughout is an
 // error, because it would have been faster.
-func (l *overheadLab) measure(ctx context.Context, v variant, w workload) (sample, error) {
+func (l *overheadLab) measure(ctx context.Context, v variant, w workload, c load.Client) (sample, error) {
 	if v.mode == unprotected {
-		return w.run(ctx, l.Bed, l.client)
+		return w.run(ctx, l.Bed, c)
 	}
 	before, err := l.counters(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s, err := w.run(ctx, l.Bed, l.client)
+	s, err := w.run(ctx, l.Bed, c)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +250,7 @@ func (l *overheadLab) measure(ctx context.Context, v variant, w workload) (sampl
 	if after.generation != before.generation {
 		return nil, errors.New("the guest lost its replica")
 	}
-	if v.mode == buffer {
+	if v.mode == buffer && c.Period == nil { // With a period, the counters also cover the time before it.
 		seconds, n := after.at.Sub(before.at).Seconds(), after.checkpoints-before.checkpoints
 		s[checkpoints], s[traffic] = n/seconds, (after.bytes-before.bytes)/seconds/1e6
 		s[pause] = (after.paused - before.paused) / n

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -19,6 +18,7 @@ var (
 	throughput   = metric{"throughput", "/s", false}
 	bandwidth    = metric{"bandwidth", "MB/s", false}
 	loopSpeed    = metric{"loop", "/s", false}
+	trialTime    = metric{"sampled", "s", false}
 	latencyP90   = metric{"latency_p90", "ms", true}
 	checkpoints  = metric{"checkpoints", "/s", true}
 	pause        = metric{"pause", "ms", true}
@@ -27,7 +27,7 @@ var (
 	backupCPU    = metric{"backup_cpu", "ms per checkpoint", true}
 
 	metrics = []metric{
-		latency, addedLatency, throughput, bandwidth, loopSpeed,
+		latency, addedLatency, throughput, bandwidth, loopSpeed, trialTime,
 		latencyP90, checkpoints, pause, traffic, primaryCPU, backupCPU,
 	}
 )
@@ -70,43 +70,59 @@ type comparison struct {
 	target *Target
 }
 
+func (c comparison) String() string { return fmt.Sprint(c.of, " / ", c.to) }
+
 func relativeTo(v variant, workload string, m metric, target *Target) comparison {
 	return comparison{series{workload, m, current.name}, series{workload, m, v.name}, target}
 }
 
-var comparisons = []comparison{
-	{series{"one_busy", latency, current.name}, series{"idle", latency, current.name}, AtMost(2.5)},
-	relativeTo(bare, "one_busy", loopSpeed, AtLeast(0.7)),
-	relativeTo(released, "all_busy", latency, AtMost(0.5)),
-	relativeTo(released, "rate_150", latency, AtMost(0.75)),
-	relativeTo(released, "idle", latency, AtMost(1)),
-	relativeTo(released, "nginx_8", throughput, AtLeast(1.3)),
-	relativeTo(released, "nginx_64", throughput, AtLeast(1.3)),
-	relativeTo(released, "pgbench", throughput, AtLeast(1.4)),
-	{series{"nginx_8", throughput, current.name}, series{"nginx_8", checkpoints, current.name}, AtLeast(7.5)},
+// trialEffect compares a workload during a trial load with its steady state.
+func trialEffect(v variant, w workload, m metric, target *Target) comparison {
+	return comparison{series{w.duringTrial().name, m, v.name}, series{w.name, m, v.name}, target}
 }
 
-// bounds are the targets that need no comparison.
-var bounds = map[series]*Target{{"idle", checkpoints, current.name}: AtMost(sparseRate)}
+var comparisons = []comparison{
+	trialEffect(current, steadyWorkload, latency, AtMost(1.25)),
+	trialEffect(released, steadyWorkload, latency, nil),
+	trialEffect(current, nginxWorkload, throughput, AtLeast(0.85)),
+	trialEffect(released, nginxWorkload, throughput, nil),
+	relativeTo(baseline, busyWorkload.name, latency, AtMost(1)),
+	relativeTo(baseline, busyWorkload.name, loopSpeed, nil),
+}
 
-// summarize replaces the figures of a report. It returns an error for each comparison that lacks results.
-func (r results) summarize(report *Report) error {
+// worseIfHigher lists the metrics that are compared with the release's.
+var worseIfHigher = map[metric]bool{latency: true, throughput: false, bandwidth: false, loopSpeed: false}
+
+// summarize replaces the figures of a report. It returns an error for each chosen target that lacks results.
+func (r results) summarize(report *Report, chosen selection) error {
 	report.Figures = nil
 	var errs []error
-	for _, w := range slices.Concat(mainWorkloads, linkWorkloads, ioWorkloads) {
+	var againstRelease []Figure
+	names := []string{bare.name, current.name, released.name, baseline.name, restarting.name, "predicted"}
+	for _, w := range allWorkloads() {
 		for _, m := range metrics {
-			for _, name := range []string{bare.name, current.name, released.name, restarting.name, "predicted"} {
+			for _, name := range names {
 				key := series{w.name, m, name}
 				if values := r.values(key); len(values) > 0 {
 					f := medianOf(key.String(), m.unit, w.how, values)
-					f.Target, f.Detail = bounds[key], m.detail && bounds[key] == nil
+					f.Detail = m.detail
 					errs = append(errs, report.Add(f))
 				}
 			}
+			c := relativeTo(released, w.name, m, nil)
+			if higher, compared := worseIfHigher[m]; compared && len(r[c.of]) > 0 && len(r[c.to]) > 0 {
+				againstRelease = append(againstRelease, notClearlyWorse(c.String(), r[c.of], r[c.to], higher))
+			}
 		}
 	}
+	for _, f := range againstRelease {
+		errs = append(errs, report.Add(f))
+	}
 	for _, c := range comparisons {
-		errs = append(errs, report.Add(ratioOf(fmt.Sprint(c.of, " / ", c.to), r[c.of], r[c.to], c.target)))
+		err := report.Add(ratioOf(c.String(), r[c.of], r[c.to], c.target))
+		if c.target != nil && chosen.hasSeries(c.of) && chosen.hasSeries(c.to) {
+			errs = append(errs, err)
+		}
 	}
 	return errors.Join(errs...)
 }

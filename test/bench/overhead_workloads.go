@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,16 +27,22 @@ type measurement func(context.Context, *testbed.Bed, load.Client) (sample, error
 const sparseRate = 20
 
 var (
-	idleWorkload   = workload{"idle", "nginx, 20 requests/s over 4 connections", requests(4, sparseRate)}
+	idleWorkload = workload{"idle", "nginx, 20 requests/s over 4 connections", requests(4, sparseRate)}
+	busyWorkload = workload{
+		"one_busy", "nginx, 20 requests/s over one connection, one busy vCPU", busy(1, requests(1, sparseRate)),
+	}
 	steadyWorkload = workload{"rate_150", "nginx, 150 requests/s over 64 connections", requests(64, 150)}
+	nginxWorkload  = workload{"nginx_8", "wrk, 8 clients", wrk(8)}
 
+	// trialWorkloads are also measured during a trial load.
+	trialWorkloads = []workload{steadyWorkload, nginxWorkload}
 	// mainWorkloads run in every round. The database comes last, because it leaves background work behind.
 	mainWorkloads = []workload{
-		{"one_busy", "nginx, 20 requests/s over one connection, one busy vCPU", busy(1, requests(1, sparseRate))},
+		busyWorkload,
 		idleWorkload,
 		{"all_busy", "nginx, 20 requests/s over 4 connections, two busy vCPUs", busy(2, requests(4, sparseRate))},
 		steadyWorkload,
-		{"nginx_8", "wrk, 8 clients", wrk(8)},
+		nginxWorkload,
 		{"nginx_64", "wrk, 64 clients", wrk(64)},
 		{"pgbench", "pgbench, 8 clients, 20,000 accounts", pgbench},
 	}
@@ -52,9 +60,26 @@ var (
 	}
 )
 
+// duringTrial returns the row for a workload that runs during a trial load.
+func (w workload) duringTrial() workload {
+	return workload{"trial_" + w.name, w.how + ", during a trial load", w.run}
+}
+
+// allWorkloads returns the rows of the section.
+func allWorkloads() []workload {
+	all := slices.Clone(mainWorkloads)
+	for _, w := range trialWorkloads {
+		all = append(all, w.duringTrial())
+	}
+	return slices.Concat(all, linkWorkloads, ioWorkloads)
+}
+
 func requests(connections, perSecond int) measurement {
 	return func(ctx context.Context, _ *testbed.Bed, c load.Client) (sample, error) {
 		all, err := c.Latencies(ctx, connections, perSecond)
+		if err == nil && len(all) == 0 {
+			err = errors.New("no request was sent during the measurement")
+		}
 		return sample{latency: median(all), latencyP90: quantile(all, 0.9)}, err
 	}
 }
@@ -122,11 +147,34 @@ func steadyTransactions(text string) (sample, error) {
 	return sample{throughput: transactions / seconds}, nil
 }
 
-// onClient runs a load generator on the client host.
+// onClient runs a load generator on the client host. If the client has a period, the generator starts with that period,
+// and receives SIGINT at its end.
 func onClient(ctx context.Context, bed *testbed.Bed, c load.Client, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Duration+time.Minute)
 	defer cancel()
-	return bed.Host("client").Exec(ctx, "sh", "-c", "exec "+command)
+	if c.Period == nil {
+		return bed.Host("client").Exec(ctx, "sh", "-c", "exec "+command)
+	}
+	select {
+	case <-c.Period.Started:
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	cmd := bed.Host("client").Command(ctx, "sh", "-c", command+" & read -r _; kill -INT $!; wait $!")
+	cmd.Stdin, cmd.WaitDelay = emptyUntil(c.Period.Ended), time.Second
+	text, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", command, err, text)
+	}
+	return string(text), nil
+}
+
+// emptyUntil is an input without data, which ends when the channel is closed.
+type emptyUntil <-chan struct{}
+
+func (end emptyUntil) Read([]byte) (int, error) {
+	<-end
+	return 0, io.EOF
 }
 
 func overGigabit(m measurement) measurement {

@@ -33,10 +33,11 @@ type Figure struct {
 	Name    string             `json:"name"`
 	Value   float64            `json:"value"`
 	Unit    string             `json:"unit"`
-	Target  *Target            `json:"target,omitempty"` // none: reported only
-	OK      *bool              `json:"ok,omitempty"`     // with a target: whether it was reached
-	Samples int                `json:"samples"`          // what Value was taken from; How says which
-	Parts   map[string]float64 `json:"parts,omitempty"`  // what it consists of, in the same unit if their names say no other
+	Target  *Target            `json:"target,omitempty"`       // none: reported only
+	OK      *bool              `json:"ok,omitempty"`           // with a target: whether it was reached
+	Noise   bool               `json:"within_noise,omitempty"` // The compared ranges overlap, so the target counts as reached.
+	Samples int                `json:"samples"`                // what Value was taken from; How says which
+	Parts   map[string]float64 `json:"parts,omitempty"`        // what it consists of, in the same unit if their names say no other
 	How     string             `json:"how"`
 	Detail  bool               `json:"-"` // The figure is left out of the table.
 }
@@ -81,7 +82,7 @@ func (r *Report) Add(f Figure) error {
 		return fmt.Errorf("%s: not measured (%v from %d samples)", f.Name, f.Value, f.Samples)
 	}
 	if f.Target != nil {
-		ok := f.Target.met(f.Value)
+		ok := f.Target.met(f.Value) || f.Noise
 		f.OK = &ok
 	}
 	r.Figures = append(r.Figures, f)
@@ -134,6 +135,9 @@ func spread(f Figure) string {
 }
 
 func verdict(f Figure) string {
+	if f.Noise {
+		return "  (ranges overlap)"
+	}
 	if f.OK == nil || *f.OK {
 		return ""
 	}

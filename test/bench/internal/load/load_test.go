@@ -54,6 +54,22 @@ func TestLatencies(t *testing.T) {
 	})
 }
 
+// Only the requests of the period count, and its end is the end of the measurement.
+func TestLatenciesOfPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		started, ended, began := make(chan struct{}), make(chan struct{}), time.Now()
+		time.AfterFunc(3*time.Second, func() { close(started) })
+		time.AfterFunc(4*time.Second, func() { close(ended) })
+		c := clientOf(webServer("200 OK"))
+		c.Duration, c.Period = time.Minute, &Period{started, ended}
+		got, err := c.Latencies(t.Context(), 4, 20)
+		check.Must(t, err)
+		if took := time.Since(began); len(got) != 20 || slices.Min(got) != 100 || took > 5*time.Second {
+			t.Errorf("got %v after %v, want 20 times 100 ms after about 4 s", got, took)
+		}
+	})
+}
+
 func TestLatenciesOfFailingServer(t *testing.T) {
 	for want, serve := range map[string]func(net.Conn){"503": webServer("503 Busy"), "deadline": func(net.Conn) {}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -29,6 +29,21 @@ type Client struct {
 	Dial     func(ctx context.Context, port string) (net.Conn, error)
 	Duration time.Duration // of each measurement
 	Seed     uint64        // of the arrival times
+	Period   *Period       // if set, it replaces the warm-up of Latencies, and Duration is only an upper limit
+}
+
+// Period is the time for which a measurement counts. Each channel is closed at its event.
+type Period struct {
+	Started, Ended <-chan struct{}
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 // connection is a buffered connection that ends with its context.
@@ -66,12 +81,22 @@ func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64
 	interval := time.Second / time.Duration(rate)
 	skipped := int(warmUp / interval)
 	latencies := make([]float64, skipped+int(c.Duration/interval))
+	if c.Period != nil {
+		skipped = 0
+	}
+	sent := 0
 	began, random := time.Now(), rand.New(rand.NewPCG(c.Seed, 0))
 	var requests sync.WaitGroup
 	for i := range latencies {
 		due := began.Add(time.Duration((float64(i) + random.Float64()) * float64(interval)))
 		if wait.Sleep(ctx, time.Until(due)) != nil {
 			break
+		}
+		if c.Period != nil && closed(c.Period.Ended) {
+			break
+		}
+		if sent++; c.Period != nil && !closed(c.Period.Started) {
+			skipped = sent
 		}
 		arrived := time.Now() // The lateness of this process's timer is not the server's latency.
 		requests.Go(func() {
@@ -84,7 +109,7 @@ func (c Client) Latencies(ctx context.Context, connections, rate int) ([]float64
 		})
 	}
 	requests.Wait()
-	return latencies[skipped:], context.Cause(ctx)
+	return latencies[min(skipped, sent):sent], context.Cause(ctx)
 }
 
 // pool opens connections to the web server concurrently, and waits until it has responded on each.

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+var (
+	overheadRows = flag.String("rows", "",
+		"section overhead: rows, separated by commas (default: all): "+strings.Join(rowNames(allWorkloads()), ", "))
+	overheadVariants = flag.String("variants", "",
+		"section overhead: variants, separated by commas (default: all): "+strings.Join(variantNames(), ", "))
+)
+
+// selection is the part of the section overhead that a run measures. A nil list selects everything.
+type selection struct{ rows, variants []string }
+
+func parseSelection(rows, variants string) (s selection, err error) {
+	if s.rows, err = parseNames("row", rows, rowNames(allWorkloads())); err != nil {
+		return s, err
+	}
+	for _, w := range trialWorkloads {
+		if slices.Contains(s.rows, w.duringTrial().name) { // A trial row is compared with its steady state.
+			s.rows = append(s.rows, w.name)
+		}
+	}
+	s.variants, err = parseNames("variant", variants, variantNames())
+	return s, err
+}
+
+func parseNames(kind, list string, known []string) ([]string, error) {
+	if list == "" {
+		return nil, nil
+	}
+	names := strings.Split(list, ",")
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("unknown %s %q; choose from %s", kind, name, strings.Join(known, ", "))
+		}
+	}
+	return names, nil
+}
+
+func rowNames(workloads []workload) (names []string) {
+	for _, w := range workloads {
+		names = append(names, w.name)
+	}
+	return names
+}
+
+func variantNames() (names []string) {
+	for _, v := range variants {
+		names = append(names, v.name)
+	}
+	return names
+}
+
+func (s selection) hasRow(name string) bool { return s.rows == nil || slices.Contains(s.rows, name) }
+
+func (s selection) hasVariant(name string) bool {
+	return s.variants == nil || slices.Contains(s.variants, name)
+}
+
+// hasSeries reports whether a series is measured. The baseline has only one target, and therefore only one row.
+func (s selection) hasSeries(key series) bool {
+	if key.variant == baseline.name && key.workload != busyWorkload.name {
+		return false
+	}
+	return s.hasRow(key.workload) && s.hasVariant(key.variant)
+}
+
+// filter returns the workloads that are measured for a variant.
+func (s selection) filter(v variant, workloads []workload) []workload {
+	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
+		return !s.hasSeries(series{workload: w.name, variant: v.name})
+	})
+}
+
+// trials returns the rows that a variant measures during a trial load.
+func (s selection) trials(v variant) (rows []workload) {
+	if !v.hasTrialLoad() {
+		return nil
+	}
+	for _, w := range trialWorkloads {
+		rows = append(rows, w.duringTrial())
+	}
+	return s.filter(v, rows)
+}
