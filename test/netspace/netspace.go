@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"runtime"
+	"time"
 
 	"github.com/vishvananda/netns"
 )
@@ -39,9 +40,13 @@ func Of(pid int, f func() error) error {
 	return In(ns, f)
 }
 
-// Dial is net.Dialer's DialContext in the namespace of a process. The connection has no keep-alives, and is one of ordinary TCP.
+// keepAlive ends a connection after about five minutes in which the peer's kernel has not responded, which is longer
+// than any outage that a test allows. If a request stays unanswered without that error, the server itself is stuck.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 15 * time.Second, Count: 20}
+
+// Dial is net.Dialer's DialContext in the namespace of a process. It uses TCP keepalives, and never Multipath TCP.
 func Dial(ctx context.Context, pid int, network, addr string) (conn net.Conn, err error) {
-	d := net.Dialer{KeepAlive: -1}
+	d := net.Dialer{KeepAliveConfig: keepAlive}
 	d.SetMultipathTCP(false)
 	err = Of(pid, func() (err error) {
 		conn, err = d.DialContext(ctx, network, addr)
