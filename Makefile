@@ -57,7 +57,7 @@ lab: deps ## build out/bin/lab, which starts test hosts for experiments
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab
 	@$(OUT)/bin/lab --help
 
-bench: deps ## run the benchmarks; results go to out/bench (ONLY=failover; ACCEL=kvm; ARGS=flags)
+bench: deps ## run the benchmarks; results go to out/bench (ONLY=overhead,large; ACCEL=kvm; ARGS=flags)
 	@$(GO) build -o $(OUT)/bin/bench ./test/bench
 	@HAMGR_TEST_ACCEL="$(ACCEL)" $(OUT)/bin/bench -only "$(ONLY)" $(ARGS)
 
@@ -66,13 +66,13 @@ sim: ## run the failure simulator; results go to out/sim (SEEDS=n SEED=first; SE
 	@$(OUT)/bin/sim -seeds $(SEEDS) $(if $(SEED),-seed $(SEED)) -out $(OUT)/sim
 
 chaos: HOSTS = stock
-chaos: deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n ARGS=flags; SMALL=1 uses disks that can fill up)
+chaos: deps ## inject random faults and check the invariants; results go to out/chaos (RUNS=n SEED=s HOSTS=stock NODES=3 GUESTS=3 FAULTS=a,b FAILURES=n ARGS=flags; SMALL=1 uses disks that can fill up; LARGE=1 uses a large guest)
 	@$(GO) build -o $(OUT)/bin/chaos ./test/chaos
-	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small) $(ARGS)
+	@$(OUT)/bin/chaos -runs $(or $(RUNS),20) $(if $(SEED),-seed $(SEED)) -hosts $(HOSTS) -nodes $(NODES) -guests $(or $(GUESTS),0) -faults "$(FAULTS)" -failures $(or $(FAILURES),5) $(if $(filter 1,$(SMALL)),-small) $(if $(filter 1,$(LARGE)),-large) $(ARGS)
 
-lifecycle: deps ## run the manual's procedures in random order on one cluster; results go to out/lifecycle (SEED=n STEPS=60 GUESTS=2 REPLAY=steps ARGS=flags)
+lifecycle: deps ## run the manual's procedures in random order on one cluster; results go to out/lifecycle (SEED=n STEPS=60 GUESTS=2 REPLAY=steps ARGS=flags; LARGE=1 uses a large guest)
 	@$(GO) build -o $(OUT)/bin/lifecycle ./test/lifecycle
-	@$(OUT)/bin/lifecycle $(if $(SEED),-seed $(SEED)) -steps $(or $(STEPS),60) -guests $(or $(GUESTS),2) -replay "$(REPLAY)" $(ARGS)
+	@$(OUT)/bin/lifecycle $(if $(SEED),-seed $(SEED)) -steps $(or $(STEPS),60) -guests $(or $(GUESTS),$(if $(filter 1,$(LARGE)),1,2)) -replay "$(REPLAY)" $(if $(filter 1,$(LARGE)),-large) $(ARGS)
 
 soak: deps ## run the slow and randomized tests; results go to out/soak (FOR=30m ONLY=regexp ARGS=flags; ONCE=1 runs every job once)
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak

@@ -80,5 +80,8 @@ func (o *options) campaign(ctx context.Context, schedule func(run int) ([]step, 
 			return r, err
 		}
 	}
-	return r, nil
+	if w != nil && o.finish {
+		err = w.finish(ctx, o.progress)
+	}
+	return r, err
 }

@@ -43,7 +43,7 @@ func (i *injector) end(ctx context.Context, d *done, id string) error {
 }
 
 func (i *injector) rebooted(ctx context.Context, host, id string) error {
-	err := i.await(ctx, downLimit+bootLimit, "it has rebooted", func(ctx context.Context) bool { return i.back(ctx, host, id) })
+	err := i.await(ctx, downLimit+bootLimit+i.allowance, "it has rebooted", func(ctx context.Context) bool { return i.back(ctx, host, id) })
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (i *injector) rebooted(ctx context.Context, host, id string) error {
 
 // shutDown waits until a host is off, or on again: another fault may have had it boot.
 func (i *injector) shutDown(ctx context.Context, host, id string) (on bool, err error) {
-	err = i.await(ctx, downLimit, "it is off", func(ctx context.Context) bool {
+	err = i.await(ctx, downLimit+i.allowance, "it is off", func(ctx context.Context) bool {
 		on = i.back(ctx, host, id)
 		return on || i.down(ctx, host)
 	})
@@ -91,7 +91,7 @@ func (i *injector) undone(ctx context.Context, d *done, host, id string) bool {
 // grant undoes a wish where the guest is by now. If there is none, or it does not obey, that is seen
 // when it does not answer.
 func (i *injector) grant(ctx context.Context, d *done, id string) {
-	_ = i.await(ctx, bootLimit, "", func(ctx context.Context) bool {
+	_ = i.await(ctx, bootLimit+i.allowance, "", func(ctx context.Context) bool {
 		at, err := i.standing(d.Guest)
 		return err == nil && at.Primary != "" && i.undone(ctx, d, at.Primary, id)
 	})

@@ -50,6 +50,8 @@ type injector struct {
 	now  func(guest string) (standing, error)
 	id   string // of this run; faults of a run are told by a number behind it
 
+	allowance time.Duration // extends the limits of steps that copy or dump the memory of a large guest
+
 	asking sync.Mutex // one question to now at a time: faults end while others begin
 	off    sync.Map   // hosts that went down in this run: what was there to be undone went with them
 }
@@ -126,7 +128,7 @@ func (i *injector) rest(ctx context.Context, did []done) error {
 // awaitPhase waits for a guest to be in the phase of a step. It may never be: then the fault is done all the same.
 func (i *injector) awaitPhase(ctx context.Context, s step) {
 	if s.Phase != "" {
-		_ = i.await(ctx, extra, "", func(context.Context) bool {
+		_ = i.await(ctx, extra+i.allowance, "", func(context.Context) bool {
 			at, err := i.standing(s.Guest)
 			return err == nil && at.Phase == s.Phase
 		})
@@ -144,7 +146,7 @@ func (i *injector) start(ctx context.Context, d *done, id string) error {
 		return i.failDevice(ctx, d)
 	}
 	if d.fault.Do != "" {
-		ctx, cancel := context.WithTimeout(ctx, extra)
+		ctx, cancel := context.WithTimeout(ctx, extra+i.allowance)
 		defer cancel()
 		if _, err := i.run(ctx, d.Host, script(d.fault, prelude(d.fault, i.site, d.Guest, id), d.Lasts.Duration)); err != nil {
 			return err

@@ -12,6 +12,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -24,6 +25,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -46,6 +48,10 @@ type options struct {
 	mutants  bool           // hamgr is built so that it can be told to make mistakes: in tests of this
 	mutant   mutant.Mistake // the one it is to make; none if empty
 
+	large  large.Size // of g1; zero if it is small
+	commit string     // of the hamgr to test; empty for the current source
+	finish bool       // the last lab is checked for leaks
+
 	list           bool
 	progress       io.Writer
 	names          []string
@@ -54,7 +60,7 @@ type options struct {
 
 func main() {
 	lab.Init()
-	o := options{progress: os.Stdout}
+	o := options{progress: os.Stdout, finish: true}
 	flag.IntVar(&o.runs, "runs", 20, "runs, of one or two faults each")
 	flag.Uint64Var(&o.seed, "seed", uint64(time.Now().UnixNano()), "of all that is random")
 	flag.StringVar(&o.hosts, "hosts", string(lab.Stock), "kind of the lab's hosts: stock, container or uml")
@@ -74,10 +80,20 @@ func main() {
 	flag.DurationVar(&o.bound, "bound", 0, "until when after the faults the guests must be well again; 3m, on uml hosts 4m")
 	flag.IntVar(&o.failures, "failures", 5, "failed runs after which to stop")
 	flag.BoolVar(&o.list, "list", false, "show the catalogue, and stop")
+	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
+	isLarge := flag.Bool("large", false, "make g1 a large guest, and by default the only one; not on uml hosts")
+	largeMiB := large.MemoryFlag()
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := o.main(ctx); err != nil {
+	var err error
+	if *isLarge {
+		o.large, err = large.Fit(*largeMiB)
+	}
+	if err == nil {
+		err = o.main(ctx)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
 		os.Exit(1)
 	}
@@ -106,10 +122,15 @@ func (o *options) prepare() (err error) {
 		return fmt.Errorf("%d hosts cannot lose one; take 3 or 5", o.nodes)
 	case o.count < 0:
 		return fmt.Errorf("%d guests", o.count)
+	case o.large.MemoryMiB > 0 && (o.hosts == string(lab.UML) || !o.disks):
+		return errors.New("-large needs -disks, and does not work on uml hosts")
 	}
 	bound, count := 3*time.Minute, 3
 	if o.hosts == string(lab.UML) {
 		bound, count = 4*time.Minute, 1
+	}
+	if o.large.MemoryMiB > 0 {
+		bound, count = bound+o.large.Allowance(), 1
 	}
 	o.disks = o.disks && o.hosts != string(lab.UML)
 	o.bound, o.count = cmp.Or(o.bound, bound), cmp.Or(o.count, count)
@@ -141,6 +162,9 @@ func (o *options) main(ctx context.Context) error {
 		return nil
 	}
 	fmt.Fprintf(o.progress, "%d runs with %d guests on %d %s hosts, seed %d\n", o.runs, len(o.guests()), o.nodes, o.hosts, o.seed)
+	if o.large.MemoryMiB > 0 {
+		fmt.Fprintln(o.progress, "g1:", o.large)
+	}
 	r, err := o.campaign(ctx, o.steps)
 	if e := r.write(o.out); err == nil {
 		err = e

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,13 +50,16 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 			w.ask(g, seed+uint64(n))
 			why = w.well(ctx, g)
 		}
+		if why == nil && w.isLarge(g) {
+			why = cmp.Or(w.loadLarge(ctx, g), w.well(ctx, g))
+		}
 		if why != nil {
 			v.Guests[i].Unserved = "before the run: " + why.Error()
 			return v, nil
 		}
 	}
 	v.injected = time.Now()
-	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n)}
+	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n), allowance: w.large.Allowance()}
 	if v.Faults, err = in.inject(ctx, steps); err != nil {
 		return v, err
 	}

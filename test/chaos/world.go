@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/test/commit/load"
 	"github.com/hamgr/hamgr/test/commit/rig"
+	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -32,6 +33,9 @@ type world struct {
 	bound   time.Duration // until when they must be well again after the faults
 	volumes bool          // disk_dir and the data directory are on volumes
 	writes  int           // see options
+	large   large.Size    // see options
+
+	footprints testbed.Footprints // before the first protection; nil if the hosts have their own kernels
 }
 
 // guest is one of them, with its clients.
@@ -45,7 +49,7 @@ type guest struct {
 
 // newWorld brings hosts up, with all guests protected.
 func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error) {
-	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes, writes: o.writes}
+	w := &world{labKind: lab.Kind(o.hosts), site: labSite, bound: o.bound, volumes: o.volumes, writes: o.writes, large: o.large}
 	var volumes []lab.Volume
 	if o.volumes {
 		volumes = testbed.Volumes()
@@ -55,18 +59,31 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 		w.site.Disks = "/tmp/disks"
 		config = "disk_dir: " + w.site.Disks + "\n"
 	}
-	var err error
+	built, err := testbed.BuildCommit(ctx, o.commit)
+	if err != nil {
+		return nil, err
+	}
 	w.Rig, err = rig.Up(ctx, rig.Options{
 		Kind: w.labKind, Out: o.out, Progress: progress, Nodes: o.nodes, Guests: len(o.guests()), Disks: o.disks, Config: config, Mutants: o.mutants, Programs: []string{"test/chaos/swapout"},
-		Volumes: volumes,
+		Volumes: volumes, Program: built.Program, Large: o.large,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if w.labKind != lab.UML && w.labKind != lab.KVM {
+		if w.footprints, err = w.Footprints(); err != nil {
+			w.Down()
+			return nil, err
+		}
 	}
 	for _, r := range w.Guests {
 		g := &guest{Guest: r}
 		r.Each = g.history.add
 		w.guests = append(w.guests, g)
+		if err := w.loadLarge(ctx, g); err != nil {
+			w.Down()
+			return nil, err
+		}
 		flags := strings.Fields(o.protect)
 		if o.disks && o.protect == "" && len(w.guests) == 3 {
 			flags = []string{"--mode", "restart"}
@@ -102,9 +119,12 @@ func (w *world) Down() {
 // paceDisks sets the guest's write rate, which a reboot or a fault may have changed. If the guest does not respond, its
 // clients report that.
 func (w *world) paceDisks(ctx context.Context, g *guest) {
-	if w.writes > 0 {
-		address, _, _ := strings.Cut(g.IP, "/")
-		url := fmt.Sprintf("http://%s:7080/disk?writes_per_s=%d", address, w.writes)
+	writes := w.writes
+	if w.isLarge(g) {
+		writes = w.large.WritesPerDisk(len(g.Disks))
+	}
+	if writes > 0 {
+		url := fmt.Sprintf("http://%s:7080/disk?writes_per_s=%d", g.address(), writes)
 		_, _ = w.Host("client").Exec(ctx, "/opt/hamgr/bin/ledgerclient", "-get", url)
 	}
 }

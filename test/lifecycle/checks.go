@@ -30,6 +30,23 @@ func (c *cluster) check(ctx context.Context) error {
 	)
 }
 
+// finish unprotects all guests. It checks that the daemons then hold no more than at their start, and that the memory
+// of the large guest is intact.
+func (c *cluster) finish(ctx context.Context) error {
+	err := c.eachGuest(ctx, func(ctx context.Context, g *guest) error {
+		if err := c.sh(ctx, g.host, "hamgr unprotect %s", g.name); err != nil || !g.large {
+			return err
+		}
+		return c.bed.VerifyLarge(ctx, g.addr, c.large)
+	})
+	if err != nil {
+		return err
+	}
+	now, err := c.bed.AwaitFootprints(ctx, c.footprints)
+	fmt.Printf("the daemons held %v, and now hold %v\n", c.footprints, now)
+	return err
+}
+
 // settle waits until all guests are protected on the expected hosts.
 func (c *cluster) settle(ctx context.Context) error {
 	return c.eventually(ctx, func() error {
@@ -89,7 +106,10 @@ func (c *cluster) checkReplica(ctx context.Context, g *guest) error {
 		return err
 	})
 	// The UEFI variables are smaller than 1 MiB.
-	size := int(result.Bytes>>20) - diskMiB*(len(g.disks)-1)
+	size := int(result.Bytes >> 20)
+	for _, kind := range g.disks[1:] {
+		size -= kind.sizeMiB()
+	}
 	if err == nil && (!result.Clean() || size != g.size) {
 		return fmt.Errorf("want a matching replica with %d MiB in vda, got: %s", g.size, result)
 	}

@@ -54,6 +54,8 @@ type cluster struct {
 	guests []*guest
 	log    *log.Logger // the transcript of all commands
 	files  []*os.File  // open until the hosts are down
+
+	footprints testbed.Footprints // before the first protection
 }
 
 func startHosts(ctx context.Context, o options) (*cluster, error) {
@@ -61,9 +63,13 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	built, err := testbed.BuildCommit(ctx, o.commit)
+	if err != nil {
+		return nil, err
+	}
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: hostCount, Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
-		Binds: []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}},
+		Binds: []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}}, Program: built.Program,
 	})
 	if err != nil {
 		return nil, err
@@ -87,13 +93,16 @@ func (c *cluster) close() {
 }
 
 func (c *cluster) setUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, setupLimit)
+	ctx, cancel := context.WithTimeout(ctx, setupLimit+2*c.large.Allowance())
 	defer cancel()
 	if err := c.onAllHosts(ctx, installScript); err != nil {
 		return err
 	}
 	for _, g := range c.guests {
 		fmt.Printf("%s: %s mode, disks %q, UEFI %t\n", g.name, g.mode, g.disks, g.uefi)
+		if g.large {
+			fmt.Printf("%s: %v\n", g.name, c.large)
+		}
 		if err := c.create(ctx, g); err != nil {
 			return err
 		}
@@ -101,6 +110,7 @@ func (c *cluster) setUp(ctx context.Context) error {
 	return inOrder(
 		func() error { return c.form(ctx, "h1") },
 		func() error { return c.eachGuest(ctx, c.checkData) },
+		func() (err error) { c.footprints, err = c.bed.Footprints(); return err },
 		func() error { return c.eachGuest(ctx, c.protect) },
 		func() error { return c.saveState(ctx) },
 		func() error { return c.settle(ctx) },

@@ -24,6 +24,7 @@ type guest struct {
 	number     int
 	disks      []diskKind
 	uefi       bool
+	large      bool
 
 	mode, savedMode core.Mode // savedMode is the one in stateFile
 	host, backup    string
@@ -137,10 +138,21 @@ func (g *guest) expectBoot() error {
 	return g.disconnect()
 }
 
+// load sets the guest's load again, because it may have rebooted.
+func (c *cluster) load(ctx context.Context, g *guest) error {
+	if err := c.ask(ctx, g, "/disk?writes_per_s=2", new(any)); err != nil || !g.large {
+		return err
+	}
+	return c.bed.LoadLarge(ctx, g.addr, c.large)
+}
+
 // checkData compares the guest's disks, memory and UEFI variables with the model.
 func (c *cluster) checkData(ctx context.Context, g *guest) error {
 	var state server.DiskState
-	for _, path := range []string{"/disk?writes_per_s=2", "/disk/check", "/disk/records"} {
+	if err := c.load(ctx, g); err != nil {
+		return err
+	}
+	for _, path := range []string{"/disk/check", "/disk/records"} {
 		if err := c.ask(ctx, g, path, &state); err != nil {
 			return err
 		}

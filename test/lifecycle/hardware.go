@@ -16,6 +16,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/internal/large"
 )
 
 // diskMiB leaves room for 1,024 records.
@@ -28,7 +29,15 @@ const (
 	backingChain diskKind = "backing chain"
 	poolVolume   diskKind = "pool volume"
 	blockDevice  diskKind = "block device"
+	thinFile     diskKind = "thin file" // only in the large guest
 )
+
+func (k diskKind) sizeMiB() int {
+	if k == thinFile {
+		return large.DiskMiB
+	}
+	return diskMiB
+}
 
 // randomGuests returns guests of which each pair covers all kinds of disks and both firmwares.
 func (o options) randomGuests() (guests []*guest) {
@@ -45,6 +54,11 @@ func (o options) randomGuests() (guests []*guest) {
 			mode: modes[i%len(modes)], host: fmt.Sprint("h", 1+random.IntN(hostCount)),
 			content: content{size: diskMiB, memory: 128 + i%2*64}, userImages: map[string][]string{},
 		})
+	}
+	if o.large.MemoryMiB > 0 {
+		g := guests[0]
+		g.large, g.memory, g.mode = true, o.large.MemoryMiB, core.Buffer // In restart mode, its memory would not be copied.
+		g.disks = append(g.disks, slices.Repeat([]diskKind{thinFile}, o.large.ThinDisks)...)
 	}
 	return guests
 }
@@ -87,6 +101,10 @@ func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk 
 		script += fmt.Sprintf("; qemu-img create -q -f qcow2 -F raw -b %s %s", path, top)
 		disk.Driver.Type, disk.Source.File.File = "qcow2", top
 		g.userImages[g.host] = append(g.userImages[g.host], top)
+	case thinFile:
+		path, disk.Driver.Type = strings.TrimSuffix(path, ".raw")+".qcow2", "qcow2"
+		disk.Source.File.File = path
+		script = fmt.Sprintf("qemu-img create -q -f qcow2 %s %dM", path, kind.sizeMiB())
 	case poolVolume:
 		path, disk.Driver.Type = filepath.Join(poolDir, name), "qcow2"
 		script = fmt.Sprintf("virsh -q vol-create-as pool %s %dM --format qcow2", name, diskMiB)

@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -34,6 +35,8 @@ type options struct {
 	replay, out   string
 	keepGoing     bool
 	patience      time.Duration
+	large         large.Size // of g1; zero if it is small
+	commit        string     // of the hamgr to test; empty for the current source
 }
 
 func main() {
@@ -46,9 +49,19 @@ func main() {
 	flag.StringVar(&o.out, "out", "out/lifecycle", "directory for the transcript, and the hosts' logs and disks")
 	flag.BoolVar(&o.keepGoing, "keep-going", false, "continue after a failure, as long as all guests are protected")
 	flag.DurationVar(&o.patience, "patience", 3*time.Minute, "time limit for each command and each expected state")
+	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
+	isLarge := flag.Bool("large", false, "make g1 a large guest, and extend the time limits by its size")
+	largeMiB := large.MemoryFlag()
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, o)
+	var err error
+	if *isLarge {
+		o.large, err = large.Fit(*largeMiB)
+		o.patience += o.large.Allowance()
+	}
+	if err == nil {
+		err = run(ctx, o)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "lifecycle:", err)
@@ -90,16 +103,27 @@ func run(ctx context.Context, o options) error {
 	}
 	if failures > 0 {
 		return fmt.Errorf("%d of %d steps failed; see %s. To replay them, run:\n"+
-			"make lifecycle SEED=%d GUESTS=%d REPLAY=%s",
-			failures, len(done), o.out, o.seed, o.guests, strings.Join(done, ","))
+			"make lifecycle SEED=%d GUESTS=%d %sREPLAY=%s",
+			failures, len(done), o.out, o.seed, o.guests, o.largeVariables(), strings.Join(done, ","))
+	}
+	if err := c.finish(ctx); err != nil {
+		return fmt.Errorf("after the last step of seed %d: %w", o.seed, err)
 	}
 	fmt.Printf("seed %d passed\n", o.seed)
 	return nil
 }
 
+// largeVariables returns what make needs to create the same large guest again.
+func (o options) largeVariables() string {
+	if o.large.MemoryMiB == 0 {
+		return ""
+	}
+	return fmt.Sprintf("LARGE=1 ARGS=-large-mib=%d ", o.large.MemoryMiB)
+}
+
 // perform runs one step and all checks. Each guest acknowledges a write immediately before the step.
 func (c *cluster) perform(ctx context.Context, s step) error {
-	ctx, cancel := context.WithTimeout(ctx, stepLimit)
+	ctx, cancel := context.WithTimeout(ctx, stepLimit+4*c.large.Allowance()) // A step may sync and refill the guest several times.
 	defer cancel()
 	if err := c.eachGuest(ctx, c.write); err != nil {
 		return err

@@ -35,7 +35,11 @@ func (b *Bed) Disk(ctx context.Context, path string) (s server.DiskState, err er
 }
 
 func (b *Bed) ask(ctx context.Context, addr, path string, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, b.patience*askTimeout)
+	return b.askWithin(ctx, askTimeout, addr, path, out)
+}
+
+func (b *Bed) askWithin(ctx context.Context, limit time.Duration, addr, path string, out any) error {
+	ctx, cancel := context.WithTimeout(ctx, b.patience*limit)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%d%s", addr, ledgerPort, path), nil)
 	if err != nil {

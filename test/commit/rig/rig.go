@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/commit"
+	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -29,6 +30,9 @@ type Options struct {
 	Programs []string // more packages of this module to have on the hosts
 
 	Volumes []lab.Volume // of each stock host
+
+	Program string     // the hamgr to run, if it is not this source's
+	Large   large.Size // enlarges g1, unless it is zero
 }
 
 // Rig is a running testbed with guests, watched. What says nothing of a guest is about the first, g1.
@@ -54,10 +58,13 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 	for i := range max(o.Guests, 1) {
 		r.Guests = append(r.Guests, newGuest(r, i, fmt.Sprintf("h%d", i%nodes+1), o.Disks))
 	}
+	if o.Large.MemoryMiB > 0 {
+		o.Large.Enlarge(&r.Guests[0].Guest)
+	}
 	var err error
 	r.Bed, err = testbed.Up(ctx, testbed.Options{
 		Hosts: nodes, Kind: o.Kind, Out: o.Out, Progress: o.Progress, Config: o.Config, Tags: tags, Programs: append([]string{"test/commit/listen"}, o.Programs...),
-		Volumes: o.Volumes,
+		Volumes: o.Volumes, Program: o.Program,
 		Serve: func(args []string) []string {
 			return mutable(append(args, "--trace", r.traceOnHost()))
 		},

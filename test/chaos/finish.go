@@ -1,0 +1,28 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+)
+
+// finish unprotects all guests. It checks that the daemons then hold no more than at their start, and that the memory
+// of the large guest is intact.
+func (w *world) finish(ctx context.Context, progress io.Writer) error {
+	for _, g := range w.guests {
+		if _, err := w.Tell(ctx, w.awake(), "unprotect", g.Name); err != nil {
+			return err
+		}
+		if w.isLarge(g) {
+			if err := w.VerifyLarge(ctx, g.address(), w.large); err != nil {
+				return fmt.Errorf("verify the memory of %s: %w", g.Name, err)
+			}
+		}
+	}
+	if w.footprints == nil {
+		return nil
+	}
+	now, err := w.AwaitFootprints(ctx, w.footprints)
+	fmt.Fprintf(progress, "the daemons held %v, and now hold %v\n", w.footprints, now)
+	return err
+}
