@@ -15,7 +15,9 @@ import (
 // startWorkload starts test/bench/workload in the Debian guest, and returns a client for it on the client host.
 func startWorkload(ctx context.Context, bed *testbed.Bed, each time.Duration) (load.Client, error) {
 	host := bed.Host("client")
-	if _, err := host.Exec(ctx, "sh", "-c", bed.CopyToDebian("/opt/hamgr/bin/workload", "/root/workload")); err != nil {
+	// A guest that is still booting on a busy machine may be too slow for an SSH login.
+	install := "for try in 1 2 3 4 5; do " + bed.CopyToDebian("/opt/hamgr/bin/workload", "/root/workload") + " && exit; done"
+	if _, err := host.Exec(ctx, "sh", "-c", install); err != nil {
 		return load.Client{}, err
 	}
 	_, err := bed.InDebian(ctx, fmt.Sprintf("systemctl start nginx && systemd-run /root/workload && "+

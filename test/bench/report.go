@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -32,6 +33,7 @@ type Report struct {
 type Figure struct {
 	Name    string             `json:"name"`
 	Value   float64            `json:"value"`
+	Outcome string             `json:"outcome,omitempty"` // replaces the value, if there is none
 	Unit    string             `json:"unit"`
 	Target  *Target            `json:"target,omitempty"`       // none: reported only
 	OK      *bool              `json:"ok,omitempty"`           // with a target: whether it was reached
@@ -120,7 +122,7 @@ func (r *Report) Table(w io.Writer) {
 	for _, f := range r.Figures {
 		if !f.Detail {
 			fmt.Fprintf(t, "%s\t%s %s\t%s\t%s%s\t%d\n",
-				f.Name, number(f.Value), f.Unit, spread(f), f.Target, verdict(f), f.Samples)
+				f.Name, cmp.Or(f.Outcome, number(f.Value)), f.Unit, spread(f), f.Target, verdict(f), f.Samples)
 		}
 	}
 }
