@@ -39,14 +39,18 @@ type cost int
 const (
 	local cost = iota
 	inLab
-	inSlowLab // with Debian guests or user-mode kernels
+	inSlowLab  // with Debian guests or user-mode kernels
+	slowedDown // runs as if its guest had 128 GiB
 	onEmulatedKVM
 )
 
 // limit is the time after which a test counts as hung.
 func (c cost) limit() time.Duration {
-	if c == onEmulatedKVM {
+	switch c {
+	case onEmulatedKVM:
 		return 3 * time.Hour
+	case slowedDown:
+		return time.Hour
 	}
 	return 30 * time.Minute
 }
@@ -61,6 +65,8 @@ func costOf(pkg, source string) cost {
 	switch {
 	case usesKVM.MatchString(source):
 		return onEmulatedKVM
+	case strings.Contains(source, "slowcalls"):
+		return slowedDown
 	case usesSlowLab.MatchString(source):
 		return inSlowLab
 	case strings.HasPrefix(pkg, "./test/"):
@@ -86,7 +92,9 @@ var (
 			{"sim", "SEEDS=50000"},
 			{"chaos", "RUNS=10", "FAILURES=1"},
 			{"chaos", "RUNS=5", "FAILURES=1", "HOSTS=uml"},
+			{"chaos", "RUNS=3", "FAILURES=1", "LARGE=1"},
 			{"lifecycle"},
+			{"lifecycle", "STEPS=8", "LARGE=1"},
 		},
 	}
 	brief = size{
@@ -95,9 +103,11 @@ var (
 			{"sim", "SEEDS=1000"},
 			{"chaos", "RUNS=2", "FAILURES=1"},
 			{"chaos", "RUNS=1", "FAILURES=1", "HOSTS=uml"},
+			{"chaos", "RUNS=1", "FAILURES=1", "LARGE=1"},
 			{"lifecycle", "STEPS=10"},
+			{"lifecycle", "STEPS=2", "LARGE=1"},
 		},
-		flags: map[string][]string{"TestAtRandom": {"-steps=25"}},
+		flags: map[string][]string{"TestAtRandom": {"-steps=25"}, "TestSlowedGuest": {"-slowed-share=0.25"}},
 	}
 )
 

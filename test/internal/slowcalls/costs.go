@@ -1,0 +1,109 @@
+package main
+
+import (
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The time that each kind of work takes for one GiB. The figures for memory are those of a slow machine, and the others
+// are assumptions.
+const (
+	allocateTime = time.Second
+	freeTime     = 150 * time.Millisecond
+	deleteTime   = 2 * time.Millisecond
+	flushTime    = 5 * time.Second
+)
+
+// minDisk is the size from which a file counts as a thin disk.
+const minDisk = 1 << 40
+
+// costs describes the guest that the real one stands for.
+type costs struct {
+	memoryMiB              int64
+	memoryScale, diskScale float64
+}
+
+type delay struct {
+	work     string
+	duration time.Duration
+}
+
+func delayFor(work string, bytes int64, scale float64, perGiB time.Duration) delay {
+	return delay{work, time.Duration(float64(bytes) / (1 << 30) * scale * float64(perGiB))}
+}
+
+// of returns the delay for a system call.
+func (c costs) of(n notification) delay {
+	f, ok := fileOf(n)
+	if !ok || !c.isMemory(f) && f.Size < minDisk {
+		return delay{}
+	}
+	switch n.call {
+	case unix.SYS_FALLOCATE:
+		if n.args[1]&unix.FALLOC_FL_PUNCH_HOLE != 0 {
+			return c.free(f, int64(n.args[3]))
+		}
+		return c.allocate(f, int64(n.args[3]))
+	case unix.SYS_MADVISE:
+		switch n.args[2] {
+		case unix.MADV_POPULATE_READ, unix.MADV_POPULATE_WRITE:
+			return c.allocate(f, int64(n.args[1]))
+		case unix.MADV_REMOVE:
+			return c.free(f, int64(n.args[1]))
+		}
+	case unix.SYS_FTRUNCATE:
+		return c.remove(f, max(0, f.Size-int64(n.args[1])))
+	case unix.SYS_UNLINKAT, unix.SYS_CLOSE, unix.SYS_MUNMAP:
+		if (f.Nlink == 0 || n.call == unix.SYS_UNLINKAT) && f.references() == 1 {
+			return c.remove(f, f.Size)
+		}
+	case unix.SYS_FSYNC, unix.SYS_FDATASYNC:
+		if !c.isMemory(f) {
+			return delayFor("flush", dirtyBytes(f), 1, flushTime)
+		}
+	}
+	return delay{}
+}
+
+// isMemory reports whether a file holds the guest's RAM. Its ROMs and video memory do not grow with it.
+func (c costs) isMemory(f file) bool {
+	var fs unix.Statfs_t
+	return f.Size >= c.memoryMiB<<20/2 && f.Size < minDisk && unix.Statfs(f.path, &fs) == nil && fs.Type == unix.TMPFS_MAGIC
+}
+
+func (c costs) allocate(f file, length int64) delay {
+	if !c.isMemory(f) {
+		return delay{}
+	}
+	return delayFor("allocate", min(length, f.Size-f.allocated()), c.memoryScale, allocateTime)
+}
+
+func (c costs) free(f file, length int64) delay {
+	if !c.isMemory(f) {
+		return delay{}
+	}
+	return delayFor("free", min(length, f.allocated()), c.memoryScale, freeTime)
+}
+
+func (c costs) remove(f file, length int64) delay {
+	if c.isMemory(f) {
+		return c.free(f, length)
+	}
+	return delayFor("delete", length, c.diskScale, deleteTime)
+}
+
+// dirtyBytes returns how much of a file has yet to be written back, or 0 if the kernel cannot tell.
+func dirtyBytes(f file) int64 {
+	open, err := os.Open(f.path)
+	if err != nil {
+		return 0
+	}
+	defer open.Close()
+	var cache unix.Cachestat_t
+	if unix.Cachestat(uint(open.Fd()), &unix.CachestatRange{}, &cache, 0) != nil {
+		return 0
+	}
+	return int64(cache.Dirty) * int64(os.Getpagesize())
+}

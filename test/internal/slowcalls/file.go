@@ -1,0 +1,82 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// file is a regular file that another process uses.
+type file struct {
+	path string // leads through /proc
+	unix.Stat_t
+}
+
+// fileOf returns the file that a system call concerns.
+func fileOf(n notification) (f file, ok bool) {
+	process, stat := fmt.Sprint("/proc/", n.thread), unix.Stat
+	f.path = fmt.Sprint(process, "/fd/", int32(n.args[0]))
+	switch n.call {
+	case unix.SYS_MADVISE, unix.SYS_MUNMAP:
+		f.path = mappingAt(process, n.args[0])
+	case unix.SYS_UNLINKAT:
+		name := stringAt(process, n.args[1])
+		if filepath.IsAbs(name) {
+			f.path = process + "/root"
+		} else if int32(n.args[0]) == unix.AT_FDCWD {
+			f.path = process + "/cwd"
+		}
+		f.path, stat = f.path+"/"+name, unix.Lstat
+	}
+	ok = stat(f.path, &f.Stat_t) == nil && f.Mode&unix.S_IFMT == unix.S_IFREG
+	return f, ok
+}
+
+// mappingAt returns the path of the file that is mapped at an address.
+func mappingAt(process string, address uint64) string {
+	mappings, _ := os.ReadFile(process + "/maps") // The process may have been killed.
+	for line := range strings.Lines(string(mappings)) {
+		var from, to uint64
+		if _, err := fmt.Sscanf(line, "%x-%x", &from, &to); err == nil && from <= address && address < to {
+			return fmt.Sprintf("%s/map_files/%x-%x", process, from, to)
+		}
+	}
+	return ""
+}
+
+func stringAt(process string, address uint64) string {
+	memory, err := os.Open(process + "/mem")
+	if err != nil {
+		return ""
+	}
+	defer memory.Close()
+	text := make([]byte, unix.PathMax)
+	n, _ := memory.ReadAt(text, int64(address)) // The read is short if the string is near the end of its mapping.
+	text, _, _ = bytes.Cut(text[:n], []byte{0})
+	return string(text)
+}
+
+func (f file) allocated() int64 { return f.Blocks * 512 }
+
+// references counts the names, descriptors and mappings that keep the file alive. It may stop early once it has found
+// more than one.
+func (f file) references() int {
+	count := int(f.Nlink)
+	for _, pattern := range []string{"/proc/[0-9]*/fd/*", "/proc/[0-9]*/map_files/*"} {
+		if count > 1 {
+			break
+		}
+		paths, _ := filepath.Glob(pattern) // The patterns are valid.
+		for _, path := range paths {
+			var other unix.Stat_t
+			if unix.Stat(path, &other) == nil && other.Dev == f.Dev && other.Ino == f.Ino {
+				count++
+			}
+		}
+	}
+	return count
+}

@@ -1,0 +1,109 @@
+// Command slowcalls runs a daemon as if its guest were larger. It delays the system calls that allocate or free the
+// guest's memory, and those that delete or flush its disks, in proportion to their bytes. It needs Linux 6.5.
+//
+// The daemon keeps the process ID of this command, and needs no changes. A child process receives its system calls
+// through seccomp, and logs each delay as a line with the kind of work and the seconds.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// supervisorSocket is the descriptor on which the child process receives the seccomp listener.
+const supervisorSocket = 3
+
+func main() {
+	var c costs
+	flag.Int64Var(&c.memoryMiB, "memory-mib", 1024, "the real memory of the guest")
+	flag.Float64Var(&c.memoryScale, "memory-scale", 1, "how many bytes each byte of that memory stands for")
+	flag.Float64Var(&c.diskScale, "disk-scale", 1, "the share of a thin disk that counts as used when it is deleted")
+	logFile := flag.String("log", "/dev/stderr", "the file to append the delays to")
+	supervisor := flag.Bool("supervisor", false, "run as the child process")
+	flag.Parse()
+	var err error
+	switch {
+	case *supervisor:
+		err = supervise(c, *logFile)
+	case flag.NArg() == 0:
+		err = errors.New("no command was given")
+	default:
+		err = execSupervised(os.Args[1:len(os.Args)-flag.NArg()], flag.Args())
+	}
+	if err != nil {
+		log.Fatal("slowcalls: ", err)
+	}
+}
+
+// execSupervised starts the supervisor with the given flags, and replaces this process with the command.
+func execSupervised(flags, command []string) error {
+	program, err := exec.LookPath(command[0])
+	if err != nil {
+		return err
+	}
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	child := exec.Command("/proc/self/exe", append([]string{"-supervisor"}, flags...)...)
+	child.Stderr, child.ExtraFiles = os.Stderr, []*os.File{os.NewFile(uintptr(pair[1]), "socket")}
+	if err := child.Start(); err != nil {
+		return err
+	}
+	runtime.LockOSThread() // The filter belongs to this thread, which is the only one that survives exec.
+	listener, err := installFilter()
+	if err != nil {
+		return fmt.Errorf("install the seccomp filter: %w", err)
+	}
+	if err := unix.Sendmsg(pair[0], []byte{0}, unix.UnixRights(listener), nil, 0); err != nil {
+		return err
+	}
+	return syscall.Exec(program, command, os.Environ())
+}
+
+// supervise delays system calls until the daemon and its children have exited.
+func supervise(c costs, logFile string) error {
+	signal.Ignore(syscall.SIGTERM, syscall.SIGINT) // The daemon needs its system calls while it shuts down.
+	delays, err := os.OpenFile(logFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer delays.Close()
+	listener, err := receiveDescriptor(supervisorSocket)
+	if err != nil {
+		return fmt.Errorf("receive the seccomp listener: %w", err)
+	}
+	return serve(listener, func(n notification) delay {
+		d := c.of(n)
+		if d.duration > 0 {
+			fmt.Fprintf(delays, "%s %.6f\n", d.work, d.duration.Seconds())
+		}
+		return d
+	})
+}
+
+func receiveDescriptor(socket int) (int, error) {
+	control := make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := unix.Recvmsg(socket, make([]byte, 1), control, 0)
+	if err != nil {
+		return 0, err
+	}
+	messages, err := unix.ParseSocketControlMessage(control[:n])
+	if err != nil || len(messages) == 0 {
+		return 0, errors.Join(err, errors.New("the parent sent no descriptor"))
+	}
+	descriptors, err := unix.ParseUnixRights(&messages[0])
+	if err != nil {
+		return 0, err
+	}
+	return descriptors[0], nil
+}
