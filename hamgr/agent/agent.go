@@ -240,14 +240,31 @@ const freeTimePerGiB = 500 * time.Millisecond
 // AwaitEnded returns when this host has ended the copy of a guest whose primary it was. A standby of
 // the same name must not be taken for that copy.
 func (a *Agent) AwaitEnded(ctx context.Context, name string) error {
-	return a.awaitSettled(ctx, name, 1)
+	ctx, cancel := context.WithTimeout(ctx, a.settleLimit(name))
+	defer cancel()
+	if err := a.awaitSettled(ctx, name, 1); err != nil {
+		return err
+	}
+	// A QEMU that has died keeps its name and its memory until the kernel has freed that memory. The start of the
+	// standby reports an error of libvirt, or a name that is still in use.
+	_ = wait.Until(ctx, node.Pause, func() bool {
+		info, err := a.node.Libvirt.Inspect(ctx, name)
+		return err != nil || !info.ShuttingDown()
+	})
+	return nil
+}
+
+// settleLimit returns how long this host may need to end its copy of a guest.
+func (a *Agent) settleLimit(name string) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return settleTimeout + time.Duration(a.told.Protections[name].Memory>>30)*freeTimePerGiB
 }
 
 // awaitSettled returns when this host has acted on the state of an index, and has nothing to do any
 // more with a guest that it has had.
 func (a *Agent) awaitSettled(ctx context.Context, name string, index uint64) error {
-	freeing := time.Duration(a.node.Cluster.State().Protections[name].Memory>>30) * freeTimePerGiB
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout+freeing)
+	ctx, cancel := context.WithTimeout(ctx, a.settleLimit(name))
 	defer cancel()
 	for !a.settled(name, index) {
 		if wait.Sleep(ctx, 10*time.Millisecond) != nil {

@@ -42,6 +42,10 @@ func TestSettled(t *testing.T) {
 		if err := a.awaitSettled(t.Context(), "g1", 7); err == nil || time.Since(began) != settleTimeout {
 			t.Errorf("with a job under way: %v after %v", err, time.Since(began))
 		}
+		a.told.Protections = map[string]core.Protection{"g1": {Order: core.Order{Memory: 128 << 30}}}
+		if got := a.settleLimit("g1"); got < time.Minute {
+			t.Errorf("got a limit of %v for freeing 128 GiB, want at least a minute", got)
+		}
 		delete(a.guests, "g1")
 		a.settling["g1"] = true
 		time.AfterFunc(time.Second, func() {

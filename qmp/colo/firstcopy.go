@@ -71,17 +71,24 @@ const (
 	stopTimeout       = 45 * time.Second // more than libvirt waits for a lock of its own
 )
 
+// Each look takes CPU time from the guest and from the copy. While a pass has more than farFromEnd bytes left, its end
+// cannot be missed at the longer interval lookFromAfar.
+const lookFromAfar, farFromEnd = 80 * time.Millisecond, 512 << 20
+
 // endCopy stops the guest if the first copy would not end otherwise, and sees to it that it
 // does then. It returns when ctx ends, as it does when the copy has been read. While QEMU
 // cannot be asked, as libvirtd restarts, say, the copy goes on.
 func endCopy(ctx context.Context, c *qmp.Client, o Options) error {
 	p := passes{turned: time.Now()}
 	p.began = p.turned
-	for wait.Sleep(ctx, lookAtPasses) == nil {
+	for interval := lookAtPasses; wait.Sleep(ctx, interval) == nil; {
 		asked := time.Now()
 		s, err := queryStatus(ctx, c)
 		if err != nil {
 			continue
+		}
+		if interval = lookAtPasses; s.RAM.Remaining > farFromEnd {
+			interval = lookFromAfar
 		}
 		running := s.run == "running"
 		if running && o.OnRunning != nil {

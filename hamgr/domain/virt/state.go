@@ -39,6 +39,9 @@ func (i Info) Sleeps() bool { return i.State == stateAsleep }
 // Lives reports whether a QEMU still holds the guest: it is running, paused, asleep, or preserved after a panic.
 func (i Info) Lives() bool { return i.Running() || i.Sleeps() || i.State == stateCrashed }
 
+// ShuttingDown reports whether the domain's QEMU is exiting, or has exited without libvirt having noticed.
+func (i Info) ShuttingDown() bool { return i.State == stateShuttingDown }
+
 // IsOff reports whether the domain is defined but has no QEMU.
 func (i Info) IsOff() bool { return i.State == stateOff }
 
