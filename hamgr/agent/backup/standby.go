@@ -148,11 +148,11 @@ func (s *standby) Prepare() error {
 		return err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout+h.AllocationTime())
-	defer cancel()
 	if err := s.openDisks(); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(s.ctx, standbyTimeout+h.AllocationTime())
+	defer cancel()
 	if h.Boot && !h.Last {
 		err = s.tryBoot(ctx)
 	}
