@@ -63,7 +63,7 @@ unprotected last, and only if all other steps have succeeded.
 		"check the plan and show the differences, without changing anything")
 	c.Flags().BoolVar(&prune, "prune", false, "also unprotect guests that are not in the file")
 	c.Flags().DurationVar(&limit, "timeout", syncTimeout,
-		"how long to wait for each initial sync, which continues in the background afterwards")
+		"how long to wait for each guest; the default restarts while its copy runs, which continues in any case")
 	return WithYesFlag(c)
 }
 

@@ -65,7 +65,8 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 		},
 	}
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
-	c.Flags().DurationVar(&limit, "timeout", 2*syncTimeout, "how long to wait for each guest")
+	c.Flags().DurationVar(&limit, "timeout", 2*syncTimeout,
+		"how long to wait for each guest; the default restarts while a copy runs")
 	return WithYesFlag(c)
 }
 
@@ -93,7 +94,7 @@ func (a *App) runBalance(cmd *cobra.Command, moves []core.PlannedMove, limit tim
 // tryMove moves one guest. Even if the move fails, it reports whether the guest is protected afterwards, wherever it
 // runs. With recheck, it first checks that the move is still possible.
 func (a *App) tryMove(ctx context.Context, move core.PlannedMove, limit time.Duration, recheck bool) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := a.withCopyTimeout(ctx, move.Domain, limit, nil)
 	defer cancel()
 	var err error
 	if recheck {
@@ -157,7 +158,7 @@ func (a *App) awaitProtected(ctx context.Context, guest string) error {
 		now, err := w.next(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return ctx.Err()
+			return context.Cause(ctx)
 		case err != nil:
 			return err
 		case now.Phase == core.Lost:

@@ -74,7 +74,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 			if err := a.setDrained(cmd.Context(), r.Node, "drain", q); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+			ctx, cancel := a.withCopyTimeout(cmd.Context(), "", limit, nil)
 			defer cancel()
 			if err := a.waitUntilEmpty(ctx, r.Node, q.UntilRestart); err != nil {
 				return err
@@ -93,7 +93,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 		},
 	}
 	f := c.Flags()
-	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait")
+	f.DurationVar(&limit, "timeout", 10*time.Minute, "how long to wait; the default restarts while a copy runs")
 	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")

@@ -188,7 +188,7 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
 			limit += syncTimeout
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+		ctx, cancel := a.withCopyTimeout(cmd.Context(), p.Domain, limit, nil)
 		defer cancel()
 		p, err := a.waitUntilRunning(ctx, p)
 		if err != nil {
@@ -199,7 +199,7 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		})
 	}
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
-		"how long to wait for the guest to run; by default 10m more if the guest must be copied first")
+		"how long to wait for the guest to run; the default restarts while a copy runs")
 	return WithYesFlag(c)
 }
 

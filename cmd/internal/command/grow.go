@@ -44,7 +44,8 @@ again, unless it has overlays on shared storage. Afterwards, grow the partition 
 			})
 		},
 	}
-	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout, "how long to wait for protection afterwards")
+	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout,
+		"how long to wait for protection afterwards; the default restarts while a copy runs")
 	return WithYesFlag(c)
 }
 

@@ -14,8 +14,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// syncTimeout is how long commands wait for an initial sync by default. The initial sync is the first copy of a guest's
-// memory and disks to its backup host.
+// syncTimeout is how long commands wait for an initial sync by default; see withCopyTimeout. The initial sync is the
+// first copy of a guest's memory and disks to its backup host.
 const syncTimeout = 10 * time.Minute
 
 // syncFollower shows the progress of a guest's initial sync. If the sync fails and the cluster chooses another backup
@@ -29,7 +29,7 @@ type syncFollower struct {
 
 // run waits until the guest is protected, and returns its protection.
 func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, f.limit, apiv1.Failure(apiv1.CodeFailed,
+	ctx, cancel := f.withCopyTimeout(ctx, f.guest.Domain, f.limit, apiv1.Failure(apiv1.CodeFailed,
 		"the copy continues in the background; run hamgr status to follow it",
 		"%s was not protected within %s", f.guest.Domain, f.limit))
 	defer cancel()

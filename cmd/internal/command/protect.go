@@ -113,7 +113,7 @@ and the replica is kept unless you change to or from restart mode.`,
 		"protect the guest even if it is running from outdated disks; the newer disks are kept on their host")
 	f.BoolVar(&o.wait, "wait", true, "wait until the guest is protected")
 	f.DurationVar(&o.timeout, "timeout", syncTimeout,
-		"how long to wait; the copy continues in the background afterwards")
+		"how long to wait; the default restarts while the copy runs, which continues in any case")
 	_ = c.RegisterFlagCompletionFunc("backup", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("anti-affinity", a.completeGroups)
 	CompleteFlag(c, "mode", modes...)

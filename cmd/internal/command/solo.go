@@ -77,7 +77,8 @@ delays this. Only the blocks that were written in the meantime are copied.`,
 	f := c.Flags()
 	f.DurationVar(&job.period, "for", time.Hour,
 		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
-	f.DurationVar(&job.timeout, "timeout", 10*time.Minute, "how long to wait for protection after the command")
+	f.DurationVar(&job.timeout, "timeout", 10*time.Minute,
+		"how long to wait for protection after the command; the default restarts while a copy runs")
 	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
 		"run the command even if it could see outdated disks")
 	return c

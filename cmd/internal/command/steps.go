@@ -13,7 +13,7 @@ import (
 
 // MoveGuest waits until a guest has a replica, and moves it to a host. It keeps the guest's preferred host.
 func (a *App) MoveGuest(ctx context.Context, guest, to string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := a.withCopyTimeout(ctx, guest, limit, nil)
 	defer cancel()
 	if err := a.waitProtected(ctx, guest, limit); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (a *App) StopGuest(ctx context.Context, guest string, force bool, limit tim
 
 // StartGuest starts a guest that is off, and waits until it is protected.
 func (a *App) StartGuest(ctx context.Context, guest string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := a.withCopyTimeout(ctx, guest, limit, nil)
 	defer cancel()
 	return a.runAndProtect(ctx, guest, apiv1.FailoverRequest{}, limit)
 }

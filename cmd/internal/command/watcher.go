@@ -149,13 +149,13 @@ func (a *App) checkStatus(ctx context.Context, domain string) error {
 // waitProtected waits until one guest is protected. If domain is empty, it waits until all guests are protected and
 // no host is down. It prints what it is waiting for whenever that changes.
 func (a *App) waitProtected(ctx context.Context, domain string, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit+settledAfter)
+	ctx, cancel := a.withCopyTimeout(ctx, domain, limit+settledAfter, nil)
 	defer cancel()
 	lastShown := ""
 	for w := a.watchHealth(domain); ; {
 		h, err := w.next(ctx)
 		switch text := strings.Join(h.Missing, "; "); {
-		case errors.Is(ctx.Err(), context.Canceled):
+		case errors.Is(context.Cause(ctx), context.Canceled):
 			return ctx.Err()
 		case ctx.Err() != nil:
 			return apiv1.Failure(apiv1.CodeFailed, "run hamgr explain for each guest, and check hamgr node list",
