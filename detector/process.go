@@ -220,14 +220,22 @@ func (p *Process) dying(fd int) (unix.WaitStatus, bool) {
 	if !ok || t.flags&pfExiting == 0 || !t.status.Signaled() {
 		return 0, false
 	}
+	return t.status, p.allThreadsExit() && present(fd)
+}
+
+func (p *Process) allThreadsExit() bool {
 	threads, err := os.ReadDir(p.proc("task"))
-	if err != nil {
-		return 0, false
-	}
 	for _, e := range threads {
 		if x, ok := p.thread(filepath.Join("task", e.Name(), "stat")); !ok || x.flags&pfExiting == 0 {
-			return 0, false
+			return false
 		}
 	}
-	return t.status, present(fd)
+	return err == nil
+}
+
+// Exiting reports whether the process has exited successfully, but the kernel is still freeing its memory. Ended is
+// closed only after that.
+func (p *Process) Exiting() bool {
+	t, ok := p.thread("stat")
+	return ok && t.flags&pfExiting != 0 && t.status == 0 && p.allThreadsExit() && !wait.IsClosed(p.known)
 }

@@ -18,13 +18,14 @@ import (
 	domainimage "github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
 	// endTimeout bounds the wait for libvirt's account of how a QEMU that is gone ended.
 	endTimeout = 5 * time.Second
 	endPoll    = 5 * time.Millisecond
-	// startTimeout bounds libvirt's start of a lost guest.
+	// startTimeout bounds libvirt's start of a lost guest, in addition to the time for allocating its memory.
 	startTimeout = 30 * time.Second
 	// FreeTimeout bounds one attempt to take a QEMU out of a session that is over.
 	FreeTimeout = replication.RecoverTimeout
@@ -57,12 +58,13 @@ func (m *machine) State(ending bool) protocol.Guest {
 }
 
 func (m *machine) look(ending bool) protocol.Guest {
-	ctx, cancel := context.WithTimeout(m.lifetime, endTimeout)
-	defer cancel()
 	qemu := m.process.Process()
-	if ending && guestwatch.ExitsWithin(ctx, qemu, guestwatch.ExitTimeout) && qemu.Killed() && !m.events.History().Panicked() {
+	exited := ending && guestwatch.ExitsWithin(m.lifetime, qemu, guestwatch.ExitTimeout)
+	if exited && qemu.Killed() && !m.events.History().Panicked() {
 		return protocol.Crashed
 	}
+	ctx, cancel := context.WithTimeout(m.lifetime, endTimeout)
+	defer cancel()
 	for ctx.Err() == nil {
 		if qemu != nil && !qemu.HasEnded() {
 			return protocol.Running
@@ -107,7 +109,7 @@ func (m *machine) Started() uint64 { return m.orders.started.Load() }
 // Start starts a lost guest and puts the gate before it, as it may be started elsewhere once this
 // host is not heard any more.
 func (m *machine) Start(o core.Protection) error {
-	ctx, cancel := context.WithTimeout(m.lifetime, startTimeout)
+	ctx, cancel := context.WithTimeout(m.lifetime, startTimeout+wire.Hello{MemoryBytes: o.Memory}.AllocationTime())
 	defer cancel()
 	m.network.Cut() // what is left of its former life
 	m.network.taps = nil

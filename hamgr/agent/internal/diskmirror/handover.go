@@ -165,13 +165,17 @@ func (t *Tracker) recordHandover(ctx context.Context) {
 		return
 	}
 	// On a host that shuts down, the daemon is stopped as soon as its last guest runs elsewhere.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
+	ctx = context.WithoutCancel(ctx)
+	// Stopping the copy frees its memory, which takes long for a large guest.
+	stopping, cancel := context.WithTimeout(ctx, handoverTimeout+wire.Hello{MemoryBytes: p.Memory}.AllocationTime())
 	defer cancel()
-	err := t.stopPreviousCopy(ctx)
+	err := t.stopPreviousCopy(stopping)
 	if err != nil {
 		w.close()
 	} else {
-		err = t.storeHandover(ctx, &w)
+		storing, cancel := context.WithTimeout(ctx, handoverTimeout)
+		defer cancel()
+		err = t.storeHandover(storing, &w)
 	}
 	if err != nil {
 		t.log.Info("the disks on this host cannot be reused without comparing checksums", "cause", err)

@@ -90,7 +90,9 @@ func (c *checkpoints) Copy() error {
 	c.timer.pacer = pacing.Pacer{Epoch: c.policy.Epoch, MaxQuiet: c.node.QuietEpoch}
 	c.timer.pacer.Start(time.Now())
 	c.workers.Go(func() {
-		if c.watchdog.Hangs(c.ctx.Done(), time.Tick(watchdogTick), watchdogTicks) {
+		// A failover would revive a large guest that has shut down, and whose QEMU is still exiting.
+		hangs := c.watchdog.Hangs(c.ctx.Done(), time.Tick(watchdogTick), watchdogTicks)
+		if hangs && !guestwatch.ExitsWithin(c.ctx, c.qemu, 0) {
 			const silence = watchdogTick * watchdogTicks
 			c.abort(fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, silence))
 		}

@@ -136,7 +136,7 @@ func (l *link) rootCause(err error) error {
 	if cause := context.Cause(l.ctx); cause != nil {
 		return cause
 	}
-	if sourceClosed(err) && guestwatch.ExitsWithin(l.ctx, l.qemu, exitDelay) {
+	if (sourceClosed(err) || l.qemu != nil && l.qemu.Exiting()) && guestwatch.ExitsWithin(l.ctx, l.qemu, exitDelay) {
 		return protocol.ErrDied
 	}
 	return err
