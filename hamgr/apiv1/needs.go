@@ -38,7 +38,7 @@ type Needs struct {
 	Files       []File `json:"files,omitempty"`    // the files that the guest only reads
 	Host        string `json:"host,omitempty"`     // the host that runs the guest
 
-	// GuestCPU accompanies HostCPU. It is the XML of the CPU that KVM gives the guest on its host.
+	// GuestCPU is the XML of the CPU that a KVM guest requires of other hosts.
 	GuestCPU string `json:"guest_cpu,omitempty"`
 
 	// AwaitsTrial means that the guest's host waits for a trial load, so the backup host may have a newer QEMU.

@@ -21,5 +21,6 @@ var allowed = []rule{
 	{"detector", "TestThreadExitRevealsKill/.*", "no pidfds for threads", "make test on Linux 6.9 or later"},
 	{"hamgr/domain/hostnet", "TestFilters|TestPackets", "no br_netfilter", "make test after modprobe br_netfilter"},
 	{"internal/qos", "TestSet/.*::1.*", "this machine lacks the address", "make test on a machine with IPv6"},
+	{"test/testbed", "TestRealCPU", "this machine has no usable KVM", "make test on a machine with /dev/kvm"},
 	{"cmd/internal/dashboard", "TestRestrictLocalUsers/.*", "listen tcp", "make test on a machine with IPv6"},
 }

@@ -210,9 +210,21 @@ func TestLibvirtCPU(t *testing.T) {
 	cpu, err := preflight.HostCPU(b.ctx, b.h)
 	b.must(err)
 	t.Log(cpu)
+	kvm64 := func(attributes, policy string, features ...string) string {
+		text := "<cpu mode='custom' " + attributes + "><model>kvm64</model>"
+		for _, name := range features {
+			text += "<feature policy='" + policy + "' name='" + name + "'/>"
+		}
+		return text + "</cpu>"
+	}
 	for _, c := range []struct{ name, kind, guest, host, want string }{
 		{"as QEMU has it", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model></cpu>", cpu, ""},
 		{"more than that", "qemu", "<cpu mode='custom' match='exact'><model>kvm64</model><feature policy='require' name='intel-pt'/></cpu>", cpu, "intel-pt"},
+		{"features that follow from the topology", "qemu", kvm64("", "require", "ht", "cmp_legacy"), cpu, ""},
+		{"a forbidden feature", "qemu", kvm64("check='full'", "forbid", "aes"), cpu, ""},
+		{"a strict match", "qemu", kvm64("check='full' match='strict'", ""), cpu, ""},
+		{"a definition that libvirt does not check", "qemu", kvm64("check='none'", "require", "intel-pt"), cpu, ""},
+		{"a definition that it checks", "qemu", kvm64("check='partial'", "require", "ia64"), cpu, "ia64"},
 		{"the host's own", "kvm", "<cpu mode='host-passthrough'/>", cpu, ""},
 		{"another host's", "kvm", "<cpu mode='host-passthrough'/>", "<cpu><arch>x86_64</arch><model>486</model></cpu>", "this host has a different one"},
 		{"none named", "kvm", "", cpu, ""},

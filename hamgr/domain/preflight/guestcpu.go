@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/xml"
 	"fmt"
+	"regexp"
 	"slices"
 
 	"libvirt.org/go/libvirt"
@@ -49,16 +50,66 @@ func guestCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (string, 
 	})
 }
 
-// checkRunningCPU is CheckCPU, and also compares the result of guestCPU if the guest's host has sent one.
-func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, features string) (finding.List, error) {
-	if found, err := CheckCPU(c, d, hostCPU); err != nil || len(found) > 0 || hostCPU == "" || features == "" {
-		return found, err
+// requiredCPU returns a <cpu> element that other hosts must support for a guest that runs here with KVM, or "" if
+// libvirt cannot tell. This host evidently suits the guest, so the element omits whatever libvirt reports as missing
+// here, such as a requested feature that QEMU has dropped. An identical host therefore always accepts it.
+func requiredCPU(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (text string, err error) {
+	text = guestxml.Text(guestxml.Build("cpu", d.CPU))
+	if usesHostCPU(d) {
+		text, err = guestCPU(ctx, h, d)
 	}
-	explicit := libvirtxml.Domain{Type: d.Type, OS: d.OS}
-	if err := xml.Unmarshal([]byte(features), &explicit.CPU); err != nil {
+	if err != nil || text == "" {
+		return "", err
+	}
+	return virt.Query(ctx, h, "compare the CPU of "+d.Name, func(c *libvirt.Connect) (string, error) {
+		var cpu libvirtxml.DomainCPU
+		if err := xml.Unmarshal([]byte(text), &cpu); err != nil {
+			return "", err
+		}
+		for { // Each round disables a feature, or ends the comparisons.
+			problem, err := compareCPU(c, d, cpu)
+			if problem == "" {
+				return guestxml.Text(guestxml.Build("cpu", cpu)), err
+			}
+			if !disableMentioned(cpu.Features, problem) {
+				cpu.Check = "none" // libvirt still verifies the features when it starts the standby.
+			}
+		}
+	})
+}
+
+// featureName matches the words of a message from libvirt, in any language, that could be CPU features.
+var featureName = regexp.MustCompile(`[\w.-]+`)
+
+// disableMentioned disables the features that a message mentions, and reports whether it has changed one.
+func disableMentioned(features []libvirtxml.DomainCPUFeature, message string) (changed bool) {
+	words := featureName.FindAllString(message, -1)
+	for i, f := range features {
+		if f.Policy != "disable" && slices.Contains(words, f.Name) {
+			features[i].Policy, changed = "disable", true
+		}
+	}
+	return changed
+}
+
+// checkRunningCPU is CheckCPU, but compares the result of requiredCPU if the guest's host has sent one.
+func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, required string) (finding.List, error) {
+	if required == "" || usesHostCPU(d) {
+		if found, err := CheckCPU(c, d, hostCPU); err != nil || len(found) > 0 || required == "" {
+			return found, err
+		}
+	}
+	explicit := libvirtxml.Domain{Type: d.Type, OS: d.OS, Devices: d.Devices}
+	if err := xml.Unmarshal([]byte(required), &explicit.CPU); err != nil {
 		return nil, fmt.Errorf("parse the guest's CPU: %w", err)
 	}
 	return CheckCPU(c, &explicit, "")
+}
+
+// bootsWithAnyCPU reports whether a guest will be booted, and will then derive its CPU from that of its new host.
+func bootsWithAnyCPU(n Needs) bool {
+	d, err := virt.ParseUserXML(n.XML)
+	return err == nil && n.QEMUVersion == "" && (usesHostCPU(d) || d.CPU != nil && d.CPU.Mode == "host-model")
 }
 
 // OfferedCPU returns a <cpu> element with all that this host offers to guests of a domain type.

@@ -26,7 +26,8 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 	op := "compare this host with what " + d.Name + " needs"
 	found, err := virt.Query(ctx, h, op, func(c *libvirt.Connect) (finding.List, error) {
 		found, err := checkEmulator(c, d, n.QEMUVersion)
-		if err == nil && len(found) == 0 && d.Type == "kvm" { // An emulated CPU does not depend on the host.
+		dependsOnHost := d.Type == "kvm" && !bootsWithAnyCPU(n) // An emulated CPU does not.
+		if err == nil && len(found) == 0 && dependsOnHost {
 			found, err = checkRunningCPU(c, d, n.HostCPU, n.GuestCPU)
 		}
 		for _, check := range []libvirtCheck{checkInterfaces, checkOtherDomains, checkTPMSecret} {
@@ -62,10 +63,8 @@ func CheckLiveMigration(ctx context.Context, h *virt.Host, xml string, on RunsOn
 	}
 	return virt.Query(ctx, h, "compare this host with that of "+d.Name, func(c *libvirt.Connect) (finding.List, error) {
 		found, err := checkEmulator(c, d, "")
-		if err == nil && d.Type == "kvm" {
-			var cpu finding.List
-			cpu, err = checkRunningCPU(c, d, on.HostCPU, on.GuestCPU)
-			found = append(found, cpu...)
+		if err == nil && len(found) == 0 && d.Type == "kvm" {
+			found, err = checkRunningCPU(c, d, on.HostCPU, on.GuestCPU)
 		}
 		if err != nil {
 			return nil, err

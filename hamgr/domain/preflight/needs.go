@@ -59,17 +59,17 @@ func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared 
 type RunsOn struct {
 	QEMUVersion string `json:"qemu_version"`
 	HostCPU     string `json:"host_cpu,omitempty"`  // the result of HostCPU, if the guest uses its host's CPU model
-	GuestCPU    string `json:"guest_cpu,omitempty"` // the XML of the CPU that such a guest has
+	GuestCPU    string `json:"guest_cpu,omitempty"` // the XML of the CPU that the guest requires, with KVM
 }
 
 // Platform returns the RunsOn of a guest that runs on this host.
 func Platform(ctx context.Context, h *virt.Host, i virt.Info) (on RunsOn, err error) {
 	on.QEMUVersion = i.QEMUVersion
-	if !usesHostCPU(i.Domain) {
-		return on, nil
+	if usesHostCPU(i.Domain) {
+		on.HostCPU, err = HostCPU(ctx, h)
 	}
-	if on.HostCPU, err = HostCPU(ctx, h); err == nil {
-		on.GuestCPU, err = guestCPU(ctx, h, i.Domain)
+	if err == nil && i.Domain.Type == "kvm" && i.Domain.CPU != nil {
+		on.GuestCPU, err = requiredCPU(ctx, h, i.Domain)
 	}
 	return on, err
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirt"
@@ -80,7 +81,7 @@ func HostCPU(ctx context.Context, h *virt.Host) (string, error) {
 // sourceCPU is then the HostCPU of the guest's host, or empty if the guest will be booted and can use any CPU.
 func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (finding.List, error) {
 	const advice = "choose a CPU model that all hosts support (hamgr tune GUEST --cpu)"
-	if d.CPU == nil || d.OS == nil || d.OS.Type == nil {
+	if d.CPU == nil || d.CPU.Mode == "host-model" || d.OS == nil || d.OS.Type == nil {
 		return nil, nil
 	}
 	if usesHostCPU(d) {
@@ -94,15 +95,54 @@ func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (findi
 			"the guest uses its host's CPU model (%s), and this host has a different one", d.CPU.Mode).
 			Advise(advice)}, nil
 	}
-	cpu, err := xml.Marshal(d.CPU)
-	if err != nil {
-		return nil, err
-	}
-	_, err = c.CompareHypervisorCPU("", d.OS.Type.Arch, d.OS.Type.Machine, d.Type, string(cpu),
-		libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE)
-	if cause, ok := errors.AsType[libvirt.Error](err); ok && cause.Code == libvirt.ERR_CPU_INCOMPATIBLE {
+	problem, err := compareCPU(c, d, *d.CPU)
+	if problem != "" {
 		return finding.List{finding.Block(finding.CPUModel,
-			"its CPU lacks features that the guest uses (%s)", cause.Message).Advise(advice)}, nil
+			"its CPU lacks features that the guest uses (%s)", problem).Advise(advice)}, nil
 	}
 	return nil, err
+}
+
+// compareCPU returns libvirt's reason why this host cannot give the guest a CPU, or "" if it can. Like libvirt's own
+// check before a start, it skips a CPU with check='none', and accepts the physical CPU's features for check='partial'.
+func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainCPU) (problem string, err error) {
+	if cpu.Check == "none" {
+		return "", nil
+	}
+	caps, err := virt.Capabilities(c)
+	if err != nil {
+		return "", err
+	}
+	text, err := xml.Marshal(comparableCPU(cpu, caps.Host.CPU))
+	if err != nil {
+		return "", err
+	}
+	const explain = libvirt.CONNECT_COMPARE_CPU_FAIL_INCOMPATIBLE
+	machine := guestxml.Machine(d)
+	_, err = c.CompareHypervisorCPU(guestxml.Devices(d).Emulator, machine.Arch, machine.Machine, d.Type, string(text),
+		explain)
+	if virt.HasCode(err, libvirt.ERR_CPU_INCOMPATIBLE) && cpu.Check == "partial" {
+		_, err = c.CompareCPU(string(text), explain)
+	}
+	if cause, ok := errors.AsType[libvirt.Error](err); ok && cause.Code == libvirt.ERR_CPU_INCOMPATIBLE {
+		return cause.Message, nil
+	}
+	return "", err
+}
+
+// comparableCPU removes the requirements that libvirt's model of a suitable host need not meet. QEMU derives ht and
+// cmp_legacy from the guest's topology, and offers topoext only on request. Features that the guest does not use are
+// irrelevant, even if it forbids them.
+func comparableCPU(cpu libvirtxml.DomainCPU, physical *libvirtxml.CapsHostCPU) libvirtxml.DomainCPU {
+	ignored := []string{"ht", "cmp_legacy"}
+	if physical != nil && slices.Contains(physical.FeatureFlags, libvirtxml.CapsHostCPUFeatureFlag{Name: "topoext"}) {
+		ignored = append(ignored, "topoext")
+	}
+	cpu.Match, cpu.Features = "", slices.Clone(cpu.Features)
+	for i, f := range cpu.Features {
+		if f.Policy == "forbid" || slices.Contains(ignored, f.Name) {
+			cpu.Features[i].Policy = "disable"
+		}
+	}
+	return cpu
 }

@@ -1,0 +1,158 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+const twoCores = "<topology sockets='1' cores='2' threads='1'/>"
+
+// commonCPUs has the <cpu> element of each guest that TestRealCPU protects, by the guest's name.
+var commonCPUs = map[string]string{
+	"passthrough": "<cpu mode='host-passthrough'/>",
+	"maximum":     "<cpu mode='maximum'/>",
+	"host-model":  "<cpu mode='host-model'/>",
+	"named":       "<cpu mode='custom'><model>Nehalem</model>" + twoCores + "</cpu>",
+	"default":     "",
+	"tuned":       "<cpu mode='host-passthrough'>" + twoCores + "</cpu>", // before hamgr tune --cpu
+}
+
+// unusualCPUs are those that libvirt starts, although its comparison finds them incompatible with their own host.
+var unusualCPUs = map[string]string{
+	"unavailable": "<cpu mode='host-passthrough'><feature policy='require' name='vmx'/>" +
+		"<feature policy='require' name='svm'/><feature policy='forbid' name='clflush'/></cpu>",
+	"strict":   "<cpu mode='custom' check='none' match='strict'><model>Nehalem</model></cpu>",
+	"mismatch": "<cpu mode='custom' check='none'><model>Nehalem</model><vendor>Hygon</vendor></cpu>",
+}
+
+// TestRealCPU protects, moves and fails over guests on this machine's own CPU. They run only their firmware, which
+// works even with a nested KVM that cannot boot Linux.
+func TestRealCPU(t *testing.T) {
+	b := useKVM(t)
+	eachGuest(t, unusualCPUs, func(name string) error {
+		defer b.Host("h1").Exec(t.Context(), "virsh", "-q", "destroy", name)
+		if err := b.writeFirmwareGuest(name, unusualCPUs[name]); err != nil {
+			return err
+		}
+		if _, err := b.Host("h1").Exec(t.Context(), "virsh", "create", "/opt/hamgr/guest/"+name+".xml"); err != nil {
+			return err
+		}
+		_, err := b.Tell(t.Context(), "h1", "check", name, "--measure=false")
+		return err
+	})
+
+	for name, cpu := range commonCPUs {
+		must(t, b.writeFirmwareGuest(name, cpu))
+		onHost(t, b, "h1", "virsh -q define /opt/hamgr/guest/"+name+".xml")
+	}
+	tell(t, b, "h1", "tune", "tuned", "--cpu")
+	if text := saidOn(t, b, "h1", "virsh dumpxml tuned"); !strings.Contains(text, "<cpu mode='custom'") {
+		t.Fatalf("hamgr tune --cpu did not choose a named model: %s", text)
+	}
+	eachGuest(t, commonCPUs, func(name string) error {
+		_, err := b.Host("h1").Exec(t.Context(), "virsh", "start", name)
+		if err == nil {
+			_, err = b.Protect(t.Context(), "h1", name)
+		}
+		return err
+	})
+	protected := protectedAll(t, b, apiv1.Status{})
+
+	eachGuest(t, commonCPUs, func(name string) error {
+		_, err := b.Hamgr(t.Context(), "h1", "move", name)
+		if exitStatus(err) == outcomeUnknown { // protectedAll checks the outcome.
+			return nil
+		}
+		return err
+	})
+	moved := protectedAll(t, b, protected)
+
+	for _, p := range moved.Protections {
+		onHost(t, b, p.Primary, "kill -KILL $(cat /run/libvirt/qemu/"+p.Domain+".pid)")
+	}
+	protectedAll(t, b, moved)
+
+	eachGuest(t, commonCPUs, func(name string) error {
+		_, err := b.Tell(t.Context(), "h1", "unprotect", name)
+		return err
+	})
+	for _, host := range b.hosts {
+		nothingLeft(t, b, host)
+		for name := range commonCPUs {
+			onHost(t, b, host, "virsh -q destroy "+name+"; virsh -q undefine "+name+"; true")
+		}
+	}
+}
+
+// useKVM returns the shared lab, whose hosts have this machine's /dev/kvm until the test ends.
+func useKVM(t *testing.T) *Bed {
+	t.Helper()
+	device, err := os.OpenFile("/dev/kvm", os.O_RDWR, 0)
+	if err != nil {
+		t.Skip("this machine has no usable KVM: ", err)
+	}
+	must(t, device.Close())
+	b := use(t)
+	if b.kind == lab.UML || b.kind == lab.KVM {
+		t.Skip("these hosts have kernels of their own")
+	}
+	if b.devKVM {
+		return b
+	}
+	for _, host := range b.hosts {
+		onHost(t, b, host, "mknod -m 666 /dev/kvm c 10 232")
+	}
+	t.Cleanup(func() {
+		for _, host := range b.hosts {
+			_, _ = b.Host(host).Exec(context.WithoutCancel(t.Context()), "rm", "/dev/kvm")
+		}
+	})
+	return b
+}
+
+// writeFirmwareGuest writes the definition of a KVM guest without an operating system to /opt/hamgr/guest/NAME.xml.
+func (b *Bed) writeFirmwareGuest(name, cpu string) error {
+	const format = `<domain type='kvm'><name>%s</name><memory unit='MiB'>16</memory><vcpu>2</vcpu>%s
+		<os><type arch='x86_64' machine='pc'>hvm</type></os><features><acpi/></features>
+		<devices><controller type='usb' model='none'/><memballoon model='none'/></devices></domain>`
+	return os.WriteFile(filepath.Join(b.Out, "guest", name+".xml"), fmt.Appendf(nil, format, name, cpu), 0o644)
+}
+
+// eachGuest runs a step for all guests concurrently, and ends the test if one of them fails.
+func eachGuest(t *testing.T, guests map[string]string, step func(name string) error) {
+	t.Helper()
+	var steps sync.WaitGroup
+	for name := range guests {
+		steps.Go(func() {
+			if err := step(name); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+	steps.Wait()
+	if t.Failed() {
+		t.FailNow()
+	}
+}
+
+// protectedAll waits until each guest in commonCPUs has changed its host since an earlier status, and is protected.
+func protectedAll(t *testing.T, b *Bed, earlier apiv1.Status) apiv1.Status {
+	t.Helper()
+	return await(t, b, "all guests protected on another host", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		pending := func(p apiv1.ProtectionStatus) bool {
+			before, _ := earlier.Guest(p.Domain)
+			return p.Phase != core.Protected || p.Primary == before.Primary
+		}
+		return len(s.Protections) == len(commonCPUs) && !slices.ContainsFunc(s.Protections, pending)
+	})
+}
