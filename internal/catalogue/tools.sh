@@ -91,12 +91,15 @@ shape() {
 # oom_victim prints the process that the kernel would kill first. The scores are coarse, so the size breaks ties.
 oom_victim() { ps -e -o oom=,rss=,pid= | sort -k1,1n -k2,2n | sed -n '$s/.* //p'; }
 oom_kills() { grep '^oom_kill ' /proc/vmstat; }
-# exhaust_memory allocates up to 2 GiB that belong to no process, and frees them after the first OOM kill.
+# exhaust_memory allocates up to 2 GiB that belong to no process. It continues for 64 MiB after the first OOM kill,
+# so that the kernel kills a guest next unless the first victim's replica is freed.
 exhaust_memory() {
 	before=$(oom_kills)
 	mount -t tmpfs -o size=2g hog $dir || return 1
+	extra=4
 	for piece in $(seq 128); do
-		fallocate -l 16M $dir/$piece && test "$(oom_kills)" = "$before" || break
+		fallocate -l 16M $dir/$piece || break
+		test "$(oom_kills)" = "$before" || test $((extra -= 1)) -ge 0 || break
 	done
 	umount $dir && test "$(oom_kills)" != "$before"
 }

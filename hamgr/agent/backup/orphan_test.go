@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -28,4 +29,25 @@ func TestKilledStandbyFreesItsReplicaWithoutTheManagers(t *testing.T) {
 	if _, err := s.Restore(core.Protection{}); err == nil {
 		t.Error("got a restore from the freed replica, want an error")
 	}
+}
+
+// A replica outlives its connection until the managers have decided, and the OOM killer may strike meanwhile.
+func TestStandbyKilledAfterItsConnectionFreesItsReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &managers{})
+		s := newStandby(t.Context(), New(n, nil), nil, nil, wire.Hello{Domain: "g1"})
+		replica, died := s.guest.(*memoryReplica), make(chan struct{})
+		s.died = died
+		close(s.over)
+		go s.watch()
+		synctest.Wait()
+		if replica.freed {
+			t.Error("the replica was freed while its standby was alive")
+		}
+		close(died)
+		synctest.Wait()
+		if !replica.freed {
+			t.Error("the replica was not freed")
+		}
+	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -213,13 +214,14 @@ func (s *standby) ended(refused protocol.Refusal, err error) {
 // then cannot be restored. The primary would find out only when it has a checkpoint to send, and its
 // QEMU may hang.
 func (s *standby) watch() {
-	select {
-	case <-s.died: // or was let run
-	case <-s.over:
+	p, ok := s.guest.(*memoryReplica)
+	if !ok {
 		return
 	}
-	if p, ok := s.guest.(*memoryReplica); ok {
-		p.freeOrphan()
+	<-s.died // This is also closed when the standby is activated or discarded.
+	p.freeOrphan()
+	if wait.IsClosed(s.over) {
+		return
 	}
 	s.conn.Close()
 	s.giveUp("the standby on " + s.set.node.Name + " has ended")
