@@ -96,7 +96,7 @@ func New(n *node.Node, o Owner) *Backups {
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,
 // and every guest that was being restored runs.
 func (b *Backups) Serve(ctx context.Context, ln net.Listener) {
-	removeLeftovers(b.node)
+	removeRehearsal(b.node)
 	each(ctx, ln, b.serve)
 	b.endSnapshots(func(*snapshot) bool { return true })
 	b.discard(func(*standby) bool { return true })

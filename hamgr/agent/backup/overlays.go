@@ -44,7 +44,8 @@ func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, 
 		ctx: context.WithoutCancel(ctx), node: n, dir: filepath.Join(n.DiskDir, rehearsalDir),
 		snapshot: &snapshot{hello: h, under: map[int]*image.Reader{}},
 	}
-	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(o.dir, 0o711)); err != nil {
+	// Only root can enter the directory until serve has set the mode of its socket.
+	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(n.DiskDir, 0o711), os.Mkdir(o.dir, 0o700)); err != nil {
 		return o, err
 	}
 	var exports []nbd.Export
@@ -78,17 +79,13 @@ func (o *overlays) write(name string, fill func(*os.File) error) error {
 	return errors.Join(fill(f), f.Close())
 }
 
-const socketDirs = "/tmp/hamgr-rehearsal-*"
-
-// serve starts the NBD server in /tmp, where AppArmor lets QEMU connect. Only root can enter the directory until the
-// socket's mode is set.
-func (o *overlays) serve(exports []nbd.Export) error {
-	dir, err := os.MkdirTemp(filepath.Split(socketDirs))
-	if err != nil {
+// serve starts the NBD server. Its socket is beside the images, where SELinux and AppArmor let QEMU connect.
+func (o *overlays) serve(exports []nbd.Export) (err error) {
+	o.socket = filepath.Join(o.dir, "nbd")
+	if o.listener, err = net.Listen("unix", o.socket); err != nil {
 		return err
 	}
-	o.socket = filepath.Join(dir, "nbd")
-	if o.listener, err = net.Listen("unix", o.socket); err != nil {
+	if err := os.Chmod(o.socket, 0o600); err != nil {
 		return err
 	}
 	o.serving.Go(func() {
@@ -99,10 +96,7 @@ func (o *overlays) serve(exports []nbd.Export) error {
 			go func() { _ = nbd.ServeExports(conn, exports) }() // a read that fails is noted in o.err
 		}
 	})
-	if err := os.Chmod(o.socket, 0o600); err != nil {
-		return err
-	}
-	return os.Chmod(dir, 0o711)
+	return os.Chmod(o.dir, 0o711) // QEMU's user must be able to traverse it.
 }
 
 // over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
@@ -164,21 +158,10 @@ func (o *overlays) close() {
 	}
 	o.serving.Wait()
 	o.snapshot.close()
-	if o.socket != "" {
-		_ = os.RemoveAll(filepath.Dir(o.socket))
-	}
 	removeRehearsal(o.node)
 }
 
-// removeLeftovers removes the files of a rehearsal during which an earlier process was killed.
-func removeLeftovers(n *node.Node) {
-	dirs, _ := filepath.Glob(socketDirs)
-	for _, dir := range dirs {
-		_ = os.RemoveAll(dir)
-	}
-	removeRehearsal(n)
-}
-
+// removeRehearsal removes the files of a rehearsal, including one during which an earlier process was killed.
 func removeRehearsal(n *node.Node) {
 	for _, dir := range []string{n.DiskDir, n.MemoryDir} {
 		if dir != "" {
