@@ -273,13 +273,15 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 	wait, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	libvirt, err := a.connection(wait)
+	var version uint32
 	if err == nil {
-		_, err = libvirt.Lookup(ctx, "hamgr-check")
+		version, err = libvirt.Version(ctx)
 	}
-	if errors.Is(err, virt.ErrNoDomain) {
-		err = nil
+	if err == nil {
+		out = append(out, hostcheck.Libvirt(version))
+	} else {
+		add("libvirt", err, "", "start libvirtd, or correct libvirt_uri"+config.InFile)
 	}
-	add("libvirt", err, "connected", "start libvirtd, or correct libvirt_uri"+config.InFile)
 	settings, err := preflight.UnsuitableSettings()
 	if err != nil || len(settings) == 0 {
 		add("settings", err, "libvirt's settings are compatible", "make the file readable for hamgr")
@@ -310,7 +312,8 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 		"run modprobe -a vxlan cls_bpf sch_ingress, or protect guests with --input=off")
 	if a.node.EncryptInput {
 		add("encryption", input.ProbeESP(), "packet copies can be encrypted (ESP)",
-			"run modprobe -a esp4 esp6 nf_tables; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
+			hostcheck.ESPAdvice(os.DirFS("/"))+
+				"; or, on a trusted network, on every host set encrypt_input: false"+config.InFile)
 	}
 	if len(a.node.Switches) > 0 {
 		add("switches", a.node.Switches.Check(ctx, switches.Rules{}), "the switches can divide the flows of scale groups",

@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"os"
 	"sync"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/internal/hostcheck"
 )
 
 // Preflight runs the checks of Agent.Check on a host that has no daemon and no cluster. It does not touch any guest.
@@ -35,5 +37,5 @@ func (a *Agent) encryptionWarnings() []string {
 		return nil
 	}
 	return []string{apiv1.NoESPWarning + " on " + a.node.Name + ", so a failover would lose incoming packets; " +
-		"run modprobe -a esp4 esp6 nf_tables, use --input=off, or on a trusted network set encrypt_input: false"}
+		hostcheck.ESPAdvice(os.DirFS("/")) + ", use --input=off, or on a trusted network set encrypt_input: false"}
 }

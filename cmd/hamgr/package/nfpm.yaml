@@ -46,7 +46,7 @@ scripts:
   postremove: cmd/hamgr/package/removed.sh
 overrides:
   deb:
-    depends: [libvirt-daemon-system, qemu-system-x86, libc6]
+    depends: [libvirt-daemon-system (>= 8.2.0), qemu-system-x86, libc6]
     recommends: [swtpm, swtpm-tools]
   rpm:
-    depends: [libvirt-daemon-driver-qemu, libvirt-client]
+    depends: [libvirt-daemon-driver-qemu >= 8.2.0, libvirt-client]

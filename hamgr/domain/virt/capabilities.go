@@ -20,6 +20,11 @@ func Capabilities(c *libvirt.Connect) (caps libvirtxml.Caps, err error) {
 	return caps, err
 }
 
+// Version returns the version of libvirt's daemon, as major*1000000 + minor*1000 + release.
+func (h *Host) Version(ctx context.Context) (uint32, error) {
+	return Query(ctx, h, "get libvirt's version", (*libvirt.Connect).GetLibVersion)
+}
+
 // Emulator returns the path of libvirt's default QEMU for the host's architecture, with or without KVM.
 func (h *Host) Emulator(ctx context.Context, kvm bool) (string, error) {
 	domainType := "qemu"

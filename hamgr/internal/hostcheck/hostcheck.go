@@ -1,14 +1,16 @@
 // Package hostcheck finds properties of a host that slow protected guests down or limit their modes. They are the
-// warnings of hamgr check, and never make it fail. The package starts no goroutines.
+// warnings of hamgr check, which fails only for an unusable libvirt or QEMU. The package starts no goroutines.
 package hostcheck
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/internal/qemuversion"
 	"github.com/hamgr/hamgr/qmp/colo"
 )
 
@@ -101,4 +103,38 @@ func QEMU(r colo.Report, err error, kvm bool) apiv1.CheckResult {
 		row.OK, row.Detail, row.Advice = true, r.Missing, r.Advice+"; or protect guests with --mode restart"
 	}
 	return row
+}
+
+// oldestLibvirt is 8.2.0, the first version that can pass sockets to QEMU's monitor. Every mode needs that.
+const oldestLibvirt = 8_002_000
+
+// Libvirt returns the result for a version of libvirt, in libvirt's encoding.
+func Libvirt(version uint32) apiv1.CheckResult {
+	if version >= oldestLibvirt {
+		return apiv1.CheckResult{Name: "libvirt", OK: true, Detail: "connected"}
+	}
+	return apiv1.CheckResult{
+		Name:   "libvirt",
+		Detail: "version " + qemuversion.Format(version) + " cannot pass sockets to QEMU, which every mode needs",
+		Advice: "install libvirt 8.2 or newer",
+	}
+}
+
+// espBlocked matches a line of modprobe's configuration that prevents an ESP module from loading.
+var espBlocked = regexp.MustCompile(`(?m)^\s*(?:blacklist\s+(esp[46])\b|install\s+(esp[46])\s+\S*(?:false|true)\b)`)
+
+// ESPAdvice tells the user how to get the kernel's ESP support. It reads modprobe's configuration below root, because
+// administrators block these modules to work around vulnerabilities.
+func ESPAdvice(root fs.FS) string {
+	for _, dir := range []string{"etc", "run", "usr/local/lib", "usr/lib", "lib"} {
+		files, _ := fs.Glob(root, dir+"/modprobe.d/*.conf") // The pattern is valid.
+		for _, file := range files {
+			text, _ := fs.ReadFile(root, file) // An unreadable file only makes the advice less specific.
+			if m := espBlocked.FindStringSubmatch(string(text)); m != nil {
+				return fmt.Sprintf("/%s blocks %s, perhaps for security: if the kernel has been fixed, "+
+					"remove that rule and run modprobe %[2]s", file, m[1]+m[2])
+			}
+		}
+	}
+	return "run modprobe -a esp4 esp6 nf_tables"
 }

@@ -63,3 +63,26 @@ func TestQEMU(t *testing.T) {
 		}
 	}
 }
+
+func TestLibvirt(t *testing.T) {
+	for version, want := range map[uint32]bool{8_000_000: false, 8_001_000: false, 8_002_000: true, 11_003_000: true} {
+		if got := Libvirt(version); got.OK != want || !want && !strings.Contains(got.Advice, "8.2") {
+			t.Errorf("version %d: got %+v, want OK to be %t", version, got, want)
+		}
+	}
+}
+
+func TestESPAdvice(t *testing.T) {
+	const unblocked = "run modprobe -a esp4"
+	for text, want := range map[string]string{
+		"install rxrpc /bin/false\ninstall esp4 /bin/false\n": "/etc/modprobe.d/local.conf blocks esp4",
+		"blacklist esp6":            "/etc/modprobe.d/local.conf blocks esp6",
+		"# install esp4 /bin/false": unblocked,
+		"blacklist esp4_offload":    unblocked,
+	} {
+		got := ESPAdvice(fstest.MapFS{"etc/modprobe.d/local.conf": {Data: []byte(text)}})
+		if !strings.HasPrefix(got, want) {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
