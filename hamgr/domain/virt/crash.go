@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/qmp"
 )
 
 // defaultDumpDir is where libvirt writes crash dumps, unless qemu.conf sets auto_dump_path.
@@ -45,4 +47,21 @@ func (h *Host) PreserveCrashMemory(ctx context.Context, i Info) error {
 		flags := libvirt.DUMP_MEMORY_ONLY | afterDump[i.Domain.OnCrash]
 		return d.CoreDumpWithFormat(path, libvirt.DOMAIN_CORE_DUMP_FORMAT_RAW, flags)
 	})
+}
+
+// RestorePanicAction restores a panic action that the end of a checkpoint session has reset to QEMU's default. With
+// on_crash set to preserve-running, a guest must keep running after a panic, so that it can write its own dump.
+func (h *Host) RestorePanicAction(ctx context.Context, name string) error {
+	i, err := h.Inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	return restorePanicAction(ctx, h.Monitor(name), i.Domain.OnCrash)
+}
+
+func restorePanicAction(ctx context.Context, monitor *qmp.Client, onCrash string) error {
+	if onCrash != "preserve-running" {
+		return nil
+	}
+	return monitor.Execute(ctx, "set-action", map[string]string{"panic": "none"}, nil)
 }

@@ -294,7 +294,7 @@ func (c *checkpoints) disarm() {
 		_ = c.source.Resume()
 	}
 	err := c.source.Disarm(ctx)
-	c.process.stuck = err != nil
+	c.process.stuck = err != nil || c.node.Libvirt.RestorePanicAction(ctx, c.policy.Domain) != nil
 	if err != nil && !errors.Is(err, errCannotDisarm) {
 		c.log.Warn("QEMU did not leave its replication session", "err", err)
 		c.cluster.Report(c.command(core.Trouble, "QEMU is not responding, and the guest may be frozen"), nil)

@@ -93,6 +93,9 @@ func RecoverGuest(ctx context.Context, host *virt.Host, name string) error {
 	if err == nil {
 		err = migration.Recover(ctx, host.Monitor(name))
 	}
+	if err == nil {
+		err = host.RestorePanicAction(ctx, name)
+	}
 	if err == nil && suspended {
 		err = host.Suspend(ctx, name)
 	}
