@@ -35,9 +35,9 @@ type Overhead struct {
 type Estimate struct {
 	// LinkPercent is the share of the link that replication needs. Above 100, the guest would be throttled.
 	LinkPercent float64 `json:"link_percent"`
-	// PauseMS is the pause for one checkpoint.
+	// PauseMS is an assumed pause for one checkpoint. It is not measured, and the real pause can be much longer.
 	PauseMS float64 `json:"pause_ms"`
-	// LatencyMS is the latency added to a single request.
+	// LatencyMS is the latency added to a single request if the pause is PauseMS.
 	LatencyMS float64 `json:"latency_ms"`
 	// SyncSeconds is the time to send all of the guest's memory once. It does not include the disks.
 	SyncSeconds float64 `json:"sync_s"`

@@ -11,20 +11,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-// The model of a checkpoint's pause, in milliseconds. The figures were derived from measurements of QEMU on one
-// machine, so they give only the order of magnitude.
+// The assumed pause of a checkpoint, in milliseconds. The real one depends on the host and on the guest's devices, and
+// cannot be measured before the guest is protected. These figures therefore only appear in apiv1.Estimate.
 const (
 	pauseBase    = 4.0  // stopping the guest, saving its devices and resuming it
 	pausePerGiB  = 0.05 // scanning the dirty bitmap
 	pausePerVCPU = 0.1
 	pausePerMiB  = 0.4 // copying the dirty pages
-)
-
-// The output of an idle guest is checkpointed immediately. That of a busy guest first waits until it has been quiet for
-// one pause, within these limits.
-const (
-	maxWaitPauses = 6
-	maxWait       = 100 // in milliseconds
 )
 
 const (
@@ -41,29 +34,35 @@ func Predict(load apiv1.Load, epoch time.Duration) *apiv1.Estimate {
 		return nil
 	}
 	dirty, link := float64(*load.DirtyRate), float64(load.LinkRate)
-	checkpoint := dirty * epoch.Seconds() // bytes
-	transfer := 1000 * checkpoint / link
-	if dirty > link { // Flow control sizes the checkpoints.
-		checkpoint, transfer = link*throttledLatency/1000, throttledLatency
-	}
+	checkpoint, transfer := checkpointSize(load, epoch)
 	pause := pauseBase + pausePerGiB*float64(load.MemoryBytes>>30) + pausePerVCPU*float64(load.VCPUs) +
 		pausePerMiB*checkpoint/mib
 	syncRate := min(link, float64(cmp.Or(load.SyncLimit, load.LinkRate)))
 	return &apiv1.Estimate{
 		LinkPercent: math.Ceil(100 * dirty / link),
 		PauseMS:     math.Round(pause),
-		LatencyMS:   math.Round(pause + transfer + 1000*load.RoundTrip.Seconds()),
+		LatencyMS:   math.Round(pause + transfer),
 		SyncSeconds: math.Ceil(float64(load.MemoryBytes) / syncRate),
 		// QEMU throttles a guest that dirties more than half of what a pass sends.
 		SyncThrottled: dirty > syncRate/2,
 	}
 }
 
+// checkpointSize returns the bytes of a checkpoint, and the milliseconds from its pause to its commit.
+func checkpointSize(load apiv1.Load, epoch time.Duration) (bytes, transfer float64) {
+	dirty, link := float64(*load.DirtyRate), float64(load.LinkRate)
+	bytes = dirty * epoch.Seconds()
+	if dirty > link { // Flow control sizes the checkpoints.
+		bytes = link * throttledLatency / 1000
+	}
+	return bytes, 1000 * (bytes/link + load.RoundTrip.Seconds())
+}
+
 // Rows returns the results that hamgr check prints. None of them is a failure, because a busy guest on a slow link can
 // still be protected. The row "overhead" carries all figures.
 func Rows(load apiv1.Load, epoch time.Duration) []apiv1.CheckResult {
 	estimate := Predict(load, epoch)
-	summary := overheadRow(estimate)
+	summary := overheadRow(load, epoch, estimate)
 	summary.Overhead = &apiv1.Overhead{Load: load, Estimate: estimate}
 	rows := []apiv1.CheckResult{dirtyRow(load), linkRow(load), summary}
 	if estimate != nil {
@@ -97,7 +96,7 @@ func linkRow(load apiv1.Load) apiv1.CheckResult {
 		rate/mib, rate*8/1e6, load.Backup, 1000*load.RoundTrip.Seconds())}
 }
 
-func overheadRow(e *apiv1.Estimate) apiv1.CheckResult {
+func overheadRow(load apiv1.Load, epoch time.Duration, e *apiv1.Estimate) apiv1.CheckResult {
 	if e == nil {
 		return unknown("overhead", "cannot be predicted without both measurements")
 	}
@@ -108,9 +107,10 @@ func overheadRow(e *apiv1.Estimate) apiv1.CheckResult {
 		row.Advice = "use a faster link, or protect it with --mode restart"
 		return row
 	}
-	row.Detail = fmt.Sprintf("expect roughly %.0f ms of added latency (%.0f to %.0f ms while a vCPU is busy), "+
-		"and %.0f%% of the link before compression", e.LatencyMS,
-		e.LatencyMS+min(e.PauseMS, maxWait), e.LatencyMS+min(maxWaitPauses*e.PauseMS, maxWait), max(e.LinkPercent, 1))
+	_, transfer := checkpointSize(load, epoch)
+	row.Detail = fmt.Sprintf("it needs %.0f%% of the link before compression; the added latency is about %.0f ms for "+
+		"the link plus the checkpoint pause, which hamgr status shows once the guest is protected",
+		max(e.LinkPercent, 1), math.Ceil(transfer))
 	if e.LinkPercent > busyLink {
 		row.Advice = "consider a faster link, because it would be throttled during bursts"
 	}

@@ -79,6 +79,6 @@ func ExampleRows() {
 	// Output:
 	// dirty rate: it changes 40 MiB of memory per second
 	// link: 100.0 MiB/s (839 Mbit/s) to h2, with a round trip of 0.2 ms
-	// overhead: expect roughly 15 ms of added latency (20 to 45 ms while a vCPU is busy), and 40% of the link before compression
+	// overhead: it needs 40% of the link before compression; the added latency is about 11 ms for the link plus the checkpoint pause, which hamgr status shows once the guest is protected
 	// initial sync: one pass over its memory takes up to 1m22s, plus the time for its disks
 }
