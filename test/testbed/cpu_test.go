@@ -9,9 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -47,22 +49,21 @@ func TestRealCPU(t *testing.T) {
 		if _, err := b.Host("h1").Exec(t.Context(), "virsh", "create", "/opt/hamgr/guest/"+name+".xml"); err != nil {
 			return err
 		}
-		_, err := b.Tell(t.Context(), "h1", "check", name, "--measure=false")
-		return err
+		return b.tellPatiently(t, "check", name, "--measure=false")
 	})
 
 	for name, cpu := range commonCPUs {
 		must(t, b.writeFirmwareGuest(name, cpu))
 		onHost(t, b, "h1", "virsh -q define /opt/hamgr/guest/"+name+".xml")
 	}
-	tell(t, b, "h1", "tune", "tuned", "--cpu")
+	must(t, b.tellPatiently(t, "tune", "tuned", "--cpu"))
 	if text := saidOn(t, b, "h1", "virsh dumpxml tuned"); !strings.Contains(text, "<cpu mode='custom'") {
 		t.Fatalf("hamgr tune --cpu did not choose a named model: %s", text)
 	}
 	eachGuest(t, commonCPUs, func(name string) error {
 		_, err := b.Host("h1").Exec(t.Context(), "virsh", "start", name)
 		if err == nil {
-			_, err = b.Protect(t.Context(), "h1", name)
+			err = b.tellPatiently(t, "protect", name)
 		}
 		return err
 	})
@@ -109,15 +110,32 @@ func useKVM(t *testing.T) *Bed {
 	if b.devKVM {
 		return b
 	}
-	for _, host := range b.hosts {
-		onHost(t, b, host, "mknod -m 666 /dev/kvm c 10 232")
-	}
-	t.Cleanup(func() {
+	// libvirt probes QEMU again after each change. That is slow, so it must not happen during a command of hamgr.
+	change := func(script string) {
+		var hosts sync.WaitGroup
 		for _, host := range b.hosts {
-			_, _ = b.Host(host).Exec(context.WithoutCancel(t.Context()), "rm", "/dev/kvm")
+			hosts.Go(func() {
+				ctx := context.WithoutCancel(t.Context())
+				if _, err := b.Host(host).Exec(ctx, "sh", "-c", script+" && virsh domcapabilities"); err != nil {
+					t.Error(err)
+				}
+			})
 		}
-	})
+		hosts.Wait()
+	}
+	change("mknod -m 666 /dev/kvm c 10 232")
+	t.Cleanup(func() { change("rm /dev/kvm") })
 	return b
+}
+
+// tellPatiently runs a command on h1. It repeats the command if a host was too busy to reply, which is no refusal.
+func (b *Bed) tellPatiently(t *testing.T, args ...string) error {
+	for end := time.Now().Add(b.patience * check.Patience); ; {
+		text, err := b.Tell(t.Context(), "h1", args...)
+		if err == nil || !strings.Contains(text, "deadline exceeded") || time.Now().After(end) {
+			return err
+		}
+	}
 }
 
 // writeFirmwareGuest writes the definition of a KVM guest without an operating system to /opt/hamgr/guest/NAME.xml.
