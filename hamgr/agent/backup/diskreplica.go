@@ -154,7 +154,7 @@ func (b *diskReplica) run(o core.Protection) (from string, err error) {
 }
 
 func (b *diskReplica) boot(o core.Protection) (err error) {
-	ctx, cancel := b.untilDone(restoreTimeout)
+	ctx, cancel := b.untilDone(restoreTimeout + b.hello.AllocationTime())
 	defer cancel()
 	release, err := b.set.reserve(ctx, b.hello.Domain, nil) // this cancels a trial start
 	if err != nil {
@@ -198,7 +198,7 @@ func (b *diskReplica) end() error {
 	}
 	var err error
 	if b.tried {
-		ctx, cancel := b.untilDone(restoreTimeout)
+		ctx, cancel := virt.WhileProgressing(context.WithoutCancel(b.ctx), b.hello.Domain, restoreTimeout)
 		defer cancel()
 		err = domainstandby.EndBooted(ctx, b.set.node.Libvirt, b.hello.Domain, b.hello.UUID)
 	}

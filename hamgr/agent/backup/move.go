@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	domainstandby "github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -108,7 +109,7 @@ func (b *diskReplica) prepareMove(ctx context.Context, on preflight.RunsOn) (*do
 	if err := b.set.node.CheckGuestMemory(ctx, apiv1.Needs{XML: b.now().DomainXML}, b.hello.MemoryBytes); err != nil {
 		return nil, err
 	}
-	ctx, stop := context.WithTimeout(ctx, standbyTimeout)
+	ctx, stop := virt.WhileProgressing(ctx, b.hello.Domain, standbyTimeout)
 	defer stop()
 	d, err := domainstandby.PrepareMove(ctx, b.set.node.Libvirt, specOf(b.now(), b.disks), on)
 	if err == nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"libvirt.org/go/libvirt"
 
@@ -34,6 +35,7 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 	if err != nil {
 		return nil, err
 	}
+	var tops []imageInfo
 	for _, disk := range writable {
 		var drive *driveInfo
 		if disk.Alias != nil {
@@ -60,11 +62,16 @@ func Disks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk, err er
 		if err != nil {
 			return nil, err
 		}
-		if d.Backing == nil {
-			d.Allocated = top.allocated(func(path string) (uint64, error) { return estimateAllocated(ctx, path) })
-		}
-		disks = append(disks, d)
+		disks, tops = append(disks, d), append(tops, top)
 	}
+	estimate := func(path string) (uint64, error) { return estimateAllocated(ctx, path) }
+	var sampling sync.WaitGroup // Each disk may take sampleTime, and other hosts are waiting for the result.
+	for n, top := range tops {
+		if disks[n].Backing == nil {
+			sampling.Go(func() { disks[n].Allocated = top.allocated(estimate) })
+		}
+	}
+	sampling.Wait()
 	return disks, nil
 }
 

@@ -27,7 +27,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// libvirtTimeout limits Settle and Discard. It is long because libvirt may be starting many other guests.
+// libvirtTimeout limits Settle, and a Discard that makes no progress. libvirt may be starting many other guests.
 const libvirtTimeout = time.Minute
 
 // Spec describes a copy of a guest that is to be started on this host.
@@ -299,7 +299,7 @@ func (s *Standby) Discard() error {
 	if s.active {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), libvirtTimeout)
+	ctx, cancel := virt.WhileProgressing(context.Background(), s.Name, libvirtTimeout)
 	defer cancel()
 	select {
 	case <-s.created:

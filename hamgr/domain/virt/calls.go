@@ -110,10 +110,33 @@ func queryDomain[T any](ctx context.Context, h *Host, name, op string, canRetry 
 	})
 }
 
-// withDomainUnlocked is WithDomain for an idempotent f that does not wait for QEMU. It does not queue behind other
-// calls, so it also works while the QEMU hangs.
+// withDomainLong is WithDomain for a call whose duration grows with the guest; see patientCall.
+func (h *Host) withDomainLong(ctx context.Context, name, op string, progress func() string,
+	f func(*libvirt.Domain) error,
+) error {
+	unlock, err := h.pool.lockQEMU(ctx, name)
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", op, name, err)
+	}
+	return patientCall(ctx, op+" "+name, progress, func() error {
+		defer unlock()
+		_, err := runOnDomain(h, name, neverRetry, func(d *libvirt.Domain) (any, error) { return nil, f(d) })
+		return err
+	})
+}
+
+// patientCall is boundedCall, but callTimeout starts again whenever the result of progress changes.
+func patientCall(ctx context.Context, op string, progress func() string, f func() error) error {
+	ctx, cancel := untilStalled(ctx, callTimeout, progress)
+	defer cancel()
+	_, err := await(ctx, "libvirt did not respond in time ("+op+")", func() (any, error) { return nil, f() })
+	return err
+}
+
+// withDomainUnlocked is WithDomain for an idempotent f that does not wait for QEMU, except for its exit. It does not
+// queue behind other calls, so it also works while the QEMU hangs.
 func (h *Host) withDomainUnlocked(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
-	return boundedCall(ctx, op+" "+name, func() error {
+	return patientCall(ctx, op+" "+name, qemuProgress(name), func() error {
 		return h.pool.use(alwaysRetry, func(c *libvirt.Connect) error { return WithNamedDomain(c, name, f) })
 	})
 }

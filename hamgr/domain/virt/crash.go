@@ -32,7 +32,7 @@ func (i Info) KeepsMemory() bool {
 }
 
 // PreserveCrashMemory carries out such an on_crash action in libvirt's place. Call it after replication has stopped. If
-// it times out, the dump continues in the background.
+// it stalls, the dump continues in the background.
 func (h *Host) PreserveCrashMemory(ctx context.Context, i Info) error {
 	if i.Domain.OnCrash == "preserve" {
 		return h.Suspend(ctx, i.Name)
@@ -43,7 +43,13 @@ func (h *Host) PreserveCrashMemory(ctx context.Context, i Info) error {
 	}
 	dir := cmp.Or(Unquote(ParseConf(string(conf))["auto_dump_path"]), defaultDumpDir)
 	path := filepath.Join(dir, fmt.Sprintf("%s-%s", i.Name, time.Now().Format("2006-01-02-15:04:05")))
-	return h.WithDomain(ctx, i.Name, "dump the memory of", func(d *libvirt.Domain) error {
+	written := func() string {
+		if st, err := os.Stat(path); err == nil {
+			return fmt.Sprint(st.Size())
+		}
+		return ""
+	}
+	return h.withDomainLong(ctx, i.Name, "dump the memory of", written, func(d *libvirt.Domain) error {
 		flags := libvirt.DUMP_MEMORY_ONLY | afterDump[i.Domain.OnCrash]
 		return d.CoreDumpWithFormat(path, libvirt.DOMAIN_CORE_DUMP_FORMAT_RAW, flags)
 	})

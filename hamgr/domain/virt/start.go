@@ -43,7 +43,7 @@ func (h *Host) StartDomain(ctx context.Context, name string, flags libvirt.Domai
 		return err
 	}
 	defer release()
-	return h.WithDomain(ctx, name, "start", func(d *libvirt.Domain) error {
+	return h.withDomainLong(ctx, name, "start", qemuProgress(name), func(d *libvirt.Domain) error {
 		if before != nil {
 			if err := before(d); err != nil {
 				return err

@@ -1,0 +1,55 @@
+package virt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestUntilStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const work = 10 * time.Minute
+		start := time.Now()
+		ctx, cancel := untilStalled(t.Context(), callTimeout, func() string {
+			return min(time.Since(start), work).String()
+		})
+		defer cancel()
+		<-ctx.Done()
+		took, cause := time.Since(start), context.Cause(ctx)
+		if took != work+callTimeout || !errors.Is(cause, context.DeadlineExceeded) {
+			t.Errorf("ended after %v with %v, want a timeout after %v", took, cause, work+callTimeout)
+		}
+	})
+}
+
+func TestMemoryProgress(t *testing.T) {
+	type process struct{ flags, systemTime, peak, huge int }
+	progress := func(p process) string {
+		dir := t.TempDir()
+		stat := fmt.Appendf(nil, "7 (a) b) R 1 7 7 0 -1 %d 0 0 0 0 5 %d 0 0", p.flags, p.systemTime)
+		status := fmt.Appendf(nil, "VmHWM:\t%d kB\nHugetlbPages:\t%d kB\n", p.peak, p.huge)
+		must(t, errors.Join(os.WriteFile(dir+"/stat", stat, 0o600), os.WriteFile(dir+"/status", status, 0o600)))
+		return memoryProgress(dir)
+	}
+	for name, tc := range map[string]struct {
+		before, after process
+		want          bool
+	}{
+		"allocates":            {process{}, process{peak: 4}, true},
+		"allocates huge pages": {process{}, process{huge: 2048}, true},
+		"spins":                {process{}, process{systemTime: 9}, false},
+		"frees":                {process{flags: 4}, process{flags: 4, systemTime: 9}, true},
+		"hangs in its exit":    {process{flags: 4}, process{flags: 4}, false},
+	} {
+		if got := progress(tc.before) != progress(tc.after); got != tc.want {
+			t.Errorf("%s: got progress %t, want %t", name, got, tc.want)
+		}
+	}
+	if got := memoryProgress("/proc/self"); !peakMemory.MatchString(got) {
+		t.Errorf("got %q for this process, want its peak memory", got)
+	}
+}
