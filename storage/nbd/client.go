@@ -290,7 +290,8 @@ func (c *Client) Blocks(offset, length, size uint64) ([]Block, error) {
 // Read fills b, of MaxWrite bytes at most, with what the disk has at offset.
 func (c *Client) Read(b []byte, offset uint64) error {
 	clear(b) // holes are not sent
-	err := c.ask(request{command: cmdRead, offset: offset, length: uint64(len(b))}, func(kind uint16, data []byte) error {
+	r := request{command: cmdRead, offset: offset, length: uint64(len(b))}
+	err := c.ask(r, func(kind uint16, data []byte) error {
 		if kind != chunkData {
 			return nil
 		}

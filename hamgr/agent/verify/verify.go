@@ -109,7 +109,8 @@ func dataIn(ctx context.Context, disk Disk) func(first uint64) (uint64, error) {
 	if !ok {
 		return func(first uint64) (uint64, error) { return first, nil }
 	}
-	return sparse.Any(d.NextData, func(first uint64) (start, end uint64, err error) { return d.NextReplicaData(ctx, first) })
+	replica := func(first uint64) (start, end uint64, err error) { return d.NextReplicaData(ctx, first) }
+	return sparse.Any(d.NextData, replica)
 }
 
 type comparison struct {
