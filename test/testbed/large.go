@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -18,7 +19,12 @@ import (
 // the guest already holds that memory.
 func (b *Bed) LoadLarge(ctx context.Context, addr string, size large.Size) error {
 	var state server.DiskState
-	if err := b.ask(ctx, addr, "/disk?writes_per_s=0", &state); err != nil {
+	var err error
+	poll.Within(ctx, askTimeout, time.Second, func() bool { // A guest that has just booted reads its disks first.
+		err = b.ask(ctx, addr, "/disk?writes_per_s=0", &state)
+		return !errors.Is(err, syscall.ECONNREFUSED)
+	})
+	if err != nil {
 		return err
 	}
 	for _, path := range []string{
