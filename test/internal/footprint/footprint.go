@@ -20,6 +20,9 @@ const (
 	spareSockets      = 12       // Connections are pooled, and the Raft leader has more of them.
 )
 
+// spareDescriptors lists the kinds of descriptors whose number also varies in a daemon that never had a guest.
+var spareDescriptors = map[string]int{"anon_inode:[eventfd]": 4}
+
 // Footprint is what a process holds.
 type Footprint struct {
 	MemoryKiB   int // resident or swapped out, without the page cache of files
@@ -97,7 +100,7 @@ func (f Footprint) Leaks(before Footprint) error {
 		grown("mappings of "+name, f.Shared[name], before.Shared[name], 0)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Descriptors)) {
-		grown("descriptors of "+name, f.Descriptors[name], before.Descriptors[name], 0)
+		grown("descriptors of "+name, f.Descriptors[name], before.Descriptors[name], spareDescriptors[name])
 	}
 	if leaks == nil {
 		return nil
