@@ -147,7 +147,7 @@ func TestTrialLoadDoesNotStarveCommits(t *testing.T) {
 		r.mu.Unlock()
 		began := time.Now()
 		commitFills(t, r, 1, 2)
-		check.Must(t, <-forked)
+		check.Must(t, check.Receive(t, forked, "the fork ends"))
 		if took := time.Since(began); copied != size || took > 2*yieldInterval {
 			t.Errorf("got %d bytes %v after the commit, want all %d without further waits", copied, took, size)
 		}

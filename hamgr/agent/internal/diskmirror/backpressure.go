@@ -45,8 +45,9 @@ func (w *window) adjust(queued, sent int, took time.Duration) {
 }
 
 const (
-	minEpochBytes = 4 << 20
-	maxEpochBytes = 64 << 20
+	minEpochBytes     = 4 << 20
+	initialEpochBytes = 16 << 20
+	maxEpochBytes     = 64 << 20
 	// commitTarget is how long the backup host should need to commit the writes of a full epoch.
 	commitTarget = 500 * time.Millisecond
 	// maxUncommitted is well below the 256 MiB that a backup host keeps in memory, because writes do not wait while an
@@ -64,8 +65,8 @@ func (s *epochSize) adjust(bytes int, took time.Duration) {
 	case bytes < minEpochBytes:
 	case took > commitTarget:
 		*s = max(min(*s, epochSize(float64(bytes)*commitTarget.Seconds()/took.Seconds())), minEpochBytes)
-	case bytes >= int(*s):
-		*s = min(*s+*s/8, maxEpochBytes)
+	case bytes >= int(*s) && took < commitTarget/2:
+		*s = min(*s+*s/2, maxEpochBytes)
 	}
 }
 

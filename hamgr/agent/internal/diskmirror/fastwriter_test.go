@@ -90,7 +90,7 @@ func TestFastWriterKeepsItsReplica(t *testing.T) {
 
 // The link is fast, but the backup host's disk is not. Two consecutive commits must fit into the delay limit.
 func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
-	for rate, want := range map[int]epochSize{25e6: 12 << 20, 1e9: maxEpochBytes} {
+	for rate, want := range map[int]epochSize{20e6: 10 << 20, 1e9: maxEpochBytes} {
 		synctest.Test(t, func(t *testing.T) {
 			to, _ := slowLink(t, 1e9)
 			q := to.queue
@@ -101,13 +101,14 @@ func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
 			var previous time.Duration
 			for epoch := uint64(2); epoch < 20; epoch++ {
 				check.Receive(t, q.full, "the epoch is full")
+				synctest.Wait() // The guest writes on until the epoch has ended.
 				began := time.Now()
 				megabytes, err := q.endEpoch()
 				check.Must(t, errors.Join(err, q.sent(epoch)))
 				<-time.After(time.Duration(megabytes<<20) * time.Second / time.Duration(rate))
 				q.committed(epoch)
 				took := time.Since(began)
-				if epoch > 3 && previous+took > pacing.MaxDelay {
+				if previous+took > pacing.MaxDelay {
 					t.Fatalf("%d B/s: got commits of %v and %v in epoch %d", rate, previous, took, epoch)
 				}
 				previous = took

@@ -46,7 +46,7 @@ type batch struct {
 
 func newQueue(ctx context.Context, abort func(error)) *queue {
 	return &queue{
-		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued, epochs: maxEpochBytes,
+		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued, epochs: initialEpochBytes,
 		changed: make(chan struct{}), wrote: make(chan struct{}, 1), full: make(chan struct{}, 1),
 	}
 }
