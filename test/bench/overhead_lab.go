@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -93,8 +92,7 @@ func (l *overheadLab) prepare(ctx context.Context) (err error) {
 	return err
 }
 
-// warmUp runs the workloads briefly, because the emulator translates code on its first use. It then records what
-// hamgr check predicts for them, unless only some rows are wanted.
+// warmUp runs the workloads briefly, because the emulator translates code on its first use.
 func (l *overheadLab) warmUp(ctx context.Context) {
 	l.say("warming up")
 	brief := l.client
@@ -104,43 +102,6 @@ func (l *overheadLab) warmUp(ctx context.Context) {
 		_, err := w.run(ctx, l.Bed, brief)
 		l.fail("warm up "+w.name, err)
 	}
-	if l.chosen.rows != nil {
-		return
-	}
-	for _, w := range []workload{idleWorkload, steadyWorkload} {
-		s, err := l.predict(ctx, w)
-		l.record(w.name, "predicted", s, err)
-	}
-}
-
-// predict runs hamgr check while the unprotected guest is under a workload.
-func (l *overheadLab) predict(ctx context.Context, w workload) (sample, error) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	long := l.client
-	long.Duration = time.Minute
-	ended := make(chan error, 1)
-	go func() {
-		_, err := w.run(ctx, l.Bed, long)
-		ended <- err
-	}()
-	text, err := l.Host("h1").Command(ctx, "hamgr", "check", "debian", "-o", "json").Output()
-	if len(ended) > 0 {
-		return nil, errors.Join(errors.New("the workload ended before hamgr check"), <-ended)
-	}
-	stop()
-	<-ended
-	var rows []apiv1.CheckResult
-	if err := errors.Join(err, json.Unmarshal(text, &rows)); err != nil {
-		return nil, fmt.Errorf("hamgr check: %w: %s", err, text)
-	}
-	for _, row := range rows {
-		if o := row.Overhead; o != nil && o.Estimate != nil {
-			l.say("  hamgr check: %s", row.Detail)
-			return sample{addedLatency: o.Estimate.LatencyMS, pause: o.Estimate.PauseMS}, nil
-		}
-	}
-	return nil, fmt.Errorf("hamgr check made no prediction: %s", text)
 }
 
 // resetCluster replaces the cluster with an empty one of the variant's version, while the guest keeps running. The

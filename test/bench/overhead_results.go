@@ -98,7 +98,7 @@ func (r results) summarize(report *Report, chosen selection) error {
 	report.Figures = nil
 	var errs []error
 	var againstRelease []Figure
-	names := []string{bare.name, current.name, released.name, baseline.name, restarting.name, "predicted"}
+	names := []string{bare.name, current.name, released.name, baseline.name, restarting.name}
 	for _, w := range allWorkloads() {
 		for _, m := range metrics {
 			for _, name := range names {
@@ -127,7 +127,7 @@ func (r results) summarize(report *Report, chosen selection) error {
 	return errors.Join(errs...)
 }
 
-// values returns a series. It derives the added latency of the current source, for comparison with the prediction.
+// values returns a series. It derives the added latency of the current source.
 func (r results) values(key series) (values []float64) {
 	without := r[series{key.workload, latency, bare.name}]
 	if key.metric != addedLatency || key.variant != current.name || len(without) == 0 {
