@@ -28,7 +28,7 @@ type Footprint struct {
 	MemoryKiB   int // resident or swapped out, without the page cache of files
 	Threads     int
 	Mappings    int
-	Shared      map[string]int // the shared mappings, by file
+	Shared      map[string]int // the shared mappings, by file, apart from caches in /usr
 	Sockets     int
 	Descriptors map[string]int // all others, by file or kind
 }
@@ -58,7 +58,7 @@ func Of(dir string) (Footprint, error) {
 	}
 	for line := range strings.Lines(string(mappings)) {
 		f.Mappings++
-		if fields := strings.Fields(line); len(fields) > 5 && strings.HasSuffix(fields[1], "s") {
+		if fields := strings.Fields(line); len(fields) > 5 && isShared(fields[1], fields[5]) {
 			f.Shared[strings.Join(fields[5:], " ")]++
 		}
 	}
@@ -106,4 +106,9 @@ func (f Footprint) Leaks(before Footprint) error {
 		return nil
 	}
 	return errors.New(strings.Join(leaks, "; "))
+}
+
+// isShared excludes the caches that the C library maps on first use and then keeps.
+func isShared(permissions, path string) bool {
+	return strings.HasSuffix(permissions, "s") && !strings.HasPrefix(path, "/usr/")
 }
