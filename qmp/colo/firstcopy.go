@@ -62,6 +62,9 @@ const (
 	lookAtPasses = 10 * time.Millisecond
 	shortPass    = 20 * time.Millisecond
 	longPass     = time.Second
+	// A large guest's passes never become short, because each scans all of its dirty bitmap. It is stopped as soon as
+	// a pass below briefPass is hardly shorter than the one before.
+	briefPass = 200 * time.Millisecond
 	// longThrottledPass replaces longPass at maxThrottle, where the guest hardly runs anyway.
 	longThrottledPass = 3 * time.Second
 	patience          = 3 // times what it took to send all memory once
@@ -121,6 +124,7 @@ type passes struct {
 	first  time.Duration // how long the first one took
 	each   time.Duration // how long the last ones took, each
 	turned time.Time     // when that was seen
+	steady bool          // they were not much shorter than the ones before
 
 	throttle    int    // percent
 	sentAtLimit uint64 // bytes that had been sent when the throttle reached maxThrottle
@@ -139,9 +143,11 @@ func (p *passes) hopeless(now migrate.Info) bool {
 // at these times.
 func (p *passes) endless(l migrate.RAM, asked, now time.Time) bool {
 	if more := l.Passes - 1 - p.done; more > 0 {
+		before := p.each
 		if p.each = now.Sub(p.turned) / time.Duration(more); p.done == 0 {
 			p.first = p.each
 		}
+		p.steady = p.done > 0 && p.each > before*3/4
 		p.done, p.turned = l.Passes-1, asked
 	}
 	each := max(p.each, now.Sub(p.turned)) // the pass under way
@@ -153,7 +159,7 @@ func (p *passes) endless(l migrate.RAM, asked, now time.Time) bool {
 	switch {
 	case l.Passes == 0 || p.done == 0:
 		return false
-	case each < shortPass:
+	case each < shortPass, p.steady && each < briefPass:
 		return true
 	case p.throttle == 0 && took < max(minPatience, min(patience*p.first, p.first+maxPatience)):
 		return false

@@ -26,6 +26,7 @@ func TestEndless(t *testing.T) {
 		"setting up":              {[]seen{{10 * ms, 0}, {5 * sec, 0}}, false},
 		"converges":               {[]seen{{500 * ms, 1}, {600 * ms, 2}, {700 * ms, 3}, {750 * ms, 4}, {775 * ms, 5}}, false},
 		"short passes":            {[]seen{{500 * ms, 1}, {600 * ms, 2}, {610 * ms, 4}}, true},
+		"no longer shrinks":       {[]seen{{20 * sec, 2}, {21 * sec, 3}, {21100 * ms, 4}, {21140 * ms, 5}, {21180 * ms, 6}}, true},
 		"short at once":           {[]seen{{10 * ms, 40}}, true},
 		"not so short":            {[]seen{{500 * ms, 1}, {600 * ms, 2}, {650 * ms, 4}}, false},
 		"goes on":                 {[]seen{{100 * ms, 2}, {500 * ms, 3}, {990 * ms, 4}, {1010 * ms, 4}}, true},
