@@ -122,7 +122,8 @@ func (b *diskReplica) prepareMove(ctx context.Context, on preflight.RunsOn) (*do
 // awaitMerged waits for the merge of a resync, so that the guest does not have to wait for it while it is paused.
 func (b *diskReplica) awaitMerged(ctx context.Context) error {
 	tooSlow := errors.New("the backup host is still merging a resync; move the guest later")
-	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost, tooSlow)
+	merge, _ := node.DiskTime(b.hello.Disks)
+	ctx, cancel := context.WithTimeoutCause(ctx, node.MergeMost+merge, tooSlow)
 	defer cancel()
 	return wait.Poll(ctx, node.Pause, b.disks.Merged)
 }

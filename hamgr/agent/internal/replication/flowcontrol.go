@@ -144,4 +144,4 @@ func (f *flowControl) lasting(now time.Time) bool {
 
 // throttledCause is the text for status and the alarm.
 const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host " +
-	"can carry; use a faster link, or reduce its load"
+	"can carry, or than the hosts can process; check the link and the load on both hosts, or reduce the guest's load"

@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// helloTimeout limits the wait for the backup host to accept a session, in addition to its time for allocating disks.
+	// helloTimeout limits the wait for the backup host to accept a session, in addition to its time for
+	// allocating memory and for deleting an old copy of the disks.
 	helloTimeout = 30 * time.Second
 	// exitDelay is how long the process of a QEMU that has closed its stream may still exist.
 	exitDelay = 100 * time.Millisecond
@@ -51,6 +52,7 @@ type link struct {
 	qemu     *detector.Process // nil if the process is unknown
 	conn     net.Conn
 	sender   *wire.Sender
+	hello    wire.Hello
 	accepted wire.Accepted
 
 	hasTurn   bool      // the session holds one of the host's slots for initial syncs
@@ -74,7 +76,9 @@ func (l *link) dial(hello wire.Hello) (err error) {
 	hello.Primary, hello.Generation, hello.RaftIndex = l.policy.Primary, l.policy.Generation, state.Index
 	hello.Domain, hello.UUID, hello.DomainXML = l.info.Name, l.info.UUID, l.info.XML
 	hello.QEMUVersion, hello.MemoryBytes = l.info.QEMUVersion, l.info.MemoryBytes
-	ctx, cancel := context.WithTimeout(l.ctx, helloTimeout+hello.AllocationTime())
+	l.hello = hello
+	_, remove := node.DiskTime(hello.Disks)
+	ctx, cancel := context.WithTimeout(l.ctx, helloTimeout+hello.AllocationTime()+remove)
 	defer cancel()
 	if l.accepted, err = l.sender.Hello(ctx, hello); err != nil {
 		return err

@@ -17,7 +17,6 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/migration"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // A guest in restart mode is moved by live migration, if QEMU supports that for its devices. While the guest runs, its
@@ -141,7 +140,8 @@ func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 		return conn, err
 	}
 	defer context.AfterFunc(w.ctx, func() { c.Close() })()
-	c.SetDeadline(time.Now().Add(expectTimeout + wire.Hello{MemoryBytes: w.info.MemoryBytes}.AllocationTime()))
+	merge, _ := node.DiskTime(w.hello.Disks)
+	c.SetDeadline(time.Now().Add(expectTimeout + merge + w.hello.AllocationTime()))
 	var answer node.MoveAnswer
 	err = json.NewEncoder(c).Encode(node.MoveRequest{Domain: o.Domain, Generation: o.Generation, RunsOn: on})
 	if err == nil {
