@@ -119,7 +119,8 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	if !sliced {
 		f.previous = bytes
 	}
-	if held && transfer > ran { // Otherwise the pause was only a precaution.
+	// A single pause is only a precaution. The guest is throttled if even a slice produces a large checkpoint.
+	if held && sliced && transfer > max(ran, transferTarget/2) {
 		if now.Sub(f.last) > throttledAfter+transfer {
 			f.since = now
 		}

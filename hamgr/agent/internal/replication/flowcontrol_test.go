@@ -116,3 +116,15 @@ func TestNoBurstExceedsTheDelayLimit(t *testing.T) {
 		}
 	}
 }
+
+// A garbage collector changes 8 MiB every few seconds. The guest may be paused for that commit, but is not degraded.
+func TestOccasionalBurstsAreNotReported(t *testing.T) {
+	l := &simulatedLink{rate: 117e6, now: time.Unix(1e9, 0)}
+	for range 20 {
+		l.run(360e6, time.Millisecond)
+		l.run(200e6, time.Millisecond)
+		if l.run(40e6, 3*time.Second); l.held || l.flow.lasting(l.now) {
+			t.Fatalf("got held = %v and reported = %v, want neither", l.held, l.flow.lasting(l.now))
+		}
+	}
+}
