@@ -3,6 +3,7 @@ package diskmirror
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"time"
@@ -286,11 +287,20 @@ func (r *reader) Read(b []byte, offset uint64) error {
 var errCopyStall = errors.New("the disk sync has stalled; " +
 	"check that the backup host is reachable and that its disk is fast enough")
 
+// errExportStays means that the disks were read, so another way to read them would not help.
+var errExportStays = errors.New("QEMU did not stop exporting the disks")
+
 // openExport is nbd.Open or nbd.OpenMapped.
 type openExport func(conn net.Conn, export, bitmap string) (*nbd.Client, error)
 
 // read makes QEMU export the disks together with a dirty bitmap, and passes them to use.
-func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) error {
+func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error) (err error) {
+	complete := false
+	defer func() {
+		if err != nil && complete {
+			err = fmt.Errorf("%w: %w", errExportStays, err)
+		}
+	}()
 	m.exporting.Lock()
 	defer m.exporting.Unlock()
 	s := m.session
@@ -310,7 +320,9 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			}
 			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}
-		return use(disks)
+		err := use(disks)
+		complete = err == nil
+		return err
 	})
 }
 

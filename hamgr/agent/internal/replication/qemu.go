@@ -93,11 +93,11 @@ func RecoverGuest(ctx context.Context, host *virt.Host, name string) error {
 	if err == nil {
 		err = migration.Recover(ctx, host.Monitor(name))
 	}
+	if err == nil && suspended { // This comes first, because a retry would see a running guest.
+		err = host.Suspend(ctx, name)
+	}
 	if err == nil {
 		err = host.RestorePanicAction(ctx, name)
-	}
-	if err == nil && suspended {
-		err = host.Suspend(ctx, name)
 	}
 	return err
 }
