@@ -59,7 +59,24 @@ func (r *region) rewrite(i int) {
 
 // expect writes what page i should hold into buf.
 func (r *region) expect(buf []byte, i int) {
-	noise(buf, r.seed^uint64(i)<<32^uint64(r.versions[i]))
+	noise(buf, r.pageSeed(i))
+}
+
+func (r *region) pageSeed(i int) uint64 { return r.seed ^ uint64(i)<<32 ^ uint64(r.versions[i]) }
+
+// isNoise reports whether noise has filled buf from the seed. Under emulation, this is much faster than filling a second
+// buffer and comparing the two with vector instructions.
+func isNoise(buf []byte, seed uint64) bool {
+	x := seed*0x9e3779b97f4a7c15 | 1
+	for o := 0; o < len(buf); o += 8 {
+		x ^= x >> 12
+		x ^= x << 25
+		x ^= x >> 27
+		if binary.LittleEndian.Uint64(buf[o:]) != x*0x2545f4914f6cdd1d {
+			return false
+		}
+	}
+	return true
 }
 
 // noise fills buf, whose length is a multiple of 8, with what follows from a seed: xorshift64*, incompressible.
@@ -76,13 +93,11 @@ func noise(buf []byte, seed uint64) {
 // checksum continues a CRC-64 over the region, and fails at the first page that does not
 // hold what it should. It gives way to others on the guest's one CPU now and then.
 func (r *region) checksum(sum uint64) (uint64, error) {
-	want := make([]byte, pageSize)
 	for i, v := range r.versions {
-		r.expect(want, i)
-		if page := r.page(i); string(want) != string(page) {
+		if !isNoise(r.page(i), r.pageSeed(i)) {
 			return 0, fmt.Errorf("page %d of %d does not hold its version %d", i, len(r.versions), v)
 		}
-		sum = crc64.Update(sum, crcTable, want)
+		sum = crc64.Update(sum, crcTable, r.page(i)[:8]) // The rest follows from the first word.
 		if i%64 == 63 {
 			runtime.Gosched()
 		}
