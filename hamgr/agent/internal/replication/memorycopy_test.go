@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,7 +51,7 @@ func TestCopyLimit(t *testing.T) {
 				limit.progress(done, 1000)
 			}
 			<-ctx.Done()
-			if took := time.Since(began); took < c.took || took > c.took+time.Minute || context.Cause(ctx) != c.why {
+			if took := time.Since(began); took < c.took || took > c.took+time.Minute || !errors.Is(context.Cause(ctx), c.why) {
 				t.Errorf("%s: given up after %v: %v", name, took, context.Cause(ctx))
 			}
 		})
