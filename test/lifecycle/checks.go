@@ -136,7 +136,10 @@ func (c *cluster) checkHost(ctx context.Context, host string) error {
 	}
 	got, err := c.output(ctx, host, script)
 	want := fmt.Sprintf("%s qemu %d crashes 0\n", strings.Join(domains, " "), len(domains)-1)
-	if err == nil && got != want {
+	// The trial load of a large guest takes minutes, so the next step starts during it.
+	withTrial := fmt.Sprintf("%s hamgr-rehearsal qemu %d crashes 0\n", strings.Join(domains, " "), len(domains))
+	mayTry := slices.ContainsFunc(c.guests, func(g *guest) bool { return g.large && g.backup == host })
+	if err == nil && got != want && (!mayTry || got != withTrial) {
 		return fmt.Errorf("%s has %q, want %q", host, got, want)
 	}
 	return err
