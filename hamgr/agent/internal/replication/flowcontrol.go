@@ -63,11 +63,12 @@ func timeFor(bytes int, rate float64) time.Duration {
 // holds reports whether the guest must stay paused until a checkpoint of this size is committed. ran is how long the
 // guest ran to produce it.
 func (f *flowControl) holds(bytes int, ran time.Duration) bool {
-	transfer := f.transferTime(bytes)
-	if f.slice > 0 && transfer > ran { // Throttling continues until the link keeps up with the guest.
-		return true
+	if bytes < largeCheckpoint {
+		return false
 	}
-	return bytes >= largeCheckpoint && (transfer > max(throttleAbove, ran) || f.backlog(bytes, ran) > 1)
+	// Once it has begun, throttling continues until the link keeps up with the guest.
+	transfer := f.transferTime(bytes)
+	return transfer > ran && (f.slice > 0 || transfer > throttleAbove) || f.backlog(bytes, ran) > 1
 }
 
 // backlog returns the share of maxBacklog that a checkpoint and the next one may need, if the guest runs during the
@@ -119,8 +120,9 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	if !sliced {
 		f.previous = bytes
 	}
-	// A single pause is only a precaution. The guest is throttled if even a slice produces a large checkpoint.
-	if held && sliced && transfer > max(ran, transferTarget/2) {
+	// A single short pause is only a precaution, which the operator need not hear of.
+	long := transfer > throttleAbove || sliced && transfer > transferTarget/2
+	if held && long && transfer > ran {
 		if now.Sub(f.last) > throttledAfter+transfer {
 			f.since = now
 		}

@@ -128,3 +128,11 @@ func TestOccasionalBurstsAreNotReported(t *testing.T) {
 		}
 	}
 }
+
+// If commits are slow however small they are, shorter slices do not help. They must not keep the guest stopped.
+func TestSmallCheckpointEndsThrottling(t *testing.T) {
+	f := flowControl{rate: 20e6, slice: minSlice}
+	if f.holds(200<<10, minSlice) {
+		t.Error("got a guest that stays paused for a small checkpoint")
+	}
+}
