@@ -23,7 +23,6 @@ type overheadLab struct {
 	*testbed.Bed
 	client    load.Client
 	chosen    selection
-	cache     string // of the saved guest
 	results   results
 	failures  []error
 	extraTime time.Duration // spent on the extra workloads and variants
@@ -46,13 +45,9 @@ func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab
 			return nil, err
 		}
 	}
-	cache, err := savedGuestCache(ctx)
-	if err != nil {
-		return nil, err
-	}
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: 3, Debian: true, Out: r.out, Programs: []string{"test/bench/workload"}, Progress: io.Discard,
-		Config: "sync_mib_per_s: 4000\n", Binds: []lab.Bind{{From: cache, To: savedGuestDir}},
+		Config: "sync_mib_per_s: 4000\n",
 		Serve: func(args []string) []string {
 			return append([]string{"/bin/sh", "-c", `echo $$ > ` + daemonPID + `; exec "$@"`, "sh"}, args...)
 		},
@@ -60,7 +55,7 @@ func newOverheadLab(ctx context.Context, r *run, chosen selection) (*overheadLab
 	if err != nil {
 		return nil, err
 	}
-	l := &overheadLab{run: r, Bed: bed, chosen: chosen, cache: cache, results: results{}}
+	l := &overheadLab{run: r, Bed: bed, chosen: chosen, results: results{}}
 	os.Remove(l.program(current.name)) // of an earlier run
 	err = os.Link(l.program("hamgr"), l.program(current.name))
 	for name, program := range older {
@@ -79,7 +74,10 @@ func (l *overheadLab) program(name string) string { return filepath.Join(l.Out, 
 func (l *overheadLab) guest() subject { return subject{l.Bed, "h1", "debian"} }
 
 func (l *overheadLab) prepare(ctx context.Context) (err error) {
-	if err := l.startGuest(ctx); err != nil {
+	l.say("booting a tuned Debian guest")
+	// Polling the database slows the boot less than polling with SSH logins.
+	const booted = "until pg_isready -q -t 30 -U postgres -h " + lab.DebianIP + "; do sleep 2; done"
+	if err := l.StartDebian(ctx, func(string) {}, append(testbed.Tune, booted)...); err != nil {
 		return err
 	}
 	l.say("installing the workloads")
