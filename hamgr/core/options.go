@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/pacing"
 )
 
 // Options are what an operator changes of a protection while it is in force. What is nil or zero stays as it is.
@@ -51,7 +53,7 @@ func (p Protection) With(o Options) Protection {
 }
 
 // LongWait is for how many times Epoch a guest's output waits at most, for the sake of MaxPause.
-const LongWait = 4
+const LongWait = pacing.LongWait
 
 // AloneAtMost bounds the time for which a guest is left without a replica by order: nobody remembers a longer one.
 const AloneAtMost = 24 * time.Hour

@@ -6,9 +6,10 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/hamgr/hamgr/hamgr/core"
 )
+
+// LongWait is how long output waits at most for the sake of Pacer.MaxPause, in multiples of Pacer.Epoch.
+const LongWait = 4
 
 const (
 	// batchPauses is how long output waits for further output at most, in typical pauses.
@@ -29,7 +30,7 @@ const (
 //
 // The exported fields may be changed before each call of Next.
 type Pacer struct {
-	// Epoch is the fixed length of an epoch if MaxPause is 0. Otherwise, no output waits for more than core.LongWait
+	// Epoch is the fixed length of an epoch if MaxPause is 0. Otherwise, no output waits for more than LongWait
 	// times Epoch.
 	Epoch time.Duration
 	// MaxQuiet is the longest epoch without output.
@@ -56,7 +57,7 @@ func (p *Pacer) Output(now time.Time) {
 
 // End returns the end of the current epoch, which may be in the past. idle says whether the guest has nothing to do.
 func (p *Pacer) End(idle bool) time.Time {
-	waiting, longest := !p.firstOutput.IsZero(), core.LongWait*p.Epoch
+	waiting, longest := !p.firstOutput.IsZero(), LongWait*p.Epoch
 	switch {
 	case p.MaxPause == 0, idle && !waiting:
 		return p.began.Add(p.length)
