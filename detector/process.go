@@ -237,5 +237,6 @@ func (p *Process) allThreadsExit() bool {
 // closed only after that.
 func (p *Process) Exiting() bool {
 	t, ok := p.thread("stat")
-	return ok && t.flags&pfExiting != 0 && t.status == 0 && p.allThreadsExit() && !wait.IsClosed(p.known)
+	succeeded := ok && t.flags&pfExiting != 0 && t.status == 0
+	return succeeded && p.allThreadsExit() && !wait.IsClosed(p.known)
 }

@@ -109,7 +109,10 @@ func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, required
 // bootsWithAnyCPU reports whether a guest will be booted, and will then derive its CPU from that of its new host.
 func bootsWithAnyCPU(n Needs) bool {
 	d, err := virt.ParseUserXML(n.XML)
-	return err == nil && n.QEMUVersion == "" && (usesHostCPU(d) || d.CPU != nil && d.CPU.Mode == "host-model")
+	if err != nil || n.QEMUVersion != "" {
+		return false
+	}
+	return usesHostCPU(d) || d.CPU != nil && d.CPU.Mode == "host-model"
 }
 
 // OfferedCPU returns a <cpu> element with all that this host offers to guests of a domain type.
