@@ -22,4 +22,15 @@
 //
 // On disk, under Config.Dir: lock (one process per directory), wal/ (raft-wal: log, term
 // and vote, synced at each append), snapshots/.
+//
+// # Membership
+//
+// hashicorp/raft refuses to vote for a candidate that is not a voter in the local log, which can deadlock a live
+// majority after a membership change; votes.go overrides this. A demoted manager stands for election only if the others
+// cannot elect a leader without it (election.go). A joining node never supports a candidate or leader whose log ends
+// before its floor. The daemon exits if its Raft stops.
+//
+// Without a leader, outage.go provides the last known state. That state is for display only and must never drive a
+// decision. roster.go tracks which certificates are valid, even without a leader. Package serve keeps the CA key on
+// voting hosts only (keys.go), and detects cloned hosts (machine.go).
 package cluster

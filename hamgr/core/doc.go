@@ -10,4 +10,21 @@
 // ARCHITECTURE.md): each command on a protection carries the generation that it was
 // decided on and changes nothing when that is no longer the current one. Of two
 // commands that race, one finds its generation gone.
+//
+// # Adding a command or a field
+//
+// During a rolling upgrade, nodes of two versions apply the same Raft log. An older node skips whatever it does not
+// understand, and its state would diverge. The leader therefore proposes only what all nodes understand.
+//
+//  1. Give the addition a level. All additions between two releases share one level, which is one higher than the
+//     previous release's. A new command is a row in commands.go, with its level and its apply function. New fields and
+//     modes are listed in [Since]. A test fails if a level is missing.
+//  2. Never change what Apply does with an existing command, including any text that it stores. To change behaviour,
+//     add a field that requests it. To change wording, do so where the text is displayed ([State.Because], and
+//     storedReasons in explain.go).
+//  3. Until all nodes are upgraded, a user request that needs the new level is rejected with a list of the older nodes.
+//     Automatic actions must never be rejected for this reason. This covers the commands from Decide and the agents,
+//     and the data that "hamgr protect" records for every guest. Omit the addition until [State.Level] allows it.
+//
+// Untrusted text is sanitized when a command is proposed ([Command.Sanitised]), never in Apply.
 package core

@@ -1,5 +1,19 @@
 // Package hosts defines the requests that nodes make of each other. A caller uses a [Host] in the same way whether it
 // stands for the local node or a remote one. Package rpc carries the requests over HTTP.
+//
+// # Adding a request
+//
+// Add a field to [Host]:
+//
+//	// Flows lists the flows of a scale group member on this host.
+//	Flows func(ctx context.Context, name string) ([]steer.Known, error) `route:"GET /v1/agent/domains/{name}/flows"`
+//
+// Then write a method with the same name and signature in package agent, or in the relevant add-on. Package rpc derives
+// the route and the remote call from the field, and "make reference" documents it. Tests fail if a request has no
+// method, or if its arguments do not survive a remote call.
+//
+// Callers use Server.host in package api, or Host in the agent. A host with an older version returns the error code
+// not-found. In tests, [Local] builds a host from the methods that a fake implements.
 package hosts
 
 import (

@@ -1,5 +1,8 @@
 // Package addon defines how add-ons extend a node's API. The add-ons are scale groups and network functions. The
 // package has no goroutines.
+//
+// Package serve wires the add-ons in. Their loops run next to the agent's, and they register routes and metrics through
+// [AddOn]. Queries about a name go to network functions first, and then to the agent.
 package addon
 
 import (
