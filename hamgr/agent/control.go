@@ -5,13 +5,11 @@ import (
 	"errors"
 	"time"
 
-	"libvirt.org/go/libvirt"
-
 	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -21,6 +19,12 @@ const controlRetryTime = 5 * time.Second
 // logAction records an operator's action before it happens. The managers accept that only in the current generation,
 // which proves that the domain on this host is the guest, and not its replica or an old copy.
 func (a *Agent) logAction(ctx context.Context, name string, kind core.Kind, cause string) error {
+	return a.proposeAsPrimary(ctx, core.Command{Kind: kind, Domain: name, Cause: cause})
+}
+
+// proposeAsPrimary proposes a command in the guest's current generation, as long as this host is its primary.
+func (a *Agent) proposeAsPrimary(ctx context.Context, c core.Command) error {
+	name := c.Domain
 	ctx, cancel := context.WithTimeoutCause(ctx, controlRetryTime,
 		apiv1.Failure(apiv1.CodeUnreachable, "see hamgr status", "%s cannot reach the managers", a.node.Name))
 	defer cancel()
@@ -32,7 +36,8 @@ func (a *Agent) logAction(ctx context.Context, name string, kind core.Kind, caus
 		if p.Primary != a.node.Name {
 			return false, apiv1.Failure(apiv1.CodeConflict, "try again", "%s is no longer on %s", name, a.node.Name)
 		}
-		err := a.node.Propose(ctx, core.Command{Kind: kind, Domain: name, Generation: p.Generation, Cause: cause})
+		c.Generation = p.Generation
+		err := a.node.Propose(ctx, c)
 		if core.Refused(err) && !errors.Is(err, core.ErrStaleGeneration) {
 			return false, err
 		}
@@ -40,37 +45,73 @@ func (a *Agent) logAction(ctx context.Context, name string, kind core.Kind, caus
 	})
 }
 
-// Power stops or reboots a protected guest on this host.
+// Power records a request to stop or reboot a protected guest on this host. The guest's job carries it out.
 func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest) error {
-	kind, cause, act := core.StopRequested, "asked by "+user, (*virt.Host).Shutdown
-	switch {
-	case reboot && q.Force:
-		kind, cause, act = core.RebootRequested, "forced, "+cause, (*virt.Host).Reset
-	case reboot:
-		kind, act = core.RebootRequested, (*virt.Host).Reboot
-	case q.Force:
-		cause, act = "forced, "+cause, (*virt.Host).Destroy
+	r := core.Power{Time: time.Now().UTC(), Reboot: reboot, Force: q.Force}
+	c := core.Command{Kind: core.StopRequested, Domain: name, Cause: "asked by " + user}
+	canComeBack := a.canStartAgain
+	if reboot {
+		c.Kind, canComeBack = core.RebootRequested, a.canReboot
 	}
-	if !reboot {
-		if err := a.canStartAgain(ctx, name); err != nil {
-			return err
-		}
+	if q.Force {
+		c.Cause = "forced, " + c.Cause
 	}
-	if err := a.logAction(ctx, name, kind, cause); err != nil {
+	if a.node.Cluster.State().Knows(core.Rebooted) {
+		c.Power = &r
+	}
+	if err := canComeBack(ctx, name); err != nil {
+		return err
+	}
+	if err := a.proposeAsPrimary(ctx, c); err != nil {
 		return err
 	}
 	if job := a.job(name); job != nil && !reboot {
 		job.ExpectStop()
 	}
-	var err error
-	wait.Within(ctx, controlRetryTime, node.Pause, func() bool { // libvirt refuses during a checkpoint's pause.
-		err = act(a.node.Libvirt, ctx, name)
-		return !virt.HasCode(err, libvirt.ERR_OPERATION_INVALID)
+	if c.Power == nil { // During an upgrade, the cluster cannot keep the request.
+		return guestwatch.PressPower(ctx, a.node.Libvirt, name, r)
+	}
+	return a.awaitPress(ctx, name, r)
+}
+
+// awaitPress waits briefly until the guest has received a request, and withdraws the request if libvirt refuses it. A
+// request that takes longer, as with a slow guest agent, stays pending.
+func (a *Agent) awaitPress(ctx context.Context, name string, r core.Power) (err error) {
+	wait.Within(ctx, controlRetryTime, node.Pause, func() (pressed bool) {
+		if job := a.job(name); job != nil {
+			pressed, err = job.PowerPressed(r)
+		}
+		now := a.node.Cluster.State().Protections[name].Power
+		if now.Is(r) && now.Done {
+			pressed, err = true, nil
+		}
+		return pressed
 	})
-	if why := virt.PauseReason(name); err != nil && why != "" && !q.Force {
-		return apiv1.Failure(apiv1.CodeConflict, "resume it, or use --force", "%s is paused (%s)", name, why)
+	if err == nil {
+		return nil
+	}
+	c := core.Command{Kind: core.PowerAbandoned, Domain: name, Power: &r, Cause: err.Error()}
+	if a.proposeAsPrimary(ctx, c) != nil {
+		return nil // The request is still pending, for example on the guest's next host.
 	}
 	return err
+}
+
+// canReboot refuses a guest that libvirt would stop instead of rebooting it.
+func (a *Agent) canReboot(ctx context.Context, name string) error {
+	host, err := a.connection(ctx)
+	if err != nil {
+		return err
+	}
+	info, err := host.Inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	if action := info.Domain.OnReboot; action == "destroy" || action == "preserve" {
+		return apiv1.Failure(apiv1.CodeRefused, "use hamgr stop and hamgr start",
+			"%s would stop instead of rebooting, because its on_reboot setting is %s", name, action)
+	}
+	return nil
 }
 
 // canStartAgain refuses a guest that libvirt would forget when it stops.

@@ -110,6 +110,8 @@ func (s *Server) routes() []route {
 			"PowerRequest -> core.Protection: Shut a guest down. The shutdown continues in the background."},
 		{"POST /v1/protections/{domain}/reboot", apiv1.Operator, s.afterCatchUp(s.power(true)),
 			"PowerRequest -> core.Protection: Reboot a guest. The reboot continues in the background."},
+		{"DELETE /v1/protections/{domain}/power", apiv1.Operator, s.onLeader(s.cancelPower),
+			"core.Protection: Cancel a pending stop or reboot. A shutdown that the guest has begun continues."},
 		{"POST /v1/protections/{domain}/grow", apiv1.Operator, s.afterCatchUp(taking(s.grow)),
 			"GrowRequest -> Growth: Enlarge a disk of a guest that is solo."},
 		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(taking(s.console)),

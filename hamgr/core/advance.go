@@ -294,6 +294,7 @@ func markLost(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %q is protected, with its replica on %s", ErrWrongPhase, p.Domain, p.Backup)
 	}
 	p.Stopped = c.Stopped
+	p.Power.abandon("the guest was lost: " + c.Cause)
 	if p.ColdStart { // the boot has failed
 		p.refuse(p.Primary, c)
 	}

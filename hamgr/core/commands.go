@@ -50,11 +50,15 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		SetMode:      {apply: ofGuest(changeMode)},
 		Change:       {apply: ofGuest(changeOptions)},
 
+		// Stops and reboots.
+		StopRequested:   {apply: ofGuest(requestPower), since: 6},
+		RebootRequested: {apply: ofGuest(requestPower), since: 6},
+		Rebooted:        {apply: ofGuest(endPower), since: 7},
+		PowerAbandoned:  {apply: ofGuest(endPower), since: 7},
+
 		// Entries in the event log, which change nothing.
-		StopRequested:   {apply: ofGuest(trouble), since: 6},
-		GrowRequested:   {apply: ofGuest(trouble), since: 6},
-		RebootRequested: {apply: ofGuest(trouble), since: 6},
-		ConsoleOpened:   {apply: ofGuest(trouble), since: 6},
+		GrowRequested: {apply: ofGuest(trouble), since: 6},
+		ConsoleOpened: {apply: ofGuest(trouble), since: 6},
 
 		// Changes of a protection's phase.
 		Assign: {urgency: 12, step: step{from: []Phase{Solo}, to: Syncing, raises: true, change: assign}},

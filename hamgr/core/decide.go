@@ -194,7 +194,7 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	needsHost := p.Phase == Solo || p.Phase == Lost && p.Restarts()
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
-	startsWithHost := p.Phase == Off && p.Booted
+	startsWithHost := p.Phase == Off && (p.Booted || p.Power.Pending())
 	mustLeave = mustLeave || p.Destination != ""
 	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true

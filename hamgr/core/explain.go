@@ -49,7 +49,7 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	if !ok {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)
 	}
-	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Next: next(s, v, p) + but(p.CopyProblem()) + but(p.SpareAdvice()), Events: []Event{}}
+	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Next: next(s, v, p) + but(p.Power.describe()) + but(p.CopyProblem()) + but(p.SpareAdvice()), Events: []Event{}}
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}

@@ -215,6 +215,10 @@ type Command struct {
 	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
 	KeepsDisks bool `json:"keeps_disks,omitempty"`
 
+	Power *Power `json:"power,omitempty"` // StopRequested, RebootRequested, Rebooted, PowerAbandoned
+	// KeepsReboot, for ShutDown, means that the guest has powered itself off during a requested reboot.
+	KeepsReboot bool `json:"keeps_reboot,omitempty"`
+
 	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
 
 	Home string `json:"home,omitempty"` // Move, MoveTo: the new Order.Home; empty leaves it unchanged

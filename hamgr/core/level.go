@@ -19,6 +19,9 @@ import (
 // A node that skipped a command or one of its fields would diverge from the others. A command is therefore proposed
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
+	"Command.power": 7, "Command.keeps_reboot": 7, "Protection.power": 7,
+	"Power.time": 7, "Power.reboot": 7, "Power.force": 7, "Power.done": 7, "Power.abandoned": 7,
+
 	"Command.keep": 5, "Command.keeps_disks": 5, "Protection.moved_from": 5,
 
 	"Protection.huge_pages": 5, "HugePages.2m": 5, "HugePages.1g": 5,

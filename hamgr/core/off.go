@@ -41,6 +41,7 @@ func shutDown(s State, p *Protection, c Command) (Event, error) {
 	case was.Phase == Protected && p.Disks && !s.replicaGone(was):
 		p.Keeper, p.Spare = was.Backup, Spare{Node: was.Backup, Of: c.Time}
 	}
+	p.Power.afterShutDown(c)
 	p.WasOff, p.OutputFenced, p.Suspended, p.ProbeFailed = true, false, false, ""
 	return Event{Node: p.Primary}, nil
 }
@@ -68,12 +69,16 @@ func started(_ State, p *Protection, _ Command) (Event, error) {
 	return Event{Node: p.Primary}, nil
 }
 
-// off decides for a guest that is off. One with autostart is started after its host has booted, and any other waits for
-// its user.
+// off decides for a guest that is off. It is started to complete a reboot, or after its host has booted if it has
+// autostart. Otherwise it waits for its user.
 func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
 		return wait("waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
+	case p.Power.Pending() && d.view.alive(p.Primary):
+		return propose(p, Command{Kind: Start, Cause: "it powered off during a requested reboot"})
+	case p.Power.Pending():
+		return wait("waiting for %s to start it", p.Primary)
 	case !p.Booted:
 		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
 			shell.Arg(p.Domain))

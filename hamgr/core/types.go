@@ -141,6 +141,8 @@ type Remarks struct {
 	Refusals     int               `json:"refusals,omitempty"`      // since it was last protected
 	TurnedDownAt time.Time         `json:"turned_down_at,omitzero"` // when it last became protected after a better host had refused or failed
 
+	Power Power `json:"power,omitzero"` // the latest request to stop or reboot it
+
 	Resets []time.Time `json:"resets,omitempty"` // because of its probe, within the hour before the last one
 	Frozen bool        `json:"frozen,omitempty"` // hamgr may have frozen its file systems, and its primary has to thaw them
 

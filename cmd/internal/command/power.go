@@ -14,85 +14,135 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// powerOptions are the flags of hamgr stop and hamgr reboot.
+type powerOptions struct {
+	waitOptions
+	action string // "stop" or "reboot"
+	force  bool
+	cancel bool
+}
+
 func (a *App) stop() *cobra.Command {
-	var q apiv1.PowerRequest
-	var o waitOptions
-	c := WithYesFlag(&cobra.Command{
-		Use: "stop <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
-		Short: "Shut down a protected guest, wherever it runs",
+	o := powerOptions{action: "stop"}
+	c := a.powerCommand(&o, &cobra.Command{
+		Use: "stop <guest>", Short: "Shut down a protected guest, wherever it runs",
 		Long: `Ask the operating system of a protected guest to shut down, and wait until the guest is off. It keeps its
-protection policy, and hamgr start starts it again.`,
-		Example: "  hamgr stop web1\n  hamgr stop web1 --force",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := a.requestPower(cmd, args[0], "stop", q)
-			if err == nil && o.wait {
-				err = a.waitOff(cmd.Context(), &p, o.timeout)
-			}
-			if err != nil {
-				return err
-			}
-			state := "shutting down"
-			if p.Phase == core.Off {
-				state = "off"
-			}
-			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is %s on %s\n", p.Domain, state, p.Primary) })
-		},
+protection policy, and hamgr start starts it again.
+
+The request stays pending for up to an hour, even if the guest moves or fails over. Meanwhile, a failing probe does not
+reset the guest.`,
+		Example: "  hamgr stop web1\n  hamgr stop web1 --force\n  hamgr stop web1 --cancel",
 	})
-	f := c.Flags()
-	f.BoolVar(&q.Force, "force", false, "cut the guest's power; unsaved data is lost")
-	f.BoolVar(&o.wait, "wait", true, "wait until the guest is off")
-	f.DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait")
+	c.Flags().BoolVar(&o.force, "force", false, "cut the guest's power; unsaved data is lost")
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait until the guest is off")
 	return c
 }
 
 func (a *App) reboot() *cobra.Command {
-	var q apiv1.PowerRequest
-	c := WithYesFlag(&cobra.Command{
-		Use: "reboot <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeOneProtected,
-		Short: "Reboot a protected guest, wherever it runs",
+	o := powerOptions{action: "reboot"}
+	c := a.powerCommand(&o, &cobra.Command{
+		Use: "reboot <guest>", Short: "Reboot a protected guest, wherever it runs",
 		Long: `Ask the operating system of a protected guest to reboot. The guest stays protected. Changes to its definition
-need hamgr stop and hamgr start instead.`,
-		Example: "  hamgr reboot web1\n  hamgr reboot web1 --force",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := a.requestPower(cmd, args[0], "reboot", q)
-			if err != nil {
-				return err
-			}
-			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is rebooting on %s\n", p.Domain, p.Primary) })
-		},
+need hamgr stop and hamgr start instead.
+
+The request stays pending for up to an hour, even if the guest moves or fails over. Meanwhile, a failing probe does not
+reset the guest.`,
+		Example: "  hamgr reboot web1\n  hamgr reboot web1 --wait\n  hamgr reboot web1 --force",
 	})
-	c.Flags().BoolVar(&q.Force, "force", false, "press the reset button; unsaved data is lost")
+	c.Flags().BoolVar(&o.force, "force", false, "press the reset button; unsaved data is lost")
+	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the guest has shut down and begins to boot")
 	return c
 }
 
-func (a *App) requestPower(cmd *cobra.Command, guest, action string, q apiv1.PowerRequest) (core.Protection, error) {
-	var p core.Protection
-	if q.Force {
-		if err := Confirm(cmd, "A forced %s loses everything that %s has not saved.", action, guest); err != nil {
-			return p, err
+// powerCommand adds what hamgr stop and hamgr reboot have in common.
+func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
+	c.GroupID, c.Args, c.ValidArgsFunction = "Guests", cobra.ExactArgs(1), a.completeOneProtected
+	c.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long to wait")
+	c.Flags().BoolVar(&o.cancel, "cancel", false, "withdraw a pending stop or reboot")
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case o.cancel && o.force:
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "--cancel and --force exclude each other")
+		case o.cancel:
+			return a.cancelPower(cmd.Context(), args[0])
+		case o.force:
+			if err := Confirm(cmd, "A forced %s loses everything that %s has not saved.", o.action, args[0]); err != nil {
+				return err
+			}
 		}
+		p, err := a.requestPower(cmd.Context(), args[0], *o)
+		if err != nil {
+			return err
+		}
+		state := "was asked to reboot"
+		switch done := o.done(p, p.Power); {
+		case done && o.action == "stop":
+			state = "is off"
+		case p.Power.Done && o.action == "stop" && o.wait:
+			state = "has stopped, and was started again"
+		case done:
+			state = "has rebooted"
+		case o.action == "stop":
+			state = "was asked to shut down"
+		}
+		return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s %s on %s\n", p.Domain, state, p.Primary) })
 	}
-	err := a.Client().Do(cmd.Context(), http.MethodPost, protectionPath(guest)+"/"+action, q, &p)
-	return p, err
+	return WithYesFlag(c)
 }
 
-// waitOff updates p until the guest is off.
-func (a *App) waitOff(ctx context.Context, p *core.Protection, limit time.Duration) error {
-	limited, cancel := context.WithTimeout(ctx, limit)
+func (a *App) cancelPower(ctx context.Context, guest string) error {
+	var p core.Protection
+	if err := a.Client().Do(ctx, http.MethodDelete, protectionPath(guest)+"/power", nil, &p); err != nil {
+		return err
+	}
+	return a.Print(p, func(w io.Writer) {
+		fmt.Fprintf(w, "The %s of %s is no longer pending. A shutdown that has already begun continues.\n",
+			p.Power.Action(), p.Domain)
+	})
+}
+
+// done reports whether the request has had its effect on p.
+func (o powerOptions) done(p core.Protection, request core.Power) bool {
+	if o.action == "stop" {
+		return p.Phase == core.Off && !p.Power.Pending()
+	}
+	return p.Power.Is(request) && p.Power.Done
+}
+
+// requestPower sends the request, and waits for its outcome if o says so.
+func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p core.Protection, err error) {
+	err = a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/"+o.action, apiv1.PowerRequest{Force: o.force}, &p)
+	request := p.Power // zero if the cluster could not keep it
+	if err != nil || !o.wait || o.done(p, request) {
+		return p, err
+	}
+	if o.action == "reboot" && request.Time.IsZero() {
+		return p, apiv1.Failure(apiv1.CodeFailed, "--wait needs this version of hamgr on every node",
+			"%s was asked to reboot, but the cluster cannot report the outcome", guest)
+	}
+	limited, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
 	timeout := apiv1.Failure(apiv1.CodeFailed,
-		"a guest that is booting ignores the request; try again, look at hamgr console, or use --force",
-		"%s is still running after %v", p.Domain, limit)
-	if p.Phase != core.Off {
-		fmt.Fprintf(a.ErrOut, "waiting for %s to shut down on %s\n", p.Domain, p.Primary)
-	}
-	for w := a.watchGuest(p.Domain); p.Phase != core.Off; {
-		if err := nextProtection(limited, w, p, timeout); err != nil {
-			return cmp.Or(ctx.Err(), err)
+		"it may still do so; look at hamgr console, use --force, or withdraw the request with --cancel",
+		"%s did not %s within %v", guest, o.action, o.timeout)
+	fmt.Fprintf(a.ErrOut, "waiting for %s to shut down on %s\n", guest, p.Primary)
+	for w := a.watchGuest(guest); !o.done(p, request); {
+		switch {
+		case p.Phase == core.Lost:
+			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest), "%s is lost: %s", guest, p.Reason)
+		case request.Time.IsZero():
+		case !p.Power.Is(request):
+			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
+				"the %s of %s was replaced by a later request to %s it", o.action, guest, p.Power.Action())
+		case p.Power.Abandoned != "":
+			return p, apiv1.Failure(apiv1.CodeFailed, seeExplain(guest),
+				"the %s of %s was abandoned: %s", o.action, guest, p.Power.Abandoned)
+		case p.Power.Done: // It has been started again since.
+			return p, nil
 		}
-		if p.Phase == core.Lost {
-			return apiv1.Failure(apiv1.CodeFailed, seeExplain(p.Domain), "%s is lost: %s", p.Domain, p.Reason)
+		if err := nextProtection(limited, w, &p, timeout); err != nil {
+			return p, cmp.Or(ctx.Err(), err)
 		}
 	}
-	return nil
+	return p, nil
 }

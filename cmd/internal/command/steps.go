@@ -26,12 +26,10 @@ func (a *App) MoveGuest(ctx context.Context, guest, to string, limit time.Durati
 
 // StopGuest shuts a guest down, and waits until it is off.
 func (a *App) StopGuest(ctx context.Context, guest string, force bool, limit time.Duration) error {
-	var p core.Protection
-	q := apiv1.PowerRequest{Force: force}
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/stop", q, &p); err != nil {
-		return err
-	}
-	return a.waitOff(ctx, &p, limit)
+	o := powerOptions{action: "stop", force: force}
+	o.wait, o.timeout = true, limit
+	_, err := a.requestPower(ctx, guest, o)
+	return err
 }
 
 // StartGuest starts a guest that is off, and waits until it is protected.

@@ -43,6 +43,7 @@ type Job struct {
 	clock       *guestwatch.Clock
 	prober      *guestwatch.Prober
 	freezer     *guestwatch.Freezer
+	power       *guestwatch.Power
 	connections *guestwatch.Connections
 	reach       *guestwatch.Reachability
 
@@ -70,6 +71,11 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.verifier = j.disks.NewVerifier(ctx, j.orders.Policy)
 	j.clock = guestwatch.NewClock(n, name, log, j.stats.Paused)
 	j.freezer = guestwatch.NewFreezer(n, name, j.stats.Epochs)
+	var inherited core.Power
+	if adopt {
+		inherited = o.Power
+	}
+	j.power = guestwatch.NewPower(n, name, j.events, j.stats.Epochs, inherited)
 	j.prober = guestwatch.NewProber(n, name, o.UUID, log,
 		guestwatch.Excuses{Events: j.events, Unreachable: j.reach.Doubt, Delays: j.stats.Delays})
 
@@ -85,11 +91,11 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	}}
 	j.machine = &machine{
 		lifetime: ctx, node: n, domain: name, log: log, orders: j.orders, events: j.events, process: process,
-		network: j.network, sessions: j.sessions, booted: j.connections.Booted,
+		network: j.network, sessions: j.sessions, booted: j.booted,
 	}
 
 	if o.WasOff && o.Phase == core.Solo && !adopt { // its user has started it
-		j.connections.Booted()
+		j.booted()
 	}
 	if adopt && o.Mode == core.ModeRestart && o.Moving { // the earlier process may have asked it to shut down
 		j.events.ShutdownRequested()
@@ -103,9 +109,18 @@ func (j *Job) Restored(gate *bufferqdisc.Gate, c core.Command) {
 	j.restored = &c
 	if o := j.Order(); o.Mode == core.ModeRestart || o.BootsSpare(o.Primary) {
 		j.connections.Booted()
+		if o.Power.Pending() && virt.JustBooted(j.domain) { // It may have been migrated instead.
+			j.power.Booted()
+		}
 	}
 	j.network.gate = gate
 	j.sessions.retry.notBefore = time.Now().Add(restoreDelay)
+}
+
+// booted records that the guest has been started or reset.
+func (j *Job) booted() {
+	j.connections.Booted()
+	j.power.Booted()
 }
 
 // Start gives the job its goroutine. It ends with ctx.
@@ -121,7 +136,7 @@ func (j *Job) Start(ctx context.Context) {
 		defer unlink()
 		var observers sync.WaitGroup
 		for _, run := range []func(context.Context){
-			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run,
+			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
 		} {
 			observers.Go(func() { run(j.lifetime) })
 		}
@@ -195,7 +210,7 @@ func (j *Job) Event(e virt.Event) {
 	e = j.events.Record(e)
 	o, f := j.Order(), j.events.History()
 	if e.Kind == virt.EventReset {
-		j.connections.Booted()
+		j.booted()
 	}
 	switch {
 	case o == nil || o.Primary != j.node.Name:

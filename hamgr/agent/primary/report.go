@@ -42,7 +42,10 @@ func (r *reporter) withShutdownCause(c core.Command) core.Command {
 	if c.Kind != core.ShutDown {
 		return c
 	}
-	return r.node.Cluster.State().AfterShutDown(r.events.History().Explain(c))
+	s, history := r.node.Cluster.State(), r.events.History()
+	power := s.Protections[c.Domain].Power
+	c.KeepsReboot = power.Pending() && power.Reboot && history.PoweredOff() && s.Knows(core.Rebooted)
+	return s.AfterShutDown(history.Explain(c))
 }
 
 func (r *reporter) Propose(c core.Command) error {

@@ -23,6 +23,9 @@ func (j *Job) Snapshot(ctx context.Context, q apiv1.SnapshotRequest) (apiv1.Snap
 	return j.freezer.Snapshot(ctx, *o, q, disks.Flush)
 }
 
+// PowerPressed reports whether the job has tried to pass a stop or a reboot to the guest, and the error.
+func (j *Job) PowerPressed(r core.Power) (bool, error) { return j.power.Pressed(r) }
+
 // Verify starts, follows or stops a verification of the guest's replica.
 func (j *Job) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verification, error) {
 	return j.verifier.Verify(ctx, q)

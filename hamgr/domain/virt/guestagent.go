@@ -25,12 +25,13 @@ const (
 )
 
 // An agent that hangs keeps one of libvirtd's 20 workers busy until the call times out, so calls are limited. Each
-// guest has at most one call in progress, and can therefore not use up the slots of the others. Freezes take long and
-// have their own slots. A thaw never waits for another guest.
+// guest has at most one call in progress, and can therefore not use up the slots of the others. Freezes and shutdowns take
+// long and have their own slots. A thaw never waits for another guest.
 var (
-	agentSlots  = semaphore.NewWeighted(6)
-	freezeSlots = semaphore.NewWeighted(3)
-	agentLocks  domainLocks
+	agentSlots    = semaphore.NewWeighted(6)
+	freezeSlots   = semaphore.NewWeighted(3)
+	shutdownSlots = semaphore.NewWeighted(4)
+	agentLocks    domainLocks
 )
 
 // ErrNoAgent is libvirt's verdict that the guest has no agent (qemu-guest-agent), or that the agent is not responding.

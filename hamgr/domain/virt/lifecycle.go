@@ -74,18 +74,30 @@ func (h *Host) Reset(ctx context.Context, name string) error {
 
 // Reboot asks the guest's operating system to reboot. Errors: ErrNoDomain.
 func (h *Host) Reboot(ctx context.Context, name string) error {
-	return h.WithDomain(ctx, name, "reboot", func(d *libvirt.Domain) error { return d.Reboot(0) })
+	return h.askGuest(ctx, name, func(d *libvirt.Domain) error { return d.Reboot(0) })
 }
 
 // Shutdown acts like the machine's power button. It first sets on_poweroff to "destroy" for the current run, so that
 // libvirt does not boot the guest again. StayOn undoes that. Errors: ErrNoDomain.
 func (h *Host) Shutdown(ctx context.Context, name string) error {
-	return h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
-		if err := setOnPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY); err != nil {
-			return fmt.Errorf("set its on_poweroff to destroy: %w", err)
-		}
-		return d.Shutdown()
+	err := h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
+		return setOnPoweroff(d, libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY)
 	})
+	if err != nil {
+		return fmt.Errorf("set its on_poweroff to destroy: %w", err)
+	}
+	return h.askGuest(ctx, name, (*libvirt.Domain).Shutdown)
+}
+
+// agentShutdownTimeout is how long libvirt waits for a guest to shut down after it has asked the guest's agent.
+const agentShutdownTimeout = time.Minute
+
+// askGuest runs a request that libvirt passes to the guest's agent, if there is one. Other calls to the guest's QEMU
+// do not wait for it.
+func (h *Host) askGuest(ctx context.Context, name string, request func(*libvirt.Domain) error) error {
+	_, err := callAgent(ctx, h, name, shutdownSlots, agentShutdownTimeout+callTimeout,
+		func(d *libvirt.Domain) (any, error) { return nil, request(d) })
+	return err
 }
 
 // StayOn cancels the effect of Shutdown on a guest that has not shut down: it restores on_poweroff from the definition.

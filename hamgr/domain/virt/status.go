@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"bytes"
 	"context"
 	"encoding/xml"
 	"io"
@@ -40,14 +41,23 @@ var lastingPauses = []string{
 
 // PauseReason returns why a guest on this host is paused until somebody resumes it. It returns "" if the guest is not
 // paused in that way, or if the status file cannot be read.
-func PauseReason(name string) string {
+func PauseReason(name string) string { return parsePauseReason(statusHead(name)) }
+
+// JustBooted reports whether a guest on this host was booted, as opposed to migrated or restored, and has not been
+// paused since. It does not wait for libvirt.
+func JustBooted(name string) bool {
+	return bytes.Contains(statusHead(name), []byte("<domstatus state='running' reason='booted'"))
+}
+
+// statusHead returns the start of a guest's status file, or nil if it cannot be read.
+func statusHead(name string) []byte {
 	f, err := os.Open(statusFile(name))
 	if err != nil {
-		return ""
+		return nil
 	}
 	defer f.Close()
 	head, _ := io.ReadAll(io.LimitReader(f, 1<<10)) // The state is in the first element.
-	return parsePauseReason(head)
+	return head
 }
 
 var pausedPattern = regexp.MustCompile(`<domstatus state='(paused|pmsuspended|crashed)' reason='([a-z-]+)'`)

@@ -61,6 +61,12 @@ func runInit() {
 		log.Print(err)
 		select {}
 	}
+	if lingers() {
+		_ = s.Close()
+		if err := awaitRelease(); err != nil {
+			log.Print(err)
+		}
+	}
 	log.Fatal(powerOff())
 }
 

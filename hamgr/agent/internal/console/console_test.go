@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"testing"
@@ -35,6 +36,31 @@ func TestSlowClientDoesNotStallTheSerialPort(t *testing.T) {
 		if _, err := s.Exchange(t.Context(), "g1", q); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("got %v from a guest that reads nothing, want a timeout", err)
 		}
+	})
+}
+
+func TestOpenConsolesAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sessions
+		var last apiv1.ConsoleRequest
+		for range maxOpen {
+			_, q, err := start(t, &s, false)
+			check.Must(t, err)
+			last = q
+		}
+		guest, _, err := start(t, &s, false)
+		if err == nil {
+			t.Fatalf("more than %d consoles were opened", maxOpen)
+		}
+		if _, err := guest.Write([]byte("x")); !errors.Is(err, io.ErrClosedPipe) {
+			t.Errorf("got %v, want the refused device to be closed", err)
+		}
+		last.Close = true
+		_, err = s.Exchange(t.Context(), "g1", last)
+		check.Must(t, err)
+		synctest.Wait()
+		_, _, err = start(t, &s, false)
+		check.Must(t, err)
 	})
 }
 

@@ -22,6 +22,8 @@ type History struct {
 	panic   time.Time // when the guest's kernel last panicked
 	reset   time.Time // when the guest was last reset
 	leaving time.Time // when hamgr last asked the guest to shut down for a move
+
+	stopping bool // an operator's stop is pending, which takes precedence over a move
 }
 
 // EventLog holds a History, and is safe for concurrent use.
@@ -87,7 +89,7 @@ func (l *EventLog) StopRequested() { l.update(func(h *History) { h.leaving = tim
 
 // Attribute turns Ended into Left if hamgr requested the shutdown.
 func (h History) Attribute(g protocol.Guest) protocol.Guest {
-	if g == protocol.Ended && time.Since(h.leaving) < shutdownRequestValidity {
+	if g == protocol.Ended && !h.stopping && time.Since(h.leaving) < shutdownRequestValidity {
 		return protocol.Left
 	}
 	return g
@@ -170,9 +172,14 @@ func (h History) Rebooting() bool {
 	return time.Since(h.panic) < onCrashDelay || time.Since(h.reset) < resumeAfterResetDelay
 }
 
+// PoweredOff reports whether the guest has ended its last run itself, as opposed to being destroyed or saved.
+func (h History) PoweredOff() bool {
+	return h.reason == string(virt.EventShutDown) || h.reason == "shut down"
+}
+
 // RebootFailed reports whether libvirt has terminated the guest because such a restart failed.
 func (h History) RebootFailed() bool {
-	return time.Since(h.reset) < DestroyDelay && (h.reason == string(virt.EventShutDown) || h.reason == "shut down")
+	return time.Since(h.reset) < DestroyDelay && h.PoweredOff()
 }
 
 // ExitsWithin reports whether QEMU exits within the limit. This is faster than waiting for libvirt to notice. If an

@@ -27,7 +27,7 @@ func (e Excuses) Apply(o core.Protection) bool {
 	longest, throttled := e.Delays()
 	slowed := throttled || longest >= o.Probe.Timeout/commitsPerProbe || o.Phase == core.Syncing || o.Moving
 	unreachable := !o.Probe.Agent && e.Unreachable() != ""
-	rebooting := time.Since(e.Events.History().reset) < o.Probe.Interval+o.Probe.Timeout
+	rebooting := o.Power.InProgress(time.Now()) || time.Since(e.Events.History().reset) < o.Probe.Interval+o.Probe.Timeout
 	pauses := []string{virt.PausedBySleep, virt.PausedByUser, virt.PausedByDiskError}
 	paused := o.Frozen || slices.Contains(pauses, virt.PauseReason(o.Domain))
 	return slowed || unreachable || rebooting || paused

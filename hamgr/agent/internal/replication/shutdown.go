@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 )
@@ -12,9 +11,6 @@ import (
 // If a guest in restart mode cannot be live-migrated (see move.go), it is shut down here and booted on its backup host.
 // Replication continues during the shutdown, because the guest may still write and send a lot. Its last writes are
 // committed after QEMU has exited.
-
-// shutdownRetryInterval is how often the request is repeated, because a guest that is still booting ignores it.
-const shutdownRetryInterval = 15 * time.Second
 
 var errShutDown = errors.New("hamgr shut it down to move it")
 
@@ -40,7 +36,7 @@ func (w *diskWrites) shutDown() error {
 		if err := w.node.Libvirt.Shutdown(ctx, name); err != nil && !w.shutDownForMove() {
 			return fmt.Errorf("request a shutdown: %w", err)
 		}
-		if guestwatch.ExitsWithin(ctx, w.qemu, shutdownRetryInterval) {
+		if guestwatch.ExitsWithin(ctx, w.qemu, guestwatch.ShutdownRetryInterval) {
 			return nil
 		}
 	}

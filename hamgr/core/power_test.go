@@ -1,0 +1,79 @@
+package core
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func requestPowerAt(seconds int64, reboot bool) Command {
+	c := Command{Kind: StopRequested, Power: &Power{Time: time.Unix(seconds, 0), Reboot: reboot}}
+	if reboot {
+		c.Kind = RebootRequested
+	}
+	return c
+}
+
+func TestRebootSurvivesAFailover(t *testing.T) {
+	c, view, request := newTimelineCluster(t, Buffer), timelineView("", 0), requestPowerAt(1, true)
+	c.do(request, Command{Kind: FailOver}, Command{Kind: Restored})
+	if e, err := Explain(c.State, view, "g1"); err != nil || !strings.Contains(e.Next, "a reboot has been pending") {
+		t.Errorf("got %q and %v, want the pending reboot", e.Next, err)
+	}
+	c.do(Command{Kind: ShutDown, KeepsReboot: true})
+	c.expect(timelineView("h2", time.Minute), "")
+	c.expect(view, Start)
+	c.do(Command{Kind: Restored}, Command{Kind: Rebooted, Power: request.Power, Cause: "done"})
+	if got := c.guest().Power; !got.Done {
+		t.Errorf("got %+v, want the reboot done", got)
+	}
+	c.do(Command{Kind: ShutDown, KeepsReboot: true})
+	c.expect(view, "")
+}
+
+func TestPowerRequestEnds(t *testing.T) {
+	stop, reboot := requestPowerAt(1, false), requestPowerAt(2, true)
+	cancel := func(c Command) Command { return Command{Kind: PowerAbandoned, Power: c.Power, Cause: "cancelled"} }
+	poweredOff := Command{Kind: ShutDown, KeepsReboot: true}
+	for name, c := range map[string]struct {
+		commands      []Command
+		pending, done bool
+	}{
+		"stopped":               {[]Command{stop, {Kind: ShutDown}}, false, true},
+		"stop after a failover": {[]Command{stop, {Kind: FailOver}, {Kind: Restored}}, true, false},
+		"stop replaces reboot":  {[]Command{reboot, stop, poweredOff}, false, true},
+		"destroyed":             {[]Command{reboot, {Kind: ShutDown}}, false, false},
+		"start fails":           {[]Command{reboot, poweredOff, {Kind: Start}, {Kind: ShutDown}}, false, false},
+		"lost":                  {[]Command{stop, {Kind: GoSolo}, {Kind: MarkLost}}, false, false},
+		"cancelled":             {[]Command{stop, cancel(stop)}, false, false},
+		"late outcome":          {[]Command{stop, reboot, cancel(stop)}, true, false},
+		"older release":         {[]Command{{Kind: RebootRequested}, {Kind: ShutDown}}, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := newTimelineCluster(t, Buffer)
+			cluster.do(c.commands...)
+			if got := cluster.guest().Power; got.Pending() != c.pending || got.Done != c.done {
+				t.Errorf("got %+v, want pending: %v, done: %v", got, c.pending, c.done)
+			}
+			if cluster.guest().Phase == Off {
+				cluster.expect(timelineView("", 0), "")
+				if err := cluster.try(reboot); !errors.Is(err, ErrWrongPhase) {
+					t.Errorf("got %v for a reboot of a guest that is off, want a refusal", err)
+				}
+			}
+		})
+	}
+}
+
+func TestNoResetDuringARequestedStop(t *testing.T) {
+	c, stop := newTimelineCluster(t, Buffer), requestPowerAt(1, false)
+	p := c.guest()
+	p.Probe.Restarts = 3
+	c.Protections["g1"] = p
+	c.do(stop)
+	if err := c.try(Command{Kind: Reset, Time: stop.Power.Time.Add(PowerLimit - 1)}); !errors.Is(err, ErrWrongPhase) {
+		t.Errorf("got %v, want the reset refused", err)
+	}
+	c.do(Command{Kind: Reset, Time: stop.Power.Time.Add(PowerLimit)})
+}
