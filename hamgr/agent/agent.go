@@ -61,7 +61,9 @@ type Agent struct {
 	noted    map[string]protectionVersion
 	askAgain map[string]time.Time // by UUID
 
-	mu       sync.Mutex // guards what follows; never held while waiting
+	published atomic.Pointer[[]*primary.Job] // the values of guests, so that lease renewal needs no lock
+
+	mu       sync.Mutex // guards what follows; never held during I/O or a call to libvirt or QEMU
 	told     core.State // the one that has been acted on last
 	guests   map[string]*primary.Job
 	settling map[string]bool // copies that an earlier process has left are being looked at
@@ -75,6 +77,7 @@ func New(n *node.Node) *Agent {
 		noted: map[string]protectionVersion{}, askAgain: map[string]time.Time{},
 	}
 	a.backups = backup.New(a.node, a)
+	a.publishJobs()
 	return a
 }
 
@@ -140,13 +143,22 @@ func (a *Agent) Responds() {
 	for _, job := range a.jobs() {
 		job.Order()
 	}
+	a.agreed()
 	a.backups.Has("")
 }
 
-func (a *Agent) jobs() []*primary.Job {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.Collect(maps.Values(a.guests))
+// jobs returns the jobs of all guests without taking a lock. The caller must not modify the result.
+func (a *Agent) jobs() []*primary.Job { return *a.published.Load() }
+
+// publishJobs must follow each change of a.guests. The caller holds a.mu.
+func (a *Agent) publishJobs() { a.published.Store(new(slices.Collect(maps.Values(a.guests)))) }
+
+// newJob adds the job of a guest without starting it. The caller holds a.mu.
+func (a *Agent) newJob(known core.State, p core.Protection, adopt bool) *primary.Job {
+	job := primary.New(a.node, known, p, adopt)
+	a.guests[p.Domain] = job
+	a.publishJobs()
+	return job
 }
 
 // leaseEvery is much less than a lease lasts.
@@ -205,6 +217,7 @@ func (a *Agent) Restored(o core.Protection, gate *bufferqdisc.Gate, c core.Comma
 	job.Restored(gate, c)
 	job.Start(a.ctx)
 	a.guests[o.Domain] = job
+	a.publishJobs() // Lease renewal reads the gate, so this must follow job.Restored.
 	if now, protected := a.told.Protections[o.Domain]; protected {
 		job.Update(a.told, now)
 	} else {
@@ -306,21 +319,30 @@ func Rescue(ctx context.Context, host *virt.Host, log *slog.Logger) {
 // agreed state, and once a second in case something here has changed instead.
 func (a *Agent) follow(ctx context.Context) {
 	first, reinstated := true, uint64(0)
-	a.node.Follow(ctx, nil, func(s core.State) time.Duration {
+	a.node.Follow(ctx, a.backups.Changed(), func(s core.State) time.Duration {
 		a.reconcile(s.Guests(), first || s.RestoredIndex != reinstated)
 		first, reinstated = false, s.RestoredIndex
 		return time.Second
 	})
 }
 
-// reconcile starts, redirects and stops this host's part in each protection. It waits for nothing.
-// adopt is set once, for what an earlier process may have left here, and again when a saved state
-// has come into force.
+// reconcile starts, redirects and stops this host's part in each protection. Leases depend on the state that it has
+// acted on, so its only I/O is the trace and the notes in run_dir.
+//
+// adopt is set for the first state, and after a saved state was restored. An earlier process may then have left guests
+// here.
 func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.traceOrders(s)
+	a.recordOffGuests(a.agreed(), s)
+	a.reconcileJobs(s, adopt)
+	a.node.Notes.Forget(s)
+	a.backups.Tidy(a.ctx, s)
+}
+
+// reconcileJobs starts, updates and ends the guests' jobs, and orders restores. It does no I/O.
+func (a *Agent) reconcileJobs(s core.State, adopt bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.recordOffGuests(a.told, s)
 	a.told = s
 	if adopt {
 		a.settleLeftovers(s)
@@ -330,8 +352,7 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 		switch {
 		case protocol.Has(a.node.Name, p) && a.backups.TakeOver(a.ctx, p):
 		case (job == nil || job.Over()) && protocol.Begins(a.node.Name, p, adopt):
-			a.guests[name] = primary.New(a.node, s, p, adopt)
-			a.guests[name].Start(a.ctx)
+			a.newJob(s, p, adopt).Start(a.ctx)
 		case job != nil && job.UUID != p.UUID: // another guest has its name now
 			job.End(s)
 		case job != nil:
@@ -344,10 +365,9 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 		}
 		if job.Over() {
 			delete(a.guests, name)
+			a.publishJobs()
 		}
 	}
-	a.node.Notes.Forget(s)
-	a.backups.Tidy(a.ctx, s)
 }
 
 // settleLeftovers looks at the copies that an earlier process may have left running here, of guests

@@ -65,7 +65,7 @@ func TestSettled(t *testing.T) {
 // TestAtCheckpoint: a protected guest runs, although libvirt takes it for paused at each checkpoint.
 func TestAtCheckpoint(t *testing.T) {
 	a := New(node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, noCluster{}))
-	a.guests["g1"] = primary.New(a.node, a.told, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}}, false)
+	a.newJob(a.told, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}}, false)
 	for _, c := range []struct {
 		i    virt.Info
 		want bool

@@ -41,6 +41,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -69,6 +70,8 @@ type Backups struct {
 	mu       sync.Mutex // guards all and starting; never held while waiting
 	all      map[string]*standby
 	starting map[string]*start // standbys that are being started
+	reopened sync.Map          // by protocol.Replica, a channel that is closed if it could not be reopened
+	changed  chan struct{}
 
 	snapshots jobs.Registry[*snapshot]
 	views     jobs.Registry[*snapshot] // of verifications
@@ -90,7 +93,7 @@ type Backups struct {
 
 // New makes an empty set.
 func New(n *node.Node, o Owner) *Backups {
-	return &Backups{node: n, owner: o, history: &failoverHistory{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, trial: make(chan struct{}, 1), rehearsing: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
+	return &Backups{node: n, owner: o, history: &failoverHistory{path: filepath.Join(n.DataDir, "failovers.json")}, all: map[string]*standby{}, starting: map[string]*start{}, changed: make(chan struct{}, 1), trial: make(chan struct{}, 1), rehearsing: make(chan struct{}, 1), unwanted: map[string]time.Time{}, retried: map[string]time.Time{}}
 }
 
 // Serve takes connections of primaries until the listener closes. Afterwards every standby has ended,
@@ -173,25 +176,41 @@ func (b *Backups) delist(s *standby) {
 }
 
 // TakeOver restores a guest here if the cluster has made this host its primary, and says whether that
-// is under way.
+// is under way. It never blocks.
 func (b *Backups) TakeOver(ctx context.Context, o core.Protection) bool {
-	if b.takeSpare(o) {
+	s, stale := b.of(o.Domain), o.BootsSpare(b.node.Name)
+	switch {
+	case s != nil && protocol.TakesOver(b.node.Name, o, s.brings()):
+		b.work.Go(func() { s.takeOver(o) })
 		return true
-	}
-	b.mu.Lock()
-	s := b.all[o.Domain]
-	if s == nil && (o.Mode == core.ModeRestart || o.BootsSpare(b.node.Name)) {
-		if s = b.reopenReplica(ctx, o); s != nil {
-			b.all[o.Domain] = s
-		}
-	}
-	b.mu.Unlock()
-	if s == nil || !protocol.TakesOver(b.node.Name, o, s.brings()) {
+	case s != nil:
+		return stale // The standby of an earlier session has to end first.
+	case o.Primary != b.node.Name || o.Phase != core.Recovering || o.Mode != core.ModeRestart && !stale:
 		return false
 	}
-	s.takeOver(o)
+	id, failed := protocol.Replica{Domain: o.Domain, UUID: o.UUID, Generation: o.Generation}, make(chan struct{})
+	if earlier, started := b.reopened.LoadOrStore(id, failed); started {
+		return !wait.IsClosed(earlier.(chan struct{}))
+	}
+	b.work.Go(func() {
+		defer wait.Notify(b.changed)
+		if wait.Until(ctx, node.Pause, func() bool { return !b.takeSpare(o) }) != nil {
+			return
+		}
+		if s := b.reopenReplica(ctx, o); s == nil {
+			close(failed)
+		} else if !b.enlist(s) {
+			_ = s.disks.Close() // The files are kept.
+			close(failed)
+		} else {
+			b.reopened.Delete(id)
+		}
+	})
 	return true
 }
+
+// Changed pulses when TakeOver should be called again, although the cluster's state is the same.
+func (b *Backups) Changed() <-chan struct{} { return b.changed }
 
 // Tidy ends the replicas that the cluster does not want any more. It waits for nothing.
 func (b *Backups) Tidy(ctx context.Context, known core.State) {
