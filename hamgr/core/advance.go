@@ -128,6 +128,9 @@ func goSolo(s State, p *Protection, c Command) (Event, error) {
 	switch {
 	case s.Protections[p.Domain].Phase == Protected && p.Disks && !failedAgain:
 		p.Keeper = p.Backup
+		if c.Orderly {
+			p.MovedFrom = p.Backup
+		}
 	case blamed && p.Keeper == p.Backup: // the resync from its disks has failed
 		p.Keeper = ""
 	}

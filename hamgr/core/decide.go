@@ -280,7 +280,7 @@ func (d *decider) protected(p Protection) decision {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
 	}
 	if cause := d.replicaMustGo(p); cause != "" {
-		return propose(p, Command{Kind: GoSolo, Cause: cause})
+		return propose(p, Command{Kind: GoSolo, Cause: cause, Orderly: d.state.Level() >= Since["Command.orderly"]})
 	}
 	primary := d.host(p.Primary)
 	canMove := d.view.alive(p.Backup) && !within(refusalBackoff, p.MoveFailedAt, d.view.Now)

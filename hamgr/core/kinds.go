@@ -214,6 +214,9 @@ type Command struct {
 	Stopped  bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
 	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
 	KeepsDisks bool `json:"keeps_disks,omitempty"`
+	// Orderly, for GoSolo, means that the backup host is healthy and will flush its replica. It stays the resync source
+	// across a reboot. If the flush did not happen after all, the resync compares checksums.
+	Orderly bool `json:"orderly,omitempty"`
 
 	Power *Power `json:"power,omitempty"` // StopRequested, RebootRequested, Rebooted, PowerAbandoned
 	// KeepsReboot, for ShutDown, means that the guest has powered itself off during a requested reboot.

@@ -28,6 +28,8 @@ var Since = map[string]int{
 
 	"Command.inventory": 6, "Command.skip_to": 6, "Request.next_xml": 6, "Request.cpu": 6,
 
+	"Command.orderly": 7,
+
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2,
 	"ScaleStep.deadline": 2, "ScaleStep.member": 2, "ScaleStep.phase": 2, "ScaleStep.missing": 2, "ScaleStep.load": 2,

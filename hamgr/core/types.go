@@ -122,7 +122,7 @@ type Owner struct {
 type Remarks struct {
 	Former       string    `json:"former,omitempty"`        // the previous primary, which keeps its copy until the guest runs on the new one
 	Keeper       string    `json:"keeper,omitempty"`        // the resync source: it has the disks of the last replica, and lacks only later writes
-	MovedFrom    string    `json:"moved_from,omitempty"`    // the Keeper after a planned move; its disks are flushed and survive a reboot
+	MovedFrom    string    `json:"moved_from,omitempty"`    // the Keeper after planned work; its disks are flushed and survive a reboot
 	Spare        Spare     `json:"spare,omitzero"`          // a stale replica that can be booted
 	Newest       string    `json:"newest_disks,omitempty"`  // this host has newer disks than the stale replica that an operator has booted
 	OlderDisks   string    `json:"older_disks,omitempty"`   // how its definition names other disks than its newest
