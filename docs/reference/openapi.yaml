@@ -2194,6 +2194,29 @@ paths:
       tags:
         - protections
       x-required-role: operator
+  /v1/protections/{domain}/power:
+    delete:
+      description: 'A shutdown that the guest has begun continues. Required role: operator.'
+      operationId: delete-v1-protections-domain-power
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Cancel a pending stop or reboot
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/reboot:
     post:
       description: 'The reboot continues in the background. Required role: operator.'
@@ -3358,6 +3381,8 @@ components:
           type: string
         pinned_backup:
           type: string
+        power:
+          $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
         primary:
@@ -4105,6 +4130,8 @@ components:
           type: string
         pinned_backup:
           type: string
+        power:
+          $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
         primary:
@@ -4289,6 +4316,8 @@ components:
           type: string
         pinned_backup:
           type: string
+        power:
+          $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
         primary:
@@ -5062,8 +5091,10 @@ components:
           type: boolean
         keeps_disks:
           type: boolean
+        keeps_reboot:
+          type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -5078,12 +5109,18 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Options'
             - type: "null"
+        orderly:
+          type: boolean
         overdue_after_ns:
           description: Nanoseconds.
           format: int64
           type: integer
         planned:
           type: boolean
+        power:
+          anyOf:
+            - $ref: '#/components/schemas/core.Power'
+            - type: "null"
         protection:
           anyOf:
             - $ref: '#/components/schemas/core.Protection'
@@ -5146,7 +5183,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, probe-failed, probe-passed, protect, protected, ready, reboot-requested, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -5372,6 +5409,20 @@ components:
         generation:
           type: integer
       type: object
+    core.Power:
+      properties:
+        abandoned:
+          type: string
+        done:
+          type: boolean
+        force:
+          type: boolean
+        reboot:
+          type: boolean
+        time:
+          format: date-time
+          type: string
+      type: object
     core.Probe:
       properties:
         agent:
@@ -5508,6 +5559,8 @@ components:
           type: string
         pinned_backup:
           type: string
+        power:
+          $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
         primary:
