@@ -14,8 +14,8 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
-	"github.com/hamgr/hamgr/hamgr/agent/backup"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
@@ -36,16 +36,16 @@ type Agent struct {
 	// Restores is called before a guest that is restored here hears its network. Of these connections, it has not heard that they have ended.
 	Restores func(o core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort)
 
-	node    *node.Node
-	backups *backup.Backups
-	probes  probeCache
-	qemu    qemuVersions
-	hour    history.Hour
-	ready   chan struct{} // closed when libvirt answers
-	ctx     context.Context
-	work    sync.WaitGroup // it ends with ctx
-	orders  map[string]trace.Event
-	caring  atomic.Bool // see othersFirst
+	node     *node.Node
+	replicas *replica.Host
+	probes   probeCache
+	qemu     qemuVersions
+	hour     history.Hour
+	ready    chan struct{} // closed when libvirt answers
+	ctx      context.Context
+	work     sync.WaitGroup // it ends with ctx
+	orders   map[string]trace.Event
+	caring   atomic.Bool // see othersFirst
 
 	early atomic.Pointer[virt.Host] // see Connect
 
@@ -76,7 +76,7 @@ func New(n *node.Node) *Agent {
 		guests: map[string]*primary.Job{}, settling: map[string]bool{}, orders: map[string]trace.Event{},
 		noted: map[string]protectionVersion{}, askAgain: map[string]time.Time{},
 	}
-	a.backups = backup.New(a.node, a)
+	a.replicas = replica.New(a.node, a)
 	a.publishJobs()
 	return a
 }
@@ -113,8 +113,8 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() { linktest.Serve(ctx, linkTests) })
-	serving.Go(func() { a.backups.Serve(ctx, ln) })
-	serving.Go(func() { a.backups.ServeMoves(ctx, moves) })
+	serving.Go(func() { a.replicas.Serve(ctx, ln) })
+	serving.Go(func() { a.replicas.ServeMoves(ctx, moves) })
 	a.work.Go(func() { a.watchDomains(ctx) })
 	a.work.Go(func() { a.extendLeases(ctx) })
 	a.work.Go(func() { a.watchCopies(ctx) })
@@ -144,7 +144,7 @@ func (a *Agent) Responds() {
 		job.Order()
 	}
 	a.agreed()
-	a.backups.Has("")
+	a.replicas.Has("")
 }
 
 // jobs returns the jobs of all guests without taking a lock. The caller must not modify the result.
@@ -319,7 +319,7 @@ func Rescue(ctx context.Context, host *virt.Host, log *slog.Logger) {
 // agreed state, and once a second in case something here has changed instead.
 func (a *Agent) follow(ctx context.Context) {
 	first, reinstated := true, uint64(0)
-	a.node.Follow(ctx, a.backups.Changed(), func(s core.State) time.Duration {
+	a.node.Follow(ctx, a.replicas.Changed(), func(s core.State) time.Duration {
 		a.reconcile(s.Guests(), first || s.RestoredIndex != reinstated)
 		first, reinstated = false, s.RestoredIndex
 		return time.Second
@@ -336,7 +336,7 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.recordOffGuests(a.agreed(), s)
 	a.reconcileJobs(s, adopt)
 	a.node.Notes.Forget(s)
-	a.backups.Tidy(a.ctx, s)
+	a.replicas.Update(s)
 }
 
 // reconcileJobs starts, updates and ends the guests' jobs, and orders restores. It does no I/O.
@@ -350,7 +350,7 @@ func (a *Agent) reconcileJobs(s core.State, adopt bool) {
 	for name, p := range s.Protections {
 		job := a.guests[name]
 		switch {
-		case protocol.Has(a.node.Name, p) && a.backups.TakeOver(a.ctx, p):
+		case protocol.Has(a.node.Name, p) && a.replicas.TakeOver(p):
 		case (job == nil || job.Over()) && protocol.Begins(a.node.Name, p, adopt):
 			a.newJob(s, p, adopt).Start(a.ctx)
 		case job != nil && job.UUID != p.UUID: // another guest has its name now

@@ -221,7 +221,7 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	if err != nil || !g.Try {
 		return err
 	}
-	return a.backups.Try(ctx, g)
+	return a.replicas.Try(ctx, g)
 }
 
 // checkBootCapacity checks that the guest could boot here now, together with all others from the same host.
@@ -230,7 +230,7 @@ func (a *Agent) checkBootCapacity(ctx context.Context, g apiv1.GuestNeeds) (find
 	if err != nil {
 		return nil, err
 	}
-	return preflight.CheckBootCapacity(ctx, a.node.Libvirt, g.Needs, a.backups.BootedWith(g.Domain, g.Host), free)
+	return preflight.CheckBootCapacity(ctx, a.node.Libvirt, g.Needs, a.replicas.BootedWith(g.Domain, g.Host), free)
 }
 
 // Differences are CanTake, and what a guest would lack on this host, or have otherwise, although it can take the guest.
@@ -243,12 +243,12 @@ func (a *Agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, 
 }
 
 // Failovers are those that have brought a guest to this host.
-func (a *Agent) Failovers(name string) ([]apiv1.Failover, error) { return a.backups.Failovers(name) }
+func (a *Agent) Failovers(name string) ([]apiv1.Failover, error) { return a.replicas.Failovers(name) }
 
 // Stats are those of the protections whose primary is here, and what the replicas here take.
 func (a *Agent) Stats() map[string]apiv1.Stats {
 	out := map[string]apiv1.Stats{}
-	for name, bytes := range a.backups.DiskUse() {
+	for name, bytes := range a.replicas.DiskUse() {
 		out[name] = apiv1.Stats{ReplicaDisk: bytes}
 	}
 	for _, job := range a.jobs() {
@@ -398,7 +398,7 @@ func (a *Agent) Room() *apiv1.Room {
 		dir = filepath.Dir(dir)
 	}
 	r.DiskTotal, r.DiskFree = fs.Blocks*uint64(fs.Bsize), fs.Bavail*uint64(fs.Bsize)
-	r.Kept = a.backups.Kept()
+	r.Kept = a.replicas.Kept()
 	return r
 }
 

@@ -81,7 +81,7 @@ func (a *Agent) careForCopies(ctx context.Context, s core.State) error {
 	}
 	return a.othersFirst(s, func(name string) error {
 		d := here[name]
-		l := protocol.Local{UUID: d.UUID, Stray: d.Active && !a.backups.Has(name), CutOff: cut[d.UUID], Autostart: d.Autostart}
+		l := protocol.Local{UUID: d.UUID, Stray: d.Active && !a.replicas.Has(name), CutOff: cut[d.UUID], Autostart: d.Autostart}
 		return a.careFor(ctx, name, s, l)
 	})
 }

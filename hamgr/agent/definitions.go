@@ -126,7 +126,7 @@ func (a *Agent) removeStaleDefinition(ctx context.Context, s core.State, name, u
 // isUsed reports whether a user has started the guest on this host, or migrated it here, since its protection ended. A
 // copy that hamgr has yet to terminate does not count.
 func (a *Agent) isUsed(ctx context.Context, name string) (bool, error) {
-	if a.backups.Has(name) || !a.settled(name, 1) {
+	if a.replicas.Has(name) || !a.settled(name, 1) {
 		return false, nil
 	}
 	i, err := a.node.Libvirt.Inspect(ctx, name)

@@ -11,6 +11,6 @@ func (a *Agent) Follow(ctx context.Context, name string, c apiv1.GuestChange) ([
 	if err := a.up(ctx); err != nil {
 		return nil, err
 	}
-	lacks, err := a.backups.Follow(ctx, name, c)
+	lacks, err := a.replicas.Follow(ctx, name, c)
 	return append([]string{}, lacks...), err // An empty list is encoded as [], not as null.
 }

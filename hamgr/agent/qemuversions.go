@@ -123,7 +123,7 @@ func (v *qemuVersions) describe(name string, stats *apiv1.Stats) bool {
 // before any replica is given up or copied, and has no effect if the versions are equal.
 func (a *Agent) checkNewerQEMU(ctx context.Context, g apiv1.GuestNeeds) error {
 	here, err := preflight.NewerQEMU(ctx, a.node.Libvirt, g.Needs)
-	if err != nil || here == "" || a.backups.Has(g.Domain) {
+	if err != nil || here == "" || a.replicas.Has(g.Domain) {
 		return err
 	}
 	if err := qemuversion.CheckPrimary(here, g.QEMUVersion, g.AwaitsTrial); err != nil {

@@ -74,7 +74,7 @@ func (a *Agent) rehearse(ctx context.Context, job *rehearsalJob, p core.Protecti
 	if r.Boots {
 		defaultTimeout = bootTimeout
 	}
-	if err := a.backups.Rehearse(ctx, p, cmp.Or(timeout, defaultTimeout), &r); err != nil {
+	if err := a.replicas.Rehearse(ctx, p, cmp.Or(timeout, defaultTimeout), &r); err != nil {
 		return fmt.Errorf("%s was not rehearsed: %w", p.Domain, err)
 	}
 	job.Update(func(state *apiv1.Rehearsal) { *state = r })

@@ -28,11 +28,11 @@ func (a *Agent) SnapshotReplica(ctx context.Context, name string, generation uin
 		return apiv1.Snapshot{}, apiv1.Failure(apiv1.CodeRefused, "",
 			"%s has no replica of %s in generation %d", a.node.Name, name, generation)
 	}
-	s, err := a.backups.Snapshot(p)
+	s, err := a.replicas.Snapshot(p)
 	return s, hosts.Refused(err)
 }
 
 // ReadSnapshot reads from a snapshot on this host, or ends it.
 func (a *Agent) ReadSnapshot(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
-	return a.backups.ReadSnapshot(ctx, id, q)
+	return a.replicas.ReadSnapshot(ctx, id, q)
 }

@@ -79,8 +79,8 @@ func TestStalledReplicaDoesNotStopOtherLeases(t *testing.T) {
 
 	check.Must(t, os.RemoveAll(dir))
 	fifo.Close()
-	check.Receive(t, a.backups.Changed(), "the agent is told that the replica is unusable")
-	if a.backups.TakeOver(a.ctx, s.Protections["db1"]) {
+	check.Receive(t, a.replicas.Changed(), "the agent is told that the replica is unusable")
+	if a.replicas.TakeOver(s.Protections["db1"]) {
 		t.Error("got a restore from an unusable replica, want none")
 	}
 }

@@ -21,5 +21,5 @@ func (a *Agent) ReplicaChecksums(ctx context.Context, name string, q apiv1.Check
 	if err := a.up(ctx); err != nil {
 		return nil, err
 	}
-	return a.backups.Checksums(ctx, name, q)
+	return a.replicas.Checksums(ctx, name, q)
 }

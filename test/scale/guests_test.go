@@ -200,7 +200,7 @@ func (w *world) closeStandby(g *guest, but ...string) {
 	}
 }
 
-// restore has a guest go on at its backup, as agent/backup does.
+// restore has a guest go on at its backup, as package replica does.
 func (w *world) restore(g *guest, h *host, p core.Protection) error {
 	t := g.taps[h.name]
 	if t == nil || g.router == nil {

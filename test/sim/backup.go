@@ -9,7 +9,7 @@ import (
 )
 
 // backup carries out protocol.Follow and protocol.TakeOver on a simulated host, as
-// hamgr/agent/backup does on a real one (protocol.Standby).
+// package replica does on a real one (protocol.Receiver and protocol.Restorer).
 type backup struct {
 	a        *agent
 	t        *task // of the primary's connection
@@ -47,7 +47,7 @@ func newBackup(a *agent, f *frame) {
 	f.s.backup = b
 	a.p.run(func(t *task) {
 		b.t = t
-		refused, err := protocol.Follow(a.p.name, b.brings(), b)
+		refused, err := protocol.Receive(a.p.name, b.brings(), b)
 		if !b.listed {
 			why := "not wanted here"
 			if refused == protocol.Admitted {
@@ -207,7 +207,7 @@ func (b *backup) takeOver(o *core.Protection) {
 	p := b.a.p
 	p.run(func(t *task) {
 		b.restores = t
-		c := protocol.TakeOver(*o, b)
+		c := protocol.Restore(*o, b)
 		if c.Kind == core.Restored {
 			b.runs = true
 			newJob(b.a, b.vm, o, false, &c)

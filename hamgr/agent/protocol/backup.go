@@ -6,8 +6,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// Standby is the waiting copy of a guest on its backup, and the replica that it would run from.
-type Standby interface {
+// Receiver is the backup host's end of one session.
+type Receiver interface {
 	// CatchUp returns the cluster's state once it is as new as the one that the primary has acted on.
 	CatchUp() (core.State, error)
 	// Prepare starts the standby, paused. What this host had of the guest before has ended then.
@@ -18,7 +18,10 @@ type Standby interface {
 	Commit(epoch uint64) error
 	// Acknowledge tells the primary.
 	Acknowledge(epoch uint64) error
+}
 
+// Restorer runs a guest from its replica.
+type Restorer interface {
 	// Restore lets the guest run from the last commit, and says from which. Nothing is committed after
 	// that. After an error the guest does not run.
 	Restore(o core.Protection) (from string, err error)
@@ -26,9 +29,9 @@ type Standby interface {
 	End() error
 }
 
-// Follow is a backup's part in one session, from the primary's first message to the session's end.
+// Receive is a backup's part in one session, from the primary's first message to the session's end.
 // refused is why the backup takes no part in it.
-func Follow(node string, r Replica, s Standby) (refused Refusal, err error) {
+func Receive(node string, r Replica, s Receiver) (refused Refusal, err error) {
 	known, err := s.CatchUp()
 	if err != nil {
 		return Admitted, err
@@ -53,9 +56,9 @@ func Follow(node string, r Replica, s Standby) (refused Refusal, err error) {
 	}
 }
 
-// TakeOver restores the guest on the backup that is its primary now, and returns what the cluster
+// Restore restores the guest on the backup that is its primary now, and returns what the cluster
 // has to hear of it.
-func TakeOver(o core.Protection, s Standby) core.Command {
+func Restore(o core.Protection, s Restorer) core.Command {
 	from, err := s.Restore(o)
 	if err != nil {
 		return NotRestored(o, err.Error(), s.End() == nil)

@@ -41,3 +41,21 @@ func Superseded(node string, c Copy, s core.State) bool {
 	}
 	return false
 }
+
+// Standby is both ends of a replica's life in one value.
+//
+// Deprecated: Use Receiver and Restorer.
+type Standby interface {
+	Receiver
+	Restorer
+}
+
+// Follow is a backup host's part in one session.
+//
+// Deprecated: Use Receive.
+func Follow(node string, r Replica, s Standby) (refused Refusal, err error) { return Receive(node, r, s) }
+
+// TakeOver restores a guest on its new primary.
+//
+// Deprecated: Use Restore.
+func TakeOver(o core.Protection, s Standby) core.Command { return Restore(o, s) }

@@ -1,0 +1,55 @@
+// Package replica is the backup host's side of a protection. It keeps a replica of each guest that this host backs up,
+// and runs the guest from that replica when the managers order a failover. Package protocol decides the order of the
+// steps, and this package carries them out.
+//
+// # The life of a replica
+//
+// A replica is a copy of a guest's disks as of its last commit. Unless the guest is in restart mode, the replica also
+// has the guest's memory, inside a paused QEMU called the standby, and copies of the guest's incoming packets.
+//
+// Each guest has a slot (slot.go). The slot's goroutine owns the guest's replica, and is in one of these states:
+//
+//		        a primary connects          the connection ends
+//		empty ----------> opening ---> receiving ---> waiting
+//		  ^                  |             |             |
+//		  |                  | error       +------+------+
+//		  |                  v                    |   \ failover
+//		  +------------- releasing <--- obsolete -+    v
+//		                     ^--------------------- restoring
+//
+//	 1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
+//	    older replica, opens the disks for the cheapest resync, and starts the standby (replica.go, disks.go).
+//	 2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
+//	    but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
+//	    a checkpoint (trialload.go).
+//	 3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
+//	    replica up. The replica stays as it is until the managers have decided.
+//	 4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It
+//	    resumes the guest from its memory, completes its live migration (move.go) or boots it, and hands it to the Owner.
+//	    A restore that has begun is finished even if the daemon is stopping.
+//	 5. Releasing. The restore has ended, or the replica is of no more use: the cluster has moved on to a later
+//	    generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
+//	    replica.release cancels the replica's users, waits for them, and frees everything that the replica holds.
+//
+// The disks outlive the replica, as a copy in disk_dir. The next session resyncs that copy. If the guest has to be
+// booted from it, the slot opens it without a connection, and goes from opening to waiting (spare.go). Otherwise the
+// janitor deletes it once it is superseded (retention.go).
+//
+// # Users of a replica
+//
+// Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
+// replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
+// (rehearsal.go), changes of the definition (follow.go), incoming migrations, and the requests that open a snapshot for
+// a backup or a verification (snapshots.go, verify.go).
+//
+// A restore does not wait for the users, because one of them may hang on a stalled disk. It freezes the memory and the
+// disks instead, after which package storage refuses every write. Only the release waits.
+//
+// A trial start (trial.go) needs no replica, but it needs the guest's name in libvirt. It therefore runs in the slot's
+// goroutine, and a new session or a failover cancels it.
+//
+// # Isolation
+//
+// No guest can stall another. Host.TakeOver, Host.Update and Host.Has never block: they only take Host.mu, which is
+// never held during I/O or a call to libvirt or QEMU. Everything that can block runs in a goroutine of its own guest.
+package replica

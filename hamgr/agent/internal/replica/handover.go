@@ -1,0 +1,201 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// This file lets the host that a guest has just left become its backup host without receiving the whole disks again.
+//
+// Each standby adds a dirty bitmap before the guest runs in it, so after a move the bitmap holds all writes on the new
+// host. The previous host has a record (node.Handover) that identifies its disks as they were at the move. It reuses
+// them in one of two ways:
+//
+//   - A copy that hamgr created is demoted to a replica, and updated in place by a bitmap resync.
+//   - A user's own images are never written to. Their unchanged blocks are cloned or copied into a new replica.
+//
+// If the bitmap or the record is missing, or a file has changed, the resync compares checksums instead.
+
+// trackWrites starts the dirty bitmap of a standby whose QEMU is waiting for the guest.
+func (r *replica) trackWrites(ctx context.Context) {
+	if len(r.hello.Disks) == 0 {
+		return
+	}
+	monitor := r.node.Libvirt.Monitor(r.hello.Domain)
+	if err := mirror.MarkAll(ctx, monitor, wire.HandoverOf(r.hello.Session).Bitmap()); err != nil {
+		r.log.Info("the standby cannot track writes; the resync after a move will compare checksums", "err", err)
+	}
+}
+
+// usableHandover returns the record of the disks that the guest has left here, or nil if they cannot be reused. Their
+// files must be unchanged, and the primary must still have the bitmap that began at the move. The primary lists the
+// starting points of its bitmaps in hello.Known, and Handover.Moment is the one of the move.
+func (r *replica) usableHandover() *node.Handover {
+	h, found, err := r.node.HandoverOf(r.hello.UUID).Load()
+	if err == nil && (!found || !slices.Contains(r.hello.Known, h.Moment())) {
+		return nil
+	}
+	if err == nil {
+		err = storage.CheckVersions(h.Files)
+	}
+	if err != nil {
+		r.log.Info("the disks from before the move cannot be reused without comparing checksums", "cause", err)
+		return nil
+	}
+	return &h
+}
+
+// demotePrevious turns the copy that the guest ran from before a move into a replica, if that is possible.
+func (r *replica) demotePrevious() {
+	h := r.usableHandover()
+	if h == nil {
+		return
+	}
+	copies, _ := r.host.copiesOf(r.guestID()) // resumeDisks reports the error
+	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return holdsAll(c.Dir, h) })
+	if i < 0 {
+		return
+	}
+	if err := r.demote(copies[i], h); err != nil {
+		r.log.Info("the disks from before the move cannot be updated in place", "cause", err)
+	}
+}
+
+// holdsAll reports whether all images of a handover are at the paths that a replica in dir would use.
+func holdsAll(dir string, h *node.Handover) bool {
+	for target, image := range h.Images {
+		if image.Format != "raw" || image.Path != filepath.Join(dir, target+".raw") {
+			return false
+		}
+	}
+	return true
+}
+
+// demote turns c into a replica. The resync will overwrite it, so the conditions of a deletion apply: a newer copy must
+// exist, and no guest or image may use this one. The record of the move is removed first. If storage.Demote fails after
+// that, the resync compares checksums.
+func (r *replica) demote(c diskstore.Copy, h *node.Handover) error {
+	// A disk with a backing image is an overlay on shared storage now, which a raw image cannot replicate.
+	sameDisk := func(a, b wire.Disk) bool { return a.Target == b.Target && a.Size == b.Size && b.Backing == nil }
+	if !slices.EqualFunc(h.Hello.Disks, r.hello.Disks, sameDisk) {
+		return errors.New("the guest's disks have changed")
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, askTimeout) // limits asking libvirt whether the files are in use
+	defer cancel()
+	n := r.node
+	return n.Disks().Release(c, r.host.deletion(ctx, c, c.UUID), func() error {
+		if err := storage.CheckVersions(h.Files); err != nil {
+			return err
+		}
+		if err := n.HandoverOf(c.UUID).Remove(); err != nil { // the resync changes the files
+			return fmt.Errorf("remove the record of the move: %w", err)
+		}
+		return storage.Demote(c.Dir, h.Hello, h.Time)
+	})
+}
+
+// takeFromPrevious fills the new replica from the images that the guest ran from before a move. It reports whether that
+// is possible.
+func (r *replica) takeFromPrevious() bool {
+	h := r.usableHandover()
+	if h == nil {
+		return false
+	}
+	older, err := r.openImages(h.Images)
+	if err != nil {
+		r.log.Info("the disks from before the move cannot be read", "cause", err)
+		return false
+	}
+	r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
+	return true
+}
+
+// readLimit limits a read from an older image, because the guest's writes may wait for it.
+const readLimit = 2 * time.Second
+
+// takeFromOlder makes the newest older disks on this host the source of a checksum resync. It reports whether there are
+// any. They are only read.
+func (r *replica) takeFromOlder() bool {
+	var older []storage.Older
+	images, err := r.olderImages()
+	if err == nil {
+		older, err = r.openImages(images)
+	}
+	if err != nil {
+		r.log.Info("no older copy can be used for a checksum resync", "cause", err)
+		return false
+	}
+	r.disks.TakeFrom(older)
+	return true
+}
+
+// olderImages returns the images of an older copy in disk_dir, or else those of the guest's definition on this host.
+func (r *replica) olderImages() (map[string]image.Image, error) {
+	copies, _ := r.host.copiesOf(r.guestID()) // without a source the resync is a full one
+	if source, found := diskstore.ChecksumSource(copies, r.hello.Generation); found {
+		images := map[string]image.Image{}
+		for _, d := range r.hello.Disks {
+			images[d.Target] = image.Image{Path: filepath.Join(source.Dir, d.Target+".raw"), Format: "raw"}
+		}
+		return images, nil
+	}
+	if h, found, _ := r.node.HandoverOf(r.hello.UUID).Load(); found { // the definition is removed after a move
+		return h.Images, nil
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, standbyTimeout)
+	defer cancel()
+	return image.Defined(ctx, r.node.Libvirt, r.hello.Domain, r.hello.UUID)
+}
+
+// openImages opens one of images, which are indexed by target, for each disk of the guest. Disks may have been added or
+// resized since, so it fails only if none can be opened.
+func (r *replica) openImages(images map[string]image.Image) (older []storage.Older, err error) {
+	var errs []error
+	for _, d := range r.hello.Disks {
+		disk, err := r.openImage(d, images[d.Target])
+		if err != nil {
+			disk, errs = emptyDisk{}, append(errs, fmt.Errorf("disk %s: %w", d.Target, err))
+		}
+		older = append(older, disk)
+	}
+	if len(errs) == len(older) {
+		return nil, errors.Join(errs...)
+	}
+	return older, nil
+}
+
+// openImage opens a raw image directly, so that its blocks can be cloned. Other formats are read by a QEMU without a
+// guest.
+func (r *replica) openImage(d wire.Disk, from image.Image) (storage.Older, error) {
+	switch {
+	case from.Path == "" || image.IsFirmwareTarget(d.Target):
+		return nil, os.ErrNotExist
+	case from.Format == "raw":
+		return os.Open(from.Path)
+	}
+	file := mirror.Image{Name: d.Target, Path: from.Path, Format: from.Format}
+	open, err := image.Open(r.ctx, r.node.Libvirt, readLimit, file)
+	if err != nil {
+		return nil, err
+	}
+	return open[0], nil
+}
+
+// emptyDisk stands for a disk that is sent in full: a new one, the UEFI variables or the TPM state.
+type emptyDisk struct{}
+
+func (emptyDisk) ReadAt([]byte, int64) (int, error) { return 0, io.EOF }
+func (emptyDisk) Close() error                      { return nil }

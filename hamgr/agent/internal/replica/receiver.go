@@ -1,0 +1,337 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/trace"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// helloTimeout limits the wait for a primary's first message.
+	helloTimeout = 30 * time.Second
+	// catchUpTimeout limits the wait for the cluster state that the primary has acted on.
+	catchUpTimeout = 3 * time.Second
+	// releaseTimeout limits the wait for the release of an earlier replica, apart from its memory.
+	releaseTimeout = 30 * time.Second
+)
+
+// receiver is one connection from a primary, and implements protocol.Receiver. It borrows a replica from the guest's
+// slot, and commits checkpoints to it. Only the connection's goroutine calls its methods.
+type receiver struct {
+	host     *Host
+	conn     net.Conn
+	wire     *wire.Receiver
+	hello    wire.Hello
+	admitted uint64   // the index of the state that CatchUp returned
+	replica  *replica // nil until Prepare has borrowed it
+
+	staging       bool   // the first copy is over, so pages are staged instead of written directly
+	records       uint64 // the number of page records in the checkpoint that has arrived
+	warnedOfDrops bool
+}
+
+// serveSession serves a connection from its HELLO to its end.
+func (h *Host) serveSession(conn net.Conn) {
+	c := &receiver{host: h, conn: conn, wire: wire.NewReceiver(conn)}
+	conn.SetReadDeadline(time.Now().Add(helloTimeout))
+	hello, err := c.wire.Hello()
+	peer := transport.PeerOf(conn)
+	if err == nil && peer != hello.Primary {
+		err = fmt.Errorf("it identifies itself as %s", hello.Primary)
+	}
+	if err != nil {
+		h.node.Log.Warn("rejected checkpoint connection", "node", peer, "from", conn.RemoteAddr(), "reason", err)
+		return
+	}
+	conn.SetReadDeadline(time.Time{})
+	c.hello = hello
+	c.run()
+}
+
+// run receives checkpoints until the connection ends. The replica stays in its slot afterwards.
+func (c *receiver) run() {
+	refused, err := protocol.Receive(c.host.node.Name, idOf(c.hello), c)
+	r := c.replica
+	if r == nil {
+		c.refuse(refused, err)
+		return
+	}
+	defer r.users.Done()
+	defer r.disconnect()
+	r.announceFailure()
+	r.log.Info("checkpoints stopped", "generation", c.hello.Generation, "cause", err)
+	c.restoreAnyway(err)
+}
+
+// refuse tells the primary why it gets no replica.
+func (c *receiver) refuse(refused protocol.Refusal, err error) {
+	n, h := c.host.node, c.hello
+	switch refused {
+	case protocol.NotMine:
+		err = &wire.RefusedError{Code: wire.CodeNotMine, Text: fmt.Sprintf("%s is not the backup of %s", n.Name, h.Domain)}
+	case protocol.Stale:
+		err = &wire.RefusedError{Code: wire.CodeStale, Text: fmt.Sprintf("generation %d of %s has ended", h.Generation, h.Domain)}
+	}
+	n.Log.Warn("refused", "domain", h.Domain, "side", "backup", "primary", h.Primary, "generation", h.Generation, "err", err)
+	refusal := &wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()}
+	errors.As(err, &refusal)
+	_ = c.wire.Refuse(refusal) // The connection is closed in any case.
+}
+
+// CatchUp waits until this host knows the cluster state that the primary has acted on.
+func (c *receiver) CatchUp() (core.State, error) {
+	n := c.host.node
+	ctx, cancel := context.WithTimeout(c.host.ctx, catchUpTimeout)
+	defer cancel()
+	changed, stop := n.Cluster.Watch()
+	defer stop()
+	for {
+		if known := n.Cluster.State(); known.Index >= c.hello.RaftIndex {
+			c.admitted = known.Index
+			return known, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			text := n.Name + " is out of contact with the managers"
+			return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: text}
+		}
+	}
+}
+
+// Prepare has the guest's slot open a replica, and accepts the session.
+func (c *receiver) Prepare() error {
+	host, n, h := c.host, c.host.node, c.hello
+	if err := host.owner.AwaitEnded(host.ctx, h.Domain); err != nil {
+		return err
+	}
+	note := core.Note{UUID: h.UUID, Generation: h.Generation, Primary: h.Primary, Backup: n.Name}
+	if err := n.Notes.Write(h.Domain, note); err != nil {
+		return err
+	}
+	host.cancelTrial(h.Domain)
+	// The slot may still be freeing the memory of an earlier replica, which takes longer for a large guest.
+	limit := releaseTimeout + time.Duration(h.MemoryBytes>>30)*time.Second
+	if err := host.call(host.ctx, h.Domain, limit, func(s *slot) error { return s.open(c) }); err != nil {
+		return err
+	}
+	a := c.replica.disks.Offer()
+	a.Beside = h.Boot
+	if k := c.replica.recorder; k != nil {
+		a.InputPorts, a.InputSecret = k.Ports(), k.Secret()
+	}
+	return c.wire.Accept(a)
+}
+
+// Receive stages frames until an epoch is complete.
+func (c *receiver) Receive() (epoch uint64, err error) {
+	for {
+		c.boundSilence()
+		f, err := c.wire.Next()
+		if errors.Is(err, io.EOF) {
+			return 0, errors.New("the primary host closed the connection")
+		}
+		if err != nil {
+			return 0, err
+		}
+		switch f.Type {
+		case wire.TypeDisk:
+			err = c.replica.disks.Add(f.Epoch, f.Payload)
+		case wire.TypeSums:
+			err = c.answerSums(f.Sums)
+		case wire.TypeEnd:
+			c.staging, c.records = true, f.Count
+			c.replica.disks.Expect(f.Epoch, f.DiskWrites)
+			return f.Epoch, nil
+		default:
+			err = c.takeMemory(f)
+		}
+		if (f.Type == wire.TypeDisk || f.Type == wire.TypeSums) && errors.Is(err, unix.ENOSPC) {
+			c.reportFullDisk()
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+// answerSums answers a request of a checksum resync.
+func (c *receiver) answerSums(q wire.Sums) error {
+	if len(q.Sums) == 0 {
+		next, err := c.replica.disks.NextLeftover(q)
+		if err != nil {
+			return err
+		}
+		return c.wire.NextLeftover(next)
+	}
+	differ, err := c.replica.disks.Differ(q)
+	if err != nil {
+		return err
+	}
+	return c.wire.Differ(differ)
+}
+
+// reportFullDisk tells the managers before the first commit, because the primary reads no answers until then. Later it
+// tells the primary, because the replica is valid until the primary gives it up.
+func (c *receiver) reportFullDisk() {
+	r := c.replica
+	cause := r.node.Name + " has no space left for the replica's disks"
+	if _, err := r.disks.Committed(); errors.Is(err, storage.ErrEmpty) {
+		r.giveUp(r.ctx, cause)
+		return
+	}
+	c.wire.RefuseRest(&wire.RefusedError{Code: wire.CodeStandby, Text: cause})
+}
+
+// takeMemory handles a frame about the guest's memory, device state or input.
+func (c *receiver) takeMemory(f wire.Frame) error {
+	memory := c.replica.memory.Load()
+	switch {
+	case c.hello.Boot:
+		return fmt.Errorf("%w: unexpected frame type %d for a disk-only replica", wire.ErrCorrupt, f.Type)
+	case f.Type == wire.TypeLayout && memory == nil:
+		return c.openMemory(f.Layout)
+	case f.Type == wire.TypeLayout:
+		return fmt.Errorf("%w: the guest's memory is described twice", wire.ErrCorrupt)
+	case memory == nil:
+		return fmt.Errorf("%w: frame type %d before the guest's memory is described", wire.ErrCorrupt, f.Type)
+	case f.Type == wire.TypeBegin:
+		c.staging = true
+		return memory.Begin(c.hello.Generation, f.Epoch)
+	case f.Type == wire.TypePages && c.staging:
+		return memory.AddPages(f.Payload)
+	case f.Type == wire.TypePages:
+		return memory.WritePages(f.Payload)
+	case f.Type == wire.TypeDeviceState:
+		memory.KeepDeviceState(f.Payload)
+	case f.Type == wire.TypeForget && c.replica.recorder != nil:
+		c.replica.recorder.Forget(f.Taken)
+	}
+	return nil
+}
+
+// openMemory adds the guest's memory to the replica. It tells the primary if that fails.
+func (c *receiver) openMemory(layout wire.Layout) error {
+	r := c.replica
+	var blocks []apiv1.Block
+	for _, b := range layout.Blocks {
+		blocks = append(blocks, apiv1.Block(b))
+	}
+	if err := r.qemu.Takes(r.stream, blocks); err != nil {
+		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeStandby, Text: err.Error()})
+		return err
+	}
+	dir := filepath.Join(r.node.MemoryDir, "replicas", c.hello.Domain)
+	id := storage.Identity{Domain: c.hello.Domain, Generation: c.hello.Generation}
+	memory, err := storage.OpenReplica(dir, id, layout, r.standby.RAMFiles)
+	if err != nil {
+		_ = c.wire.Refuse(&wire.RefusedError{Code: wire.CodeNoMemory, Text: err.Error()})
+		return err
+	}
+	r.memory.Store(memory)
+	r.reserving.Store(true)
+	r.users.Go(func() { r.reserveMemory(memory) })
+	return memory.Attach(r.disks)
+}
+
+// reserveMemory allocates the memory beside the connection, which must keep reading because the guest's disk writes
+// wait for it. The guest does not count as protected until that is done.
+func (r *replica) reserveMemory(memory *storage.Replica) {
+	switch err := memory.Reserve(r.ctx); {
+	case err == nil:
+		r.reserving.Store(false)
+	case !errors.Is(err, storage.ErrReplicaEnded) && r.ctx.Err() == nil:
+		r.giveUp(r.ctx, fmt.Sprintf("%s could not reserve memory for the replica: %v", r.node.Name, err))
+		r.disconnect()
+	}
+}
+
+// Commit applies the staged memory and disk writes atomically.
+func (c *receiver) Commit(epoch uint64) (err error) {
+	if mutant.Is(mutant.AckBeforeApply) {
+		_ = c.wire.Commit(c.answer(epoch))
+	}
+	r := c.replica
+	switch memory := r.memory.Load(); {
+	case c.hello.Boot:
+		if err = r.disks.Commit(epoch); err == nil && c.hello.Last {
+			err = r.disks.Seal()
+		}
+	case memory == nil:
+		err = fmt.Errorf("%w: a checkpoint before the guest's memory is described", wire.ErrCorrupt)
+	default:
+		if err = memory.Commit(c.hello.Generation, epoch, c.records); err == nil {
+			r.committed.Store(new(time.Now()))
+			err = c.advanceTrialLoad()
+		}
+	}
+	if err == nil {
+		r.trace(trace.Committed, epoch)
+	}
+	return err
+}
+
+func (r *replica) trace(kind trace.Kind, epoch uint64) {
+	r.node.Trace.Write(trace.Event{Kind: kind, Domain: r.hello.Domain, Generation: r.hello.Generation, Epoch: epoch})
+}
+
+// Acknowledge reports a commit to the primary.
+func (c *receiver) Acknowledge(epoch uint64) error {
+	if mutant.Is(mutant.AckBeforeApply) {
+		return nil
+	}
+	return c.wire.Commit(c.answer(epoch))
+}
+
+func (c *receiver) answer(epoch uint64) wire.Committed {
+	r, a := c.replica, wire.Committed{Epoch: epoch}
+	if c.hello.Boot {
+		return a
+	}
+	// A failover has to wait for the merge of a resync, and a commit can fail until the memory is reserved. The guest
+	// does not count as protected before both are done.
+	merged, _ := r.disks.Merged() // The next commit reports a failure.
+	a.Unproven = r.trialLoad.pending || (!merged || r.reserving.Load()) && c.hello.AwaitsTrial
+	if r.recorder != nil {
+		k := r.recorder.Stats()
+		a.Kept, a.Dropped, a.Missing = k.Kept, k.Dropped, k.Missing
+	}
+	if a.Dropped > 0 && !c.warnedOfDrops {
+		c.warnedOfDrops = true
+		r.log.Warn("the buffer for copies of incoming packets is full: the oldest are dropped, and would be lost in a failover",
+			"kept", a.Kept)
+	}
+	return a
+}
+
+// boundSilence and restoreAnyway make the mistake FailoverWithoutRaft, in test builds only: the guest is restored when
+// the primary has been silent for a second.
+func (c *receiver) boundSilence() {
+	if mutant.Is(mutant.FailoverWithoutRaft) && c.staging {
+		c.conn.SetReadDeadline(time.Now().Add(time.Second))
+	}
+}
+
+func (c *receiver) restoreAnyway(end error) {
+	if n := c.host.node; mutant.Is(mutant.FailoverWithoutRaft) && errors.Is(end, os.ErrDeadlineExceeded) {
+		p := n.Cluster.State().Protections[c.hello.Domain]
+		p.Primary, p.Backup, p.Generation, p.Phase = n.Name, "", c.hello.Generation+1, core.Recovering
+		c.host.TakeOver(p)
+	}
+}

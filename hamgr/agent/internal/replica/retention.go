@@ -1,0 +1,245 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// This file deletes old copies of guests' disks from disk_dir. protocol.MayDelete decides whether a copy may go, and
+// protocol.DisksStay how long it is kept nevertheless. Copies that may hold the only version of some writes are never
+// deleted, and are listed for hamgr status.
+
+const (
+	// askTimeout limits the wait for libvirt or another host before a deletion.
+	askTimeout = 20 * time.Second
+	// keptEvery is how often the list that Kept returns is rebuilt.
+	keptEvery = time.Minute
+)
+
+// removeOlderDisks deletes the guest's earlier copies on this host. Call it only after the replica was flushed.
+func (r *replica) removeOlderDisks() {
+	copies, _ := r.host.copiesOf(r.guestID()) // the next flush tries again
+	for _, c := range copies {
+		if c.DirGeneration < r.hello.Generation {
+			r.host.deleteCopy(r.host.ctx, c, c.UUID)
+		}
+	}
+}
+
+// janitor looks after one guest's copies in disk_dir while no replica has them open. It offers them as stale replicas,
+// and deletes them when their retention is over. Each guest has its own, so that a stalled directory delays no other.
+type janitor struct {
+	*Host
+	guest diskstore.Guest
+	busy  atomic.Bool // a round is running, and uses the fields after kept
+	kept  atomic.Pointer[[]apiv1.KeptDisks]
+
+	keptAt   time.Time            // when kept was built
+	pauseEnd time.Time            // no deletion is attempted before this, because one has failed
+	unwanted map[string]time.Time // since when each copy is no longer needed, by directory
+	retried  time.Time            // when a guest that did not boot here was last tried
+}
+
+// runJanitors starts the janitors' rounds after every change of the cluster's state, and once a second.
+func (h *Host) runJanitors() {
+	var warned time.Time
+	h.node.Follow(h.ctx, nil, func(known core.State) time.Duration {
+		if err := h.startRounds(known.Guests()); err != nil && time.Since(warned) > keptEvery {
+			warned = time.Now()
+			h.node.Log.Warn("failed to read disk_dir; copies that cannot be read are kept", "err", err)
+		}
+		return time.Second
+	})
+}
+
+// startRounds starts a round for each guest that is lost or has copies here, unless its last one is still running.
+func (h *Host) startRounds(known core.State) error {
+	guests, err := h.node.Disks().Guests(known)
+	for _, p := range known.Protections {
+		if p.Phase == core.Lost {
+			guests = append(guests, guestOf(p))
+		}
+	}
+	for _, g := range guests {
+		h.janitors.LoadOrStore(g, &janitor{Host: h, guest: g, unwanted: map[string]time.Time{}})
+	}
+	for g, value := range h.janitors.Range {
+		switch j := value.(*janitor); {
+		case !j.busy.CompareAndSwap(false, true):
+		case err == nil && !slices.Contains(guests, j.guest):
+			h.janitors.Delete(g)
+		default:
+			h.work.Go(func() {
+				defer j.busy.Store(false)
+				if p := known.Protections[j.guest.Name]; p.UUID == j.guest.UUID {
+					j.offerSpare(h.ctx, known, p)
+				}
+				j.tidy(h.ctx)
+			})
+		}
+	}
+	return err
+}
+
+// tidy deletes the copies whose retention is over, and notes those that have to stay. It always uses the newest state,
+// so that it leaves alone what a session is about to use.
+func (j *janitor) tidy(ctx context.Context) {
+	idle, renew := j.idle(j.guest.Name), time.Since(j.keptAt) > keptEvery
+	if time.Now().Before(j.pauseEnd) || !idle && !renew {
+		return
+	}
+	if idle {
+		j.node.Disks().RemoveEmpty(j.guest)
+	}
+	var kept []apiv1.KeptDisks
+	state := j.node.Cluster.State()
+	copies, err := j.node.Disks().Copies(j.guest, state)
+	for _, c := range copies {
+		if idle && !j.expire(ctx, c, state) {
+			j.pauseEnd = time.Now().Add(time.Minute)
+		}
+		if c.State == core.CopyUnknown {
+			err = errors.Join(err, c.Info.Err)
+		}
+		if renew && mayBeUnique(c, state) && j.unused(ctx, c) {
+			kept = append(kept, keptIn(c))
+		}
+	}
+	if renew && err != nil {
+		j.node.Log.Warn("failed to read disk_dir; copies that cannot be read are kept", "domain", j.guest.Name, "err", err)
+	}
+	if renew {
+		j.kept.Store(&kept)
+		j.keptAt = time.Now()
+	}
+}
+
+// mayBeUnique reports whether a copy stays because it may have writes that the guest lacks. The ordinary copies of a
+// protected guest do not count, even while the guest is lost.
+func mayBeUnique(c diskstore.Copy, s core.State) bool {
+	if s.Protections[c.Domain].UUID == c.UUID && !c.Diverged && c.State != core.CopyUnknown {
+		return false
+	}
+	return !protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID))
+}
+
+func (h *Host) unused(ctx context.Context, c diskstore.Copy) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	used, err := image.InUse(ctx, h.node.Libvirt, c.Info.Files, "")
+	return !used && err == nil
+}
+
+func keptIn(c diskstore.Copy) apiv1.KeptDisks {
+	k := apiv1.KeptDisks{Domain: c.Domain, Dir: c.Dir, Bytes: image.Usage(c.Dir)}
+	for _, path := range c.Info.Files {
+		if st, err := os.Stat(path); err == nil && st.ModTime().After(k.Written) {
+			k.Written = st.ModTime()
+		}
+	}
+	return k
+}
+
+// Kept returns the copies that no guest uses, and that stay because they may have writes that no other copy has.
+func (h *Host) Kept() (all []apiv1.KeptDisks) {
+	for _, j := range h.janitors.Range {
+		if kept := j.(*janitor).kept.Load(); kept != nil {
+			all = append(all, *kept...)
+		}
+	}
+	slices.SortFunc(all, func(a, b apiv1.KeptDisks) int { return strings.Compare(a.Dir, b.Dir) })
+	return all
+}
+
+// expire deletes a copy if its retention is over. It returns false if the deletion was due but did not happen.
+func (j *janitor) expire(ctx context.Context, c diskstore.Copy, s core.State) bool {
+	stay := protocol.DisksStay(c.Copy, s)
+	if stay == protocol.Always || j.node.Releases.Pending(c.UUID) {
+		delete(j.unwanted, c.Dir)
+		return true
+	}
+	if j.unwanted[c.Dir].IsZero() {
+		j.unwanted[c.Dir] = time.Now()
+	}
+	if time.Since(j.unwanted[c.Dir]) < stay {
+		return true
+	}
+	protected := s.Protections[c.Domain].UUID == c.UUID
+	former := ""
+	if stay == 0 || protected { // the guest runs elsewhere
+		former = c.UUID
+	}
+	confirmed := protected || c.Unfinished() || j.ownerHas(ctx, s.Nodes[s.Ended[c.Domain].Primary], c.Domain)
+	if !confirmed || !j.deleteCopy(ctx, c, former) {
+		j.unwanted[c.Dir] = time.Now() // the retention starts again
+		return false
+	}
+	delete(j.unwanted, c.Dir)
+	return true
+}
+
+// superseded reports whether the replica of an ended session can be deleted immediately. The cluster's state is not
+// enough for that: a protection can be ended by force while the guest's host is unreachable, perhaps for good.
+func (r *replica) superseded() bool {
+	n, name := r.node, r.hello.Domain
+	state := n.Cluster.State()
+	if _, protected := state.Protections[name]; protected || !n.Disks().MayDelete(r.guestID(), r.hello.Generation, state) {
+		return false
+	}
+	unfinished := n.Disks().Inspect(r.diskDir()).State == storage.Inconsistent
+	return unfinished || r.host.ownerHas(r.host.ctx, state.Nodes[state.Ended[name].Primary], name)
+}
+
+// ownerHas reports whether the host that ran a guest when its protection ended still has its newest disks.
+func (h *Host) ownerHas(ctx context.Context, owner core.Node, name string) bool {
+	if owner.Name == "" || h.node.Host == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	g, err := h.node.Host(owner).Disks(ctx, name, nil)
+	return err == nil && g.Whole()
+}
+
+// deleteCopy deletes a copy if the rules allow it and nothing uses it. The inactive definition of the guest with the
+// UUID former is outdated, and does not count as a use.
+func (h *Host) deleteCopy(ctx context.Context, c diskstore.Copy, former string) (deleted bool) {
+	if h.node.Releases.Pending(c.UUID) { // the guest has run here, and the cluster does not know yet
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	foreign, err := h.node.Disks().Delete(c, h.deletion(ctx, c, former))
+	switch log := h.node.Log.With("domain", c.Domain, "dir", c.Dir); {
+	case errors.Is(err, diskstore.ErrNeeded):
+	case errors.Is(err, diskstore.ErrInUse):
+		log.Info("keeping an old copy of the disks", "cause", err)
+	case err != nil:
+		log.Warn("failed to delete an old copy of the disks", "err", err)
+	case len(foreign) > 0:
+		log.Warn("deleted an old copy of the disks, except for files that hamgr did not create", "files", foreign)
+	default:
+		log.Info("deleted an old copy of the disks", "state", c.State)
+	}
+	return err == nil
+}
+
+func (h *Host) deletion(ctx context.Context, c diskstore.Copy, former string) diskstore.Deletion {
+	return diskstore.Deletion{
+		State: h.node.Cluster.State,
+		InUse: func(files []string) (bool, error) { return image.InUse(ctx, h.node.Libvirt, files, former) },
+		Lock:  h.dirsOf(c.UUID),
+	}
+}

@@ -1,0 +1,154 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestReplicaWaitsForTheManagersAfterItsConnection(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	c.hangUp()
+	c.awaitState(waiting)
+	c.decide(core.FailOver)
+	c.awaitState(empty)
+	if p := c.guest(); p.Primary != "h2" || p.Phase != core.Solo || wait.IsClosed(c.processes()[0].exited) {
+		t.Errorf("got phase %s on %s, want a guest that runs alone on h2", p.Phase, p.Primary)
+	}
+}
+
+// The agent may act on an older state than the one that has admitted a session.
+func TestOlderStateDoesNotReleaseAReplica(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	c.Update(core.State{})
+	must(t, c.call(t.Context(), "g1", check.Patience, func(*slot) error { return nil }))
+	must(t, c.call(t.Context(), "g1", check.Patience, func(*slot) error { return nil })) // The slot has seen the state.
+	c.checkpoint()
+}
+
+// The OOM killer may strike at any time, and the managers may be out of reach.
+func TestKilledStandbyIsReleasedWithoutADecision(t *testing.T) {
+	for name, connected := range map[string]bool{"receiving": true, "waiting": false} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, true)
+			c.protect()
+			if !connected {
+				c.hangUp()
+				c.awaitState(waiting)
+			}
+			c.processes()[0].kill()
+			c.awaitState(empty)
+			if left, _ := filepath.Glob(c.node.MemoryDir + "/*/*"); len(left) > 0 {
+				t.Errorf("got the files %v, want the replica freed", left)
+			}
+			if connected {
+				check.Until(t, "the managers are told", func() bool { return c.guest().Phase == core.Solo })
+			} else if c.apply(core.Command{Kind: core.FailOver}); c.TakeOver(c.guest()) {
+				t.Error("got a restore from the freed replica, want none")
+			}
+		})
+	}
+}
+
+func TestReleaseWaitsForUsersButARestoreDoesNot(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	r, err := c.borrow("g1", c.hello.Generation)
+	must(t, err)
+	c.decide(core.FailOver)
+	check.Receive(t, r.ctx.Done(), "the user is asked to return")
+	if c.guest().Phase != core.Solo || r.memory.Load() == nil {
+		t.Errorf("got phase %s and memory %v, want a restored guest whose replica still exists", c.guest().Phase, r.memory.Load())
+	}
+	if _, err := c.borrow("g1", c.hello.Generation); err == nil {
+		t.Error("got a new user during the release, want an error")
+		r.users.Done()
+	}
+	r.users.Done()
+	c.awaitState(empty)
+}
+
+func TestSessionCancelsATrial(t *testing.T) {
+	c := newCluster(t, true)
+	running, result := make(chan struct{}), make(chan error, 1)
+	go func() {
+		result <- c.trial(t.Context(), "g1", func(ctx context.Context, _ *replica) error {
+			close(running)
+			return wait.Sleep(ctx, time.Hour)
+		})
+	}()
+	check.Receive(t, running, "the trial starts")
+	c.protect()
+	if err := check.Receive(t, result, "the trial ends"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want a cancelled trial", err)
+	}
+	must(t, c.Try(t.Context(), apiv1.GuestNeeds{Domain: "g1"})) // The standby is the proof.
+}
+
+func TestBusySlotDoesNotDelayAnotherGuest(t *testing.T) {
+	c := newCluster(t, true)
+	stalled := make(chan struct{})
+	go c.call(t.Context(), "g2", check.Patience, func(*slot) error {
+		close(stalled)
+		return wait.Sleep(t.Context(), time.Hour)
+	})
+	check.Receive(t, stalled, "the slot of g2 is busy")
+	c.protect()
+	c.decide(core.FailOver)
+	check.Until(t, "g1 is restored", func() bool { return c.guest().Phase == core.Solo })
+	if err := c.call(t.Context(), "g2", time.Millisecond, nil); err == nil {
+		t.Error("got no error from the busy slot, want one")
+	}
+}
+
+// The guest's disk writes share the connection with its memory, and the primary gives up when they have waited for 4 s.
+// The cancelled context stands for a reservation that takes minutes.
+func TestReservingMemoryDoesNotBlockDiskWrites(t *testing.T) {
+	c := newCluster(t, true)
+	c.dial()
+	must(t, c.sendHello())
+	stalled, cancel := context.WithCancel(t.Context())
+	cancel()
+	c.replicas()["g1"].ctx = stalled
+	must(t, c.sendLayout())
+	if answer, got := c.checkpoint(), c.processes()[0].allocated(); !answer.Unproven || got > 0 {
+		t.Errorf("got %+v with %d bytes allocated, want an unproven commit that has not waited for any", answer, got)
+	}
+}
+
+func TestGuestIsProtectedOnceItsMemoryIsReserved(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	check.Until(t, "a proven commit", func() bool { return !c.checkpoint().Unproven })
+	if got := c.processes()[0].allocated(); got < guestMemory {
+		t.Errorf("got %d bytes allocated, want %d", got, guestMemory)
+	}
+}
+
+// If the disks still counted as a replica while the guest writes to them, hamgr could delete them.
+func TestDisksArePromotedBeforeTheGuestResumes(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect()
+	dir, resumed := c.replicas()["g1"].diskDir(), make(chan storage.Info, 1)
+	c.activate = func(context.Context) error {
+		resumed <- c.node.Disks().Inspect(dir)
+		return nil
+	}
+	c.decide(core.FailOver)
+	wantRole(t, check.Receive(t, resumed, "the guest resumes"), storage.RolePrimary)
+	c.awaitState(empty)
+	if _, err := os.Stat(filepath.Join(dir, "vda.raw")); err != nil {
+		t.Errorf("got %v, want the guest's disk kept", err)
+	}
+}

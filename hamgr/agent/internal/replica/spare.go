@@ -1,0 +1,203 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// A host that no longer receives a guest's writes has a stale replica (core.Spare). It stays bootable during a resync,
+// and an operator can boot the guest from it if nothing newer is left.
+
+func guestOf(p core.Protection) diskstore.Guest { return diskstore.Guest{Name: p.Domain, UUID: p.UUID} }
+
+func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, error) {
+	copies, err := h.copiesOf(guestOf(p))
+	if err != nil {
+		return diskstore.Copy{}, err
+	}
+	return diskstore.NewestBootable(copies)
+}
+
+// noSpare tells the cluster that this host no longer has a stale replica, if the cluster counts on one.
+func (r *replica) noSpare(why string) {
+	n := r.node
+	if n.Cluster.State().Protections[r.hello.Domain].Spare.Node != n.Name {
+		return
+	}
+	r.log.Warn("the guest cannot be booted on this host until the resync has finished", "cause", why)
+	r.host.work.Go(func() { r.withdrawSpare(r.host.ctx, why) })
+}
+
+func (r *replica) withdrawSpare(ctx context.Context, why string) {
+	c := core.Command{Kind: core.SpareGone, Backup: r.node.Name, Cause: why}
+	r.tell(ctx, c, func(p core.Protection) bool { return p.Spare.Node == r.node.Name })
+}
+
+// bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
+func bootsFromCopy(o core.Protection, host string) bool {
+	ordered := o.Primary == host && o.Phase == core.Recovering && !o.ColdStart && o.Generation > 0
+	return ordered && (o.Mode == core.ModeRestart || o.BootsSpare(host))
+}
+
+// reopen opens the copy from which a guest is to be booted, and returns nil if there is none. Unless it is a stale
+// replica, an earlier process has kept it. It then has every acknowledged write, because output waited for its commits.
+func (h *Host) reopen(o core.Protection) *replica {
+	if !bootsFromCopy(o, h.node.Name) {
+		return nil
+	}
+	dir, stale := h.node.Disks().CopyDir(guestOf(o), o.Generation-1), o.BootsSpare(h.node.Name)
+	if _, err := os.Lstat(dir); err != nil && stale {
+		h.moveSpare(o, dir)
+	}
+	info := h.node.Disks().Inspect(dir)
+	if info.Err == nil && info.Hello != nil {
+		hello := *info.Hello
+		if !stale && (!hello.Boot || hello.Generation != o.Generation-1) {
+			return nil // A power cut can leave the copy from before a resync here.
+		}
+		hello.Boot, hello.Generation = true, o.Generation-1
+		var disks *storage.Disks
+		disks, info.Err = storage.Open(dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Stale: stale})
+		if info.Err == nil {
+			r := newReplica(h, hello)
+			r.disks = disks
+			return r
+		}
+	}
+	if info.Err != nil && !errors.Is(info.Err, fs.ErrNotExist) {
+		h.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "dir", dir, "err", info.Err)
+	}
+	return nil
+}
+
+// moveSpare moves the newest bootable copy to the directory of the guest's previous generation.
+func (h *Host) moveSpare(o core.Protection, to string) {
+	dirs := h.dirsOf(o.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	c, err := h.newestBootable(o)
+	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // A primary copy is started from its definition.
+		return
+	}
+	if err == nil {
+		err = storage.Move(c.Dir, to)
+	}
+	if err != nil {
+		h.node.Log.Warn("found no stale replica to boot the guest from", "domain", o.Domain, "err", err)
+	}
+}
+
+// replacesPrimaryCopy reports whether c is a replica that was made from the disks that the guest ran from on this host.
+func replacesPrimaryCopy(c diskstore.Copy, ran core.Spare) bool {
+	return c.Role == core.RoleReplica && (c.Info.Commit.IsHandover() || c.Info.Until.After(ran.Of))
+}
+
+// knowsSpares reports whether all nodes understand the commands about stale replicas.
+func knowsSpares(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
+
+// retryEvery is the interval between two attempts to boot a guest whose boot has failed on this host.
+const retryEvery = time.Minute
+
+// offerSpare tells the cluster if a lost guest could be booted from this host's disks. The cluster may have forgotten
+// that when the hosts lost power. It also retries a guest that failed to boot here after a failover.
+func (j *janitor) offerSpare(ctx context.Context, known core.State, p core.Protection) {
+	if !knowsSpares(known) || j.withdrawFailedSpare(ctx, p) {
+		return
+	}
+	if p.Phase != core.Lost || p.Primary == j.node.Name || !j.idle(p.Domain) {
+		return
+	}
+	var c core.Command
+	if p.Spare.Node == j.node.Name && p.Spare.NotBooted != "" {
+		c = j.retrySpare(ctx, p)
+	} else if found := j.spareOf(ctx, known, p); found.Node != "" {
+		c = core.Command{Kind: core.SpareFound, Spare: &found, Cause: found.Warning()}
+		if known.Level() < core.Since["Spare.unclean"] { // During an upgrade, only the event carries the warning.
+			found.Unclean = false
+		}
+	}
+	if c.Kind == core.BootSpare || c.Spare != nil && p.LacksSpare(*c.Spare) {
+		c.Domain, c.Generation = p.Domain, p.Generation
+		_ = j.node.Propose(ctx, c) // The next round tries again.
+	}
+}
+
+// retrySpare checks whether a guest that failed to boot here would boot now, and returns the command that reports the
+// result. It returns no command if the last check was recent.
+func (j *janitor) retrySpare(ctx context.Context, p core.Protection) core.Command {
+	if time.Since(j.retried) < retryEvery {
+		return core.Command{}
+	}
+	j.retried = time.Now()
+	c := core.Command{
+		Kind: core.BootSpare, Backup: j.node.Name, Cause: "what it lacked on " + j.node.Name + " is there",
+	}
+	if err := j.trySpare(ctx, p); err != nil {
+		c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: j.node.Name, Of: p.Spare.Of, NotBooted: err.Error()}
+	}
+	return c
+}
+
+// withdrawFailedSpare tells the cluster if the stale replica that it counts on has failed. The process that noticed the
+// failure may have been stopped before it could report it.
+func (h *Host) withdrawFailedSpare(ctx context.Context, p core.Protection) (withdrawn bool) {
+	if p.Spare.Node != h.node.Name || p.Spare.Ran || p.Phase == core.Recovering {
+		return false
+	}
+	copies, _ := h.copiesOf(guestOf(p)) // an error proves nothing
+	failed := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed })
+	if _, err := diskstore.NewestBootable(copies); failed < 0 || !errors.Is(err, diskstore.ErrNoCopy) {
+		return false
+	}
+	_ = h.node.Propose(ctx, core.Command{ // after an error, the next call tries again
+		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name,
+		Cause: failureCause(h.node.Name, copies[failed].Info.Err),
+	})
+	return true
+}
+
+// spareOf returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
+func (h *Host) spareOf(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
+	if c, err := h.newestBootable(p); err == nil {
+		found = core.Spare{Node: h.node.Name, Of: c.Info.Until, Unclean: c.State == core.CopyUnclean}
+	}
+	left := known.Left(p, h.node.Name)
+	if !p.Disks || !left.After(found.Of) || p.Spare.Node == h.node.Name && p.Spare.Ran {
+		return found
+	}
+	if i, err := h.node.Libvirt.Inspect(ctx, p.Domain); err == nil && i.UUID == p.UUID && !i.Running() && !i.Sleeps() {
+		found = core.Spare{Node: h.node.Name, Of: left, Ran: true}
+	}
+	return found
+}
+
+// trySpare does a trial start, and returns the reason if the guest still cannot be booted on this host.
+func (h *Host) trySpare(ctx context.Context, p core.Protection) error {
+	c, err := h.newestBootable(p)
+	if err != nil {
+		return err
+	}
+	hello := *c.Info.Hello
+	free, err := node.FreeMemory()
+	if err != nil {
+		return err
+	}
+	list, err := preflight.CheckBootCapacity(ctx, h.node.Libvirt, preflight.Needs{XML: hello.DomainXML}, nil, free)
+	if err := cmp.Or(err, list.Err()); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
+	defer cancel()
+	return h.trial(ctx, p.Domain, func(ctx context.Context, _ *replica) error { return h.startBoot(ctx, hello, c.Dir) })
+}

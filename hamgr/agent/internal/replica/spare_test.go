@@ -1,0 +1,193 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// session is a backup's part in one of g1's, in which each write has the letter of the session.
+func session(t *testing.T, b *Host, generation uint64, letter string, known ...wire.Moment) *replica {
+	t.Helper()
+	s := newReplica(b, wire.Hello{Domain: "g1", UUID: "u", Generation: generation, Session: letter, Known: known, Boot: true, Disks: []wire.Disk{{Target: "vda", Size: 1 << 20}}})
+	must(t, s.resumeDisks())
+	if s.disks == nil {
+		var err error
+		s.disks, err = storage.CreateDisks(s.diskDir(), letter, s.hello.Disks)
+		must(t, err)
+	}
+	must(t, s.prepareDisks())
+	write(t, s)
+	return s
+}
+
+func write(t *testing.T, s *replica) {
+	t.Helper()
+	ours, theirs := check.Pipe()
+	defer theirs.Close()
+	sender, sent := wire.NewSender(ours), make(chan error, 1)
+	defer sender.Close()
+	go func() {
+		sent <- sender.Disk(t.Context(), 1, []wire.DiskWrite{{Length: 4096, Data: bytes.Repeat([]byte(s.hello.Session), 4096)}})
+	}()
+	f, err := wire.NewReceiver(theirs).Next()
+	if err = errors.Join(err, check.Receive(t, sent, "the disk's write is sent")); err == nil {
+		err = s.disks.Add(1, f.Payload)
+	}
+	must(t, err)
+}
+
+// TestOlderCopyIsBooted: the disks of a session that came to nothing are booted as they were before it, unless they have changed since.
+func TestOlderCopyIsBooted(t *testing.T) {
+	for _, room := range []bool{true, false} {
+		n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
+		b := New(n, nil)
+		s := session(t, b, 1, "a")
+		s.disks.Expect(1, 1)
+		must(t, s.disks.Commit(1))
+		s.disks.Close()
+		s = session(t, b, 3, "b", wire.Moment{Session: "a", Epoch: 1})
+		if s.disks.Since() == nil {
+			t.Fatal("the disks of the first session are of no use")
+		}
+		s.disks.Close()
+		if !room { // the next session resyncs in place
+			s = newReplica(b, s.hello)
+			must(t, s.resumeDisks())
+			write(t, s)
+			s.disks.Close()
+		}
+
+		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
+		s = b.reopen(o)
+		if (s != nil) != room {
+			t.Fatalf("room for both: %v, and to be booted: %v", room, s)
+		}
+		if s == nil {
+			continue
+		}
+		must(t, s.disks.Freeze(o.Generation))
+		if text, err := os.ReadFile(s.disks.Path(0)); err != nil || text[0] != 'a' {
+			t.Errorf("the disk has %q of the later session, %v", text[:1], err)
+		}
+		s.disks.Close()
+	}
+}
+
+// TestDisksAfterAPowerCut: a host that has booted offers the copies that it had flushed, and boots a guest from them only if somebody orders that.
+func TestDisksAfterAPowerCut(t *testing.T) {
+	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
+	b := New(n, nil)
+	s := session(t, b, 1, "a")
+	s.disks.Expect(1, 1)
+	must(t, s.disks.Commit(1))
+	if done, err := s.disks.Flush(); !done || err != nil {
+		t.Fatal(done, err)
+	}
+	s.disks.Close()
+	mark := filepath.Join(s.diskDir(), "replica")
+	text, err := os.ReadFile(mark)
+	if err == nil {
+		err = os.WriteFile(mark, bytes.ReplaceAll(text, []byte(storage.BootID()), []byte("another")), 0o600)
+	}
+	must(t, err)
+	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Phase: core.Lost, Generation: 2}}
+	found := b.spareOf(t.Context(), core.State{}, p)
+	if found.Node != "h2" || found.Of.IsZero() || !p.LacksSpare(found) {
+		t.Fatalf("found: %+v", found)
+	}
+	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
+	if b.reopen(p) != nil {
+		t.Error("nobody has ordered it, and the guest is booted from disks that may lack something")
+	}
+	p.Spare, p.Generation, p.Mode = found, 5, core.Buffer
+	if s = b.reopen(p); s == nil {
+		t.Fatal("ordered, and not booted")
+	}
+	s.disks.Close()
+}
+
+// TestHasOverlay: the directory has the guest's name, which may look like a pattern.
+func TestHasOverlay(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "web[1]*.uuid", "7")
+	must(t, os.MkdirAll(dir, 0o700))
+	for _, c := range []struct {
+		file string
+		want bool
+	}{{"vda.raw", false}, {"copy.qcow2", false}, {"vdb.qcow2", true}} {
+		must(t, os.WriteFile(filepath.Join(dir, c.file), nil, 0o600))
+		if storage.Inspect(dir).HasOverlay() != c.want {
+			t.Errorf("with %s: %v", c.file, !c.want)
+		}
+	}
+}
+
+// TestNoRoom: the primary hears why a backup takes no more of the disks, although it sends more than the backup looks at. The managers are not told:
+// the replica is good until the primary gives it up.
+func TestNoRoom(t *testing.T) {
+	m := &managers{}
+	s := session(t, New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, m), nil), 1, "a")
+	defer s.disks.Close()
+	s.disks.Expect(1, 1)
+	must(t, s.disks.Commit(1))
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer ln.Close()
+	primary, err := net.Dial("tcp", ln.Addr().String())
+	must(t, err)
+	backup, err := ln.Accept()
+	must(t, err)
+	go func() {
+		defer backup.Close()
+		(&receiver{replica: s, wire: wire.NewReceiver(backup)}).reportFullDisk()
+	}()
+	sender := wire.NewSender(primary)
+	defer sender.Close()
+	for range 32 {
+		must(t, sender.Disk(t.Context(), 2, []wire.DiskWrite{{Length: 1 << 20, Data: make([]byte, 1<<20)}}))
+	}
+	var refused *wire.RefusedError
+	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no space left") || len(m.told) > 0 {
+		t.Errorf("the primary hears %v, and the managers %v", err, m.told)
+	}
+}
+
+// TestBesideIsNoDisk: the guest does not get its firmware's variables and its TPM's state as disks. Nor do they keep its disks of former times, which had
+// none of these beside them, from being used.
+func TestBesideIsNoDisk(t *testing.T) {
+	s := &replica{hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Size: 4096}, {Target: image.NVRAMTarget, Size: 4096}, {Target: image.TPMTarget, Size: wire.FileDisk}}}}
+	dir := filepath.Join(t.TempDir(), "7")
+	disks, err := storage.CreateDisks(dir, "", s.hello.Disks)
+	must(t, err)
+	defer disks.Close()
+	spec := specOf(s.hello, disks)
+	if len(spec.Disks) != 1 || spec.Disks["vda"].Path == "" || spec.Beside[image.NVRAMTarget] != disks.Path(1) || spec.Beside[image.TPMTarget] != disks.Path(2) {
+		t.Errorf("it would have %+v, and beside them %v", spec.Disks, spec.Beside)
+	}
+	for _, name := range []string{image.NVRAMTarget, image.TPMTarget} {
+		must(t, os.Remove(filepath.Join(dir, name+".raw")))
+	}
+	older, err := s.openImages(spec.Disks)
+	if err != nil || len(older) != len(s.hello.Disks) {
+		t.Fatalf("%d disks of former times, %v", len(older), err)
+	}
+	for i, want := range []int{4096, 0, 0} {
+		if n, err := older[i].ReadAt(make([]byte, 4096), 0); n != want || err != nil && !errors.Is(err, io.EOF) {
+			t.Errorf("disk %s: %d bytes, %v", s.hello.Disks[i].Target, n, err)
+		}
+		older[i].Close()
+	}
+}

@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// Try test-starts a guest on this host, and returns the reason if that fails. It starts a standby, or a paused boot if
+// g.Boot is set. The trial uses empty disks, copies nothing and leaves nothing behind, so existing copies of the
+// guest's disks are not touched. A standby that already exists counts as success.
+func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
+	proven := func(r *replica) bool { return r != nil && (!g.Boot || !r.hello.Boot) }
+	if proven(h.replicas()[g.Domain]) {
+		return nil
+	}
+	return h.trial(ctx, g.Domain, func(ctx context.Context, r *replica) error {
+		switch {
+		case proven(r), r != nil && time.Since(r.bootable) < bootableFor:
+			return nil
+		case r != nil:
+			return r.tryBoot(ctx)
+		}
+		if err := h.trying.acquire(ctx); err != nil {
+			return err
+		}
+		defer h.trying.release()
+		hello := wire.Hello{Domain: g.Domain, DomainXML: g.XML, QEMUVersion: g.QEMUVersion, Disks: node.WireDisks(g.Disks)}
+		if g.Boot {
+			return h.startBoot(ctx, hello, h.node.DiskDir)
+		}
+		return try(h.node.DiskDir, hello, func(spec standby.Spec) error { return standby.Try(ctx, h.node.Libvirt, spec, g.Blocks) })
+	})
+}
+
+// trial calls run in the slot of a guest, with its replica or nil. A failover or a new session cancels it.
+func (h *Host) trial(ctx context.Context, name string, run func(context.Context, *replica) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return h.call(ctx, name, standbyTimeout, func(s *slot) error {
+		h.mu.Lock()
+		s.cancelTrial = cancel
+		h.mu.Unlock()
+		return run(ctx, s.replica)
+	})
+}
+
+func (h *Host) cancelTrial(name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s := h.slots[name]; s != nil {
+		s.cancelTrial()
+	}
+}
+
+// try calls start with empty disks in a subdirectory of dir, and removes the disks afterwards.
+func try(dir string, h wire.Hello, start func(standby.Spec) error) error {
+	dir = filepath.Join(dir, diskstore.TrialDir)
+	if _, err := storage.Remove(dir); err != nil { // left by an earlier process
+		return err
+	}
+	disks, err := storage.CreateDisks(dir, "", h.Disks)
+	if err != nil {
+		return err
+	}
+	defer disks.Close() // this removes them
+	if err := start(specOf(h, disks)); !errors.Is(err, virt.ErrBusy) {
+		return err
+	}
+	return nil // the name is taken by the guest's previous copy, which is about to be terminated
+}
+
+// bootableFor is how long a successful trial boot is cached. A failure is not cached, because an operator may fix its
+// cause at any time.
+const bootableFor = 110 * time.Second
+
+// tryBoot test-starts the guest of a replica in restart mode, with the guest's current definition.
+func (r *replica) tryBoot(ctx context.Context) error {
+	err := r.host.startBoot(ctx, r.current(), r.diskDir())
+	if err == nil {
+		r.bootable = time.Now()
+	}
+	return err
+}
+
+// startBoot starts a paused guest from empty disks below dir, and terminates it.
+func (h *Host) startBoot(ctx context.Context, hello wire.Hello, dir string) error {
+	return try(dir, hello, func(spec standby.Spec) error { return standby.TryBoot(ctx, h.node.Libvirt, spec) })
+}
