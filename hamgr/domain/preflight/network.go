@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"libvirt.org/go/libvirt"
@@ -111,20 +112,52 @@ func lookupNetwork(c *libvirt.Connect, name string) (def libvirtxml.Network, act
 func HostLocalNetworks(ctx context.Context, h *virt.Host, i virt.Info) ([]string, error) {
 	return virt.Query(ctx, h, "read the networks of "+i.Name, func(c *libvirt.Connect) (names []string, err error) {
 		for _, nic := range guestxml.Devices(i.Domain).Interfaces {
-			if nic.Source == nil || nic.Source.Network == nil || slices.Contains(names, nic.Source.Network.Network) {
-				continue
-			}
-			name := nic.Source.Network.Network
-			network, _, err := lookupNetwork(c, name)
+			networks, err := networksOf(c, nic.Source)
 			if err != nil {
-				return nil, fmt.Errorf("read network %s: %w", name, err)
+				return nil, err
 			}
-			if network.Forward == nil || slices.Contains([]string{"", "nat", "route", "open"}, network.Forward.Mode) {
-				names = append(names, name)
+			for _, n := range networks {
+				isLocal := n.Forward == nil || slices.Contains([]string{"", "nat", "route", "open"}, n.Forward.Mode)
+				if isLocal && !slices.Contains(names, n.Name) {
+					names = append(names, n.Name)
+				}
 			}
 		}
 		return names, nil
 	})
+}
+
+// networksOf returns the libvirt networks that an interface uses, whether it names the network or only its bridge.
+func networksOf(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) (found []libvirtxml.Network, err error) {
+	var names []string
+	switch {
+	case source != nil && source.Network != nil:
+		names = []string{source.Network.Network}
+	case source != nil && source.Bridge != nil:
+		// libvirt may have been installed without its network driver.
+		if names, err = c.ListNetworks(); err != nil && !virt.HasCode(err, libvirt.ERR_NO_SUPPORT) && !noNetworkDaemon(err) {
+			return nil, fmt.Errorf("list the networks: %w", err)
+		}
+	}
+	for _, name := range names {
+		network, _, err := lookupNetwork(c, name)
+		switch {
+		case source.Bridge != nil && virt.HasCode(err, libvirt.ERR_NO_NETWORK): // It has just been removed.
+		case err != nil:
+			return nil, fmt.Errorf("read network %s: %w", name, err)
+		case source.Bridge == nil && network.Forward != nil && network.Forward.Mode == "bridge" && network.Bridge != nil:
+			bridge := libvirtxml.DomainInterfaceSourceBridge{Bridge: network.Bridge.Name} // It may be another network's.
+			return networksOf(c, &libvirtxml.DomainInterfaceSource{Bridge: &bridge})
+		case source.Bridge == nil, network.Bridge != nil && network.Bridge.Name == source.Bridge.Bridge:
+			found = append(found, network)
+		}
+	}
+	return found, nil
+}
+
+// noNetworkDaemon reports whether a modular libvirt could not connect to virtnetworkd, which bridges do not need.
+func noNetworkDaemon(err error) bool {
+	return virt.HasCode(err, libvirt.ERR_SYSTEM_ERROR) && strings.Contains(err.Error(), "virtnetworkd")
 }
 
 // checkOtherDomains checks that no other domain of this host has the guest's UUID, and that no active domain has one of

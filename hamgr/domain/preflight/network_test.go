@@ -1,0 +1,47 @@
+package preflight
+
+import (
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// hostWithNetworks returns libvirt's mock host, which has the NAT network "default" on virbr0, and adds two networks
+// that only name a bridge.
+func hostWithNetworks(t *testing.T) *virt.Host {
+	t.Helper()
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	t.Cleanup(func() { h.Close() })
+	for name, bridge := range map[string]string{"lan": "br0", "alias": "virbr0"} {
+		must(t, h.WithConnection(t.Context(), "create a network", func(c *libvirt.Connect) error {
+			n, err := c.NetworkCreateXML(
+				"<network><name>" + name + "</name><forward mode='bridge'/><bridge name='" + bridge + "'/></network>")
+			if err == nil {
+				t.Cleanup(func() { _, _ = n.Destroy(), n.Free() })
+			}
+			return err
+		}))
+	}
+	return h
+}
+
+func TestHostLocalNetworkIsFoundByEveryName(t *testing.T) {
+	h := hostWithNetworks(t)
+	for nic, want := range map[string]string{
+		"type='network'><source network='default'/>": "default",
+		"type='bridge'><source bridge='virbr0'/>":    "default",
+		"type='network'><source network='alias'/>":   "default",
+		"type='network'><source network='lan'/>":     "",
+		"type='bridge'><source bridge='br0'/>":       "",
+	} {
+		d := domainFromXML(t, "<devices><interface "+nic+"</interface></devices>")
+		names, err := HostLocalNetworks(t.Context(), h, virt.Info{Domain: d})
+		if got := strings.Join(names, ","); got != want || err != nil {
+			t.Errorf("%s: got %q (%v), want %q", nic, got, err, want)
+		}
+	}
+}
