@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -39,7 +40,8 @@ type backupJob struct {
 	restore                       bool
 	disks                         string
 	trustDefinition, skipFirmware bool
-	rollback                      *rollback // nil for a plain restore
+	host                          *virt.Host // nil until a restore has connected to libvirt
+	rollback                      *rollback  // nil for a plain restore
 }
 
 const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for

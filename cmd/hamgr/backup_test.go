@@ -39,6 +39,11 @@ func newBackupHost(t *testing.T) *backupHost {
 		_ = json.NewDecoder(r.Body).Decode(&report)
 		h.reports = append(h.reports, report)
 	})
+	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
+		var p apiv1.ProtectionStatus
+		p.Domain, p.UUID, p.Primary = "web1", "another UUID than that of the snapshots", "h1"
+		_ = json.NewEncoder(w).Encode(apiv1.Status{Node: "h1", Leader: "h1", Index: 1, Protections: []apiv1.ProtectionStatus{p}})
+	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -130,6 +135,12 @@ func TestBackupNamesAMissingDisk(t *testing.T) {
 	h.addedVDB = true
 	h.want(0, "backup web1 DIR", "does not contain: disk vdb (/srv/vdb)")
 	h.want(0, "backup list web1 DIR -o json", "disk vdb (/srv/vdb)")
+}
+
+func TestRollbackRefusesTheBackupOfAnotherGuest(t *testing.T) {
+	h := newBackupHost(t)
+	h.want(0, "backup web1 DIR")
+	h.want(4, "rollback web1 DIR --yes --disks DIR", "the backup is of an earlier guest named web1")
 }
 
 func TestGuestNamedLikeASubcommand(t *testing.T) {

@@ -100,6 +100,9 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		return err
 	}
 	r, err := j.restoreFrom(cmd, b)
+	if j.host != nil {
+		defer j.host.Close()
+	}
 	if ctx.Err() != nil && err != nil {
 		return ctx.Err()
 	}
@@ -143,7 +146,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	}
 	if j.rollback != nil {
 		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
-		err = j.rollback.begin(cmd, b)
+		err = j.rollback.checkGuest(ctx, b)
 	} else {
 		err = j.checkCluster(ctx, &guest, &r)
 	}
@@ -154,12 +157,15 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
 	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
 	defer cancel()
-	host, err := virt.Open(connectCtx, cfg.LibvirtURI)
-	if err != nil {
+	if j.host, err = virt.Open(connectCtx, cfg.LibvirtURI); err != nil {
 		return r, err
 	}
-	defer host.Close()
-	plan, err := definition.PlanRestore(ctx, host, guest)
+	var plan *definition.RestorePlan
+	if j.rollback != nil {
+		plan, err = j.rollback.preview(ctx, guest)
+	} else {
+		plan, err = definition.PlanRestore(ctx, j.host, guest)
+	}
 	if err != nil {
 		return r, err
 	}
@@ -167,7 +173,6 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 		return r, err
 	}
 	err = j.install(ctx, chain, plan, &r)
-	r.Warnings = append(r.Warnings, plan.Warnings...)
 	return r, err
 }
 
@@ -256,6 +261,9 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
 	}
 	var questions []string
+	if j.rollback != nil {
+		questions = append(questions, j.rollback.question(b, plan))
+	}
 	if plan.Replaces && j.rollback == nil {
 		questions = append(questions, fmt.Sprintf("%s is defined on this host and would go back to %s. "+
 			"Its current images and a copy of its definition are kept.", j.guest, b.Time.Format(time.RFC3339)))
@@ -295,10 +303,11 @@ func (j *backupJob) install(
 		return err
 	}
 	if j.rollback != nil {
-		err = j.rollback.stop(ctx, r.Images)
+		plan, err = j.rollback.prepare(ctx, plan, r.Images)
 	}
 	if err == nil {
 		r.Previous, err = plan.Install(ctx, r.Images)
+		r.Warnings = append(r.Warnings, plan.Warnings...)
 	}
 	if errors.Is(err, definition.ErrOutcomeUnknown) {
 		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)

@@ -87,6 +87,14 @@ func (s *Server) cancelPower(r *http.Request, _ json.RawMessage) (any, error) {
 	return s.Cluster.State().Protections[p.Domain], err
 }
 
+func (s *Server) runningDefinition(r *http.Request, _ json.RawMessage) (any, error) {
+	p, err := s.runningGuest(r)
+	if err != nil {
+		return nil, err
+	}
+	return s.host(p.Primary).Definition(r.Context(), p.Domain)
+}
+
 func (s *Server) console(r *http.Request, q apiv1.ConsoleRequest) (any, error) {
 	p, err := s.runningGuest(r)
 	if err != nil {

@@ -152,6 +152,8 @@ func (s *Server) routes() []route {
 			s.decided(maxState, s.sealingState(s.lead(false, taking(s.restoreState)))),
 			"RestoreRequest -> RestoreResult: Restore an exported cluster state."},
 
+		{"GET /v1/protections/{domain}/definition", onlyHosts, s.afterCatchUp(s.runningDefinition),
+			"string: Get the domain XML of a running guest from its host. The response contains secrets."},
 		{"POST /v1/guests/{domain}/disk-move", onlyHosts, s.afterCatchUp(taking(s.moveDisks)),
 			"DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request with the ID of " +
 				"the response until the move is done."},

@@ -32,6 +32,17 @@ func (a *App) StopGuest(ctx context.Context, guest string, force bool, limit tim
 	return err
 }
 
+// CancelStop withdraws a pending stop. It fails if there is none.
+func (a *App) CancelStop(ctx context.Context, guest string) error {
+	return a.Client().Do(ctx, http.MethodDelete, protectionPath(guest)+"/power", nil, new(core.Protection))
+}
+
+// GuestDefinition returns the domain XML of a running guest, from whichever host runs it.
+func (a *App) GuestDefinition(ctx context.Context, guest string) (xml string, err error) {
+	err = a.Client().Do(ctx, http.MethodGet, protectionPath(guest)+"/definition", nil, &xml)
+	return xml, err
+}
+
 // StartGuest starts a guest that is off, and waits until it is protected.
 func (a *App) StartGuest(ctx context.Context, guest string, limit time.Duration) error {
 	ctx, cancel := a.withCopyTimeout(ctx, guest, limit, nil)

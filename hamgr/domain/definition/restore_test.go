@@ -125,6 +125,44 @@ func TestRestoreKeepsThePreviousState(t *testing.T) {
 	}))
 }
 
+func TestUndoRestore(t *testing.T) {
+	b := newRestoreBed(t)
+	p := b.plan()
+	kept, err := b.install(p)
+	check.Must(t, err)
+	check.Must(t, p.Undo(t.Context(), kept))
+	b.wantUnchanged()
+}
+
+func TestRestoreLeavesARunningGuestAlone(t *testing.T) {
+	b := newRestoreBed(t)
+	b.from.MayRun = true
+	check.Must(t, StartDefined(t.Context(), b.host, b.from.Name, ""))
+	p := b.plan()
+	_, installErr := b.install(p)
+	for _, err := range []error{installErr, p.Undo(t.Context(), Replaced{})} {
+		if !strings.Contains(fmt.Sprint(err), "shut it down first") {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	}
+	check.Must(t, b.host.Destroy(t.Context(), b.from.Name))
+	b.wantUnchanged()
+}
+
+func TestRestoreListsDifferences(t *testing.T) {
+	b := newRestoreBed(t)
+	nic := "<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='%s'/></interface>"
+	current := b.xml(b.nvram, fmt.Sprintf(nic, "br0")+"<disk type='file'><source file='/x'/><target dev='vdb'/></disk>")
+	current = strings.NewReplacer("old.raw", "moved.raw", ">1024<", ">2048<").Replace(current)
+	b.from.XML = b.xml(b.nvram, fmt.Sprintf(nic, "old0"))
+	p, err := PreviewRestore(t.Context(), b.host, b.from, current)
+	check.Must(t, err)
+	want := "disk vdb: attached -> none; interface 52:54:00:00:00:01: bridge br0 -> bridge old0; memory: 2048 KiB -> 1024 KiB"
+	if got := strings.Join(p.Differences(), "; "); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestFailedRestoreChangesNothing(t *testing.T) {
 	for name, sabotage := range map[string]func(*restoreBed) *RestorePlan{
 		"libvirt rejects the definition": func(b *restoreBed) *RestorePlan {

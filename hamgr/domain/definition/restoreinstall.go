@@ -88,7 +88,8 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 			return r, fmt.Errorf("write the UEFI variables: %w", err)
 		}
 	}
-	text, err := WithImages(p.tree.String(), files)
+	p.variables = files[image.NVRAMTarget]
+	text, err := p.Definition(files)
 	if err != nil {
 		return r, err
 	}
@@ -113,6 +114,24 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	}
 	p.finish(ctx)
 	return r, nil
+}
+
+// Undo returns the guest to its state before Install, which has returned r. The guest must be off, and must not have
+// run in between. The new images are not deleted.
+func (p *RestorePlan) Undo(ctx context.Context, r Replaced) error {
+	ctx = context.WithoutCancel(ctx)
+	if _, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false); err != nil {
+		return err
+	}
+	if r.TPMPath != "" {
+		if err := r.putBack(); err != nil {
+			return fmt.Errorf("put back the TPM state from %s: %w", r.TPM, err)
+		}
+	}
+	if err := p.host.Define(ctx, p.current); err != nil {
+		return err
+	}
+	return p.rollBack(r, p.variables)
 }
 
 // writeVariables stores the UEFI variables in a new file, and returns its path.

@@ -48,17 +48,32 @@ type RestorePlan struct {
 	tree             guestxml.Tree // the new definition, still with the original disks
 	current          string        // the current definition, if there is one
 	nvramDir, tpmDir string
+	variables        string // the file with the UEFI variables that Install has written
 }
 
 // PlanRestore checks that the guest can be defined on this host from a backup.
 func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePlan, error) {
+	return planRestore(ctx, h, from, func() (string, error) {
+		return replaceable(ctx, h, from.Name, from.UUID, from.MayRun)
+	})
+}
+
+// PreviewRestore is PlanRestore for a guest that still runs on another host, with the given definition. The result
+// must not be installed.
+func PreviewRestore(ctx context.Context, h *virt.Host, from FromBackup, current string) (*RestorePlan, error) {
+	return planRestore(ctx, h, from, func() (string, error) { return current, nil })
+}
+
+func planRestore(
+	ctx context.Context, h *virt.Host, from FromBackup, readCurrent func() (string, error),
+) (*RestorePlan, error) {
 	p := &RestorePlan{from: from, host: h, nvramDir: nvramDir, tpmDir: guestxml.TPMDir}
 	var err error
 	p.tree, err = readRestored(from)
 	if err != nil {
 		return nil, fmt.Errorf("the definition in the backup is invalid: %w", err)
 	}
-	p.current, err = replaceable(ctx, h, from.Name, from.UUID, from.MayRun)
+	p.current, err = readCurrent()
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +100,20 @@ func PlanRestore(ctx context.Context, h *virt.Host, from FromBackup) (*RestorePl
 	setNVRAMPath(p.tree, currentVariables)
 	p.detachAbsent(ctx)
 	return p, p.review(ctx, granted)
+}
+
+// Definition returns the new definition with the given images, by target.
+func (p *RestorePlan) Definition(images map[string]string) (string, error) {
+	return WithImages(p.tree.String(), images)
+}
+
+// Differences lists how the restored guest's hardware and settings differ from its current ones.
+func (p *RestorePlan) Differences() []string {
+	current, err := guestxml.ReadTree(p.current)
+	if err != nil { // The guest is not defined.
+		return nil
+	}
+	return differences(current, p.tree)
 }
 
 // readRestored parses the definition in a backup, and makes sure that libvirt will see the same guest in it.

@@ -2,6 +2,8 @@ package preflight
 
 import (
 	"context"
+	"errors"
+	"path/filepath"
 	"slices"
 
 	"libvirt.org/go/libvirt"
@@ -52,6 +54,26 @@ func CheckHost(ctx context.Context, h *virt.Host, n Needs) (finding.List, error)
 	}
 	files, err := checkFiles(ctx, h, d, n)
 	return slices.Concat(found, local, files), err
+}
+
+// CheckBoot returns the reasons why this host cannot boot a definition that a test start without networks, firmware,
+// TPM and host devices would not reveal.
+func CheckBoot(ctx context.Context, h *virt.Host, xml string) (finding.List, error) {
+	d, err := guestxml.Parse(xml)
+	if err != nil {
+		return nil, err
+	}
+	return virt.Query(ctx, h, "check what "+d.Name+" needs", func(c *libvirt.Connect) (finding.List, error) {
+		networks, networkErr := checkInterfaces(c, d)
+		secret, secretErr := checkTPMSecret(c, d)
+		found := slices.Concat(networks, secret, checkSwtpm(d), CheckUSBDevices(d))
+		for _, f := range requiredFiles(d, false) {
+			if filepath.IsAbs(f.Path) && !f.Optional && !f.Template && isMissing(f.Path) {
+				found = append(found, finding.Block(finding.FileMissing, "%s does not exist", f.Path))
+			}
+		}
+		return found, errors.Join(networkErr, secretErr)
+	})
 }
 
 // CheckLiveMigration returns the reasons why a running guest cannot be migrated to this host, although it might be
