@@ -105,6 +105,10 @@ func (s *Server) console(r *http.Request, q apiv1.ConsoleRequest) (any, error) {
 
 func (s *Server) grow(r *http.Request, q apiv1.GrowRequest) (any, error) {
 	p, err := s.runningGuest(r)
+	if p.Phase == core.Off {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+shell.Arg(p.Domain)+", and then grow the disk",
+			"%s is not running: it is off", p.Domain)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,8 @@ type Drained struct {
 	Empty bool     `json:"empty"`
 	Left  []string `json:"left"`            // what is still on the host
 	Stays []string `json:"stays,omitempty"` // why some of that cannot move now
+	// Stopped describes the guests that are off or lost, and have disks on the host. A drain does not move those.
+	Stopped []string `json:"stopped,omitempty"`
 	// Stuck is set if nothing has been able to move for StuckAfter. It is only set for a request that waits for a host
 	// which is shutting down.
 	Stuck bool           `json:"stuck,omitempty"`
@@ -44,6 +46,9 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 			d.Stays = s.Nodes[i].Stays
 			d.AsOf = digest(left, d.Stays)
 		}
+		if d.Stopped = s.StoppedOn(node); len(d.Stopped) > 0 {
+			d.AsOf = digest(left, d.Stays, d.Stopped)
+		}
 		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
 		if d.Stuck {
 			d.AsOf = "stuck"
@@ -70,6 +75,20 @@ func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 		left, moves = append(left, "transferring cluster leadership"), true
 	}
 	return left, moves && len(others) > 0
+}
+
+// StoppedOn describes the guests that are off or lost, and that are on a node or have a replica there.
+func (s Status) StoppedOn(node string) (list []string) {
+	for _, p := range s.Protections {
+		switch {
+		case p.Phase != core.Off && p.Phase != core.Lost:
+		case p.Primary == node:
+			list = append(list, fmt.Sprintf("%s (%s)", p.Domain, p.Phase))
+		case p.Spare.Node == node, p.Keeper == node:
+			list = append(list, fmt.Sprintf("the replica of %s (%s)", p.Domain, p.Phase))
+		}
+	}
+	return list
 }
 
 // remaining describes the part of the guest that is still on node.

@@ -31,6 +31,8 @@ type drainResult struct {
 	NotProtected []string `json:"not_protected,omitempty"`
 	// Remaining lists the unprotected guests that are still running on the host.
 	Remaining []string `json:"remaining,omitempty"`
+	// Stopped describes the protected guests that are off or lost, and that stay on the host or have a replica there.
+	Stopped []string `json:"stopped,omitempty"`
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
@@ -88,6 +90,11 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 				return err
 			}
 			return a.Print(r, func(w io.Writer) {
+				if len(r.Stopped) > 0 {
+					fmt.Fprintf(w, "%s is drained, but still holds %s. A guest moves only while it runs, "+
+						"so run hamgr start before you erase this host.\n", r.Node, strings.Join(r.Stopped, ", "))
+					return
+				}
 				fmt.Fprintln(w, r.Node, "is drained: no protected guests or replicas remain")
 			})
 		},
@@ -141,6 +148,7 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 	case i < 0 && len(s.Nodes) > 0 && s.Known() == nil: // the list of nodes is complete, and lacks this one
 		return r, s.NoSuchHost(r.Node)
 	}
+	r.Stopped = s.StoppedOn(r.Node)
 	for _, p := range s.Protections {
 		switch {
 		case p.Phase == core.Off || p.Phase == core.Lost:
@@ -156,6 +164,9 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 func showDrainPlan(w io.Writer, r drainResult) {
 	fmt.Fprintf(w, "Guests to move off %s: %s\n", r.Node, cmp.Or(strings.Join(r.Guests, ", "), "none"))
 	fmt.Fprintf(w, "Replicas to rebuild elsewhere: %s\n", cmp.Or(strings.Join(r.Replicas, ", "), "none"))
+	if len(r.Stopped) > 0 {
+		fmt.Fprintf(w, "Staying, because the guest is not running: %s\n", strings.Join(r.Stopped, ", "))
+	}
 	fmt.Fprintln(w, "This was a dry run. Nothing was changed.")
 }
 
@@ -189,6 +200,9 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 			a.warnf("cannot check whether the guests are protected again: %v", err)
 			return nil
 		}
+		if err == nil {
+			r.Stopped = s.StoppedOn(r.Node)
+		}
 		pending := r.pending(s)
 		if slices.ContainsFunc(pending, gettingReplica) {
 			progressAt = time.Now()
@@ -203,13 +217,13 @@ func (a *App) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 			return nil
 		case err == nil && names != shown:
 			shown = names
-			fmt.Fprintf(a.ErrOut, "%s is empty; waiting for new replicas of %s\n", r.Node, shown)
+			fmt.Fprintf(a.ErrOut, "%s is drained; waiting for new replicas of %s\n", r.Node, shown)
 		case err != nil && ctx.Err() == nil && time.Since(progressAt) > backupGrace:
-			return fmt.Errorf("%s is empty, but cannot check whether its guests are protected again: %w", r.Node, err)
+			return fmt.Errorf("%s is drained, but cannot check whether its guests are protected again: %w", r.Node, err)
 		}
 		if wait.Sleep(ctx, 2*pollInterval) != nil {
 			return apiv1.Failure(apiv1.CodeFailed, "run hamgr status --wait before you take another host down",
-				"%s is empty, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
+				"%s is drained, but not all guests are protected again yet: %s", r.Node, cmp.Or(shown, "status unknown"))
 		}
 	}
 }

@@ -106,7 +106,7 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{before, solo, syncing, apiv1.Failure(apiv1.CodeUnreachable, "", "busy"), done}
 	code, out, errOut := n.Hamgr(t, "drain", "h1")
 	want := "warning: unprotected guests stay on h1 and will stop if it shuts down: build\n" +
-		"h1 is empty; waiting for new replicas of web1\n"
+		"h1 is drained; waiting for new replicas of web1\n"
 	if code != 0 || errOut != want || !strings.Contains(out, "h1 is drained") {
 		t.Errorf("got exit code %d, %q, %q, want 0 and %q", code, out, errOut, want)
 	}
@@ -127,6 +127,29 @@ func TestDrainWaitsForReplicas(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "not all guests are protected again yet") {
 		t.Errorf("timeout: got %v, want an error", err)
 	}
+}
+
+func TestDrainNamesStoppedGuests(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+	replica := threeHosts(core.Off, "h2", "")
+	replica.Protections[0].Spare.Node = "h1"
+	for want, s := range map[string]apiv1.Status{
+		"web1 (off)":                threeHosts(core.Off, "h1", ""),
+		"web1 (lost)":               threeHosts(core.Lost, "h1", ""),
+		"the replica of web1 (off)": replica,
+	} {
+		n.Answers["GET /v1/status"] = []any{s}
+		n.Want(t, 0, "is not running: "+want, "", "drain", "h1", "--dry-run")
+		n.Want(t, 0, "h1 is drained, but still holds "+want, "", "drain", "h1")
+		d, err := apiv1.WatchDrained("h1", false, nil)(s)
+		if err != nil || !d.Empty || strings.Join(d.Stopped, ", ") != want {
+			t.Errorf("got %+v (%v), want a finished drain that names %s", d, err, want)
+		}
+	}
+	n.Answers["GET /v1/status"] = []any{threeHosts(core.Protected, "h1", "h2"), threeHosts(core.Off, "h1", "")}
+	n.Want(t, 0, "still holds web1 (off)", "", "drain", "h1") // It was shut down during the drain.
 }
 
 func TestGuestAtRiskIsMarked(t *testing.T) {

@@ -353,7 +353,7 @@ export function drainHost(name) {
       verb: 'Drain host',
       stamp: [...ready, ...later].map((g) => g.name + stampOf(g.p)).join() + replicas.length,
       what: [
-        nothing && say`${name} has no protected guests or replicas.`,
+        nothing && say`${name} has no running guests or replicas to move.`,
         ready.length > 0 && [
           many(ready.length, 'guest'),
           ' will move: ',
@@ -389,7 +389,8 @@ export function drainHost(name) {
     await order('POST', hostPath(name) + '/drain', {});
     tell('busy', say`Draining ${name}…`);
     await each(hostPath(name) + '/drain', closed, (d) => {
-      if (d.empty) tell('good', say`${name} is drained: no protected guests or replicas remain.`, true);
+      if (d.empty && d.stopped) tell('good', say`${name} is drained, but still holds ${d.stopped.join(', ')}.`, true);
+      else if (d.empty) tell('good', say`${name} is drained: no protected guests or replicas remain.`, true);
       else tell('busy', ['Remaining: ', ...listed(d.left.map((text) => [h('bdi', null, text)])), '.'], true);
       return d.empty;
     });
