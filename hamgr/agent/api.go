@@ -367,11 +367,28 @@ func (a *Agent) Bridges(ctx context.Context, name string) ([]apiv1.Bridge, error
 	if err != nil {
 		return nil, err
 	}
-	return hostnet.Bridges(ctx, i.NICs)
+	nics, err := i.NamedNICs()
+	if err != nil {
+		return nil, err
+	}
+	return hostnet.Bridges(ctx, nics)
 }
 
 // CompareBridges says what a guest would have otherwise on this host's bridges.
 func (a *Agent) CompareBridges(ctx context.Context, q apiv1.BridgeCheck) ([]string, error) {
+	q.Bridges = slices.Clone(q.Bridges) // The caller may send the list to other hosts too.
+	for i, b := range q.Bridges {
+		if b.Network == "" {
+			continue
+		}
+		libvirt, err := a.connection(ctx)
+		if err == nil {
+			q.Bridges[i].Local, err = preflight.BridgeOfNetwork(ctx, libvirt, b.Network)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	found, err := hostnet.CheckBridges(ctx, q)
 	return found.Texts(), err
 }

@@ -120,6 +120,10 @@ type Bridge struct {
 	MAC     string `json:"mac,omitempty"`     // the source address of its probes; empty if it sends none
 	Routed  bool   `json:"routed,omitempty"`  // the bridge has no uplink port
 	VLAN    int    `json:"vlan,omitempty"`    // the guest's VLAN on the bridge
+
+	Trunk   string `json:"trunk,omitempty"`   // the guest's further VLANs that the uplinks carry, separated by commas
+	Network string `json:"network,omitempty"` // the libvirt network, which may have another bridge on each host
+	Local   string `json:"-"`                 // that network's bridge on the host that compares
 }
 
 // BridgeCheck asks a host to compare its bridges with those of a guest's host, which are currently sending probes.
@@ -127,4 +131,7 @@ type BridgeCheck struct {
 	Host    string   `json:"host"`
 	Bridges []Bridge `json:"bridges"`
 	Hear    bool     `json:"hear,omitempty"` // only check whether the probes arrive
+
+	// Backup adds to Hear that a missing bridge, uplink or VLAN is a finding instead of an error.
+	Backup bool `json:"backup,omitempty"`
 }

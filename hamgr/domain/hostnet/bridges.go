@@ -1,12 +1,14 @@
 package hostnet
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -39,14 +41,17 @@ func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error
 
 // Call describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
 // continue in the background for probeDuration.
-func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
+func Call(nics []NIC) ([]apiv1.Bridge, error) { return Probe(context.Background(), nics) }
+
+// Probe is like Call, but the probes stop early when ctx ends.
+func Probe(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
 	var links linkList
 	links, err = rtnl.LinkList()
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range nics {
-		s, err := links.segmentOf(context.Background(), n)
+		s, err := links.segmentOf(ctx, n)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +60,11 @@ func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
 			continue
 		}
 		b := apiv1.Bridge{Name: s.name(), VLAN: s.vlan, MTU: s.bridge.Attrs().MTU, Routed: s.uplinkProblem() != ""}
-		if b.MAC, err = startProbes(n, s); err != nil {
+		b.Network = n.LibvirtNetwork
+		if b.Trunk, _, err = links.checkTrunk(ctx, s, n.Port.Trunk); err != nil {
+			return nil, err
+		}
+		if b.MAC, err = startProbes(ctx, n, s); err != nil {
 			return nil, fmt.Errorf("send probes from %s: %w", b.Name, err)
 		}
 		bridges = append(bridges, b)
@@ -63,9 +72,26 @@ func Call(nics []NIC) (bridges []apiv1.Bridge, err error) {
 	return bridges, nil
 }
 
+// checkTrunk returns those VLANs of a list, other than the segment's own, that the uplinks of its bridge carry. problem
+// describes the first one that they do not.
+func (links linkList) checkTrunk(ctx context.Context, s *segment, vlans string) (carried, problem string, err error) {
+	var found []string
+	for _, id := range slices.DeleteFunc(parseVLANs(vlans), func(id int) bool { return id == s.vlan }) {
+		other, err := links.segmentOf(ctx, NIC{Bridge: s.name(), Port: Port{VLAN: id}})
+		if err != nil {
+			return "", "", err
+		}
+		why := other.uplinkProblem()
+		if problem = cmp.Or(problem, why); why == "" {
+			found = append(found, strconv.Itoa(id))
+		}
+	}
+	return strings.Join(found, ","), problem, nil
+}
+
 // startProbes broadcasts RARP requests in an interface's segment. It returns their source address, or "" if it sends
 // none. The address is never the guest's, because the guest may move while the probes continue.
-func startProbes(n NIC, s *segment) (string, error) {
+func startProbes(ctx context.Context, n NIC, s *segment) (string, error) {
 	mac, open, device := s.bridge.Attrs().HardwareAddr, openDevice, s.name()
 	if !isPlain(s.bridge) {
 		if n.Filtered || s.opaque || !s.inVLAN { // The probes might be dropped although the guest's frames are not.
@@ -84,7 +110,7 @@ func startProbes(n NIC, s *segment) (string, error) {
 	}
 	go func() {
 		defer w.Close()
-		wait.Within(context.Background(), probeDuration, probeInterval, func() (stop bool) {
+		wait.Within(ctx, probeDuration, probeInterval, func() (stop bool) {
 			_, err := w.Write(probe)
 			return err != nil // The bridge has been removed.
 		})
@@ -97,7 +123,7 @@ var errCannotListen = errors.New("this host has no such bridge with an uplink")
 
 // CheckBridges compares this host's bridges with those of a guest's host, which must be sending probes. It returns a
 // warning for each difference that would affect the guest here. With q.Hear it checks only whether the probes arrive,
-// and fails if this host cannot tell.
+// and fails if this host cannot tell, unless q.Backup is set.
 func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List, err error) {
 	var links linkList
 	links, err = rtnl.LinkList()
@@ -105,30 +131,28 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 		return nil, err
 	}
 	for _, remote := range q.Bridges {
-		local, err := links.segmentOf(ctx, NIC{Bridge: remote.Name, Port: Port{VLAN: remote.VLAN}})
+		name := cmp.Or(remote.Local, remote.Name)
+		local, err := links.segmentOf(ctx, NIC{Bridge: name, Port: Port{VLAN: remote.VLAN}})
 		if err != nil {
 			return nil, err
 		}
-		canListen := local != nil && !local.opaque && remote.MAC != ""
-		if q.Hear && (!canListen || local.uplinkProblem() != "") {
+		if q.Hear && !q.Backup && (!local.canListen(remote) || local.uplinkProblem() != "") {
 			return nil, errCannotListen
 		}
-		if local == nil { // preflight.CheckHost reports a missing bridge.
-			continue
-		}
-		if !q.Hear {
+		if local != nil && !q.Hear {
 			differences, err := compareSettings(ctx, local.bridge, remote, q.Host)
 			if err != nil {
 				return nil, err
 			}
 			found = append(found, differences...)
-			if remote.Routed {
-				continue
-			}
 		}
-		problem := local.uplinkProblem()
-		if problem == "" && canListen {
-			if problem, err = listenForProbes(ctx, local, remote, q.Host); err != nil {
+		var problem string
+		switch {
+		case local == nil && q.Backup:
+			problem = "there is no bridge " + name + "; create it"
+		case local == nil: // preflight.CheckHost reports a missing bridge.
+		case !remote.Routed || q.Hear && !q.Backup:
+			if problem, err = links.connectionProblem(ctx, local, remote, q.Host); err != nil {
 				return nil, err
 			}
 		}
@@ -139,18 +163,35 @@ func CheckBridges(ctx context.Context, q apiv1.BridgeCheck) (found finding.List,
 	return found, nil
 }
 
+// canListen reports whether the probes from another host's bridge can be observed in the segment, which may be nil.
+func (s *segment) canListen(remote apiv1.Bridge) bool {
+	return s != nil && !s.opaque && remote.MAC != ""
+}
+
+// connectionProblem returns why a local segment is not connected to another host's bridge, or "" if it may be.
+func (links linkList) connectionProblem(
+	ctx context.Context, local *segment, remote apiv1.Bridge, host string,
+) (string, error) {
+	_, problem, err := links.checkTrunk(ctx, local, remote.Trunk)
+	if problem = cmp.Or(local.uplinkProblem(), problem); err != nil || problem != "" || !local.canListen(remote) {
+		return problem, err
+	}
+	return listenForProbes(ctx, local, remote, host)
+}
+
 // compareSettings warns if the local bridge drops other packets than the one on the guest's host, or has a smaller MTU.
 func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridge,
 	host string,
 ) (found finding.List, err error) {
-	filters, err := Filters(ctx, remote.Name)
+	name := local.Attrs().Name
+	filters, err := Filters(ctx, name)
 	if filters != "" && filters != remote.Filters {
 		found = append(found, finding.Warn(finding.BridgeFilters, "may make it unreachable: %s", filters))
 	}
 	if mtu := local.Attrs().MTU; mtu < remote.MTU {
 		found = append(found, finding.Warn(finding.BridgeMTU,
-			"has an MTU of %d on %s, but %s has %d: larger packets would be lost", mtu, remote.Name, host, remote.MTU).
-			Advise("set the same MTU on the ports of %s", remote.Name))
+			"has an MTU of %d on %s, but %s has %d: larger packets would be lost", mtu, name, host, remote.MTU).
+			Advise("set the same MTU on the ports of %s", name))
 	}
 	return found, err
 }
@@ -177,7 +218,7 @@ func listenForProbes(ctx context.Context, local *segment, remote apiv1.Bridge, h
 		}
 	}
 	return fmt.Sprintf("%s receives none of the probes that %s sends from its %s; "+
-		"check that the switch has %s in the same VLAN", remote.Name, host, remote.Name, local.uplinks), nil
+		"check that the switch has %s in the same VLAN", local.name(), host, remote.Name, local.uplinks), nil
 }
 
 // Unheard returns the message for a guest whose host's probes reach none of the other hosts.

@@ -90,6 +90,9 @@ func testBridgeKind(host bridge.Host, openVSwitch bool, kind bridgeKind) {
 			return net.HardwareAddr(frame[sourceOffset:etherTypeOffset]).String() == bridges[0].MAC
 		})
 
+		trunk := apiv1.Bridge{Name: "remote0", Local: "br0", VLAN: 20, Trunk: "30"}
+		wantBackupProblem(host, trunk, "does not carry VLAN 30")
+
 		must(netlink.LinkSetDown(host.Link("switch")))
 		wantProblem("no carrier")
 		host.Up("switch")
@@ -99,9 +102,28 @@ func testBridgeKind(host bridge.Host, openVSwitch bool, kind bridgeKind) {
 		if err != nil || !strings.Contains(found.String(), "does not carry VLAN 20") {
 			host.Errorf("as a backup host: got %q (%v), want a warning about the VLAN", found, err)
 		}
+		wantBackupProblem(host, bridges[0], "does not carry VLAN 20")
 		runScript(host, kind.remove)
+		wantBackupProblem(host, bridges[0], "there is no bridge br0")
 		wantProblem("no longer exists")
 	}
+}
+
+// wantBackupProblem checks what a backup host says about the bridge of a guest's host.
+func wantBackupProblem(host bridge.Host, remote apiv1.Bridge, want string) {
+	host.Helper()
+	q := apiv1.BridgeCheck{Host: "h1", Bridges: []apiv1.Bridge{remote}, Hear: true, Backup: true}
+	found, err := CheckBridges(host.Context(), q)
+	if got := found.String(); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
+		host.Errorf("%+v: got %q (%v), want %q", remote, got, err, want)
+	}
+}
+
+func TestBackupHostNeedsAnUplinkOnlyIfTheGuestHasOne(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("br0")
+	wantBackupProblem(host, apiv1.Bridge{Name: "br0"}, "has no uplink")
+	wantBackupProblem(host, apiv1.Bridge{Name: "br0", Routed: true}, "")
 }
 
 func TestOpenVSwitch(t *testing.T) {

@@ -26,6 +26,9 @@ type NIC struct {
 
 	Port      Port `json:"-"`
 	HostLocal bool `json:"-"` // libvirt has created the bridge for a NATed, routed or isolated network
+
+	// LibvirtNetwork is the network that the guest's definition names. Only virt.Info.NamedNICs sets it.
+	LibvirtNetwork string `json:"-"`
 }
 
 // TapPrefix starts the name of every tap that hamgr creates.

@@ -155,6 +155,20 @@ func networksOf(c *libvirt.Connect, source *libvirtxml.DomainInterfaceSource) (f
 	return found, nil
 }
 
+// BridgeOfNetwork returns the bridge that a libvirt network has on this host, or "" if there is no such network.
+func BridgeOfNetwork(ctx context.Context, h *virt.Host, name string) (string, error) {
+	return virt.Query(ctx, h, "read network "+name, func(c *libvirt.Connect) (string, error) {
+		network, _, err := lookupNetwork(c, name)
+		switch {
+		case virt.HasCode(err, libvirt.ERR_NO_NETWORK):
+			return "", nil
+		case err != nil || network.Bridge == nil:
+			return "", err
+		}
+		return network.Bridge.Name, nil
+	})
+}
+
 // noNetworkDaemon reports whether a modular libvirt could not connect to virtnetworkd, which bridges do not need.
 func noNetworkDaemon(err error) bool {
 	return virt.HasCode(err, libvirt.ERR_SYSTEM_ERROR) && strings.Contains(err.Error(), "virtnetworkd")

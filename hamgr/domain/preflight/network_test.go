@@ -29,6 +29,15 @@ func hostWithNetworks(t *testing.T) *virt.Host {
 	return h
 }
 
+func TestBridgeOfNetwork(t *testing.T) {
+	h := hostWithNetworks(t)
+	for name, want := range map[string]string{"lan": "br0", "unknown": ""} {
+		if got, err := BridgeOfNetwork(t.Context(), h, name); got != want || err != nil {
+			t.Errorf("%s: got %q (%v), want %q", name, got, err, want)
+		}
+	}
+}
+
 func TestHostLocalNetworkIsFoundByEveryName(t *testing.T) {
 	h := hostWithNetworks(t)
 	for nic, want := range map[string]string{

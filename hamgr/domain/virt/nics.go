@@ -39,6 +39,23 @@ func NICsOf(d *libvirtxml.Domain) (nics []NIC) {
 	return nics
 }
 
+// NamedNICs returns the interfaces with their LibvirtNetwork. NICs lacks it, because libvirt reports a network that
+// forwards to a bridge as that bridge.
+func (i Info) NamedNICs() ([]NIC, error) {
+	d, err := guestxml.Parse(i.XML)
+	if err != nil {
+		return nil, err
+	}
+	nics := slices.Clone(i.NICs)
+	for _, n := range guestxml.Devices(d).Interfaces {
+		at := slices.IndexFunc(nics, func(nic NIC) bool { return n.MAC != nil && nic.MAC == n.MAC.Address })
+		if at >= 0 && n.Source != nil && n.Source.Network != nil {
+			nics[at].LibvirtNetwork = n.Source.Network.Network
+		}
+	}
+	return nics, nil
+}
+
 func portOf(n libvirtxml.DomainInterface) hostnet.Port {
 	p := hostnet.Port{Isolated: n.PortOptions != nil && n.PortOptions.Isolated == "yes"}
 	if n.VLan == nil {

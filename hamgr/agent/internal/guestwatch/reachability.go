@@ -33,11 +33,16 @@ type Reachability struct {
 	log     *slog.Logger
 	problem atomic.Value // a string; empty if no problem is known
 	unknown atomic.Bool  // the last check could not be completed
+
+	backup    backupNetwork
+	namedNICs func(context.Context) ([]virt.NIC, error)
 }
 
 // NewReachability returns the network check of a guest.
 func NewReachability(host *node.Node, guest string, log *slog.Logger) *Reachability {
-	return &Reachability{node: host, domain: guest, log: log}
+	r := &Reachability{node: host, domain: guest, log: log}
+	r.namedNICs = r.inspectNICs
+	return r
 }
 
 // Run checks that the guest is connected to its network, for as long as it runs on this host. It repairs
@@ -62,7 +67,9 @@ func (r *Reachability) Run(ctx context.Context) {
 		case now == last:
 			r.problem.Store(now)
 		}
-		last = now
+		if last = now; err == nil && now == "" { // Otherwise the probes would not leave this host.
+			r.checkBackupHost(ctx, o, w.NICs, time.Now())
+		}
 	}
 }
 

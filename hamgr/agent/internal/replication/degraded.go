@@ -17,6 +17,7 @@ type degradation struct {
 	cluster     Cluster
 	log         *slog.Logger
 	unreachable func() string
+	network     func(backup string) string
 
 	// The session's watchers set these.
 	diskFull   atomic.Bool // see watchFullDisk
@@ -43,15 +44,15 @@ func (c *cause) get() string {
 // problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
 // counters that change constantly.
 type problems struct {
-	diskFull, unreachable, unbootable, outdated, throttled string
-	losesInput                                             bool
+	diskFull, unreachable, unbootable, network, outdated, throttled string
+	losesInput                                                      bool
 }
 
 // report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
 func (d *degradation) report(o core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
-		losesInput: loss != "",
+		network: d.network(o.Backup), losesInput: loss != "",
 	}
 	if d.diskFull.Load() {
 		now.diskFull = diskFullCause
@@ -67,7 +68,7 @@ func (d *degradation) report(o core.Protection, loss string) {
 	}
 	d.reported = now
 	if now != (problems{}) {
-		all := []string{now.diskFull, now.unreachable, now.unbootable, now.outdated, now.throttled, loss}
+		all := []string{now.diskFull, now.unreachable, now.unbootable, now.network, now.outdated, now.throttled, loss}
 		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
 		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
 		d.log.Warn("the guest's protection is degraded", "cause", c.Cause)
@@ -84,6 +85,8 @@ func (s problems) resolved(backup string) string {
 		return "the guest is reachable again"
 	case s.unbootable != "":
 		return backup + " can boot the guest again"
+	case s.network != "":
+		return backup + " is connected to the guest's networks again"
 	case s.throttled != "":
 		return "the guest is no longer throttled"
 	case s.outdated != "":

@@ -23,6 +23,8 @@ type Guest struct {
 	Stats   *Stats
 	// Unreachable returns why the guest is cut off from its network, or "".
 	Unreachable func() string
+	// BackupNetwork returns why the guest would be cut off on its backup host, or "".
+	BackupNetwork func(backup string) string
 }
 
 // Cluster connects a session to the managers. It is safe for concurrent use.

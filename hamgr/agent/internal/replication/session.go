@@ -59,7 +59,7 @@ func NewSession(ctx context.Context, g Guest, o core.Protection) *Session {
 	return &Session{
 		guest: g, link: l, limit: &delayLimit{link: l, stats: g.Stats},
 		suspension: &suspension{link: l, cluster: g.Cluster, reported: o.Suspended},
-		degraded:   &degradation{cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable},
+		degraded:   &degradation{cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable, network: g.BackupNetwork},
 	}
 }
 
