@@ -22,22 +22,14 @@ import (
 const (
 	// hostUpAfter is how long a failed host must send heartbeats again before its alarm is resolved.
 	hostUpAfter = 10 * time.Second
-	// neededAfter delays the alarms about quorum and capacity, because another host may only be restarting.
-	neededAfter = 30 * time.Second
-	// awayAfter is how long a host without protected guests must be unreachable before an alarm is raised.
-	awayAfter = 2 * time.Minute
-	// rebootedAfter replaces awayAfter for a host that was shut down cleanly, as it is for a reboot.
-	rebootedAfter = 15 * time.Minute
-	// waitingAfter is how long a guest may be down and wait for another guest before an alarm is raised.
-	waitingAfter = 10 * time.Second
 	// maxEventAge limits which past events the cluster's first leader sends, since it has no memo to start from.
 	maxEventAge = 30 * time.Second
 	// maxEventsPerMemo forces a new memo after that many events, because the state keeps only a few hundred.
 	maxEventsPerMemo = 100
 )
 
-// leader derives alarms from the cluster state while this node is the leader. The methods whose names start with add,
-// and tell, hostIsBack and memo, require the lock.
+// leader derives alarms from the cluster state while this node is the leader. The methods due, tell,
+// hostIsBack and memo, require the lock.
 type leader struct {
 	senders []*sender
 	alive   func(host string) bool
@@ -49,7 +41,7 @@ type leader struct {
 	waits     func(core.State) map[string]core.Wait
 
 	mu         sync.Mutex           // guards the fields below
-	since      map[string]time.Time // by alarm ID: when the condition of a delayed alarm was first seen
+	since      map[string]time.Time // by alarm ID: when its problem was first seen
 	index      uint64               // the Raft index of the last state that follow has processed
 	memoIndex  uint64               // the value of index in the last memo
 	active     map[string]Notice    // by alarm ID: the alarms that were raised and are not resolved yet
@@ -114,14 +106,7 @@ func (l *leader) follow(s core.State) {
 		}
 	}
 	l.index = max(l.index, s.Index)
-	now := found(s)
-	l.addNetwork(now)
-	since := map[string]time.Time{}
-	l.addNeeded(now, since, s)
-	l.addRoom(now, since, s)
-	l.addAway(now, since, s)
-	l.addWaiting(now, since, s)
-	l.since = since
+	now := l.due(s)
 	for _, n := range sorted(l.active) {
 		if !n.lasts(s, now, l.hostIsBack) {
 			n.Stage, n.Time, n.Cause, n.Index, n.event = Ends, time.Now().UTC(), "", s.Index, core.Event{}
@@ -138,33 +123,6 @@ func (l *leader) follow(s core.State) {
 	}
 }
 
-// addInherited keeps the active alarms of a type that this leader cannot evaluate yet.
-func (l *leader) addInherited(now map[string]Notice, alarmType string) {
-	for id, n := range l.active {
-		if n.Type == alarmType {
-			now[id] = n
-		}
-	}
-}
-
-// addNetwork adds one alarm for each node that has network faults.
-func (l *leader) addNetwork(now map[string]Notice) {
-	faults, known := []core.Unfit(nil), false
-	if l.network != nil {
-		faults, known = l.network()
-	}
-	if !known {
-		l.addInherited(now, Network)
-	}
-	for _, f := range faults {
-		n := Notice{Type: Network, Stage: Begins, Host: f.Node, Cause: f.Why}.identified()
-		if other, more := now[n.ID]; more {
-			n.Cause = other.Cause + "; " + n.Cause
-		}
-		now[n.ID] = n
-	}
-}
-
 // NetworkFaults returns the network faults of the active alarms in the last memo.
 func NetworkFaults(s core.State) (faults []core.Unfit) {
 	m, _ := readMemo(s)
@@ -174,72 +132,6 @@ func NetworkFaults(s core.State) (faults []core.Unfit) {
 		}
 	}
 	return faults
-}
-
-// addNeeded adds the hosts whose failure protected guests would not survive. It adds none while the witness alarm is
-// active, which already implies that.
-func (l *leader) addNeeded(now map[string]Notice, since map[string]time.Time, s core.State) {
-	isWitness := func(n Notice) bool { return n.Type == Witness }
-	if l.limits == nil || slices.ContainsFunc(slices.Collect(maps.Values(now)), isWitness) {
-		return
-	}
-	for _, limit := range l.limits(s) {
-		if len(limit.Guests) == 0 {
-			continue
-		}
-		for _, host := range limit.Nodes {
-			l.addAfter(neededAfter, now, since, Notice{Type: Needed, Host: host, Cause: limit.String(), Index: s.Index})
-		}
-	}
-}
-
-// addRoom adds the hosts after whose failure guests would find no backup host.
-func (l *leader) addRoom(now map[string]Notice, since map[string]time.Time, s core.State) {
-	if l.shortages == nil {
-		l.addInherited(now, Room)
-		return
-	}
-	for _, short := range l.shortages(s) {
-		l.addAfter(neededAfter, now, since, Notice{Type: Room, Host: short.Node, Cause: short.String(), Index: s.Index})
-	}
-}
-
-// addWaiting adds the guests that are down and waiting for another guest.
-func (l *leader) addWaiting(now map[string]Notice, since map[string]time.Time, s core.State) {
-	if l.waits == nil {
-		l.addInherited(now, Waiting)
-		return
-	}
-	for name, w := range l.waits(s) {
-		if w.For != "" {
-			l.addAfter(waitingAfter, now, since, Notice{Type: Waiting, Guest: name, Cause: w.Why, Index: s.Index})
-		}
-	}
-}
-
-// addAway adds the unreachable hosts that no failover has reported.
-func (l *leader) addAway(now map[string]Notice, since map[string]time.Time, s core.State) {
-	for name, n := range s.Nodes {
-		_, down := l.active[Notice{Type: HostDown, Host: name}.identified().ID]
-		if n.Witness || n.Drained || down || l.alive(name) {
-			continue
-		}
-		after := awayAfter
-		if n.Leaving {
-			after = rebootedAfter
-		}
-		l.addAfter(after, now, since, Notice{Type: Away, Host: name, Cause: "the host is unreachable", Index: s.Index})
-	}
-}
-
-// addAfter adds an alarm once its condition has lasted for the delay. It records the start in since, for the next call.
-func (l *leader) addAfter(delay time.Duration, now map[string]Notice, since map[string]time.Time, n Notice) {
-	n.Stage = Begins
-	n = n.identified()
-	since[n.ID] = cmp.Or(l.since[n.ID], time.Now())
-	if _, known := l.active[n.ID]; known || time.Since(since[n.ID]) >= delay {
-		now[n.ID] = n
-	}
 }
 
 // tell updates the active alarms with a notice, and queues the notice for all receivers. If the alarm has moved to

@@ -32,7 +32,7 @@ func TestJudgements(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
 	c := w.client("h3")
 	var h apiv1.Health
-	if err := get(t, c, "/v1/health?domain=web1", &h); err != nil || h.OK || h.Settled || h.Text != "web1 is syncing" {
+	if err := get(t, c, "/v1/health?domain=web1", &h); err != nil || h.OK || h.Settled || h.Items[0].Message != "web1 is syncing" {
 		t.Fatalf("%+v, %v", h, err)
 	}
 	var copied apiv1.FirstCopy

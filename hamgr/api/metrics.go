@@ -3,9 +3,9 @@ package api
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
 )
 
 // collector makes the metrics at each scrape: of the guests that run here, and of the
@@ -39,6 +39,8 @@ var (
 	suspendedDesc  = desc("protection_suspended", "1 if the guest is suspended.", "domain")
 	copiesDesc     = desc("protection_other_copies", "Number of duplicate instances of the guest on other hosts. They are isolated from the network.", "domain")
 	endedDesc      = desc("protection_ended", "1 if the guest runs unprotected because a shutdown ended its protection. Absent otherwise.", "domain", "primary")
+
+	problemDesc = desc("problems", "Number of problems of one kind, as hamgr status lists them. Absent if there are none. Only the leader exports all of them.", "kind", "severity", "domain", "node")
 
 	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification found that the replica's disks differed, until a later one finds no difference.", "domain")
 	verifiedDesc   = desc("protection_verified_timestamp_seconds", "Unix time at which the last verification of the replica's disks ended.", "domain")
@@ -87,14 +89,28 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(leaderDesc, yes(c.s.Cluster.IsLeader()))
 	leader, _ := c.s.Cluster.Leader()
 	gauge(followsDesc, yes(leader != ""))
-	needed := map[string]bool{}
-	for _, l := range c.s.limits(st) {
-		for _, name := range l.Nodes {
-			needed[name] = true
+	// The alert rules use the leader's view, so only the leader spends requests on completing it.
+	status := c.s.collectStatus(c.s.Cluster.IsLeader())
+	type subject struct {
+		kind        problem.Kind
+		guest, host string
+	}
+	series, count := map[subject]float64{}, map[subject]float64{} // count ignores the host of a guest
+	for _, p := range status.Problems {
+		series[subject{p.Kind, p.Guest, p.Host}]++
+		if p.Guest != "" {
+			p.Host = ""
+		}
+		count[subject{p.Kind, p.Guest, p.Host}]++
+	}
+	for of, n := range series {
+		gauge(problemDesc, n, string(of.kind), of.kind.Severity(), of.guest, of.host)
+		if of.kind == problem.Unprotected && st.Index > 0 {
+			gauge(endedDesc, 1, of.guest, of.host)
 		}
 	}
 	unplaced := map[string]int{}
-	for _, short := range c.s.shortages(st) {
+	for _, short := range status.Shortages {
 		unplaced[short.Node] = len(short.Guests)
 	}
 	managersUp := 0
@@ -120,38 +136,36 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(nodeDesc, yes(n.State == alive), n.Name)
 		gauge(witnessDesc, yes(n.Witness), n.Name)
 		if _, manager := st.Managers[c.s.Node]; manager {
-			gauge(neededDesc, yes(needed[n.Name]), n.Name)
+			gauge(neededDesc, min(1, count[subject{problem.AtRisk, "", n.Name}]+count[subject{problem.LastVote, "", n.Name}]), n.Name)
 			gauge(shortageDesc, float64(unplaced[n.Name]), n.Name)
 		}
 		counter(suspectedDesc, n.Suspicions, n.Name)
 	}
 	waits := c.s.waits(st)
 	for name, p := range st.Protections {
+		problems := func(kind problem.Kind) float64 { return count[subject{kind, name, ""}] }
 		gauge(protectionDesc, 1, name, p.Primary, p.Backup, string(shownPhase(p.Phase, waits[name])))
 		gauge(generationDesc, float64(p.Generation), name)
-		gauge(degradedDesc, yes(p.Degraded != ""), name)
+		gauge(degradedDesc, problems(problem.Degraded), name)
 		if p.Probe.URL != "" {
-			gauge(probeDesc, yes(p.ProbeFailed != ""), name)
+			gauge(probeDesc, problems(problem.ProbeFailed), name)
 		}
-		gauge(rehearsalDesc, yes(p.RehearsalFailed != ""), name)
+		gauge(rehearsalDesc, problems(problem.Rehearsal), name)
 		if !p.Rehearsed.IsZero() {
 			gauge(rehearsedDesc, float64(p.Rehearsed.Unix()), name)
 		}
-		gauge(backupDesc, yes(p.Backups.Problem(time.Now()) != ""), name)
+		gauge(backupDesc, problems(problem.Backup), name)
 		if !p.Backups.Succeeded.IsZero() {
 			gauge(backedUpDesc, float64(p.Backups.Succeeded.Unix()), name)
 		}
-		gauge(mismatchDesc, yes(p.Mismatch != ""), name)
+		gauge(mismatchDesc, problems(problem.Mismatch), name)
 		if !p.Verified.Time.IsZero() {
 			gauge(verifiedDesc, float64(p.Verified.Time.Unix()), name)
 			gauge(verifiedOKDesc, yes(p.Verified.Clean()), name)
 		}
-		gauge(togetherDesc, yes(p.Together != ""), name)
+		gauge(togetherDesc, problems(problem.Together), name)
 		gauge(suspendedDesc, yes(p.Suspended), name)
-		gauge(copiesDesc, float64(len(p.Copies)), name)
-	}
-	for _, u := range unprotected(st) {
-		gauge(endedDesc, 1, u.Domain, u.Node)
+		gauge(copiesDesc, problems(problem.Duplicate), name)
 	}
 	for _, x := range c.s.AddOns {
 		x.Metrics(st, c.s.Host, gauge, counter)

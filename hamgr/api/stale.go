@@ -96,6 +96,7 @@ func (s *Server) explainStale(r *http.Request, st core.State, stale *apiv1.Stale
 	e := core.Explanation{
 		Domain: name, Phase: p.Phase, Since: p.Since, Because: st.Because(p), Stale: true,
 		Next: "nothing can be decided; " + stale.String(), IfDead: []core.Death{}, Events: []core.Event{},
+		Problems: apiv1.DescribeProblems(s.collectStatus(false).ProblemsOf(name)),
 	}
 	for _, event := range st.History() {
 		if event.Domain == name {

@@ -23,20 +23,29 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 	return st, err
 }
 
-func (s *Server) ownStatus() apiv1.Status {
+func (s *Server) ownStatus() apiv1.Status { return s.collectStatus(true) }
+
+// collectStatus returns the cluster as this node sees it. Without askHosts, it sends no requests, so only the guests
+// that run here have statistics.
+func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	leader, _ := s.Cluster.Leader()
 	index, stale := s.Cluster.State().Index, s.stale()
 	st := s.lastKnown()
 	out := apiv1.Status{
-		Stale: stale, EventsSince: st.EventsSince(),
+		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(),
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st), Shortages: s.shortages(st),
 	}
-	var others sync.WaitGroup
-	others.Go(func() { s.addRoom(st, out.Nodes) })
-	others.Go(func() { out.AlarmProblems = s.alarmProblems(st) })
-	stats := s.gatherStats(st)
-	others.Wait()
+	var stats map[string]map[string]apiv1.Stats
+	if askHosts {
+		var others sync.WaitGroup
+		others.Go(func() { s.addRoom(st, out.Nodes) })
+		others.Go(func() { out.AlarmProblems = s.alarmProblems(st) })
+		stats = s.gatherStats(st)
+		others.Wait()
+	} else {
+		stats = map[string]map[string]apiv1.Stats{s.Node: s.Host.Stats()}
+	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
 		p := apiv1.ProtectionStatus{Protection: st.Protections[name]}
 		if p.Phase == core.Solo {
@@ -50,6 +59,7 @@ func (s *Server) ownStatus() apiv1.Status {
 	}
 	s.markWaiting(st, out.Protections)
 	markOutdated(out.Nodes, out.Protections)
+	out.Problems = out.Evaluate(st, time.Now())
 	return out
 }
 

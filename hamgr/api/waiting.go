@@ -37,7 +37,7 @@ func (s *Server) markWaiting(st core.State, list []apiv1.ProtectionStatus) {
 	}
 }
 
-// explainWithWait is explain, with the phase that status shows for a guest that waits.
+// explainWithWait is explain, with the guest's problems, and the phase that status shows for a guest that waits.
 func (s *Server) explainWithWait(r *http.Request, in json.RawMessage) (any, error) {
 	out, err := s.explain(r, in)
 	e, ok := out.(core.Explanation)
@@ -47,6 +47,7 @@ func (s *Server) explainWithWait(r *http.Request, in json.RawMessage) (any, erro
 	if w := s.waits(s.Cluster.State())[e.Domain]; shownPhase(e.Phase, w) != e.Phase {
 		e.Phase, e.Because = shownPhase(e.Phase, w), w.Why
 	}
+	e.Problems = apiv1.DescribeProblems(s.ownStatus().ProblemsOf(e.Domain))
 	return e, nil
 }
 

@@ -16,7 +16,9 @@ type Health struct {
 	OK       bool     `json:"ok"`
 	Text     string   `json:"text"`     // a one-line summary
 	Problems []string `json:"problems"` // everything that needs an operator's attention
-	// Missing is the subset of Problems about guests that would not survive a host failure, and hosts that are down.
+	// Items has the same problems in structured form. Older nodes omit it.
+	Items []Problem `json:"items"`
+	// Missing lists the guests that would not survive a host failure, and the hosts that are down.
 	Missing []string `json:"missing,omitempty"`
 	// Settled is set once Missing has been empty for SettledAfter, so that the next host can be rebooted. Only requests
 	// that wait can observe that.
@@ -33,42 +35,22 @@ const SettledAfter = 2 * time.Second
 // Health evaluates the status of the whole cluster, or of one guest if domain is not empty. It returns an error if that
 // guest is not protected.
 func (s Status) Health(domain string) (Health, error) {
+	h := Health{Items: s.AllProblems(), Stale: s.Stale}
 	if domain != "" && s.Index > 0 {
 		p, err := s.Guest(domain)
 		if err != nil {
 			return Health{}, err
 		}
-		s.Protections, s.Limits = []ProtectionStatus{p}, s.LimitsOf(domain)
-		s.Nodes, s.Unprotected, s.OlderDisks = nil, nil, nil
-	}
-	h := Health{Missing: append(s.notProtected(domain != ""), s.missingHosts()...), Stale: s.Stale}
-	h.Problems = append([]string{}, h.Missing...)
-	for _, l := range s.Limits {
-		h.Problems = append(h.Problems, l.String())
-	}
-	managerDown := slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.Manager && n.isDown() })
-	// While all managers are up, their number is the operator's choice and not a problem.
-	if s.Warning != "" && len(s.Limits) == 0 && managerDown {
-		h.Problems = append(h.Problems, s.Warning)
-	}
-	h.Problems = append(h.Problems, s.NodeProblems()...)
-	for _, p := range s.Protections {
-		h.Problems = append(h.Problems, p.Remarks()...)
-	}
-	if domain == "" {
-		h.Problems = append(h.Problems, s.AlarmProblems...)
-		for _, short := range s.Shortages {
-			h.Problems = append(h.Problems, short.String())
-		}
-		for _, f := range s.Network {
-			h.Problems = append(h.Problems, "network: "+f.Why)
+		s.Protections, h.Items = []ProtectionStatus{p}, s.ProblemsOf(domain)
+		if p.Phase == core.Off && p.Waiting == "" { // not a problem for the cluster, but the guest is not protected
+			h.Missing = []string{strings.TrimSuffix(domain+" is off: "+p.Reason, ": ")}
 		}
 	}
-	for _, u := range s.Unprotected {
-		h.Problems = append(h.Problems, u.String())
-	}
-	for _, o := range s.OlderDisks {
-		h.Problems = append(h.Problems, o.String())
+	h.Problems = append(DescribeProblems(h.Items), h.Missing...)
+	for _, p := range h.Items {
+		if p.Missing {
+			h.Missing = append(h.Missing, p.Message)
+		}
 	}
 	h.OK, h.AsOf = len(h.Problems) == 0, digest(h.Missing)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
@@ -162,64 +144,6 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 	return ProtectionStatus{}, Failure(CodeNotFound, advice, "%s is not protected", domain)
 }
 
-// SyncStep is the step, in percent, in which messages report the progress of a sync. It limits their number.
-const SyncStep = 25
-
-// notProtected lists the reasons why guests would not survive a host failure. Guests that are off are only listed with
-// includeOff.
-func (s Status) notProtected(includeOff bool) (list []string) {
-	if err := s.Known(); err != nil {
-		return []string{err.Error()}
-	}
-	if s.Leader == "" {
-		list = append(list, "the cluster has no leader")
-	}
-	if s.Stale != nil && s.Stale.Needed > 0 {
-		list = append(list, s.Stale.StartAdvice())
-	}
-	for _, p := range s.Protections {
-		switch {
-		case p.Waiting != "":
-			list = append(list, p.Domain+": "+p.Waiting)
-		case p.Phase == core.Protected, p.Phase == core.Off && !includeOff:
-		case p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent >= SyncStep:
-			percent := min(p.Stats.SyncPercent, 99) / SyncStep * SyncStep
-			list = append(list, fmt.Sprintf("%s is syncing: more than %d%% copied", p.Domain, percent))
-		case p.Reason != "":
-			list = append(list, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
-		default:
-			list = append(list, fmt.Sprintf("%s is %s", p.Domain, p.Phase))
-		}
-	}
-	return list
-}
-
-// missingHosts lists the hosts that are down or about to go down, except those that an operator has drained.
-func (s Status) missingHosts() (list []string) {
-	for _, n := range s.Nodes {
-		switch {
-		case n.Drained && !n.Reported:
-		case n.isDown():
-			list = append(list, n.Name+" is "+n.Condition())
-		case n.Reported:
-			list = append(list, n.Name+" is drained because a monitor reported a failure")
-		case n.Leaving:
-			list = append(list, n.Name+" is shutting down or rebooting")
-		}
-	}
-	return list
-}
-
-// NodeProblems lists the problems of hosts that still work, but need an operator's attention.
-func (s Status) NodeProblems() (list []string) {
-	for _, n := range s.Nodes {
-		if n.Problem != "" {
-			list = append(list, n.Name+": "+n.Problem)
-		}
-	}
-	return list
-}
-
 // Condition describes the node's State in words that complete the sentence "h2 is ...".
 func (n NodeStatus) Condition() string {
 	switch n.State {
@@ -240,54 +164,3 @@ func (n NodeStatus) Condition() string {
 // isDown reports whether the node is known to have a fault. The state "unknown" only means that the responding node
 // does not monitor it.
 func (n NodeStatus) isDown() bool { return n.State != "alive" && n.State != "unknown" }
-
-// Remarks lists what needs attention, even if the guest is protected.
-func (p ProtectionStatus) Remarks() (list []string) {
-	switch {
-	case p.Stats != nil && p.Stats.Asleep:
-		list = append(list, fmt.Sprintf("%s is asleep (suspended to RAM); to wake it, run virsh dompmwakeup %s on %s",
-			p.Domain, shell.Guest(p.Domain, p.UUID), p.Primary))
-	case p.Stats != nil && p.Stats.Panicked:
-		list = append(list, fmt.Sprintf("%s is paused after a kernel panic; to reboot it, "+
-			"run virsh reset %s and virsh resume %[2]s on %[3]s", p.Domain, shell.Guest(p.Domain, p.UUID), p.Primary))
-	case p.Suspended:
-		list = append(list, fmt.Sprintf("%s is suspended; to continue, run virsh resume %s",
-			p.Domain, shell.Guest(p.Domain, p.UUID)))
-	}
-	for _, problem := range p.Problems() {
-		if p.Phase == core.Protected {
-			list = append(list, p.Domain+" is degraded: "+problem)
-		} else {
-			list = append(list, p.Domain+": "+problem)
-		}
-	}
-	return list
-}
-
-// Problems returns the faults of a guest that its phase does not show.
-func (p ProtectionStatus) Problems() []string {
-	all := []string{
-		p.CopyProblem(), p.OlderDisks, p.Degraded, p.SpareAdvice(),
-		p.ProbeFailed, p.RehearsalFailed, p.Mismatch, p.Together, p.reachProblem(),
-	}
-	return slices.DeleteFunc(all, func(problem string) bool { return problem == "" })
-}
-
-// reachProblem says why clients cannot reach the guest. For a protected guest it is empty, because the cluster state
-// already contains that problem.
-func (p ProtectionStatus) reachProblem() string {
-	switch {
-	case p.Stats == nil:
-	case p.Stats.Function != nil:
-		return p.Stats.Function.Problem
-	case p.Phase != core.Protected:
-		return p.Stats.Unreachable
-	}
-	return ""
-}
-
-// String warns a user who may assume that the guest is still protected.
-func (u Unprotected) String() string {
-	return fmt.Sprintf("%s is running unprotected on %s: it was shut down or saved at %s; run hamgr protect %s",
-		u.Domain, u.Node, u.ShutDown.Format(time.RFC3339), shell.Arg(u.Domain))
-}

@@ -172,6 +172,8 @@ type Status struct {
 	Stale *Stale `json:"stale,omitempty"`
 	// AlarmProblems lists the receivers that fail, and the managers that lack receivers.
 	AlarmProblems []string `json:"alarm_problems,omitempty"`
+	// Problems lists everything that needs an operator's attention. Older nodes omit it, so use AllProblems.
+	Problems []Problem `json:"problems,omitzero"`
 	// EventsSince is the time before which routine events have been discarded. Failovers are kept longer.
 	EventsSince time.Time `json:"events_since,omitzero"`
 }

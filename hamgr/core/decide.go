@@ -302,7 +302,16 @@ func (d *decider) protectedReason(p Protection) reason {
 	if p.WantedMode != "" {
 		return wait("%s is changing the mode to %s", p.Primary, p.WantedMode).why
 	}
-	return func() string { return "nothing to do: it is protected" + d.state.shortcomings(p, d.view.Now) }
+	return func() string {
+		text := "nothing to do: it is protected"
+		if len(p.Faults(d.view.Now)) > 0 { // Explain appends them
+			text = "it needs attention: it is protected"
+		}
+		if p.Suspended {
+			text += ", and suspended"
+		}
+		return text
+	}
 }
 
 // recovering leaves the guest to its new primary.

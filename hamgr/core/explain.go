@@ -24,6 +24,9 @@ type Explanation struct {
 	Scale   string    `json:"scale,omitempty"`   // what it does in its scale group
 	Events  []Event   `json:"events"`            // the decisions about this domain, oldest first
 
+	// Problems lists what is wrong with the guest, with advice. The API adds it.
+	Problems []string `json:"problems,omitempty"`
+
 	Stale bool `json:"stale,omitempty"` // there is no leader, and this comes from the last known state
 }
 
@@ -49,7 +52,7 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	if !ok {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)
 	}
-	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Next: next(s, v, p) + but(p.Power.describe()) + but(p.CopyProblem()) + but(p.SpareAdvice()), Events: []Event{}}
+	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Next: next(s, v, p) + but(p.Power.describe()) + but(describeFaults(p.Faults(v.Now))), Events: []Event{}}
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
@@ -109,14 +112,6 @@ func (k Kind) onlyReports() bool { return k == Together || k == Apart }
 // moment is a time in words for people. Whoever shows them puts it into the zone of the reader, which this host
 // does not know.
 func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
-// shortcomings continues the sentence "it is protected".
-func (s State) shortcomings(p Protection, now time.Time) (text string) {
-	if p.Suspended {
-		text = ", and suspended"
-	}
-	return text + but(p.OlderDisks) + but(p.Degraded) + but(p.ProbeFailed) + but(groupsOf(s, now).describe(p))
-}
 
 func but(what string) string {
 	if what == "" {

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // note keeps a remark for people with a protection; no decision depends on it. The same remark
@@ -130,21 +128,6 @@ func noteAgain(s *State, c Command) error {
 		s.Ended = with(s.Ended, c.Domain, e)
 	}
 	return nil
-}
-
-// CopyProblem says that other copies of the guest run or have diverged. It is empty if there are none.
-func (p Protection) CopyProblem() (text string) {
-	text = p.Divergence()
-	for _, node := range p.Copies {
-		if slices.Contains(p.Diverged, node) { // stopping it would cost its memory, and it may be the one to keep
-			continue
-		}
-		if text != "" {
-			text += "; "
-		}
-		text += fmt.Sprintf("a duplicate is running on %s, isolated from the network; stop it there with virsh destroy %s", node, shell.Guest(p.Domain, p.UUID))
-	}
-	return text
 }
 
 // noteWitness keeps that people were told. What they know already is no event.

@@ -346,10 +346,21 @@ func (s State) Clone() State {
 		e.Copies, e.Diverged, e.Origins = slices.Clone(e.Copies), slices.Clone(e.Diverged), maps.Clone(e.Origins)
 		s.Ended[name] = e
 	}
+	s.Inherited = maps.Clone(s.Inherited)
+	for host, copies := range s.Inherited {
+		s.Inherited[host] = maps.Clone(copies)
+		for uuid, generations := range copies {
+			s.Inherited[host][uuid] = slices.Clone(generations)
+		}
+	}
 	s.Managers = maps.Clone(s.Managers)
 	s.ScaleGroups = maps.Clone(s.ScaleGroups)
 	for name, g := range s.ScaleGroups {
-		s.ScaleGroups[name] = g.clone()
+		g = g.clone()
+		for i, m := range g.Members {
+			g.Members[i].MACs, g.Members[i].Own = slices.Clone(m.MACs), slices.Clone(m.Own)
+		}
+		s.ScaleGroups[name] = g
 	}
 	s.Events, s.Reports = slices.Clone(s.Events), slices.Clone(s.Reports)
 	s.Failures, s.Moves = slices.Clone(s.Failures), slices.Clone(s.Moves)

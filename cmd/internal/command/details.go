@@ -53,19 +53,13 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 		{"verified", describeVerification(p)},
 		{"last backup", describeLastBackup(p)},
 		{"QEMU", p.OutdatedQEMU},
-		{"warning", p.CopyProblem()},
-		{"warning", p.OlderDisks},
-		{"warning", p.Degraded},
-		{"warning", p.RehearsalFailed},
-		{"warning", p.Mismatch},
-		{"warning", p.Backups.Problem(time.Now())},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)
 		}
 	}
-	for _, l := range s.LimitsOf(p.Domain) {
-		rows = append(rows, []string{"warning", l.String()})
+	for _, line := range apiv1.DescribeProblems(s.ProblemsOf(p.Domain)) {
+		rows = append(rows, []string{"warning", line})
 	}
 	for _, n := range slices.Sorted(maps.Keys(p.Refused)) {
 		rows = append(rows, []string{"rejected by", n + ": " + p.Refused[n]})
@@ -85,7 +79,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", stats.ReplicaDisk>>20, p.Backup)})
 		}
 	}
-	Table(w, "domain\t"+p.Domain, rows)
+	Table(w, "guest\t"+p.Domain, rows)
 }
 
 // functionRows returns the statistics of a network function.
@@ -99,9 +93,6 @@ func functionRows(stats apiv1.Stats) [][]string {
 	}
 	if f.Address != "" {
 		rows = append(rows, []string{"address", f.Address})
-	}
-	if f.Problem != "" {
-		rows = append(rows, []string{"warning", f.Problem})
 	}
 	return rows
 }

@@ -1,11 +1,13 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -17,18 +19,14 @@ func (a *App) explain() *cobra.Command {
 		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
 if each host failed.
 
-Without a guest name, list the effect of each host's failure on all protected guests.`,
+Without a guest name, list the cluster's problems, and the effect of each host's failure on all protected guests.`,
 		Example: `  hamgr explain web1
   hamgr explain
   hamgr explain web1 -o json`,
 		ValidArgsFunction: a.completeOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				hosts, err := client.Get[[]core.HostDeath](cmd.Context(), a.Client(), "/v1/if-dead")
-				if err != nil {
-					return err
-				}
-				return a.Print(hosts, func(w io.Writer) { showHostFailures(w, hosts) })
+				return a.explainCluster(cmd.Context())
 			}
 			e, err := client.Get[core.Explanation](cmd.Context(), a.Client(), protectionPath(args[0])+"/explain")
 			if err != nil {
@@ -37,6 +35,33 @@ Without a guest name, list the effect of each host's failure on all protected gu
 			return a.Print(e, func(w io.Writer) { showExplanation(w, e) })
 		},
 	}
+}
+
+// explainCluster prints the cluster's problems, and then the forecast. The problems are shown even if there is no
+// forecast, which needs a leader.
+func (a *App) explainCluster(ctx context.Context) error {
+	if s, err := a.Client().Status(ctx); err == nil {
+		a.printText(func(w io.Writer) { showProblems(w, apiv1.DescribeProblems(s.AllProblems())) })
+	} else {
+		a.warnf("cannot list the problems: %v", err)
+	}
+	hosts, err := client.Get[[]core.HostDeath](ctx, a.Client(), "/v1/if-dead")
+	if err != nil {
+		return err
+	}
+	return a.Print(hosts, func(w io.Writer) { showHostFailures(w, hosts) })
+}
+
+// showProblems prints a paragraph that lists problems, or nothing if there are none.
+func showProblems(w io.Writer, lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "Problems:")
+	for _, line := range lines {
+		fmt.Fprintln(w, "  "+singleLine(line))
+	}
+	fmt.Fprintln(w)
 }
 
 // showHostFailures prints what the failure of each host would do to the protected guests.
@@ -62,7 +87,9 @@ func showExplanation(w io.Writer, e core.Explanation) {
 	if e.Scale != "" {
 		fmt.Fprintf(w, "\n%s", e.Scale)
 	}
-	fmt.Fprintf(w, "\nNext step: %s\n\nIf a host fails now:\n", e.Next)
+	fmt.Fprintf(w, "\nNext step: %s\n\n", e.Next)
+	showProblems(w, e.Problems)
+	fmt.Fprintln(w, "If a host fails now:")
 	for _, d := range e.IfDead {
 		fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)
 	}

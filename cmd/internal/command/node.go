@@ -159,6 +159,7 @@ func (a *App) managerChange(verb, short, long, example string, do managerCall, d
 
 // PrintManagers prints the message done, if there is one, followed by the table of managers and any warning.
 func (a *App) PrintManagers(m apiv1.Managers, done string) error {
+	note := ""
 	err := a.Print(m, func(w io.Writer) {
 		if done != "" {
 			fmt.Fprintln(w, done)
@@ -169,13 +170,16 @@ func (a *App) PrintManagers(m apiv1.Managers, done string) error {
 		}
 		Table(w, "MANAGER\tADDRESS\tSTATE\tHEARD\tROLE", rows)
 		switch {
-		case done != "" || a.wide: // the note is only for a plain listing on a terminal
+		case done != "":
 		case m.Automatic:
-			fmt.Fprintln(w, "Managers are selected automatically.")
+			note = "Managers are selected automatically."
 		default:
-			fmt.Fprintln(w, "Managers are selected manually. Run hamgr manager auto to let the cluster select them.")
+			note = "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
 		}
 	})
+	if err == nil && note != "" { // not on standard output, where scripts count the rows
+		fmt.Fprintln(a.ErrOut, a.withProgramName(note))
+	}
 	if err == nil && m.Warning != "" {
 		fmt.Fprintln(a.ErrOut, "warning:", m.Warning)
 	}

@@ -26,9 +26,13 @@ func (a *App) status() *cobra.Command {
 		Short: "List protected guests, or show one in detail",
 		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
 
-On a terminal, the table has only the main columns. A protected guest is marked "at risk" if it would not survive the
-next host failure, and "degraded" if it has another problem. In a pipe, or with -o wide, the table has all columns and
-no marks. Use -o yaml to export the guests and their options for hamgr apply.
+A protected guest is marked "at risk" if it would not survive the next host failure, and "degraded" if it has another
+problem. FOR is the time since the guest entered its phase. Use -o yaml to export the guests and their options for
+hamgr apply.
+
+In a pipe, or with -o wide, the mark is in the last column, WARNING, and the table has more columns. GEN counts the
+changes of the guest's hosts, and EPOCH is the time between checkpoints. PAUSE and DIRTY are the median pause and the
+changed memory pages of a checkpoint. HELD is the number of outgoing packets that wait for one.
 
 With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
 has a leader and N+1 capacity, all of its hosts are up or drained, all of its guests are protected without warnings, and
@@ -147,16 +151,14 @@ func lastKnown(s apiv1.Status, guest string) (apiv1.ProtectionStatus, error) {
 
 // showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
 func showOverview(w io.Writer, s statusResult, wide bool) {
+	s.Problems = s.AllProblems()
 	showWarnings(w, s.Status)
-	if len(s.Protections) == 0 && s.Stale == nil {
-		fmt.Fprintln(w, "No guests are protected. To protect one, run hamgr protect GUEST.")
-	}
-	head := "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
+	head := "GUEST\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
 	if wide {
-		head = "DOMAIN\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR"
+		head = "GUEST\tPRIMARY\tBACKUP\tPHASE\tGEN\tEPOCH\tPAUSE\tDIRTY\tHELD\tFOR\tMODE\tWARNING"
 	}
 	var rows [][]string
-	var notes []string
+	notes := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
 	for _, p := range s.Protections {
 		rows = append(rows, guestRow(p, s.Status, wide))
 		notes = append(notes, guestNotes(p)...)
@@ -174,28 +176,40 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	if len(rows) > 0 {
 		Table(w, head, rows)
 	}
+	if len(s.Protections) == 0 && s.Stale == nil {
+		hint := "To protect one of these guests, run hamgr protect GUEST."
+		if len(rows) == 0 {
+			hint = "No guests are protected. To protect one, run hamgr protect GUEST."
+		}
+		fmt.Fprintln(w, hint)
+	}
 	for _, n := range append(notes, clusterNotes(s.Status)...) {
 		fmt.Fprintln(w, singleLine(n))
 	}
 }
 
+// concernsCluster reports whether a problem is about the cluster or a host, and not about one guest.
+func concernsCluster(p apiv1.Problem) bool { return p.Guest == "" }
+
+// showWarnings prints the problems of the cluster and its hosts. The first line says if the status may be out of date.
 func showWarnings(w io.Writer, s apiv1.Status) {
+	banner := ""
 	if s.Stale != nil {
-		fmt.Fprintln(w, "warning:", s.Stale)
+		banner = s.Stale.String()
 	} else if s.Leader == "" {
-		fmt.Fprintf(w, "warning: the cluster has no leader; showing the last state known to %s\n", s.Node)
+		banner = "the cluster has no leader; showing the last state known to " + s.Node
 	}
-	for _, l := range s.Limits {
-		fmt.Fprintln(w, "warning:", l)
+	lines := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), func(p apiv1.Problem) bool {
+		return !concernsCluster(p) || strings.HasPrefix(banner, p.Message)
+	}))
+	if banner != "" {
+		lines = slices.Insert(lines, 0, banner)
 	}
-	for _, shortage := range s.Shortages {
-		fmt.Fprintln(w, "warning:", shortage)
+	for _, line := range lines {
+		fmt.Fprintln(w, "warning:", singleLine(line))
 	}
-	if s.Warning != "" && len(s.Limits) == 0 {
-		fmt.Fprintln(w, "warning:", s.Warning)
-	}
-	for _, problem := range slices.Concat(s.NodeProblems(), s.AlarmProblems) {
-		fmt.Fprintln(w, "warning:", problem)
+	if s.Warning != "" && len(s.Limits) == 0 && !slices.Contains(lines, s.Warning) {
+		fmt.Fprintln(w, "note:", s.Warning)
 	}
 }
 
@@ -212,13 +226,12 @@ func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
 	}
 	return []string{
 		p.Domain, p.Primary, p.Backup, phaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
-		pause, dirty, held, since(p.Since),
+		pause, dirty, held, since(p.Since), string(p.Mode), strings.ReplaceAll(mark(p, s), " ", "-"),
 	}
 }
 
-// guestNotes returns the lines below the table that are about one protected guest.
-func guestNotes(p apiv1.ProtectionStatus) []string {
-	notes := p.Remarks()
+// guestNotes returns the remarks about a protected guest that are not problems.
+func guestNotes(p apiv1.ProtectionStatus) (notes []string) {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
 	}
@@ -226,29 +239,15 @@ func guestNotes(p apiv1.ProtectionStatus) []string {
 		notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
 			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*stats)))
 	}
-	switch {
-	case p.Waiting != "":
-		notes = append(notes, p.Domain+" is down: "+p.Waiting)
-	case p.Phase == core.Off:
+	if p.Phase == core.Off && p.Waiting == "" {
 		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
 			p.Domain, p.Primary, p.OffAdvice()))
-	case p.Phase != core.Protected && p.Reason != "":
-		notes = append(notes, fmt.Sprintf("%s is %s: %s", p.Domain, p.Phase, p.Reason))
-	}
-	if p.Phase == core.Lost {
-		notes = append(notes, fmt.Sprintf("run hamgr explain %s to see how to recover it", shell.Arg(p.Domain)))
 	}
 	return notes
 }
 
-// clusterNotes returns the remaining lines below the table.
+// clusterNotes returns the remarks about the cluster that are not problems.
 func clusterNotes(s apiv1.Status) (notes []string) {
-	for _, u := range s.Unprotected {
-		notes = append(notes, u.String())
-	}
-	for _, o := range s.OlderDisks {
-		notes = append(notes, o.String())
-	}
 	for _, n := range s.Nodes {
 		if n.Room != nil { // this embedded pointer holds Kept, and is nil if the host has not responded
 			for _, k := range n.Kept {
@@ -259,9 +258,6 @@ func clusterNotes(s apiv1.Status) (notes []string) {
 	for _, g := range s.ScaleGroups {
 		notes = append(notes, fmt.Sprintf("scale group %s: run hamgr scale status %s for details", g, shell.Arg(g)))
 	}
-	for _, f := range s.Network {
-		notes = append(notes, "network: "+f.Why)
-	}
 	for _, n := range s.Nodes {
 		if text := hostNote(n); text != "" {
 			notes = append(notes, text)
@@ -270,8 +266,11 @@ func clusterNotes(s apiv1.Status) (notes []string) {
 	return notes
 }
 
-// hostNote describes a witness, or a host that is down, drained or shutting down. It returns "" for any other host.
+// hostNote describes a witness, or a host that is drained or shutting down. It returns "" for any other host.
 func hostNote(n apiv1.NodeStatus) string {
+	if n.Usable() {
+		return ""
+	}
 	var states []string
 	if (n.State != "alive" && n.State != "unknown") || n.Witness {
 		states = append(states, n.Condition())
@@ -281,9 +280,6 @@ func hostNote(n apiv1.NodeStatus) string {
 	}
 	if n.Leaving {
 		states = append(states, "shutting down or rebooting")
-	}
-	if len(states) == 0 {
-		return ""
 	}
 	kind := "host: "
 	if n.Witness {
@@ -316,17 +312,29 @@ func phaseCell(p apiv1.ProtectionStatus) string {
 	return string(p.Phase)
 }
 
-// markedPhase qualifies the phase "protected" if the guest would not survive the next failure or has a problem.
-func markedPhase(p apiv1.ProtectionStatus, s apiv1.Status) string {
+// mark qualifies a guest's phase if the guest is down, would not survive the next failure, or has another fault.
+func mark(p apiv1.ProtectionStatus, s apiv1.Status) string {
+	problems := s.ProblemsOf(p.Domain)
 	switch {
 	case p.Waiting != "":
-		return "down (waiting)"
+		return "waiting"
 	case p.Phase != core.Protected:
-		return phaseCell(p)
-	case s.Stale != nil || s.Leader == "" || len(s.LimitsOf(p.Domain)) > 0:
-		return "protected (at risk)"
-	case len(p.Problems()) > 0:
-		return "protected (degraded)"
+		return ""
+	case slices.ContainsFunc(problems, concernsCluster):
+		return "at risk"
+	case slices.ContainsFunc(problems, func(p apiv1.Problem) bool { return p.Degrades }):
+		return "degraded"
+	}
+	return ""
+}
+
+// markedPhase returns a guest's phase with its mark.
+func markedPhase(p apiv1.ProtectionStatus, s apiv1.Status) string {
+	switch m := mark(p, s); {
+	case p.Waiting != "":
+		return "down (" + m + ")"
+	case m != "":
+		return phaseCell(p) + " (" + m + ")"
 	}
 	return phaseCell(p)
 }

@@ -21,14 +21,14 @@ func TestStatusColumns(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{s}
 	guests := []apiv1.HostGuest{{Domain: "web1", Node: "h1", Protected: true}, {Domain: "web2", Node: "h2", Running: true}, {Domain: "web3", Node: "h3"}}
 	n.Answers["GET /v1/guests"] = []any{guests}
-	n.Want(t, 0, "web2    h2       -       unprotected  -    -      -      -      -     -\nweb3    h3       -       off", "", "status", "--all")
+	n.Want(t, 0, "web2   h2       -       unprotected  -    -      -      -      -     -    -       -\nweb3   h3       -       off", "", "status", "--all")
 	n.Want(t, 0, `"domain": "web3"`, "", "status", "--all", "-o", "json")
 	var short strings.Builder
 	showOverview(&short, statusResult{s, guests}, false)
-	if want := `DOMAIN  PRIMARY  BACKUP  PHASE        MODE    FOR
-web1    h1       h2      protected    buffer  0s
-web2    h2       -       unprotected  -       -
-web3    h3       -       off          -       -
+	if want := `GUEST  PRIMARY  BACKUP  PHASE        MODE    FOR
+web1   h1       h2      protected    buffer  0s
+web2   h2       -       unprotected  -       -
+web3   h3       -       off          -       -
 `; short.String() != want {
 		t.Errorf("%s\nwant\n%s", short.String(), want)
 	}
@@ -42,7 +42,7 @@ func TestStatus(t *testing.T) {
 		p.Since = time.Now().Add(time.Hour) // by another clock
 		p.Stats = &apiv1.Stats{Epochs: 100, PauseP50: 1.52, DirtyP50: 77, Held: 3, Backend: "relay", Pages: 200, ZeroPages: 50, ReplicaDisk: 5 << 30}
 	})}
-	n.Want(t, 0, "DOMAIN  PRIMARY  BACKUP  PHASE      GEN  EPOCH  PAUSE  DIRTY  HELD  FOR\nweb1    h1       h2      protected  4    25ms   1.5ms  77     3     0s\n", "", "status")
+	n.Want(t, 0, "GUEST  PRIMARY  BACKUP  PHASE      GEN  EPOCH  PAUSE  DIRTY  HELD  FOR  MODE    WARNING\nweb1   h1       h2      protected  4    25ms   1.5ms  77     3     0s   buffer  -\n", "", "status")
 	n.Want(t, 0, "25% zero pages", "", "status", "web1")
 	n.Want(t, 0, "5120 MiB on h2", "", "status", "web1")
 	n.Want(t, 0, `"generation": 4`, "", "status", "web1", "-o", "json")
@@ -52,22 +52,23 @@ func TestStatus(t *testing.T) {
 	n.Want(t, 0, "0 lost; packets that arrive after a QEMU crash cannot be copied: libvirt takes vnet0 out", "", "status", "web1")
 	n.Want(t, 3, "", "web2 is not protected\n  did you mean web1?", "status", "web2")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 5, func(p *apiv1.ProtectionStatus) { p.Backup, p.Reason = "", "no heartbeat from h2" })}
-	n.Want(t, 0, "web1 is solo: no heartbeat from h2\n", "", "status")
+	n.Want(t, 0, "web1 is solo: no heartbeat from h2; if this persists, run hamgr explain web1\n", "", "status")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) {
 		p.AntiAffinity, p.Together = "web", "web2 of its group web runs on h1, too"
 	})}
-	n.Want(t, 0, "web1 is degraded: web2 of its group web runs on h1, too\n", "", "status")
+	n.Want(t, 0, "buffer  degraded\nweb1 is degraded: web2 of its group web runs on h1, too; add a host", "", "status")
 	n.Want(t, 0, "anti-affinity  group web (violated: web2 of its group", "", "status", "web1")
 	probed := core.Probe{URL: "tcp://web1:80", Interval: 2 * time.Second}
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Probe = probed })}
 	n.Want(t, 0, "tcp://web1:80, every 2s: passing", "", "status", "web1")
 	n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Probe, p.ProbeFailed = probed, "its service has not answered" })}
-	n.Want(t, 0, "web1 is degraded: its service has not answered\n", "", "status")
+	n.Want(t, 0, "web1 is degraded: its service has not answered; check", "", "status")
 	n.Want(t, 0, "every 2s: its service has not answered", "", "status", "web1")
 	s := protection(core.Protected, 1, nil)
 	s.Leader, s.Warning = "", "1 of 3 managers are alive"
 	n.Answers["GET /v1/status"] = []any{s}
-	n.Want(t, 0, "warning: the cluster has no leader; showing the last state known to h3\nwarning: 1 of 3 managers are alive\nDOMAIN", "", "status")
+	n.Want(t, 0, "warning: the cluster has no leader; showing the last state known to h3\nnote: 1 of 3 managers are alive\nGUEST", "", "status")
+	n.Want(t, 0, "buffer  at-risk\n", "", "status")
 }
 
 // TestStatusClock: who protects a guest hears that its clock loses time, when nobody makes up for that.

@@ -157,7 +157,7 @@ func TestGuestAtRiskIsMarked(t *testing.T) {
 	s.Limits = []core.Limit{{Nodes: []string{"h1"}, Guests: []string{"web1"}, Why: "no quorum"}}
 	var out strings.Builder
 	showOverview(&out, statusResult{Status: s}, false)
-	if want := "web1    h1       h2      protected (at risk)  buffer"; !strings.Contains(out.String(), want) {
+	if want := "web1   h1       h2      protected (at risk)  buffer"; !strings.Contains(out.String(), want) {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
 }
@@ -281,7 +281,7 @@ func TestStaleStatus(t *testing.T) {
 	s := threeHosts(core.Protected, "h1", "h2")
 	s.Index, s.Leader, s.Stale = 0, "", &apiv1.Stale{Reason: "no leader: start h2"}
 	n.Answers["GET /v1/status"] = []any{s}
-	n.Want(t, 0, "warning: no leader: start h2\nDOMAIN", "", "status")
+	n.Want(t, 0, "warning: no leader: start h2\nGUEST", "", "status")
 	n.Want(t, 0, "protected (at risk)", "warning: no leader: start h2\n", "status", "web1")
 	n.Want(t, 5, "", "cannot tell whether web2 is protected: no leader", "status", "web2")
 	s.Protections = nil
@@ -299,7 +299,7 @@ func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 	n.Answers["GET /v1/events"] = []any{[]core.Event{}}
 	n.Answers["POST /v1/protections/web1/failover"] = []any{protection(core.Recovering, 2, nil).Protections[0].Protection}
 	n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(protection(core.Solo, 2, nil).Protections[0])}
-	n.Want(t, 0, "web1 is down: waiting for db1\n", "", "status")
+	n.Want(t, 0, "waiting\nweb1: waiting for db1;", "", "status")
 	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
 	n.Want(t, 0, "TIME", "were discarded", "events")
 }

@@ -71,9 +71,9 @@ func TestStatusCheck(t *testing.T) {
 		one     int
 	}{
 		{protection(core.Protected, 1, nil), 0, "healthy; protected guests: 1\n", 0},
-		{away, 1, "h2 is unreachable\n", 0},
+		{away, 1, "h2 is unreachable; check the host and its network\n", 0},
 		{apiv1.Status{Node: "h3", Leader: "h1"}, 1, "has not loaded", 1},
-		{protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2\n", 1},
+		{protection(core.Solo, 1, func(p *apiv1.ProtectionStatus) { p.Reason = "no heartbeat from h2" }), 1, "web1 is solo: no heartbeat from h2; if this persists, run hamgr explain web1\n", 1},
 	} {
 		n.Answers["GET /v1/status"] = []any{c.s}
 		n.Want(t, c.all, c.allSays, "", "status", "--check")
@@ -101,9 +101,9 @@ func TestStatusWait(t *testing.T) {
 	syncing := protection(core.Syncing, 1, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{SyncPercent: 60} })
 	done := protection(core.Protected, 1, nil)
 	n.Answers["GET /v1/status"] = []any{begun, syncing, apiv1.Failure(apiv1.CodeUnreachable, "", "a moment"), done}
-	n.Want(t, 0, "web1    h1       h2      protected", "has not loaded the cluster state yet\nweb1 is syncing: more than 50% copied\n", "status", "--wait", "1h")
+	n.Want(t, 0, "web1   h1       h2      protected", "has not loaded the cluster state yet\nweb1 is syncing: more than 50% copied\n", "status", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{syncing, done}
-	n.Want(t, 0, "domain      web1", "", "status", "web1", "--wait", "1h")
+	n.Want(t, 0, "guest       web1", "", "status", "web1", "--wait", "1h")
 	n.Want(t, 3, "", "web2 is not protected", "status", "web2", "--wait", "1h")
 	n.Answers["GET /v1/status"] = []any{protection(core.Solo, 1, nil)}
 	n.Want(t, 1, "", "timed out after 3s: web1 is solo\n  run hamgr explain", "status", "--wait", "3s")

@@ -29,6 +29,7 @@ type cluster struct {
 	away    bool              // nobody answers
 	stale   *apiv1.Stale      // set while there is no leader
 	standby *cluster          // the same cluster, as a second host serves it; nil: the dashboard knows one host
+	real    http.Handler      // if set, it answers everything but the events
 	name    string            // of the host that answers
 	asked   []string          // orders
 	changed chan struct{}     // closed when there is an event
@@ -201,8 +202,12 @@ func (c *cluster) hangUp() {
 // ServeHTTP answers as hamgr does: with the types of package client, and errors of its own form.
 func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
-	away := c.away
+	away, handler := c.away, c.real
 	c.mu.Unlock()
+	if handler != nil && r.URL.Path != "/v1/events" {
+		handler.ServeHTTP(w, r)
+		return
+	}
 	if away {
 		panic(http.ErrAbortHandler)
 	}

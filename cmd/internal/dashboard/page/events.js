@@ -181,9 +181,9 @@ const types = {
 };
 
 // wrong is what an alarm means.
-export const wrong = (type) => types[type] || type;
+const wrong = (type) => types[type] || type;
 
-export const subjectOf = (a) => (a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) : 'Cluster');
+const subjectOf = (a) => (a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) : 'Cluster');
 
 const worst = ['CRITICAL', 'MAJOR', 'MINOR', 'WARNING'];
 

@@ -2,7 +2,7 @@
 
 import {get, guestPath} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, lasting, many, modes, ms, ours, percent, problemsOf, rate, shape, when} from './words.js';
+import {bytes, lasting, many, modes, ms, ours, percent, problems, rate, sentence, shape, when} from './words.js';
 import {charts} from './charts.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
@@ -82,13 +82,9 @@ function options(p) {
       preferred && [toHost(preferred), preferred !== p.primary && ' (run hamgr balance to move it back)'],
     ],
     ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
-    [
-      'Last rehearsal',
-      p.rehearsal_failed ? h('bdi', null, ours(p.rehearsal_failed)) : p.rehearsed && ['passed at ', when(p.rehearsed)],
-    ],
+    ['Last rehearsal', p.rehearsal_failed ? 'failed' : p.rehearsed && ['passed at ', when(p.rehearsed)]],
     ['Last verified', verified(p)],
     ['Last backup', p.backups?.succeeded && when(p.backups.succeeded)],
-    ['Backup failed', p.backups?.failed && h('bdi', null, ours(p.backups.failed))],
     ['Health probe', p.probe && p.probe.url && h('bdi', null, withoutSecrets(p.probe.url))],
     ['If it is lost', p.on_loss === 'restart' ? 'reboot it automatically' : 'leave it off until an operator starts it'],
     ['Shared disks', p.shared_disks && h('bdi', null, p.shared_disks)],
@@ -142,8 +138,12 @@ function why(p) {
       'At risk',
       h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`),
     ]),
-    ...problemsOf(p, known.health).map((text) => ['Warning', h('bdi', null, ours(text))]),
-    ['Paused', p.suspended && say`Run virsh resume ${p.domain} to continue.`],
+    ...problems(known)
+      .filter((item) => item.guest === p.domain && (item.degrades || item.kind === 'paused'))
+      .map((item) => [
+        item.degrades ? 'Warning' : 'Paused',
+        [h('bdi', null, ours(item.degrades ? item.cause : item.message)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
+      ]),
     ['Reason', (p.waiting || (p.phase !== 'protected' && p.reason)) && h('bdi', null, ours(p.waiting || p.reason))],
     ['Next step', (p.phase !== 'protected' || p.moving) && next],
   ]);

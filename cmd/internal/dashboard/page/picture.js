@@ -1,7 +1,7 @@
 // The cluster as a picture: a column for each host, a row for each guest, with a box where it runs and another where its replica is.
 
 import {h, patch, plain, say} from './dom.js';
-import {bytes, guestState, hostState, many, modes, ms, shape} from './words.js';
+import {bytes, guestState, hostState, many, modes, ms, problems, shape} from './words.js';
 import {fit, guestLink, hostLink, toHost} from './routes.js';
 import {Rows} from './rows.js';
 
@@ -22,10 +22,13 @@ let redraw = () => {};
 // guestsOf returns the protected guests and the unprotected ones that are running.
 export function guestsOf(known) {
   const {status} = known;
+  const items = problems(known);
+  const guestsWith = (matches) => new Set(items.filter(matches).map((item) => item.guest));
   const cluster = {
     unreachable: new Set(status.nodes.filter((n) => n.state === 'silent').map((n) => n.name)),
     atRisk: new Set((status.limits || []).flatMap((l) => l.guests || [])),
-    health: known.health,
+    paused: guestsWith((item) => item.kind === 'paused'),
+    degraded: guestsWith((item) => item.degrades),
     stale: !status.leader || Boolean(status.stale),
   };
   const guests = status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, cluster)}));

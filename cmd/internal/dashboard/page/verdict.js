@@ -1,31 +1,12 @@
 // The sentence at the top: whether all is well, and if not, what is wrong and what to do.
 
 import {h, say} from './dom.js';
-import {at, many, ours, shape} from './words.js';
+import {at, many, ours, problems, sentence, shape} from './words.js';
 import {toGuest, toHost} from './routes.js';
-import {subjectOf, wrong} from './events.js';
 
 const tones = ['bad', 'warn', 'busy'];
 const shown = 4; // findings; the others are folded away
 const noLeader = 'The cluster has no leader, so failover is not possible.';
-
-const away = {
-  silent: (n, leader) => [
-    say`${toHost(n.name)} is unreachable.`,
-    'Check its power and network.' +
-      (n.witness
-        ? ' Without the witness, a two-host cluster may not survive the next failure.'
-        : leader
-          ? ' Its protected guests fail over to their backup hosts.'
-          : ''),
-  ],
-  'process-down': (n) => [say`hamgr is not running on ${toHost(n.name)}.`, 'Run systemctl start hamgr on that host.'],
-  deaf: (n) => [say`${toHost(n.name)} is not receiving heartbeats.`, 'Check its management network and firewall.'],
-  'second-path': (n) => [
-    say`${toHost(n.name)} is reachable only on its second network.`,
-    'Check its management network.',
-  ],
-};
 
 // names are some, and how many more.
 function names(list) {
@@ -42,84 +23,72 @@ function guests(list, one, all) {
     : [`${list.length} guests ${all}: `, ...names(list), '.'];
 }
 
-// aboutGuest is a text with a link to the guest that it begins with.
-function aboutGuest(status, text) {
-  const about = status.protections.find((p) => text.startsWith(p.domain + ' is '));
-  return about
-    ? [toGuest(about.domain), h('bdi', null, ours(text.slice(about.domain.length)))]
-    : h('bdi', null, ours(text));
+// phases summarize the guests that share a phase, because a host failure affects hundreds at once.
+const phases = {
+  lost: (list) => [
+    'bad',
+    guests(list, 'is lost and not running.', 'are lost'),
+    say`Open ${toGuest(list[0].domain)} to see how to recover it.`,
+  ],
+  solo: (list) => [
+    'warn',
+    guests(
+      list,
+      'has no replica and would not survive a host failure.',
+      'have no replica and would not survive a host failure',
+    ),
+    say`Open ${toGuest(list[0].domain)} to see why.`,
+  ],
+  recovering: (list) => [
+    'busy',
+    guests(list, `is failing over to ${list[0].primary}.`, 'are failing over'),
+    'No action is needed.',
+  ],
+  syncing: (list) => [
+    'busy',
+    guests(list, `is being copied to ${list[0].backup}.`, 'are being copied to their backup hosts'),
+    'Do not shut down any host until the copy is complete.',
+  ],
+};
+
+// linked returns the message of a problem, with a link to the guest or host that it starts with.
+function linked({guest, host, message}) {
+  const name = guest || host;
+  const text = message.includes(': ') ? message : message + '.';
+  if (!name || !text.startsWith(name + ' is ')) return h('bdi', null, ours(text));
+  return [(guest ? toGuest : toHost)(name), h('bdi', null, ours(text.slice(name.length)))];
 }
 
-// findings are what somebody should know, the worst first.
-function findings(status, health, alarms) {
+// finding returns the tone, the text and the advice for one problem.
+function finding(item, status) {
+  const advice = h('bdi', null, sentence(item.advice));
+  if (item.kind === 'no-leader')
+    return ['bad', noLeader, status.stale ? h('bdi', null, `${ours(item.message)}. Showing the last known state.`) : advice];
+  if (item.kind === 'starting' && status.stale)
+    return ['bad', linked(item), h('bdi', null, `${ours(status.stale.reason)}. Showing the last known state.`)];
+  const passing = item.kind === 'starting' || item.kind === 'host-stopping';
+  return [passing ? 'busy' : item.severity === 'CRITICAL' ? 'bad' : 'warn', linked(item), advice];
+}
+
+// findings renders the cluster's problems, the worst first.
+function findings(status, health) {
+  const items = problems({status, health});
+  const byName = new Map(status.protections.map((p) => [p.domain, p]));
   const out = [];
-  const add = (tone, what, todo) => out.push({tone, what, todo});
-  const by = (phase) => status.protections.filter((p) => p.phase === phase);
-  if (!status.index && !status.stale) {
-    add('busy', say`hamgr on ${status.node} is starting.`, 'The cluster state has not been loaded yet.');
-    return out;
+  for (const [kind, summarize] of Object.entries(phases)) {
+    const list = items.filter((item) => item.kind === kind).map((item) => byName.get(item.guest) || {domain: item.guest});
+    if (list.length) out.push(summarize(list));
   }
-  const lost = by('lost');
-  if (status.stale)
-    add(
-      'bad',
-      status.leader ? 'This host has not caught up with the cluster.' : noLeader,
-      h('bdi', null, `${ours(status.stale.reason)}. Showing the last known state.`),
-    );
-  if (lost.length)
-    add(
-      'bad',
-      guests(lost, 'is lost and not running.', 'are lost'),
-      say`Open ${toGuest(lost[0].domain)} to see how to recover it.`,
-    );
-  if (!status.leader && !status.stale)
-    add('bad', noLeader, 'Start the missing managers. Running guests are not stopped.');
-  for (const n of status.nodes) {
-    if (n.drained || n.state === 'alive' || n.state === 'unknown') continue;
-    add(
-      n.state === 'second-path' ? 'warn' : 'bad',
-      ...(away[n.state] || ((x) => [say`${toHost(x.name)} is ${x.state}.`, '']))(n, status.leader),
-    );
+  const seen = new Set(); // the hosts that share a problem have one item each
+  for (const item of items) {
+    if (item.kind in phases || seen.has(item.message)) continue;
+    seen.add(item.message);
+    if (item.kind === 'no-leader' && status.stale) out.unshift(finding(item, status));
+    else out.push(finding(item, status));
   }
-  for (const p of status.protections)
-    if (p.waiting) add('warn', say`${toGuest(p.domain)} is down.`, h('bdi', null, ours(p.waiting)));
-  const solo = by('solo');
-  if (solo.length)
-    add(
-      'warn',
-      guests(
-        solo,
-        'has no replica and would not survive a host failure.',
-        'have no replica and would not survive a host failure',
-      ),
-      say`Open ${toGuest(solo[0].domain)} to see why.`,
-    );
-  const recovering = by('recovering').filter((p) => !p.waiting);
-  if (recovering.length)
-    add(
-      'busy',
-      guests(recovering, `is failing over to ${recovering[0].primary}.`, 'are failing over'),
-      'No action is needed.',
-    );
-  const syncing = by('syncing');
-  if (syncing.length)
-    add(
-      'busy',
-      guests(syncing, `is being copied to ${syncing[0].backup}.`, 'are being copied to their backup hosts'),
-      'Do not shut down any host until the copy is complete.',
-    );
-  for (const n of status.nodes)
-    if (n.leaving && !n.drained && n.state === 'alive')
-      add('busy', say`${toHost(n.name)} is shutting down or rebooting.`, 'Its guests are moving to other hosts.');
-  const missing = new Set(health.missing || []);
-  for (const text of health.problems) if (!missing.has(text)) add('warn', aboutGuest(status, text), '');
-  for (const a of alarms || []) {
-    const about = a.guest || a.host || '';
-    if (!health.problems.some((text) => text.includes(about)))
-      add('warn', [subjectOf(a), ': ', wrong(a.type), '.'], a.cause && h('bdi', null, ours(a.cause)));
-  }
-  if (!health.ok && out.length === 0) add('warn', h('bdi', null, ours(health.text)), '');
-  return out.sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
+  return out
+    .map(([tone, what, todo]) => ({tone, what, todo}))
+    .sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
 }
 
 function well(status, guests) {
@@ -136,8 +105,8 @@ function well(status, guests) {
   ];
 }
 
-export function verdict({status, health, alarms, guests: all, lost, asOf}) {
-  const list = findings(status, health, alarms);
+export function verdict({status, health, guests: all, lost, asOf}) {
+  const list = findings(status, health);
   let [first, ...others] = list.length
     ? list
     : [{tone: status.protections.length ? 'good' : 'quiet', what: well(status, all)[0], todo: well(status, all)[1]}];

@@ -27,17 +27,24 @@ export const modes = {
   restart: {label: 'restart mode: reboots', about: 'reboots from its replicated disks after a host failure'},
 };
 
-// problemsOf returns the faults of a guest that its phase does not show. They come from the health report, so that the
-// dashboard agrees with hamgr status --check. Older hosts word the prefix differently.
-export function problemsOf(p, health) {
-  const prefixes = [`${p.domain} is degraded: `, `${p.domain}: `, `${p.domain} is ${p.phase}, but: `];
-  return health.problems
-    .flatMap((text) => prefixes.filter((prefix) => text.startsWith(prefix)).map((prefix) => text.slice(prefix.length)))
-    .filter((text) => text !== p.waiting);
+// problems returns the items of a health report. Older hosts send only sentences, which start with the guest's name.
+export function problems({health, status}) {
+  if (health.items) return health.items;
+  return health.problems.map((message) => {
+    const p = status.protections.find((x) => message.startsWith(x.domain + ' is ') || message.startsWith(x.domain + ': '));
+    const missing = (health.missing || []).includes(message);
+    const cause = message.slice(message.indexOf(': ') + 2);
+    const degrades = Boolean(p) && !missing && message.includes(': ');
+    const kind = !p || p.waiting || degrades ? '' : missing ? p.phase : 'paused';
+    return {kind, severity: kind === 'lost' ? 'CRITICAL' : 'MAJOR', guest: p?.domain, message, cause, degrades};
+  });
 }
 
+// sentence capitalizes a clause and ends it with a period.
+export const sentence = (text) => (text ? text[0].toUpperCase() + text.slice(1) + '.' : '');
+
 // guestState returns a guest's state as a tone and a word. Only a guest that would survive the next failure is green.
-// cluster has the names of unreachable hosts and of guests at risk, the health report, and whether the status may be out of date.
+// cluster has the names of unreachable hosts and of guests that are at risk, paused or degraded, and whether the status may be out of date.
 export function guestState(p, cluster) {
   if (!p.phase) return {tone: 'quiet', word: 'unprotected'};
   if (p.phase === 'off') return {tone: 'quiet', word: 'off'};
@@ -62,10 +69,8 @@ function protectedState(p, cluster) {
   if (cluster.unreachable.has(p.backup)) return {tone: 'warn', word: 'backup host down'};
   if (cluster.stale || cluster.atRisk.has(p.domain)) return {tone: 'warn', word: 'at risk'};
   if (p.moving) return {tone: 'busy', word: 'moving'};
-  if (p.suspended || p.stats?.asleep || p.stats?.panicked) return {tone: 'warn', word: 'paused'};
-  return problemsOf(p, cluster.health).length > 0
-    ? {tone: 'warn', word: 'degraded'}
-    : {tone: 'good', word: 'protected'};
+  if (cluster.paused.has(p.domain)) return {tone: 'warn', word: 'paused'};
+  return cluster.degraded.has(p.domain) ? {tone: 'warn', word: 'degraded'} : {tone: 'good', word: 'protected'};
 }
 
 const hostWords = {

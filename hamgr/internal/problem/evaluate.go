@@ -1,0 +1,203 @@
+package problem
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// Facts are a node's observations, which the cluster state does not contain. A caller omits what it cannot observe.
+type Facts struct {
+	Now time.Time
+
+	Starting string // why the node has no cluster state yet
+	NoLeader string // why the node knows no leader
+	Managers string // a weakness of the set of managers
+
+	Down   map[string]string     // the nodes that have a fault, with words that complete "h2 is ..."
+	Guests map[string]GuestFacts // by name
+
+	Limits    []core.Limit
+	Shortages []core.Shortage
+	Network   []core.Unfit
+	Receivers []string // why alarms might not be delivered
+}
+
+// GuestFacts are the observations of one guest.
+type GuestFacts struct {
+	Waiting          string // what it waits for while it is down
+	Copied           int    // the percentage of its sync that is complete, rounded down
+	Asleep, Panicked bool
+	Unreachable      string // why clients cannot reach it, unless the cluster state records that
+}
+
+// OfCluster returns all problems, in an order that does not change between calls.
+func OfCluster(s core.State, f Facts) []Problem {
+	list := []Problem{}
+	if f.NoLeader != "" {
+		list = append(list, NoLeader.about("", "", "", f.NoLeader))
+	} else if f.Starting != "" {
+		list = append(list, Starting.about("", "", "", f.Starting))
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
+		p := s.Protections[name]
+		if p.Phase != core.Protected {
+			p.Reason = s.Because(p)
+		}
+		list = append(list, OfGuest(p, f.Guests[name], f.Now)...)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
+		list = append(list, ofNode(s, name, f)...)
+	}
+	return slices.Concat(list, ofRedundancy(s, f), ofFormerGuests(s), ofScaleGroups(s))
+}
+
+// OfGuest returns the problems of a protected guest. Being off is not a problem.
+func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
+	if f.Waiting != "" {
+		list = append(list, Waiting.about(p.Domain, p.Primary, p.Domain, f.Waiting))
+	}
+	if kind, ok := ofPhase[p.Phase]; ok && (f.Waiting == "" || kind == Lost) {
+		cause := p.Reason
+		if kind == Syncing && f.Copied > 0 {
+			cause = fmt.Sprintf("more than %d%% copied", f.Copied)
+		}
+		list = append(list, kind.about(p.Domain, p.Primary, fmt.Sprintf("%s is %s", p.Domain, p.Phase), cause))
+	}
+	if state, advice := paused(p, f); state != "" {
+		list = append(list, Paused.about(p.Domain, p.Primary, p.Domain+" is "+state, "").advising(advice))
+	}
+	headline := p.Domain
+	if p.Phase == core.Protected {
+		headline += " is degraded"
+	}
+	for _, fault := range p.Faults(now) {
+		list = append(list, ofFault[fault.Kind].about(p.Domain, fault.Host, headline, fault.Text))
+	}
+	if f.Unreachable != "" {
+		list = append(list, Unreachable.about(p.Domain, p.Primary, headline, f.Unreachable))
+	}
+	return list
+}
+
+// paused says why a guest does not execute, and how to continue it. The state is empty if the guest is not paused.
+func paused(p core.Protection, f GuestFacts) (state, advice string) {
+	name := shell.Guest(p.Domain, p.UUID)
+	switch {
+	case f.Asleep:
+		return "asleep (suspended to RAM)", fmt.Sprintf("to wake it, run virsh dompmwakeup %s on %s", name, p.Primary)
+	case f.Panicked:
+		return "paused after a kernel panic",
+			fmt.Sprintf("to reboot it, run virsh reset %s and virsh resume %[1]s on %s", name, p.Primary)
+	case p.Suspended:
+		return "suspended", "to continue, run virsh resume " + name
+	}
+	return "", ""
+}
+
+// ofNode returns the problems of a host or witness. One that an operator has drained may be down on purpose.
+func ofNode(s core.State, name string, f Facts) (list []Problem) {
+	n, down := s.Nodes[name], f.Down[name]
+	if n.Silent && down == "" {
+		down = "unreachable"
+	}
+	switch {
+	case n.Drained && !n.Reported:
+	case down != "" && n.Witness:
+		list = append(list, WitnessDown.about("", name, name+" is "+down, ""))
+	case down != "":
+		list = append(list, HostDown.about("", name, name+" is "+down, ""))
+	case n.Leaving:
+		list = append(list, HostStopping.about("", name, name+" is shutting down or rebooting", ""))
+	}
+	if r, failing := s.Failing(name, f.Now); failing || n.Reported {
+		headline, cause := "a monitor reported a failure of "+name, ""
+		if n.Reported {
+			headline = name + " is drained because a monitor reported a failure"
+		}
+		if failing {
+			cause = r.Type + " from " + r.Monitor
+		}
+		reported := HostReported.about("", name, headline, cause)
+		reported.Missing = n.Reported
+		list = append(list, reported)
+	}
+	if n.Problem != "" {
+		list = append(list, HostProblem.about("", name, name, n.Problem))
+	}
+	return list
+}
+
+// ofRedundancy returns the problems that would make the next failure worse.
+func ofRedundancy(s core.State, f Facts) []Problem {
+	list := OfLimits(f.Limits)
+	managerDown := slices.ContainsFunc(s.Voters(), func(name string) bool { return f.Down[name] != "" })
+	// While all managers are up, their number is the operator's choice and not a problem.
+	if f.Managers != "" && len(f.Limits) == 0 && managerDown {
+		list = append(list, LastVote.about("", "", "", f.Managers))
+	}
+	for _, short := range f.Shortages {
+		list = append(list, NoCapacity.about("", short.Node, "", short.String()))
+	}
+	for _, fault := range f.Network {
+		list = append(list, Network.about("", fault.Node, "network", fault.Why))
+	}
+	for _, why := range f.Receivers {
+		list = append(list, Receiver.about("", "", "", why))
+	}
+	return list
+}
+
+// OfLimits returns one problem for each host of each limit. The hosts of one limit share their message.
+func OfLimits(limits []core.Limit) (list []Problem) {
+	for _, l := range limits {
+		kind := AtRisk
+		if len(l.Guests) == 0 {
+			kind = LastVote
+		}
+		for _, host := range l.Nodes {
+			list = append(list, kind.about("", host, "", l.String()))
+		}
+	}
+	return list
+}
+
+// ofFormerGuests returns the problems of guests whose protection has ended.
+func ofFormerGuests(s core.State) (list []Problem) {
+	for _, name := range slices.Sorted(maps.Keys(s.Ended)) {
+		if _, protected := s.Protections[name]; protected {
+			continue
+		}
+		e := s.Ended[name]
+		if e.Again {
+			list = append(list, OfUnprotected(name, e.Primary, e.ShutDown))
+		}
+		if e.OlderDisks != "" {
+			list = append(list, OlderDisks.about(name, e.OlderOn, name+" on "+e.OlderOn, e.OlderDisks))
+		}
+	}
+	return list
+}
+
+// OfUnprotected returns the problem of a guest that runs again, after a shutdown ended its protection.
+func OfUnprotected(guest, host string, shutDown time.Time) Problem {
+	return Unprotected.about(guest, host, guest+" is running unprotected on "+host,
+		"it was shut down or saved at "+shutDown.Format(time.RFC3339))
+}
+
+// ofScaleGroups returns the members that should receive flows, but are off.
+func ofScaleGroups(s core.State) (list []Problem) {
+	for _, name := range slices.Sorted(maps.Keys(s.ScaleGroups)) {
+		g := s.ScaleGroups[name]
+		for _, i := range g.Serve {
+			if m := g.Members[i]; m.Phase == core.MemberOff {
+				list = append(list, MemberDown.about(name, s.MemberNode(m), "scale group "+name, m.Domain+" is off"))
+			}
+		}
+	}
+	return list
+}

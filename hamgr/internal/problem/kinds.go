@@ -1,0 +1,118 @@
+package problem
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// Kind identifies a condition. The values appear in JSON and in metrics, so they must not change.
+type Kind string
+
+// The problems of the cluster and its hosts.
+const (
+	Starting     Kind = "starting"      // the node has not loaded the cluster state
+	NoLeader     Kind = "no-leader"     // the quorum is lost
+	HostDown     Kind = "host-down"     // a host that is not drained has a fault
+	WitnessDown  Kind = "witness-down"  // a witness is unreachable
+	HostStopping Kind = "host-stopping" // a host is shutting down or rebooting
+	HostReported Kind = "host-reported" // a monitor reports that a host is failing
+	HostProblem  Kind = "host-problem"  // a host's configuration, address or certificate needs attention
+	AtRisk       Kind = "at-risk"       // protected guests would not survive the failure of a host
+	LastVote     Kind = "last-vote"     // one more failure would break the quorum
+	NoCapacity   Kind = "no-capacity"   // the cluster lacks N+1 capacity
+	Network      Kind = "network"       // nodes cannot reach each other properly
+	Receiver     Kind = "receiver"      // alarms might not be delivered
+	MemberDown   Kind = "member-down"   // an active member of a scale group is off
+)
+
+// The problems of a guest.
+const (
+	Lost         Kind = "lost"
+	Waiting      Kind = "waiting" // it is down, and waits for another guest or a host
+	Solo         Kind = "solo"
+	Syncing      Kind = "syncing"
+	Recovering   Kind = "recovering"
+	Paused       Kind = "paused"      // it is suspended or asleep, or its kernel has panicked
+	Unprotected  Kind = "unprotected" // it runs, although its protection ended when it was shut down
+	Diverged     Kind = "diverged"
+	Duplicate    Kind = "duplicate"
+	OlderDisks   Kind = "older-disks"
+	Degraded     Kind = "degraded"
+	StaleReplica Kind = "stale-replica" // an operator could boot it from a stale replica
+	ProbeFailed  Kind = "probe-failed"
+	Rehearsal    Kind = "rehearsal-failed"
+	Mismatch     Kind = "replica-mismatch"
+	Backup       Kind = "backup-failed" // its last backup failed, or a backup is overdue
+	Together     Kind = "together"      // it violates its anti-affinity rule
+	Unreachable  Kind = "unreachable"   // clients cannot reach it
+)
+
+// The severities are those of ITU-T X.733, which alarms use too.
+const (
+	critical = "CRITICAL"
+	major    = "MAJOR"
+	minor    = "MINOR"
+	warning  = "WARNING"
+)
+
+// traits are what all problems of one kind have in common.
+type traits struct {
+	severity string
+	missing  bool // see Problem.Missing
+	degrades bool // see Problem.Degrades
+	// advice is the default for Problem.Advice. GUEST and HOST stand for the names.
+	advice string
+}
+
+var kinds = map[Kind]traits{
+	Starting:     {warning, true, false, "try again in a moment"},
+	NoLeader:     {critical, true, false, "more than half of the managers must run and reach each other"},
+	HostDown:     {critical, true, false, "check the host and its network"},
+	WitnessDown:  {major, true, false, "start the witness, or repair its network"},
+	HostStopping: {warning, true, false, "wait for it before you stop another host"},
+	HostReported: {warning, false, false, "check the host, then run hamgr node report HOST --recovered"},
+	HostProblem:  {minor, false, false, ""},
+	AtRisk:       {major, false, false, ""},
+	LastVote:     {minor, false, false, ""},
+	NoCapacity:   {minor, false, false, "add capacity or another host"},
+	Network:      {major, false, false, ""},
+	Receiver:     {major, false, false, ""},
+	MemberDown:   {major, false, false, "run hamgr scale status GUEST for details"},
+
+	Lost:         {critical, true, false, "run hamgr explain GUEST to see how to recover it"},
+	Waiting:      {major, true, false, "run hamgr explain GUEST for details"},
+	Solo:         {major, true, false, "if this persists, run hamgr explain GUEST"},
+	Syncing:      {major, true, false, "do not shut down any host until the copy is complete"},
+	Recovering:   {major, true, false, "if this persists, run hamgr explain GUEST"},
+	Paused:       {warning, false, false, ""},
+	Unprotected:  {minor, false, false, "run hamgr protect GUEST"},
+	Diverged:     {critical, false, true, "compare the copies first with hamgr disks GUEST"},
+	Duplicate:    {major, false, true, ""},
+	OlderDisks:   {major, false, true, ""},
+	Degraded:     {minor, false, true, ""},
+	StaleReplica: {major, false, true, ""},
+	ProbeFailed:  {major, false, true, "check the service inside the guest"},
+	Rehearsal:    {major, false, true, "fix the cause, then run hamgr rehearse GUEST"},
+	Mismatch:     {major, false, true, "check the storage of both hosts, then run hamgr verify GUEST"},
+	Backup:       {major, false, true, "check the log of the backup job, then run it again"},
+	Together:     {minor, false, true, "add a host, or move one of the guests"},
+	Unreachable:  {major, false, true, ""},
+}
+
+// ofFault and ofPhase translate the terms of package core.
+var (
+	ofFault = map[core.Kind]Kind{
+		core.Diverged: Diverged, core.CopyFound: Duplicate, core.DisksOlder: OlderDisks, core.Degraded: Degraded,
+		core.BootSpare: StaleReplica, core.ProbeFailed: ProbeFailed, core.RehearsalFailed: Rehearsal,
+		core.ReplicaMismatch: Mismatch, core.BackupFailed: Backup, core.Together: Together,
+	}
+	ofPhase = map[core.Phase]Kind{core.Lost: Lost, core.Solo: Solo, core.Syncing: Syncing, core.Recovering: Recovering}
+)
+
+// Kinds returns all kinds in alphabetical order.
+func Kinds() []Kind { return slices.Sorted(maps.Keys(kinds)) }
+
+// Severity returns the severity of all problems of this kind.
+func (k Kind) Severity() string { return kinds[k].severity }
