@@ -30,7 +30,7 @@
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Restart hamgr if something has changed
+    - name: Reload or restart hamgr if something has changed
       ansible.builtin.import_role:
         name: hamgr.hamgr.hamgr
         tasks_from: restart

@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/spf13/cobra"
+
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/cmd/internal/member"
 )
@@ -20,6 +22,8 @@ func main() {
 	a := &command.App{Release: release, Out: os.Stdout, ErrOut: os.Stderr}
 	root := a.Root()
 	root.AddCommand(member.Join(a, true), member.Witness(a), member.SupportBundle(a))
+	config := &cobra.Command{Use: "config", GroupID: "Hosts", Short: "Reload this node's configuration"}
+	root.AddCommand(command.Group(config, member.Reload(a)))
 	code := a.Run(ctx, root, os.Args[1:])
 	stop()
 	os.Exit(code)

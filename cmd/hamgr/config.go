@@ -10,6 +10,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/member"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
@@ -19,8 +20,7 @@ func (a *app) config() *cobra.Command {
 	show := &cobra.Command{
 		Use: "show", Short: "Print this host's effective configuration", Args: cobra.NoArgs,
 		Long: `Print this host's effective configuration: the defaults, combined with the settings received from the
-cluster and with the configuration file. The daemon reads the file only at startup, so it may still be using older
-settings.
+cluster and with the configuration file. The daemon uses older settings until you reload or restart it.
 
 URLs are shown without their credentials, path and query, because these often contain secrets.`,
 		Example:     "  hamgr config show\n  hamgr config show -o json",
@@ -42,7 +42,8 @@ URLs are shown without their credentials, path and query, because these often co
 		},
 	}
 	show.Flags().StringVar(&path, "config", config.DefaultPath, "configuration file")
-	return command.Group(&cobra.Command{Use: "config", GroupID: "Hosts", Short: "Show this host's configuration"}, show)
+	return command.Group(&cobra.Command{Use: "config", GroupID: "Hosts", Short: "Show or reload this host's configuration"},
+		show, member.Reload(a.App))
 }
 
 // withoutSecrets returns a configuration as YAML text and as a map, with all URLs redacted.

@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -20,27 +22,31 @@ func (a *app) serve() *cobra.Command {
 	var flags config.Config
 	c := &cobra.Command{
 		Use: "serve", GroupID: "Hosts", Short: "Run the hamgr daemon", Args: cobra.NoArgs,
-		Example: "  hamgr serve\n  hamgr serve --node h1 --addr 10.0.0.1 --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3",
+		Example: "  hamgr serve\n  hamgr serve --check\n  hamgr serve --node h1 --addr 10.0.0.1 --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("socket") {
 				flags.Socket = a.Socket
 			}
 			if check {
-				return checkSettings(path, flags.Identity)
+				return a.confirmSettings(path, flags.Identity)
 			}
-			var cfg config.Config
-			load := func(path string) (_ config.Config, err error) {
-				cfg, err = configuration(path, managers, flags)
+			var last config.Config // for rescueGuests, which must not use a file that a reload has rejected
+			load := func(path string) (config.Config, error) {
+				cfg, err := configuration(path, managers, flags)
+				if last.Live == nil {
+					last = cfg
+				}
 				return cfg, err
 			}
 			err := config.Run(cmd.Context(), path, cmp.Or(flags.DataDir, config.Default().DataDir), load, func(cfg config.Config) error {
+				last = cfg
 				logs.RedirectGlobals(serve.Log(cfg))
 				if cfg.Witness {
 					return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})
 				}
 				return host.Run(cmd.Context(), cfg, a.Version())
 			})
-			return rescueGuests(cmd.Context(), cfg, err)
+			return rescueGuests(cmd.Context(), last, err)
 		},
 	}
 	f := c.Flags()
@@ -59,6 +65,16 @@ func (a *app) serve() *cobra.Command {
 	f.StringVar(&flags.LogLevel, "log-level", "", member.LogLevelUsage)
 	f.StringVar(&flags.Trace, "trace", "", "file that records the timing of each checkpoint, for troubleshooting (default: none)")
 	return c
+}
+
+// confirmSettings implements hamgr serve --check.
+func (a *app) confirmSettings(path, identityDir string) error {
+	if err := checkSettings(path, identityDir); err != nil {
+		return err
+	}
+	return a.Print(map[string]any{"file": path, "valid": true}, func(w io.Writer) {
+		fmt.Fprintf(w, "The configuration in %s is valid.\n", path)
+	})
 }
 
 // checkSettings looks at a file before it is used. A host that is no node yet will hear of its address and of the managers when it joins.

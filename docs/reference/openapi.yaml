@@ -1086,6 +1086,23 @@ paths:
       tags:
         - cluster
       x-required-role: operator
+  /v1/config/reload:
+    post:
+      description: 'If the file is invalid, nothing changes. Required role: root.'
+      operationId: post-v1-config-reload
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/Reloaded'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Apply this node's configuration file
+      tags:
+        - cluster
+      x-required-role: root
   /v1/debug/goroutines:
     get:
       description: 'Required role: root.'
@@ -4430,6 +4447,23 @@ components:
           type: string
         timeout_s:
           type: integer
+      type: object
+    Reloaded:
+      properties:
+        applied:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        need_restart:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        node:
+          type: string
       type: object
     RestoreRequest:
       properties:

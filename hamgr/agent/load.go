@@ -17,7 +17,7 @@ func (a *Agent) MeasureLoad(ctx context.Context, name, backup string) (apiv1.Loa
 	if err != nil {
 		return apiv1.Load{}, err
 	}
-	load := apiv1.Load{MemoryBytes: info.MemoryBytes, Backup: backup, SyncLimit: a.node.SyncBandwidth}
+	load := apiv1.Load{MemoryBytes: info.MemoryBytes, Backup: backup, SyncLimit: a.node.Rates().SyncBandwidth}
 	if info.Domain.VCPU != nil {
 		load.VCPUs = info.Domain.VCPU.Value
 	}

@@ -177,6 +177,13 @@ func (l *leader) lasting() []Notice {
 	return sorted(l.active)
 }
 
+// setSenders replaces the senders after the receivers have changed.
+func (l *leader) setSenders(senders []*sender) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.senders, l.dirty = senders, true
+}
+
 // markDirty requests a new memo.
 func (l *leader) markDirty() {
 	l.mu.Lock()

@@ -2,7 +2,6 @@ package alarm
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -17,15 +16,17 @@ const quorumAfter = 30 * time.Second
 // watchQuorum raises an alarm while this node has no leader. Without a leader the nodes cannot agree on a sender, so
 // each node sends its own alarm.
 func (a *Alarms) watchQuorum(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	senders := a.senders()
-	for _, s := range senders {
+	group := a.newSenderGroup()
+	defer group.stop()
+	for _, s := range group.senders {
 		s.lasting = a.quorumAlarms
-		wg.Go(func() { s.run(ctx) })
 	}
+	group.start(ctx)
 	var w quorumWatch
 	for wait.Sleep(ctx, a.pollInterval) == nil {
+		if group.update(a.quorumAlarms, func() {}) {
+			group.start(ctx)
+		}
 		n, changed := w.step(a.config.Node, a.QuorumLost(), time.Now(), a.quorumAfter)
 		a.quorum.Store(w.active)
 		if !changed {
@@ -34,7 +35,7 @@ func (a *Alarms) watchQuorum(ctx context.Context) {
 		if n.Stage == Begins {
 			a.log.Error("quorum lost: no failover is possible", "reason", n.Cause)
 		}
-		for _, s := range senders {
+		for _, s := range group.senders {
 			s.add(n)
 		}
 	}

@@ -58,17 +58,20 @@ type Alarms struct {
 	quorumAfter  time.Duration
 	tune         func(*sender) // for tests
 
-	leader   atomic.Pointer[leader] // nil while another node leads
-	quorum   atomic.Pointer[Notice] // nil unless this node has raised its quorum alarm
-	failures failures
+	receivers atomic.Pointer[[]config.Receiver] // see SetReceivers
+	leader    atomic.Pointer[leader]            // nil while another node leads
+	quorum    atomic.Pointer[Notice]            // nil unless this node has raised its quorum alarm
+	failures  failures
 }
 
 // New returns the alarms of a node. alive reports whether the node receives the heartbeats of a host.
 func New(c config.Config, cluster Cluster, alive func(host string) bool, log *slog.Logger) *Alarms {
-	return &Alarms{
+	a := &Alarms{
 		config: c, cluster: cluster, alive: alive, log: log,
 		memoInterval: memoInterval, pollInterval: pollInterval, quorumAfter: quorumAfter, tune: func(*sender) {},
 	}
+	a.SetReceivers(c.Receivers())
+	return a
 }
 
 // Run delivers alarms until ctx is done.
@@ -107,17 +110,21 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	senders := a.senders()
-	l := newLeader(s, senders, a.alive, a.Limits, a.log)
+	group := a.newSenderGroup()
+	defer group.stop()
+	l := newLeader(s, group.senders, a.alive, a.Limits, a.log)
 	l.network, l.shortages, l.waits = a.Network, a.Shortages, a.Waits
-	for _, s := range senders {
-		wg.Go(func() { s.run(ctx) })
-	}
+	group.start(ctx)
 	wg.Go(func() { a.writeMemos(ctx, l) })
 	a.leader.Store(l)
 	defer a.leader.Store(nil)
 	for a.cluster.IsLeader() {
-		l.follow(a.cluster.State())
+		state := a.cluster.State() // It is read first, so that no later event goes to the old receivers.
+		if group.update(l.lasting, l.markDirty) {
+			l.setSenders(group.senders)
+			group.start(ctx)
+		}
+		l.follow(state)
 		select {
 		case <-ctx.Done():
 			return
@@ -127,9 +134,11 @@ func (a *Alarms) lead(ctx context.Context, changed <-chan struct{}, tick <-chan 
 	}
 }
 
-// senders creates a sender with an empty queue for each receiver.
-func (a *Alarms) senders() (out []*sender) {
-	for _, r := range a.config.Receivers() {
+// senders creates a sender with an empty queue for each current receiver.
+func (a *Alarms) senders() []*sender { return a.sendersOf(*a.receivers.Load()) }
+
+func (a *Alarms) sendersOf(receivers []config.Receiver) (out []*sender) {
+	for _, r := range receivers {
 		for _, one := range perRecipient(r) {
 			s := newSender(destination{
 				Receiver: one, Cluster: a.config.Cluster, Node: a.config.Node, allRecipients: r.To,

@@ -104,7 +104,7 @@ func (s *Server) alarmProblems(st core.State) (problems []string) {
 	return problems
 }
 
-const copyReceivers = "copy the alarms setting to its hamgr.yaml and restart hamgr there"
+const copyReceivers = "copy the alarms setting to its hamgr.yaml and reload hamgr there"
 
 // missingReceivers returns the audiences for which another manager has more receivers than the named one.
 func missingReceivers(name string, all map[string][]apiv1.AlarmReceiver) []string {

@@ -63,7 +63,7 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 		return s.reportUnknownHost(r, st, e, text)
 	}
 	done = apiv1.EventNoted
-	if policy := s.HostEvents.For(e.Type); policy != config.Warn && !e.Over {
+	if policy := s.settings().HostEvents.For(e.Type); policy != config.Warn && !e.Over {
 		reason := s.mustStay(ctx, st, e, now)
 		switch {
 		case reason != "":
@@ -118,7 +118,7 @@ func (s *Server) ignoreReason(st core.State, e hostEvent, now time.Time) string 
 	switch {
 	case isOwnAlarm(e):
 		return "it is one of hamgr's own alarms"
-	case s.HostEvents.For(e.Type) == config.Ignore:
+	case s.settings().HostEvents.For(e.Type) == config.Ignore:
 		return "host_events in the configuration ignores this type"
 	case recentReports(st, now) >= maxEventsPerMinute && (!e.Over || !st.Nodes[e.Host].Reported):
 		// The recovery of a drained host is exempt, because that host would otherwise stay drained.

@@ -201,7 +201,7 @@ func (s *Server) epochs(ms, pause int) (epoch time.Duration, maxPause int) {
 	if ms != 0 {
 		return milliseconds(ms), pause
 	}
-	return cmp.Or(s.Epoch, core.DefaultEpoch), cmp.Or(pause, apiv1.DefaultMaxPause)
+	return cmp.Or(s.settings().Epoch, core.DefaultEpoch), cmp.Or(pause, apiv1.DefaultMaxPause)
 }
 
 // checkOptions is for protect and for a change.

@@ -146,6 +146,8 @@ func (s *Server) routes() []route {
 			"User -> nothing: Add a remote user. The certificate replaces any earlier one of that user."},
 		{"DELETE /v1/users/{name}", anyNode, s.onLeader(s.removeUser),
 			"nothing: Remove a remote user."},
+		{"POST /v1/config/reload", onlyHosts, answer(s.reload),
+			"Reloaded: Apply this node's configuration file. If the file is invalid, nothing changes."},
 		{"GET /v1/state", onlyHosts, s.decided(maxRequest, s.unsealingState(s.lead(true, s.saveState))),
 			"object: Export the cluster state. The response contains secrets."},
 		{"POST /v1/state/restore", onlyHosts,

@@ -49,6 +49,7 @@ type Server struct {
 	DiskDir    string              // has the disks of replicas, and may be missing; for /metrics
 	HostEvents config.HostEvents   // what is done when a monitor says that a host fails
 	AddOns     []addon.AddOn       // what hosts do besides protecting guests
+	Settings   Settings            // replaces Epoch and HostEvents; may be nil
 
 	Standing func(identity.Credential) identity.Standing // how far a remote caller is trusted; nil: completely
 	CAKey    func() CAKeyStatus                          // whether this node has the CA key; nil: it does not

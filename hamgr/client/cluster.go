@@ -97,3 +97,8 @@ func (c *Client) ScaleGroup(ctx context.Context, name string) (apiv1.ScaleGroup,
 
 // ScalePath returns the URL path of a scale group.
 func ScalePath(name string) string { return "/v1/scale-groups/" + url.PathEscape(name) }
+
+// Reload makes the responding node apply its configuration file.
+func (c *Client) Reload(ctx context.Context) (apiv1.Reloaded, error) {
+	return send[apiv1.Reloaded](ctx, c, http.MethodPost, "/v1/config/reload", nil)
+}

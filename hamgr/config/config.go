@@ -74,7 +74,7 @@ type Config struct {
 	HostEvents HostEvents `yaml:"host_events"`
 
 	// Default checkpoint interval in checkpoint mode. In buffer mode, hamgr aims to hold outgoing packets for no more
-	// than four times this value.
+	// than four times this value. A change does not affect guests that are already protected.
 	Epoch time.Duration `yaml:"epoch"`
 	// Bandwidth limit for the initial syncs of memory and disks, in MiB/s. All syncs from this host share it. The
 	// default suits 10 Gbit/s; use 80 for 1 Gbit/s.
@@ -119,6 +119,7 @@ type Config struct {
 
 	Mistake string       `yaml:"-"` // in the file, so that this is the configuration from before: see Run
 	Works   func() error `yaml:"-"` // is called once the node works with this configuration; nil: nobody wants to know
+	Live    *Live        `yaml:"-"` // follows reloads; it is set by Run
 
 	places map[string]string // of the keys in the file, for people
 
@@ -212,6 +213,7 @@ func overlay(c *Config, path string, text []byte) error {
 		return fmt.Errorf("configuration %s: %w", path, err)
 	}
 	c.older, c.Heartbeat.olderHeartbeat = older{}, olderHeartbeat{}
+	c.lowerEnumerations()
 	c.places = map[string]string{}
 	for key, line := range yamlfile.Lines(text) {
 		c.places[key] = fmt.Sprintf("%s, line %d: ", path, line)

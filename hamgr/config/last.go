@@ -3,14 +3,11 @@ package config
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
 // lastWorkingFile is a copy of the last configuration with which this node started successfully. It is in the data
@@ -19,24 +16,27 @@ const lastWorkingFile = "settings.yaml"
 
 // Run loads the configuration file at path, and calls run with it. If the file is invalid, or run fails before it calls
 // Config.Works, Run falls back to the last working configuration and sets Config.Mistake to the reason. A typo must not
-// leave the host's guests unprotected after its next reboot.
+// leave the host's guests unprotected after its next reboot. Config.Live calls load again for each reload.
 func Run(
 	ctx context.Context, path, dataDir string, load func(path string) (Config, error), run func(Config) error,
 ) error {
 	savedPath := filepath.Join(dataDir, lastWorkingFile)
-	text, err := yamlfile.ReadFile(path) // load reports any error in more detail.
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
+	live := func(c Config, text []byte) *Live {
+		l := &Live{path: path, savedPath: savedPath, load: load, text: text}
+		l.current.Store(&c)
+		return l
 	}
+	text, err := readText(path) // load reports any error in more detail.
 	c, failure := load(path)
 	if failure == nil {
 		started := false
+		c.Live = live(c, text)
 		c.Works = func() error {
 			started = true
 			if err != nil {
 				return err
 			}
-			return saveSettings(savedPath, text)
+			return c.Live.works()
 		}
 		failure = run(c)
 		if failure == nil || started || ctx.Err() != nil {
@@ -51,8 +51,10 @@ func Run(
 	if err != nil {
 		return failure
 	}
-	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and restart hamgr",
+	last.Mistake = fmt.Sprintf("%v; hamgr is using the last working settings: fix %s and reload hamgr",
 		failure, path)
+	last.Live = live(last, old)
+	last.Live.working = true
 	return run(last)
 }
 

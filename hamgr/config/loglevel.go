@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 )
 
 var logLevels = map[string]slog.Level{
@@ -14,10 +15,10 @@ var logLevels = map[string]slog.Level{
 }
 
 // Level returns LogLevel as a level of package slog.
-func (c Config) Level() slog.Level { return logLevels[c.LogLevel] }
+func (c Config) Level() slog.Level { return logLevels[strings.ToLower(c.LogLevel)] }
 
 func checkLogLevel(c Config) []error {
-	if _, known := logLevels[c.LogLevel]; !known {
+	if _, known := logLevels[strings.ToLower(c.LogLevel)]; !known {
 		return []error{fmt.Errorf("log_level: unknown level %.40q; use debug, info, warn or error", c.LogLevel)}
 	}
 	return nil

@@ -126,7 +126,7 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	a = api.UnsealingHost(a, who)
 	n.agent.Store(&a)
 	srv := &api.Server{Node: cfg.Node, Name: cfg.Cluster, Endpoint: endpoint, Epoch: cfg.Epoch, DiskDir: cfg.DiskDir, Cluster: n.cluster, Host: a, Liveness: n.liveness, View: n.view, Candidates: n.candidates, Alarms: n.alarms, Network: network{n.Network, n.State}, HostEvents: cfg.HostEvents,
-		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log,
+		Standing: n.cluster.Standing, CAKey: n.caKeyStatus, Log: log, Settings: n.settings(),
 		AddOns: []addon.AddOn{scale.AddOn{}, function.AddOn{}}}
 	part("api", func(ctx context.Context) error { return n.serveAPI(ctx, srv.Handler()) })
 	<-ctx.Done()
@@ -164,6 +164,7 @@ type Node struct {
 	cluster  *cluster.Cluster
 	detector *detector.Detector
 	alarms   *alarm.Alarms
+	onReload []func(config.Config)
 
 	agent      atomic.Pointer[hosts.Host] // of this node, when it has started
 	check      atomic.Value               // func(), which returns if the node does not hang

@@ -19,7 +19,11 @@ import (
 
 // Log returns the logger of a node's process.
 func Log(cfg config.Config) *slog.Logger {
-	return slog.New(slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: cfg.Level()})).With("node", cfg.Node)
+	var level slog.Leveler = cfg.Level()
+	if cfg.Live != nil {
+		level = cfg.Live
+	}
+	return slog.New(slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: level})).With("node", cfg.Node)
 }
 
 // logOutput returns standard error, with priority prefixes if it is connected to systemd's journal.

@@ -18,10 +18,12 @@ type setting struct{ path, kind, standard, meaning string }
 // configurationIntro is the introduction of both the page and the man page.
 var configurationIntro = []string{
 	"hamgr reads its settings from `" + config.DefaultPath + "`. Every key is optional, and a host that has joined a " +
-		"cluster needs none. Unknown keys are errors. Write durations with a unit, as in `25ms` or `8s`.",
+		"cluster needs none. Unknown keys are errors. Write durations with a unit, as in `25ms` or `8s`. Values " +
+		"from a fixed list, such as log levels, can be in upper or lower case.",
 	"A dot in a name on this page stands for nesting, and `[]` for an item of a list.",
-	"Run `hamgr serve --check` to validate the file. To apply a change, run " +
-		"`hamgr drain --until-restart && systemctl restart hamgr` on one host at a time.",
+	"Run `hamgr serve --check` to validate the file. Each key below says how a change is applied. For a reload, run " +
+		"`systemctl reload hamgr`, which does not affect the guests. For a restart, run " +
+		"`hamgr drain --until-restart && systemctl restart hamgr` on one host at a time, unless the key says otherwise.",
 }
 
 const configurationExample = `second_addr: 192.168.1.11
@@ -97,12 +99,22 @@ func yamlKind(t reflect.Type) string {
 	}
 }
 
-// facts returns the type and the default as sentences.
-func (s setting) facts() string {
-	if s.standard == "" {
-		return "Type: " + s.kind + "."
+// appliedBy returns what a change to the setting needs.
+func (s setting) appliedBy() string {
+	section, _, _ := strings.Cut(s.path, ".")
+	if config.Reloadable(strings.TrimSuffix(section, "[]")) {
+		return "reload"
 	}
-	return "Type: " + s.kind + ". Default: " + codeSpan(s.standard) + "."
+	return "restart"
+}
+
+// facts returns the type, the default and what a change needs, as sentences.
+func (s setting) facts() string {
+	text := "Type: " + s.kind + "."
+	if s.standard != "" {
+		text += " Default: " + codeSpan(s.standard) + "."
+	}
+	return text + " Applied by: " + s.appliedBy() + "."
 }
 
 func configurationPage(settings []setting) string {
@@ -112,10 +124,10 @@ func configurationPage(settings []setting) string {
 	var rows [][]string
 	for _, s := range settings {
 		if s.kind != "section" && !strings.Contains(s.path, "[]") {
-			rows = append(rows, []string{linkTo(s.path), s.kind, cmp.Or(codeSpan(s.standard), "none")})
+			rows = append(rows, []string{linkTo(s.path), s.kind, cmp.Or(codeSpan(s.standard), "none"), s.appliedBy()})
 		}
 	}
-	m.table([]string{"Key", "Type", "Default"}, rows)
+	m.table([]string{"Key", "Type", "Default", "Applied by"}, rows)
 	for _, s := range settings {
 		m.block("##" + strings.Repeat("#", strings.Count(s.path, ".")) + " " + s.path)
 		m.block(escape(s.meaning))

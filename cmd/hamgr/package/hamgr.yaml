@@ -1,7 +1,7 @@
 # hamgr configuration. All settings are optional, and the commented-out values are the defaults.
 #
-# To apply a change, run these commands on one host at a time:
-#   hamgr serve --check
+# To apply a change, run "hamgr config reload" or "systemctl reload hamgr". If that reports settings that need a
+# restart, run this on one host at a time:
 #   hamgr drain --until-restart && systemctl restart hamgr
 # To change port or heartbeat, stop hamgr on all nodes, edit every file, and start hamgr again.
 

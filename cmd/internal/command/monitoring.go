@@ -75,7 +75,8 @@ func (a *App) testAlarms(cmd *cobra.Command) error {
 		rows = append(rows, []string{x.Node, x.Receiver, result, cmp.Or(x.Problem, x.Skipped)})
 	}
 	if tested == 0 {
-		return apiv1.Failure(apiv1.CodeFailed, "set alarms"+config.InFile+", on all hosts",
+		return apiv1.Failure(apiv1.CodeFailed,
+			"on all hosts, set alarms in "+config.DefaultPath+", and run systemctl reload hamgr",
 			"no receiver of alarms is configured")
 	}
 	err := a.Print(list, func(w io.Writer) { Table(w, "FROM\tRECEIVER\tRESULT\tREASON", rows) })

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -87,6 +88,8 @@ type Node struct {
 	Reached sync.Map
 
 	connections sync.Map // knownConnections by UUID
+
+	rates atomic.Pointer[Rates] // nil until SetRates is called
 }
 
 // copiesAtOnce first copies keep the network and libvirt busy. After a failover many guests want one, and with all

@@ -30,9 +30,9 @@ const (
 // Budget is the bandwidth budget of one host. It is safe for concurrent use. A nil Budget is unlimited.
 type Budget struct {
 	limiter *rate.Limiter
-	ceiling float64 // the configured limit, in bytes per second
 
 	mu       sync.Mutex
+	ceiling  float64   // the configured limit, in bytes per second
 	lastSent time.Time // when a sync last used the budget
 	peak     float64   // the highest throughput of the current syncs, in bytes per second
 	window   window
@@ -51,6 +51,19 @@ func New(bytesPerSecond uint64) *Budget {
 		return nil
 	}
 	return &Budget{limiter: rate.NewLimiter(rate.Limit(bytesPerSecond), burst), ceiling: float64(bytesPerSecond)}
+}
+
+// SetLimit changes the configured limit, which must not be zero. A nil Budget stays unlimited.
+func (b *Budget) SetLimit(bytesPerSecond uint64) {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if limit := float64(bytesPerSecond); limit != b.ceiling {
+		b.ceiling = limit
+		b.limiter.SetLimit(rate.Limit(limit))
+	}
 }
 
 // Rate returns the current limit in bytes per second, or zero if there is none.

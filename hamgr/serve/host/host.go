@@ -101,6 +101,11 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
 		EncryptInput: h.cfg.EncryptInput,
 	}, n)
+	n.OnReload(func(c config.Config) {
+		localNode.SetRates(node.Rates{
+			SyncBandwidth: c.SyncMiB << 20, VerifyInterval: c.VerifyInterval, VerifyRate: c.VerifyMiB << 20,
+		})
+	})
 	hostAgent, scaleMembers := agent.New(localNode), members.New(localNode)
 	functions := programs.New(localNode, hosts.Local(hostAgent))
 	hostAgent.Restores = scaleMembers.Restoring

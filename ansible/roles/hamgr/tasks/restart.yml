@@ -7,8 +7,18 @@
   check_mode: false
   failed_when: hamgr_newer.rc != 0 and not ansible_check_mode
 
+# The command fails if hamgr is too old to reload its configuration. It is then restarted.
+- name: Reload the configuration
+  ansible.builtin.command: hamgr config reload -o json
+  register: hamgr_reloaded
+  when: hamgr_newer.stdout_lines == ['/etc/hamgr/hamgr.yaml'] and not ansible_check_mode
+  changed_when: hamgr_reloaded.rc == 0 and (hamgr_reloaded.stdout | from_json).applied | length > 0
+  failed_when: hamgr_reloaded.rc == 1 and 'nothing was changed' in hamgr_reloaded.stderr
+
 - name: Restart hamgr
-  when: hamgr_newer.stdout | length > 0 and not ansible_check_mode
+  when:
+    - hamgr_newer.stdout | length > 0 and not ansible_check_mode
+    - hamgr_reloaded.rc | default(1) != 0 or (hamgr_reloaded.stdout | from_json).need_restart | length > 0
   block:
     - name: Wait until the cluster is healthy
       ansible.builtin.include_tasks: settled.yml

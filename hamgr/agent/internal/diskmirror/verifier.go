@@ -58,7 +58,7 @@ type verification struct {
 	*verifyJob
 	policy core.Protection
 	mirror *Mirror
-	rate   uint64 // bytes per second
+	rate   uint64 // in bytes per second; 0 means the configured rate
 }
 
 type verifyJob = jobs.Job[apiv1.Verification]
@@ -90,7 +90,7 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 	case q.Stop:
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "no verification of %s is running", v.domain)
 	}
-	return v.start(cmp.Or(q.MiBPerSecond<<20, v.node.VerifyRate))
+	return v.start(q.MiBPerSecond << 20)
 }
 
 // start starts a run, or returns the one that a concurrent request has started.
@@ -203,7 +203,8 @@ func (v *Verifier) observer(ctx context.Context, run *verification, disk int) ve
 		Compared: func(bytes, used uint64) error {
 			run.Update(func(p *apiv1.Verification) { p.Bytes += bytes })
 			cost := time.Duration(used + (bytes-used)/emptyDiscount)
-			err := wait.Sleep(ctx, cost*time.Second/time.Duration(max(run.rate, 1))-time.Since(stepBegan))
+			rate := cmp.Or(run.rate, v.node.Rates().VerifyRate, 1)
+			err := wait.Sleep(ctx, cost*time.Second/time.Duration(rate)-time.Since(stepBegan))
 			stepBegan = time.Now()
 			return err
 		},
@@ -282,10 +283,10 @@ func (v *Verifier) report(run *verification, result core.Verification) {
 // Run starts a verification whenever one is due, for one guest of the host at a time. It returns when ctx has
 // ended and no verification is running any more.
 func (v *Verifier) Run(ctx context.Context) {
-	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.VerifyInterval, verifyCheckEvery))) == nil {
+	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.Rates().VerifyInterval, verifyCheckEvery))) == nil {
 		state := v.node.Cluster.State()
 		p := state.Protections[v.domain]
-		due := p.VerificationDue(v.node.VerifyInterval, time.Now()) && state.Knows(core.Verified)
+		due := p.VerificationDue(v.node.Rates().VerifyInterval, time.Now()) && state.Knows(core.Verified)
 		if !due || !v.node.Verifying.TryLock() {
 			continue
 		}

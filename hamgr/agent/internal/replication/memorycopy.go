@@ -26,7 +26,7 @@ func (c *checkpoints) copyMemory() (err error) {
 	defer limit.end()
 	pause := &lastPass{limit: c.limit, input: c.input}
 	defer func() { c.stats.otherPause(pause.end()) }()
-	bandwidth, pacer := c.node.SyncBandwidth, newMemoryPacer(c.link, c.stats)
+	bandwidth, pacer := c.node.Rates().SyncBandwidth, newMemoryPacer(c.link, c.stats)
 	to := &memoryCopy{ctx: ctx, sender: c.sender, pacer: pacer, last: lastPartOf(bandwidth)}
 	if to.variables.flash, err = image.OpenFlash(c.ctx, c.node.Libvirt, c.info); err != nil {
 		return err

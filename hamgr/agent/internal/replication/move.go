@@ -101,7 +101,7 @@ func (w *diskWrites) migrate(m *move) error {
 		return err
 	}
 	m.begun = true
-	options := migration.Options{Bandwidth: w.node.SyncBandwidth, Downtime: downtime}
+	options := migration.Options{Bandwidth: w.node.Rates().SyncBandwidth, Downtime: downtime}
 	source, ours, err := migration.Start(w.ctx, client, options)
 	if err != nil {
 		conn.Close()
