@@ -474,8 +474,11 @@ type Alarm struct {
 }
 
 // Alarms are what the inspector has received.
-func (b *Bed) Alarms() (list []Alarm, err error) {
-	data, err := os.ReadFile(filepath.Join(b.Out, "logs", "client", "alarms.jsonl"))
+func (b *Bed) Alarms() (list []Alarm, err error) { return b.alarmsIn("alarms.jsonl") }
+
+// alarmsIn returns the alarms that an inspector has written to a file among the client's logs.
+func (b *Bed) alarmsIn(file string) (list []Alarm, err error) {
+	data, err := os.ReadFile(filepath.Join(b.Out, "logs", "client", file))
 	for line := range bytes.Lines(data) {
 		var a Alarm
 		if json.Unmarshal(line, &a) == nil {
