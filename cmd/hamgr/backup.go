@@ -32,6 +32,10 @@ type backupJob struct {
 	maxChain                    int
 	verifyChain, escaped        bool
 
+	// The flags for scheduled backups.
+	all     bool
+	oncePer time.Duration
+
 	// The flags for pruning.
 	policy archive.Policy
 	dryRun bool
@@ -56,6 +60,12 @@ With --nbd, a program reads the disks from a Unix socket instead. Each disk is a
 vda, and the dirty bitmap "since" marks the changed blocks. If the program succeeds, the directory receives the
 definition and the checksums.
 
+With --all, omit the guest: all protected guests that have disks are backed up, one after another.
+
+With --once-per, several hosts can run the same command, with the same directory path. One of them backs up each guest,
+preferably the host with its replica. The others wait, and take over if it fails. Periods start at midnight. Without
+--all, the host that made the period's backup can repeat it. "hamgr status GUEST" shows where the newest backup is.
+
 A failed backup raises an alarm, which the next successful backup clears.`
 
 func (a *app) backup() *cobra.Command {
@@ -67,6 +77,7 @@ func (a *app) backup() *cobra.Command {
 		Long:    backupHelp,
 		Example: `  hamgr backup web1 /srv/backups
   hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
+  hamgr backup --all /srv/backups --since last --once-per 24h
   hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
 		Args:              j.checkArguments,
 		ValidArgsFunction: j.complete,
@@ -97,6 +108,9 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 		"how long the guest agent may take to freeze the file systems")
 	f.DurationVar(&j.overdueAfter, "overdue-after", 0,
 		"raise an alarm if no further backup succeeds within this time; remains in effect until set to 0")
+	f.BoolVar(&j.all, "all", false, "back up all protected guests that have disks")
+	f.DurationVar(&j.oncePer, "once-per", 0,
+		"share the work with other hosts, so that a guest gets one backup in each such period, such as 24h")
 	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")
 	f.BoolVar(&j.escaped, "systemd-instance", false, `decode \xNN sequences in the guest's name`)
 
@@ -110,9 +124,10 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 	for _, name := range []string{"systemd-instance", "trust-definition", "skip-firmware"} {
 		_ = f.MarkHidden(name)
 	}
-	for _, other := range []string{"since", "freeze", "nbd"} {
+	for _, other := range []string{"since", "freeze", "nbd", "all", "once-per"} {
 		c.MarkFlagsMutuallyExclusive("restore", other)
 	}
+	c.MarkFlagsMutuallyExclusive("all", "nbd")
 	command.CompleteFlag(c, "freeze", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff)
 }
 
@@ -131,7 +146,7 @@ func (j *backupJob) subcommand(
 	for _, name := range visibleFlags {
 		c.Flags().Lookup(name).Hidden = false
 	}
-	isPlainBackup := func(args []string) bool { return len(argsBeforeDash(c, args)) == 1 && !j.dryRun }
+	isPlainBackup := func(args []string) bool { return len(argsBeforeDash(c, args)) == 1 && !j.dryRun && !j.all }
 	c.ValidArgsFunction = j.complete
 	c.Args = func(_ *cobra.Command, args []string) (err error) {
 		if isPlainBackup(args) {
@@ -178,7 +193,13 @@ func (j *backupJob) checkArguments(cmd *cobra.Command, args []string) error {
 	if err := j.checkProgram(cmd, args); err != nil {
 		return err
 	}
-	return checkGuestAndDirectory(argsBeforeDash(cmd, args))
+	if !j.all {
+		return checkGuestAndDirectory(argsBeforeDash(cmd, args))
+	}
+	if len(args) != 1 || args[0] == "" {
+		return errors.New("with --all, the only argument is the backup directory")
+	}
+	return nil
 }
 
 func (j *backupJob) checkProgram(cmd *cobra.Command, args []string) error {
@@ -189,14 +210,18 @@ func (j *backupJob) checkProgram(cmd *cobra.Command, args []string) error {
 }
 
 func (j *backupJob) complete(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
+	if len(args) > 0 || j.all {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	}
 	return j.CompleteProtected(cmd, args, text)
 }
 
 func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
-	j.guest, j.dir, j.program = args[0], args[1], args[2:]
+	if j.all {
+		j.dir = args[0]
+	} else {
+		j.guest, j.dir, j.program = args[0], args[1], args[2:]
+	}
 	if j.escaped {
 		j.guest = unescapeInstance(j.guest)
 	}
@@ -209,7 +234,10 @@ func (j *backupJob) runBackupCommand(cmd *cobra.Command, args []string) error {
 	if err := j.checkBackupFlags(cmd); err != nil {
 		return err
 	}
-	return j.runBackup(cmd)
+	if j.all || j.oncePer > 0 {
+		return j.runScheduled(cmd)
+	}
+	return j.printResult(j.createAndPrune(cmd))
 }
 
 var escapedByte = regexp.MustCompile(`\\x[0-9a-f]{2}`)

@@ -59,6 +59,10 @@ func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
 		return invalid("--freeze-timeout must be between 1s and 1h")
 	case j.overdueAfter != 0 && (j.overdueAfter < time.Second || j.overdueAfter > core.MaxOverdueAfter):
 		return invalid("--overdue-after must be 0, or between one second and one year")
+	case j.oncePer != 0 && (j.oncePer < time.Minute || j.oncePer > day):
+		return invalid("--once-per must be 0, or between 1m and 24h")
+	case j.all && j.since != "" && !j.sinceLast():
+		return invalid(`with --all, --since must be "last"`)
 	case cmd.Flags().Changed("max-chain") && (j.maxChain < 1 || j.maxChain > archive.MaxChain):
 		return invalid("--max-chain must be between 1 and %d", archive.MaxChain)
 	case j.prunes(cmd):
@@ -68,12 +72,13 @@ func (j *backupJob) checkBackupFlags(cmd *cobra.Command) error {
 	return nil
 }
 
-func (j *backupJob) runBackup(cmd *cobra.Command) error {
+// createAndPrune backs up one guest and reports the result. If only the pruning fails, it returns both values.
+func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	ctx := cmd.Context()
 	r, err := j.create(ctx)
 	if err != nil {
-		j.report(cmd, err)
-		return err
+		j.report(cmd, "", err)
+		return nil, err
 	}
 	if j.prunes(cmd) {
 		var verdicts []archive.Verdict
@@ -86,7 +91,15 @@ func (j *backupJob) runBackup(cmd *cobra.Command) error {
 			}
 		}
 	}
-	j.report(cmd, err)
+	j.report(cmd, r.Dir, err)
+	return &r, err
+}
+
+// printResult prints the backup, if there is one, and returns err.
+func (j *backupJob) printResult(r *backupResult, err error) error {
+	if r == nil {
+		return err
+	}
 	if r.External { // with --nbd, standard output belongs to the user's program
 		j.Out = j.ErrOut
 	}
@@ -94,13 +107,16 @@ func (j *backupJob) runBackup(cmd *cobra.Command) error {
 }
 
 // report tells the cluster the result, so that it raises or clears the alarm. An interruption is not a failure.
-func (j *backupJob) report(cmd *cobra.Command, failure error) {
+func (j *backupJob) report(cmd *cobra.Command, path string, failure error) {
 	if failure != nil && cmd.Context().Err() != nil {
 		return
 	}
 	var r apiv1.BackupReport
 	if failure != nil {
 		r.Error = failure.Error()
+	} else {
+		r.Node = j.nodeName(cmd.Context())
+		r.Path, _ = filepath.Abs(path) // The place is only informational.
 	}
 	if cmd.Flags().Changed("overdue-after") {
 		r.OverdueAfterS = new(int64(j.overdueAfter.Seconds()))
@@ -110,6 +126,14 @@ func (j *backupJob) report(cmd *cobra.Command, failure error) {
 	if err := j.Client().ReportBackup(ctx, j.guest, r); err != nil && failure == nil {
 		j.warn("the cluster has not recorded this backup, so its backup alarm may be wrong: %v", err)
 	}
+}
+
+// nodeName returns this host's name in the cluster, or an empty string if the daemon does not respond.
+func (j *backupJob) nodeName(ctx context.Context) string {
+	ctx, cancel := cleanupContext(ctx)
+	defer cancel()
+	status, _ := j.Client().Status(ctx)
+	return status.Node
 }
 
 // create writes one backup.

@@ -22,6 +22,7 @@ import (
 type backupHost struct {
 	*testing.T
 	url, dir string
+	mux      *http.ServeMux
 
 	mu       sync.Mutex // guards the remaining fields
 	night    int
@@ -30,8 +31,8 @@ type backupHost struct {
 }
 
 func newBackupHost(t *testing.T) *backupHost {
-	h := &backupHost{T: t, dir: filepath.Join(t.TempDir(), "backups")}
 	mux := http.NewServeMux()
+	h := &backupHost{T: t, dir: filepath.Join(t.TempDir(), "backups"), mux: mux}
 	mux.HandleFunc("POST /v1/guests/{guest}/snapshots", h.snapshot)
 	mux.HandleFunc("POST /v1/snapshots/{id}", h.read)
 	mux.HandleFunc("POST /v1/protections/{guest}/backup-report", func(_ http.ResponseWriter, r *http.Request) {

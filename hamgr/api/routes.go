@@ -164,6 +164,8 @@ func (s *Server) routes() []route {
 				"when it is no longer read. ?here: Look only on this host."},
 		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(taking(s.reportBackup)),
 			"BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
+		{"POST /v1/protections/{domain}/backup-claim", onlyHosts, s.onAnyLeader(taking(s.claimBackup)),
+			"BackupClaimRequest -> BackupTurn: Ask whether a host should make the guest's scheduled backup."},
 		{"POST /v1/snapshots/{id}", onlyHosts, answer(taking(s.readSnapshot)),
 			"SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds " +
 				"the snapshot."},

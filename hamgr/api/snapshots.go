@@ -88,6 +88,8 @@ func (s *Server) reportBackup(r *http.Request, q apiv1.BackupReport) (any, error
 	}
 	if q.Error != "" {
 		c.Kind, c.Cause = core.BackupFailed, safetext.Line(q.Error, safetext.MaxCause)
+	} else if s.Cluster.State().Knows(core.BackupClaimed) {
+		c.BackupPlace = core.BackupPlace{Node: core.CleanText(q.Node), Path: safetext.Line(q.Path, maxPathLength)}
 	}
 	return nil, s.agree(r.Context(), c)
 }

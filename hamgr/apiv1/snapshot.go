@@ -120,4 +120,7 @@ type BackupReport struct {
 	// OverdueAfterS is after how many seconds without a successful backup the alarm is raised. With 0 it never is.
 	// If the field is absent, the previous setting remains.
 	OverdueAfterS *int64 `json:"overdue_after_s,omitempty"`
+	// Node and Path say where a successful backup was written.
+	Node string `json:"node,omitempty"`
+	Path string `json:"path,omitempty"`
 }

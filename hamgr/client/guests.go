@@ -151,6 +151,11 @@ func (c *Client) ReportBackup(ctx context.Context, domain string, r apiv1.Backup
 	return c.Do(ctx, http.MethodPost, protectionPath(domain)+"/backup-report", r, nil)
 }
 
+// ClaimBackup requests, renews or ends a host's claim to the scheduled backup of a guest.
+func (c *Client) ClaimBackup(ctx context.Context, domain string, q apiv1.BackupClaimRequest) (apiv1.BackupTurn, error) {
+	return send[apiv1.BackupTurn](ctx, c, http.MethodPost, protectionPath(domain)+"/backup-claim", q)
+}
+
 // Tune applies the tuning to the definition of a guest on any host. If q is nil, it only lists the changes.
 func (c *Client) Tune(ctx context.Context, domain string, q *apiv1.TuneRequest) (apiv1.Tuning, error) {
 	return guestTuning.ask(ctx, c, domain, "", q)

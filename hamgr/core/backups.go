@@ -19,6 +19,14 @@ type BackupHistory struct {
 	Succeeded    time.Time     `json:"succeeded,omitzero"`         // when the last successful backup finished
 	Failed       string        `json:"failed,omitempty"`           // why the last backup failed
 	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // the longest acceptable time without a backup
+	Newest       BackupPlace   `json:"newest,omitzero"`            // where the last successful backup is, if known
+	Claim        BackupClaim   `json:"claim,omitzero"`             // of the latest scheduled backup
+}
+
+// BackupPlace says where a backup was written.
+type BackupPlace struct {
+	Node string `json:"node"`
+	Path string `json:"path"`
 }
 
 // Problem describes a failed or overdue backup. It is empty if there is none.
@@ -41,7 +49,7 @@ func noteBackup(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if c.Kind == BackupFailed {
 		p.Backups.Failed = c.Cause
 	} else {
-		p.Backups.Succeeded, p.Backups.Failed = c.Time, ""
+		p.Backups.Succeeded, p.Backups.Failed, p.Backups.Newest = c.Time, "", c.BackupPlace
 	}
 	return Event{Node: p.Primary}, news, nil
 }

@@ -118,6 +118,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		ReplicaMismatch:   {apply: ofGuest(noteVerification), since: 5},
 		BackupSucceeded:   {apply: ofGuest(noteBackup), since: 5},
 		BackupFailed:      {apply: ofGuest(noteBackup), since: 5},
+		BackupClaimed:     {apply: ofGuest(claimBackup), since: 7},
 		Together:          {apply: ofGuest(note), urgency: 14},
 		Apart:             {apply: ofGuest(note), urgency: 15},
 		Suspended:         {apply: ofGuest(noteSuspended)},

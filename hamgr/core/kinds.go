@@ -197,6 +197,8 @@ type Command struct {
 	Verification *Verification `json:"verification,omitempty"` // Verified, ReplicaMismatch
 
 	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // BackupSucceeded, BackupFailed
+	BackupPlace  BackupPlace   `json:"backup_place,omitzero"`      // BackupSucceeded
+	BackupClaim  *BackupClaim  `json:"backup_claim,omitempty"`     // BackupClaimed
 
 	// Spare is the stale replica that was found (SpareFound), or from which the guest failed to boot (GiveBack). For
 	// BootSpare, it is set if the replica is on the previous primary.

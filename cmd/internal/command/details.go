@@ -115,7 +115,11 @@ func describeLastBackup(p apiv1.ProtectionStatus) string {
 	if p.Backups.Succeeded.IsZero() {
 		return ""
 	}
-	return p.Backups.Succeeded.Format(time.RFC3339)
+	text := p.Backups.Succeeded.Format(time.RFC3339)
+	if at := p.Backups.Newest; at.Node != "" {
+		text += ", on " + at.Node + " in " + at.Path
+	}
+	return text
 }
 
 // describeVerification returns the result of the last hamgr verify. It is empty for a guest without disks.

@@ -401,7 +401,7 @@ func readsStory(t *testing.T, open opener) {
 }
 
 // unseen leave no event behind.
-var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
+var unseen = []core.Kind{core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold, core.BackupClaimed, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed}
 
 // eventKinds returns the values of all constants of type core.Kind that leave an event.
 func eventKinds(t *testing.T) (kinds []string) {

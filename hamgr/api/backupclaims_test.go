@@ -1,0 +1,163 @@
+package api
+
+import (
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var (
+	midnight = time.Date(2030, 1, 2, 0, 0, 0, 0, time.UTC)
+	tonight  = midnight.Add(2 * time.Hour)
+)
+
+func verdictOf(turn apiv1.BackupTurn) string {
+	switch {
+	case turn.Granted:
+		return "granted"
+	case turn.Skip:
+		return "skip"
+	}
+	return "wait"
+}
+
+func TestBackupTurn(t *testing.T) {
+	type claim = core.BackupClaim
+	type request = apiv1.BackupClaimRequest
+	now := tonight.Add(time.Hour)
+	earlier, yesterday := tonight.Add(-time.Minute), tonight.Add(-24*time.Hour)
+	for _, c := range []struct {
+		name    string
+		last    claim
+		q       request // from h1
+		replica string
+		want    string
+	}{
+		{"the replica's host", claim{}, request{}, "h1", "granted"},
+		{"the replica's host is down", claim{}, request{}, "", "granted"},
+		{"another host", claim{}, request{}, "h2", "wait"},
+		{"the replica's host has no timer", claim{}, request{WaitedS: 20}, "h2", "granted"},
+		{"its timer fires later", claim{Node: "h2", Run: yesterday, Done: true}, request{WaitedS: 3600}, "h2", "wait"},
+		{"its timer is gone", claim{Node: "h2", Run: yesterday, Done: true}, request{WaitedS: 3900}, "h2", "granted"},
+		{"it has failed", claim{Node: "h2", Run: earlier}, request{}, "h2", "granted"},
+		{"it is at work", claim{Node: "h2", Run: earlier, Running: true, Renewed: now}, request{}, "h1", "wait"},
+		{"it has died", claim{Node: "h2", Run: earlier, Running: true, Renewed: tonight}, request{}, "h2", "granted"},
+		{"the clock was set back", claim{Node: "h2", Running: true, Renewed: now.Add(time.Hour)}, request{}, "", "granted"},
+		{"it has finished", claim{Node: "h2", Run: earlier, Done: true}, request{Repeat: true}, "h1", "skip"},
+		{"it finished yesterday's late", claim{Node: "h2", Run: yesterday, Done: true, Renewed: now}, request{}, "h1", "granted"},
+		{"it uses another directory", claim{Node: "h2", Dir: "/b", Run: earlier, Done: true}, request{}, "h1", "granted"},
+		{"a retry of --all", claim{Node: "h1", Run: earlier, Done: true}, request{}, "h1", "skip"},
+		{"an hourly timer", claim{Node: "h1", Run: earlier, Done: true}, request{Repeat: true}, "h2", "granted"},
+		{"a renewal", claim{Node: "h1", Run: tonight, Running: true}, request{}, "h2", "granted"},
+		{"a delayed renewal", claim{Node: "h1", Run: tonight, Done: true}, request{Repeat: true}, "h1", "skip"},
+		{"the end of a lost claim", claim{Node: "h2", Run: earlier, Running: true}, request{End: true}, "h1", "skip"},
+	} {
+		c.q.Node, c.q.Run, c.q.Since = "h1", tonight, midnight
+		if got := backupTurn(c.last, c.q, c.replica, now); verdictOf(got) != c.want {
+			t.Errorf("%s: got %+v, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+// newBackupWorld returns a cluster in which web1 has its replica on h3.
+func newBackupWorld(t *testing.T) *world {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{
+		Order: core.Order{Domain: "web1", UUID: "u", Disks: true}, Owner: core.Owner{Primary: "h2", Backup: "h3"},
+	}})
+	return w
+}
+
+func claimOf(host string) apiv1.BackupClaimRequest {
+	return apiv1.BackupClaimRequest{Node: host, Dir: "/srv", Run: tonight, Since: midnight}
+}
+
+func TestBackupClaimPassesToAnotherHost(t *testing.T) {
+	w := newBackupWorld(t)
+	w.upgrade(t)
+	ask := func(host, want string, end, written bool) {
+		t.Helper()
+		q := claimOf(host)
+		q.End, q.Written = end, written
+		if got, err := w.client(host).ClaimBackup(t.Context(), "web1", q); err != nil || verdictOf(got) != want {
+			t.Fatalf("%s: got %+v, %v, want %s", host, got, err, want)
+		}
+	}
+	events := len(w.nodes["h1"].State().Events)
+	ask("h2", "wait", false, false)
+	ask("h3", "granted", false, false)
+	ask("h2", "wait", false, false)
+	ask("h3", "granted", true, false) // Its backup has failed.
+	ask("h2", "granted", false, false)
+	ask("h1", "wait", false, false)
+	ask("h2", "granted", true, true)
+	ask("h1", "skip", false, false)
+	if got := w.nodes["h1"].State().Events[events:]; len(got) > 0 {
+		t.Errorf("the claims have left the events %+v", got)
+	}
+}
+
+func TestOnlyOneHostGetsTheBackupClaim(t *testing.T) {
+	w := newBackupWorld(t)
+	w.upgrade(t)
+	w.set(func() { w.live["h3"] = "dead" })
+	var wg sync.WaitGroup
+	var granted atomic.Int32
+	for i := range 16 {
+		wg.Go(func() {
+			q := claimOf([]string{"h1", "h2"}[i%2])
+			q.Run = q.Run.Add(time.Duration(i))
+			turn, err := w.client(q.Node).ClaimBackup(t.Context(), "web1", q)
+			if err != nil {
+				t.Error(err)
+			} else if turn.Granted {
+				granted.Add(1)
+			}
+		})
+	}
+	wg.Wait()
+	if granted.Load() != 1 {
+		t.Errorf("%d claims were granted", granted.Load())
+	}
+	outdated := core.Command{Kind: core.BackupClaimed, Domain: "web1", Generation: 1, BackupClaim: &core.BackupClaim{Serial: 1}}
+	if err := w.apply(outdated); !errors.Is(err, core.ErrStaleGeneration) {
+		t.Errorf("a claim that was decided on an older state: %v", err)
+	}
+}
+
+func TestBackupsDuringAnUpgrade(t *testing.T) {
+	w := newBackupWorld(t)
+	for name, n := range w.agreed.Nodes {
+		n.RunID = name + "/6"
+		w.must(t, core.Command{Kind: core.RegisterNode, Node: &n})
+	}
+	c, report := w.client("h2"), apiv1.BackupReport{Node: "h2", Path: "/srv/web1-1"}
+	if _, err := c.ClaimBackup(t.Context(), "web1", claimOf("h2")); !errors.Is(err, core.ErrOlderHost) {
+		t.Errorf("got %v, want the older hosts", err)
+	}
+	check.Must(t, c.ReportBackup(t.Context(), "web1", report))
+	w.upgrade(t)
+	check.Must(t, c.ReportBackup(t.Context(), "web1", report))
+	if got := w.nodes["h1"].State().Protections["web1"].Backups.Newest; got.Node != "h2" || got.Path != report.Path {
+		t.Errorf("the newest backup is at %+v", got)
+	}
+}
+
+func TestInvalidBackupClaims(t *testing.T) {
+	w := newBackupWorld(t)
+	w.upgrade(t)
+	long := claimOf("h3")
+	long.Dir = strings.Repeat("x", maxPathLength+1)
+	for _, q := range []apiv1.BackupClaimRequest{claimOf("h9"), {Node: "h3"}, long} {
+		if turn, err := w.client("h1").ClaimBackup(t.Context(), "web1", q); err == nil {
+			t.Errorf("%.80v: got %+v, want an error", q, turn)
+		}
+	}
+}
