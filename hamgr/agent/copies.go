@@ -116,59 +116,16 @@ func (a *Agent) othersFirst(s core.State, care func(name string) error) error {
 	return errors.Join(errs...)
 }
 
-// careFor does what has to be done about one guest.
+// careFor observes one guest's copy on this host, and carries out what protocol.CareOf decides about it.
 func (a *Agent) careFor(ctx context.Context, name string, s core.State, here protocol.Local) error {
 	p := s.Protections[name]
-	if p.Primary == a.node.Name && p.Phase == core.Solo {
-		ask, cancel := context.WithTimeout(ctx, stillTimeout)
-		still, err := a.node.Libvirt.IsPaused(ask, name)
-		cancel()
-		if err != nil {
-			return err
-		}
-		here.Suspended = still
-	}
-	if p.Primary == a.node.Name && p.Phase == core.Lost && !p.Booted {
-		booted, err := a.endedWithHost(ctx, name, p.UUID)
-		if err != nil {
-			return err
-		}
-		here.Booted = booted
-	}
-	if a.agreed().Protections[name].Generation != p.Generation {
-		return nil // it has waited for long, and what it knows is old
-	}
-	if here.Suspended && virt.PauseReason(name) == virt.PausedByDiskError {
-		here.Suspended = false
-		if err := a.node.Libvirt.Resume(ctx, name); err != nil { // there may be room by now
-			return err
-		}
-	}
-	if p.Former == a.node.Name && here.Stray {
-		seen, err := a.sight(ctx, name)
-		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
-			return err
-		}
-		here.Marked = seen.Marked
-	}
-	if p.Primary == a.node.Name && p.Phase == core.Off {
-		if wait, err := a.inspectOffGuest(ctx, p, &here); wait || err != nil {
-			return err
-		}
+	if skip, err := a.observe(ctx, name, p, &here); skip || err != nil {
+		return err
 	}
 	c := protocol.CareOf(a.node.Name, name, s, here)
 	if c.CutOff {
-		stray, runs, err := a.node.Libvirt.Stray(ctx, name)
-		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		if skip, err := a.isolate(ctx, name, p, &here); skip || err != nil {
 			return err
-		}
-		if runs && (stray.UUID != here.UUID || a.isOwn(name, p)) {
-			return nil
-		}
-		if here.Stray = runs; runs {
-			if err := stray.CutOff(); err != nil {
-				return err
-			}
 		}
 		c = protocol.CareOf(a.node.Name, name, s, here)
 	}
@@ -186,6 +143,56 @@ func (a *Agent) careFor(ctx context.Context, name string, s core.State, here pro
 		return nil
 	}
 	return a.tellOfCopy(ctx, name, s, c.Tell)
+}
+
+// observe adds the facts that matter in the guest's phase to here. It reports whether to skip the guest in this round.
+func (a *Agent) observe(ctx context.Context, name string, p core.Protection, here *protocol.Local) (skip bool, err error) {
+	own := p.Primary == a.node.Name
+	switch {
+	case own && p.Phase == core.Solo:
+		ask, cancel := context.WithTimeout(ctx, stillTimeout)
+		defer cancel()
+		here.Suspended, err = a.node.Libvirt.IsPaused(ask, name)
+	case own && p.Phase == core.Lost && !p.Booted:
+		here.Booted, err = a.endedWithHost(ctx, name, p.UUID)
+	}
+	// libvirt may have answered so slowly that p is outdated.
+	if err != nil || a.agreed().Protections[name].Generation != p.Generation {
+		return true, err
+	}
+	if here.Suspended && virt.PauseReason(name) == virt.PausedByDiskError {
+		here.Suspended = false
+		if err := a.node.Libvirt.Resume(ctx, name); err != nil { // There may be free space by now.
+			return true, err
+		}
+	}
+	if p.Former == a.node.Name && here.Stray {
+		seen, err := a.sight(ctx, name)
+		if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+			return true, err
+		}
+		here.Marked = seen.Marked
+	}
+	if own && p.Phase == core.Off {
+		return a.inspectOffGuest(ctx, p, here)
+	}
+	return false, nil
+}
+
+// isolate disconnects a duplicate from the network, and records in here whether it still runs. It reports whether to skip
+// the guest, because the running domain is not a duplicate after all.
+func (a *Agent) isolate(ctx context.Context, name string, p core.Protection, here *protocol.Local) (skip bool, err error) {
+	stray, runs, err := a.node.Libvirt.Stray(ctx, name)
+	if err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		return true, err
+	}
+	if here.Stray = runs; !runs {
+		return false, nil
+	}
+	if stray.UUID != here.UUID || a.isOwn(name, p) {
+		return true, nil
+	}
+	return false, stray.CutOff()
 }
 
 // endedWithHost says that this host has booted since it had a guest. While the host is up it has a note of each, which
