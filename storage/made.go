@@ -39,7 +39,11 @@ func Record(dir string, names ...string) error {
 			listed = append(listed, name)
 		}
 	}
-	return durable.Replace(filepath.Join(dir, manifestName), []byte(strings.Join(listed, "\n")+"\n"))
+	return writeManifest(dir, listed)
+}
+
+func writeManifest(dir string, entries []string) error {
+	return durable.Replace(filepath.Join(dir, manifestName), []byte(strings.Join(entries, "\n")+"\n"))
 }
 
 func readManifest(dir string) (names []string, found bool, err error) {
@@ -69,7 +73,8 @@ func baseNames(paths []string) (names []string) {
 // contents are the paths in a directory, except for the list itself.
 type contents struct {
 	made, others []string
-	listed       bool // the directory has a list
+	listed       bool     // the directory has a list
+	entries      []string // of the list, or the legacy images if there is none
 }
 
 // readContents returns empty contents for a directory that does not exist.
@@ -89,6 +94,7 @@ func readContents(dir string) (c contents, err error) {
 	if !found {
 		listed = legacyImages(entries)
 	}
+	c.entries = listed
 	for _, entry := range entries {
 		if entry.Name() == manifestName {
 			continue
@@ -216,7 +222,7 @@ func Move(dir, to string) error {
 		return err
 	}
 	if len(c.others) > 0 {
-		err = errors.Join(os.Mkdir(dir, 0o711), Record(dir))
+		err = errors.Join(os.Mkdir(dir, 0o711), Record(dir, detachedLabels(c.entries)...))
 		for _, path := range c.others {
 			err = errors.Join(err, os.Rename(filepath.Join(to, filepath.Base(path)), path))
 		}

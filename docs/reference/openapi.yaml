@@ -2950,7 +2950,11 @@ components:
       type: object
     DiskCopy:
       properties:
+        bytes:
+          type: integer
         defined:
+          type: boolean
+        detached:
           type: boolean
         dir:
           type: string
@@ -3475,6 +3479,8 @@ components:
       type: object
     GuestChange:
       properties:
+        firmware:
+          type: string
         generation:
           type: integer
         next_xml:
@@ -3487,6 +3493,12 @@ components:
         changed:
           type: boolean
         copies:
+          items:
+            $ref: '#/components/schemas/DiskCopy'
+          type:
+            - array
+            - "null"
+        detached:
           items:
             $ref: '#/components/schemas/DiskCopy'
           type:

@@ -7,6 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -15,12 +18,48 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition.
+// DiskCopies lists the copies of a guest's disks on this host: those in disk_dir, and the images of its definition. It
+// also lists the guest's detached disks.
 func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, error) {
 	if err := a.up(ctx); err != nil {
 		return nil, err
 	}
 	s := a.node.Cluster.State()
+	copies, err := a.completeCopies(ctx, name, s)
+	if err != nil {
+		return nil, err
+	}
+	inUse := func(path string) (bool, error) { return image.InUse(ctx, a.node.Libvirt, []string{path}, "") }
+	detached, err := detachedDisks(a.node.Disks(), name, s, inUse)
+	return append(copies, detached...), err
+}
+
+// detachedDisks lists the disks that were detached from guests with this name. It omits those that are in use again.
+func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(path string) (bool, error),
+) (disks []apiv1.DiskCopy, err error) {
+	guests, err := store.Guests(s)
+	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return g.Name != name }) {
+		paths, _ := store.Detached(g) // A directory that cannot be read is listed as an unknown copy.
+		for _, path := range paths {
+			disk := apiv1.DiskCopy{Detached: true, Files: []string{path}, DiskCopy: core.DiskCopy{
+				Host: store.Host, Role: core.RolePrimary, State: core.CopyOutdated, Diverged: true,
+			}}
+			var stat unix.Stat_t
+			used, useErr := inUse(path)
+			if err := errors.Join(useErr, unix.Stat(path, &stat)); err != nil {
+				disk.State, disk.Problem = core.CopyUnknown, err.Error()
+			} else {
+				disk.Bytes, disk.Written = uint64(stat.Blocks)*512, time.Unix(stat.Mtim.Unix())
+			}
+			if !used {
+				disks = append(disks, disk)
+			}
+		}
+	}
+	return disks, err
+}
+
+func (a *Agent) completeCopies(ctx context.Context, name string, s core.State) ([]apiv1.DiskCopy, error) {
 	copies, err := a.storedCopies(name, s)
 	if err != nil {
 		return nil, err

@@ -1,11 +1,15 @@
 package agent
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestReusedCopyIsNotListedAsFailed(t *testing.T) {
@@ -25,5 +29,29 @@ func TestReusedCopyIsNotListedAsFailed(t *testing.T) {
 		if got := isLeftover(diskstore.Store{Host: c.host, Dir: dir}, "g1", images, s); got != c.want {
 			t.Errorf("%s: got leftover = %v, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+func TestDetachedDisksAreListed(t *testing.T) {
+	store := diskstore.Store{Host: "h2", Dir: t.TempDir()}
+	dir := store.CopyDir(diskstore.Guest{Name: "g1", UUID: "u"}, 5)
+	check.Must(t, os.MkdirAll(dir, 0o700))
+	for _, name := range []string{"vda.raw", "vdb.raw", "vdc.raw"} {
+		check.Must(t, os.WriteFile(filepath.Join(dir, name), make([]byte, 1<<16), 0o600))
+		check.Must(t, storage.Record(dir, name))
+		check.Must(t, storage.SetDetached(filepath.Join(dir, name), true))
+	}
+	inUse := func(path string) (bool, error) {
+		if filepath.Base(path) == "vdc.raw" {
+			return false, os.ErrDeadlineExceeded
+		}
+		return filepath.Base(path) == "vda.raw", nil
+	}
+	got, err := detachedDisks(store, "g1", core.State{}, inUse)
+	if err != nil || len(got) != 2 || got[0].Files[0] != dir+"/vdb.raw" || got[0].Bytes == 0 || got[1].Problem == "" {
+		t.Errorf("got %+v and %v, want vdb with its size and vdc with a problem", got, err)
+	}
+	if got, err := detachedDisks(store, "g2", core.State{}, inUse); len(got) > 0 || err != nil {
+		t.Errorf("got %+v and %v for another guest, want nothing", got, err)
 	}
 }

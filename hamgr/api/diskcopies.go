@@ -32,7 +32,13 @@ func (s *Server) disksWithCopies(r *http.Request) (apiv1.GuestDisks, error) {
 			return g, err
 		}
 	}
-	g.Copies = copies
+	for _, c := range copies {
+		if c.Detached {
+			g.Detached = append(g.Detached, c)
+		} else {
+			g.Copies = append(g.Copies, c)
+		}
+	}
 	return g, nil
 }
 

@@ -18,6 +18,11 @@ type DiskCopy struct {
 	Written time.Time `json:"written,omitzero"` // the time of the last write, for display only
 	Dir     string    `json:"dir,omitempty"`    // in disk_dir; empty for images that hamgr has not created
 	Files   []string  `json:"files,omitempty"`  // the images that the definition refers to
+
+	// Detached is set if this is no copy of all disks, but one disk that was detached from the guest. Files has its
+	// path. It may have data that exists nowhere else, so it also counts as diverged.
+	Detached bool   `json:"detached,omitempty"`
+	Bytes    uint64 `json:"bytes,omitempty"` // the space that a detached disk occupies
 }
 
 // KeepRequest chooses between the diverged copies of a guest.

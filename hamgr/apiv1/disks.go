@@ -17,6 +17,8 @@ type GuestDisks struct {
 
 	// Copies lists the copies on all hosts. A host that could not be asked has one entry with the state unknown.
 	Copies []DiskCopy `json:"copies,omitempty"`
+	// Detached lists the disks in disk_dir that were detached from the guest, and that hamgr never deletes.
+	Detached []DiskCopy `json:"detached,omitempty"`
 
 	// Elsewhere is the host that has the newest disks, if the guest runs here from older ones.
 	Elsewhere string `json:"ran_last_on,omitempty"`

@@ -58,6 +58,8 @@ type GuestChange struct {
 	XML        string `json:"xml"`        // as in Needs
 
 	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start
+
+	Firmware string `json:"firmware,omitempty"` // the compressed UEFI variables and TPM state; empty in restart mode
 }
 
 // Block is one RAM block of a guest. The field names are also its JSON keys.

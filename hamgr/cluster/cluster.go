@@ -258,7 +258,7 @@ type Config struct {
 	Version  string              // of this program
 	Witness  bool                // it is no host, see core.Node
 	Noted    uint64              // the highest generation that this host has noted of a guest
-	Copies   *core.Inventory     // the copies of disks that this host had when the daemon started
+	Copies   *core.Inventory     // ignored; each copy of disks records which cluster made it
 	Managers map[string]string   // name to address, without port, that a new cluster begins with; the same on every node
 	Others   map[string]string   // more nodes that may know of a cluster, by name; a node without a log asks them, too
 	Dir      string              // of the log and the snapshots; made if missing

@@ -34,16 +34,17 @@ func (c *Cluster) startElection() {
 //
 // A leader can fail after sending a demotion only to the demoted manager. The others may still need that manager's
 // vote, which it refuses because their logs are shorter, and hashicorp/raft never lets it stand. It has to lead until
-// its demotion is committed.
+// its demotion is committed. Managers that have also missed its promotion count too, because they vote for it.
 func blocksElection(self string, replies map[string]reply) bool {
-	own, waiting := replies[self], 0
+	own, waiting, needed := replies[self], 0, false
 	for name := range own.Voters {
 		r := replies[name]
-		if r.Leader == "" && r.Voters[self] != "" && endOf(r.LogStatus).before(endOf(own.LogStatus)) {
+		if r.Leader == "" && r.err == nil && len(r.Voters) > 0 && endOf(r.LogStatus).before(endOf(own.LogStatus)) {
 			waiting++
+			needed = needed || r.Voters[self] != ""
 		}
 	}
-	return own.Voters[self] == "" && waiting >= core.Majority(len(own.Voters))
+	return own.Voters[self] == "" && needed && waiting >= core.Majority(len(own.Voters))
 }
 
 // resign passes the leadership to a voter. Raft steps down automatically when it commits its own demotion, but not if

@@ -290,7 +290,7 @@ func (c *Cluster) register(ctx context.Context, forward forwarder) error {
 	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
 	defer cancel()
 	n := c.node()
-	cmd := core.Command{Kind: core.RegisterNode, Generation: c.cfg.Noted, Inventory: c.cfg.Copies, Node: &n}
+	cmd := core.Command{Kind: core.RegisterNode, Generation: c.cfg.Noted, Node: &n}
 	err := c.Propose(ctx, cmd)
 	if errors.Is(err, ErrNotLeader) && forward != nil {
 		return forward(ctx, cmd)

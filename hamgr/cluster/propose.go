@@ -57,7 +57,9 @@ func (c *Cluster) notLeader() error {
 // (core.Refused: final), core.ErrOlderHost, ErrOutcomeUnknown, also when ctx ends first.
 func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 	cmd = c.machine.state.Load().WithRevocation(cmd.Sanitised())
-	cmd = c.machine.state.Load().WithInheritance(cmd)
+	if err := cmd.CheckSize(); err != nil {
+		return err
+	}
 	if err := c.Understood(cmd); err != nil {
 		return err
 	}

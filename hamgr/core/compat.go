@@ -14,3 +14,11 @@ func (m *PlannedMove) UnmarshalJSON(data []byte) error {
 	m.Stays = m.Obstacle
 	return err
 }
+
+// WithInheritance returns the command without the fields Inventory and SkipTo.
+//
+// Deprecated: Use [Command.Sanitised].
+func (s State) WithInheritance(c Command) Command {
+	c.Inventory, c.SkipTo = nil, 0
+	return c
+}

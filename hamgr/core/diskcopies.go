@@ -162,3 +162,14 @@ func (s State) CopyDiverged(name, uuid, host string, generation uint64) bool {
 	}
 	return true
 }
+
+// LastGeneration returns the highest generation that the cluster has issued for a guest, or 0 if it does not know it.
+func (s State) LastGeneration(name, uuid string) uint64 {
+	if p := s.Protections[name]; p.UUID == uuid {
+		return p.Generation
+	}
+	if e := s.Ended[name]; e.UUID == uuid {
+		return e.Generation
+	}
+	return 0
+}

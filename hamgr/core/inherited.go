@@ -2,13 +2,9 @@ package core
 
 import "slices"
 
-// A copy of a guest's disks is named after the generation in which it was made, and copies are ordered by that number.
-// Disks outlive the cluster state, however: replacing the CA creates a new cluster, which knows none of the earlier
-// generations. The number of a copy is therefore trusted only if this cluster can have issued it.
-//
-// Each host lists its copies when it registers, before it uses or deletes any of them. Those that the cluster cannot
-// account for are inherited. They count as diverged whatever their numbers are, and the guest's generation skips past
-// them before its next replica is made.
+// Level 6 had hosts register their copies of disks, so that the cluster could tell which ones an earlier cluster had
+// made. Each copy now records that itself (package diskstore). Command.Inventory and Command.SkipTo are no longer
+// proposed, and this file remains for the logs and snapshots that contain them.
 
 // Inventory lists copies of disks on one host: for each guest's UUID, the generations of their directories.
 type Inventory map[string][]uint64
@@ -47,24 +43,4 @@ func (s State) issuedTo(host, uuid string) (generation uint64) {
 		}
 	}
 	return generation
-}
-
-// WithInheritance returns a command as the leader proposes it. An assignment skips the generations of inherited copies.
-// In a cluster with older nodes, a registration loses its inventory instead, and only raises GenerationFloor.
-func (s State) WithInheritance(c Command) Command {
-	if c.Kind == RegisterNode && c.Node != nil {
-		s.Nodes = with(s.Nodes, c.Node.Name, *c.Node)
-	}
-	if s.Level() < Since["Command.inventory"] {
-		c.Inventory = nil
-	} else if c.Kind == Assign {
-		for _, copies := range s.Inherited {
-			for _, generation := range copies[s.Protections[c.Domain].UUID] {
-				if generation > c.Generation {
-					c.SkipTo = max(c.SkipTo, generation+1)
-				}
-			}
-		}
-	}
-	return c
 }

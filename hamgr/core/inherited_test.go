@@ -12,29 +12,25 @@ func withInventory(t *testing.T, members []string, host string, generations ...u
 	s := State{Protections: map[string]Protection{"g1": p}}
 	for i, name := range append(members, host) {
 		c := Command{Kind: RegisterNode, Node: &Node{Name: name, ID: name, Addr: name, RunID: NewRunID(name)}}
-		if name == "older" {
-			c.Node.RunID = "older/5"
-		}
 		if i == len(members) {
 			c.Inventory = &Inventory{"u": generations}
 		}
-		if err := Apply(&s, s.Index+1, s.WithInheritance(c)); err != nil {
+		if err := Apply(&s, s.Index+1, c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return s
 }
 
-func TestWhichCopiesAreInherited(t *testing.T) {
+func TestOldInventoriesAreReplayed(t *testing.T) {
 	for name, test := range map[string]struct {
 		members []string
 		host    string
 		want    []uint64
 	}{
-		"a member restarts":         {[]string{"h1", "h2"}, "h2", []uint64{6}},
-		"a host joins":              {[]string{"h1"}, "h2", []uint64{5, 6}},
-		"the guest's host rejoins":  {[]string{"h2"}, "h1", []uint64{6}},
-		"a node would not apply it": {[]string{"h1", "older"}, "h2", nil},
+		"a member restarts":        {[]string{"h1", "h2"}, "h2", []uint64{6}},
+		"a host joins":             {[]string{"h1"}, "h2", []uint64{5, 6}},
+		"the guest's host rejoins": {[]string{"h2"}, "h1", []uint64{6}},
 	} {
 		s := withInventory(t, test.members, test.host, 5, 6, 6, MaxGeneration)
 		if got := s.Inherited[test.host]["u"]; !slices.Equal(got, test.want) {
@@ -43,10 +39,10 @@ func TestWhichCopiesAreInherited(t *testing.T) {
 	}
 }
 
-func TestReplicaSkipsInheritedGenerations(t *testing.T) {
+func TestOldAssignmentsAreReplayed(t *testing.T) {
 	for inherited, want := range map[uint64]uint64{3: 6, 5: 6, 6: 7, 40: 41} {
 		s := withInventory(t, []string{"h1"}, "h2", inherited)
-		err := Apply(&s, s.Index+1, s.WithInheritance(Command{Kind: Assign, Domain: "g1", Generation: 5, Backup: "h2"}))
+		err := Apply(&s, s.Index+1, Command{Kind: Assign, Domain: "g1", Generation: 5, Backup: "h2", SkipTo: inherited + 1})
 		if got := s.Protections["g1"].Generation; got != want {
 			t.Errorf("beside copy %d: got generation %d (%v), want %d", inherited, got, err, want)
 		}

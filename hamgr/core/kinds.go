@@ -230,8 +230,8 @@ type Command struct {
 
 	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
 
-	Inventory *Inventory `json:"inventory,omitempty"` // RegisterNode: the copies in the host's disk_dir
-	SkipTo    uint64     `json:"skip_to,omitempty"`   // Assign: the lowest generation that the new replica may have
+	Inventory *Inventory `json:"inventory,omitempty"` // RegisterNode: only in old logs, see inherited.go
+	SkipTo    uint64     `json:"skip_to,omitempty"`   // Assign: only in old logs; the lowest next generation
 
 	// LeavesNewer, for Restart, BootSpare and DisksOlder, means that the guest is started from older disks than its
 	// newest ones, which must be kept.

@@ -179,7 +179,7 @@ func (s State) mayRegister(n *Node) error {
 	if len(s.Hosts()) < len(s.Nodes) {
 		needs = max(needs, Since["Node.witness"])
 	}
-	if len(s.Inherited) > 0 { // An older node would not skip their generations.
+	if len(s.Inherited) > 0 { // The log may contain assignments that skip their generations.
 		needs = max(needs, Since["Command.inventory"])
 	}
 	if known || n.Level() >= needs {

@@ -8,9 +8,14 @@ func CleanText(text string) string {
 	return safetext.Line(safetext.RedactURLs(text), safetext.MaxCause)
 }
 
-// Sanitised returns the command with its free text cleaned. It is called where a command is proposed, never in Apply,
-// because every version must derive the same state from the same log entry.
+// Sanitised returns the command with its free text cleaned, and without the fields that its sender may not set. It is
+// called where a command is proposed, never in Apply, because every version must derive the same state from the same
+// log entry.
 func (c Command) Sanitised() Command {
+	if c.registersWitness() { // A witness has no guests and no disks, so it only describes itself.
+		return Command{Kind: RegisterNode, Node: c.Node}
+	}
+	c.Inventory, c.SkipTo = nil, 0 // see inherited.go
 	// The leader builds the cause of Together from names in the state, and would propose it again if it changed.
 	if c.Kind != Together {
 		c.Cause = CleanText(c.Cause)

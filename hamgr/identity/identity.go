@@ -98,6 +98,9 @@ func newIdentity(pair tls.Certificate, heartbeats []byte) (*Identity, error) {
 	}, nil
 }
 
+// ClusterID identifies the node's cluster by the fingerprint of its CA. Replacing the CA creates a new cluster.
+func (i *Identity) ClusterID() string { return i.authority() }
+
 // CheckAddr says that others cannot reach the node at an address: its certificate is for another one.
 func (i *Identity) CheckAddr(addr string) error { return i.cert.Leaf.VerifyHostname(addr) }
 

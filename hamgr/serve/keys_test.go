@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -110,6 +111,29 @@ func TestWitnessCannotBecomeAHost(t *testing.T) {
 		if err := Run(t.Context(), m.cfg, "test", fakeHost{}); err == nil || !strings.Contains(err.Error(), "cannot run as a host") {
 			t.Errorf("%s started as a host: got %v, want a refusal", m.cfg.Node, err)
 		}
+	}
+}
+
+// A witness has no disks, so its registration must not influence the generations of guests.
+func TestWitnessRegistersOnlyItself(t *testing.T) {
+	_, h1, _, w1 := withWitness(t)
+	self := h1.State().Nodes["w1"]
+	self.Version = "changed"
+	c := core.Command{
+		Kind: core.RegisterNode, Node: &self, Generation: core.MaxGeneration, Cause: "a cause",
+		Inventory: &core.Inventory{"u": {core.MaxGeneration - 1}},
+	}
+	check.Must(t, w1.calls(h1).Propose(t.Context(), c))
+	check.Until(t, "the registration", func() bool { return h1.State().Nodes["w1"].Version == "changed" })
+	s := h1.State()
+	hasCause := slices.ContainsFunc(s.Events, func(e core.Event) bool { return e.Cause == c.Cause })
+	if s.GenerationFloor > 0 || len(s.Inherited) > 0 || hasCause {
+		t.Errorf("got generation %d, the copies %v and the events %v, want nothing of the command but its node",
+			s.GenerationFloor, s.Inherited, s.Events)
+	}
+	self.Problem = strings.Repeat("x", 100<<10)
+	if err := w1.calls(h1).Propose(t.Context(), c); !errors.Is(err, core.ErrBadCommand) {
+		t.Errorf("a huge registration: got %v, want a final refusal", err)
 	}
 }
 

@@ -28,6 +28,8 @@ type Hello struct {
 
 	NextXML string `json:"next_xml,omitempty"` // the definition for the guest's next start; empty if it is unknown
 
+	BootFirmware PackedFirmware `json:"boot_firmware,omitempty"` // for a boot from the disks, unless Boot or Last is set
+
 	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
 
 	Session string   `json:"session,omitempty"` // its name; no other has had it

@@ -174,3 +174,31 @@ func TestUEFIVariablesAreCheckpointed(t *testing.T) {
 		t.Errorf("the firmware has booted entry %s, want 00A0", got)
 	}
 }
+
+// TestStaleCopyHasFirmwareState changes a boot entry and a TPM secret of a guest that is protected with checkpoints.
+// The replica then loses its memory, and the guest is booted from the stale copy.
+func TestStaleCopyHasFirmwareState(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
+	onHost(t, b, "h1", fmt.Sprintf(bootDisk, image.CommandLine(image.NIC{IP: guestAddr + "/24"})))
+	onHost(t, b, "h1", "virt-install --osinfo debian13 --name u1 --memory 384 --vcpus 1 --import --boot uefi "+
+		"--disk /var/lib/libvirt/images/u1.img,format=raw --network bridge=br0 --tpm emulator --noautoconsole")
+	g := firmware{t, b}
+	g.bootedBy()
+	g.definePlace()
+	tell(t, b, "h1", "protect", "u1", "--backup", "h2")
+	protectedNow(t, b)
+	g.prefer("00A0")
+	g.keep("secret number 00")
+	// The firmware state travels with the definition, so this edit shows when it has arrived.
+	onHost(t, b, "h1", "virsh desc u1 --config --title changed")
+	awaitOn(t, b, "h2", "grep -q changed "+replicaDisks+"/u1.*/*/hello")
+	order(t, b, "h1", "solo", "u1", "--for", "1h")
+	powerOff(t, b, "h1")
+	until(t, b, func() error {
+		_, err := b.Hamgr(t.Context(), "h3", "start", "--lose-newer-writes", "u1")
+		return err
+	})
+	if entry, secret := g.bootedBy(), g.secret(); entry != "00A0" || secret != "secret number 00" {
+		t.Errorf("got the boot entry %s and the secret %q, want those that the guest has written", entry, secret)
+	}
+}

@@ -53,6 +53,19 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 	}
 }
 
+// showDetached lists the detached disks, and says how to delete each of them.
+func showDetached(w io.Writer, disks []apiv1.DiskCopy) {
+	for _, d := range disks {
+		path := strings.Join(d.Files, ", ")
+		if d.Problem != "" {
+			fmt.Fprintf(w, "\nThe detached disk %s on %s cannot be examined: %s\n", path, d.Host, d.Problem)
+			continue
+		}
+		fmt.Fprintf(w, "\n%s keeps a detached disk (%d MiB, last written %s). If you do not need its data, run on %s:\n"+
+			"  rm %s\n", d.Host, (d.Bytes+1<<20-1)>>20, d.Written.Local().Format(time.DateTime), d.Host, shell.Arg(path))
+	}
+}
+
 // keepCopy carries out hamgr disks --keep.
 func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 	ctx := cmd.Context()

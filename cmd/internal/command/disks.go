@@ -21,7 +21,8 @@ func (a *App) disks() *cobra.Command {
 	c := &cobra.Command{
 		Use: "disks <guest>", GroupID: "Guests", Short: "List the copies of a guest's disks, or choose one",
 		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last
-ran from. A host that cannot be asked is listed as unknown.
+ran from. A host that cannot be asked is listed as unknown. Disks in disk_dir that were detached from the guest are
+listed with their size, and stay until you delete them.
 
 If the guest has run on two hosts, for example after hamgr release, its copies have diverged. Use --keep to choose the
 one to continue from. The other copy stays on disk until you delete it.
@@ -85,7 +86,7 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 	switch {
 	case len(rows) > 0:
 		Table(w, "DISK\tNEWEST ON "+g.Node, rows)
-	case len(g.Copies) == 0:
+	case len(g.Copies)+len(g.Detached) == 0:
 		fmt.Fprintf(w, "hamgr on %s has no record of any disk of %s\n", g.Node, g.Domain)
 	}
 	if len(g.Copies) > 0 {
@@ -94,6 +95,7 @@ func showDisks(w io.Writer, g apiv1.GuestDisks) {
 		}
 		showCopies(w, g.Copies)
 	}
+	showDetached(w, g.Detached)
 	if g.Changed {
 		fmt.Fprintf(w, "the definition of %s points to its newest disks again\n", g.Domain)
 	}

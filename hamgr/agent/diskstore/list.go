@@ -110,13 +110,17 @@ func (s Store) Inspect(dir string) storage.Info {
 func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
 	dir := s.CopyDir(g, generation)
 	info := s.Inspect(dir)
+	foreign, err := s.isForeign(g, generation, state)
+	if err != nil {
+		info.State, info.Err, info.Until = storage.Unknown, err, time.Time{}
+	}
 	c := protocol.Copy{Domain: g.Name, UUID: g.UUID, Dir: dir, DirGeneration: generation, Overlay: info.HasOverlay()}
 	c.DiskCopy = core.DiskCopy{
 		Host:      s.Host,
 		Role:      core.CopyRole(info.Role),
 		State:     states[info.State],
 		Position:  core.Position{Generation: generation, Epoch: info.Commit.Epoch},
-		Diverged:  state.CopyDiverged(g.Name, g.UUID, s.Host, generation),
+		Diverged:  foreign || state.CopyDiverged(g.Name, g.UUID, s.Host, generation),
 		FlushedAt: info.FlushedAt,
 	}
 	switch {
@@ -167,9 +171,11 @@ func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 		return "", err
 	}
 	latest := generations[len(generations)-1]
-	ended, inherited := state.Ended[p.Domain], state.Inherits(s.Host, p.UUID, latest)
-	if ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince || inherited {
+	if ended := state.Ended[p.Domain]; ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince {
 		return "", nil
+	}
+	if foreign, err := s.isForeign(g, latest, state); foreign || err != nil {
+		return "", err
 	}
 	dir := s.CopyDir(g, latest)
 	switch info := s.Inspect(dir); info.Role {

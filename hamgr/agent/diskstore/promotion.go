@@ -20,12 +20,13 @@ func (s Store) PromotionOf(session string) durable.Record[bool] {
 	return durable.Record[bool](filepath.Join(s.RunDir, "promoted-replicas", fmt.Sprintf("%x", session)))
 }
 
-// FinishPromotions completes the promotions that an earlier process may have begun. Call it with the cluster's current
-// state, before any copy is used.
+// FinishPromotions completes the promotions that an earlier process may have begun, after it has recorded which
+// cluster made each copy. Call it with the cluster's current state, before any copy is used.
 func (s Store) FinishPromotions(state core.State) error {
 	guests, err := s.Guests(state)
 	errs := []error{err}
 	for _, g := range guests {
+		errs = append(errs, s.recordOrigins(g, state))
 		copies, err := s.Copies(g, state)
 		if len(copies) > 0 {
 			err = s.finishPromotion(copies[len(copies)-1], state)

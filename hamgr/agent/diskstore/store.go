@@ -7,7 +7,7 @@
 //	web1.<uuid>/7/vda.raw        a disk
 //	web1.<uuid>/7/vdb.qcow2      an overlay of a disk on shared storage
 //	web1.<uuid>/7/replica        metadata, like flushed and hello; see storage.Inspect
-//	web1.<uuid>/7/made-by-hamgr  the files that hamgr has created; it never touches any others
+//	web1.<uuid>/7/made-by-hamgr  the files that hamgr may delete, the detached disks, and the cluster's ID
 //
 // The package starts no goroutines.
 package diskstore
@@ -34,6 +34,8 @@ type Store struct {
 	Dir  string
 	// RunDir is on a tmpfs, and holds the failures and promotions that the file system of Dir has not stored.
 	RunDir string
+	// Cluster is the ID of this host's cluster, which each copy records.
+	Cluster string
 }
 
 // Guest identifies a guest. Its name alone does not, because a later guest can have the same one.

@@ -9,7 +9,7 @@ import (
 
 // Disks returns the store with this host's copies of guests' disks.
 func (n *Node) Disks() diskstore.Store {
-	return diskstore.Store{Host: n.Name, Dir: n.DiskDir, RunDir: n.RunDir}
+	return diskstore.Store{Host: n.Name, Dir: n.DiskDir, RunDir: n.RunDir, Cluster: n.ClusterID}
 }
 
 // DisksOf returns the directory with all copies that this host has of a guest.

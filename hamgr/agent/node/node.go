@@ -39,6 +39,8 @@ type Cluster interface {
 
 // Config is what has to be known of a node.
 type Config struct {
+	ClusterID string // see identity.Identity.ClusterID
+
 	Name          string
 	Endpoint      *transport.Endpoint
 	MemoryDir     string        // a tmpfs for what a replica has beside its main memory

@@ -3,9 +3,12 @@ package definition
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/beevik/etree"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -17,7 +20,10 @@ import (
 // change. A replica is made from the first. This file installs the second on the host that has taken the guest over.
 
 // InstallNext replaces the definition of a guest that has just arrived with hello.NextXML, if there is one. The guest
-// must already be defined with this host's disks, and keeps that definition after an error.
+// must already be defined with this host's disks, and keeps that definition if libvirt rejects the new one.
+//
+// A writable disk that has no replica and is not on shared storage is left out, because its path may lead to somebody
+// else's data on this host. The error names such disks, and the other changes are applied.
 func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if hello.NextXML == "" {
 		return nil
@@ -30,8 +36,12 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if err != nil {
 		return err
 	}
+	var leftOut []string
 	for _, disk := range unreplicated {
-		if path, err := image.Absent(ctx, h, disk); err != nil {
+		if path, foreign := mayBeForeign(ctx, h, disk); foreign {
+			leftOut = append(leftOut, fmt.Sprintf("%s (%s)", virt.TargetDev(disk), path))
+			disk.Parent().RemoveChild(disk)
+		} else if path, err := image.Absent(ctx, h, disk); err != nil {
 			h.Log.Warn("could not examine an image for the guest's next start", "domain", hello.Domain, "err", err)
 		} else if path != "" {
 			h.Log.Warn("an image for the guest's next start was not found on this host, so it is now optional",
@@ -45,7 +55,30 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if text, err = h.PersistentDefinition(ctx, hello.Domain); err == nil {
 		RecordReplicated(h, hello.UUID, text)
 	}
+	if len(leftOut) > 0 {
+		return fmt.Errorf("only disks that are replicated or on shared storage follow a guest, so all changes were "+
+			"applied except for attaching %s", strings.Join(leftOut, " and "))
+	}
 	return nil
+}
+
+// mayBeForeign reports whether a disk without a replica is writable, and not known to be the same on every host.
+func mayBeForeign(ctx context.Context, h *virt.Host, element *etree.Element) (name string, foreign bool) {
+	var disk libvirtxml.DomainDisk
+	if disk.Unmarshal(guestxml.Text(element)) != nil {
+		return "invalid", true
+	}
+	if !guestxml.IsWritable(&disk) || disk.Source.Network != nil {
+		return "", false
+	}
+	d := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{Disks: []libvirtxml.DomainDisk{disk}}}
+	name = image.SourceName(disk.Source)
+	d, err := image.Resolved(ctx, h, d)
+	if err != nil {
+		return name, true
+	}
+	shared, err := image.SharedOn(ctx, h, image.PathOf(&d.Devices.Disks[0]))
+	return name, err != nil || shared == ""
 }
 
 // mergeNext returns hello.NextXML with the disks and the VM generation ID that the guest has on this host. It also

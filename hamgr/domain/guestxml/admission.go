@@ -13,7 +13,7 @@ import (
 // that d was parsed from, which is needed for the elements that libvirtxml does not know.
 func AdmissionProblems(text string, d *libvirtxml.Domain) []string {
 	return slices.Concat(Problems(d), VSockProblems(d), customTPMProblems(d), hyperVProblems(d),
-		hostStateProblems(text))
+		found(writableFirmware(d)), hostStateProblems(text))
 }
 
 // BootAdmissionProblems is AdmissionProblems for mode restart. The result is never nil, because the API distinguishes

@@ -18,6 +18,9 @@ func TestAdmission(t *testing.T) {
 	on := func(chain string) string {
 		return "<disk type='file'><source file='/top'/>" + chain + "</backingStore><target dev='vdb'/></disk>"
 	}
+	flash := func(attributes, nvram string) string {
+		return "<os><loader type='pflash' " + attributes + ">/OVMF.fd</loader>" + nvram + "</os>"
+	}
 	encrypted := "<backingStore type='file'>" + luks
 	for name, c := range map[string]struct{ elements, devices, buffer, restart, tuned string }{
 		"a snapshot":              {devices: on(plain)},
@@ -28,6 +31,10 @@ func TestAdmission(t *testing.T) {
 		"a vsock that is in use":  {"", "<vsock><cid auto='no' address='7'/></vsock>", "vsock", "", "vsock"},
 		"re-enlightenment":        {hyperV, "", "TSC frequency", "", "TSC frequency"},
 		"the same at a fixed TSC": {elements: hyperV + frequency},
+		"writable firmware":       {flash("readonly='no'", ""), "", "own image", "own image", "own image"},
+		"the same by default":     {flash("", ""), "", "own image", "own image", "own image"},
+		"stateless firmware":      {elements: flash("stateless='yes'", "")},
+		"separate variables":      {elements: flash("readonly='yes'", "<nvram>/vars.fd</nvram>")},
 	} {
 		want := func(mode string, problems []string, part string) {
 			if got := strings.Join(problems, "; "); !strings.Contains(got, part) || (got == "") != (part == "") {

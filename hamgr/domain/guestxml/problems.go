@@ -246,17 +246,23 @@ func hasFixedPeer(r libvirtxml.DomainRedirDev) bool {
 	return r.Source != nil && r.Source.SpiceVMC == nil
 }
 
+// writableFirmware finds a firmware that keeps its variables in the same flash memory as its code. No mode tracks that.
+func writableFirmware(d *libvirtxml.Domain) problem {
+	os := valueOrZero(d.OS)
+	loader := valueOrZero(os.Loader)
+	return problem{os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes",
+		"its UEFI firmware writes to its own image, which hamgr cannot replicate; " +
+			"use <loader readonly='yes'> with <nvram>"}
+}
+
 // externalStateProblems finds state outside of the guest's disks that mode restart does not replicate. It replicates
 // only the UEFI variables in a file and the state of an emulated TPM.
 func externalStateProblems(d *libvirtxml.Domain) []string {
 	os, v := valueOrZero(d.OS), Devices(d)
-	loader := valueOrZero(os.Loader)
 	return found(
 		problem{os.NVRam != nil && VariablesFile(d) == "", "its UEFI variables are not stored in a file, " +
 			"so this mode cannot replicate them; store them in a file (<nvram>)"},
-		problem{os.NVRam == nil && loader.Type == "pflash" && loader.Readonly != "yes" && loader.Stateless != "yes",
-			"its UEFI firmware writes to its own image, which this mode does not replicate; " +
-				"use <loader readonly='yes'> with <nvram>"},
+		writableFirmware(d),
 		problem{slices.ContainsFunc(v.TPMs, isExternalTPM),
 			"its TPM is not emulated, so its state cannot be replicated; use <backend type='emulator'/>"},
 		problem{len(v.Filesystems) > 0,

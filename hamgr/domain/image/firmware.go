@@ -19,8 +19,8 @@ import (
 
 // Besides its disks, a guest can have two files with persistent state: its UEFI variables (NVRAM), and the state of its
 // emulated TPM. Checkpoints contain both. A guest that is booted on another host needs the files themselves, or it
-// would lose its boot entries and its TPM secrets. They are then replicated as extra disks, whose targets are names
-// that libvirt does not accept for real disks.
+// would lose its boot entries and its TPM secrets. Restart mode replicates them as extra disks, whose targets are names
+// that libvirt does not accept for real disks. The other modes send them with the guest's definition.
 const (
 	NVRAMTarget = "nvram"
 	TPMTarget   = "tpm"
@@ -59,11 +59,16 @@ func FirmwareDisks(ctx context.Context, h *virt.Host, i virt.Info) (disks []Disk
 
 // ReadFirmware reads the UEFI variables and the TPM state of a guest on this host. It returns nil if it has neither.
 func ReadFirmware(d *libvirtxml.Domain) (*wire.Firmware, error) {
-	variables, err := ReadStateFile(guestxml.VariablesFile(d))
+	return ReadFirmwareFiles(guestxml.VariablesFile(d), guestxml.TPMFile(guestxml.TPMDir, d))
+}
+
+// ReadFirmwareFiles is ReadFirmware for the given paths, which may be empty.
+func ReadFirmwareFiles(variablesPath, tpmPath string) (*wire.Firmware, error) {
+	variables, err := ReadStateFile(variablesPath)
 	if err != nil {
 		return nil, fmt.Errorf("read the UEFI variables: %w", err)
 	}
-	tpm, err := ReadStateFile(guestxml.TPMFile(guestxml.TPMDir, d))
+	tpm, err := ReadStateFile(tpmPath)
 	if err != nil {
 		return nil, fmt.Errorf("read the TPM state: %w", err)
 	}

@@ -164,7 +164,7 @@ func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	}
 	removeIfUnused(ctx, h, m.From)
 	files, err := storage.Files(dir)
-	if err != nil || slices.ContainsFunc(files, isDiskFile) { // This also keeps a disk that was detached.
+	if err != nil || slices.ContainsFunc(files, IsDiskFile) { // This also keeps a disk that was detached.
 		return
 	}
 	if used, err := InUse(ctx, h, files, ""); err == nil && !used {
@@ -173,8 +173,8 @@ func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	}
 }
 
-// isDiskFile reports whether a file in disk_dir holds a disk, as opposed to metadata, UEFI variables or a TPM state.
-func isDiskFile(path string) bool {
+// IsDiskFile reports whether a file in disk_dir holds a disk, as opposed to metadata, UEFI variables or a TPM state.
+func IsDiskFile(path string) bool {
 	ext := filepath.Ext(path)
 	return (ext == ".raw" || ext == ".qcow2") && !IsFirmwareTarget(strings.TrimSuffix(filepath.Base(path), ext))
 }

@@ -57,18 +57,14 @@ type host struct {
 }
 
 // Register implements serve.Role. It tells the cluster the highest generation (failover number) that this host has
-// recorded for any guest, and which copies of disks it has. The host registers even if disk_dir is unreadable, because
-// its guests depend on the daemon.
+// recorded for any guest. The host registers even if disk_dir is unreadable, because its guests depend on the daemon.
 func (h *host) Register(c *cluster.Config) {
-	copies, stored, listErr := diskstore.Store{Dir: h.cfg.DiskDir}.Inventory()
+	stored, listErr := diskstore.Store{Dir: h.cfg.DiskDir}.HighestGeneration()
 	recorded, recordErr := image.RecordedGeneration(h.cfg.DiskDir)
 	if err := errors.Join(listErr, recordErr); err != nil {
 		h.log.Error("cannot tell the cluster about all disks in disk_dir; repair it and restart hamgr", "err", err)
 	}
 	c.Noted = max(node.Noted(h.cfg.RunDir, h.log), stored, recorded)
-	if len(copies) > 0 {
-		c.Copies = &copies
-	}
 }
 
 // Watch implements serve.Role. It adds this host's free memory and its released guests to the heartbeats. runTask runs
@@ -99,7 +95,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		Log: h.log, Trace: h.trace, Switches: allSwitches, Releases: h.releases,
 		VerifyInterval: h.cfg.VerifyInterval, VerifyRate: h.cfg.VerifyMiB << 20, DeltaCache: h.cfg.DeltaCacheMiB << 20,
 		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
-		EncryptInput: h.cfg.EncryptInput,
+		EncryptInput: h.cfg.EncryptInput, ClusterID: n.Endpoint.Identity.ClusterID(),
 	}, n)
 	n.OnReload(func(c config.Config) {
 		localNode.SetRates(node.Rates{

@@ -30,11 +30,26 @@ func (h *Host) dirsOf(uuid string) *sync.Mutex {
 	return lock.(*sync.Mutex)
 }
 
-// openDisks chooses the cheapest resync that this host's copies allow, and opens or creates the replica for it.
+// openDisks opens or creates the replica's disks, and records that they belong to this cluster.
 func (r *replica) openDisks() error {
 	if err := r.node.Releases.CheckReplica(r.hello.UUID); err != nil {
 		return err
 	}
+	if len(r.hello.Disks) == 0 {
+		return r.chooseResync()
+	}
+	store := r.node.Disks()
+	if err := store.CheckFree(r.guestID(), r.hello.Generation, r.node.Cluster.State()); err != nil {
+		return err
+	}
+	if err := r.chooseResync(); err != nil {
+		return err
+	}
+	return store.Claim(r.guestID(), r.hello.Generation)
+}
+
+// chooseResync opens the disks for the cheapest resync that this host's copies allow.
+func (r *replica) chooseResync() error {
 	r.demotePrevious()
 	switch err := r.resumeDisks(); {
 	case err != nil:

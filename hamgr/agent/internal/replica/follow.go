@@ -45,7 +45,7 @@ func (h *Host) Follow(ctx context.Context, name string, c apiv1.GuestChange) (la
 func (r *replica) current() wire.Hello {
 	h := r.hello
 	if c := r.change.Load(); c != nil {
-		h.DomainXML, h.NextXML = c.XML, c.NextXML
+		h.DomainXML, h.NextXML, h.BootFirmware = c.XML, c.NextXML, wire.PackedFirmware(c.Firmware)
 	}
 	return h
 }

@@ -2,11 +2,13 @@ package replica
 
 import (
 	"errors"
+	"net"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // reachGeneration gives replicas up until the guest runs alone in at least that generation.
@@ -37,8 +39,11 @@ func (c *site) failOverToH1() {
 }
 
 // usedSite returns a site whose guest has failed over to h2, and the directory that it runs from (generation 10).
-func usedSite(t *testing.T) (*site, string) {
+func usedSite(t *testing.T, history string) (*site, string) {
 	c, s := newSite(t)
+	if history != "replaced before an upgrade" {
+		c.node.ClusterID = "old"
+	}
 	c.apply(core.Command{Kind: core.GoSolo})
 	must(t, s.release(nil))
 	c.reachGeneration(9)
@@ -49,9 +54,10 @@ func usedSite(t *testing.T) (*site, string) {
 func (c *site) register(n core.Node, reportDisks bool) {
 	command := core.Command{Kind: core.RegisterNode, Node: &n}
 	if n.Name == "h2" && reportDisks {
-		copies, highest, err := c.node.Disks().Inventory()
+		highest, err := c.node.Disks().HighestGeneration()
 		must(c.t, err)
-		command.Inventory, command.Generation = &copies, highest
+		must(c.t, c.node.Disks().FinishPromotions(c.State()))
+		command.Generation = highest
 	}
 	must(c.t, c.Propose(c.t.Context(), command))
 }
@@ -63,7 +69,7 @@ func (c *site) protectAgain(history string) {
 	must(c.t, c.Propose(c.t.Context(), core.Command{Kind: core.Unprotect, Domain: "g1"}))
 	nodes := c.state.Nodes
 	if history != "control" {
-		c.state = core.State{}
+		c.state, c.node.ClusterID = core.State{}, "new"
 	}
 	for _, n := range nodes {
 		if n.Name != "h2" || !strings.HasPrefix(history, "h2 joins") {
@@ -72,20 +78,21 @@ func (c *site) protectAgain(history string) {
 	}
 	p.DisksSince = c.State().DisksSince("g1", "u", true)
 	must(c.t, c.Propose(c.t.Context(), core.Command{Kind: core.Protect, Domain: "g1", Protection: &p}))
-	if history == "h2 joins much later" {
+	if history == "h2 joins much later" || history == "h2 joins without disk_dir" {
 		c.reachGeneration(15)
 	}
-	c.register(nodes["h2"], true)
+	c.register(nodes["h2"], history != "h2 joins without disk_dir")
 }
 
 var histories = []string{
-	"control", "new cluster", "h2 joins later", "h2 joins much later", "replaced before an upgrade",
+	"control", "new cluster", "h2 joins later", "h2 joins much later", "h2 joins without disk_dir",
+	"replaced before an upgrade",
 }
 
 func TestSafetyNewClusterFindsTheNewestDisks(t *testing.T) {
 	for _, history := range histories {
 		t.Run(history, func(t *testing.T) {
-			c, _ := usedSite(t)
+			c, _ := usedSite(t, history)
 			c.failOverToH1()
 			c.protectAgain(history)
 			if got, err := c.node.RestoredDisks(c.guest()); got != "" {
@@ -102,7 +109,7 @@ func TestSafetyNewClusterFindsTheNewestDisks(t *testing.T) {
 func TestSafetyNewClusterKeepsADivergedCopy(t *testing.T) {
 	for _, history := range histories {
 		t.Run(history, func(t *testing.T) {
-			c, diverged := usedSite(t)
+			c, diverged := usedSite(t, history)
 			c.failOverToH1()
 			c.apply(core.Command{Kind: core.Diverged, Node: &core.Node{Name: "h2"}, DisksSince: 11},
 				core.Command{Kind: core.CopyChosen, Backup: "h1"})
@@ -114,5 +121,23 @@ func TestSafetyNewClusterKeepsADivergedCopy(t *testing.T) {
 				t.Errorf("got %v, want the diverged copy kept", err)
 			}
 		})
+	}
+}
+
+// The new cluster happens to assign the generation of a replica that the old one has left.
+func TestSafetyNewClusterReplacesNoReplica(t *testing.T) {
+	c, s := newSite(t)
+	c.node.ClusterID = "old"
+	c.apply(core.Command{Kind: core.GoSolo})
+	must(t, s.End())
+	old := c.replicate("b")
+	must(t, old.End())
+
+	c.node.ClusterID = "new"
+	conn, _ := net.Pipe()
+	hello := wire.Hello{Domain: "g1", UUID: "u", Generation: old.hello.Generation, Session: "c", Disks: old.hello.Disks}
+	err := newStandby(t.Context(), c.Backups, conn, nil, hello).openDisks()
+	if got := c.node.Disks().Inspect(old.diskDir()).Commit.Session; err == nil || got != "b" {
+		t.Errorf("got %v and a replica of session %q, want a refusal and that of b", err, got)
 	}
 }

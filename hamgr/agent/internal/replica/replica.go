@@ -233,6 +233,9 @@ func specOf(h wire.Hello, disks *storage.Disks) standby.Spec {
 		XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Firmware: h.Firmware,
 		Disks: map[string]image.Image{}, Under: map[string]image.Image{}, Beside: map[string]string{},
 	}
+	if spec.Firmware == nil {
+		spec.Firmware, _ = h.BootFirmware.Unpack() // A boot with new firmware state is better than none.
+	}
 	for i, d := range h.Disks {
 		if image.IsFirmwareTarget(d.Target) {
 			spec.Beside[d.Target] = disks.Path(i)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
@@ -189,5 +190,17 @@ func TestBesideIsNoDisk(t *testing.T) {
 			t.Errorf("disk %s: %d bytes, %v", s.hello.Disks[i].Target, n, err)
 		}
 		older[i].Close()
+	}
+}
+
+func TestStaleReplicaHasTheLatestFirmwareState(t *testing.T) {
+	c, s := newSite(t)
+	packed, err := (&wire.Firmware{Variables: []byte("boot order"), TPM: []byte("keys")}).Pack()
+	must(t, err)
+	s.xml.Store(&apiv1.GuestChange{Firmware: string(packed)})
+	must(t, s.writeHello())
+	got := specOf(*c.node.Disks().Inspect(s.diskDir()).Hello, s.disks).Firmware
+	if got == nil || string(got.Variables) != "boot order" || string(got.TPM) != "keys" {
+		t.Errorf("got %q, want the state that the primary has sent", got)
 	}
 }

@@ -5,12 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -50,10 +49,10 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if l.policy.Input && !hello.Boot {
 		hello.InputNICs = len(l.info.NICs)
 	}
-	if s.definitions, err = newDefinitionWatcher(l, &s.degraded.outdated); err != nil {
+	if s.definitions, err = newDefinitionWatcher(l, &s.degraded.outdated, len(volumes) > 0); err != nil {
 		return l.rootCause(err)
 	}
-	hello.NextXML = s.definitions.sent.NextXML
+	hello.NextXML, hello.BootFirmware = s.definitions.sent.NextXML, wire.PackedFirmware(s.definitions.sent.Firmware)
 	if err := l.dial(hello); err != nil {
 		return l.rootCause(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))
 	}
@@ -82,6 +81,9 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 		return nil, err
 	}
 	if volumes, err = findDisks(l); err != nil {
+		return nil, err
+	}
+	if err := keepDetached(l, volumes); err != nil {
 		return nil, err
 	}
 	s.reportSize(len(volumes) > 0)
@@ -159,14 +161,31 @@ func findDisks(l *link) ([]image.Disk, error) {
 	if err != nil || o.CopyShared || !slices.ContainsFunc(volumes, image.Disk.TakesOverlay) {
 		return volumes, err
 	}
-	dir := filepath.Join(l.node.DisksOf(o.Domain, o.UUID), strconv.FormatUint(o.Generation, 10))
-	if err := image.CreateOverlays(l.ctx, host, o.Domain, dir, volumes); err != nil {
+	store, guest := l.node.Disks(), diskstore.Guest{Name: o.Domain, UUID: o.UUID}
+	if err := store.CheckFree(guest, o.Generation, l.node.Cluster.State()); err != nil {
+		return nil, err
+	}
+	if err := image.CreateOverlays(l.ctx, host, o.Domain, store.CopyDir(guest, o.Generation), volumes); err != nil {
 		return nil, err
 	}
 	if l.info, err = host.Lookup(l.ctx, o.Domain); err != nil {
 		return nil, err
 	}
 	return image.Disks(l.ctx, host, l.info)
+}
+
+// keepDetached ensures that this host keeps the guest's disks that the session does not replicate.
+func keepDetached(l *link, volumes []image.Disk) error {
+	var paths []string
+	for _, v := range volumes {
+		paths = append(paths, v.Image.Path)
+	}
+	guest := diskstore.Guest{Name: l.policy.Domain, UUID: l.policy.UUID}
+	detached, err := l.node.Disks().PrepareSession(guest, paths, l.node.Cluster.State())
+	if len(detached) > 0 {
+		l.log.Info("keeping detached disks until they are deleted manually", "files", detached)
+	}
+	return err
 }
 
 // reportSize updates the guest's memory and disks in the cluster state, if they have changed.

@@ -27,10 +27,12 @@ const (
 )
 
 // definitionWatcher sends changes of the guest's definitions to the backup host: live ones, such as an ejected CD, and
-// those for the next start. It polls, because libvirt has events for only some of them.
+// those for the next start. It also sends the firmware state. It polls, because libvirt has events for only some
+// of these changes.
 type definitionWatcher struct {
-	link    *link
-	problem *cause
+	link     *link
+	problem  *cause
+	firmware firmwareFiles
 
 	sent     apiv1.GuestChange
 	recorded string                    // the NextXML that was last passed to definition.RecordReplicated
@@ -38,18 +40,22 @@ type definitionWatcher struct {
 }
 
 // newDefinitionWatcher reads the definitions that the session starts with.
-func newDefinitionWatcher(l *link, problem *cause) (*definitionWatcher, error) {
+func newDefinitionWatcher(l *link, problem *cause, hasDisks bool) (*definitionWatcher, error) {
 	w := &definitionWatcher{link: l, problem: problem}
+	if hasDisks && l.policy.Mode != core.ModeRestart {
+		w.firmware = firmwareFilesOf(l.info, l.log)
+	}
 	w.modified.Store(new(virt.DefinitionModified(l.info.Name)))
 	next, err := l.node.Libvirt.PersistentDefinition(l.ctx, l.info.Name)
 	w.sent = apiv1.GuestChange{Generation: l.policy.Generation, XML: l.info.XML, NextXML: next}
+	w.sent.Firmware = string(w.firmware.read())
 	return w, err
 }
 
 func (w *definitionWatcher) run() {
 	l := w.link
 	for {
-		wait.Within(l.ctx, definitionInterval, editInterval, w.edited)
+		wait.Within(l.ctx, definitionInterval, editInterval, func() bool { return w.edited() || w.firmware.changed() })
 		if l.ctx.Err() != nil {
 			return
 		}
@@ -75,13 +81,13 @@ func (w *definitionWatcher) update() error {
 	l, change := w.link, w.sent
 	ctx, cancel := context.WithTimeout(l.ctx, changeTimeout)
 	defer cancel()
-	modified := virt.DefinitionModified(l.info.Name)
+	modified, firmware := virt.DefinitionModified(l.info.Name), w.firmware.read()
 	now, err := l.node.Libvirt.Inspect(ctx, l.info.Name)
 	if err != nil {
 		return err
 	}
 	if now.PID == l.info.PID {
-		change.XML = now.XML
+		change.XML, change.Firmware = now.XML, string(firmware)
 	}
 	if modified.IsZero() || !modified.Equal(*w.modified.Load()) {
 		if change.NextXML, err = l.node.Libvirt.PersistentDefinition(ctx, l.info.Name); err != nil {

@@ -1,0 +1,105 @@
+package diskstore
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// Copies are ordered by generation, but they can outlive the cluster that counted those generations, for example when
+// the CA is replaced. Each copy therefore records which cluster made it. A copy from another cluster is foreign. It
+// counts as diverged and as older than this cluster's copies, whatever its number is.
+
+const (
+	// earlierCluster is recorded for a copy whose generation this cluster has not issued.
+	earlierCluster = "earlier"
+	// highestPlausible keeps a user's directory with a long numeric name from using up the generations.
+	highestPlausible = 1 << 48
+)
+
+// isForeign reports whether another cluster made the copy in a generation's directory.
+func (s Store) isForeign(g Guest, generation uint64, state core.State) (bool, error) {
+	id, err := storage.ClusterOf(s.CopyDir(g, generation))
+	if id == "" {
+		return state.Inherits(s.Host, g.UUID, generation), err
+	}
+	return id != s.Cluster, err
+}
+
+// CheckFree returns an error if a new copy would replace or join a foreign one. The next attempt to protect the guest
+// has a higher generation, and so uses another directory.
+func (s Store) CheckFree(g Guest, generation uint64, state core.State) error {
+	foreign, err := s.isForeign(g, generation, state)
+	if foreign && err == nil {
+		return fmt.Errorf("%s contains disks from an earlier cluster", s.CopyDir(g, generation))
+	}
+	return err
+}
+
+// Claim records that this cluster made the copy in a generation's directory.
+func (s Store) Claim(g Guest, generation uint64) error {
+	if s.Cluster == "" {
+		return nil
+	}
+	return storage.SetCluster(s.CopyDir(g, generation), s.Cluster)
+}
+
+// recordOrigins labels the copies that older versions have made. It also finds the copies of a cluster that had the
+// same CA but has lost its state, because their generations have not been issued yet. The state must be current.
+func (s Store) recordOrigins(g Guest, state core.State) error {
+	generations, err := s.generations(g)
+	for _, generation := range generations {
+		dir := s.CopyDir(g, generation)
+		switch foreign, unread := s.isForeign(g, generation, state); {
+		case unread != nil || len(storage.Made(dir)) == 0:
+			err = errors.Join(err, unread)
+		case foreign || generation > state.LastGeneration(g.Name, g.UUID):
+			if id, _ := storage.ClusterOf(dir); id == "" || id == s.Cluster {
+				err = errors.Join(err, storage.SetCluster(dir, earlierCluster))
+			}
+		default:
+			err = errors.Join(err, s.Claim(g, generation))
+		}
+	}
+	return err
+}
+
+// history returns the generations of a guest's directories from old to new. Foreign copies come first, because their
+// numbers were counted by another cluster.
+func (s Store) history(g Guest, state core.State) ([]uint64, error) {
+	var foreign, own []uint64
+	generations, err := s.generations(g)
+	for _, generation := range generations {
+		if is, _ := s.isForeign(g, generation, state); is { // inspect reports an unreadable copy as unknown
+			foreign = append(foreign, generation)
+		} else {
+			own = append(own, generation)
+		}
+	}
+	return slices.Concat(foreign, own), err
+}
+
+// HighestGeneration returns the highest generation of any copy. A new cluster starts counting above it. After an error,
+// the result covers the guests whose directories could be read.
+func (s Store) HighestGeneration() (highest uint64, err error) {
+	_, highest, err = s.inventory()
+	return highest, err
+}
+
+func (s Store) inventory() (copies core.Inventory, highest uint64, err error) {
+	copies = core.Inventory{}
+	guests, err := s.Guests(core.State{})
+	for _, g := range guests {
+		generations, unread := s.generations(g)
+		err = errors.Join(err, unread)
+		for _, generation := range generations {
+			if generation <= highestPlausible {
+				copies[g.UUID], highest = append(copies[g.UUID], generation), max(highest, generation)
+			}
+		}
+	}
+	return copies, highest, err
+}

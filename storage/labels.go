@@ -1,0 +1,90 @@
+package storage
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Besides file names, a directory's manifest (made.go) can contain labels. A label has a slash, so it never matches a
+// file. Older versions therefore preserve labels, and treat a detached disk as a user's file.
+const (
+	// clusterLabel is followed by the ID of the cluster that made the copy.
+	clusterLabel = "cluster/"
+	// detachedLabel is followed by the name of an image that hamgr created, and that is no longer part of the copy.
+	detachedLabel = "detached/"
+)
+
+// ClusterOf returns the ID of the cluster that made the copy in dir, or "" if none is recorded.
+func ClusterOf(dir string) (string, error) {
+	entries, _, err := readManifest(dir)
+	if ids := labelled(entries, clusterLabel); len(ids) > 0 {
+		return ids[0], err
+	}
+	return "", err
+}
+
+// SetCluster durably records which cluster made the copy in dir.
+func SetCluster(dir, id string) error {
+	return editManifest(dir, func(entries []string) []string {
+		if slices.Contains(entries, clusterLabel+id) {
+			return entries
+		}
+		isCluster := func(entry string) bool { return strings.HasPrefix(entry, clusterLabel) }
+		return append(slices.DeleteFunc(entries, isCluster), clusterLabel+id)
+	})
+}
+
+// SetDetached durably takes an image that hamgr created out of its copy, or returns it to the copy. Remove and Move
+// leave a detached image where it is.
+func SetDetached(path string, detached bool) error {
+	dir, name := filepath.Split(path)
+	from, to := name, detachedLabel+name
+	if !detached {
+		from, to = to, from
+	}
+	return editManifest(dir, func(entries []string) []string {
+		if i := slices.Index(entries, from); i >= 0 {
+			entries[i] = to
+		}
+		return entries
+	})
+}
+
+// Detached returns the paths of the detached images in dir.
+func Detached(dir string) (paths []string, err error) {
+	c, err := readContents(dir)
+	for _, name := range labelled(c.entries, detachedLabel) {
+		if path := filepath.Join(dir, name); slices.Contains(c.others, path) {
+			paths = append(paths, path)
+		}
+	}
+	return paths, err
+}
+
+// labelled returns the values of the entries that have a label.
+func labelled(entries []string, label string) (values []string) {
+	for _, entry := range entries {
+		if value, ok := strings.CutPrefix(entry, label); ok {
+			values = append(values, value)
+		}
+	}
+	return values
+}
+
+// detachedLabels returns the entries that must stay with the detached images when their copy is moved.
+func detachedLabels(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(e string) bool { return !strings.HasPrefix(e, detachedLabel) })
+}
+
+// editManifest writes the manifest only if edit has changed it. A directory without one starts with its legacy images.
+func editManifest(dir string, edit func(entries []string) []string) error {
+	c, err := readContents(dir)
+	if err != nil {
+		return err
+	}
+	if entries := edit(slices.Clone(c.entries)); !slices.Equal(entries, c.entries) {
+		return writeManifest(dir, entries)
+	}
+	return nil
+}
