@@ -25,6 +25,7 @@ func (c *cluster) check(ctx context.Context) error {
 				return err
 			}
 			return errors.Join(c.eachGuest(ctx, c.checkCopies), c.eachGuest(ctx, c.checkDefinition),
+				c.eachGuest(ctx, c.checkDefinedDisks), c.checkKeptDisks(ctx),
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
 	)
@@ -74,6 +75,7 @@ func (c *cluster) checkPlacement(ctx context.Context) (apiv1.Status, error) {
 				g.name, p.Backup, g.nextBackup)
 		}
 		g.host, g.backup, g.mode, g.nextBackup = p.Primary, p.Backup, p.Mode, ""
+		g.data.runsOn(g.host)
 	}
 	return status, nil
 }
@@ -106,7 +108,7 @@ func (c *cluster) checkReplica(ctx context.Context, g *guest) error {
 		return err
 	})
 	// The UEFI variables are smaller than 1 MiB.
-	size := int(result.Bytes >> 20)
+	size := int(result.Bytes>>20) - len(g.data.attached())*dataDiskMiB
 	for _, kind := range g.disks[1:] {
 		size -= kind.sizeMiB()
 	}

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
@@ -28,6 +29,8 @@ const (
 	stateFile = shareDir + "/state.json"
 	backupDir = shareDir + "/backups"
 	poolDir   = "/srv/pool"
+	// previousDir has the hamgr to which a host is downgraded.
+	previousDir = "/opt/hamgr/previous"
 )
 
 // installScript installs what the package would. The timeouts are long, because the model expects no failover that the
@@ -67,9 +70,14 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+	previous, err := testbed.BuildCommit(ctx, o.previous)
+	if err != nil {
+		return nil, err
+	}
+	binds := []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}, {From: filepath.Dir(previous.Program), To: previousDir}}
 	bed, err := testbed.Up(ctx, testbed.Options{
 		Hosts: hostCount, Kind: lab.Stock, Debian: true, Empty: true, Out: o.out, Progress: io.Discard,
-		Binds: []lab.Bind{{From: packageDir, To: "/opt/hamgr/package"}}, Program: built.Program,
+		Binds: binds, Program: built.Program,
 	})
 	if err != nil {
 		return nil, err
@@ -144,6 +152,11 @@ func query[T any](ctx context.Context, c *cluster, host string, args ...string) 
 	text, err := c.output(ctx, host, "exec hamgr -o json "+strings.Join(args, " "))
 	err = cmp.Or(err, json.Unmarshal([]byte(text), &result))
 	return result, err
+}
+
+// api returns a client of a host's daemon, for requests that are too frequent to start a command for each.
+func (c *cluster) api(host string) *client.Client {
+	return client.NewSocketClient(fmt.Sprintf("/proc/%d/root/run/hamgr/hamgr.sock", c.bed.Host(host).Pid()))
 }
 
 // eventually repeats a check until it passes, and returns its last error if the time runs out.

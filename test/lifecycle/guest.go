@@ -31,9 +31,11 @@ type guest struct {
 	nextBackup      string // the backup host that hamgr explain has predicted
 
 	content
-	mayLose int    // the number of records that the current step may undo
-	boot    string // the ID of the kernel's boot
-	backups []backup
+	mayLose  int    // the number of records that the current step may undo
+	boot     string // the ID of the kernel's boot
+	lastBoot string // at the last check
+	backups  []backup
+	data     dataDisks
 
 	copies     copyHistory
 	userImages map[string][]string  // by host; hamgr must never delete them
@@ -50,6 +52,8 @@ type content struct {
 type backup struct {
 	dir string
 	content
+	data       []dataDisk
+	bridgeGone bool // its definition needs a bridge that no host has
 }
 
 // counterVariable is the UEFI variable that mirrors the number of records. The firmware leaves it alone, because
@@ -64,24 +68,26 @@ func (c *cluster) dial(ctx context.Context, network, addr string) (net.Conn, err
 
 // ask repeats a request to the guest's ledger until it is answered.
 func (c *cluster) ask(ctx context.Context, g *guest, path string, answer any) error {
+	return c.eventually(ctx, func() error { return c.askOnce(ctx, g, path, answer) })
+}
+
+func (c *cluster) askOnce(ctx context.Context, g *guest, path string, answer any) error {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // A new attempt is faster than TCP's backoff.
 		defer cancel()
 		return c.dial(ctx, network, addr)
 	}
 	web := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: c.patience / 4}
-	return c.eventually(ctx, func() error {
-		response, err := web.Get("http://" + g.addr + ":7080" + path)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-		body, err := io.ReadAll(response.Body)
-		if err != nil || response.StatusCode != http.StatusOK {
-			return errors.Join(err, fmt.Errorf("%s: %s: %s", path, response.Status, body))
-		}
-		return json.Unmarshal(body, answer)
-	})
+	response, err := web.Get("http://" + g.addr + ":7080" + path)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		return errors.Join(err, fmt.Errorf("%s: %s: %s", path, response.Status, body))
+	}
+	return json.Unmarshal(body, answer)
 }
 
 // write has the guest acknowledge another record, and connects a client unless there is one.
@@ -94,6 +100,9 @@ func (c *cluster) write(ctx context.Context, g *guest) error {
 		if err := c.ask(ctx, g, counterVariable+"&value="+counterValue(g.records), new(any)); err != nil {
 			return err
 		}
+	}
+	if err := c.writeLabels(ctx, g); err != nil {
+		return err
 	}
 	return c.ask(ctx, g, fmt.Sprint("/disk/record?n=", g.records), new(any))
 }
@@ -157,6 +166,10 @@ func (c *cluster) checkData(ctx context.Context, g *guest) error {
 			return err
 		}
 	}
+	if err := c.checkLabels(ctx, g, state.Boot != g.lastBoot); err != nil {
+		return err
+	}
+	g.lastBoot = state.Boot
 	// The variable is written first, so after a rollback it may be ahead of the disks.
 	newest := g.records
 	if err := errors.Join(g.observe(state), g.disconnect()); err != nil || !g.uefi || g.records == 0 {

@@ -58,18 +58,27 @@ func (c *cluster) stopAndStart(ctx context.Context, g *guest, variant string) er
 	if err := c.stop(ctx, g); err != nil {
 		return err
 	}
-	start := func() error { return c.remotely(ctx, g, "hamgr start %s", g.name) }
-	switch variant {
-	case "virsh":
+	if variant == "virsh" {
 		return c.sh(ctx, g.host, "virsh start %s", g.name)
-	case "host-down":
-		g.copies.newTimeline() // The guest may have been started on its old host since the last heartbeat.
-		return c.withoutHost(ctx, g.host, func() error {
-			g.host = g.backup
-			return c.eventually(ctx, start) // The command fails until the cluster has noticed the failure.
-		})
 	}
-	return start()
+	return c.start(ctx, g)
+}
+
+func (c *cluster) start(ctx context.Context, g *guest) error {
+	return c.remotely(ctx, g, "hamgr start %s", g.name)
+}
+
+// startElsewhere starts a guest whose host has failed while the guest was off.
+func (c *cluster) startElsewhere(ctx context.Context, g *guest, _ string) error {
+	if err := c.stop(ctx, g); err != nil {
+		return err
+	}
+	g.copies.newTimeline() // The guest may have been started on its old host since the last heartbeat.
+	return c.withoutHost(ctx, g.host, func() error {
+		g.host = g.backup
+		// The command fails until the cluster has noticed the failure.
+		return c.eventually(ctx, func() error { return c.start(ctx, g) })
+	})
 }
 
 func (c *cluster) reboot(ctx context.Context, g *guest, role string) error {
@@ -135,27 +144,44 @@ func (c *cluster) reprotect(ctx context.Context, g *guest, variant string) error
 }
 
 func (c *cluster) backUp(ctx context.Context, g *guest, variant string) error {
+	saved, err := c.expectedBackup(ctx, g)
+	if err == nil {
+		saved.dir, err = c.runBackup(ctx, c.hostOf(g, "other"), g, variant)
+	}
+	if err == nil {
+		g.backups = append(g.backups, saved)
+	}
+	return err
+}
+
+func (c *cluster) runBackup(ctx context.Context, host string, g *guest, variant string) (dir string, err error) {
 	args := []string{"backup", g.name, backupDir}
 	if variant == "incremental" {
 		args = append(args, "--since last")
 	}
-	made, err := query[archive.Backup](ctx, c, c.hostOf(g, "other"), args...)
-	if err != nil {
-		return err
-	}
-	saved := backup{made.Dir, g.content}
-	// A backup has the definition that the guest runs with, without pending changes.
+	made, err := query[archive.Backup](ctx, c, host, args...)
+	c.log.Printf("%s: hamgr %s: %s (error: %v)", host, args, made.Dir, err)
+	return made.Dir, err
+}
+
+// expectedBackup returns what a backup would contain now. It has the definition that the guest runs with, without
+// pending changes.
+func (c *cluster) expectedBackup(ctx context.Context, g *guest) (backup, error) {
+	saved := backup{content: g.content, data: g.data.snapshot()}
 	text, err := c.output(ctx, g.host, "virsh dominfo "+g.name+" | awk '/^Max memory/ {print $3 / 1024}'")
 	if err == nil {
 		_, err = fmt.Sscan(text, &saved.memory)
 	}
-	g.backups = append(g.backups, saved)
-	return err
+	return saved, err
 }
 
-// needBackup makes sure that the guest has a backup, and has written since.
+func (g *guest) bootableBackups() []backup {
+	return slices.DeleteFunc(slices.Clone(g.backups), func(b backup) bool { return b.bridgeGone })
+}
+
+// needBackup makes sure that the guest has a backup that can boot, and has written since.
 func (c *cluster) needBackup(ctx context.Context, g *guest) error {
-	if len(g.backups) > 0 {
+	if len(g.bootableBackups()) > 0 {
 		return nil
 	}
 	return errors.Join(c.backUp(ctx, g, "full"), c.write(ctx, g))
@@ -191,10 +217,15 @@ func (c *cluster) prune(ctx context.Context, g *guest, count string) error {
 
 // goBack chooses one of the guest's backups, and resets the model to it.
 func (g *guest) goBack() (dir string) {
-	chosen := g.backups[g.records%len(g.backups)]
-	g.content = chosen.content
+	backups := g.bootableBackups()
+	return g.goBackTo(backups[g.records%len(backups)])
+}
+
+func (g *guest) goBackTo(b backup) (dir string) {
+	g.content = b.content
+	g.data.replace(b.data)
 	g.copies.newTimeline()
-	return chosen.dir
+	return b.dir
 }
 
 // restore follows "Restore a guest" in docs/backups.md.
@@ -226,9 +257,47 @@ func (c *cluster) rollBack(ctx context.Context, g *guest, role string) error {
 	if err := c.sh(ctx, g.host, "hamgr rollback %s %s --yes", g.name, g.goBack()); err != nil {
 		return err
 	}
-	// The move and the shutdown have created copies that belong to the old timeline too.
+	return c.abandonOldCopies(ctx, g)
+}
+
+// abandonOldCopies is for the copies that a rollback's move and shutdown have created on the old timeline.
+func (c *cluster) abandonOldCopies(ctx context.Context, g *guest) error {
 	disks, err := query[apiv1.GuestDisks](ctx, c, g.host, "disks", g.name)
 	g.copies.remember(slices.DeleteFunc(disks.Copies, func(c apiv1.DiskCopy) bool { return c.State == core.CopyUpToDate }))
 	g.copies.newTimeline()
+	return err
+}
+
+// rewire rolls a guest back to a backup whose bridge has since been removed. hamgr may refuse that, but the guest must
+// then keep running undisturbed.
+func (c *cluster) rewire(ctx context.Context, g *guest, role string) error {
+	const change = "hamgr solo %s -- virsh %s-interface %[1]s bridge %[3]s --mac 52:54:00:79:00:%02[4]x --live --config"
+	err := inOrder(
+		func() error { return c.onAllHosts(ctx, "ip link add old0 up type bridge") },
+		func() error { return c.sh(ctx, g.host, change, g.name, "attach", "old0 --model virtio", g.number) },
+		func() error { return c.settle(ctx) },
+		func() error { return c.backUp(ctx, g, "incremental") },
+		func() error { return c.sh(ctx, g.host, change, g.name, "detach", "", g.number) },
+		func() error { return c.settle(ctx) },
+		func() error { return c.onAllHosts(ctx, "ip link delete old0") },
+		func() error { return c.checkData(ctx, g) },
+		func() error { return c.write(ctx, g) },
+		g.disconnect,
+	)
+	if err != nil {
+		return err
+	}
+	old, host := &g.backups[len(g.backups)-1], c.hostOf(g, role)
+	old.bridgeGone = true
+	refusal := c.sh(ctx, host, "hamgr rollback %s %s --yes --timeout %s", g.name, old.dir, c.patience/2)
+	if refusal == nil {
+		g.host, g.boot = host, ""
+		g.goBackTo(*old)
+		return c.abandonOldCopies(ctx, g)
+	}
+	p, err := c.protection(ctx, g)
+	if err == nil && (p.Phase != core.Protected || p.Primary != g.host) {
+		return fmt.Errorf("a failed rollback has left %s %s on %s: %w", g.name, p.Phase, p.Primary, refusal)
+	}
 	return err
 }

@@ -39,12 +39,17 @@ func (c *cluster) withoutHost(ctx context.Context, host string, meanwhile func()
 			g.nextBackup = ""
 		}
 	}
+	return c.whileOff(ctx, host, meanwhile, func() error { return c.settle(ctx) })
+}
+
+// whileOff cuts a host's power, makes the calls, and boots the host again.
+func (c *cluster) whileOff(ctx context.Context, host string, calls ...func() error) error {
 	c.log.Print("powering off ", host)
 	h := c.bed.Host(host)
 	if _, err := h.PowerOff(); err != nil {
 		return err
 	}
-	err = inOrder(meanwhile, func() error { return c.settle(ctx) })
+	err := inOrder(calls...)
 	c.log.Print("powering on ", host)
 	return errors.Join(err, h.Start(), h.Ready(ctx))
 }
@@ -96,6 +101,34 @@ func (c *cluster) evacuate(ctx context.Context, host string) error {
 func (c *cluster) drain(ctx context.Context, g *guest, role string) error {
 	host := c.hostOf(g, role)
 	return errors.Join(c.evacuate(ctx, host), c.sh(ctx, host, "hamgr undrain %s", host))
+}
+
+// restart restarts a host's daemon without a drain.
+func (c *cluster) restart(ctx context.Context, g *guest, role string) error {
+	return c.restartDaemon(ctx, c.hostOf(g, role))
+}
+
+// restartDaemon returns when the cluster has given up the replicas of the previous daemon's sessions.
+func (c *cluster) restartDaemon(ctx context.Context, host string) error {
+	before, err := query[apiv1.Status](ctx, c, host, "status")
+	if err := errors.Join(err, c.sh(ctx, host, "systemctl restart hamgr")); err != nil {
+		return err
+	}
+	return c.awaitInterruption(ctx, before, host)
+}
+
+// awaitInterruption waits until the cluster has noticed that the guests that were protected on a host no longer are.
+func (c *cluster) awaitInterruption(ctx context.Context, before apiv1.Status, host string) error {
+	return c.eventually(ctx, func() error {
+		now, err := query[apiv1.Status](ctx, c, c.hostsExcept(host)[0], "status")
+		for _, old := range before.Protections {
+			affected := old.Phase == core.Protected && (old.Primary == host || old.Backup == host)
+			if p, _ := now.Guest(old.Domain); affected && p.Generation == old.Generation && p.Phase == old.Phase {
+				return fmt.Errorf("%s still counts as protected with %s", old.Domain, host)
+			}
+		}
+		return err
+	})
 }
 
 // awaitManagers waits until all hosts are up and three of them vote, not counting the excluded one. It returns the

@@ -3,6 +3,7 @@
 //
 // Every step starts and ends with all hosts up and all guests protected. After each step, the cluster is compared with
 // a model of what the guests have acknowledged (checks.go). To add a procedure, add a row to the table in steps.go.
+// Some steps overlap two procedures (overlap.go), and planned work is also watched while it runs (secondcopy.go).
 //
 // The seed determines the guests and the steps. Steps refer to hosts by their role for a guest, so any part of a
 // sequence can be replayed with -replay.
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/test/internal/large"
+	"github.com/hamgr/hamgr/test/internal/release"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -37,6 +39,7 @@ type options struct {
 	patience      time.Duration
 	large         large.Size // of g1; zero if it is small
 	commit        string     // of the hamgr to test; empty for the current source
+	previous      string     // the commit to which a host is downgraded
 }
 
 func main() {
@@ -50,6 +53,7 @@ func main() {
 	flag.BoolVar(&o.keepGoing, "keep-going", false, "continue after a failure, as long as all guests are protected")
 	flag.DurationVar(&o.patience, "patience", 3*time.Minute, "time limit for each command and each expected state")
 	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
+	flag.StringVar(&o.previous, "previous", release.Newest, "downgrade hosts to the hamgr of this commit")
 	isLarge := flag.Bool("large", false, "make g1 a large guest, and extend the time limits by its size")
 	largeMiB := large.MemoryFlag()
 	flag.Parse()
@@ -90,7 +94,7 @@ func run(ctx context.Context, o options) error {
 		began := time.Now()
 		c.log.Printf("== step %d: %s", i+1, s)
 		err := c.perform(ctx, s)
-		fmt.Printf("%3d  %-26s %5.1f s  %s\n", i+1, s, time.Since(began).Seconds(), c.placement())
+		fmt.Printf("%3d  %-30s %5.1f s  %s\n", i+1, s, time.Since(began).Seconds(), c.placement())
 		if err == nil {
 			continue
 		}
@@ -128,10 +132,19 @@ func (c *cluster) perform(ctx context.Context, s step) error {
 	if err := c.eachGuest(ctx, c.write); err != nil {
 		return err
 	}
-	if err := s.run(c, ctx, c.guests[s.guest], s.variant); err != nil {
-		return err
+	endWatch := func() error { return nil }
+	if s.isPlanned() {
+		endWatch = c.watchSecondCopies(ctx)
 	}
-	return c.check(ctx)
+	err := inOrder(
+		func() error { return s.run(c, ctx, c.guests[s.guest], s.variant) },
+		func() error { return c.settle(ctx) },
+	)
+	exposed := endWatch()
+	if err == nil {
+		err = c.check(ctx)
+	}
+	return errors.Join(exposed, err)
 }
 
 // resetModel accepts the guests' hosts and data as they are, so that one fault does not fail all later steps.
@@ -140,7 +153,11 @@ func (c *cluster) resetModel(ctx context.Context) error {
 		g.host, g.mode, g.nextBackup, g.mayLose = "", "", "", g.records
 		g.copies.diverged = nil
 		g.copies.newTimeline()
+		g.data.forgive()
 		_ = g.expectBoot()
+	}
+	if err := errors.Join(c.eachGuest(ctx, c.revive), ctx.Err()); err != nil {
+		return err
 	}
 	if err := c.settle(ctx); err != nil {
 		return err

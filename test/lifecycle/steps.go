@@ -13,6 +13,7 @@ import (
 type procedure struct {
 	name     string
 	weight   int // how often it occurs in each round of the sequence
+	kind     workKind
 	variants []string
 	// run performs the job, and records the expected result in the model. The caller waits for that result.
 	run func(c *cluster, ctx context.Context, g *guest, variant string) error
@@ -21,25 +22,46 @@ type procedure struct {
 // roles select a host by what it does for the step's guest.
 var roles = []string{"primary", "backup", "other"}
 
+// workKind says whether a procedure must leave each guest a bootable copy on a second host at every moment.
+type workKind bool
+
+const (
+	planned workKind = true
+	// unplanned procedures cut a host's power, start a new timeline, end a protection, or involve an older release.
+	unplanned workKind = false
+)
+
 var procedures = []procedure{
-	{"move", 3, []string{"backup", "other"}, (*cluster).move},
-	{"drain", 1, roles[:2], (*cluster).drain},
-	{"power-off", 3, []string{"primary", "primary", "backup"}, (*cluster).powerOff},
-	{"stop-start", 2, []string{"hamgr", "virsh", "force", "host-down"}, (*cluster).stopAndStart},
-	{"reboot", 1, roles, (*cluster).reboot},
-	{"console", 1, roles, (*cluster).console},
-	{"mode", 3, []string{"buffer", "restart", "checkpoint"}, (*cluster).changeMode},
-	{"solo", 1, nil, (*cluster).solo},
-	{"resize", 2, append([]string{"virsh"}, roles...), (*cluster).resize},
-	{"edit", 2, []string{"only", "move"}, (*cluster).edit},
-	{"backup", 3, []string{"incremental", "incremental", "full"}, (*cluster).backUp},
-	{"prune", 1, []string{"1", "2"}, (*cluster).prune},
-	{"restore", 1, roles, (*cluster).restore},
-	{"rollback", 1, roles, (*cluster).rollBack},
-	{"reprotect", 2, []string{"in-place", "move-disks"}, (*cluster).reprotect},
-	{"rejoin", 1, roles, (*cluster).rejoin},
-	{"restore-state", 1, []string{"old", "fresh"}, (*cluster).restoreState},
-	{"replace-ca", 1, roles, (*cluster).replaceCA},
+	{"move", 3, planned, []string{"backup", "other"}, (*cluster).move},
+	{"drain", 2, planned, roles[:2], (*cluster).drain},
+	{"restart", 1, planned, roles[:2], (*cluster).restart},
+	{"power-off", 3, unplanned, []string{"primary", "primary", "backup"}, (*cluster).powerOff},
+	{"stop-start", 2, planned, []string{"hamgr", "virsh", "force"}, (*cluster).stopAndStart},
+	{"start-elsewhere", 1, unplanned, nil, (*cluster).startElsewhere},
+	{"slow-stop", 1, planned, nil, (*cluster).stopSlowly},
+	{"reboot", 1, planned, roles, (*cluster).reboot},
+	{"console", 1, planned, roles, (*cluster).console},
+	{"mode", 3, planned, []string{"buffer", "restart", "checkpoint"}, (*cluster).changeMode},
+	{"solo", 1, planned, nil, (*cluster).solo},
+	{"resize", 2, planned, append([]string{"virsh"}, roles...), (*cluster).resize},
+	{"edit", 2, planned, []string{"only", "move"}, (*cluster).edit},
+	{"attach", 3, planned, scopes, (*cluster).attach},
+	{"detach", 2, planned, scopes, (*cluster).detach},
+	{"backup", 3, planned, []string{"incremental", "incremental", "full"}, (*cluster).backUp},
+	{"prune", 1, planned, []string{"1", "2"}, (*cluster).prune},
+	{"restore", 1, unplanned, roles, (*cluster).restore},
+	{"rollback", 1, unplanned, roles, (*cluster).rollBack},
+	{"rewire", 1, unplanned, roles, (*cluster).rewire},
+	{"reprotect", 2, unplanned, []string{"in-place", "move-disks"}, (*cluster).reprotect},
+	{"rejoin", 1, planned, roles, (*cluster).rejoin},
+	{"downgrade", 1, unplanned, roles, (*cluster).downgrade},
+	{"restore-state", 1, unplanned, []string{"old", "fresh"}, (*cluster).restoreState},
+	{"replace-ca", 1, unplanned, roles, (*cluster).replaceCA},
+	{"during-stop", 1, unplanned, disturbances, (*cluster).disturbStop},
+	{"during-reboot", 1, unplanned, disturbances, (*cluster).disturbReboot},
+	{"during-grow", 1, unplanned, disturbances, (*cluster).disturbGrow},
+	{"during-rollback", 1, unplanned, disturbances, (*cluster).disturbRollback},
+	{"during-backup", 1, unplanned, disturbances, (*cluster).disturbBackup},
 }
 
 type step struct {
@@ -50,6 +72,12 @@ type step struct {
 
 func (s step) String() string {
 	return strings.TrimSuffix(s.name+":"+guestName(s.guest)+":"+s.variant, ":")
+}
+
+// isPlanned reports whether the step is planned work. A disturbance is planned too, unless it is a power failure.
+func (s step) isPlanned() bool {
+	disturbed := strings.HasPrefix(s.name, "during-") && s.name != "during-rollback"
+	return s.kind == planned || disturbed && s.variant != "power-off"
 }
 
 func (o options) sequence() (steps []step, err error) {

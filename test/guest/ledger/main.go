@@ -61,7 +61,7 @@ func runInit() {
 		log.Print(err)
 		select {}
 	}
-	if lingers() {
+	if lingers() || s.Lingers() {
 		_ = s.Close()
 		if err := awaitRelease(); err != nil {
 			log.Print(err)

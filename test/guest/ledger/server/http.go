@@ -38,6 +38,8 @@ type State struct {
 //	/variable?name=&value=          a variable of the firmware (UEFI), in hex: attributes and data. With a value it gets that
 //	/tpm?command=                   what the guest's TPM answers, both in hex
 //	/disk/records                   how many records there are, without a gap, read from the disks again
+//	/disk/labels?serial=&text=      the labels of the disks that have a serial number, after writing one if it is given
+//	/linger                         have the next shutdown wait for the test, like ledger.linger
 //
 // Answers are JSON; an error is a line of text and a status.
 func (s *Server) routes() http.Handler {
@@ -67,6 +69,11 @@ func (s *Server) routes() http.Handler {
 	mux.HandleFunc("/disk/check", s.handle(s.disks.verify))
 	mux.HandleFunc("/disk/record", s.handle(s.disks.record))
 	mux.HandleFunc("/disk/records", s.handle(s.disks.records))
+	mux.HandleFunc("/disk/labels", s.handle(labelledDisks{sysfs: "/sys/block", devices: "/dev"}.labels))
+	mux.HandleFunc("/linger", s.handle(func(url.Values) (any, error) {
+		s.lingers.Store(true)
+		return nil, nil
+	}))
 	mux.HandleFunc("/variable", s.handle(variable))
 	mux.HandleFunc("/tpm", s.handle(askTPM))
 	return mux

@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -40,6 +41,8 @@ type Server struct {
 	web    net.Listener // nil without HTTP
 	http   *http.Server
 	began  time.Time
+
+	lingers atomic.Bool
 
 	mu     sync.Mutex // guards what follows
 	conns  map[net.Conn]struct{}
@@ -106,6 +109,9 @@ func enlarge(c *net.UDPConn) {
 		})
 	}
 }
+
+// Lingers reports whether a test has asked for a shutdown that waits for it.
+func (s *Server) Lingers() bool { return s.lingers.Load() }
 
 // Addr is where TCP and UDP are served.
 func (s *Server) Addr() string { return s.tcp.Addr().String() }

@@ -1,0 +1,305 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/guest/ledger/server"
+)
+
+// This file contains the procedures in which something happens to a guest or its host during a command.
+//
+// A stop or reboot must be carried out regardless. Any other command may fail, and is then repeated as an operator
+// would. If it reports success, its result must last.
+
+// disturbances cut the power of the guest's host, move the guest, or restart the daemon of its host.
+var disturbances = []string{"power-off", "move", "restart"}
+
+// lingerPort is open while the guest's shutdown waits for the test. Sending a byte lets the shutdown continue.
+const lingerPort = ":7081"
+
+// overlap starts a command, causes a disturbance once begun has returned, and calls finish. It returns the command's
+// error separately from the test's.
+func (c *cluster) overlap(
+	ctx context.Context, g *guest, disturbance string, command, begun, finish func() error,
+) (commandErr, err error) {
+	host, backup, other := g.host, g.backup, c.hostOf(g, "other")
+	before, err := query[apiv1.Status](ctx, c, other, "status")
+	if err == nil && disturbance == "power-off" {
+		err = c.eachGuest(ctx, func(ctx context.Context, g *guest) error {
+			defer func() { g.nextBackup = "" }() // The host returns before the guests have new replicas.
+			return c.predict(ctx, g, host)
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	result := make(chan error, 1)
+	go func() { result <- command() }()
+	disturb := func() error {
+		switch disturbance {
+		case "power-off":
+			return c.whileOff(ctx, host, func() error { return c.awaitInterruption(ctx, before, host) })
+		case "restart":
+			return c.restartDaemon(ctx, host)
+		}
+		if g.host = backup; c.sh(ctx, other, "hamgr move %s %s", g.name, backup) != nil {
+			g.host = "" // hamgr may refuse to move a guest that is busy.
+		}
+		return nil
+	}
+	err = inOrder(begun, disturb, finish)
+	return <-result, err
+}
+
+// linger makes the guest's next shutdown wait for the test.
+func (c *cluster) linger(ctx context.Context, g *guest) error {
+	return errors.Join(g.expectBoot(), c.ask(ctx, g, "/linger", new(any)))
+}
+
+// knock fails unless the guest's shutdown waits for the test. Any text lets the shutdown continue.
+func (c *cluster) knock(ctx context.Context, g *guest, text string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	conn, err := c.dial(ctx, "tcp", g.addr+lingerPort)
+	if err != nil {
+		return fmt.Errorf("%s is not shutting down", g.name)
+	}
+	_, err = conn.Write([]byte(text))
+	return errors.Join(err, conn.Close())
+}
+
+func (c *cluster) awaitShutdown(ctx context.Context, g *guest) error {
+	return c.eventually(ctx, func() error { return c.knock(ctx, g, "") })
+}
+
+// finishShutdown lets the guest's shutdown continue, and waits until it is off. If mayBoot is set, a boot ends the wait
+// too.
+func (c *cluster) finishShutdown(ctx context.Context, g *guest, mayBoot bool) error {
+	return c.eventually(ctx, func() error {
+		_ = c.knock(ctx, g, "x") // A failover may have booted the guest, or undone the beginning of its shutdown.
+		p, err := c.protection(ctx, g)
+		if err != nil || p.Phase == core.Off {
+			return err
+		}
+		if mayBoot && c.hasBooted(ctx, g) {
+			return nil
+		}
+		return fmt.Errorf("%s has not shut down, and is %s", g.name, p.Phase)
+	})
+}
+
+// hasBooted reports whether the guest responds, and has booted since the last check.
+func (c *cluster) hasBooted(ctx context.Context, g *guest) bool {
+	var state server.DiskState
+	return c.askOnce(ctx, g, "/disk", &state) == nil && state.Boot != g.lastBoot
+}
+
+// revive waits until a guest is protected, and starts it if it is off or lost.
+func (c *cluster) revive(ctx context.Context, g *guest) error {
+	return c.eventually(ctx, func() error {
+		p, err := c.protection(ctx, g)
+		switch {
+		case err != nil || p.Phase == core.Protected && !p.Moving && !p.Power.Pending():
+			return err
+		case p.Phase == core.Off || p.Phase == core.Lost:
+			err = c.sh(ctx, c.anyHost(), "hamgr start %s", g.name)
+		}
+		return errors.Join(fmt.Errorf("%s is %s: %s", g.name, p.Phase, p.Reason), err)
+	})
+}
+
+// stopSlowly stops a guest that needs longer to shut down than its probe allows, like one that installs updates.
+func (c *cluster) stopSlowly(ctx context.Context, g *guest, _ string) error {
+	const (
+		probe = "hamgr protect %s --probe tcp://%s:7080 --probe-interval 500ms --on-failure restart --restart-after 3s"
+		delay = 8 * time.Second
+	)
+	err := inOrder(
+		func() error { return c.remotely(ctx, g, probe, g.name, g.addr) },
+		func() error { return wait.Sleep(ctx, 2*time.Second) }, // A probe that has never succeeded resets nothing.
+		func() error { return c.linger(ctx, g) },
+		func() error { return c.remotely(ctx, g, "hamgr stop %s --wait=false", g.name) },
+		func() error { return c.awaitShutdown(ctx, g) },
+		func() error { return wait.Sleep(ctx, delay) },
+		func() error {
+			if p, err := c.protection(ctx, g); err != nil || len(p.RecentResets(time.Now())) == 0 {
+				return err
+			}
+			return fmt.Errorf("hamgr has reset %s during the shutdown that it had requested", g.name)
+		},
+	)
+	return inOrder(
+		func() error { return errors.Join(err, c.remotely(ctx, g, "hamgr protect %s --probe ''", g.name)) },
+		func() error { return c.finishShutdown(ctx, g, false) },
+		func() error { return c.start(ctx, g) },
+	)
+}
+
+func (c *cluster) disturbStop(ctx context.Context, g *guest, disturbance string) error {
+	if err := c.linger(ctx, g); err != nil {
+		return err
+	}
+	other := c.hostOf(g, "other")
+	stopErr, err := c.overlap(ctx, g, disturbance,
+		func() error { return c.sh(ctx, other, "hamgr stop %s", g.name) },
+		func() error { return c.awaitShutdown(ctx, g) },
+		func() error { return c.finishShutdown(ctx, g, false) },
+	)
+	if err := errors.Join(err, stopErr); err != nil {
+		return err
+	}
+	return c.sh(ctx, other, "hamgr start %s", g.name)
+}
+
+func (c *cluster) disturbReboot(ctx context.Context, g *guest, disturbance string) error {
+	if err := c.linger(ctx, g); err != nil {
+		return err
+	}
+	other := c.hostOf(g, "other")
+	rebootErr, err := c.overlap(ctx, g, disturbance,
+		func() error { return c.sh(ctx, other, "hamgr reboot %s", g.name) },
+		func() error { return c.awaitShutdown(ctx, g) },
+		func() error {
+			return c.eventually(ctx, func() error {
+				if _ = c.knock(ctx, g, "x"); c.hasBooted(ctx, g) {
+					return nil
+				}
+				p, err := c.protection(ctx, g)
+				return errors.Join(fmt.Errorf("%s has not rebooted, and is %s", g.name, p.Phase), err)
+			})
+		},
+	)
+	return errors.Join(err, rebootErr)
+}
+
+func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string) error {
+	g.size++
+	host, other, grow := g.host, c.hostOf(g, "other"), fmt.Sprintf("hamgr grow %s vda %dM", g.name, g.size)
+	before, err := c.protection(ctx, g)
+	if err != nil {
+		return err
+	}
+	if disturbance == "power-off" {
+		if err := g.expectBoot(); err != nil {
+			return err
+		}
+	}
+	growErr, err := c.overlap(ctx, g, disturbance,
+		func() error { return c.sh(ctx, other, "%s", grow) },
+		func() error {
+			return c.soon(ctx, "the replication to be suspended", func() bool {
+				status, _ := c.api(other).Status(ctx)
+				p, err := status.Guest(g.name)
+				return err == nil && p.Generation != before.Generation
+			})
+		},
+		func() error {
+			if disturbance != "power-off" {
+				return nil
+			}
+			// The guest is lost until its host returns, unless it had a replica again in time.
+			g.host = ""
+			return c.eventually(ctx, func() error {
+				p, err := c.protection(ctx, g)
+				if err == nil && p.Phase == core.Lost && p.Primary == host {
+					return c.sh(ctx, other, "hamgr start %s", g.name)
+				}
+				return err
+			})
+		},
+	)
+	if err != nil || growErr == nil {
+		return err
+	}
+	return inOrder(
+		func() error {
+			return c.eventually(ctx, func() error { return c.sh(ctx, other, "hamgr protect %s", g.name) })
+		},
+		func() error { return c.sh(ctx, other, "%s", grow) },
+	)
+}
+
+// soon polls as often as it can, to catch a state that lasts only for a moment.
+func (c *cluster) soon(ctx context.Context, what string, happened func() bool) error {
+	if !wait.Within(ctx, c.patience, 5*time.Millisecond, happened) {
+		return fmt.Errorf("timed out waiting for %s", what)
+	}
+	return nil
+}
+
+// disturbRollback disturbs a rollback on the guest's host while it waits for the guest to shut down.
+func (c *cluster) disturbRollback(ctx context.Context, g *guest, disturbance string) error {
+	if err := errors.Join(c.needBackup(ctx, g), c.linger(ctx, g)); err != nil {
+		return err
+	}
+	host, backups := g.host, g.bootableBackups()
+	chosen := backups[g.records%len(backups)]
+	rollBack := func() error { return c.sh(ctx, host, "hamgr rollback %s %s --yes", g.name, chosen.dir) }
+	rollbackErr, err := c.overlap(ctx, g, disturbance, rollBack,
+		func() error { return c.awaitShutdown(ctx, g) },
+		func() error { return c.finishShutdown(ctx, g, true) },
+	)
+	if err == nil && rollbackErr != nil {
+		// The guest ignores a stop while it boots, and a rollback needs it to run unless it is on the same host.
+		err = inOrder(
+			func() error { return c.revive(ctx, g) },
+			func() error { return c.ask(ctx, g, "/disk", new(any)) },
+			rollBack,
+		)
+	}
+	if err != nil {
+		return err
+	}
+	if g.mayLose > 0 { // The replaced disks may lack the last write.
+		g.data.list = nil
+	}
+	g.host, g.mayLose = host, 0
+	g.goBackTo(chosen)
+	return c.abandonOldCopies(ctx, g)
+}
+
+func (c *cluster) disturbBackup(ctx context.Context, g *guest, disturbance string) error {
+	saved, err := c.expectedBackup(ctx, g)
+	if err != nil {
+		return err
+	}
+	other, ended := c.hostOf(g, "other"), make(chan struct{})
+	dir := fmt.Sprintf("/proc/%d/root%s", c.bed.Host(other).Pid(), backupDir)
+	backupErr, err := c.overlap(ctx, g, disturbance,
+		func() (err error) {
+			defer close(ended)
+			saved.dir, err = c.runBackup(ctx, other, g, "full")
+			return err
+		},
+		func() error {
+			return c.soon(ctx, "the backup to start", func() bool {
+				select {
+				case <-ended:
+					return true
+				default:
+					entries, _ := os.ReadDir(dir)
+					return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), ".hamgr-partial-") })
+				}
+			})
+		},
+		func() error { return c.settle(ctx) },
+	)
+	switch {
+	case err != nil:
+		return err
+	case backupErr != nil:
+		err = errors.Join(c.checkData(ctx, g), c.backUp(ctx, g, "incremental"))
+	default:
+		g.backups = append(g.backups, saved)
+	}
+	return errors.Join(err, c.sh(ctx, other, "hamgr backup verify %s %s", g.name, backupDir))
+}

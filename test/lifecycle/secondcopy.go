@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// watchInterval is much shorter than a resync of the smallest guest, which includes a copy of its memory.
+const watchInterval = 100 * time.Millisecond
+
+// watchSecondCopies lists each guest's copies continuously. The returned function ends that, and fails if a guest has
+// had a bootable copy on only one host.
+func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	hosts := c.hostsExcept()
+	result := make(chan error, 1)
+	go func() {
+		result <- c.eachGuest(ctx, func(ctx context.Context, g *guest) error {
+			var w copyWatch
+			for turn := 0; wait.Sleep(ctx, watchInterval) == nil; {
+				disks, err := c.api(hosts[turn%len(hosts)]).Disks(ctx, g.name, nil)
+				if err != nil { // That host may be restarting.
+					turn++
+				} else if err := w.observe(disks.Copies); err != nil {
+					c.log.Printf("%s: %v", g.name, err)
+					return err
+				}
+			}
+			return nil
+		})
+	}()
+	return func() error { cancel(); return <-result }
+}
+
+// copyWatch follows the copies of one guest during one step.
+type copyWatch struct {
+	ranOn   map[string]bool
+	exposed bool // in the previous list
+}
+
+// observe fails if two successive lists have a bootable copy on fewer than two hosts. One list proves nothing, because
+// the hosts do not respond at the same moment.
+func (w *copyWatch) observe(copies []apiv1.DiskCopy) error {
+	if w.ranOn == nil {
+		w.ranOn = map[string]bool{}
+	}
+	hosts := map[string]bool{}
+	var list []string
+	for _, c := range copies {
+		w.ranOn[c.Host] = w.ranOn[c.Host] || c.Running || c.State == core.CopyUpToDate && c.Role == core.RolePrimary
+		bootable := !c.Diverged && (c.State == core.CopyUpToDate || c.State == core.CopyOutdated)
+		recent := c.Dir != "" || w.ranOn[c.Host] // hamgr never deletes the user's images, however old they are.
+		if bootable && recent || c.State == core.CopyUnknown {
+			hosts[c.Host] = true
+		}
+		list = append(list, fmt.Sprintf("%s:%s is %s (diverged: %t)", c.Host, c.Dir, c.State, c.Diverged))
+	}
+	if w.exposed && len(hosts) < 2 {
+		return fmt.Errorf("planned work has left no bootable copy on a second host: %s", strings.Join(list, ", "))
+	}
+	w.exposed = len(hosts) < 2
+	return nil
+}
