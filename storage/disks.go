@@ -51,6 +51,7 @@ type Disks struct {
 	compare   *comparison           // of a checksum resync, until the first commit
 	staging   *staging              // what is not in the files yet; nil: they have all
 	snapshots []*Snapshot
+	follower  *Follower
 	late      [][]byte // of the mistake LoseCommittedWrites
 
 	markBehind     bool // see catchUpMark
@@ -264,6 +265,7 @@ func (d *Disks) apply(payload []byte) error {
 		if d.compare != nil {
 			d.compare.touch(w)
 		}
+		d.follower.note(w)
 		return d.put(w)
 	})
 }
@@ -402,6 +404,7 @@ func (d *Disks) close() error {
 }
 
 func (d *Disks) closeFiles() {
+	d.follower = nil
 	d.end()
 	d.endComparison()
 	d.closeStaging()

@@ -153,6 +153,7 @@ func (d *Disks) Keep() error {
 
 // promote durably renames the mark. The caller holds d.mu.
 func (d *Disks) promote() (err error) {
+	d.follower = nil // see Follower.check
 	switch {
 	case len(d.disks) == 0:
 	case d.kept: // An earlier call may have failed after the rename.

@@ -54,7 +54,7 @@ func (d *Disks) KeepOlder(gone func()) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.broken != nil {
+	if d.broken != nil || d.noted.Partial { // A partial copy cannot be booted, so there is nothing to keep.
 		return d.broken
 	}
 	if d.staging != nil {

@@ -247,12 +247,11 @@ func (a *Agent) Failovers(name string) ([]apiv1.Failover, error) { return a.repl
 
 // Stats are those of the protections whose primary is here, and what the replicas here take.
 func (a *Agent) Stats() map[string]apiv1.Stats {
-	out := map[string]apiv1.Stats{}
-	for name, bytes := range a.replicas.DiskUse() {
-		out[name] = apiv1.Stats{ReplicaDisk: bytes}
-	}
+	out := a.replicas.Stats()
 	for _, job := range a.jobs() {
-		out[job.Domain()] = job.Stats()
+		stats := job.Stats()
+		stats.SyncLimit = a.node.Rates().SyncBandwidth
+		out[job.Domain()] = stats
 	}
 	a.addQEMUVersions(out)
 	return out

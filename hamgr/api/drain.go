@@ -17,23 +17,25 @@ import (
 
 // drain has a node emptied, undrain used again; the leader does it, guest by guest.
 func (s *Server) drain(r *http.Request, q apiv1.DrainRequest) (any, error) {
-	return s.setDrained(r, core.Drain, q.UntilRestart)
+	noSeed := q.NoSeed && s.Cluster.State().Knows(core.Seed) // Older hosts never seed.
+	return s.setDrained(r, core.Drain, core.Node{Leaving: q.UntilRestart, NoSeed: noSeed})
 }
 
 func (s *Server) undrain(r *http.Request, _ json.RawMessage) (any, error) {
-	return s.setDrained(r, core.Undrain, false)
+	return s.setDrained(r, core.Undrain, core.Node{})
 }
 
-func (s *Server) setDrained(r *http.Request, kind core.Kind, leaving bool) (any, error) {
+func (s *Server) setDrained(r *http.Request, kind core.Kind, n core.Node) (any, error) {
 	name := r.PathValue("node")
+	n.Name = name
 	if _, ok := s.Cluster.State().Nodes[name]; !ok {
 		return nil, unknownNode(name)
 	}
 	cause := s.byUser(r)
-	if leaving {
+	if n.Leaving {
 		cause = "until its daemon restarts, " + cause
 	}
-	err := s.agree(r.Context(), core.Command{Kind: kind, Node: &core.Node{Name: name, Leaving: leaving}, Cause: cause})
+	err := s.agree(r.Context(), core.Command{Kind: kind, Node: &n, Cause: cause})
 	if err != nil {
 		return nil, err
 	}

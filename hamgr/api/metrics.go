@@ -10,7 +10,10 @@ import (
 
 // collector makes the metrics at each scrape: of the guests that run here, and of the
 // cluster as this node sees it. Labels are names; none grows with time.
-type collector struct{ s *Server }
+type collector struct {
+	s        *Server
+	exposure exposure
+}
 
 var desc = addon.Desc
 
@@ -166,6 +169,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(togetherDesc, problems(problem.Together), name)
 		gauge(suspendedDesc, yes(p.Suspended), name)
 		gauge(copiesDesc, problems(problem.Duplicate), name)
+	}
+	for name, t := range c.exposure.count(st, time.Now()) {
+		ch <- prometheus.MustNewConstMetric(exposedDesc, prometheus.CounterValue, t.total.Seconds(), name)
 	}
 	for _, x := range c.s.AddOns {
 		x.Metrics(st, c.s.Host, gauge, counter)

@@ -103,7 +103,11 @@ func (s *Server) moveTo(r *http.Request, p core.Protection, q apiv1.FailoverRequ
 	if backup, why := s.bestBackup(r.Context(), st, there); backup == "" {
 		return nil, apiv1.Failure(apiv1.CodeRefused, "fix the problem, or choose another host", "%s cannot move to %s: %s", p.Domain, q.To, why)
 	}
-	return s.ordered(r, core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To, Home: s.newHome(r, q.To)})
+	c := core.Command{Kind: core.MoveTo, Domain: p.Domain, Generation: p.Generation, Backup: q.To, Home: s.newHome(r, q.To)}
+	if st.CanSeed(p) && !q.NoSeed { // The leader proposes MoveTo once the seed is ready.
+		c.Kind, c.Planned = core.Seed, true
+	}
+	return s.ordered(r, c)
 }
 
 // newHome is empty for a move that is only for a while, as those of hamgr chaos are.

@@ -98,7 +98,7 @@ func (s *Server) Handler() http.Handler {
 	if s.Registry == nil {
 		s.Registry = prometheus.NewRegistry()
 	}
-	s.Registry.MustRegister(&collector{s})
+	s.Registry.MustRegister(&collector{s: s})
 	m := http.NewServeMux()
 	routes := map[string]route{}
 	for _, r := range s.routes() {

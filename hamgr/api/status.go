@@ -52,7 +52,8 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 			p.Reason = st.Because(p.Protection)
 		}
 		if x, ok := stats[p.Primary][name]; ok {
-			x.ReplicaDisk = stats[p.Backup][name].ReplicaDisk
+			replica := stats[p.Backup][name]
+			x.ReplicaDisk, x.Seed = replica.ReplicaDisk, replica.Seed
 			p.Stats = &x
 		}
 		out.Protections = append(out.Protections, p)

@@ -15,6 +15,7 @@ type Drained struct {
 	Empty bool     `json:"empty"`
 	Left  []string `json:"left"`            // what is still on the host
 	Stays []string `json:"stays,omitempty"` // why some of that cannot move now
+	Seeds []string `json:"seeds,omitempty"` // the progress of the seeds that the drain waits for
 	// Stopped describes the guests that are off or lost, and have disks on the host. A drain does not move those.
 	Stopped []string `json:"stopped,omitempty"`
 	// Stuck is set if nothing has been able to move for StuckAfter. It is only set for a request that waits for a host
@@ -40,15 +41,19 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		if len(left) == 0 && stops {
 			left = copies(s)
 		}
-		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...), AsOf: digest(left)}
+		d := Drained{Node: node, Empty: len(left) == 0, Left: append([]string{}, left...)}
 		i := slices.IndexFunc(s.Nodes, func(n NodeStatus) bool { return n.Name == node })
 		if i >= 0 && len(s.Nodes[i].Stays) > 0 {
 			d.Stays = s.Nodes[i].Stays
-			d.AsOf = digest(left, d.Stays)
 		}
-		if d.Stopped = s.StoppedOn(node); len(d.Stopped) > 0 {
-			d.AsOf = digest(left, d.Stays, d.Stopped)
+		d.Stopped = s.StoppedOn(node)
+		var steps []int
+		for _, p := range s.Protections {
+			if p.Seed.Host != "" && p.Seed.Problem == "" && (p.Primary == node || p.Backup == node) {
+				d.Seeds, steps = append(d.Seeds, p.Domain+": "+p.Seeding()), append(steps, p.seedStep())
+			}
 		}
+		d.AsOf = digest(left, d.Stays, d.Stopped, steps)
 		d.Stuck = blocked.atLeast(StuckAfter, stops && !d.Empty && !moves)
 		if d.Stuck {
 			d.AsOf = "stuck"

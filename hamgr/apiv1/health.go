@@ -100,7 +100,7 @@ type Guest struct {
 
 // GuestOf adds the AsOf stamp to a guest's status.
 func GuestOf(p ProtectionStatus) Guest {
-	return Guest{p, digest(p.Protection, p.Stats != nil, p.Stats != nil && p.Stats.Session)}
+	return Guest{p, digest(p.Protection, p.Stats != nil, p.Stats != nil && p.Stats.Session, p.seedStep())}
 }
 
 // Known returns an error if the responding node has not loaded the cluster state yet. The absence of a guest from such

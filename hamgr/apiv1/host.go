@@ -39,6 +39,9 @@ type Stats struct {
 	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
 	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
 
+	SyncLimit uint64        `json:"sync_limit_bytes_per_s,omitempty"` // sync_mib_per_s of the guest's host
+	Seed      *SeedProgress `json:"seed,omitempty"`                   // reported by the backup host while it seeds the disks
+
 	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the last session's initial disk sync
 	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the backup host reports as used
 	Backend     string `json:"buffer_backend,omitempty"`

@@ -97,6 +97,8 @@ type FailoverRequest struct {
 	Now bool   `json:"now,omitempty"` // resume from the last checkpoint without waiting for the primary
 	// LoseNewer boots a lost guest from a stale replica (core.Spare). All later writes are lost.
 	LoseNewer bool `json:"lose_newer_writes,omitempty"`
+	// NoSeed gives the replica up at once, so that the guest is unprotected while its disks are copied to To.
+	NoSeed bool `json:"no_seed,omitempty"`
 }
 
 // DrainRequest moves all protected guests off a host.
@@ -104,6 +106,8 @@ type DrainRequest struct {
 	// UntilRestart returns the host to service when hamgr restarts on it. Otherwise it stays drained until hamgr
 	// undrain.
 	UntilRestart bool `json:"until_restart,omitempty"`
+	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
+	NoSeed bool `json:"no_seed,omitempty"`
 }
 
 // NodeStatus is a node with its health, as the responding node sees it.

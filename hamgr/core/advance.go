@@ -56,7 +56,7 @@ var owned = []struct {
 	{[]Phase{Solo, Syncing, Off, Recovering}, func(p *Protection) { p.Keeper, p.MovedFrom = "", "" }},
 	{[]Phase{Syncing, Protected}, func(p *Protection) { p.Backup, p.BackupRunID = "", "" }},
 	{[]Phase{Solo, Syncing, Protected}, func(p *Protection) { p.Destination, p.ReadyIn = "", "" }},
-	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded = false, "" }},
+	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded, p.Seed = false, "", SeedState{} }},
 	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart, p.Starting = false, false }},
 	{[]Phase{Off}, func(p *Protection) { p.Spare.Complete = p.Spare.Complete && p.BootsSpare(p.Primary) }},
 	{[]Phase{Recovering, Lost}, func(p *Protection) { p.Former, p.Stopped, p.NotStarted = "", false, false }},
@@ -134,6 +134,9 @@ func goSolo(s State, p *Protection, c Command) (Event, error) {
 	case blamed && p.Keeper == p.Backup: // the resync from its disks has failed
 		p.Keeper = ""
 	}
+	if blamed || !s.Nodes[p.Backup].Usable() || p.movesToSeed() {
+		p.switchToSeed()
+	}
 	if blamed {
 		p.refuse(p.Backup, c)
 	}
@@ -155,6 +158,9 @@ func failOver(s State, p *Protection, c Command) (Event, error) {
 	p.leaveSpare(p.Former, c)
 	if c.KeepsDisks {
 		p.Keeper, p.MovedFrom = p.Former, p.Former
+	}
+	if c.Planned && !s.Nodes[p.Former].Usable() {
+		p.switchToSeed()
 	}
 	p.MoveFailedAt = time.Time{}
 	return Event{Node: p.Former, Target: p.Primary}, nil
@@ -202,6 +208,7 @@ func moveTo(s State, p *Protection, c Command) (Event, error) {
 	}
 	p.Destination = c.Backup
 	_, err := goSolo(s, p, Command{Time: c.Time})
+	p.Destination = c.Backup // even if a seed there is unfinished
 	return Event{Node: p.Primary, Target: p.Destination}, err
 }
 

@@ -85,6 +85,7 @@ func register(s *State, c Command) (Event, bool, error) {
 	}
 	old, known := s.Nodes[n.Name]
 	n.Drained, n.Reported, n.Leaving, n.Silent = old.Drained, old.Reported, old.Leaving && old.RunID == n.RunID, old.Silent && n.Witness
+	n.NoSeed = old.NoSeed
 	if known && old == n {
 		return Event{}, false, nil
 	}
@@ -123,11 +124,11 @@ func drain(s *State, c Command) (Event, bool, error) {
 	old := n
 	switch {
 	case c.Kind == Undrain:
-		n.Drained, n.Reported, n.Leaving = false, false, false
+		n.Drained, n.Reported, n.Leaving, n.NoSeed = false, false, false, false
 	case c.Node.Leaving:
 		n.Leaving = true
 	default:
-		n.Drained, n.Reported = true, false
+		n.Drained, n.Reported, n.NoSeed = true, false, c.Node.NoSeed
 	}
 	if n == old {
 		return Event{}, false, nil

@@ -68,7 +68,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 			from: []Phase{Protected}, to: Recovering, raises: true, change: failOver,
 		}},
 		Move:           {urgency: 11, step: step{from: []Phase{Protected}, to: Protected, change: move}},
-		MoveTo:         {since: 4, step: step{from: []Phase{Protected}, to: Solo, raises: true, change: moveTo}},
+		MoveTo:         {urgency: 11, since: 4, step: step{from: []Phase{Protected}, to: Solo, raises: true, change: moveTo}},
 		MoveFailed:     {step: step{from: []Phase{Protected}, to: Protected, change: moveFailed}},
 		Degraded:       {step: step{from: []Phase{Protected}, to: Protected, change: degraded}},
 		FullyProtected: {step: step{from: []Phase{Protected}, to: Protected, change: fullyProtected}},
@@ -90,6 +90,13 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		}},
 		Start:   {urgency: 5, since: 4, step: step{from: []Phase{Off}, to: Recovering, raises: true, change: start}},
 		Started: {since: 4, step: step{from: []Phase{Off}, to: Solo, change: started}},
+
+		// Seeds.
+		Seed:          {urgency: 11, since: 7, step: step{from: []Phase{Protected}, to: Protected, change: startSeed}},
+		SeedCancelled: {apply: ofGuest(noteSeed), urgency: 11, since: 7},
+		Seeded:        {apply: ofGuest(noteSeed), since: 7},
+		SeedFailed:    {apply: ofGuest(noteSeed), since: 7},
+		SeedResumed:   {apply: ofGuest(noteSeed), since: 7},
 
 		// Timelines.
 		Released:   {apply: released, urgency: 1, since: 5},

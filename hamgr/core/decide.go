@@ -195,7 +195,7 @@ func (d *decider) needsMaintenance(p *Protection) bool {
 	mustLeave := !d.host(p.Backup).Usable() || p.Phase == Protected && !d.host(p.Primary).Usable()
 	mayLoseReplica := p.soloOrdered(d.view.Now) || p.Phase == Syncing && p.Keeper != ""
 	startsWithHost := p.Phase == Off && (p.Booted || p.Power.Pending())
-	mustLeave = mustLeave || p.Destination != ""
+	mustLeave = mustLeave || p.Destination != "" || p.Seed.Host != ""
 	if needsHost || mustLeave || mayLoseReplica || startsWithHost {
 		return true
 	}
@@ -278,6 +278,9 @@ func (d *decider) protected(p Protection) decision {
 	}
 	if p.Moving {
 		return wait("%s is handing it over to %s", p.Primary, p.Backup)
+	}
+	if next, decided := d.seedFirst(p); decided {
+		return next
 	}
 	if cause := d.replicaMustGo(p); cause != "" {
 		return propose(p, Command{Kind: GoSolo, Cause: cause, Orderly: d.state.Level() >= Since["Command.orderly"]})

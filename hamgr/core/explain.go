@@ -160,6 +160,12 @@ func doing(c Command, p Protection) string {
 		return "start it on " + p.Primary + ": " + c.Cause
 	case Move:
 		return fmt.Sprintf("move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
+	case MoveTo:
+		return "move its replica to " + c.Backup + ": " + c.Cause
+	case Seed:
+		return "seed its disks on " + c.Backup + ": " + c.Cause
+	case SeedCancelled:
+		return "cancel the seed on " + c.Backup + ": " + c.Cause
 	case Assign:
 		return "copy its " + p.Mode.Copies() + " to " + c.Backup
 	case Released:

@@ -47,6 +47,13 @@ const (
 	MoveFailed Kind = "move-failed"
 	MoveTo     Kind = "move-to" // protected -> solo, generation+1: the destination needs a replica first
 
+	// The backup host copies the guest's disks to Command.Backup, while the guest stays protected; see seed.go.
+	Seed          Kind = "seed"
+	SeedCancelled Kind = "seed-cancelled"
+	Seeded        Kind = "seeded" // the seed is complete, and keeps up with the commits
+	SeedFailed    Kind = "seed-failed"
+	SeedResumed   Kind = "seed-resumed"
+
 	RestoreState Kind = "state-restored" // restores the protections of a saved state into an empty cluster
 
 	Trouble Kind = "trouble" // reports a problem in the guest itself; triggers no action
@@ -212,7 +219,7 @@ type Command struct {
 	// HostDown is copied to the event of a FailOver. For RemoveNode, it means that the host is permanently gone, and is
 	// removed regardless of its guests.
 	HostDown bool `json:"host_down,omitempty"`
-	Planned  bool `json:"planned,omitempty"` // FailOver: this is the response to Move
+	Planned  bool `json:"planned,omitempty"` // FailOver: this is the response to Move; Seed: a move follows
 	Stopped  bool `json:"stopped,omitempty"` // GiveBack, MarkLost: the primary confirms that no copy runs there
 	// KeepsDisks makes the previous primary the resync source after a planned FailOver.
 	KeepsDisks bool `json:"keeps_disks,omitempty"`
@@ -226,7 +233,7 @@ type Command struct {
 
 	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
 
-	Home string `json:"home,omitempty"` // Move, MoveTo: the new Order.Home; empty leaves it unchanged
+	Home string `json:"home,omitempty"` // Move, MoveTo, Seed: the new Order.Home; empty leaves it unchanged
 
 	DisksSince uint64 `json:"disks_since,omitempty"` // Diverged
 

@@ -28,7 +28,8 @@ var Since = map[string]int{
 
 	"Command.inventory": 6, "Command.skip_to": 6, "Request.next_xml": 6, "Request.cpu": 6,
 
-	"Command.orderly": 7,
+	"Command.orderly": 7, "Protection.seed": 7, "Protection.from_seed": 7, "Node.no_seed": 7, "Request.no_seed": 7,
+	"SeedState.host": 7, "SeedState.ready": 7, "SeedState.problem": 7, "SeedState.failing_since": 7,
 
 	"Protection.function": 2,
 	"Command.scale":       2, "ScaleStep.group": 2, "ScaleStep.serve": 2, "ScaleStep.replacing": 2,

@@ -38,6 +38,9 @@ func newPlacement(s State, v View, g groups) *placement {
 		if p.Phase == Syncing && p.Mode != ModeRestart {
 			pl.promise(p.Backup, p)
 		}
+		if p.Seed.Host != "" && !p.Seed.Ready { // Once the seed is ready, the guest claims the place itself.
+			pl.count(p, p.Seed.Host)
+		}
 	}
 	return pl
 }
@@ -60,19 +63,25 @@ func (pl *placement) chooseForRestart(p Protection) (string, bool) {
 	return node, ok
 }
 
-func (pl *placement) reserve(p Protection, node string) {
+// count sets aside a place on a node for a future replica of p.
+func (pl *placement) count(p Protection, node string) {
 	pl.replicas[node]++
 	if p.Mode != ModeRestart {
 		pl.promise(node, p)
 	}
+}
+
+func (pl *placement) reserve(p Protection, node string) {
+	pl.count(p, node)
 	p.Backup = node
 	pl.groups.add(p, pl.view.Now)
 }
 
 // best is the first by name among equals. While better nodes than the first that fits have not said
 // whether they do, there is none: they are asked, all at once.
-func (pl *placement) best(p Protection) (string, bool) {
-	left := slices.DeleteFunc(slices.Clone(pl.nodes), func(n string) bool { return pl.whyNot(p, n) != "" })
+func (pl *placement) best(p Protection, except ...string) (string, bool) {
+	excluded := func(n string) bool { return slices.Contains(except, n) || pl.whyNot(p, n) != "" }
+	left := slices.DeleteFunc(slices.Clone(pl.nodes), excluded)
 	for asked := 0; len(left) > 0 && asked < askedAtOnce; {
 		n := slices.MinFunc(left, func(a, b string) int { return pl.compare(p, a, b) })
 		left = slices.DeleteFunc(left, func(other string) bool { return other == n })
@@ -123,6 +132,10 @@ func (pl *placement) resyncSourceIsBack(p Protection) bool {
 // ChooseBackup is the node for the replica of a guest that is not protected yet; without one, why no
 // node takes it.
 func ChooseBackup(s State, v View, p Protection) (node, why string) {
+	if known := s.Protections[p.Domain]; known.Seed.Host != "" { // The guest must not compete with its own seed.
+		known.Seed = SeedState{}
+		s.Protections = with(s.Protections, p.Domain, known)
+	}
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
 	if node, ok := pl.best(p); ok {
 		return node, ""
@@ -170,6 +183,12 @@ func Stays(s State, v View, host string) (list []string) {
 	pl := newPlacement(s, v, groupsOf(s, v.Now))
 	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
 		p := s.Protections[name]
+		if seeding := p.Seed.Host != "" && !p.Seed.Ready; seeding {
+			if p.Seed.Problem != "" && (p.Primary == host || p.Backup == host) {
+				list = append(list, name+" stays protected, but "+p.Seed.Failure())
+			}
+			continue
+		}
 		replica := p.Backup == host && (p.Phase == Syncing || p.Phase == Protected)
 		if alone := p.Primary == host && p.Phase == Solo; !replica && !alone { // a guest that has a replica goes there
 			continue

@@ -55,6 +55,6 @@ func TestPendingFailoverKeepsTheReplica(t *testing.T) {
 	backup := c.Nodes["h2"]
 	backup.Drained = true
 	c.Nodes["h2"] = backup
-	wantDecided(t, c.State, viewWithout(0), "web", GoSolo)
+	wantDecided(t, c.State, viewWithout(0), "web", Seed)
 	wantDecided(t, c.State, rebootingIn(1), "web")
 }

@@ -136,6 +136,9 @@ type Remarks struct {
 	ProbeFailed  string    `json:"probe_failed,omitempty"`  // why its service counts as failed
 	Together     string    `json:"together,omitempty"`      // which guest of its anti-affinity group shares its host, now or after one failure
 
+	Seed     SeedState `json:"seed,omitzero"`       // the copy of its disks for its next replica
+	FromSeed bool      `json:"from_seed,omitempty"` // its replica was made from a seed, and has not been verified since
+
 	Refused      map[string]string `json:"refused,omitempty"` // hosts that could not take it, and why
 	RefusedAt    time.Time         `json:"refused_at,omitzero"`
 	Refusals     int               `json:"refusals,omitempty"`      // since it was last protected
@@ -206,6 +209,7 @@ type Node struct {
 	Silent  bool `json:"silent,omitempty"`  // of a witness: people were told so
 
 	Reported bool `json:"reported,omitempty"` // it is drained because a monitor says that it fails, and not by an operator
+	NoSeed   bool `json:"no_seed,omitempty"`  // its drain does not wait for seeds
 
 	Problem string `json:"problem,omitempty"` // what somebody should mend there: its settings, its address
 }

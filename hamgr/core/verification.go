@@ -47,6 +47,7 @@ func noteVerification(_ *State, p *Protection, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s of %q has no result", ErrBadCommand, c.Kind, c.Domain)
 	}
 	p.Verified = *c.Verification
+	p.FromSeed = p.FromSeed && (p.Phase != Protected || p.Verified.Backup != p.Backup)
 	if p.Verified.Clean() {
 		p.Mismatch = ""
 	}
@@ -79,6 +80,8 @@ func (p Protection) VerificationDue(interval time.Duration, now time.Time) bool 
 	}
 	last, wait := p.Verified.Time, interval
 	switch {
+	case p.FromSeed: // A seed inherits any silent damage of the previous replica.
+		return true
 	case last.IsZero():
 		last, wait = p.Since, firstVerificationAfter
 	case p.Verified.Incomplete != "":

@@ -30,6 +30,8 @@ type Hello struct {
 
 	BootFirmware PackedFirmware `json:"boot_firmware,omitempty"` // for a boot from the disks, unless Boot or Last is set
 
+	Seed bool `json:"seed,omitempty"` // the sender is the backup host, which seeds its replica's disks on this host
+
 	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
 
 	Session string   `json:"session,omitempty"` // its name; no other has had it

@@ -101,6 +101,11 @@ func (a *agent) poke() {
 func (a *agent) look() {
 	a.p.timer(reconcileEvery, a.look)
 	a.tellBooted()
+	for _, b := range a.backups {
+		if b != nil && !b.settled {
+			b.sendSeed()
+		}
+	}
 	a.reconcile()
 }
 

@@ -25,6 +25,7 @@ type backup struct {
 
 	replica   replica
 	committed time.Time // when it was last
+	seeded    int       // the progress of its seed
 }
 
 // replica is a whole checkpoint, and what has arrived of the next.

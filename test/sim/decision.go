@@ -25,6 +25,7 @@ func (w *World) checkDecision(before, now *state) {
 				was.Primary, was.Backup, is.Generation, is.Primary, is.Backup)
 		}
 		w.checkOrder(was, is, now.order)
+		w.checkSeed(g, was, is, now)
 		g.free = is == nil
 		g.gone = g.free && g.running == 0 // the operator has given up what there was to restore it from
 		switch now.order.Kind {

@@ -16,6 +16,9 @@ func Draw(seed uint64) Schedule {
 	if seed%timedEvery == timedEvery/2 {
 		return drawTimed(seed)
 	}
+	if seed%plannedEvery == 2 {
+		return drawPlanned(seed)
+	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
 	shape := [][2]int{{3, 3}, {3, 3}, {3, 3}, {4, 3}, {4, 3}, {5, 5}, {5, 3}}[r.IntN(7)]

@@ -322,6 +322,8 @@ func (w *World) asks(f Fault, h *host) bool {
 		}
 		if c.Kind = core.Move; f.Kind == AskMoveNow {
 			c.Kind = core.FailOver
+		} else if w.schedule.Planned && h.name != now.Primary && h.name != now.Backup {
+			c.Kind, c.Backup, c.Planned = core.Seed, h.name, true
 		}
 	case AskMode:
 		c.Kind, c.Mode = core.WantMode, core.Checkpoint
@@ -355,7 +357,7 @@ func (h *host) hasSettled(vm int) bool {
 // undrain is the operator, at any host that runs, about all that are drained.
 func (w *World) undrain() {
 	for i, h := range w.hosts {
-		if n := w.ledger.newest().s.Nodes[h.name]; n.Drained && w.now >= w.undrained[i] {
+		if n := w.ledger.newest().s.Nodes[h.name]; n.Drained && w.now >= w.undrained[i] && !w.draining(h.name) {
 			w.undrained[i] = w.now + time.Second
 			w.operator(core.Command{Kind: core.Undrain, Node: &core.Node{Name: h.name}})
 		}

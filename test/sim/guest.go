@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -19,14 +20,16 @@ type vm struct {
 	copies   int // ever made
 	running  int
 	branches []branch
-	line     int           // the branch that is the guest now
-	doomed   string        // why there is no copy of it left
-	forsaken bool          // one was, on its former primary
-	free     bool          // the operator has ended the protection
-	gone     bool          // and the guest has ended after that
-	heard    time.Duration // last, on the branch it is on
-	boot     string        // of its backup's hamgr, when it was last called protected
-	watch    *watch        // nil until the availability check begins
+	line     int            // the branch that is the guest now
+	doomed   string         // why there is no copy of it left
+	forsaken bool           // one was, on its former primary
+	free     bool           // the operator has ended the protection
+	gone     bool           // and the guest has ended after that
+	heard    time.Duration  // last, on the branch it is on
+	boot     string         // of its backup's hamgr, when it was last called protected
+	seededIn uint64         // the last generation in which a seed was ready
+	givenUp  *protocol.Copy // the replica that planned work has given up, until the guest is protected again
+	watch    *watch         // nil until the availability check begins
 }
 
 type branch struct {

@@ -109,7 +109,7 @@ func (h *host) startHamgr() {
 		return
 	}
 	h.inc++
-	p := &process{host: h, inc: h.inc, boot: strconv.Itoa(int(h.inc)), since: h.w.now}
+	p := &process{host: h, inc: h.inc, boot: h.w.runID(strconv.Itoa(int(h.inc))), since: h.w.now}
 	p.incarnation = firstIncarnation
 	if h.inc > 1 {
 		p.incarnation = uint64(h.wallClock().UnixNano())

@@ -67,7 +67,8 @@ func (s *state) after(o *order) *state {
 // same says that an agent sees no difference (primary.go, setOrder).
 func same(a, b core.Protection) bool {
 	return a.Generation == b.Generation && a.Phase == b.Phase && a.Mode == b.Mode && a.WantedMode == b.WantedMode &&
-		a.Primary == b.Primary && a.Backup == b.Backup && a.Moving == b.Moving && a.OnLoss == b.OnLoss
+		a.Primary == b.Primary && a.Backup == b.Backup && a.Moving == b.Moving && a.OnLoss == b.OnLoss &&
+		a.Seed == b.Seed
 }
 
 // ledger is all that was ever committed, by whatever leader: what the checkers believe.
@@ -93,13 +94,13 @@ func (w *World) firstLog() []entry {
 	add(&order{managers: 1<<w.schedule.Managers - 1})
 	for _, h := range w.hosts {
 		add(&order{Command: core.Command{Kind: core.RegisterNode, Node: &core.Node{
-			Name: h.name, ID: h.name, Addr: h.name, RunID: "1", Started: firstIncarnation}}})
+			Name: h.name, ID: h.name, Addr: h.name, RunID: w.runID("1"), Started: firstIncarnation}}})
 	}
 	if w.schedule.Chosen {
 		add(&order{Command: core.Command{Kind: core.ManagersAuto}})
 	}
 	for i, g := range w.schedule.VMs {
-		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart, Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
+		p := core.Protection{Order: core.Order{Domain: domains[i], UUID: domains[i], Mode: g.Mode, Disks: g.Mode == core.ModeRestart || w.schedule.Planned, Epoch: g.Epoch, MaxPause: g.MaxPause, Autostart: g.Auto}, Owner: core.Owner{Primary: names[g.Primary]}}
 		if g.Pinned >= 0 {
 			p.Pinned = names[g.Pinned]
 		}

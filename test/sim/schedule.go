@@ -29,6 +29,8 @@ type Schedule struct {
 	Outage bool `json:"outage,omitempty"`
 	// Timed enables the availability check. The cluster must be healthy when the first fault begins.
 	Timed bool `json:"timed,omitempty"`
+	// Planned gives all guests disks and enables seeds. A drain then lasts until its host is empty.
+	Planned bool `json:"planned,omitempty"`
 }
 
 // Check says what is wrong with a schedule that was not drawn.

@@ -13,7 +13,8 @@ type Stats struct {
 	GivenBack int64               `json:"given_back"` // guests that could not be restored, and went on where they had been
 	Outages   int64               `json:"outages"`    // after which a bare majority of the managers had a leader
 	Solos     int64               `json:"solos"`
-	Lost      int64               `json:"lost"` // guests whose every copy died
+	Seeds     int64               `json:"seeds"` // of disks, that became ready
+	Lost      int64               `json:"lost"`  // guests whose every copy died
 	// Forsaken are those of them whose former primary still had a copy: the cluster had given
 	// the guest to a backup that lost its replica at the same time.
 	Forsaken  int64 `json:"forsaken"`
@@ -37,6 +38,7 @@ func (s *Stats) add(o Stats) {
 	s.GivenBack += o.GivenBack
 	s.Outages += o.Outages
 	s.Solos += o.Solos
+	s.Seeds += o.Seeds
 	s.Lost += o.Lost
 	s.Forsaken += o.Forsaken
 	s.Rollbacks += o.Rollbacks

@@ -28,9 +28,15 @@ type failedMove struct {
 	Error  string `json:"error"`
 }
 
+// balanceOptions apply to each move of hamgr balance.
+type balanceOptions struct {
+	limit  time.Duration
+	noSeed bool
+}
+
 func (a *App) balance() *cobra.Command {
 	out := balanceResult{Moved: []string{}}
-	var limit time.Duration
+	var options balanceOptions
 	c := &cobra.Command{
 		Use: "balance [<guest> ...]", GroupID: "Guests", Short: "Move guests back to their preferred hosts",
 		Long: `Move guests back to their preferred hosts, one at a time.
@@ -56,26 +62,27 @@ or the target of its last hamgr move. Drains, reboots and failovers do not chang
 			if len(moves) == 0 || out.DryRun {
 				return a.finish(out, 0)
 			}
-			err = Confirm(cmd, "Each guest is unprotected while its replica is copied to its preferred host.")
+			err = Confirm(cmd, "Each guest is unprotected while its memory is copied, before and after its move.")
 			if err != nil {
 				return err
 			}
-			status := a.runBalance(cmd, moves, limit, &out)
+			status := a.runBalance(cmd, moves, options, &out)
 			return a.finish(out, status)
 		},
 	}
 	c.Flags().BoolVar(&out.DryRun, "dry-run", false, "only show what would move")
-	c.Flags().DurationVar(&limit, "timeout", 2*syncTimeout,
+	addNoSeedFlag(c, &options.noSeed)
+	c.Flags().DurationVar(&options.limit, "timeout", 2*syncTimeout,
 		"how long to wait for each guest; the default restarts while a copy runs")
 	return WithYesFlag(c)
 }
 
 // runBalance moves the guests one at a time and returns the exit status. It continues after a guest that could not
 // move, unless that guest is left without a replica: the next move would put a second guest at risk.
-func (a *App) runBalance(cmd *cobra.Command, moves []core.PlannedMove, limit time.Duration, out *balanceResult) int {
+func (a *App) runBalance(cmd *cobra.Command, moves []core.PlannedMove, o balanceOptions, out *balanceResult) int {
 	status := 0
 	for _, move := range moves {
-		protected, err := a.tryMove(cmd.Context(), move, limit, len(out.Failed) > 0)
+		protected, err := a.tryMove(cmd.Context(), move, o, len(out.Failed) > 0)
 		if err == nil {
 			out.Moved = append(out.Moved, move.Domain)
 			a.printText(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", move.Domain, move.To) })
@@ -93,15 +100,15 @@ func (a *App) runBalance(cmd *cobra.Command, moves []core.PlannedMove, limit tim
 
 // tryMove moves one guest. Even if the move fails, it reports whether the guest is protected afterwards, wherever it
 // runs. With recheck, it first checks that the move is still possible.
-func (a *App) tryMove(ctx context.Context, move core.PlannedMove, limit time.Duration, recheck bool) (bool, error) {
-	ctx, cancel := a.withCopyTimeout(ctx, move.Domain, limit, nil)
+func (a *App) tryMove(ctx context.Context, move core.PlannedMove, o balanceOptions, recheck bool) (bool, error) {
+	ctx, cancel := a.withCopyTimeout(ctx, move.Domain, o.limit, nil)
 	defer cancel()
 	var err error
 	if recheck {
 		err = a.recheckMove(ctx, move)
 	}
 	if err == nil {
-		err = a.moveToPreferred(ctx, move)
+		err = a.moveToPreferred(ctx, move, o.noSeed)
 	}
 	return err == nil || a.awaitProtected(ctx, move.Domain) == nil, err
 }
@@ -135,9 +142,9 @@ func showMoves(w io.Writer, moves []core.PlannedMove) {
 }
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
-func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove) error {
+func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, noSeed bool) error {
 	var p core.Protection
-	q := apiv1.FailoverRequest{To: move.To}
+	q := apiv1.FailoverRequest{To: move.To, NoSeed: noSeed}
 	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(move.Domain)+"/failover", q, &p); err != nil {
 		return err
 	}

@@ -38,12 +38,13 @@ func (a *App) usesDefaultTimeout() bool {
 	return a.running != nil && a.running.Name() != "status" && !a.running.Flags().Changed("timeout")
 }
 
-// runningCopies returns the generation of each guest that is in an initial sync or a live migration.
+// runningCopies returns the generation of each guest that is in an initial sync, a seed or a live migration.
 func runningCopies(s apiv1.Status, guest string) map[string]uint64 {
 	copies := map[string]uint64{}
 	for _, p := range s.Protections {
 		migrating := p.Moving && p.Mode == core.ModeRestart
-		if (guest == "" || p.Domain == guest) && (p.Phase == core.Syncing || migrating) {
+		seeding := p.Seed.Host != "" && p.Seed.Problem == ""
+		if (guest == "" || p.Domain == guest) && (p.Phase == core.Syncing || migrating || seeding) {
 			copies[p.Domain] = p.Generation
 		}
 	}

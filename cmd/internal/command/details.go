@@ -53,6 +53,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
 		{"verified", describeVerification(p)},
 		{"last backup", describeLastBackup(p)},
 		{"QEMU", p.OutdatedQEMU},
+		{"seed", p.Seeding()},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)

@@ -33,6 +33,8 @@ type drainResult struct {
 	Remaining []string `json:"remaining,omitempty"`
 	// Stopped describes the protected guests that are off or lost, and that stay on the host or have a replica there.
 	Stopped []string `json:"stopped,omitempty"`
+	// Exposure is the estimate, made beforehand, of each guest's time without a replica.
+	Exposure map[string]int `json:"exposure_s,omitempty"`
 }
 
 // backupGrace is how long the cluster may take to choose a new backup host before drain stops waiting for one.
@@ -48,6 +50,9 @@ func (a *App) drain() *cobra.Command {
 		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running. The
 host receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
 
+Each guest stays protected while its disks are copied (seeded) to its next backup host, and is without a replica only
+while its memory is copied. If a seed fails, the drain waits; repeat the command with --no-seed to continue without it.
+
 The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
 guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.
 
@@ -59,10 +64,11 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
   hamgr drain --until-restart h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := a.planDrain(cmd.Context(), args)
+			r, err := a.planDrain(cmd.Context(), args, q)
 			if err != nil {
 				return err
 			}
+			a.announceExposure(r.Exposure)
 			if dryRun {
 				r.DryRun = true
 				a.warnAboutRemaining(cmd.Context(), &r)
@@ -104,6 +110,7 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
+	addNoSeedFlag(c, &q.NoSeed)
 	return WithYesFlag(c)
 }
 
@@ -124,7 +131,7 @@ func (a *App) undrain() *cobra.Command {
 
 // planDrain determines the host to drain and what it holds. Without an argument, that is the host which the user
 // connected to, so the request must not switch to another one.
-func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err error) {
+func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest) (r drainResult, err error) {
 	c := a.Client()
 	if len(args) == 0 {
 		if a.ClientOnly {
@@ -158,6 +165,7 @@ func (a *App) planDrain(ctx context.Context, args []string) (r drainResult, err 
 			r.Replicas = append(r.Replicas, p.Domain)
 		}
 	}
+	r.Exposure = drainExposure(s, r.Node, q)
 	return r, nil
 }
 
@@ -287,6 +295,12 @@ func (a *App) waitUntilEmpty(ctx context.Context, node string, shuttingDown bool
 		case text != lastShown:
 			lastShown = text
 			fmt.Fprintf(a.ErrOut, "%s: %s\n", node, text)
+		}
+		for _, progress := range d.Seeds {
+			if !reported[progress] {
+				reported[progress] = true
+				fmt.Fprintln(a.ErrOut, progress)
+			}
 		}
 		for _, why := range d.Stays { // the reasons why guests or replicas cannot move
 			if !reported[why] {

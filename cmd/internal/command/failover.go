@@ -47,7 +47,8 @@ func (a *App) move() *cobra.Command {
 		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
 state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host.
 
-If you name a different host, hamgr first copies the guest to that host. The guest is not protected during this copy.`,
+If you name a different host, hamgr first copies (seeds) the guest's disks there, while the guest stays protected. The
+guest is without a replica only while its memory is copied.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.Client().Status(cmd.Context())
@@ -78,6 +79,7 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 				q.To = args[1]
 			}
 			a.warnAboutSnapshots(cmd.Context(), p.Protection)
+			a.announceExposure(map[string]int{p.Domain: int(moveExposure(s, p, q).Seconds())})
 			if p.Mode == core.ModeRestart {
 				return Confirm(cmd, "If live migration is not possible, %s will be rebooted on %s.",
 					p.Domain, cmp.Or(q.To, p.Backup))
@@ -86,6 +88,7 @@ If you name a different host, hamgr first copies the guest to that host. The gue
 		},
 	})
 	c.Flags().Bool("keep-home", false, "keep the guest's preferred host, so that hamgr balance moves it back")
+	addNoSeedFlag(c, &q.NoSeed)
 	c.ValidArgsFunction = a.completeMove
 	return c
 }
@@ -220,18 +223,30 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 	if to == "" {
 		return p, nil
 	}
-	fmt.Fprintf(a.ErrOut, "%s: copying %s from %s to %s\n", p.Domain, p.Mode.Copies(), from, to)
-	for w := a.watchGuest(p.Domain); p.Destination != ""; {
-		onTimeout := apiv1.Failure(apiv1.CodeFailed,
-			"the guest will move when the copy completes; run hamgr status to follow it",
-			"%s is still being copied to %s", p.Domain, to)
-		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
+	now, shown, rejected := apiv1.ProtectionStatus{Protection: p}, "", to+" rejected it"
+	for w := a.watchGuest(p.Domain); p.Destination != ""; p = now.Protection {
+		text := cmp.Or(now.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to))
+		if text != shown {
+			shown = text
+			fmt.Fprintf(a.ErrOut, "%s: %s\n", p.Domain, text)
+		}
+		if p.Seed.Host != "" {
+			rejected = cmp.Or(p.Seed.Failure(), "the move was cancelled")
+		}
+		next, err := w.next(ctx)
+		if ctx.Err() != nil {
+			return p, apiv1.Failure(apiv1.CodeFailed,
+				"the guest will move when the copy completes; run hamgr status to follow it",
+				"%s is still being copied to %s", p.Domain, to)
+		}
+		if err != nil {
 			return p, err
 		}
+		now = next.ProtectionStatus
 	}
 	if p.Primary != to && p.Backup != to {
 		return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
-			p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], to+" rejected it"))
+			p.Domain, p.Phase, p.Primary, cmp.Or(p.Refused[to], rejected))
 	}
 	return p, nil
 }

@@ -309,6 +309,9 @@ func phaseCell(p apiv1.ProtectionStatus) string {
 	if p.Phase == core.Syncing && p.Stats != nil && p.Stats.SyncPercent > 0 {
 		return fmt.Sprintf("%s %d%%", p.Phase, p.Stats.SyncPercent)
 	}
+	if p.Stats != nil && p.Stats.Seed != nil {
+		return fmt.Sprintf("%s (seeding %d%%)", p.Phase, p.Stats.Seed.Percent)
+	}
 	return string(p.Phase)
 }
 

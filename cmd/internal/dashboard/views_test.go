@@ -125,6 +125,8 @@ var kindCases = map[string]kindCase{
 		cause: func(_ *fixture, p *core.Protection) { p.Backups.Failed = "no space" }},
 	"together": {text: "web2 runs on h1 too", guest: "web1", alarm: "hamgr.protection.together/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Together = "web2 runs on h1 too" }},
+	"seed-failed": {text: "cannot be seeded on h3", guest: "web1", noAlarm: "the guest stays protected",
+		cause: func(_ *fixture, p *core.Protection) { p.Seed = core.SeedState{Host: "h3", Problem: "no space"} }},
 	"unreachable": {text: "vnet0 is in no bridge", guest: "web1", alarm: "hamgr.protection.solo/web1",
 		cause: func(s *fixture, p *core.Protection) {
 			p.Phase, s.stats.Unreachable = core.Solo, "vnet0 is in no bridge"

@@ -25,3 +25,12 @@ func (b *Backups) TakeOver(_ context.Context, o core.Protection) bool { return b
 
 // Tidy releases the replicas that the cluster no longer wants. It never blocks.
 func (b *Backups) Tidy(_ context.Context, known core.State) { b.Update(known) }
+
+// DiskUse returns the size of each replica's disks, in bytes.
+func (b *Backups) DiskUse() map[string]uint64 {
+	used := map[string]uint64{}
+	for name, stats := range b.Stats() {
+		used[name] = stats.ReplicaDisk
+	}
+	return used
+}

@@ -53,7 +53,9 @@ type Standby interface {
 // Follow is a backup host's part in one session.
 //
 // Deprecated: Use Receive.
-func Follow(node string, r Replica, s Standby) (refused Refusal, err error) { return Receive(node, r, s) }
+func Follow(node string, r Replica, s Standby) (refused Refusal, err error) {
+	return Receive(node, r, s)
+}
 
 // TakeOver restores a guest on its new primary.
 //

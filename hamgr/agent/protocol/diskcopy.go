@@ -87,6 +87,10 @@ func DisksStay(c Copy, s core.State) time.Duration {
 		return Always
 	case c.Unfinished() && protected && p.Phase != core.Protected: // the next attempt can continue it
 		return replicaStays
+	case protected && p.Seed.Host == c.Host && c.State == core.CopyInconsistent: // the seed
+		return Always
+	case protected && s.Nodes[p.Primary].Drained && c.State == core.CopyInconsistent: // the next seed can continue it
+		return replicaStays
 	case c.Unfinished(), protected && p.Phase == core.Protected: // two other hosts have newer copies
 		return 0
 	case protected: // it may be the only second copy

@@ -71,15 +71,18 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	if state, advice := paused(p, f); state != "" {
 		list = append(list, Paused.about(p.Domain, p.Primary, p.Domain+" is "+state, "").advising(advice))
 	}
-	headline := p.Domain
-	if p.Phase == core.Protected {
-		headline += " is degraded"
+	add := func(kind Kind, host, cause string) {
+		headline := p.Domain
+		if p.Phase == core.Protected && kinds[kind].degrades {
+			headline += " is degraded"
+		}
+		list = append(list, kind.about(p.Domain, host, headline, cause))
 	}
 	for _, fault := range p.Faults(now) {
-		list = append(list, ofFault[fault.Kind].about(p.Domain, fault.Host, headline, fault.Text))
+		add(ofFault[fault.Kind], fault.Host, fault.Text)
 	}
 	if f.Unreachable != "" {
-		list = append(list, Unreachable.about(p.Domain, p.Primary, headline, f.Unreachable))
+		add(Unreachable, p.Primary, f.Unreachable)
 	}
 	return list
 }

@@ -46,6 +46,7 @@ const (
 	Mismatch     Kind = "replica-mismatch"
 	Backup       Kind = "backup-failed" // its last backup failed, or a backup is overdue
 	Together     Kind = "together"      // it violates its anti-affinity rule
+	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 )
 
@@ -98,6 +99,7 @@ var kinds = map[Kind]traits{
 	Mismatch:     {major, false, true, "check the storage of both hosts, then run hamgr verify GUEST"},
 	Backup:       {major, false, true, "check the log of the backup job, then run it again"},
 	Together:     {minor, false, true, "add a host, or move one of the guests"},
+	SeedFailed:   {warning, false, false, "fix the cause, or repeat the drain or the move with --no-seed"},
 	Unreachable:  {major, false, true, ""},
 }
 
@@ -106,7 +108,7 @@ var (
 	ofFault = map[core.Kind]Kind{
 		core.Diverged: Diverged, core.CopyFound: Duplicate, core.DisksOlder: OlderDisks, core.Degraded: Degraded,
 		core.BootSpare: StaleReplica, core.ProbeFailed: ProbeFailed, core.RehearsalFailed: Rehearsal,
-		core.ReplicaMismatch: Mismatch, core.BackupFailed: Backup, core.Together: Together,
+		core.ReplicaMismatch: Mismatch, core.BackupFailed: Backup, core.Together: Together, core.SeedFailed: SeedFailed,
 	}
 	ofPhase = map[core.Phase]Kind{core.Lost: Lost, core.Solo: Solo, core.Syncing: Syncing, core.Recovering: Recovering}
 )

@@ -65,10 +65,17 @@ export function guestState(p, cluster) {
   return {tone: 'warn', word: p.phase};
 }
 
+function seedingWord(progress) {
+  if (!progress) return 'seeding';
+  const left = progress.remaining_s ? `, ${Math.ceil(progress.remaining_s / 60)} min` : '';
+  return `seeding ${progress.percent}%${left}`;
+}
+
 function protectedState(p, cluster) {
   if (cluster.unreachable.has(p.backup)) return {tone: 'warn', word: 'backup host down'};
   if (cluster.stale || cluster.atRisk.has(p.domain)) return {tone: 'warn', word: 'at risk'};
   if (p.moving) return {tone: 'busy', word: 'moving'};
+  if (p.seed && !p.seed.problem) return {tone: 'busy', word: seedingWord(p.stats?.seed)};
   if (cluster.paused.has(p.domain)) return {tone: 'warn', word: 'paused'};
   return cluster.degraded.has(p.domain) ? {tone: 'warn', word: 'degraded'} : {tone: 'good', word: 'protected'};
 }

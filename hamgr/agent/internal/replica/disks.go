@@ -67,9 +67,9 @@ func (r *replica) chooseResync() error {
 }
 
 // prepareDisks makes the copy bootable. It stores the guest's definition with it, which is needed if this host loses the
-// memory. If there is space, a resync in restart mode or after a move leaves the old contents intact until its first commit.
+// memory. If there is space, a resync leaves the old contents intact until its first commit.
 func (r *replica) prepareDisks() error {
-	if since := r.disks.Since(); since != nil && (r.hello.Boot || since.IsHandover()) {
+	if r.disks.Since() != nil {
 		err := r.disks.KeepOlder(func() { r.noSpare("there is not enough space for its stale replica beside the resync") })
 		if err != nil {
 			r.noSpare(err.Error())

@@ -35,12 +35,15 @@
 // booted from it, the slot opens it without a connection, and goes from opening to waiting (spare.go). Otherwise the
 // janitor deletes it once it is superseded (retention.go).
 //
+// Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
+// slot is in the state seeding instead of empty, until the connection ends or a session interrupts it.
+//
 // # Users of a replica
 //
 // Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
 // replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
-// (rehearsal.go), changes of the definition (follow.go), incoming migrations, and the requests that open a snapshot for
-// a backup or a verification (snapshots.go, verify.go).
+// (rehearsal.go), changes of the definition (follow.go), incoming migrations, the sender of seeds, and the requests that
+// open a snapshot for a backup or a verification (snapshots.go, verify.go).
 //
 // A restore does not wait for the users, because one of them may hang on a stalled disk. It freezes the memory and the
 // disks instead, after which package storage refuses every write. Only the release waits.

@@ -221,13 +221,13 @@ func (h *Host) BootedWith(domain, primary string) (list []string) {
 	return list
 }
 
-// DiskUse returns the size of each replica's disks, in bytes.
-func (h *Host) DiskUse() map[string]uint64 {
-	used := map[string]uint64{}
+// Stats returns the size of each replica's disks, and the progress of its seed.
+func (h *Host) Stats() map[string]apiv1.Stats {
+	stats := map[string]apiv1.Stats{}
 	for name, r := range h.replicas() {
-		used[name] = image.Usage(r.diskDir())
+		stats[name] = apiv1.Stats{ReplicaDisk: image.Usage(r.diskDir()), Seed: r.seeder.Progress()}
 	}
-	return used
+	return stats
 }
 
 // semaphore is a lock for which a caller can stop waiting.

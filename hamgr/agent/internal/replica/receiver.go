@@ -43,6 +43,7 @@ type receiver struct {
 
 	staging       bool   // the first copy is over, so pages are staged instead of written directly
 	records       uint64 // the number of page records in the checkpoint that has arrived
+	staged        uint64 // the bytes that have arrived since the last commit
 	warnedOfDrops bool
 }
 
@@ -52,7 +53,7 @@ func (h *Host) serveSession(conn net.Conn) {
 	conn.SetReadDeadline(time.Now().Add(helloTimeout))
 	hello, err := c.wire.Hello()
 	peer := transport.PeerOf(conn)
-	if err == nil && peer != hello.Primary {
+	if err == nil && peer != hello.Primary && !hello.Seed {
 		err = fmt.Errorf("it identifies itself as %s", hello.Primary)
 	}
 	if err != nil {
@@ -60,8 +61,11 @@ func (h *Host) serveSession(conn net.Conn) {
 		return
 	}
 	conn.SetReadDeadline(time.Time{})
-	c.hello = hello
-	c.run()
+	if c.hello = hello; hello.Seed {
+		c.receiveSeed(peer)
+	} else {
+		c.run()
+	}
 }
 
 // run receives checkpoints until the connection ends. The replica stays in its slot afterwards.
@@ -150,6 +154,7 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 		if err != nil {
 			return 0, err
 		}
+		c.staged += uint64(len(f.Payload))
 		switch f.Type {
 		case wire.TypeDisk:
 			err = c.replica.disks.Add(f.Epoch, f.Payload)
@@ -267,7 +272,7 @@ func (c *receiver) Commit(epoch uint64) (err error) {
 	if mutant.Is(mutant.AckBeforeApply) {
 		_ = c.wire.Commit(c.answer(epoch))
 	}
-	r := c.replica
+	r, began := c.replica, time.Now()
 	switch memory := r.memory.Load(); {
 	case c.hello.Boot:
 		if err = r.disks.Commit(epoch); err == nil && c.hello.Last {
@@ -283,6 +288,8 @@ func (c *receiver) Commit(epoch uint64) (err error) {
 	}
 	if err == nil {
 		r.trace(trace.Committed, epoch)
+		r.seeder.Committed(time.Since(began), c.staged)
+		c.staged = 0
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -41,6 +42,7 @@ type replica struct {
 	conn     net.Conn // of the session; nil if the replica was opened from disk_dir
 	disks    *storage.Disks
 	resync   protocol.Resync
+	seeder   *seed.Sender     // copies the disks to the next backup host on request; nil without a session
 	standby  *standby.Standby // nil in restart mode
 	qemu     qemu             // controls standby
 	recorder *input.Recorder  // holds the copies of the guest's incoming packets; nil if there are none
@@ -194,6 +196,8 @@ func (r *replica) open() error {
 	if err == nil && len(h.Disks) > 0 {
 		r.log.Info("receiving the guest's disks", "resync", r.resync, "generation", h.Generation)
 		r.flushers.Go(r.flushDisks)
+		r.seeder = seed.NewSender(r.node, h, r.disks, r.log)
+		r.flushers.Go(func() { r.seeder.Run(r.ctx) })
 	}
 	return err
 }

@@ -327,6 +327,7 @@ func (x *restore) promote(planned bool) error {
 			defer done()
 			_, _ = x.disks.Flush() // Keep fails if data was lost.
 		})
+		x.finishSeed()
 		<-flushing.Done()
 	}
 	if err := x.disks.Check(); err != nil {

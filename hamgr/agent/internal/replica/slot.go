@@ -21,6 +21,7 @@ const (
 	waiting                // there is no connection, and the managers have not decided yet
 	restoring              // the guest is being started from the replica
 	releasing              // the replica accepts no new users, and is being freed
+	seeding                // there is no replica, but the guest's backup host is copying its disks here
 )
 
 // slot owns the replica of one guest. Only its goroutine opens, restores and releases that replica, so these steps never
@@ -32,6 +33,7 @@ type slot struct {
 	requests chan func()   // run by the slot's goroutine
 	finished atomic.Uint64 // the generation of the last order that was carried out, or found no replica
 	callers  atomic.Int32  // goroutines in Host.call; incremented under Host.mu
+	seed     *incomingSeed // nil unless the state is seeding; only the slot's goroutine uses it
 
 	// Host.mu guards the rest. Only the slot's goroutine changes state and replica, so it reads them without the lock.
 	state       state
@@ -66,7 +68,10 @@ func (h *Host) call(ctx context.Context, name string, limit time.Duration, f fun
 
 func (s *slot) run() {
 	for s.followCluster(); !s.retire(); s.followCluster() {
-		var disconnected, died <-chan struct{}
+		var disconnected, died, seeded <-chan struct{}
+		if s.seed != nil {
+			seeded = s.seed.done
+		}
 		if s.state == receiving {
 			disconnected = s.replica.stream.Done()
 		}
@@ -81,6 +86,8 @@ func (s *slot) run() {
 			s.become(waiting, s.replica)
 		case <-died:
 			s.standbyDied()
+		case <-seeded:
+			s.endSeed()
 		}
 	}
 }
@@ -111,7 +118,7 @@ func (s *slot) followCluster() {
 func (s *slot) retire() bool {
 	s.host.mu.Lock()
 	defer s.host.mu.Unlock()
-	unused := s.replica == nil && s.callers.Load() == 0 && (s.order == nil || s.host.closed)
+	unused := s.state == empty && s.callers.Load() == 0 && (s.order == nil || s.host.closed)
 	if unused {
 		delete(s.host.slots, s.name)
 	}
@@ -133,6 +140,7 @@ func (s *slot) open(c *receiver) error {
 	if s.replica != nil && s.replica.hello.Generation >= c.hello.Generation {
 		return fmt.Errorf("%s already has a replica of %s of the same or a later generation", s.host.node.Name, s.name)
 	}
+	s.endSeed()
 	s.discard()
 	s.become(opening, nil)
 	r := newReplica(s.host, c.hello)
@@ -150,6 +158,7 @@ func (s *slot) open(c *receiver) error {
 
 // reopen opens the copy in disk_dir from which the guest is to be booted.
 func (s *slot) reopen(o core.Protection) {
+	s.endSeed()
 	s.become(opening, nil)
 	if r := s.host.reopen(o); r != nil {
 		s.become(waiting, r)

@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -176,10 +177,26 @@ func (h *Host) spareOf(ctx context.Context, known core.State, p core.Protection)
 	if !p.Disks || !left.After(found.Of) || p.Spare.Node == h.node.Name && p.Spare.Ran {
 		return found
 	}
-	if i, err := h.node.Libvirt.Inspect(ctx, p.Domain); err == nil && i.UUID == p.UUID && !i.Running() && !i.Sleeps() {
+	if h.hasDefinedDisks(ctx, p) {
 		found = core.Spare{Node: h.node.Name, Of: left, Ran: true}
 	}
 	return found
+}
+
+// hasDefinedDisks reports whether a guest is defined and stopped on this host, and whether its images still exist. A
+// definition can outlive the copy that it refers to.
+func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) bool {
+	i, err := h.node.Libvirt.Inspect(ctx, p.Domain)
+	if err != nil || i.UUID != p.UUID || i.Running() || i.Sleeps() {
+		return false
+	}
+	images, err := image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
+	for _, disk := range images {
+		if _, err := os.Stat(disk.Path); err != nil {
+			return false
+		}
+	}
+	return err == nil
 }
 
 // trySpare does a trial start, and returns the reason if the guest still cannot be booted on this host.

@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// lastPassWait is how long a moving guest stays paused for the last pass of its seed.
+const lastPassWait = 300 * time.Millisecond
+
+// incomingSeed is a connection from a guest's backup host, which copies its replica's disks to this host. The
+// connection's goroutine owns those disks.
+type incomingSeed struct {
+	conn net.Conn
+	done chan struct{} // closed after the disks
+}
+
+// receiveSeed serves a seed until its connection ends. The seed stays in disk_dir, where the next session finds it.
+func (c *receiver) receiveSeed(peer string) {
+	n, in := c.host.node, &incomingSeed{conn: c.conn, done: make(chan struct{})}
+	err := c.writeSeed(peer, in)
+	close(in.done)
+	n.Log.Info("stopped receiving a seed", "domain", c.hello.Domain, "from", peer, "cause", err)
+	seed.Refuse(n, c.conn, c.wire, err)
+}
+
+func (c *receiver) writeSeed(peer string, in *incomingSeed) error {
+	host, h := c.host, c.hello
+	if _, err := c.CatchUp(); err != nil {
+		return err
+	}
+	err := host.call(host.ctx, h.Domain, releaseTimeout, func(s *slot) error {
+		if s.replica != nil {
+			return fmt.Errorf("%s is still busy with an earlier replica of %s", host.node.Name, h.Domain)
+		}
+		if err := seed.Admit(host.node, h, peer); err != nil {
+			return err
+		}
+		s.endSeed()
+		s.seed = in
+		s.become(seeding, nil)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	disks, err := c.openSeed()
+	if err != nil {
+		return err
+	}
+	defer disks.Close()
+	return seed.Receive(c.conn, c.wire, h, disks)
+}
+
+func (c *receiver) openSeed() (*storage.Disks, error) {
+	n, h := c.host.node, c.hello
+	dirs := c.host.dirsOf(h.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	guest := diskstore.Guest{Name: h.Domain, UUID: h.UUID}
+	if err := n.Disks().CheckFree(guest, h.Generation, n.Cluster.State()); err != nil {
+		return nil, err
+	}
+	disks, err := seed.Open(n, h)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.Disks().Claim(guest, h.Generation); err != nil {
+		_ = disks.Close() // The first error is the cause.
+		return nil, err
+	}
+	return disks, nil
+}
+
+// endSeed interrupts the slot's seed, if it has one, and returns when its disks are closed.
+func (s *slot) endSeed() {
+	if s.seed != nil {
+		s.seed.conn.Close()
+		<-s.seed.done
+		s.seed = nil
+		s.become(empty, nil)
+	}
+}
+
+// finishSeed sends the last writes to the seed of a moving guest. If that takes too long, the resync compares checksums.
+func (x *restore) finishSeed() {
+	ctx, cancel := context.WithTimeout(x.ctx, lastPassWait)
+	defer cancel()
+	x.seeder.Finish(ctx)
+}

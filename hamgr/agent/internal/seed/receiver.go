@@ -1,0 +1,121 @@
+package seed
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// silenceTimeout is how long a host keeps a seed open without hearing from its sender.
+const silenceTimeout = 2 * stallTimeout
+
+// Admit returns an error unless the cluster wants peer to seed the guest on this host.
+func Admit(n *node.Node, h wire.Hello, peer string) error {
+	p := n.Cluster.State().Protections[h.Domain]
+	if p.Seed.Host != n.Name || p.Backup != peer || p.UUID != h.UUID || p.Generation != h.Generation {
+		return fmt.Errorf("%s does not expect a seed of %s from %s", n.Name, h.Domain, peer)
+	}
+	return n.Releases.CheckReplica(h.UUID)
+}
+
+// Open opens the copy that an earlier attempt has left, or creates an empty one. It first checks that the seed fits. The
+// caller must make sure that nothing else uses the guest's copies.
+func Open(n *node.Node, h wire.Hello) (*storage.Disks, error) {
+	guest := diskstore.Guest{Name: h.Domain, UUID: h.UUID}
+	copies, err := n.Disks().Copies(guest, n.Cluster.State())
+	if err != nil {
+		return nil, err
+	}
+	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
+		return c.State != core.CopyInconsistent || c.Role != core.RoleReplica || c.Diverged
+	})
+	var need uint64
+	for _, d := range h.Disks {
+		need += d.Allocated
+	}
+	earlier := ""
+	if len(copies) > 0 {
+		earlier = copies[len(copies)-1].Dir
+		need -= min(need, image.Usage(earlier))
+	}
+	if storage.Short(n.DiskDir, need) {
+		return nil, unix.ENOSPC
+	}
+	// The session's name differs from the one in the seed's mark, so that the copy always counts as partial.
+	dir, session := n.Disks().CopyDir(guest, h.Generation), h.Session+".seed"
+	if earlier != "" {
+		if err := storage.ForgetSeed(earlier); err != nil {
+			return nil, err
+		}
+		disks, err := storage.ContinueDisks(earlier, dir, session, h.Disks)
+		if err == nil {
+			return disks, nil
+		}
+		n.Log.Info("an interrupted seed cannot be resumed", "domain", h.Domain, "cause", err)
+	}
+	disks, err := storage.CreateDisks(dir, session, h.Disks)
+	if err == nil {
+		disks.KeepUnfinished()
+	}
+	return disks, err
+}
+
+// Receive accepts a seed and writes it to disks, until the connection ends or a write fails.
+func Receive(conn net.Conn, r *wire.Receiver, h wire.Hello, disks *storage.Disks) error {
+	err := r.Accept(disks.Offer())
+	for err == nil {
+		conn.SetDeadline(time.Now().Add(silenceTimeout))
+		var f wire.Frame
+		if f, err = r.Next(); err == nil {
+			err = handle(r, h, disks, f)
+		}
+	}
+	return err
+}
+
+func handle(r *wire.Receiver, h wire.Hello, disks *storage.Disks, f wire.Frame) (err error) {
+	switch {
+	case f.Type == wire.TypeDisk:
+		return disks.Add(0, f.Payload)
+	case f.Type == wire.TypeSums:
+		differ, err := disks.Differ(f.Sums)
+		if err != nil {
+			return err
+		}
+		return r.Differ(differ)
+	case f.Type != wire.TypeEnd:
+		return fmt.Errorf("%w: frame type %d in a seed", wire.ErrCorrupt, f.Type)
+	case f.Epoch == noEpoch:
+		err = disks.Check()
+	case f.Epoch == handoverEpoch:
+		err = disks.Reached(wire.HandoverOf(h.Session))
+	default:
+		err = disks.Reached(wire.Moment{Session: h.Session, Epoch: f.Epoch})
+	}
+	if err != nil {
+		return err
+	}
+	disks.WriteBack()
+	return r.Commit(wire.Committed{Epoch: f.Epoch})
+}
+
+// Refuse tells the sender why its seed has ended, if it is still connected. It returns when the sender has hung up.
+func Refuse(n *node.Node, conn net.Conn, r *wire.Receiver, err error) {
+	text := err.Error()
+	if errors.Is(err, unix.ENOSPC) {
+		text = n.Name + " does not have enough free space in disk_dir"
+	}
+	conn.SetDeadline(time.Now().Add(stallTimeout))
+	r.RefuseRest(&wire.RefusedError{Code: wire.CodeStandby, Text: text})
+}

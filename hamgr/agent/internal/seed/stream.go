@@ -1,0 +1,257 @@
+package seed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/qos"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+const (
+	// shortPass is the longest pass of a seed that keeps up. A ready seed lags by at most two passes, and the primary's
+	// bitmaps reach back 10 s.
+	shortPass = 3 * time.Second
+	// passInterval is the pause between two passes.
+	passInterval = 50 * time.Millisecond
+	// maxSlowPasses is how many passes in a row may fail to get shorter before the operator is told.
+	maxSlowPasses = 5
+	// stallTimeout limits the time in which a seed makes no progress.
+	stallTimeout = 30 * time.Second
+	// recoveredAfter is how long a new connection must work before an earlier problem counts as over.
+	recoveredAfter = 10 * time.Second
+	// confirmEvery is the number of bytes after which the other host must answer, which is also its chance to refuse.
+	confirmEvery = 16 << 20
+)
+
+// The epoch of an END frame is the commit that the seed has reached, or one of these.
+const (
+	noEpoch       = 0              // the pass continues
+	handoverEpoch = math.MaxUint64 // the seed equals the disks from which a moving guest continues
+)
+
+var errStalled = fmt.Errorf("nothing could be copied for %v; check both hosts' disks and the network", stallTimeout)
+
+const tooSlow = "the guest writes faster than the seed is copied; raise sync_mib_per_s, or use --no-seed"
+
+// stream is one connection of a job.
+type stream struct {
+	*job
+	ctx   context.Context
+	wire  *wire.Sender
+	stall *time.Timer
+	pace  pace
+
+	began       time.Time
+	total, read uint64 // bytes of data in the first pass
+	compare     bool   // the other host may have some of the first pass
+	unpaid      int    // bytes that the budget has not been charged with
+	unconfirmed uint64
+}
+
+// send runs one connection. It returns nil after the last pass.
+func (j *job) send(ctx context.Context) error {
+	if err := wait.Poll(ctx, passInterval, j.disks.Merged); err != nil {
+		return err
+	}
+	follower, err := j.disks.Follow()
+	if err != nil {
+		return err
+	}
+	defer follower.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	s := &stream{job: j, ctx: ctx, stall: time.AfterFunc(stallTimeout, func() { cancel(errStalled) })}
+	defer s.stall.Stop()
+	conn, err := j.node.Endpoint.Dial(ctx, transport.Checkpoint, j.node.Cluster.State().Nodes[j.host].Addr)
+	if err != nil {
+		return err
+	}
+	_ = qos.Set(conn, qos.Bulk) // The seed also works without a low priority.
+	s.wire = wire.NewSender(conn)
+	defer s.wire.Close()
+	if err := s.greet(); err != nil {
+		return err
+	}
+	return s.sendPasses(follower)
+}
+
+// greet describes the disks, with the space that they take now.
+func (s *stream) greet() error {
+	h := wire.Hello{
+		Seed: true, Domain: s.hello.Domain, UUID: s.hello.UUID, Primary: s.hello.Primary, Generation: s.hello.Generation,
+		RaftIndex: s.node.Cluster.State().Index, Session: s.hello.Session, Disks: slices.Clone(s.hello.Disks),
+	}
+	for i := range h.Disks {
+		var stat unix.Stat_t
+		if err := unix.Stat(s.disks.Path(i), &stat); err != nil {
+			return fmt.Errorf("stat %s: %w", s.disks.Path(i), err)
+		}
+		h.Disks[i].Allocated = uint64(stat.Blocks) * 512
+		s.total += h.Disks[i].Allocated
+	}
+	_, remove := node.DiskTime(h.Disks)
+	s.stall.Reset(stallTimeout + remove)
+	accepted, err := s.wire.Hello(s.ctx, h)
+	if err != nil {
+		return err
+	}
+	s.began, s.compare = time.Now(), accepted.Older
+	s.log.Info("seeding the replica's disks", "to", s.host, "bytes", s.total, "resumed", s.compare)
+	return s.wire.Compact(accepted, 0)
+}
+
+func (s *stream) sendPasses(follower *storage.Follower) error {
+	for {
+		began, last := time.Now(), wait.IsClosed(s.finish)
+		epoch, err := follower.Pass(s.write)
+		if err != nil {
+			return err
+		}
+		if last {
+			return s.confirm(handoverEpoch)
+		}
+		if err := s.confirm(epoch); err != nil {
+			return err
+		}
+		took := time.Since(began)
+		s.compare = false
+		s.progress.Store(&apiv1.SeedProgress{Percent: 99, RemainingSeconds: int(took.Seconds())})
+		s.become(s.pace.next(took))
+		select {
+		case <-s.finish:
+		case <-time.After(passInterval):
+		case <-s.ctx.Done():
+			return context.Cause(s.ctx)
+		}
+	}
+}
+
+// pace tells from the durations of its passes whether a seed keeps up with the guest.
+type pace struct {
+	short int           // the number of short passes in a row
+	slow  int           // the number of long passes in a row that were no clear improvement
+	best  time.Duration // the last long pass that was one
+}
+
+func (p *pace) next(took time.Duration) core.SeedState {
+	switch {
+	case took < shortPass:
+		*p = pace{short: p.short + 1}
+	case p.best == 0 || took < p.best*9/10:
+		*p = pace{best: took}
+	default:
+		p.slow++
+	}
+	if p.slow >= maxSlowPasses {
+		return core.SeedState{Problem: tooSlow}
+	}
+	return core.SeedState{Ready: p.short >= 2} // The second short pass no longer waits for the budget.
+}
+
+// write sends one write of a pass.
+func (s *stream) write(w wire.DiskWrite) error {
+	s.stall.Reset(stallTimeout)
+	writes, err := s.missing(w)
+	if err != nil {
+		return err
+	}
+	if err := s.wire.Disk(s.ctx, 0, writes); err != nil {
+		return err
+	}
+	for _, sent := range writes {
+		s.unpaid += len(sent.Data)
+	}
+	if s.unpaid >= wire.MaxDiskWrite {
+		if err := s.pay(); err != nil {
+			return err
+		}
+	}
+	if s.pace == (pace{}) { // the first pass
+		s.advance(uint64(len(w.Data)))
+	}
+	if s.unconfirmed += uint64(len(w.Data)); s.unconfirmed >= confirmEvery {
+		return s.confirm(noEpoch)
+	}
+	return nil
+}
+
+// missing returns the parts of a write that the other host lacks.
+func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) {
+	if !s.compare || w.Data == nil {
+		return []wire.DiskWrite{w}, nil
+	}
+	blocks := slices.Collect(slices.Chunk(w.Data, wire.SumBlock))
+	q := wire.Sums{Disk: w.Disk, Offset: w.Offset}
+	for _, block := range blocks {
+		q.Sums = append(q.Sums, wire.SumOf(block))
+	}
+	if err := s.wire.Sums(s.ctx, q); err != nil {
+		return nil, err
+	}
+	differ, err := s.wire.Differ(s.ctx)
+	if err != nil || len(differ) != len(blocks) {
+		return nil, cmp.Or(err, errors.New("the other host compared a different range"))
+	}
+	for i, block := range blocks {
+		if at := w.Offset + uint64(i)*wire.SumBlock; differ[i] {
+			writes = append(writes, wire.DiskWrite{Disk: w.Disk, Offset: at, Length: uint64(len(block)), Data: block})
+		}
+	}
+	return writes, nil
+}
+
+// pay charges the sync budget. A seed that has caught up does not wait, because a moving guest may be paused for it. It
+// sends no more than the guest writes.
+func (s *stream) pay() error {
+	bytes := s.unpaid
+	s.unpaid = 0
+	if s.pace.short > 0 {
+		s.node.SyncBudget.Charge(bytes)
+		return nil
+	}
+	s.stall.Stop()
+	defer s.stall.Reset(stallTimeout)
+	return s.node.SyncBudget.Wait(s.ctx, bytes)
+}
+
+// advance updates the progress of the first pass.
+func (s *stream) advance(bytes uint64) {
+	s.read += bytes
+	done, elapsed := float64(max(s.read, 1)), time.Since(s.began)
+	total := max(float64(s.total), done)
+	progress := &apiv1.SeedProgress{Percent: int(99 * done / total)}
+	if elapsed > time.Second && s.read > 0 {
+		progress.RemainingSeconds = int(elapsed.Seconds() * (total - done) / done)
+	}
+	s.progress.Store(progress)
+	if elapsed > recoveredAfter {
+		s.become(core.SeedState{})
+	}
+}
+
+// confirm sends an END frame, and waits for the answer.
+func (s *stream) confirm(epoch uint64) error {
+	s.stall.Reset(stallTimeout)
+	s.unconfirmed = 0
+	end := wire.NewCheckpoint()
+	end.Reset(epoch)
+	if err := s.wire.End(s.ctx, end); err != nil {
+		return err
+	}
+	_, err := s.wire.WaitCommit(s.ctx)
+	return err
+}

@@ -1,0 +1,216 @@
+package storage
+
+import (
+	"errors"
+	"maps"
+	mathbits "math/bits"
+	"slices"
+
+	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A seed is a copy of a replica on a third host, which is made in passes while commits continue. It is never booted.
+// After its first pass it is in the state of an interrupted bitmap resync: it has every write up to a commit, and
+// possibly later ones. The next session on that host therefore needs only the writes since that commit.
+
+const (
+	// trackedBlock is the unit in which a Follower tracks writes.
+	trackedBlock = 4096
+	// trackedPage is the number of blocks in one allocation of its bitmap, which then takes 4 KiB.
+	trackedPage = 1 << 15
+	// maxSeedHole is the most that the seed's host has to discard in one step, in bytes.
+	maxSeedHole = 1 << 30
+)
+
+// changes is a sparse bitmap of the blocks of a disk, indexed by page.
+type changes map[uint64]bits
+
+func (c changes) add(offset, length uint64) {
+	for block, end := offset/trackedBlock, divideUp(offset+length, trackedBlock); block < end; {
+		page, n := block/trackedPage, min(end-block, 64-block%64)
+		if c[page] == nil {
+			c[page] = make(bits, trackedPage/64)
+		}
+		c[page][block%trackedPage/64] |= (1<<n - 1) << (block % 64)
+		block += n
+	}
+}
+
+// extents returns the changed ranges in order, with adjacent ones merged.
+func (c changes) extents(yield func(extent) bool) {
+	var run extent
+	for _, page := range slices.Sorted(maps.Keys(c)) {
+		for i, word := range c[page] {
+			for ; word != 0; word &= word - 1 {
+				at := (page*trackedPage + uint64(i*64+mathbits.TrailingZeros64(word))) * trackedBlock
+				if at != run.offset+run.length {
+					if run.length > 0 && !yield(run) {
+						return
+					}
+					run = extent{offset: at}
+				}
+				run.length += trackedBlock
+			}
+		}
+	}
+	if run.length > 0 {
+		yield(run)
+	}
+}
+
+// Follower reads a replica in passes, without delaying its commits. Only one goroutine may use it.
+type Follower struct {
+	d       *Disks
+	files   []*diskFile
+	changed []changes // for each disk, since the last pass began; nil before the first pass; guarded by d.mu
+	buf     []byte
+}
+
+// Follow returns a new Follower, and ends the previous one. The replica must have had a commit, and must be merged.
+func (d *Disks) Follow() (*Follower, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.ended || d.kept:
+		return nil, ErrReplicaEnded
+	case hasOverlay(d.disks):
+		return nil, errors.New("storage: disks on shared storage cannot be seeded")
+	case !d.copied || d.staging != nil:
+		return nil, ErrIncomplete
+	}
+	d.follower = &Follower{d: d, files: d.files, buf: make([]byte, wire.MaxDiskWrite)}
+	return d.follower, nil
+}
+
+// Close stops the tracking of writes.
+func (f *Follower) Close() {
+	f.d.mu.Lock()
+	defer f.d.mu.Unlock()
+	if f.d.follower == f {
+		f.d.follower = nil
+	}
+}
+
+// note records a committed write. f may be nil.
+func (f *Follower) note(w wire.DiskWrite) {
+	if f != nil && f.changed != nil {
+		f.changed[w.Disk].add(w.Offset, w.Length)
+	}
+}
+
+// Pass sends what has changed since the previous pass began. Afterwards the seed has every write up to the returned
+// epoch, and possibly later ones. The data of a write is only valid until send returns. After an error, the Follower
+// must be closed.
+//
+// The first pass covers the whole disks, including their holes, in writes that start at a multiple of wire.SumBlock.
+func (f *Follower) Pass(send func(wire.DiskWrite) error) (epoch uint64, err error) {
+	fresh := make([]changes, len(f.files))
+	for i := range fresh {
+		fresh[i] = changes{}
+	}
+	f.d.mu.Lock()
+	changed, epoch := f.changed, f.d.committed
+	f.changed = fresh
+	f.d.mu.Unlock()
+	for i, disk := range f.d.disks {
+		ranges := slices.Values([]extent{{0, disk.Size}})
+		if changed != nil {
+			ranges = changed[i].extents
+		}
+		for e := range ranges {
+			if err := f.sendRange(i, e.offset, min(e.offset+e.length, disk.Size), send); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return epoch, f.check()
+}
+
+// sendRange sends a part of a disk. It does not read large holes, and sends blocks of zeroes as holes.
+func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite) error) error {
+	file := f.files[disk]
+	for at < end {
+		length, data := min(end-at, maxSeedHole), []byte(nil)
+		var err error
+		if empty := sparse.InFile(file.File, at, wire.SumBlock, 0); empty > 0 {
+			length = min(length, min(empty, maxSeedHole/wire.SumBlock)*wire.SumBlock)
+		} else {
+			data = f.buf[:min(length, wire.MaxDiskWrite)]
+			length = uint64(len(data))
+			_, err = file.ReadAt(data, int64(at))
+		}
+		if err := f.check(); err != nil {
+			return err
+		}
+		if err != nil {
+			return err
+		}
+		for _, w := range splitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {
+			if err := send(w); err != nil {
+				return err
+			}
+		}
+		at += length
+	}
+	return nil
+}
+
+// splitZeroes divides a write into runs of data and runs of zeroes, in units of wire.SumBlock.
+func splitZeroes(w wire.DiskWrite) (parts []wire.DiskWrite) {
+	if w.Data == nil {
+		return []wire.DiskWrite{w}
+	}
+	at := w.Offset
+	for block := range slices.Chunk(w.Data, wire.SumBlock) {
+		zero := wire.IsZero(block)
+		if len(parts) == 0 || zero != (parts[len(parts)-1].Data == nil) {
+			parts = append(parts, wire.DiskWrite{Disk: w.Disk, Offset: at})
+		}
+		last := &parts[len(parts)-1]
+		at, last.Length = at+uint64(len(block)), last.Length+uint64(len(block))
+		if !zero {
+			last.Data = w.Data[last.Offset-w.Offset:][:last.Length]
+		}
+	}
+	return parts
+}
+
+// check must follow every read. A guest that runs from the files writes data that its previous primary never had. If the
+// guest is given back to that host, none of its bitmaps would repair a seed that has received such data.
+func (f *Follower) check() error {
+	f.d.mu.Lock()
+	defer f.d.mu.Unlock()
+	if f.d.follower != f {
+		return ErrReplicaEnded
+	}
+	return f.d.broken
+}
+
+// Reached records that a seed has every write up to m. The claim holds until this host reboots.
+func (d *Disks) Reached(m wire.Moment) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	d.endComparison()
+	return d.writeMark(note{Moment: m, Boot: BootID(), Partial: true})
+}
+
+// WriteBack makes the kernel start writing the files, so that the next flush has little left to do. It does not wait.
+func (d *Disks) WriteBack() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, f := range d.files {
+		f.writeBack()
+	}
+}
+
+// ForgetSeed turns a seed in dir into an unfinished copy, which ContinueDisks accepts. It leaves other copies alone.
+func ForgetSeed(dir string) error {
+	if info := Inspect(dir); info.State != Inconsistent || !info.note.Partial || info.Hello != nil {
+		return nil
+	}
+	return withdrawClaims(dir)
+}
