@@ -108,7 +108,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&yes, "yes", false, "inject the failures")
+	f.BoolVarP(&yes, "yes", "y", false, "inject the failures")
 	f.Bool("dry-run", false, "show the plan without injecting failures (the default without --yes)")
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	f.DurationVar(&o.For, "for", 10*time.Minute, "how long to keep injecting failures")

@@ -93,6 +93,7 @@ func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts
 	if _, todo := l.Start(cmd.Context(), cfg); todo != "" {
 		next = "  start it:       " + todo + "\n" + next
 	}
+	l.WarnOfFailedChecks(a.ErrOut)
 	return a.Print(result, func(w io.Writer) {
 		fmt.Fprintf(w, "%s is the first node of cluster %s, at %s.\n%s", cfg.Node, cfg.Cluster, cfg.Addr, next)
 	})

@@ -306,7 +306,7 @@ func inWords(o core.Options) string {
 		list = append(list, "prefer "+cmp.Or(*o.Prefer, "none"))
 	}
 	if o.Alone != nil && o.Alone.IsZero() {
-		list = append(list, "replication resumed")
+		list = append(list, "replication is about to resume")
 	} else if o.Alone != nil {
 		list = append(list, "replication paused until "+o.Alone.Format(time.RFC3339))
 	}

@@ -328,6 +328,32 @@
   undo: qemu pkill -CONT || true
   seen: qemu pgrep --runstates T
 
+- name: standby-stopped
+  what: the standby QEMU of one guest is frozen and then resumed
+  on: [backup]
+  limit: {backup: backup-fails}
+  guest: true
+  needs: [pkill]
+  lasts: [10s, 12s]
+  ends: [replica]
+  with: [power-off]
+  do: qemu pkill -STOP
+  undo: qemu pkill -CONT || true
+  seen: qemu pgrep --runstates T
+
+- name: replica-directory-blocked
+  what: opening the metadata in one guest's replica directory blocks
+  on: [backup]
+  limit: {backup: backup-fails}
+  guest: true
+  needs: [perl]
+  lasts: [10s, 12s]
+  ends: [replica]
+  with: [power-off]
+  do: block_opens $disks/$domain.*/*/*
+  undo: rm $dir/blocked
+  seen: test -e $dir/blocked
+
 - name: "{network}-cut-{way}"
   what: "nothing passes between the host and the network: {network}, {way}"
   each:

@@ -103,3 +103,13 @@ exhaust_memory() {
 	done
 	umount $dir && test "$(oom_kills)" != "$before"
 }
+
+# block_opens FILE... makes other processes wait when they open one of the files, until $dir/blocked is removed. It takes
+# a write lease (F_SETLEASE) on each file that is not open, and fails if there is none.
+block_opens() {
+	perl -e '$SIG{IO} = "IGNORE"; $flag = shift;
+		@held = grep { fcntl $_, 1024, 1 } map { my $f; open($f, "<", $_) ? $f : () } @ARGV;
+		@held && open(my $mark, ">", $flag) or exit 1;
+		exit if fork;
+		select undef, undef, undef, 0.05 while -e $flag' $dir/blocked "$@"
+}

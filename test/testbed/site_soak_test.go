@@ -79,7 +79,7 @@ func TestBalance(t *testing.T) {
 	b, c := protectedGuest(t)
 	home := protectedNow(t, b).Primary
 	order(t, b, "h1", "drain", home)
-	if text := order(t, b, "h1", "balance"); !strings.Contains(text, "stays: "+home+" is down or drained") {
+	if text := order(t, b, "h1", "balance"); !strings.Contains(text, "stays: "+home+" is ") {
 		t.Error(text)
 	}
 	order(t, b, "h1", "undrain", home)

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -67,10 +66,11 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 		end = i
 	}
 	for i := end - 1; i > 0; i-- {
-		if _, err := time.ParseDuration(args[i]); err == nil && args[i-1] == "--wait" {
+		if _, err := parseDuration(args[i]); err == nil && args[i-1] == "--wait" {
 			args = slices.Concat(args[:i-1], []string{"--wait=" + args[i]}, args[i+1:])
 		}
 	}
+	acceptDays(root)
 	root.SetArgs(args)
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)

@@ -8,6 +8,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file plans hamgr balance, which moves guests back to their preferred hosts. A guest's preferred host is Prefer,
@@ -81,7 +82,27 @@ func (p balancePlan) moves() []core.PlannedMove {
 	for _, g := range p.status.Protections {
 		guests = append(guests, p.guests[g.Domain])
 	}
-	return core.BalanceExcept(guests, p.acceptsGuests, p.refused)
+	moves := core.BalanceExcept(guests, p.acceptsGuests, p.refused)
+	for i, move := range moves {
+		if !p.acceptsGuests(move.To) {
+			moves[i].Obstacle = p.whyOutOfService(move.To)
+			moves[i].Stays = moves[i].Obstacle //nolint:staticcheck // The old field stays a copy of the new one.
+		}
+	}
+	return moves
+}
+
+func (p balancePlan) whyOutOfService(host string) string {
+	switch i := slices.IndexFunc(p.status.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host }); {
+	case i < 0:
+		return host + " is not in the cluster"
+	case p.status.Nodes[i].Drained:
+		return host + " is drained; run hamgr undrain " + shell.Arg(host)
+	case p.status.Nodes[i].Leaving:
+		return host + " is shutting down or rebooting"
+	default:
+		return host + " is " + p.status.Nodes[i].Condition()
+	}
 }
 
 // acceptsGuests reports whether a host is up and in service.

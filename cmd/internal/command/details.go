@@ -233,3 +233,25 @@ func describeInput(stats apiv1.Stats) string {
 	}
 	return text
 }
+
+const (
+	// chronyLimit is the highest loss that chrony can correct, in seconds per minute.
+	chronyLimit = 5
+	// clockSettles is how long after its sync a guest may still be booting, with many pauses and without its agent.
+	clockSettles = 2 * time.Minute
+)
+
+// clockNote returns the advice for a guest whose clock falls behind, or "".
+func clockNote(p apiv1.ProtectionStatus) string {
+	if p.Stats == nil || p.Stats.ClockProblem == "" || time.Since(p.Since) < clockSettles {
+		return ""
+	}
+	loss, remedy := clockLoss(*p.Stats), "qemu-guest-agent"
+	if loss < clockLossWarning {
+		return ""
+	}
+	if loss <= chronyLimit {
+		remedy += " or chrony"
+	}
+	return fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; install %s in the guest", p.Domain, loss, remedy)
+}

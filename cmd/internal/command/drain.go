@@ -116,9 +116,17 @@ replicas. The hamgr service uses this when the host shuts down or reboots.`,
 
 func (a *App) undrain() *cobra.Command {
 	return &cobra.Command{
-		Use: "undrain <node>", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.ExactArgs(1),
-		Example: "  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
+		Use: "undrain [node]", GroupID: "Hosts", Short: "Return a drained host to service", Args: cobra.MaximumNArgs(1),
+		Long:    "Return a drained host (by default, this one) to service.",
+		Example: "  hamgr undrain\n  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				s, err := a.statusOfThisHost(cmd.Context())
+				if err != nil {
+					return err
+				}
+				args = []string{s.Node}
+			}
 			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
 				return err
 			}
@@ -129,18 +137,22 @@ func (a *App) undrain() *cobra.Command {
 	}
 }
 
-// planDrain determines the host to drain and what it holds. Without an argument, that is the host which the user
-// connected to, so the request must not switch to another one.
-func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest) (r drainResult, err error) {
-	c := a.Client()
-	if len(args) == 0 {
-		if a.ClientOnly {
-			return r, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
-				"specify the host to drain: this machine is not part of the cluster")
-		}
-		c = c.Pinned()
+// statusOfThisHost asks the host that the user has connected to, and never switches to another one.
+func (a *App) statusOfThisHost(ctx context.Context) (apiv1.Status, error) {
+	if a.ClientOnly {
+		return apiv1.Status{}, apiv1.Failure(apiv1.CodeBadRequest, "run hamgr node list to see the hosts",
+			"specify the host: this machine is not part of the cluster")
 	}
-	s, err := c.Status(ctx)
+	return a.Client().Pinned().Status(ctx)
+}
+
+// planDrain determines the host to drain and what it holds.
+func (a *App) planDrain(ctx context.Context, args []string, q apiv1.DrainRequest) (r drainResult, err error) {
+	status := a.Client().Status
+	if len(args) == 0 {
+		status = a.statusOfThisHost
+	}
+	s, err := status(ctx)
 	if err != nil {
 		return r, err
 	}

@@ -23,7 +23,7 @@ import (
 func (a *App) failover() *cobra.Command {
 	var q apiv1.FailoverRequest
 	c := a.withFailoverRequest(&q, &cobra.Command{
-		Use: "failover <guest>", GroupID: "When something is wrong", Args: cobra.ExactArgs(1),
+		Use: "failover <guest>", GroupID: "Guests", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
 		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
 this command.

@@ -30,9 +30,12 @@ func (a *App) solo() *cobra.Command {
 		GroupID: "Guests",
 		Short:   "Run a guest without its replica for a while, to work with virsh",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if n := cmd.ArgsLenAtDash(); n < 0 || n == len(args) {
+			switch n := cmd.ArgsLenAtDash(); {
+			case n < 0 && len(args) > 1:
+				return errors.New("put -- before the command, as in hamgr solo GUEST -- virsh list")
+			case n < 0 || n == len(args):
 				return cobra.ExactArgs(1)(cmd, args)
-			} else if n != 1 {
+			case n != 1:
 				return errors.New("expected exactly one guest before --")
 			}
 			return nil

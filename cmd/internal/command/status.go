@@ -235,9 +235,8 @@ func guestNotes(p apiv1.ProtectionStatus) (notes []string) {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
 	}
-	if stats := p.Stats; stats != nil && stats.ClockProblem != "" && clockLoss(*stats) >= clockLossWarning {
-		notes = append(notes, fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; "+
-			"install qemu-guest-agent or chrony in the guest", p.Domain, clockLoss(*stats)))
+	if note := clockNote(p); note != "" {
+		notes = append(notes, note)
 	}
 	if p.Phase == core.Off && p.Waiting == "" {
 		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",

@@ -102,6 +102,8 @@ func TestTune(t *testing.T) {
 	n.Want(t, 0, `web1 pauses for 10.6 ms at each checkpoint. These changes would reduce that to about 5 ms:
   serial controller: 3 ports instead of 31
   no memory balloon, no random number device
+Without the balloon, virsh setmem cannot resize the running guest.
+Without the random number device, an old guest system may boot more slowly.
 To apply them, run: hamgr tune web1 --yes
 `, "", "tune", "web1")
 	n.Want(t, 0, `  - <controller type="virtio-serial"/>

@@ -57,6 +57,14 @@ can change. --cpu gives it a named model that all hosts support, and changes not
 	return c
 }
 
+// tuningCosts says what a guest loses with a change. The other changes remove only what the guest does not use.
+var tuningCosts = map[string]string{
+	"no memory balloon":            "Without the balloon, virsh setmem cannot resize the running guest.",
+	"no random number device":      "Without the random number device, an old guest system may boot more slowly.",
+	"no vsock device":              "Without vsock, programs on the host can reach the guest only through its network.",
+	"video: VGA instead of virtio": "With VGA, the guest's screen no longer follows the size of the viewer's window.",
+}
+
 // showTuning prints the changes that hamgr tune suggests, has made or has reverted.
 func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	switch {
@@ -80,6 +88,11 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff bool) {
 	}
 	for _, line := range summarizeChanges(t.Changes, undo) {
 		fmt.Fprintln(w, " ", line)
+	}
+	for _, c := range t.Changes {
+		if cost := tuningCosts[c.What]; cost != "" && !undo {
+			fmt.Fprintln(w, cost)
+		}
 	}
 	if diff {
 		for _, c := range t.Changes {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,7 +26,7 @@ var (
 // expectedValue describes the valid values of each flag type.
 var expectedValue = map[string]string{
 	"bool":     "true or false",
-	"duration": "a duration with a unit, such as 500ms, 30s or 10m",
+	"duration": "a duration with a unit, such as 500ms, 30s, 10m, 2h or 7d",
 	"float64":  "a number",
 	"int":      "a whole number",
 	"int64":    "a whole number",
@@ -85,8 +86,9 @@ func unknownWord(c *cobra.Command, quoted string) error {
 		}
 	}
 	word := strings.Trim(quoted, `"`)
-	hint := apiv1.DidYouMean(word, names)
-	if similar := c.SuggestionsFor(word); len(similar) > 0 {
+	hint := cmp.Or(synonymHint(c, word), apiv1.DidYouMean(word, names))
+	similar := slices.DeleteFunc(c.SuggestionsFor(word), func(name string) bool { return slices.Contains(destructive, name) })
+	if len(similar) > 0 {
 		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
 	}
 	return withHint("unknown command "+quoted, hint)

@@ -34,6 +34,8 @@ type Local struct {
 	Identity string // the directory with the node's certificate and key
 	DataDir  string // set by the commands that define --data
 	noStart  bool
+
+	failedChecks []apiv1.CheckResult // found by Start
 }
 
 // Add defines the common flags on c.
@@ -136,6 +138,7 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 			}
 			message := fmt.Sprintf("This host is now node %s of cluster %s.\n", settings.Node, settings.Cluster)
 			status, manualStep := l.Start(cmd.Context(), cfg)
+			l.WarnOfFailedChecks(a.ErrOut)
 			if settings.Witness {
 				message = fmt.Sprintf("This machine is now witness %s of cluster %s.\n",
 					settings.Node, settings.Cluster)

@@ -3,8 +3,10 @@ package member
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,6 +53,7 @@ func (l *Local) Start(ctx context.Context, cfg config.Config) (s apiv1.Status, m
 		for _, n := range s.Nodes {
 			if n.Name == s.Node && s.Leader != "" {
 				awaitVotes(ctx, s, c.Status)
+				l.failedChecks = failedChecks(ctx, c)
 				return s, ""
 			}
 		}
@@ -74,4 +77,20 @@ func nextStep(s apiv1.Status) string {
 		return "Next: run hamgr join on a third host, or on a witness. Failover needs at least three nodes."
 	}
 	return "Next: hamgr protect GUEST, on any host. Run hamgr check to verify this host's setup."
+}
+
+// failedChecks returns the requirements that this host does not meet. If it cannot be asked, hamgr check says so later.
+func failedChecks(ctx context.Context, c *client.Client) []apiv1.CheckResult {
+	results, _ := client.Get[[]apiv1.CheckResult](ctx, c, "/v1/check")
+	return slices.DeleteFunc(results, func(r apiv1.CheckResult) bool { return r.OK })
+}
+
+// WarnOfFailedChecks prints the requirements that the service did not meet after Start.
+func (l *Local) WarnOfFailedChecks(w io.Writer) {
+	for _, r := range l.failedChecks {
+		fmt.Fprintf(w, "warning: the check %q fails on this host: %s\n", r.Name, r.Detail)
+		if r.Advice != "" {
+			fmt.Fprintln(w, "  "+r.Advice)
+		}
+	}
 }

@@ -169,7 +169,7 @@ func agentError(err error) error {
 	cause.Message = safetext.Line(cause.Message, safetext.MaxForeign)
 	switch cause.Code {
 	case libvirt.ERR_AGENT_UNRESPONSIVE, libvirt.ERR_AGENT_COMMAND_TIMEOUT:
-		return fmt.Errorf("%w: %s", ErrNoAgent, cause.Message)
+		return ErrNoAgent // libvirt's message only repeats this.
 	case libvirt.ERR_ARGUMENT_UNSUPPORTED:
 		return fmt.Errorf("%w: %s", ErrAgentNotConfigured, cause.Message)
 	}

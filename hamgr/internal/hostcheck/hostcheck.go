@@ -68,7 +68,7 @@ func hugePages(read reader) (problem, advice string) {
 		return "", ""
 	}
 	return "guests lose their transparent huge pages when they fail over or move to this host",
-		"write advise to /" + shmemTHPFile + " at every boot"
+		"run echo 'w /" + shmemTHPFile + " - - - - advise' > /etc/tmpfiles.d/shmem-thp.conf && systemd-tmpfiles --create"
 }
 
 // slowSRCU warns about kernels before 6.11 (commit c9b35a6f4ede). Each pause of a guest removes one irqfd per virtio
