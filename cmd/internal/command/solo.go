@@ -50,7 +50,8 @@ unprotected, the command simply runs. hamgr refuses to run the command where it 
 such as on the host that had the guest before a failover. The variable HAMGR_HOST contains the guest's current host.
 
 Without a command, replication resumes when --for expires or you run hamgr protect. A running libvirt backup job
-delays this. Only the blocks that were written in the meantime are copied.`,
+delays this. Usually only the blocks that were written in the meantime are copied. After you add a disk, resize a
+block device or leave an external snapshot in place, both hosts read all data to find the changes.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
   hamgr solo web1 -- ssh web1 fstrim -av
   hamgr solo web1 --for 2h`,
