@@ -121,18 +121,12 @@ test: deps ## run all deterministic tests, including failovers on test hosts
 	test $$status = 0 || $(GO) run ./test/hung $(OUT)/test.json; exit $$status
 	@$(GO) run ./test/skips < $(OUT)/test.json
 
-# UNIT lists the packages whose short tests need no root, no test hosts and no browser, apart from NEEDS_ROOT.
-NEEDS_ROOT := ^TestConnContext$$
-UNIT := ./cmd/hamgr ./cmd/hamgr-nat/nat ./cmd/internal/command ./cmd/internal/guestfile ./cmd/internal/member \
-	./detector/judge ./hamgr/agent/jobs ./hamgr/agent/protocol ./hamgr/agent/verify ./hamgr/alarm ./hamgr/api ./hamgr/apiv1 \
-	./hamgr/client ./hamgr/cluster/lead ./hamgr/config ./hamgr/core ./hamgr/domain/guestxml ./hamgr/hosts/... \
-	./hamgr/identity ./hamgr/internal/history ./hamgr/probe ./hamgr/saved ./hamgr/scale ./hamgr/trace \
-	./internal/safetext ./internal/shell ./qmp ./storage/nbd ./storage/qcow2 ./storage/wire ./test/conditions
-
+# -short skips the tests that need test hosts or a browser, and those that need root skip themselves. The tools under
+# test/ are left to "make test".
 test-unit: ## run the unit tests; needs no root and installs nothing
 	@command -v gcc >/dev/null && test -e /usr/include/libvirt/libvirt.h || \
 	  { echo 'make test-unit needs gcc, pkg-config and libvirt-dev; install them, or run "make deps" as root'; exit 1; }
-	$(GO) test -short -vet=off -skip '$(NEEDS_ROOT)' $(UNIT)
+	$(GO) test -short -vet=off $(patsubst %,./%/...,$(filter-out test,$(SOURCES)))
 
 reference: ## regenerate docs/reference from the code
 	$(GO) run ./test/surface -reference

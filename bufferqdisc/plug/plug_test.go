@@ -59,6 +59,6 @@ func TestProbeAnswers(t *testing.T) {
 
 func needRoot(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Fatal("needs root: network namespaces and devices")
+		t.Skip("needs root: network namespaces and devices")
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cilium/ebpf"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // mac is the address of a member in these tests; from 100 on, of a client.
@@ -110,6 +111,7 @@ const bridgeIndex = 1
 // watch makes the programs for member 0 of three.
 func watch(t testing.TB, change func(*attachment)) *watched {
 	t.Helper()
+	check.NeedRoot(t)
 	m, err := newMaps(8192)
 	must(t, err)
 	t.Cleanup(func() { m.close() })

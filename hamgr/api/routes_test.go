@@ -89,6 +89,7 @@ func TestUsers(t *testing.T) {
 
 // TestConnContext: root is not limited, and neither is another node.
 func TestConnContext(t *testing.T) {
+	check.NeedRoot(t)
 	ln, err := transport.ListenSocket(t.TempDir() + "/s")
 	if err != nil {
 		t.Fatal(err)

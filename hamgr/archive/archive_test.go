@@ -193,6 +193,7 @@ func patch(t *testing.T, path string, at int64, data []byte) {
 
 func smallFileSystem(t *testing.T, size string) string {
 	t.Helper()
+	check.NeedRoot(t)
 	dir := t.TempDir()
 	check.Must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+size))
 	t.Cleanup(func() { check.Must(t, unix.Unmount(dir, 0)) })

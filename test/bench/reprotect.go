@@ -93,15 +93,22 @@ func (l reprotectLab) prepare(ctx context.Context) error {
 	if err := l.Start(ctx, "h1", g); err != nil {
 		return err
 	}
-	// The data goes to the end of the disk, which the guest does not use.
-	fill := fmt.Sprintf(`head -c 64M /dev/urandom >/tmp/noise && for i in $(seq %d); do cat /tmp/noise; done |
-dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
-		*reprotectGiB*16, reprotectImage, reprotectDiskMiB-*reprotectGiB<<10)
-	if text, err := l.Host("h1").Exec(ctx, "sh", "-c", fill); err != nil {
-		return fmt.Errorf("fill the disk: %w: %s", err, text)
+	if err := fillDisk(ctx, l.Bed, *reprotectGiB); err != nil {
+		return err
 	}
 	if text, err := l.Protect(ctx, "h1", "g1", "--backup", "h2"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
+	}
+	return nil
+}
+
+// fillDisk writes data to the end of the disk of g1, which the guest does not use.
+func fillDisk(ctx context.Context, bed *testbed.Bed, gib int) error {
+	fill := fmt.Sprintf(`head -c 64M /dev/urandom >/tmp/noise && for i in $(seq %d); do cat /tmp/noise; done |
+dd of=%s bs=1M seek=%d conv=notrunc iflag=fullblock oflag=direct status=none`,
+		gib*16, reprotectImage, reprotectDiskMiB-gib<<10)
+	if text, err := bed.Host("h1").Exec(ctx, "sh", "-c", fill); err != nil {
+		return fmt.Errorf("fill the disk: %w: %s", err, text)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
-	"os"
 	"runtime"
 	"testing"
 
@@ -24,9 +23,7 @@ type Host struct {
 // NewHost makes one, and moves the test's thread to it.
 func NewHost(t testing.TB) Host {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Fatal("needs root: network namespaces and their devices")
-	}
+	check.NeedRoot(t)
 	runtime.LockOSThread() // never unlocked: the thread ends with the test
 	space, err := netns.New()
 	h := Host{t, space}

@@ -4,6 +4,7 @@ package check
 import (
 	"net"
 	"net/http"
+	"os"
 	"time"
 )
 
@@ -69,5 +70,12 @@ func Until(t Test, what string, ok func() bool) {
 		if time.Now().After(end) {
 			t.Fatal("not within " + Patience.String() + ": " + what)
 		}
+	}
+}
+
+// NeedRoot skips a test that cannot run as an ordinary user. make test fails if it has skipped such a test.
+func NeedRoot(t interface{ Skip(args ...any) }) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
 	}
 }

@@ -82,7 +82,7 @@ func TestStatusClock(t *testing.T) {
 		{apiv1.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        corrected through the guest agent, 120 ms behind\n"},
 		{apiv1.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s per minute: no agent\n"},
 	} {
-		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Stats = &c.x })}
+		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Stats, p.Since = &c.x, time.Now().Add(-time.Hour) })}
 		n.Want(t, 0, c.list, "", "status")
 		n.Want(t, 0, c.one, "", "status", "web1")
 		if _, out, _ := n.Hamgr(t, "status"); c.list == "" && strings.Contains(out, "clock") {

@@ -23,7 +23,7 @@ import (
 
 // In a planned move the guest stays paused after its last commit, so the disks on this host equal the replica from
 // which it continues. The new host tracks all later writes. If this host records that its disks are that image, it can
-// become the backup host without anybody reading them; see handover.go in package backup.
+// become the backup host without anybody reading them; see handover.go in package replica.
 
 // handoverTimeout limits the time to stop the old QEMU and to record its disks.
 const handoverTimeout = 8 * time.Second

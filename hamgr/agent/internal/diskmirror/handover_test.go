@@ -37,12 +37,10 @@ func TestImageWrittenAfterTheFinalCommitIsNotRecorded(t *testing.T) {
 }
 
 func TestRecordedImageSurvivesPowerCut(t *testing.T) {
-	v, err := volume.New(64 << 20)
-	check.Must(t, err)
-	defer v.Close()
+	v := volume.ForTest(t, 64<<20)
 	check.Must(t, os.WriteFile(filepath.Join(v.Dir(), "vda.raw"), megabyte, 0o600))
 	w := pausedOn(t, filepath.Join(v.Dir(), "vda.raw"))
-	_, err = w.flush()
+	_, err := w.flush()
 	w.close()
 	check.Must(t, errors.Join(err, v.CutPower(), v.PowerOn()))
 	if got, err := os.ReadFile(filepath.Join(v.Dir(), "vda.raw")); err != nil || !bytes.Equal(got, megabyte) {

@@ -33,6 +33,7 @@ func startShell(t *testing.T, cmd *exec.Cmd) (exit func()) {
 // The kernel needs many seconds to free a large guest's memory. To hold an exit at will, the test uses the first process
 // of a PID namespace, which cannot complete its exit until all others there have been reaped.
 func TestSlowExitIsAwaited(t *testing.T) {
+	check.NeedRoot(t)
 	qemu := exec.Command("sh")
 	qemu.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	exit := startShell(t, qemu)
