@@ -1970,6 +1970,34 @@ paths:
       tags:
         - protections
       x-required-role: operator
+  /v1/protections/{domain}/backup-claim:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-protections-domain-backup-claim
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupClaimRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupTurn'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Ask whether a host should make the guest's scheduled backup
+      tags:
+        - protections
+      x-required-role: root
   /v1/protections/{domain}/backup-report:
     post:
       description: 'Required role: root.'
@@ -2072,6 +2100,29 @@ paths:
       tags:
         - protections
       x-required-role: viewer
+  /v1/protections/{domain}/definition:
+    get:
+      description: 'The response contains secrets. Required role: root.'
+      operationId: get-v1-protections-domain-definition
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: string
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Get the domain XML of a running guest from its host
+      tags:
+        - protections
+      x-required-role: root
   /v1/protections/{domain}/explain:
     get:
       description: 'Required role: viewer.'
@@ -2717,14 +2768,50 @@ components:
         skipped:
           type: string
       type: object
+    BackupClaimRequest:
+      properties:
+        dir:
+          type: string
+        end:
+          type: boolean
+        node:
+          type: string
+        repeat:
+          type: boolean
+        run:
+          format: date-time
+          type: string
+        since:
+          format: date-time
+          type: string
+        waited_s:
+          type: integer
+        written:
+          type: boolean
+      type: object
     BackupReport:
       properties:
         error:
+          type: string
+        node:
           type: string
         overdue_after_s:
           anyOf:
             - type: integer
             - type: "null"
+        path:
+          type: string
+      type: object
+    BackupTurn:
+      properties:
+        again_ms:
+          type: integer
+        granted:
+          type: boolean
+        reason:
+          type: string
+        skip:
+          type: boolean
       type: object
     Block:
       properties:
@@ -2743,13 +2830,19 @@ components:
           type: integer
         name:
           type: string
+        network:
+          type: string
         routed:
           type: boolean
+        trunk:
+          type: string
         vlan:
           type: integer
       type: object
     BridgeCheck:
       properties:
+        backup:
+          type: boolean
         bridges:
           items:
             $ref: '#/components/schemas/Bridge'
@@ -3117,6 +3210,8 @@ components:
       type: object
     DrainRequest:
       properties:
+        no_seed:
+          type: boolean
         until_restart:
           type: boolean
       type: object
@@ -3134,7 +3229,19 @@ components:
             - "null"
         node:
           type: string
+        seeds:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         stays:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        stopped:
           items:
             type: string
           type:
@@ -3189,6 +3296,8 @@ components:
     FailoverRequest:
       properties:
         lose_newer_writes:
+          type: boolean
+        no_seed:
           type: boolean
         now:
           type: boolean
@@ -3348,6 +3457,8 @@ components:
           type: integer
         former:
           type: string
+        from_seed:
+          type: boolean
         frozen:
           type: boolean
         function:
@@ -3441,6 +3552,8 @@ components:
           type:
             - array
             - "null"
+        seed:
+          $ref: '#/components/schemas/core.SeedState'
         shared_disks:
           type: string
         since:
@@ -3588,6 +3701,12 @@ components:
       properties:
         as_of:
           type: string
+        items:
+          items:
+            $ref: '#/components/schemas/problem.Problem'
+          type:
+            - array
+            - "null"
         missing:
           items:
             type: string
@@ -3861,6 +3980,8 @@ components:
           type: integer
         name:
           type: string
+        no_seed:
+          type: boolean
         problem:
           type: string
         qemu_version:
@@ -4107,6 +4228,8 @@ components:
           type: integer
         former:
           type: string
+        from_seed:
+          type: boolean
         frozen:
           type: boolean
         function:
@@ -4198,6 +4321,8 @@ components:
           type:
             - array
             - "null"
+        seed:
+          $ref: '#/components/schemas/core.SeedState'
         shared_disks:
           type: string
         since:
@@ -4291,6 +4416,8 @@ components:
           type: integer
         former:
           type: string
+        from_seed:
+          type: boolean
         frozen:
           type: boolean
         function:
@@ -4384,6 +4511,8 @@ components:
           type:
             - array
             - "null"
+        seed:
+          $ref: '#/components/schemas/core.SeedState'
         shared_disks:
           type: string
         since:
@@ -4697,6 +4826,13 @@ components:
             - array
             - "null"
       type: object
+    SeedProgress:
+      properties:
+        percent:
+          type: integer
+        remaining_s:
+          type: integer
+      type: object
     Snapshot:
       properties:
         autostart:
@@ -4878,10 +5014,16 @@ components:
           type: integer
         replica_disk:
           type: integer
+        seed:
+          anyOf:
+            - $ref: '#/components/schemas/SeedProgress'
+            - type: "null"
         session:
           type: boolean
         stood_percent:
           type: number
+        sync_limit_bytes_per_s:
+          type: integer
         sync_percent:
           type: integer
         sync_throttle_percent:
@@ -4929,6 +5071,12 @@ components:
         older_disks:
           items:
             $ref: '#/components/schemas/OlderDisks'
+          type:
+            - array
+            - "null"
+        problems:
+          items:
+            $ref: '#/components/schemas/problem.Problem'
           type:
             - array
             - "null"
@@ -5082,10 +5230,33 @@ components:
         present:
           type: boolean
       type: object
+    core.BackupClaim:
+      properties:
+        dir:
+          type: string
+        done:
+          type: boolean
+        node:
+          type: string
+        renewed:
+          format: date-time
+          type: string
+        run:
+          format: date-time
+          type: string
+        running:
+          type: boolean
+        serial:
+          type: integer
+      type: object
     core.BackupHistory:
       properties:
+        claim:
+          $ref: '#/components/schemas/core.BackupClaim'
         failed:
           type: string
+        newest:
+          $ref: '#/components/schemas/core.BackupPlace'
         overdue_after_ns:
           description: Nanoseconds.
           format: int64
@@ -5094,12 +5265,25 @@ components:
           format: date-time
           type: string
       type: object
+    core.BackupPlace:
+      properties:
+        node:
+          type: string
+        path:
+          type: string
+      type: object
     core.Command:
       properties:
         alarms:
           type: string
         backup:
           type: string
+        backup_claim:
+          anyOf:
+            - $ref: '#/components/schemas/core.BackupClaim'
+            - type: "null"
+        backup_place:
+          $ref: '#/components/schemas/core.BackupPlace'
         cannot_emit:
           type: boolean
         cause:
@@ -5140,7 +5324,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -5229,7 +5413,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, degraded, diverged, drain, ended-again, failover, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -5274,6 +5458,12 @@ components:
         phase:
           description: 'Known values: lost, off, protected, recovering, solo, syncing.'
           type: string
+        problems:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         scale:
           type: string
         since:
@@ -5372,6 +5562,8 @@ components:
           type: boolean
         name:
           type: string
+        no_seed:
+          type: boolean
         problem:
           type: string
         reported:
@@ -5553,6 +5745,8 @@ components:
           type: integer
         former:
           type: string
+        from_seed:
+          type: boolean
         frozen:
           type: boolean
         function:
@@ -5644,6 +5838,8 @@ components:
           type:
             - array
             - "null"
+        seed:
+          $ref: '#/components/schemas/core.SeedState'
         shared_disks:
           type: string
         since:
@@ -5837,6 +6033,18 @@ components:
             - array
             - "null"
       type: object
+    core.SeedState:
+      properties:
+        failing_since:
+          format: date-time
+          type: string
+        host:
+          type: string
+        problem:
+          type: string
+        ready:
+          type: boolean
+      type: object
     core.Shortage:
       properties:
         guests:
@@ -5898,6 +6106,28 @@ components:
           type: integer
         time:
           format: date-time
+          type: string
+      type: object
+    problem.Problem:
+      properties:
+        advice:
+          type: string
+        cause:
+          type: string
+        degrades:
+          type: boolean
+        guest:
+          type: string
+        host:
+          type: string
+        kind:
+          description: 'Known values: at-risk, backup-failed, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          type: string
+        message:
+          type: string
+        missing:
+          type: boolean
+        severity:
           type: string
       type: object
     talk.Function:

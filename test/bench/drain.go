@@ -16,8 +16,8 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// drains measures how long a drain leaves a guest without a replica, before and after its disk data is quadrupled.
-var drains = section{name: "drain", limit: 30 * time.Minute, run: measureDrains}
+// plannedDrains measures how long a drain leaves a guest without a replica, before and after its disk data is quadrupled.
+var plannedDrains = section{name: "drain", limit: 30 * time.Minute, run: measureDrains}
 
 var drainGiB = flag.Int("drain-gib", 1, "section drain: the smaller amount of data on the guest's disk, at most 4")
 

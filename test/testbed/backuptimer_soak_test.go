@@ -80,8 +80,8 @@ func TestBackupTimerSurvivesAHost(t *testing.T) {
 		t.Errorf("%s has the shared backups %q, want one", c1.Domain, got)
 	}
 	await(t, b, "no backup alarm", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
-		p, ok := s.Guest(c1.Domain)
-		return ok && p.Backups.Failed == ""
+		p, err := s.Guest(c1.Domain)
+		return err == nil && p.Backups.Failed == ""
 	})
 }
 

@@ -24,7 +24,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-var seed = flag.Uint64("seed", 1, "the seed of TestEndedSessionLeavesNothing")
+var randomSeed = flag.Uint64("seed", 1, "the seed of TestEndedSessionLeavesNothing")
 
 // life lists the steps of a session. After a failure of the primary, a step may fail.
 var life = []struct {
@@ -96,7 +96,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 		return
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close a forgotten file.
-	random := rand.New(rand.NewPCG(*seed, 0))
+	random := rand.New(rand.NewPCG(*randomSeed, 0))
 	for last, step := range life {
 		for _, ending := range endings {
 			for _, when := range []string{"during", "after"} {
@@ -125,7 +125,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 					c.wantNoMoreThan(before)
 				})
 				if !ok {
-					t.Fatalf("the seed was %d", *seed) // Later cases would find what this one has left.
+					t.Fatalf("the seed was %d", *randomSeed) // Later cases would find what this one has left.
 				}
 				debug.FreeOSMemory()
 			}
@@ -223,7 +223,7 @@ func inOwnNetwork(t *testing.T) bool {
 		must(t, netlink.LinkSetUp(lo))
 		return true
 	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", fmt.Sprint("-seed=", *seed))
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", fmt.Sprint("-seed=", *randomSeed))
 	child.Env = append(os.Environ(), variable+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	if output, err := child.CombinedOutput(); err != nil {
