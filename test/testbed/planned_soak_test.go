@@ -59,6 +59,7 @@ func TestResyncLeavesABootableCopy(t *testing.T) {
 	onHost(t, b, "h1", "hamgr protect --timeout 1s g1; true")
 	awaitOn(t, b, "h2", `[ "$(du -cm `+replicaDisks+`/g1.*/*/*.raw.later | awk 'END {print $1}')" -ge 2 ]`)
 	powerOff(t, b, "h1")
+	awaitGuest(t, b, "the offer of the copy on h2", func(g apiv1.ProtectionStatus) bool { return g.Spare.Node == "h2" })
 	r.bootOlder(t, "h1", "h2", there)
 }
 

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -129,14 +128,13 @@ func TestSafetyNewClusterReplacesNoReplica(t *testing.T) {
 	c, s := newSite(t)
 	c.node.ClusterID = "old"
 	c.apply(core.Command{Kind: core.GoSolo})
-	must(t, s.End())
+	must(t, s.release(nil))
 	old := c.replicate("b")
-	must(t, old.End())
+	must(t, old.release(nil))
 
 	c.node.ClusterID = "new"
-	conn, _ := net.Pipe()
 	hello := wire.Hello{Domain: "g1", UUID: "u", Generation: old.hello.Generation, Session: "c", Disks: old.hello.Disks}
-	err := newStandby(t.Context(), c.Backups, conn, nil, hello).openDisks()
+	err := newReplica(c.Host, hello).openDisks()
 	if got := c.node.Disks().Inspect(old.diskDir()).Commit.Session; err == nil || got != "b" {
 		t.Errorf("got %v and a replica of session %q, want a refusal and that of b", err, got)
 	}

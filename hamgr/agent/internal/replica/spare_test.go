@@ -197,8 +197,8 @@ func TestStaleReplicaHasTheLatestFirmwareState(t *testing.T) {
 	c, s := newSite(t)
 	packed, err := (&wire.Firmware{Variables: []byte("boot order"), TPM: []byte("keys")}).Pack()
 	must(t, err)
-	s.xml.Store(&apiv1.GuestChange{Firmware: string(packed)})
-	must(t, s.writeHello())
+	s.change.Store(&apiv1.GuestChange{Firmware: string(packed)})
+	must(t, s.disks.WriteHello(s.current()))
 	got := specOf(*c.node.Disks().Inspect(s.diskDir()).Hello, s.disks).Firmware
 	if got == nil || string(got.Variables) != "boot order" || string(got.TPM) != "keys" {
 		t.Errorf("got %q, want the state that the primary has sent", got)
