@@ -38,7 +38,7 @@ func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *schedul
 		p := core.Protection{Order: core.Order{Domain: guest, Disks: true}}
 		status.Protections = append(status.Protections, apiv1.ProtectionStatus{Protection: p})
 	}
-	h.mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(status) })
+	h.status = status
 	h.mux.HandleFunc("POST /v1/protections/{guest}/backup-claim", func(w http.ResponseWriter, r *http.Request) {
 		var q apiv1.BackupClaimRequest
 		json.NewDecoder(r.Body).Decode(&q)

@@ -28,6 +28,7 @@ type backupHost struct {
 	night    int
 	addedVDB bool // to the persistent definition
 	reports  []apiv1.BackupReport
+	status   apiv1.Status
 }
 
 func newBackupHost(t *testing.T) *backupHost {
@@ -41,10 +42,11 @@ func newBackupHost(t *testing.T) *backupHost {
 		h.reports = append(h.reports, report)
 	})
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
-		var p apiv1.ProtectionStatus
-		p.Domain, p.UUID, p.Primary = "web1", "another UUID than that of the snapshots", "h1"
-		_ = json.NewEncoder(w).Encode(apiv1.Status{Node: "h1", Leader: "h1", Index: 1, Protections: []apiv1.ProtectionStatus{p}})
+		_ = json.NewEncoder(w).Encode(h.status)
 	})
+	var p apiv1.ProtectionStatus
+	p.Domain, p.UUID, p.Primary = "web1", "another UUID than that of the snapshots", "h1"
+	h.status = apiv1.Status{Node: "h1", Leader: "h1", Index: 1, Protections: []apiv1.ProtectionStatus{p}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.mu.Lock()
 		defer h.mu.Unlock()

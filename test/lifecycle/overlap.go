@@ -222,7 +222,10 @@ func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string)
 	}
 	return inOrder(
 		func() error {
-			return c.eventually(ctx, func() error { return c.sh(ctx, other, "hamgr protect %s", g.name) })
+			// The guest may be solo until it is told otherwise, or may already be protected again.
+			return c.eventually(ctx, func() error {
+				return c.sh(ctx, other, "hamgr protect %s || hamgr status %[1]s | grep -E '^phase +protected'", g.name)
+			})
 		},
 		func() error { return c.sh(ctx, other, "%s", grow) },
 	)

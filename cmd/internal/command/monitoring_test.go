@@ -25,7 +25,7 @@ func TestAlarmCommands(t *testing.T) {
 		[]apiv1.AlarmTest{}, []apiv1.AlarmTest{{Receiver: "webhook http://a"}},
 		[]apiv1.AlarmTest{{Receiver: "webhook http://a"}, {Receiver: "vitrage http://b", Problem: "it answers 401 Unauthorized"}},
 	}
-	n.Want(t, 1, "", "no receiver of alarms is configured\n  set alarms in", "alarm", "test")
+	n.Want(t, 1, "", "no receiver of alarms is configured\n  on all hosts, set alarms in", "alarm", "test")
 	n.Want(t, 0, "webhook http://a  accepted  -\n", "", "alarm", "test")
 	n.Want(t, 1, "vitrage http://b  FAILED    it answers 401 Unauthorized\n", "1 of 2 tests failed", "alarm", "test")
 }

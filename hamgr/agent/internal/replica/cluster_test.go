@@ -148,7 +148,7 @@ func (c *cluster) sendCheckpoint() (wire.Committed, error) {
 	c.epoch++
 	checkpoint := wire.NewCheckpoint()
 	checkpoint.Reset(c.epoch)
-	checkpoint.SetDeviceState([]byte("devices"))
+	checkpoint.SetDeviceState([]byte("devices\x00"))
 	checkpoint.DiskWrites = uint64(len(c.hello.Disks))
 	if err := c.primary.Ship(c.t.Context(), checkpoint); err != nil {
 		return wire.Committed{}, err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -92,8 +93,13 @@ func (c *cluster) propose(kind core.Kind) error {
 // TestEndedSessionLeavesNothing ends a session in every way, both during and after each step of its life. The seed
 // chooses the moment within the step, and whether the guest has a disk.
 func TestEndedSessionLeavesNothing(t *testing.T) {
+	check.NeedRoot(t)
 	if !inOwnNetwork(t) {
 		return
+	}
+	acquired, encrypts := []string{"process"}, input.ProbeESP() == nil
+	if encrypts { // TestOnADistributionsKernel covers this on a machine whose kernel has no ESP.
+		acquired = append(acquired, "IPsec state", "IPsec policy")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close a forgotten file.
 	random := rand.New(rand.NewPCG(*randomSeed, 0))
@@ -104,7 +110,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 				name := fmt.Sprintf("%s %s %s", ending.name, when, step.name)
 				ok := t.Run(name, func(t *testing.T) {
 					c := newCluster(t, withDisk)
-					c.hello.InputNICs, c.node.EncryptInput, c.node.Port = 1, true, 4500
+					c.hello.InputNICs, c.node.EncryptInput, c.node.Port = 1, encrypts, 4500
 					before := c.resources()
 					c.dial()
 					for _, earlier := range life[:last] {
@@ -117,7 +123,7 @@ func TestEndedSessionLeavesNothing(t *testing.T) {
 					} else {
 						must(t, step.take(c))
 						close(taken)
-						c.wantResources("process", "IPsec state", "IPsec policy")
+						c.wantResources(acquired...)
 					}
 					ending.end(c)
 					check.Receive(t, taken, "the step ends")

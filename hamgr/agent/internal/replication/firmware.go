@@ -50,7 +50,8 @@ func (f *firmwareFiles) changed() bool {
 func (f *firmwareFiles) read() wire.PackedFirmware {
 	f.modified = f.modificationTimes()
 	state, err := image.ReadFirmwareFiles(f.variables, f.tpm)
-	if err == nil && f.packed != "" && (state == nil || f.tpm != "" && state.TPM == nil) {
+	incomplete := state == nil || f.tpm != "" && state.TPM == nil
+	if err == nil && f.packed != "" && incomplete {
 		return f.packed
 	}
 	var packed wire.PackedFirmware
