@@ -144,6 +144,9 @@ func (c *cluster) finish() {
 	c.hangUp()
 	c.propose(core.GoSolo)
 	check.Until(c.t, "the restore ends", func() bool { return c.guest().Phase != core.Recovering || c.guest().Primary != "h2" })
+	if tap, err := netlink.LinkByName("tap0"); err == nil { // Nobody reads it, so the replay would wait for a minute.
+		_ = netlink.LinkDel(tap) // The release may have been faster.
+	}
 	c.reconcile()
 	c.awaitState(empty)
 	if c.guest().Primary != "h2" {

@@ -107,7 +107,7 @@ func (j *janitor) tidy(ctx context.Context) {
 	state := j.node.Cluster.State()
 	copies, err := j.node.Disks().Copies(j.guest, state)
 	for _, c := range copies {
-		if idle && !j.expire(ctx, c, state) {
+		if idle && !j.expire(ctx, c, retention(c, copies, state), state) {
 			j.pauseEnd = time.Now().Add(time.Minute)
 		}
 		if c.State == core.CopyUnknown {
@@ -163,9 +163,20 @@ func (h *Host) Kept() (all []apiv1.KeptDisks) {
 	return all
 }
 
+// retention returns how long one of a guest's copies on this host stays. A replica's first flush normally removes the
+// older ones, but the guest may have moved here before that.
+func retention(c diskstore.Copy, copies []diskstore.Copy, s core.State) time.Duration {
+	replaced := c.Role == core.RoleReplica && slices.ContainsFunc(copies, func(other diskstore.Copy) bool {
+		return other.Role == core.RolePrimary && other.State == core.CopyUpToDate && other.DirGeneration > c.DirGeneration
+	})
+	if replaced && s.Protections[c.Domain].Phase == core.Protected && protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID)) {
+		return 0
+	}
+	return protocol.DisksStay(c.Copy, s)
+}
+
 // expire deletes a copy if its retention is over. It returns false if the deletion was due but did not happen.
-func (j *janitor) expire(ctx context.Context, c diskstore.Copy, s core.State) bool {
-	stay := protocol.DisksStay(c.Copy, s)
+func (j *janitor) expire(ctx context.Context, c diskstore.Copy, stay time.Duration, s core.State) bool {
 	if stay == protocol.Always || j.node.Releases.Pending(c.UUID) {
 		delete(j.unwanted, c.Dir)
 		return true

@@ -4,7 +4,10 @@ import (
 	"context"
 	"os"
 	"testing"
+	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -33,5 +36,35 @@ func TestSafetyForcedUnprotectKeepsTheReplica(t *testing.T) {
 			c.reboot(s)
 			c.wantStates(owner.want...)
 		})
+	}
+}
+
+func TestGuestsOwnDisksReplaceAnOlderReplica(t *testing.T) {
+	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Disks: true}}
+	p.Owner = core.Owner{Primary: "h2", Backup: "h3", Phase: core.Protected, Generation: 7, DisksSince: 1}
+	copyOf := func(generation uint64, role core.CopyRole, state core.CopyState) (c diskstore.Copy) {
+		c.Domain, c.UUID, c.Host, c.Role, c.State = "g1", "u", "h2", role, state
+		c.DirGeneration, c.Position.Generation = generation, generation
+		return c
+	}
+	old, own := copyOf(3, core.RoleReplica, core.CopyOutdated), copyOf(5, core.RolePrimary, core.CopyUpToDate)
+	diverged := old
+	diverged.Diverged = true
+	for name, c := range map[string]struct {
+		copies []diskstore.Copy
+		phase  core.Phase
+		want   time.Duration
+	}{
+		"replaced":              {[]diskstore.Copy{old, own}, core.Protected, 0},
+		"the only copy here":    {[]diskstore.Copy{old}, core.Protected, protocol.Always},
+		"diverged":              {[]diskstore.Copy{diverged, own}, core.Protected, protocol.Always},
+		"the guest is solo":     {[]diskstore.Copy{old, own}, core.Solo, protocol.Always},
+		"the guest's own disks": {[]diskstore.Copy{own}, core.Protected, protocol.Always},
+	} {
+		p.Phase = c.phase
+		s := core.State{Protections: map[string]core.Protection{"g1": p}}
+		if got := retention(c.copies[0], c.copies, s); got != c.want {
+			t.Errorf("%s: got a retention of %v, want %v", name, got, c.want)
+		}
 	}
 }

@@ -118,7 +118,10 @@ func (s *slot) followCluster() {
 func (s *slot) retire() bool {
 	s.host.mu.Lock()
 	defer s.host.mu.Unlock()
-	unused := s.state == empty && s.callers.Load() == 0 && (s.order == nil || s.host.closed)
+	// Until the cluster knows the result of an order, the slot must remember that it has carried it out.
+	reported := s.host.known.Protections[s.name].Phase != core.Recovering
+	noOrder := s.order == nil || reported && s.order.Generation == s.finished.Load()
+	unused := s.state == empty && s.callers.Load() == 0 && (noOrder || s.host.closed)
 	if unused {
 		delete(s.host.slots, s.name)
 	}
