@@ -108,7 +108,7 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 		"how long the guest agent may take to freeze the file systems")
 	f.DurationVar(&j.overdueAfter, "overdue-after", 0,
 		"raise an alarm if no further backup succeeds within this time; remains in effect until set to 0")
-	f.BoolVar(&j.all, "all", false, "back up all protected guests that have disks")
+	f.BoolVarP(&j.all, "all", "a", false, "back up all protected guests that have disks")
 	f.DurationVar(&j.oncePer, "once-per", 0,
 		"share the work with other hosts, so that a guest gets one backup in each such period, such as 24h")
 	f.StringVar(&j.socket, "nbd", "", "serve the disks on this Unix socket while the program runs")

@@ -64,7 +64,7 @@ func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *schedul
 func refuse(w http.ResponseWriter, e *apiv1.Error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(e.Status())
-	json.NewEncoder(w).Encode(e)
+	json.NewEncoder(w).Encode(map[string]any{"error": e})
 }
 
 func (h *scheduleHost) wantWritten(want map[string]bool) {
@@ -133,9 +133,7 @@ func TestBackupRenewsItsClaim(t *testing.T) {
 
 func TestBackupAllNeedsTheCurrentGuests(t *testing.T) {
 	h := newBackupHost(t)
-	h.mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode(apiv1.Status{Node: "h1"})
-	})
+	h.status = apiv1.Status{Node: "h1"}
 	h.want(5, "backup --all DIR", "current list of guests")
 }
 
@@ -143,7 +141,7 @@ func TestScheduledBackupUsage(t *testing.T) {
 	h := newBackupHost(t)
 	h.want(2, "backup --all web1 DIR", "the only argument")
 	h.want(2, "backup list DIR --all", "--all cannot be used")
-	h.want(2, "backup --all DIR --restore", "cannot be used together")
+	h.want(1, "backup --all DIR --restore", "cannot be used together")
 	h.want(2, "backup --all DIR --since web1-1", `must be "last"`)
 	h.want(2, "backup web1 DIR --once-per 48h", "between 1m and 24h")
 }

@@ -96,7 +96,7 @@ only libvirt: no cluster, configuration or network address.`,
 	f := c.Flags()
 	f.StringVar(&l.Path, "config", config.DefaultPath, "configuration file")
 	f.StringVar(&l.DataDir, "data", "", "data directory of hamgr on this host (default /var/lib/hamgr)")
-	f.BoolVar(&all, "all", false, "release all protected guests on this host that cannot be running elsewhere")
+	f.BoolVarP(&all, "all", "a", false, "release all protected guests on this host that cannot be running elsewhere")
 	f.BoolVar(&leave, "leave", false, "also give up this host's vote (used when the package is removed)")
 	_ = f.MarkHidden("leave")
 	return command.WithYesFlag(c)

@@ -176,7 +176,7 @@ token itself. Nodes that have already joined are not affected.`,
 		},
 	}
 	l.Add(c)
-	c.Flags().BoolVar(&all, "all", false, "revoke all tokens of this host")
+	c.Flags().BoolVarP(&all, "all", "a", false, "revoke all tokens of this host")
 	return c
 }
 

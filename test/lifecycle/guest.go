@@ -78,7 +78,11 @@ func (c *cluster) askOnce(ctx context.Context, g *guest, path string, answer any
 		return c.dial(ctx, network, addr)
 	}
 	web := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: c.patience / 4}
-	response, err := web.Get("http://" + g.addr + ":7080" + path)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+g.addr+":7080"+path, nil)
+	if err != nil {
+		return err
+	}
+	response, err := web.Do(request)
 	if err != nil {
 		return err
 	}

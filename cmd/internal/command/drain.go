@@ -51,7 +51,8 @@ func (a *App) drain() *cobra.Command {
 host receives no new guests or replicas until you run hamgr undrain. Unprotected guests are listed, but not moved.
 
 Each guest stays protected while its disks are copied (seeded) to its next backup host, and is without a replica only
-while its memory is copied. If a seed fails, the drain waits; repeat the command with --no-seed to continue without it.
+while its memory and any overlays on shared storage are copied. If a seed fails, the drain waits; repeat the command
+with --no-seed to continue without it.
 
 The command waits until the host is empty and the affected guests are protected again. If no other host can hold a
 guest's replica, it prints a warning instead of waiting. If you interrupt the command, the drain continues.

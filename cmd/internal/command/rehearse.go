@@ -60,7 +60,7 @@ rehearsal clears.`,
 			return a.finish(results, status)
 		},
 	}
-	c.Flags().BoolVar(&all, "all", false, "rehearse all running protected guests, one at a time")
+	c.Flags().BoolVarP(&all, "all", "a", false, "rehearse all running protected guests, one at a time")
 	c.Flags().DurationVar(&limit, "timeout", 0,
 		"how long to wait for the copy to pass the probe (default: 30s, or 5m in restart mode)")
 	return c

@@ -17,7 +17,7 @@ func (a *App) verify() *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify <guest>", GroupID: "Guests",
 		Short: "Compare a replica's disks with the guest's, and repair differences",
-		Long: `Compare every block of a guest's disks with its replica while the guest runs. The backup host reads from
+		Long: `Compare a guest's disks with its replica while the guest runs. The backup host reads from
 its device and bypasses the page cache. If a block does not match, hamgr raises an alarm and repairs the replica.
 The alarm ends when a later verification finds no difference.
 

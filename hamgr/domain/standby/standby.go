@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -290,7 +291,14 @@ func (s *Standby) StaySuspended(ctx context.Context) error {
 func (s *Standby) Settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 	defer cancel()
-	return settle(ctx, s.host, s.Name, s.token)
+	if err := settle(ctx, s.host, s.Name, s.token); err != nil {
+		return err
+	}
+	refresh := func(d *libvirt.Domain) error { return refreshBalloon(ctx, d) }
+	if err := s.host.WithDomain(ctx, s.Name, "refresh the balloon of", refresh); err != nil {
+		s.host.Log.Warn("libvirt may show the wrong current memory for the guest", "domain", s.Name, "err", err)
+	}
+	return nil
 }
 
 // Discard destroys the standby with its taps and RAM files. It keeps the user's definition of the guest, and never

@@ -4,55 +4,55 @@
 //
 // # The life of a replica
 //
-// A replica is a copy of a guest's disks as of its last commit. Unless the guest is in restart mode, the replica also
-// has the guest's memory, inside a paused QEMU called the standby, and copies of the guest's incoming packets.
+// A replica is a copy of a guest's disks as of its last commit. It also has the guest's memory, inside a paused QEMU
+// called the standby, and copies of the guest's incoming packets. In restart mode it has only the disks, and a failover
+// boots the guest. A replica belongs to one generation, a number that the cluster raises whenever a guest's hosts change.
 //
 // Each guest has a slot (slot.go). The slot's goroutine owns the guest's replica, and is in one of these states:
 //
-//		        a primary connects          the connection ends
-//		empty ----------> opening ---> receiving ---> waiting
-//		  ^                  |             |             |
-//		  |                  | error       +------+------+
-//		  |                  v                    |   \ failover
-//		  +------------- releasing <--- obsolete -+    v
-//		                     ^--------------------- restoring
+//	empty -> opening -> receiving -> waiting -> restoring -> releasing -> empty
 //
-//	 1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
-//	    older replica, opens the disks for the cheapest resync, and starts the standby (replica.go, disks.go).
-//	 2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
-//	    but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
-//	    a checkpoint (trialload.go).
-//	 3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
-//	    replica up. The replica stays as it is until the managers have decided.
-//	 4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It
-//	    resumes the guest from its memory, completes its live migration (move.go) or boots it, and hands it to the Owner.
-//	    A restore that has begun is finished even if the daemon is stopping.
-//	 5. Releasing. The restore has ended, or the replica is of no more use: the cluster has moved on to a later
-//	    generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
-//	    replica.release cancels the replica's users, waits for them, and frees everything that the replica holds.
+// A failover can come while the slot is still receiving. A replica that is not restored goes directly to releasing, and
+// one that cannot be opened is freed immediately.
 //
-// The disks outlive the replica, as a copy in disk_dir. The next session resyncs that copy. If the guest has to be
-// booted from it, the slot opens it without a connection, and goes from opening to waiting (spare.go). Otherwise the
-// janitor deletes it once it is superseded (retention.go).
+//  1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
+//     older replica, opens the disks for the cheapest resync, and starts the standby (replica.go, disks.go).
+//  2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
+//     but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
+//     a checkpoint (trialload.go).
+//  3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
+//     replica up. The replica stays as it is until the managers have decided.
+//  4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It
+//     resumes the guest from its memory, completes its live migration (move.go) or boots it, and hands it to the Owner.
+//     A restore that has begun is finished even if the daemon is stopping.
+//  5. Releasing. The restore has ended, or the replica is of no more use: the cluster has moved on to a later
+//     generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
+//     replica.release cancels the replica's users, waits for them, and frees everything that the replica holds.
+//
+// The disks outlive the replica as a copy in disk_dir, unless the guest was unprotected and has its own. The next session
+// resyncs that copy. If the guest has to be booted from it, the slot opens it without a connection, and goes from opening
+// to waiting (spare.go). Otherwise the janitor deletes it once it is superseded (retention.go).
 //
 // Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
-// slot is in the state seeding instead of empty, until the connection ends or a session interrupts it.
+// slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks.
 //
 // # Users of a replica
 //
 // Other goroutines borrow a replica with Host.borrow, or are started in replica.users. They must return when
 // replica.ctx ends. The users are the connection, the reservation of the memory, trial loads and rehearsals
-// (rehearsal.go), changes of the definition (follow.go), incoming migrations, the sender of seeds, and the requests that
-// open a snapshot for a backup or a verification (snapshots.go, verify.go).
+// (rehearsal.go), changes of the definition (follow.go), the preparation of a live migration, and the requests that open
+// a snapshot for a backup or a verification (snapshots.go, verify.go). The flushes and the sender of seeds need only the
+// disks, so they are in replica.flushers, for which the release waits after it has freed the memory.
 //
-// A restore does not wait for the users, because one of them may hang on a stalled disk. It freezes the memory and the
-// disks instead, after which package storage refuses every write. Only the release waits.
+// A restore waits for no user except the preparation of a migration, because one may hang on a stalled disk. It freezes
+// the memory and the disks instead, after which package storage refuses every write.
 //
 // A trial start (trial.go) needs no replica, but it needs the guest's name in libvirt. It therefore runs in the slot's
 // goroutine, and a new session or a failover cancels it.
 //
 // # Isolation
 //
-// No guest can stall another. Host.TakeOver, Host.Update and Host.Has never block: they only take Host.mu, which is
-// never held during I/O or a call to libvirt or QEMU. Everything that can block runs in a goroutine of its own guest.
+// No guest can delay the checkpoints or the failover of another. Host.TakeOver, Host.Update and Host.Has never block:
+// they only take Host.mu, which is never held during I/O or a call to libvirt or QEMU. Everything that can block runs in
+// a goroutine of its own guest. Only trials and rehearsals wait for each other, because a host runs one at a time.
 package replica

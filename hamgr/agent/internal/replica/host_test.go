@@ -35,7 +35,7 @@ func TestStoppingDoesNotInterruptARestore(t *testing.T) {
 	c := newCluster(t, true)
 	c.protect()
 	c.activate = func(ctx context.Context) error {
-		c.Host.stop()
+		c.stop()
 		return ctx.Err()
 	}
 	c.decide(core.FailOver)
@@ -49,7 +49,7 @@ func TestFailedRestoreIsReportedWhileStopping(t *testing.T) {
 	c := newCluster(t, true)
 	c.protect()
 	c.activate = func(context.Context) error {
-		c.Host.stop()
+		c.stop()
 		return errRejected
 	}
 	c.decide(core.FailOver)

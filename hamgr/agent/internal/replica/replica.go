@@ -42,7 +42,7 @@ type replica struct {
 	conn     net.Conn // of the session; nil if the replica was opened from disk_dir
 	disks    *storage.Disks
 	resync   protocol.Resync
-	seeder   *seed.Sender     // copies the disks to the next backup host on request; nil without a session
+	seeder   *seed.Sender     // copies the disks to the next backup host on request; may be nil
 	standby  *standby.Standby // nil in restart mode
 	qemu     qemu             // controls standby
 	recorder *input.Recorder  // holds the copies of the guest's incoming packets; nil if there are none

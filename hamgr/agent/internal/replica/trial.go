@@ -49,6 +49,9 @@ func (h *Host) trial(ctx context.Context, name string, run func(context.Context,
 	return h.call(ctx, name, standbyTimeout, func(s *slot) error {
 		h.mu.Lock()
 		s.cancelTrial = cancel
+		if s.order != nil && s.order.Generation != s.finished.Load() { // The failover came before this call started.
+			cancel()
+		}
 		h.mu.Unlock()
 		return run(ctx, s.replica)
 	})
