@@ -40,7 +40,7 @@ func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
 
 // copyWatch follows the copies of one guest during one step.
 type copyWatch struct {
-	ranOn   map[string]bool
+	ranOn   map[string]bool // by host, and by host and directory
 	exposed bool // in the previous list
 }
 
@@ -53,8 +53,13 @@ func (w *copyWatch) observe(copies []apiv1.DiskCopy) error {
 	hosts := map[string]bool{}
 	var list []string
 	for _, c := range copies {
-		w.ranOn[c.Host] = w.ranOn[c.Host] || c.Running || c.State == core.CopyUpToDate && c.Role == core.RolePrimary
-		bootable := !c.Diverged && (c.State == core.CopyUpToDate || c.State == core.CopyOutdated)
+		place := c.Host + ":" + c.Dir
+		if c.Running || c.State == core.CopyUpToDate && c.Role == core.RolePrimary {
+			w.ranOn[c.Host], w.ranOn[place] = true, true
+		}
+		// After the cluster state was restored, even the disks that the guest has just left count as diverged.
+		related := !c.Diverged || w.ranOn[place]
+		bootable := related && (c.State == core.CopyUpToDate || c.State == core.CopyOutdated)
 		recent := c.Dir != "" || w.ranOn[c.Host] // hamgr never deletes the user's images, however old they are.
 		if bootable && recent || c.State == core.CopyUnknown {
 			hosts[c.Host] = true

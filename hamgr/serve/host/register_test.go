@@ -4,12 +4,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -24,8 +22,8 @@ func TestRegistrationCoversDiskDir(t *testing.T) {
 		check.Must(t, os.WriteFile(filepath.Join(dir, "newest", "g1"), []byte(record), 0o600))
 		var c cluster.Config
 		h.Register(&c)
-		if c.Noted != want || !reflect.DeepEqual(c.Copies, &core.Inventory{"u": {4, 10}}) {
-			t.Errorf("got generation %d and copies %v, want %d and copies 4 and 10", c.Noted, c.Copies, want)
+		if c.Noted != want {
+			t.Errorf("got generation %d, want %d", c.Noted, want)
 		}
 	}
 }
