@@ -206,6 +206,17 @@
   undo: rm $dir/balanced
   seen: test -e $dir/balanced
 
+- name: host-drained
+  what: the host is drained, which seeds the disks first, and is then returned to service
+  hosts: [stock, container]
+  on: [primary, backup]
+  limit: {primary: planned-move, backup: backup-fails}
+  lasts: [500ms, 3s]
+  ends: [replica]
+  do: touch $dir/drained && { hamgr drain --timeout 12s || true; } # a slow drain is cancelled
+  undo: hamgr undrain; rm $dir/drained
+  seen: test -e $dir/drained
+
 - name: settings-broken
   what: hamgr's settings have a mistake, and it is restarted meanwhile
   hosts: [stock]

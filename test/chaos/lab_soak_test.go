@@ -76,7 +76,7 @@ func eachFault(t *testing.T, kind lab.Kind) {
 		return f.Switch || f.Name == "memory-short" || f.Name == "memory-exhausted"
 	})
 	// These need a protected guest with a disk, so only the campaigns can inject them.
-	needsProtection := regexp.MustCompile(`guest-off|guest-backed-up|guest-rehearsed|guest-balanced|defined-anew|disk-full|replica-directory`)
+	needsProtection := regexp.MustCompile(`guest-off|guest-backed-up|guest-rehearsed|guest-balanced|defined-anew|disk-full|replica-directory|host-drained`)
 	faults = slices.DeleteFunc(faults, func(f catalogue.Fault) bool { return needsProtection.MatchString(f.Name) })
 	slices.SortStableFunc(faults, func(x, y catalogue.Fault) int { return deadly(x) - deadly(y) })
 	for _, f := range faults {

@@ -60,9 +60,15 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	}
 	v.injected = time.Now()
 	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n), allowance: w.large.Allowance()}
-	if v.Faults, err = in.inject(ctx, steps); err != nil {
+	endWatch := w.watchPlannedWork(ctx, steps)
+	v.Faults, err = in.inject(ctx, steps)
+	if exposed := endWatch(); exposed != nil {
+		v.Guests[0].broken("%v", exposed)
+	}
+	if err != nil {
 		return v, err
 	}
+	w.undrain(ctx, v.Faults)
 	if v.stuck() {
 		return v, nil
 	}

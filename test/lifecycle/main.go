@@ -3,7 +3,7 @@
 //
 // Every step starts and ends with all hosts up and all guests protected. After each step, the cluster is compared with
 // a model of what the guests have acknowledged (checks.go). To add a procedure, add a row to the table in steps.go.
-// Some steps overlap two procedures (overlap.go), and planned work is also watched while it runs (secondcopy.go).
+// Some steps overlap two procedures (overlap.go), and planned work is also watched while it runs (package secondcopy).
 //
 // The seed determines the guests and the steps. Steps refer to hosts by their role for a guest, so any part of a
 // sequence can be replayed with -replay.
@@ -23,6 +23,7 @@ import (
 
 	"github.com/hamgr/hamgr/test/internal/large"
 	"github.com/hamgr/hamgr/test/internal/release"
+	"github.com/hamgr/hamgr/test/internal/secondcopy"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -145,6 +146,18 @@ func (c *cluster) perform(ctx context.Context, s step) error {
 		err = c.check(ctx)
 	}
 	return errors.Join(exposed, err)
+}
+
+func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
+	var hosts []*lab.Host
+	for _, name := range c.hostsExcept() {
+		hosts = append(hosts, c.bed.Host(name))
+	}
+	var guests []string
+	for _, g := range c.guests {
+		guests = append(guests, g.name)
+	}
+	return secondcopy.Watch(ctx, hosts, guests)
 }
 
 // resetModel accepts the guests' hosts and data as they are, so that one fault does not fail all later steps.

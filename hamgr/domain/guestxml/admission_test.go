@@ -53,3 +53,15 @@ func TestAdmission(t *testing.T) {
 		want("tuned", AdmissionProblems(text, d), c.tuned)
 	}
 }
+
+// No mode tracks the variables of a firmware that keeps them in its own image.
+func TestWritableFirmwareIsReplicatedOrRefused(t *testing.T) {
+	const text = `<domain type='kvm'><name>g1</name><os><loader readonly='no' type='pflash'>/OVMF.fd</loader></os></domain>`
+	d, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := strings.Join(AdmissionProblems(text, d), "; "); !strings.Contains(got, "writes to its own image") {
+		t.Errorf("got %q, want a refusal", got)
+	}
+}

@@ -1,47 +1,58 @@
-package main
+// Package secondcopy checks the promise that planned work always leaves a bootable copy of a guest on a second host.
+package secondcopy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
-// watchInterval is much shorter than a resync of the smallest guest, which includes a copy of its memory.
-const watchInterval = 100 * time.Millisecond
+// interval is much shorter than a resync of the smallest guest, which includes a copy of its memory.
+const interval = 100 * time.Millisecond
 
-// watchSecondCopies lists each guest's copies continuously. The returned function ends that, and fails if a guest has
+// Watch asks the hosts continuously for each guest's copies. The returned function ends that, and fails if a guest has
 // had a bootable copy on only one host.
-func (c *cluster) watchSecondCopies(ctx context.Context) (end func() error) {
+func Watch(ctx context.Context, hosts []*lab.Host, guests []string) (end func() error) {
 	ctx, cancel := context.WithCancel(ctx)
-	hosts := c.hostsExcept()
-	result := make(chan error, 1)
-	go func() {
-		result <- c.eachGuest(ctx, func(ctx context.Context, g *guest) error {
-			var w copyWatch
-			for turn := 0; wait.Sleep(ctx, watchInterval) == nil; {
-				disks, err := c.api(hosts[turn%len(hosts)]).Disks(ctx, g.name, nil)
-				if err != nil { // That host may be restarting.
-					turn++
-				} else if err := w.observe(disks.Copies); err != nil {
-					c.log.Printf("%s: %v", g.name, err)
-					return err
-				}
-			}
-			return nil
-		})
-	}()
-	return func() error { cancel(); return <-result }
+	results := make(chan error, len(guests))
+	for _, guest := range guests {
+		go func() { results <- watch(ctx, hosts, guest) }()
+	}
+	return func() (err error) {
+		cancel()
+		for range guests {
+			err = errors.Join(err, <-results)
+		}
+		return err
+	}
+}
+
+func watch(ctx context.Context, hosts []*lab.Host, guest string) error {
+	var w copyWatch
+	for turn := 0; wait.Sleep(ctx, interval) == nil; {
+		socket := fmt.Sprintf("/proc/%d/root/run/hamgr/hamgr.sock", hosts[turn%len(hosts)].Pid())
+		disks, err := client.NewSocketClient(socket).Disks(ctx, guest, nil)
+		if err != nil { // That host may be restarting.
+			turn++
+		} else if err := w.observe(disks.Copies); err != nil {
+			return fmt.Errorf("%s, at %s: %w", guest, time.Now().UTC().Format(time.TimeOnly), err)
+		}
+	}
+	return nil
 }
 
 // copyWatch follows the copies of one guest during one step.
 type copyWatch struct {
 	ranOn   map[string]bool // by host, and by host and directory
-	exposed bool // in the previous list
+	exposed bool            // in the previous list
 }
 
 // observe fails if two successive lists have a bootable copy on fewer than two hosts. One list proves nothing, because

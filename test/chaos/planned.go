@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/internal/secondcopy"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// hostDrained is the fault that seeds disks.
+const hostDrained = "host-drained"
+
+// plannedWork lists the faults that must leave each guest a bootable copy on a second host at every moment.
+var plannedWork = []string{hostDrained, "guest-balanced", "reboot", "shutdown"}
+
+// watchPlannedWork checks that promise if a run consists of planned work. The returned function ends the check.
+func (w *world) watchPlannedWork(ctx context.Context, steps []step) (end func() error) {
+	unplanned := slices.ContainsFunc(steps, func(s step) bool { return !slices.Contains(plannedWork, s.Fault) })
+	var guests []string
+	for _, g := range w.guests {
+		if g.records != nil && !unplanned {
+			guests = append(guests, g.Name)
+		}
+	}
+	var hosts []*lab.Host
+	for _, name := range w.hosts() {
+		hosts = append(hosts, w.Host(name))
+	}
+	return secondcopy.Watch(ctx, hosts, guests)
+}
+
+// undrain returns the drained hosts to service, in case another fault has kept them from doing that themselves.
+func (w *world) undrain(ctx context.Context, faults []done) {
+	for _, d := range faults {
+		if d.Fault == hostDrained && d.Host != "" {
+			wait.Within(ctx, w.bound, settle, func() bool {
+				_, err := w.Hamgr(ctx, w.awake(), "undrain", d.Host)
+				return err == nil
+			})
+		}
+	}
+}
