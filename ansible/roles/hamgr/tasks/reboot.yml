@@ -57,11 +57,18 @@
       vars:
         hamgr_proves: "{{ hamgr_step.behind and hamgr_host.qemu | length > 0 and not hamgr_reboot_solo | bool }}"
       block:
+        # Only an ordinary drain waits until the guests' disks are seeded on their next hosts.
         - name: Drain the host
           ansible.builtin.command: >-
-            hamgr drain --until-restart --timeout {{ hamgr_patience | int }}s {{ '--wait -o json' if hamgr_proves | bool else '' }}
+            hamgr drain {{ '--until-restart' if hamgr_reboot_solo | bool else '' }} --timeout {{ hamgr_patience | int }}s -o json
           register: hamgr_drained
           changed_when: true
+
+        - name: Let the host return to service after its reboot
+          ansible.builtin.shell: >-
+            hamgr undrain {{ hamgr_here | quote }} && hamgr drain --until-restart --timeout {{ hamgr_patience | int }}s
+          changed_when: true
+          when: not hamgr_reboot_solo | bool
 
         - name: Verify that the guests are protected without this host
           ansible.builtin.assert:
