@@ -120,6 +120,7 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	a.work.Go(func() { a.watchCopies(ctx) })
 	a.work.Go(func() { a.reportReady(ctx) })
 	a.work.Go(func() { a.mergeOverlays(ctx) })
+	a.work.Go(func() { a.returnMemory(ctx) })
 	a.work.Go(func() { a.hour.Follow(ctx, a.measure) })
 	for _, run := range addOns {
 		a.work.Go(func() { run(ctx) })

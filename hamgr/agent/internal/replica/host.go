@@ -179,6 +179,9 @@ func (h *Host) slotLocked(name string) *slot {
 // Has reports whether this host has a replica of a guest, even if that is being restored or released.
 func (h *Host) Has(name string) bool { return h.replicas()[name] != nil }
 
+// Empty reports whether this host has no replicas.
+func (h *Host) Empty() bool { return len(h.replicas()) == 0 }
+
 // idle reports whether the slot of a guest leaves its copies in disk_dir alone.
 func (h *Host) idle(name string) bool {
 	h.mu.Lock()
