@@ -3064,6 +3064,8 @@ components:
           type: string
         host:
           type: string
+        pending:
+          type: boolean
         position:
           $ref: '#/components/schemas/core.Position'
         problem:

@@ -29,13 +29,14 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	if err != nil {
 		return nil, err
 	}
-	inUse := func(path string) (bool, error) { return image.InUse(ctx, a.node.Libvirt, []string{path}, "") }
+	inUse := func(path, except string) (bool, error) { return image.InUse(ctx, a.node.Libvirt, []string{path}, except) }
 	detached, err := detachedDisks(a.node.Disks(), name, s, inUse)
 	return append(copies, detached...), err
 }
 
 // detachedDisks lists the disks that were detached from guests with this name. It omits those that are in use again.
-func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(path string) (bool, error),
+// inUse ignores the inactive definition of the guest with the UUID except.
+func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(path, except string) (bool, error),
 ) (disks []apiv1.DiskCopy, err error) {
 	guests, err := store.Guests(s)
 	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return g.Name != name }) {
@@ -45,8 +46,10 @@ func detachedDisks(store diskstore.Store, name string, s core.State, inUse func(
 				Host: store.Host, Role: core.RolePrimary, State: core.CopyOutdated, Diverged: true,
 			}}
 			var stat unix.Stat_t
-			used, useErr := inUse(path)
-			if err := errors.Join(useErr, unix.Stat(path, &stat)); err != nil {
+			used, useErr := inUse(path, g.UUID)
+			defined, defineErr := inUse(path, "")
+			disk.Pending = defined
+			if err := errors.Join(useErr, defineErr, unix.Stat(path, &stat)); err != nil {
 				disk.State, disk.Problem = core.CopyUnknown, err.Error()
 			} else {
 				disk.Bytes, disk.Written = uint64(stat.Blocks)*512, time.Unix(stat.Mtim.Unix())

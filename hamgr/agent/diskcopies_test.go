@@ -36,20 +36,22 @@ func TestDetachedDisksAreListed(t *testing.T) {
 	store := diskstore.Store{Host: "h2", Dir: t.TempDir()}
 	dir := store.CopyDir(diskstore.Guest{Name: "g1", UUID: "u"}, 5)
 	check.Must(t, os.MkdirAll(dir, 0o700))
-	for _, name := range []string{"vda.raw", "vdb.raw", "vdc.raw"} {
+	for _, name := range []string{"vda.raw", "vdb.raw", "vdc.raw", "vdd.raw"} {
 		check.Must(t, os.WriteFile(filepath.Join(dir, name), make([]byte, 1<<16), 0o600))
 		check.Must(t, storage.Record(dir, name))
 		check.Must(t, storage.SetDetached(filepath.Join(dir, name), true))
 	}
-	inUse := func(path string) (bool, error) {
+	inUse := func(path, except string) (bool, error) {
 		if filepath.Base(path) == "vdc.raw" {
 			return false, os.ErrDeadlineExceeded
 		}
-		return filepath.Base(path) == "vda.raw", nil
+		return filepath.Base(path) == "vda.raw" || filepath.Base(path) == "vdd.raw" && except != "u", nil
 	}
 	got, err := detachedDisks(store, "g1", core.State{}, inUse)
-	if err != nil || len(got) != 2 || got[0].Files[0] != dir+"/vdb.raw" || got[0].Bytes == 0 || got[1].Problem == "" {
+	if err != nil || len(got) != 3 || got[0].Files[0] != dir+"/vdb.raw" || got[0].Bytes == 0 || got[1].Problem == "" {
 		t.Errorf("got %+v and %v, want vdb with its size and vdc with a problem", got, err)
+	} else if got[0].Pending || !got[2].Pending {
+		t.Errorf("got %+v, want only vdd to be attached at the next start", got)
 	}
 	if got, err := detachedDisks(store, "g2", core.State{}, inUse); len(got) > 0 || err != nil {
 		t.Errorf("got %+v and %v for another guest, want nothing", got, err)

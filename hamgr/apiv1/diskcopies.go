@@ -22,7 +22,8 @@ type DiskCopy struct {
 	// Detached is set if this is no copy of all disks, but one disk that was detached from the guest. Files has its
 	// path. It may have data that exists nowhere else, so it also counts as diverged.
 	Detached bool   `json:"detached,omitempty"`
-	Bytes    uint64 `json:"bytes,omitempty"` // the space that a detached disk occupies
+	Bytes    uint64 `json:"bytes,omitempty"`   // the space that a detached disk occupies
+	Pending  bool   `json:"pending,omitempty"` // the guest's definition attaches the detached disk at its next start
 }
 
 // KeepRequest chooses between the diverged copies of a guest.

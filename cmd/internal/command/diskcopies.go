@@ -61,6 +61,10 @@ func showDetached(w io.Writer, disks []apiv1.DiskCopy) {
 			fmt.Fprintf(w, "\nThe detached disk %s on %s cannot be examined: %s\n", path, d.Host, d.Problem)
 			continue
 		}
+		if d.Pending {
+			fmt.Fprintf(w, "\nThe guest's next start on %s attaches %s.\n", d.Host, path)
+			continue
+		}
 		fmt.Fprintf(w, "\n%s keeps a detached disk (%d MiB, last written %s). If you do not need its data, run on %s:\n"+
 			"  rm %s\n", d.Host, (d.Bytes+1<<20-1)>>20, d.Written.Local().Format(time.DateTime), d.Host, shell.Arg(path))
 	}
