@@ -19,6 +19,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -124,6 +125,26 @@ func TestLibvirtGuests(t *testing.T) {
 	b.standby(g.XML)
 	if got := find("runs"); len(got) != 0 {
 		t.Errorf("a standby is listed: %+v", got)
+	}
+}
+
+// TestLibvirtGuestsOmitARehearsal checks that a rehearsal is not listed, although it runs like any guest.
+func TestLibvirtGuestsOmitARehearsal(t *testing.T) {
+	b := newBench(t)
+	g := b.guest("rehearsed")
+	socket := filepath.Join(b.dir, "nbd")
+	b.must(os.WriteFile(socket, nil, 0o600))
+	r, err := standby.Rehearse(b.ctx, b.h, standby.RehearsalSpec{Spec: standby.Spec{XML: g.XML}, Boot: true, Socket: socket, Dir: b.dir})
+	b.must(err)
+	defer func() { b.must(r.End()) }()
+	b.must(r.Run(b.ctx))
+	all, err := b.h.Guests(b.ctx)
+	b.must(err)
+	listed := func(name string) bool {
+		return slices.ContainsFunc(all, func(g apiv1.HostGuest) bool { return g.Domain == name })
+	}
+	if !listed(g.Name) || listed(r.Name) {
+		t.Errorf("the guests are %+v, want %s without %s", all, g.Name, r.Name)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 // All rehearsals have the same name and UUID. A host runs only one at a time, and libvirt keeps a log for each name.
 const (
-	rehearsalName = "hamgr-rehearsal"
+	rehearsalName = virt.RehearsalName
 	rehearsalUUID = "68616d67-722d-4265-a865-617273616c00"
 )
 

@@ -14,14 +14,18 @@ import (
 // another host. libvirt lists it like any other domain, but a Mark in its metadata identifies it. A rehearsal is a
 // similar, isolated copy that tests a failover.
 
-// Guests lists the guests of this host, including those that are off. It omits standbys.
+// RehearsalName is the name of a rehearsal in libvirt.
+const RehearsalName = "hamgr-rehearsal"
+
+// Guests lists the guests of this host, including those that are off. It omits standbys and rehearsals.
 func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	return CollectDomains(ctx, h, 0, func(d *libvirt.Domain) (g apiv1.HostGuest, ok bool) {
 		state, err := stateOf(d)
 		if err != nil {
 			return g, false
 		}
-		if state.mayBeStandby() {
+		name, nameErr := d.GetName()
+		if state.mayBeStandby() || name == RehearsalName { // A rehearsal runs, but keeps the mark of a standby.
 			if m, err := LiveMark(d); err != nil || m.isWaiting() {
 				return g, false
 			}
@@ -30,7 +34,6 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 		if err != nil {
 			return g, false
 		}
-		name, nameErr := d.GetName()
 		uuid, uuidErr := d.GetUUIDString()
 		g = apiv1.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !state.stopped()}
 		g.Snapshots, _ = d.SnapshotNum(0) // The number is only used for a warning.

@@ -23,6 +23,7 @@
       changed_when: false
 
     # A guest may be here only because it is waiting to return to an earlier host, so the earlier record wins.
+    # A host that runs an older release lists a rehearsal among its guests.
     - name: Record where the guests run
       ansible.builtin.set_fact:
         hamgr_here: "{{ hamgr_seen.node }}"
@@ -34,7 +35,7 @@
           | combine(ansible_play_hosts_all | map('extract', hostvars) | selectattr('hamgr_origins', 'defined') | map(attribute='hamgr_origins') | list) }}
         hamgr_exposed: >-
           {{ hamgr_seen.guests | default([]) | selectattr('node', 'equalto', hamgr_seen.node) | selectattr('running', 'defined') | selectattr('running')
-          | map(attribute='domain') | difference(hamgr_seen.protections | map(attribute='domain') | list) }}
+          | map(attribute='domain') | difference(hamgr_seen.protections | map(attribute='domain') | list + ['hamgr-rehearsal']) }}
       vars:
         hamgr_seen: "{{ hamgr_guests_before.stdout | from_json }}"
 
