@@ -8,22 +8,16 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
 // jobs begins the names of all jobs and sockets of this package.
 const jobs = "hamgr-"
-
-// pollEvery is how often QEMU is asked about a job that is to end.
-const pollEvery = 10 * time.Millisecond
 
 // Disk is one disk of a guest.
 type Disk struct {
@@ -81,10 +75,13 @@ type job struct {
 	Done   uint64 `json:"offset"`
 	Total  uint64 `json:"len"`
 	Ready  bool   `json:"ready"`
+	Status string `json:"status"`
 	Synced *bool  `json:"actively-synced"` // since QEMU 8.2
 }
 
-// Query asks for the progress of all mirrors. One that has failed is not among them any more.
+func (j job) inSync() bool { return j.Ready && (j.Synced == nil || *j.Synced) }
+
+// Query asks for the progress of all mirrors. One that has failed is not among them any more, unless it is parked.
 func Query(ctx context.Context, c *qmp.Client) (p Progress, err error) {
 	list, err := query(ctx, c)
 	p.Synced = true
@@ -92,7 +89,7 @@ func Query(ctx context.Context, c *qmp.Client) (p Progress, err error) {
 		p.Jobs++
 		p.Done += j.Done
 		p.Total += j.Total
-		p.Synced = p.Synced && j.Ready && (j.Synced == nil || *j.Synced)
+		p.Synced = p.Synced && j.inSync()
 	}
 	return p, err
 }
@@ -100,27 +97,4 @@ func Query(ctx context.Context, c *qmp.Client) (p Progress, err error) {
 func query(ctx context.Context, c *qmp.Client) (list []job, err error) {
 	err = c.Execute(ctx, "query-block-jobs", nil, &list)
 	return slices.DeleteFunc(list, func(j job) bool { return !strings.HasPrefix(j.ID, jobs) }), err
-}
-
-// Stop ends all mirrors of a guest, also those of an earlier process, and returns when none is left. Marks go on.
-func Stop(ctx context.Context, c *qmp.Client) error {
-	for {
-		list, err := query(ctx, c)
-		if err != nil {
-			return err
-		}
-		if len(list) == 0 {
-			return stopReading(ctx, c)
-		}
-		for _, j := range list {
-			var refused *qmp.CommandError // it is ending already
-			err := c.Execute(ctx, "block-job-cancel", map[string]any{"device": j.ID, "force": true}, nil)
-			if err != nil && !errors.As(err, &refused) {
-				return err
-			}
-		}
-		if err := wait.Sleep(ctx, pollEvery); err != nil {
-			return fmt.Errorf("QEMU did not stop its mirror jobs: %w", err)
-		}
-	}
 }

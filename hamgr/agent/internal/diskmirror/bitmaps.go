@@ -125,9 +125,12 @@ func momentOf(name string) (m wire.Moment, ok bool) {
 	return wire.Moment{Session: session, Epoch: n}, ok && err == nil
 }
 
-// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU.
+// RemoveBitmaps removes all of hamgr's dirty bitmaps from a guest's QEMU, and any mirror jobs that a dead process has left.
 func RemoveBitmaps(ctx context.Context, host *virt.Host, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
+	if err := mirror.Stop(ctx, host.Monitor(name)); err != nil {
+		return err
+	}
 	return mirror.Unmark(ctx, host.Monitor(name), func(string) bool { return false })
 }

@@ -153,9 +153,12 @@ func (m *Mirror) Close(failingOver bool) {
 	exited := m.qemuExited()
 	m.queue.fail(errClosed)
 	m.bitmaps.cancel()
+	m.bitmaps.wait()
+	if !failingOver && !exited && len(m.session.Volumes) > 0 {
+		m.leaveQEMU()
+	}
 	m.disconnect()
 	m.sending.Wait()
-	m.bitmaps.wait()
 	if exited {
 		m.keepLastWrites()
 	}
@@ -164,13 +167,14 @@ func (m *Mirror) Close(failingOver bool) {
 	}
 	m.queue.discard()
 	m.tpm.close()
-	if failingOver || len(m.session.Volumes) == 0 {
-		return
-	}
+}
+
+// leaveQEMU stops the mirror jobs, which is only safe while their servers still run.
+func (m *Mirror) leaveQEMU() {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(m.ctx), commandTimeout)
 	defer cancel()
 	if err := m.stopJobs(ctx); err != nil {
-		m.log.Warn("could not stop QEMU's mirror jobs; they will end at the next write", "err", err)
+		m.log.Warn("could not stop QEMU's mirror jobs; the next session will stop them", "err", err)
 	} else if err := image.CloseDetached(ctx, m.libvirt, m.session.Info, m.session.Volumes); err != nil {
 		m.log.Warn("could not check whether QEMU keeps a detached disk open", "err", err)
 	}
@@ -178,15 +182,19 @@ func (m *Mirror) Close(failingOver bool) {
 
 // disconnect closes the NBD connections. No write reaches the queue after it has returned.
 func (m *Mirror) disconnect() {
+	m.hangUp()
+	m.servers.Wait()
+	m.conns = nil
+}
+
+func (m *Mirror) hangUp() {
 	for _, conn := range m.conns {
 		conn.Close()
 	}
-	m.servers.Wait()
-	m.conns = nil
 }
 
 func (m *Mirror) stopJobs(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	return mirror.Stop(ctx, m.monitor())
+	return mirror.StopServed(ctx, m.monitor(), m.hangUp)
 }

@@ -88,6 +88,29 @@ func TestCopyEndsWithTheSession(t *testing.T) {
 	}
 }
 
+// TestRefusedWriteEndsTheCommits checks that QEMU sees no error, and that no epoch without the write can be committed.
+func TestRefusedWriteEndsTheCommits(t *testing.T) {
+	for name, write := range map[string]func(lenientTarget) error{
+		"data":   func(to lenientTarget) error { return to.Write(0, []byte{1}) },
+		"zeroes": func(to lenientTarget) error { return to.Zero(0, 1) },
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		q := newQueue(ctx, func(error) {})
+		q.committed(1)
+		q.queued = maxQueued
+		cancel()
+		if err := write(lenientTarget{&target{queue: q}}); err != nil {
+			t.Errorf("%s: QEMU is told %v", name, err)
+		}
+		if _, err := q.endEpoch(); err == nil {
+			t.Errorf("%s: an epoch ended without the write", name)
+		}
+		if _, _, complete := q.uncommitted(); complete {
+			t.Errorf("%s: the last writes count as complete", name)
+		}
+	}
+}
+
 // TestFirstCopyWithoutZeroes: QEMU sends all of a thin volume, and the backup has room for what is in use. A guest's own writes stay as they are.
 func TestFirstCopyWithoutZeroes(t *testing.T) {
 	const block = wire.SumBlock

@@ -202,7 +202,7 @@ func (q *queue) sent(epoch uint64) error {
 	})
 }
 
-// fail makes all further writes fail. That stops the mirror job, but the guest sees no error.
+// fail makes the queue refuse all further writes. The guest sees no error.
 func (q *queue) fail(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

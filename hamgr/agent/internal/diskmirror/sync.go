@@ -120,7 +120,7 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 	return mirror.Start(ctx, m.monitor(), disk, func(conn *net.UnixConn) {
 		m.conns = append(m.conns, conn)
 		m.servers.Go(func() {
-			to := &target{queue: m.queue, cache: m.cache, disk: i}
+			to := lenientTarget{&target{queue: m.queue, cache: m.cache, disk: i}}
 			if err := nbd.Serve(conn, m.session.Volumes[i].Size, to); err != nil {
 				m.log.Info("a disk is no longer mirrored", "disk", disk.Name, "cause", err)
 			}
@@ -142,7 +142,7 @@ func (m *Mirror) awaitCopy() error {
 		case p.Jobs < len(m.conns):
 			return ErrStopped
 		case p.Synced:
-			return nil
+			return mirror.Park(ctx, c)
 		case p.Done > last.Done:
 			last, moved = p, time.Now()
 		case time.Since(moved) > stallTimeout:

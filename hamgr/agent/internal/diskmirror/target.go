@@ -32,6 +32,25 @@ func (t *target) Zero(offset, length uint64) error {
 	return t.limit.put(t.queue, wire.DiskWrite{Disk: t.disk, Offset: offset, Length: length})
 }
 
+// lenientTarget acknowledges the writes that its target refuses, because a mirror job that fails can crash QEMU (see
+// mirror.StopServed). It fails the queue instead, so that no later epoch is committed.
+type lenientTarget struct{ target *target }
+
+func (l lenientTarget) Write(offset uint64, data []byte) error {
+	return l.absorb(l.target.Write(offset, data))
+}
+
+func (l lenientTarget) Zero(offset, length uint64) error {
+	return l.absorb(l.target.Zero(offset, length))
+}
+
+func (l lenientTarget) absorb(err error) error {
+	if err != nil {
+		l.target.queue.fail(err)
+	}
+	return nil
+}
+
 // withoutZeroes divides a write into parts with data and parts without.
 func withoutZeroes(w wire.DiskWrite) (parts []wire.DiskWrite) {
 	for at := uint64(0); at < w.Length; {

@@ -1,0 +1,120 @@
+package nbd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// busyDisk is a large, slow disk of a real QEMU, with a mirror job.
+type busyDisk struct {
+	t    *testing.T
+	ctx  context.Context
+	qemu *qmp.Client
+	conn *net.UnixConn
+}
+
+const (
+	busyDiskSize = 256 << 30
+	// writeInterval is the time between the writes that the disk completes.
+	writeInterval = time.Second / 4
+)
+
+type discardTarget struct{}
+
+func (discardTarget) Write(uint64, []byte) error { return nil }
+func (discardTarget) Zero(uint64, uint64) error  { return nil }
+
+func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
+	t.Helper()
+	// The job's bitmaps get their own mappings, so QEMU dies as soon as it uses one that it has freed.
+	t.Setenv("MALLOC_MMAP_THRESHOLD_", "65536")
+	source := filepath.Join(t.TempDir(), "source")
+	check.Must(t, os.WriteFile(source, bytes.Repeat([]byte{1}, 4*mirror.CopyBuffer), 0o600))
+	check.Must(t, os.Truncate(source, busyDiskSize))
+	d := &busyDisk{t: t}
+	d.ctx, d.qemu = startQEMU(t, source)
+	limits := map[string]any{"iops-write": time.Second / writeInterval}
+	execute(d.ctx, t, d.qemu, "object-add", map[string]any{"qom-type": "throttle-group", "id": "limit", "limits": limits}, nil)
+	d.command("drive_add 0 if=none,id=slow,node-name=vdb,driver=throttle,throttle-group=limit," +
+		"file.driver=file,file.filename=/dev/fdset/1,file.locking=off,file.auto-read-only=off")
+	disk := mirror.Disk{Name: "vdb", Node: "vdb", Rest: inSync, Speed: 1}
+	check.Must(t, mirror.Start(d.ctx, d.qemu, disk, func(conn *net.UnixConn) {
+		d.conn = conn
+		go func() { _ = Serve(conn, busyDiskSize, discardTarget{}) }() // The tests close the socket under it.
+	}))
+	t.Cleanup(func() { _ = d.conn.Close() })
+	for p := d.progress(); !p.Synced && (inSync || p.Done == 0); p = d.progress() {
+		time.Sleep(5 * time.Millisecond)
+	}
+	if inSync {
+		check.Must(t, mirror.Park(d.ctx, d.qemu))
+	}
+	return d
+}
+
+func (d *busyDisk) command(line string) {
+	d.t.Helper()
+	execute(d.ctx, d.t, d.qemu, "human-monitor-command", map[string]any{"command-line": line}, nil)
+}
+
+func (d *busyDisk) progress() mirror.Progress {
+	d.t.Helper()
+	p, err := mirror.Query(d.ctx, d.qemu)
+	check.Must(d.t, err)
+	return p
+}
+
+// startWrites starts several writes, which complete one after another.
+func (d *busyDisk) startWrites() {
+	d.t.Helper()
+	for i := range 5 {
+		d.command(fmt.Sprintf(`qemu-io slow "aio_write -q %dG 64k"`, 100+i))
+	}
+}
+
+// stop ends the job, and checks that QEMU survives the writes in flight.
+func (d *busyDisk) stop() {
+	d.t.Helper()
+	check.Must(d.t, mirror.StopServed(d.ctx, d.qemu, func() { _ = d.conn.Close() }))
+	check.Must(d.t, mirror.Drain(d.ctx, d.qemu))
+	if p := d.progress(); p.Jobs != 0 {
+		d.t.Errorf("%d jobs are left", p.Jobs)
+	}
+}
+
+// TestQEMUSurvivesTheEndOfAMirror ends a mirror job in each possible way while the guest's writes are in flight.
+func TestQEMUSurvivesTheEndOfAMirror(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	t.Run("in sync", func(t *testing.T) {
+		d := newBusyDisk(t, true)
+		d.startWrites()
+		d.stop()
+	})
+	t.Run("still copying", func(t *testing.T) {
+		d := newBusyDisk(t, false)
+		d.startWrites()
+		if p := d.progress(); p.Jobs != 1 || p.Synced {
+			t.Fatalf("the job is not copying: %+v", p)
+		}
+		d.stop()
+	})
+	t.Run("its server dies", func(t *testing.T) {
+		d := newBusyDisk(t, true)
+		d.startWrites()
+		check.Must(t, d.conn.Close())
+		time.Sleep(4 * writeInterval) // Some of the writes fail while others are in flight.
+		d.stop()
+	})
+}
