@@ -182,7 +182,7 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 			if err != nil {
 				return err
 			}
-			disks = append(disks, verifiedDisk{v.node, run.policy, run.mirror.queue, i, read, stall})
+			disks = append(disks, verifiedDisk{v.node, run.policy, volumes, run.mirror.queue, i, read, stall})
 		}
 		for i, disk := range disks {
 			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))

@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -21,12 +22,13 @@ const verifyStepTimeout = time.Minute
 
 // verifiedDisk connects package verify to one disk of a session (verify.SparseDisk).
 type verifiedDisk struct {
-	node   *node.Node
-	policy core.Protection
-	queue  *queue
-	index  int
-	read   *nbd.Client
-	stall  *time.Timer // ends the verification when a read hangs
+	node    *node.Node
+	policy  core.Protection
+	volumes []image.Disk // all of the session
+	queue   *queue
+	index   int
+	read    *nbd.Client
+	stall   *time.Timer // ends the verification when a read hangs
 }
 
 var _ verify.SparseDisk = verifiedDisk{}
@@ -37,17 +39,31 @@ func (d verifiedDisk) Read(data []byte, offset uint64) error {
 	return d.read.Read(data, offset)
 }
 
-// ask sends a request about this disk to the backup host. It waits for one that is still merging a resync.
+// ask sends a request about this disk to the backup host.
 func (d verifiedDisk) ask(ctx context.Context, q apiv1.ChecksumRequest) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
-	defer cancel()
 	backup := d.node.Host(d.node.Cluster.State().Nodes[d.policy.Backup])
 	q.Generation, q.Disk = d.policy.Generation, d.index
-	data, err := backup.ReplicaChecksums(ctx, d.policy.Domain, q)
-	for err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict && wait.Sleep(ctx, time.Second) == nil {
-		data, err = backup.ReplicaChecksums(ctx, d.policy.Domain, q)
+	return afterMerge(ctx, d.volumes, func(ctx context.Context) ([]byte, error) {
+		return backup.ReplicaChecksums(ctx, d.policy.Domain, q)
+	})
+}
+
+// afterMerge repeats a request while the backup host is merging a resync, for as long as these volumes may need.
+func afterMerge(ctx context.Context, volumes []image.Disk, request func(context.Context) ([]byte, error)) ([]byte, error) {
+	limit := node.MergeMost
+	for _, volume := range volumes {
+		merge, _ := node.DiskTime([]wire.Disk{{Allocated: volume.Allocated}})
+		limit += merge
 	}
-	return data, err
+	for deadline := time.Now().Add(limit); ; {
+		attempt, cancel := context.WithTimeout(ctx, verifyStepTimeout)
+		data, err := request(attempt)
+		cancel()
+		merging := err != nil && apiv1.AsError(err).Code == apiv1.CodeConflict
+		if !merging || time.Now().After(deadline) || wait.Sleep(ctx, time.Second) != nil {
+			return data, err
+		}
+	}
 }
 
 func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
