@@ -29,7 +29,9 @@ func (a *Agent) DiskCopies(ctx context.Context, name string) ([]apiv1.DiskCopy, 
 	if err != nil {
 		return nil, err
 	}
-	inUse := func(path, except string) (bool, error) { return image.InUse(ctx, a.node.Libvirt, []string{path}, except) }
+	inUse := func(path, except string) (bool, error) {
+		return image.InUse(ctx, a.node.Libvirt, []string{path}, except)
+	}
 	detached, err := detachedDisks(a.node.Disks(), name, s, inUse)
 	return append(copies, detached...), err
 }
