@@ -85,6 +85,7 @@ type node struct {
 	Name    string `json:"node-name"`
 	Bitmaps []struct {
 		Name         string `json:"name"`
+		DirtyBytes   uint64 `json:"count"`
 		Recording    bool   `json:"recording"`
 		Persistent   bool   `json:"persistent"`
 		Inconsistent bool   `json:"inconsistent"`

@@ -26,12 +26,46 @@ const (
 	failTime = 100 * time.Millisecond
 )
 
-// Park pauses the jobs, so that they do not end by themselves if their server dies. It must only be called when they are
-// in sync, because a paused job copies no old data.
+// Park pauses jobs that are in sync, so that they do not end by themselves if their server dies.
+//
+// A write that began while a job was starting is not mirrored, and can mark its block in the job's bitmap even after the
+// job has reported that it is in sync. QEMU does not mirror small writes to a marked block, and a paused job would never
+// clear the mark. So Park lets the jobs run until their bitmaps are empty. It waits for the guest's writes, like Drain.
 func Park(ctx context.Context, c *qmp.Client) error {
+	for {
+		if err := tryAll(ctx, c, "block-job-pause"); err != nil {
+			return err
+		}
+		if err := Drain(ctx, c); err != nil {
+			return err
+		}
+		list, err := nodes(ctx, c)
+		if err != nil || !slices.ContainsFunc(list, node.awaitsJob) {
+			return err
+		}
+		if err := tryAll(ctx, c, "block-job-resume"); err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, pollEvery); err != nil {
+			return fmt.Errorf("QEMU's mirror jobs did not catch up: %w", err)
+		}
+	}
+}
+
+// awaitsJob reports whether a job has blocks of the node left to copy. A job's bitmap has no name.
+func (n node) awaitsJob() bool {
+	for _, b := range n.Bitmaps {
+		if b.Name == "" && b.DirtyBytes > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func tryAll(ctx context.Context, c *qmp.Client, command string) error {
 	list, err := query(ctx, c)
 	for _, j := range list {
-		err = errors.Join(err, j.try(ctx, c, "block-job-pause"))
+		err = errors.Join(err, j.try(ctx, c, command))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,29 +18,34 @@ import (
 
 // busyDisk is a large, slow disk of a real QEMU, with a mirror job.
 type busyDisk struct {
-	t    *testing.T
-	ctx  context.Context
-	qemu *qmp.Client
-	conn *net.UnixConn
+	t        *testing.T
+	ctx      context.Context
+	qemu     *qmp.Client
+	conn     *net.UnixConn
+	received atomic.Uint64 // bytes
 }
 
 const (
 	busyDiskSize = 256 << 30
+	busyDiskData = 4 * mirror.CopyBuffer
 	// writeInterval is the time between the writes that the disk completes.
 	writeInterval = time.Second / 4
 )
 
-type discardTarget struct{}
+// Write and Zero make the disk the target of its own mirror job.
+func (d *busyDisk) Write(_ uint64, data []byte) error {
+	d.received.Add(uint64(len(data)))
+	return nil
+}
 
-func (discardTarget) Write(uint64, []byte) error { return nil }
-func (discardTarget) Zero(uint64, uint64) error  { return nil }
+func (*busyDisk) Zero(uint64, uint64) error { return nil }
 
 func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 	t.Helper()
 	// The job's bitmaps get their own mappings, so QEMU dies as soon as it uses one that it has freed.
 	t.Setenv("MALLOC_MMAP_THRESHOLD_", "65536")
 	source := filepath.Join(t.TempDir(), "source")
-	check.Must(t, os.WriteFile(source, bytes.Repeat([]byte{1}, 4*mirror.CopyBuffer), 0o600))
+	check.Must(t, os.WriteFile(source, bytes.Repeat([]byte{1}, busyDiskData), 0o600))
 	check.Must(t, os.Truncate(source, busyDiskSize))
 	d := &busyDisk{t: t}
 	d.ctx, d.qemu = startQEMU(t, source)
@@ -50,7 +56,7 @@ func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 	disk := mirror.Disk{Name: "vdb", Node: "vdb", Rest: inSync, Speed: 1}
 	check.Must(t, mirror.Start(d.ctx, d.qemu, disk, func(conn *net.UnixConn) {
 		d.conn = conn
-		go func() { _ = Serve(conn, busyDiskSize, discardTarget{}) }() // The tests close the socket under it.
+		go func() { _ = Serve(conn, busyDiskSize, d) }() // The tests close the socket under it.
 	}))
 	t.Cleanup(func() { _ = d.conn.Close() })
 	for p := d.progress(); !p.Synced && (inSync || p.Done == 0); p = d.progress() {
@@ -89,6 +95,19 @@ func (d *busyDisk) stop() {
 	check.Must(d.t, mirror.Drain(d.ctx, d.qemu))
 	if p := d.progress(); p.Jobs != 0 {
 		d.t.Errorf("%d jobs are left", p.Jobs)
+	}
+}
+
+// TestParkLeavesNothingToCopy parks a job whose bitmap still has marks, which would hide later writes from the server.
+func TestParkLeavesNothingToCopy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	d := newBusyDisk(t, false)
+	check.Must(t, mirror.SetSpeed(d.ctx, d.qemu, 1<<30))
+	check.Must(t, mirror.Park(d.ctx, d.qemu))
+	if got := d.received.Load(); got != busyDiskData {
+		t.Errorf("the server has %d bytes of %d", got, busyDiskData)
 	}
 }
 

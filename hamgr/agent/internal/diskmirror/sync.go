@@ -142,7 +142,7 @@ func (m *Mirror) awaitCopy() error {
 		case p.Jobs < len(m.conns):
 			return ErrStopped
 		case p.Synced:
-			return mirror.Park(ctx, c)
+			return m.park()
 		case p.Done > last.Done:
 			last, moved = p, time.Now()
 		case time.Since(moved) > stallTimeout:
@@ -155,6 +155,13 @@ func (m *Mirror) awaitCopy() error {
 			return err
 		}
 	}
+}
+
+func (m *Mirror) park() error {
+	ctx, cancel := context.WithTimeout(m.ctx, stallTimeout)
+	defer cancel()
+	defer m.queue.widen()()
+	return mirror.Park(ctx, m.monitor())
 }
 
 // budgetShare describes the bandwidth budget that the initial syncs of a host share.
