@@ -9,13 +9,19 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
 // These functions work on a guest that has no Job.
 
 // Free ends a session that an earlier process has left in a guest's QEMU, so that the guest runs on.
 func Free(ctx context.Context, host *virt.Host, name string) error {
-	return replication.RecoverGuest(ctx, host, name)
+	if err := replication.RecoverGuest(ctx, host, name); err != nil {
+		return err
+	}
+	// Left-over jobs would keep a disk from being resized or detached. The next session stops them too.
+	_ = mirror.Stop(ctx, host.Monitor(name))
+	return nil
 }
 
 // Unmark removes hamgr's dirty bitmaps from a guest's QEMU.

@@ -11,7 +11,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/migration"
-	"github.com/hamgr/hamgr/qmp/mirror"
 )
 
 // RecoverTimeout limits one attempt to take a QEMU out of a session that has ended.
@@ -99,10 +98,6 @@ func RecoverGuest(ctx context.Context, host *virt.Host, name string) error {
 	}
 	if err == nil {
 		err = host.RestorePanicAction(ctx, name)
-	}
-	if err == nil {
-		// Left-over jobs would keep a disk from being resized or detached. The next session stops them too.
-		_ = mirror.Stop(ctx, host.Monitor(name))
 	}
 	return err
 }
