@@ -23,7 +23,7 @@ import (
 // stagingSuffix is the suffix of a staging overlay, and of the hello of its session.
 const stagingSuffix = ".later"
 
-// mergeLimit is how long a new session waits for the merge of the previous one.
+// mergeLimit is how long one call of KeepOlder works on the merge of the previous resync.
 const mergeLimit = 5 * time.Second
 
 type stagingPhase int
@@ -47,7 +47,7 @@ type staging struct {
 }
 
 // KeepOlder keeps a resumed copy unchanged until the first commit. If space runs out before that, it calls gone and
-// resyncs in place.
+// resyncs in place. It returns ErrMerging if it could not finish the merge of an earlier resync; another call continues.
 func (d *Disks) KeepOlder(gone func()) error {
 	deadline := time.Now().Add(mergeLimit)
 	for d.mergeBatch() && time.Now().Before(deadline) {
@@ -58,7 +58,7 @@ func (d *Disks) KeepOlder(gone func()) error {
 		return d.broken
 	}
 	if d.staging != nil {
-		return errors.New("storage: the previous resync is still being merged")
+		return ErrMerging
 	}
 	if err := d.syncMark(d.noted); err != nil { // pads the mark of an older version
 		return d.fail(err)

@@ -2,13 +2,17 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -70,11 +74,7 @@ func (r *replica) chooseResync() error {
 // memory. If there is space, a resync leaves the old contents intact until its first commit.
 func (r *replica) prepareDisks() error {
 	if r.disks.Since() != nil {
-		err := r.disks.KeepOlder(func() { r.noSpare("there is not enough space for its stale replica beside the resync") })
-		if err != nil {
-			r.noSpare(err.Error())
-		}
-		if errors.Is(err, storage.ErrBroken) {
+		if err := r.stageResync(r.disks.KeepOlder); err != nil {
 			return err
 		}
 	}
@@ -82,6 +82,29 @@ func (r *replica) prepareDisks() error {
 		return nil
 	}
 	return r.disks.WriteHello(r.hello)
+}
+
+// stageResync calls keepOlder until the merge of the previous resync is over, because a resync in place would spoil the
+// only second copy. If the primary gives up first, its next session continues the merge. The last writes of a guest that
+// has shut down do not wait, because they are few and are not offered again.
+func (r *replica) stageResync(keepOlder func(gone func()) error) error {
+	merge, _ := node.DiskTime(r.hello.Disks)
+	deadline := time.Now().Add(node.MergeMost + merge)
+	for {
+		err := keepOlder(func() { r.noSpare("there is not enough space for its stale replica beside the resync") })
+		switch {
+		case err == nil:
+			return nil
+		case !errors.Is(err, storage.ErrMerging) || r.hello.Last:
+			r.noSpare(err.Error())
+			if errors.Is(err, storage.ErrBroken) {
+				return err
+			}
+			return nil
+		case time.Now().After(deadline) || r.obsolete(r.node.Cluster.State()) || wait.Sleep(r.ctx, node.Pause) != nil:
+			return fmt.Errorf("%s is still merging the previous resync", r.node.Name)
+		}
+	}
 }
 
 // resumeDisks opens a copy that the primary can bring up to date from its dirty bitmap, if there is one.
