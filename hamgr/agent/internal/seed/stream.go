@@ -86,6 +86,7 @@ func (j *job) send(ctx context.Context) error {
 	if err := s.greet(); err != nil {
 		return err
 	}
+	defer func() { j.setbacks.ended(s.read) }()
 	return s.sendPasses(follower)
 }
 
@@ -238,7 +239,7 @@ func (s *stream) advance(bytes uint64) {
 		progress.RemainingSeconds = int(elapsed.Seconds() * (total - done) / done)
 	}
 	s.progress.Store(progress)
-	if elapsed > recoveredAfter {
+	if elapsed > recoveredAfter && s.setbacks.passed(s.read) {
 		s.become(core.SeedState{})
 	}
 }
