@@ -27,6 +27,9 @@ const (
 	maxTurnWait = 12 * time.Hour
 )
 
+// maxClaimHold is how long a host renews a claim, so that another host takes over if this one's storage hangs.
+var maxClaimHold = 6 * time.Hour
+
 // backupRun is one execution of hamgr backup --all or --once-per.
 type backupRun struct {
 	job     *backupJob
@@ -135,15 +138,27 @@ func (r *backupRun) backUp(guest string) (o backupOutcome) {
 	ctx := r.cmd.Context()
 	o.Domain = guest
 	defer func() { r.endClaim(guest, o.Backup != nil) }()
+	var queued time.Time // since when the guest has waited for other guests of this host
 	for announced := ""; ; {
 		turn, err := r.ask(ctx, guest)
 		if err != nil {
 			o.err = err
 			return o
 		}
-		if turn.Skip || !turn.Granted && time.Since(r.claim.Run) > maxTurnWait {
+		if turn.Skip {
 			o.Skipped = turn.Reason
 			return o
+		}
+		if !turn.Granted && time.Since(r.claim.Run) > maxTurnWait {
+			o.err = fmt.Errorf("%s was not backed up within %v: %s", guest, maxTurnWait, turn.Reason)
+			return o
+		}
+		if !turn.Granted || queued.IsZero() {
+			queued = time.Now()
+		} else if time.Since(queued) > maxClaimHold {
+			r.awaitSlot(ctx) // The claim expires meanwhile.
+			queued = time.Time{}
+			continue
 		}
 		again := time.Duration(turn.AgainMS) * time.Millisecond
 		var slot chan struct{} // A nil channel is never ready.
@@ -168,11 +183,20 @@ func (r *backupRun) backUp(guest string) (o backupOutcome) {
 	}
 }
 
+// awaitSlot returns when no backup is being written, or ctx has ended.
+func (r *backupRun) awaitSlot(ctx context.Context) {
+	select {
+	case r.slot <- struct{}{}:
+		<-r.slot
+	case <-ctx.Done():
+	}
+}
+
 // write backs up a guest, and renews its claim meanwhile.
 func (r *backupRun) write(guest string, renewEvery time.Duration) (*backupResult, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ctx, cancel := context.WithCancel(r.cmd.Context())
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), maxClaimHold)
 	defer cancel()
 	wg.Go(func() {
 		for wait.Sleep(ctx, renewEvery) == nil {

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -129,6 +131,41 @@ func TestBackupRenewsItsClaim(t *testing.T) {
 		t.Error("the interrupted backup has succeeded")
 	}
 	h.wantWritten(map[string]bool{"stuck": false})
+}
+
+// TestHungHostLetsItsClaimsExpire has one backup that hangs, and one that is queued behind it.
+func TestHungHostLetsItsClaimsExpire(t *testing.T) {
+	defer func(was time.Duration) { maxClaimHold = was }(maxClaimHold)
+	maxClaimHold = 50 * time.Millisecond
+	const plenty = 100_000
+	granted := slices.Repeat([]apiv1.BackupTurn{turnGranted}, plenty)
+	turns := map[string][]apiv1.BackupTurn{"a": granted, "b": granted}
+	h := newScheduleHost(t, turns)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	for guest := range turns {
+		h.mux.HandleFunc("POST /v1/guests/"+guest+"/snapshots", func(http.ResponseWriter, *http.Request) {
+			h.mu.Unlock()
+			defer h.mu.Lock()
+			<-ctx.Done()
+		})
+	}
+	code := make(chan int, 1)
+	go func() {
+		code <- run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, io.Discard, io.Discard)
+	}()
+	requests := func() int {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return 2*plenty - len(turns["a"]) - len(turns["b"])
+	}
+	check.Until(t, "the renewals end", func() bool {
+		before := requests()
+		time.Sleep(4 * maxClaimHold)
+		return before > 0 && requests() == before
+	})
+	interrupt()
+	check.Receive(t, code, "the exit code")
 }
 
 func TestBackupAllNeedsTheCurrentGuests(t *testing.T) {

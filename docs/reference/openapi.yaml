@@ -5266,6 +5266,12 @@ components:
         succeeded:
           format: date-time
           type: string
+        written:
+          items:
+            $ref: '#/components/schemas/core.BackupClaim'
+          type:
+            - array
+            - "null"
       type: object
     core.BackupPlace:
       properties:
@@ -5653,6 +5659,8 @@ components:
       properties:
         abandoned:
           type: string
+        cancelled:
+          type: boolean
         done:
           type: boolean
         force:

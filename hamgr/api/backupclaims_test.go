@@ -104,6 +104,26 @@ func TestBackupClaimPassesToAnotherHost(t *testing.T) {
 	}
 }
 
+func TestEachDirectoryGetsOneBackup(t *testing.T) {
+	w := newBackupWorld(t)
+	w.upgrade(t)
+	ask := func(host, dir string, end bool, want string) {
+		t.Helper()
+		q := claimOf(host)
+		q.Dir, q.Run, q.End, q.Written = dir, q.Run.Add(time.Duration(len(dir))), end, end
+		if got, err := w.client(host).ClaimBackup(t.Context(), "web1", q); err != nil || verdictOf(got) != want {
+			t.Fatalf("%s in %s: got %+v, %v, want %s", host, dir, got, err, want)
+		}
+	}
+	ask("h3", "/local", false, "granted")
+	ask("h3", "/local", true, "granted")
+	ask("h3", "/off-site", false, "granted")
+	ask("h2", "/local", false, "skip")
+	ask("h3", "/off-site", true, "granted")
+	ask("h1", "/local", false, "skip")
+	ask("h1", "/off-site", false, "skip")
+}
+
 func TestOnlyOneHostGetsTheBackupClaim(t *testing.T) {
 	w := newBackupWorld(t)
 	w.upgrade(t)

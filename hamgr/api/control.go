@@ -81,6 +81,7 @@ func (s *Server) cancelPower(r *http.Request, _ json.RawMessage) (any, error) {
 	if !p.Power.Pending() {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s has no pending stop or reboot", p.Domain)
 	}
+	p.Power.Cancelled = true
 	c := core.Command{Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power}
 	c.Cause = "cancelled by " + s.user(r)
 	err = s.agree(r.Context(), c)

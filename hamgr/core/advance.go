@@ -304,7 +304,9 @@ func markLost(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %q is protected, with its replica on %s", ErrWrongPhase, p.Domain, p.Backup)
 	}
 	p.Stopped = c.Stopped
-	p.Power.abandon("the guest was lost: " + c.Cause)
+	if p.Power.Reboot || !p.Restarts() { // Otherwise the stop applies to the restarted guest.
+		p.Power.abandon("the guest was lost: " + c.Cause)
+	}
 	if p.ColdStart { // the boot has failed
 		p.refuse(p.Primary, c)
 	}

@@ -2,11 +2,15 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
 // BackupClaimed is the command that takes, renews or ends the claim to a guest's scheduled backup.
 const BackupClaimed Kind = "backup-claimed"
+
+// maxBackupDirs limits BackupHistory.Written.
+const maxBackupDirs = 4
 
 // BackupClaim records which host makes, or has made, the latest scheduled backup of a guest. It only avoids duplicate
 // work: two simultaneous backups would both be valid.
@@ -30,5 +34,9 @@ func claimBackup(_ *State, p *Protection, c Command) (Event, bool, error) {
 	}
 	p.Backups.Claim = *c.BackupClaim
 	p.Backups.Claim.Renewed = c.Time
+	if claim := p.Backups.Claim; claim.Done {
+		others := slices.DeleteFunc(slices.Clone(p.Backups.Written), func(w BackupClaim) bool { return w.Dir == claim.Dir })
+		p.Backups.Written = slices.Concat(others[max(0, len(others)+1-maxBackupDirs):], []BackupClaim{claim})
+	}
 	return Event{}, false, nil
 }

@@ -20,7 +20,7 @@ import (
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
 	"Command.power": 7, "Command.keeps_reboot": 7, "Protection.power": 7,
-	"Power.time": 7, "Power.reboot": 7, "Power.force": 7, "Power.done": 7, "Power.abandoned": 7,
+	"Power.time": 7, "Power.reboot": 7, "Power.force": 7, "Power.done": 7, "Power.abandoned": 7, "Power.cancelled": 7,
 
 	"Command.keep": 5, "Command.keeps_disks": 5, "Protection.moved_from": 5,
 
@@ -68,7 +68,8 @@ var Since = map[string]int{
 	"Command.backup_place": 7, "BackupHistory.newest": 7, "BackupPlace.node": 7, "BackupPlace.path": 7,
 	"Command.backup_claim": 7, "BackupHistory.claim": 7, "BackupClaim.serial": 7, "BackupClaim.node": 7,
 	"BackupClaim.dir": 7, "BackupClaim.run": 7, "BackupClaim.renewed": 7, "BackupClaim.running": 7, "BackupClaim.done": 7,
-	"Command.renews": 4, "Node.problem": 4,
+	"BackupHistory.written": 7,
+	"Command.renews":        4, "Node.problem": 4,
 	"Command.revokes": 5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }

@@ -29,7 +29,7 @@ func (p Protection) RecentResets(now time.Time) []time.Time {
 // reset counts a reset, or refuses one beyond the limit. The count survives a failover and a restart of hamgr.
 func reset(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if p.Power.InProgress(c.Time) {
-		return Event{}, false, fmt.Errorf("%w: a %s of %q is pending", ErrWrongPhase, p.Power.Action(), p.Domain)
+		return Event{}, false, fmt.Errorf("%w: a %s of %q may be in progress", ErrWrongPhase, p.Power.Action(), p.Domain)
 	}
 	if p.Resets = p.RecentResets(c.Time); len(p.Resets) >= p.Probe.Restarts {
 		return Event{}, false, fmt.Errorf("%w: %q was reset %d times within an hour", ErrWrongPhase, p.Domain, len(p.Resets))

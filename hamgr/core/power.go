@@ -25,13 +25,17 @@ type Power struct {
 
 	Done      bool   `json:"done,omitempty"`
 	Abandoned string `json:"abandoned,omitempty"` // why it was not done
+	Cancelled bool   `json:"cancelled,omitempty"` // it was withdrawn, but the guest may still be acting on it
 }
 
 // Pending reports whether there is a request without an outcome.
 func (r Power) Pending() bool { return !r.Time.IsZero() && !r.Done && r.Abandoned == "" }
 
-// InProgress is Pending with a time limit, which holds even if no host can record the outcome.
-func (r Power) InProgress(now time.Time) bool { return r.Pending() && now.Sub(r.Time) < PowerLimit }
+// InProgress reports whether the guest may be acting on the request, so that it must not be reset. The time limit holds
+// even if no host can record the outcome.
+func (r Power) InProgress(now time.Time) bool {
+	return (r.Pending() || r.Cancelled) && now.Sub(r.Time) < PowerLimit
+}
 
 // Is reports whether both values describe the same request, whatever its outcome.
 func (r Power) Is(other Power) bool { return r.Time.Equal(other.Time) }
@@ -62,6 +66,7 @@ func (r *Power) abandon(why string) {
 // afterShutDown updates a pending request when the guest is off. A reboot stays pending if the guest has powered itself
 // off, which is how a guest without an agent reboots. Decide then starts it.
 func (r *Power) afterShutDown(c Command) {
+	r.Cancelled = false
 	switch {
 	case r.Pending() && !r.Reboot:
 		r.Done = true
@@ -94,6 +99,7 @@ func endPower(_ *State, p *Protection, c Command) (Event, bool, error) {
 		p.Power.Done = true
 	default:
 		p.Power.abandon(c.Cause)
+		p.Power.Cancelled = c.Power.Cancelled
 	}
 	return Event{Node: p.Primary}, true, nil
 }

@@ -77,3 +77,27 @@ func TestNoResetDuringARequestedStop(t *testing.T) {
 	}
 	c.do(Command{Kind: Reset, Time: stop.Power.Time.Add(PowerLimit)})
 }
+
+func TestNoResetAfterACancelledStop(t *testing.T) {
+	c, stop := newTimelineCluster(t, Buffer), requestPowerAt(1, false)
+	p := c.guest()
+	p.Probe.Restarts = 3
+	c.Protections["g1"] = p
+	c.do(stop, Command{Kind: PowerAbandoned, Power: &Power{Time: stop.Power.Time, Cancelled: true}, Cause: "cancelled"})
+	reset := Command{Kind: Reset, Time: stop.Power.Time.Add(time.Minute)}
+	if err := c.try(reset); !errors.Is(err, ErrWrongPhase) {
+		t.Errorf("got %v, want the reset refused while the guest may be shutting down", err)
+	}
+	if c.do(Command{Kind: ShutDown}); c.guest().Power.InProgress(reset.Time) {
+		t.Error("the stop is still in progress although the guest is off")
+	}
+}
+
+func TestStopSurvivesAnAutomaticRestart(t *testing.T) {
+	c := newTimelineCluster(t, ModeRestart)
+	c.do(requestPowerAt(1, false), Command{Kind: GoSolo}, Command{Kind: MarkLost, Stopped: true})
+	c.do(Command{Kind: Restart, Backup: c.guest().Primary})
+	if got := c.guest().Power; !got.Pending() {
+		t.Errorf("got %+v, want the stop still pending", got)
+	}
+}

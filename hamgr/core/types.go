@@ -339,7 +339,7 @@ func (s State) Clone() State {
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
-		p.After, p.Diverged = slices.Clone(p.After), slices.Clone(p.Diverged)
+		p.After, p.Diverged, p.Backups.Written = slices.Clone(p.After), slices.Clone(p.Diverged), slices.Clone(p.Backups.Written)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)

@@ -86,6 +86,12 @@ func (h *Host) Shutdown(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("set its on_poweroff to destroy: %w", err)
 	}
+	if !shutdownSlots.TryAcquire(1) { // The agents of other guests are slow, and the button needs no agent.
+		return h.WithDomain(ctx, name, "shut down", func(d *libvirt.Domain) error {
+			return d.ShutdownFlags(libvirt.DOMAIN_SHUTDOWN_ACPI_POWER_BTN)
+		})
+	}
+	shutdownSlots.Release(1)
 	return h.askGuest(ctx, name, (*libvirt.Domain).Shutdown)
 }
 

@@ -22,6 +22,8 @@ const (
 	ShutdownRetryInterval = 15 * time.Second
 	// pauseRetryTime limits the retries while libvirt refuses a request, as it does during a checkpoint's pause.
 	pauseRetryTime = 5 * time.Second
+	// stateLag is how long the cluster may still show an initial sync that has ended.
+	stateLag = 2 * time.Second
 	// powerPollInterval is how often the progress of a pending request is checked.
 	powerPollInterval = 100 * time.Millisecond
 )
@@ -152,7 +154,10 @@ func (p *Power) carryOut(ctx context.Context, r core.Power) error {
 	defer cancel()
 	rebooted := func() bool { return r.Reboot && p.bootedSince(r) }
 	// An earlier process may have missed the reset, so a second request could reboot the guest twice.
-	if alreadyAsked := r.Reboot && r.Is(p.inherited); !alreadyAsked {
+	switch alreadyAsked := r.Reboot && r.Is(p.inherited); {
+	case alreadyAsked && r.Force: // Otherwise the guest's next host would press the button again.
+		return errors.New("hamgr was restarted meanwhile, and cannot tell whether the guest was reset")
+	case !alreadyAsked:
 		if err := p.ask(ctx, r, rebooted); err != nil {
 			return err
 		}
@@ -161,11 +166,12 @@ func (p *Power) carryOut(ctx context.Context, r core.Power) error {
 		return err
 	}
 	// Until a later checkpoint is committed, a failover would return to a guest that is still shutting down. The epoch
-	// in progress may have ended before the reset.
-	epoch := p.epochs()
+	// in progress may have ended before the reset. An initial sync that continues will end after it.
+	epoch, reset := p.epochs(), time.Now()
 	return wait.Until(ctx, powerPollInterval, func() bool {
 		o, _ := p.state()
-		return o.Phase == core.Solo || o.Mode == core.ModeRestart || p.epochs() > epoch+2
+		copying := o.Phase == core.Syncing && time.Since(reset) > stateLag
+		return copying || o.Phase == core.Solo || o.Mode == core.ModeRestart || p.epochs() > epoch+2
 	})
 }
 

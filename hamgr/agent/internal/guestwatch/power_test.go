@@ -145,6 +145,29 @@ func TestGuestIsNotRebootedTwice(t *testing.T) {
 	}
 }
 
+func TestInheritedResetIsNotLeftPending(t *testing.T) {
+	withPower(t, func(t *testing.T, b *powerBench) {
+		b.request(core.Power{Reboot: true, Force: true})
+		b.inherited = b.outcome()
+		b.arrive()
+		b.wantPresses(0)
+		if !strings.Contains(b.outcome().Abandoned, "cannot tell") {
+			t.Errorf("got %+v, want the reset abandoned", b.outcome())
+		}
+	})
+}
+
+func TestRebootDoesNotWaitForASync(t *testing.T) {
+	withPower(t, func(t *testing.T, b *powerBench) {
+		b.do(core.Command{Kind: core.FailOver}, core.Command{Kind: core.Restored}, core.Command{Kind: core.Assign, Backup: "h2"})
+		b.request(core.Power{Reboot: true})
+		b.Booted()
+		if time.Sleep(2 * stateLag); !b.outcome().Done {
+			t.Errorf("got %+v, want the reboot done", b.outcome())
+		}
+	})
+}
+
 func TestIgnoredStopExpires(t *testing.T) {
 	withPower(t, func(t *testing.T, b *powerBench) {
 		b.arrive()
