@@ -3419,6 +3419,12 @@ components:
           type: boolean
         backup:
           type: string
+        backup_dirs:
+          items:
+            $ref: '#/components/schemas/core.BackupClaim'
+          type:
+            - array
+            - "null"
         backup_run_id:
           type: string
         backups:
@@ -4190,6 +4196,12 @@ components:
           type: boolean
         backup:
           type: string
+        backup_dirs:
+          items:
+            $ref: '#/components/schemas/core.BackupClaim'
+          type:
+            - array
+            - "null"
         backup_run_id:
           type: string
         backups:
@@ -4378,6 +4390,12 @@ components:
           type: boolean
         backup:
           type: string
+        backup_dirs:
+          items:
+            $ref: '#/components/schemas/core.BackupClaim'
+          type:
+            - array
+            - "null"
         backup_run_id:
           type: string
         backups:
@@ -5266,12 +5284,6 @@ components:
         succeeded:
           format: date-time
           type: string
-        written:
-          items:
-            $ref: '#/components/schemas/core.BackupClaim'
-          type:
-            - array
-            - "null"
       type: object
     core.BackupPlace:
       properties:
@@ -5715,6 +5727,12 @@ components:
           type: boolean
         backup:
           type: string
+        backup_dirs:
+          items:
+            $ref: '#/components/schemas/core.BackupClaim'
+          type:
+            - array
+            - "null"
         backup_run_id:
           type: string
         backups:

@@ -58,7 +58,7 @@ func (s *Server) claimBackup(r *http.Request, q apiv1.BackupClaimRequest) (any, 
 		return nil, olderHost(err)
 	}
 	turn := backupTurn(last, q, replica, time.Now())
-	for _, written := range p.Backups.Written { // A timer for another directory may have replaced that claim.
+	for _, written := range p.BackupDirs { // A timer for another directory may have replaced that claim.
 		if earlier := backupTurn(written, q, replica, time.Now()); written.Dir == q.Dir && last.Dir != q.Dir && earlier.Skip {
 			turn = earlier
 		}

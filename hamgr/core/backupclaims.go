@@ -9,7 +9,7 @@ import (
 // BackupClaimed is the command that takes, renews or ends the claim to a guest's scheduled backup.
 const BackupClaimed Kind = "backup-claimed"
 
-// maxBackupDirs limits BackupHistory.Written.
+// maxBackupDirs limits Remarks.BackupDirs.
 const maxBackupDirs = 4
 
 // BackupClaim records which host makes, or has made, the latest scheduled backup of a guest. It only avoids duplicate
@@ -35,8 +35,8 @@ func claimBackup(_ *State, p *Protection, c Command) (Event, bool, error) {
 	p.Backups.Claim = *c.BackupClaim
 	p.Backups.Claim.Renewed = c.Time
 	if claim := p.Backups.Claim; claim.Done {
-		others := slices.DeleteFunc(slices.Clone(p.Backups.Written), func(w BackupClaim) bool { return w.Dir == claim.Dir })
-		p.Backups.Written = slices.Concat(others[max(0, len(others)+1-maxBackupDirs):], []BackupClaim{claim})
+		others := slices.DeleteFunc(slices.Clone(p.BackupDirs), func(w BackupClaim) bool { return w.Dir == claim.Dir })
+		p.BackupDirs = slices.Concat(others[max(0, len(others)+1-maxBackupDirs):], []BackupClaim{claim})
 	}
 	return Event{}, false, nil
 }

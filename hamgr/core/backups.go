@@ -21,7 +21,6 @@ type BackupHistory struct {
 	OverdueAfter time.Duration `json:"overdue_after_ns,omitempty"` // the longest acceptable time without a backup
 	Newest       BackupPlace   `json:"newest,omitzero"`            // where the last successful backup is, if known
 	Claim        BackupClaim   `json:"claim,omitzero"`             // of the latest scheduled backup
-	Written      []BackupClaim `json:"written,omitempty"`          // the last successful claim for each directory, oldest first
 }
 
 // BackupPlace says where a backup was written.

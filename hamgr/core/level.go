@@ -68,8 +68,8 @@ var Since = map[string]int{
 	"Command.backup_place": 7, "BackupHistory.newest": 7, "BackupPlace.node": 7, "BackupPlace.path": 7,
 	"Command.backup_claim": 7, "BackupHistory.claim": 7, "BackupClaim.serial": 7, "BackupClaim.node": 7,
 	"BackupClaim.dir": 7, "BackupClaim.run": 7, "BackupClaim.renewed": 7, "BackupClaim.running": 7, "BackupClaim.done": 7,
-	"BackupHistory.written": 7,
-	"Command.renews":        4, "Node.problem": 4,
+	"Protection.backup_dirs": 7,
+	"Command.renews":         4, "Node.problem": 4,
 	"Command.revokes": 5, "Command.expires": 5,
 	"MemberPhase=off": 2, "MemberPhase=starting": 2, "MemberPhase=running": 2, "MemberPhase=stopping": 2,
 }

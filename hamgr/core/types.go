@@ -160,7 +160,8 @@ type Remarks struct {
 	Diverged []string `json:"diverged,omitempty"` // hosts with a copy on another timeline, see timeline.go
 	Chosen   string   `json:"chosen,omitempty"`   // the host whose copy an operator has chosen, until the guest runs there
 
-	Backups BackupHistory `json:"backups,omitzero"` // the results of hamgr backup
+	Backups    BackupHistory `json:"backups,omitzero"`      // the results of hamgr backup
+	BackupDirs []BackupClaim `json:"backup_dirs,omitempty"` // the last successful claim for each directory, oldest first
 
 	WasOff   bool `json:"was_off,omitempty"`  // it has been off since it was ordered
 	Starting bool `json:"starting,omitempty"` // hamgr starts it, and it is off again if that fails
@@ -339,7 +340,7 @@ func (s State) Clone() State {
 	s.Protections = maps.Clone(s.Protections)
 	for name, p := range s.Protections {
 		p.Refused, p.Copies, p.Resets, p.Origins = maps.Clone(p.Refused), slices.Clone(p.Copies), slices.Clone(p.Resets), maps.Clone(p.Origins)
-		p.After, p.Diverged, p.Backups.Written = slices.Clone(p.After), slices.Clone(p.Diverged), slices.Clone(p.Backups.Written)
+		p.After, p.Diverged, p.BackupDirs = slices.Clone(p.After), slices.Clone(p.Diverged), slices.Clone(p.BackupDirs)
 		s.Protections[name] = p
 	}
 	s.Certificates = maps.Clone(s.Certificates)
