@@ -58,6 +58,11 @@ func (m *dataDisks) attached() []dataDisk {
 	return slices.DeleteFunc(slices.Clone(m.list), func(d dataDisk) bool { return !d.live })
 }
 
+// pending reports whether the next start may attach a disk, which the replica then lacks.
+func (m *dataDisks) pending() bool {
+	return slices.ContainsFunc(m.list, func(d dataDisk) bool { return d.next && !d.live })
+}
+
 // snapshot returns the disks that the guest gets from a backup that is made now.
 func (m *dataDisks) snapshot() []dataDisk {
 	disks := m.attached()

@@ -42,7 +42,7 @@ func (c *cluster) stop(ctx context.Context, g *guest) error {
 	}
 	return c.eventually(ctx, func() error {
 		p, err := c.protection(ctx, g)
-		if err == nil && (p.Phase != core.Off || !p.Spare.Complete) {
+		if err == nil && (p.Phase != core.Off || !p.Spare.Complete && !g.data.pending()) {
 			return fmt.Errorf("%s is %s, and its replica is %+v", g.name, p.Phase, p.Spare)
 		}
 		return err
@@ -72,6 +72,9 @@ func (c *cluster) start(ctx context.Context, g *guest) error {
 func (c *cluster) startElsewhere(ctx context.Context, g *guest, _ string) error {
 	if err := c.stop(ctx, g); err != nil {
 		return err
+	}
+	if g.data.pending() { // hamgr refuses to start the guest without that disk.
+		return c.start(ctx, g)
 	}
 	g.copies.newTimeline() // The guest may have been started on its old host since the last heartbeat.
 	return c.withoutHost(ctx, g.host, func() error {
