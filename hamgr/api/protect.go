@@ -185,7 +185,10 @@ func (s *Server) order(q apiv1.ProtectRequest, st core.State) (core.Protection, 
 	if q.Domain == "" {
 		return p, apiv1.Failure(apiv1.CodeBadRequest, "use the guest's name from virsh list", "protect: the guest's name is missing")
 	}
-	if old, protected := st.Protections[q.Domain]; protected {
+	if old, protected := st.Protections[q.Domain]; protected && old.Phase == core.Lost {
+		return p, apiv1.Failure("already-protected", "run hamgr explain "+shell.Arg(q.Domain)+" to see how to recover it",
+			"%s was lost on %s, and is protected again when it runs", q.Domain, old.Primary)
+	} else if protected {
 		return p, apiv1.Failure("already-protected", "run hamgr protect with options to change its policy, or hamgr unprotect "+shell.Arg(q.Domain)+" to stop protecting it",
 			"%s is already protected: %s, %s -> %s", q.Domain, old.Phase, old.Primary, cmp.Or(old.Backup, "no backup host"))
 	}

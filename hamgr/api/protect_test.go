@@ -121,6 +121,14 @@ func TestProtectRefusals(t *testing.T) {
 		{"already protected", apiv1.ProtectRequest{Domain: "web1"}, func(w *world) {
 			w.nodes["h1"].Propose(t.Context(), core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
 		}, "already-protected", 4, []string{"already protected: syncing, h1 -> h2", "unprotect web1"}},
+		{"lost", apiv1.ProtectRequest{Domain: "web1"}, func(w *world) {
+			p := core.Protection{Order: core.Order{Domain: "web1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}
+			for _, c := range []core.Command{{Kind: core.Protect, Protection: &p}, {Kind: core.MarkLost, Domain: "web1", Generation: 1}} {
+				if err := w.nodes["h1"].Propose(t.Context(), c); err != nil {
+					t.Error(err)
+				}
+			}
+		}, "already-protected", 4, []string{"web1 was lost on h1", "explain web1"}},
 		{"protected under another name", apiv1.ProtectRequest{Domain: "web1"}, func(w *world) {
 			w.nodes["h1"].Propose(t.Context(), core.Command{Kind: core.Protect, Protection: &core.Protection{Order: core.Order{Domain: "old", UUID: "uuid-web1"}, Owner: core.Owner{Primary: "h1", Backup: "h2"}}})
 		}, "already-protected", 4, []string{`"old"`, "uuid-web1"}},
