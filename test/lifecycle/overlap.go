@@ -210,10 +210,13 @@ func (c *cluster) disturbGrow(ctx context.Context, g *guest, disturbance string)
 			g.host = ""
 			return c.eventually(ctx, func() error {
 				p, err := c.protection(ctx, g)
-				if err == nil && p.Phase == core.Lost && p.Primary == host {
+				switch {
+				case err != nil || p.Primary != host || c.hasBooted(ctx, g):
+					return err
+				case p.Phase == core.Lost:
 					return c.sh(ctx, other, "hamgr start %s", g.name)
 				}
-				return err
+				return fmt.Errorf("%s has not yet reported that %s is gone", host, g.name)
 			})
 		},
 	)
