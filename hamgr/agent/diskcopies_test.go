@@ -48,9 +48,13 @@ func TestDetachedDisksAreListed(t *testing.T) {
 		return filepath.Base(path) == "vda.raw" || filepath.Base(path) == "vdd.raw" && except != "u", nil
 	}
 	got, err := detachedDisks(store, "g1", core.State{}, inUse)
-	if err != nil || len(got) != 3 || got[0].Files[0] != dir+"/vdb.raw" || got[0].Bytes == 0 || got[1].Problem == "" {
-		t.Errorf("got %+v and %v, want vdb with its size and vdc with a problem", got, err)
-	} else if got[0].Pending || !got[2].Pending {
+	if err != nil || len(got) != 3 {
+		t.Fatalf("got %+v and %v, want three disks", got, err)
+	}
+	if got[0].Files[0] != dir+"/vdb.raw" || got[0].Bytes == 0 || got[1].Problem == "" {
+		t.Errorf("got %+v, want vdb with its size and vdc with a problem", got)
+	}
+	if got[0].Pending || !got[2].Pending {
 		t.Errorf("got %+v, want only vdd to be attached at the next start", got)
 	}
 	if got, err := detachedDisks(store, "g2", core.State{}, inUse); len(got) > 0 || err != nil {

@@ -59,9 +59,10 @@ func newBusyDisk(t *testing.T, inSync bool) *busyDisk {
 		go func() { _ = Serve(conn, busyDiskSize, d) }() // The tests close the socket under it.
 	}))
 	t.Cleanup(func() { _ = d.conn.Close() })
-	for p := d.progress(); !p.Synced && (inSync || p.Done == 0); p = d.progress() {
-		time.Sleep(5 * time.Millisecond)
-	}
+	check.Until(t, "the job has made enough progress", func() bool {
+		p := d.progress()
+		return p.Synced || !inSync && p.Done > 0
+	})
 	if inSync {
 		check.Must(t, mirror.Park(d.ctx, d.qemu))
 	}
