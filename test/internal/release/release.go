@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "87524ade40a5355bbbae2ea7a7ab16fc7f10f96b"
+const Newest = "1479f181c5740319e23a40492afaec755807a006"
