@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -95,20 +96,24 @@ func (c *comparison) touch(w wire.DiskWrite) {
 
 // Differ answers a checksum request. It writes each block that this host can supply into the replica, and returns true
 // for the other blocks, which the primary has to send.
-func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
+func (d *Disks) Differ(q wire.Sums) (missing []bool, err error) {
+	err = d.withSpace(func() error { missing, err = d.differ(q); return err })
+	return missing, err
+}
+
+func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.checkRequest(q); err != nil {
 		return nil, err
 	}
-	if Short(d.dir, 1) { // no free space is left for replicas
+	if available, err := d.space.Load().available(); err == nil && available <= 0 {
 		return nil, errReserved(d.dir)
 	}
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
-	if err := r.answer(); err != nil {
-		return nil, d.failInitialWrite(err)
+	if err := d.afterInitialWrite(r.answer()); err != nil {
+		return nil, err
 	}
-	d.hasData = true
 	r.file.writeBack()
 	return r.missing, nil
 }
@@ -117,7 +122,7 @@ func (d *Disks) Differ(q wire.Sums) ([]bool, error) {
 func (d *Disks) checkRequest(q wire.Sums) error {
 	inside := q.Offset%Block == 0 && d.checkRange(q.Disk, q.Offset/Block, uint64(len(q.Sums))) == nil
 	if d.compare == nil || d.copied || d.ended || !inside {
-		return fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt)
+		return cmp.Or(d.broken, fmt.Errorf("%w: unexpected checksum request", wire.ErrCorrupt))
 	}
 	return nil
 }

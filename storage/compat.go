@@ -81,3 +81,13 @@ func NeededBy(dir string) string {
 	}
 	return path
 }
+
+// ForgetSeed withdraws the commit that a seed in dir has reached. It leaves other copies alone.
+//
+// Deprecated: ContinueDisks accepts a seed as it is.
+func ForgetSeed(dir string) error {
+	if info := Inspect(dir); info.State != Inconsistent || !info.note.Partial || info.Hello != nil {
+		return nil
+	}
+	return withdrawClaims(dir)
+}

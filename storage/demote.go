@@ -37,7 +37,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 		return errors.Join(fmt.Errorf("it is a %s copy that is %s", info.Role, info.State), info.Err)
 	}
 	for i := range d.disks {
-		if err := d.checkReusable(i, info.Files); err != nil {
+		if err := d.checkReusable(i, info.Files, false); err != nil {
 			return err
 		}
 	}
@@ -60,7 +60,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 }
 
 // checkReusable returns an error unless a disk is a raw image that hamgr has created and may overwrite.
-func (d *Disks) checkReusable(i int, made []string) error {
+func (d *Disks) checkReusable(i int, made []string, mayGrow bool) error {
 	path := d.Path(i)
 	if d.disks[i].Backing != nil || !slices.Contains(made, path) {
 		return fmt.Errorf("%s is not a raw image that hamgr created", path)
@@ -72,7 +72,7 @@ func (d *Disks) checkReusable(i int, made []string) error {
 	if !stat.Mode().IsRegular() || stat.Sys().(*syscall.Stat_t).Nlink != 1 { // a user may keep it under another name
 		return fmt.Errorf("%s is a symbolic link or has a hard link", path)
 	}
-	if stat.Size() != int64(d.disks[i].Size) {
+	if size := int64(d.disks[i].Size); stat.Size() > size || stat.Size() < size && !mayGrow {
 		return fmt.Errorf("the size of %s has changed", path)
 	}
 	return nil

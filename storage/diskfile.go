@@ -17,6 +17,7 @@ type diskFile struct {
 	*os.File
 	overlay *layout     // nil: the image is raw
 	busy    atomic.Bool // with writing back
+	opened  os.FileInfo // its identity and its size
 
 	// The kernel reports a write-back error once to each descriptor that was open when it occurred. Polling has its
 	// own descriptor, so that it cannot consume the error that a concurrent sync must see.
@@ -37,20 +38,16 @@ func newDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &diskFile{File: f}
+	defer f.Close()
 	if disk.Backing == nil {
 		err = f.Truncate(int64(disk.Size))
 	} else {
-		d.overlay, err = newOverlay(f, disk.Size, *disk.Backing)
-	}
-	if err == nil {
-		d.poll, err = os.Open(path)
+		err = newOverlay(f, disk.Size, *disk.Backing)
 	}
 	if err != nil {
-		f.Close()
 		return nil, err
 	}
-	return d, nil
+	return openDiskFile(path, disk)
 }
 
 // openDiskFile opens one that newDiskFile has made for the same disk.
@@ -64,8 +61,8 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		l := layoutOf(disk.Size)
 		d.overlay, size = &l, l.fileSize(disk.Size)
 	}
-	info, err := f.Stat()
-	if err == nil && info.Size() != int64(size) {
+	d.opened, err = f.Stat()
+	if err == nil && d.opened.Size() != int64(size) {
 		err = fmt.Errorf("storage: the size of disk %s has changed", disk.Target)
 	}
 	if err == nil {
@@ -173,9 +170,12 @@ func (f *diskFile) writeBack() {
 // writeBackError reports whether the kernel has failed to write a part of the file. It does not wait for the device.
 func (f *diskFile) writeBackError() error {
 	const beyondEnd = 1 << 62 // there is nothing to wait for in this range, but the call still reports errors
-	err := control(f.poll, "write back", func(fd int) error {
-		return unix.SyncFileRange(fd, beyondEnd, 1, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
-	})
+	return f.awaitRange(beyondEnd, 1, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+// awaitRange calls sync_file_range, and consumes the write-back error that it reports.
+func (f *diskFile) awaitRange(at, length int64, flags int) error {
+	err := control(f.poll, "write back", func(fd int) error { return unix.SyncFileRange(fd, at, length, flags) })
 	if errors.Is(err, errors.ErrUnsupported) || mutant.Is(mutant.IgnoreFlushError) {
 		return nil
 	}
@@ -231,32 +231,4 @@ func syncFile(path string) error {
 	}
 	defer f.Close()
 	return control(f, "flush", unix.Fdatasync)
-}
-
-const (
-	// plenty is more than all replicas of a host write between two looks, in bytes.
-	plenty = 4 << 30
-	// Replicas leave some room to their host: a twentieth of the file system, and spare at most. The managers' log may be there, too,
-	// and the images of other guests.
-	spare = 1 << 30
-)
-
-// Room is how much more replicas may take of a directory's file system, in bytes; 0 if that is not known.
-func Room(dir string) uint64 {
-	bytes, _ := roomIn(dir)
-	return uint64(max(bytes, 0))
-}
-
-// Short reports whether a directory's file system is known to have less room for replicas than need bytes.
-func Short(dir string, need uint64) bool {
-	room, err := roomIn(dir)
-	return err == nil && need > uint64(max(room, 0))
-}
-
-// roomIn is negative when replicas have more than that already.
-func roomIn(dir string) (bytes int64, err error) {
-	var fs unix.Statfs_t
-	err = unix.Statfs(dir, &fs)
-	size := uint64(fs.Bsize)
-	return int64(fs.Bavail*size) - int64(min(fs.Blocks*size/20, spare)), err
 }

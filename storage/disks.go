@@ -8,9 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/mutant"
@@ -31,6 +30,7 @@ type Disks struct {
 
 	since *wire.Moment  // see Since
 	fails chan struct{} // closed when broken is set
+	space atomic.Pointer[Claim]
 
 	syncing sync.Mutex // held while files are flushed or closed; taken before mu
 	marking sync.Mutex // held while the mark is written or closed; taken after mu
@@ -132,7 +132,9 @@ func (d *Disks) create() (err error) {
 }
 
 func newDisks(dir, session string, disks []wire.Disk) *Disks {
-	return &Disks{dir: dir, session: session, disks: disks, epochs: map[uint64]*diskEpoch{}, fails: make(chan struct{})}
+	d := &Disks{dir: dir, session: session, disks: disks, epochs: map[uint64]*diskEpoch{}, fails: make(chan struct{})}
+	d.space.Store(unlistedClaim(dir, PriorityResync))
+	return d
 }
 
 // Path is the file of a disk, which QEMU opens.
@@ -149,6 +151,10 @@ func (d *Disks) Format(i int) string {
 // Add takes the payload of a DISK frame, which stays the caller's. An error leaves the last commit as
 // it is, and this epoch incomplete.
 func (d *Disks) Add(epoch uint64, payload []byte) error {
+	return d.withSpace(func() error { return d.add(epoch, payload) })
+}
+
+func (d *Disks) add(epoch uint64, payload []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken != nil {
@@ -166,15 +172,17 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 	}
 	e := d.epoch(epoch)
 	if !d.copied && epoch <= 1 || mutant.Is(mutant.ApplyOpenEpoch) {
-		e.writes += writes
-		return d.applyAtOnce(payload)
+		if err = d.applyAtOnce(payload); err == nil {
+			e.writes += writes
+		}
+		return err
 	}
 	if d.staged+len(payload) > maxStaged {
 		return fmt.Errorf("storage: more than %d MiB of disk writes are waiting for a commit", maxStaged>>20)
 	}
-	files, staged, toOverlay := d.files, d.staged, d.baseUnchanged()
+	files, staged, toOverlay := d.allFiles(), d.staged, d.staging != nil
 	d.mu.Unlock() // An allocation can wait for the device, and a failover must not.
-	err = reserve(d.dir, files, payload, staged, toOverlay)
+	err = d.reserve(files, payload, staged, toOverlay)
 	d.mu.Lock()
 	if d.ended || epoch <= d.committed {
 		return fmt.Errorf("%w: a disk write of epoch %d", ErrStale, epoch)
@@ -189,50 +197,17 @@ func (d *Disks) Add(epoch uint64, payload []byte) error {
 
 // applyAtOnce applies writes of the initial copy or of a resync, which need not wait for a commit.
 func (d *Disks) applyAtOnce(payload []byte) error {
-	if err := d.makeRoom(len(payload)); err != nil {
+	files := d.files
+	if d.staging != nil { // The free space is enough to tell whether a write to the overlays fits.
+		files = nil
+	}
+	if err := d.reserve(files, payload, 0, d.staging != nil); err != nil {
 		return err
 	}
 	if err := d.beforeChange(); err != nil {
 		return err
 	}
-	if d.staging == nil {
-		if err := reserve(d.dir, d.files, payload, 0, false); err != nil {
-			return err
-		}
-	}
-	if err := d.apply(payload); err != nil {
-		return d.failInitialWrite(err)
-	}
-	d.hasData = true
-	return nil
-}
-
-// reserve makes sure that writes will fit when they are applied, together with the bytes that are already staged. It
-// allocates their blocks only if space is scarce, because that takes longer than the writes. It needs no lock.
-//
-// Overwriting a block takes space too if the block is shared with a clone, or if the write goes to a staging overlay.
-// Once the writes might not all fit, only those are accepted that provably take none.
-func reserve(dir string, files []*diskFile, payload []byte, staged int, toOverlay bool) error {
-	before, err := roomIn(dir)
-	if err != nil || before > plenty {
-		return err
-	}
-	tight := before < int64(staged+len(payload))
-	if tight && (toOverlay || copiesOnWrite(dir)) {
-		return errReserved(dir)
-	}
-	allocate := func(w wire.DiskWrite) error { return files[w.Disk].reserve(w, tight) }
-	if err := wire.ParseDisk(payload, allocate); err != nil {
-		return err
-	}
-	if after, err := roomIn(dir); err != nil || after < before && (tight || after < 0) {
-		return errors.Join(err, errReserved(dir))
-	}
-	return nil
-}
-
-func errReserved(dir string) error {
-	return fmt.Errorf("storage: %w: the remaining space in %s is reserved for the host", unix.ENOSPC, dir)
+	return d.afterInitialWrite(d.apply(payload))
 }
 
 func (d *Disks) epoch(epoch uint64) *diskEpoch {
@@ -307,6 +282,7 @@ func (d *Disks) commit(epoch uint64) error {
 		return err
 	}
 	d.copied = true
+	d.space.Load().fulfil(PriorityReplica)
 	d.endComparison()
 	if mutant.Is(mutant.LoseCommittedWrites) {
 		e.frames, d.late = d.late, e.frames
@@ -354,14 +330,13 @@ func (d *Disks) hasBefore(epoch uint64) bool {
 }
 
 // Freeze forgets what is not committed, and returns when the files have all that is. Nothing is written any more from now on, whatever the
-// generation: the guest runs from these files, or from others.
+// generation: the guest runs from these files, or from others. After ENOSPC the copy is intact, and Freeze can be called again.
 func (d *Disks) Freeze(uint64) error {
 	d.mu.Lock()
 	d.end()
-	merged := d.staging == nil
 	d.mu.Unlock()
-	if !merged {
-		d.merge()
+	if d.merging() && !d.merge() {
+		return fmt.Errorf("storage: %s: %w", d.dir, errMergePaused)
 	}
 	return d.Check()
 }
@@ -395,6 +370,7 @@ func (d *Disks) Discard() error {
 }
 
 func (d *Disks) close() error {
+	defer d.space.Load().Release()
 	d.closeFiles()
 	if d.kept || d.whole || d.worthContinuing() {
 		return nil

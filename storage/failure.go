@@ -3,10 +3,9 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -38,7 +37,7 @@ func (e *FailedError) Unwrap() []error { return []error{ErrBroken, e.Cause} }
 func (d *Disks) Failed() <-chan struct{} { return d.fails }
 
 // Check returns a *FailedError if a write or flush has failed, including a write-back that the kernel did in the
-// background. It does not wait for the device.
+// background, or if a file was deleted, replaced or truncated. It does not wait for the device.
 func (d *Disks) Check() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,18 +48,26 @@ func (d *Disks) check() error {
 	if d.broken != nil {
 		return d.broken
 	}
-	for _, f := range d.files {
-		if err := f.writeBackError(); err != nil {
-			return d.fail(err)
+	for i, f := range d.allFiles() {
+		path, fail := d.Path(i%len(d.disks)), d.fail
+		if i >= len(d.disks) {
+			path, fail = path+stagingSuffix, d.failWrite
+		}
+		if err := errors.Join(f.writeBackError(), f.checkAt(path)); err != nil {
+			return fail(err)
 		}
 	}
-	if d.staging == nil {
-		return nil
-	}
-	for _, f := range d.staging.files {
-		if err := f.writeBackError(); err != nil {
-			return d.failWrite(err)
-		}
+	return nil
+}
+
+// checkAt returns an error if path no longer leads to the whole file. Writes to a deleted file succeed, but are lost
+// when it is closed. A path that cannot be examined proves nothing.
+func (f *diskFile) checkAt(path string) error {
+	switch now, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s was deleted", path)
+	case err == nil && (!os.SameFile(now, f.opened) || now.Size() < f.opened.Size()):
+		return fmt.Errorf("%s was replaced or truncated", path)
 	}
 	return nil
 }
@@ -90,13 +97,15 @@ func (d *Disks) failWrite(cause error) error {
 	return d.fail(cause)
 }
 
-// failInitialWrite handles a write error before the first commit. A full file system rejects a write without losing
-// anything, so that only ends the session.
-func (d *Disks) failInitialWrite(err error) error {
-	if errors.Is(err, unix.ENOSPC) {
-		return err
+// afterInitialWrite handles the result of a write before the first commit. A full file system rejects a write without
+// losing anything, so that does not fail the copy.
+func (d *Disks) afterInitialWrite(err error) error {
+	if err != nil && !isFull(err) {
+		return d.failWrite(err)
 	}
-	return d.failWrite(err)
+	d.hasData = true
+	d.noteUsage()
+	return err
 }
 
 // setBroken stores the final error, drops all uncommitted writes, and wakes those who wait on Failed.

@@ -312,10 +312,7 @@ func TestPowerCutInResyncInPlace(t *testing.T) {
 	check.Must(t, f.Seal())
 	f.resync(mib)
 	f.staging.gone = func() {}
-	f.mu.Lock()
-	err := f.makeRoom(1 << 60)
-	f.mu.Unlock()
-	check.Must(t, err)
+	f.giveUpBase()
 	f.merge()
 	f.cutPower()
 	if info := f.wantState(Inconsistent); !info.Until.IsZero() {
@@ -340,16 +337,7 @@ func TestOverlayAfterAPowerCut(t *testing.T) {
 func TestDemotionNeedsNoSpace(t *testing.T) {
 	f := newFaulty(t, rawDisk, mib)
 	check.Must(t, errors.Join(f.Freeze(2), f.Sync()))
-	filler, err := os.Create(f.volume.Dir() + "/filler")
-	check.Must(t, err)
-	defer filler.Close()
-	for offset, step := int64(0), int64(64*mib); step >= 4096; {
-		if syscall.Fallocate(int(filler.Fd()), 0, offset, step) == nil {
-			offset += step
-		} else {
-			step /= 2
-		}
-	}
+	fillUp(t, f.volume.Dir())
 	if os.WriteFile(f.volume.Dir()+"/probe", []byte("x"), 0o600) == nil {
 		t.Fatal("got free space, want a full file system")
 	}
@@ -377,4 +365,65 @@ func TestUnreadableMetadata(t *testing.T) {
 			f.wantState(Consistent)
 		})
 	}
+}
+
+// fillUp takes all free space in dir, as a guest does that runs from the same disk_dir. It returns the path of its file.
+func fillUp(t *testing.T, dir string) string {
+	t.Helper()
+	filler, err := os.CreateTemp(dir, "filler")
+	check.Must(t, err)
+	defer filler.Close()
+	for offset, step := int64(0), int64(64*mib); step >= 1024; {
+		if syscall.Fallocate(int(filler.Fd()), 0, offset, step) == nil {
+			offset += step
+		} else {
+			step /= 2
+		}
+	}
+	return filler.Name()
+}
+
+func TestLostImageFailsTheCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		lose       func(path string) error
+		onlyIfOpen bool
+	}{
+		"deleted":   {lose: os.Remove},
+		"renamed":   {lose: func(path string) error { return os.Rename(path, path+".old") }},
+		"truncated": {lose: func(path string) error { return os.Truncate(path, mib-1) }},
+		"replaced": {onlyIfOpen: true, lose: func(path string) error {
+			return errors.Join(os.Remove(path), os.WriteFile(path, make([]byte, mib), 0o600))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFaulty(t, wire.Disk{Target: "vda", Size: mib}, 4096)
+			check.Must(t, errors.Join(f.WriteHello(wire.Hello{Session: "a", Disks: f.layout}), c.lose(f.Path(0))))
+			if !c.onlyIfOpen && !f.wantState(Failed).Until.IsZero() {
+				t.Error("got a time as of which the copy can be booted")
+			}
+			if err := f.commit(2, 0, 4096, 'b'); !errors.Is(err, ErrBroken) {
+				t.Errorf("got %v from a commit, want ErrBroken", err)
+			}
+			f.wantState(Failed)
+		})
+	}
+}
+
+func TestImageThatCannotBeExaminedIsNotLost(t *testing.T) {
+	f := newFaulty(t, rawDisk, 4096)
+	check.Must(t, f.WriteHello(wire.Hello{Session: "a", Disks: f.layout}))
+	check.Must(t, errors.Join(os.Rename(f.Path(0), f.path+"/away"), os.Symlink("vda.raw", f.Path(0)))) // This gives ELOOP.
+	check.Must(t, f.Check())
+	f.wantState(Unknown)
+}
+
+func TestDeletedStagingOverlayKeepsTheOldCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	f.resync(mib)
+	check.Must(t, os.Remove(f.Path(0)+stagingSuffix))
+	if err := f.Commit(1); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	check.Must(t, f.Close())
+	f.wantAll(f.boot()[:mib], 'a')
 }

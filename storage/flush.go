@@ -44,8 +44,7 @@ func (d *Disks) beginFlush() (until time.Time, ready bool, err error) {
 	if err := d.check(); err != nil {
 		return until, false, err
 	}
-	hasCommit := d.whole && d.noted.Session == d.session
-	if !hasCommit || d.mark == nil || d.kept || d.baseUnchanged() {
+	if !d.copied || d.mark == nil || d.kept || d.baseUnchanged() {
 		return until, false, nil
 	}
 	return d.until, true, nil

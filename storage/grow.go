@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"os"
 	"slices"
 
@@ -30,13 +31,13 @@ func storedDisk(path string, disk wire.Disk, last *wire.Hello, resume bool) wire
 }
 
 // growTo durably extends a raw image that is smaller than size.
-func (f *diskFile) growTo(size uint64) error {
-	st, err := f.Stat()
-	if err != nil || f.overlay != nil || uint64(st.Size()) >= size {
-		return err
+func (f *diskFile) growTo(size uint64) (err error) {
+	if f.overlay != nil || uint64(f.opened.Size()) >= size {
+		return nil
 	}
 	if err := f.Truncate(int64(size)); err != nil {
 		return err
 	}
-	return f.Sync()
+	f.opened, err = f.Stat()
+	return errors.Join(err, f.Sync())
 }

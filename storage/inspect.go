@@ -40,7 +40,7 @@ const (
 	// Unclean is a copy whose host rebooted before a final flush. It contains the last flush and any subset of the
 	// later writes, so it is not crash-consistent.
 	Unclean State = "unclean"
-	// Failed is a copy that has lost writes to an I/O error.
+	// Failed is a copy that has lost writes to an I/O error, or has lost an image.
 	Failed State = "failed"
 	// Unknown is a copy whose metadata cannot be read.
 	Unknown State = "unknown"
@@ -92,7 +92,31 @@ func Inspect(dir string) Info {
 		info.State = Unknown
 		info.Err = fmt.Errorf("%s is empty, although the copy was flushed", filepath.Join(dir, replicaMark))
 	}
+	if info.Hello != nil && !info.Until.IsZero() {
+		info.checkImages(dir)
+	}
 	return info
+}
+
+// checkImages changes the state of a bootable copy if one of its images is missing or too short.
+func (i *Info) checkImages(dir string) {
+	d := &Disks{dir: dir, disks: i.Hello.Disks}
+	for n, disk := range d.disks {
+		paths := []string{d.Path(n)}
+		if i.note.Later != "" {
+			paths = append(paths, d.Path(n)+stagingSuffix)
+		}
+		for _, path := range paths {
+			switch stat, err := os.Stat(path); {
+			case errors.Is(err, fs.ErrNotExist) && slices.Contains(i.Files, path): // A move or a merge has intervened.
+			case errors.Is(err, fs.ErrNotExist), err == nil && uint64(stat.Size()) < disk.Size:
+				i.State, i.Err, i.Until = Failed, fmt.Errorf("%s was deleted or truncated", path), time.Time{}
+			case err != nil:
+				i.State, i.Err, i.Until = Unknown, err, time.Time{}
+				return
+			}
+		}
+	}
 }
 
 // metadata is the content of all metadata files of a copy.

@@ -169,12 +169,16 @@ func Remove(dir string) (stays []string, err error) {
 		}
 	}
 	if len(c.made) > 0 {
-		if err := removeFiles(dir, c.made); err != nil {
+		mark := filepath.Join(dir, replicaMark) // It goes last, because images without it would pass for a primary copy.
+		if err := removeFiles(dir, c.made, mark); err != nil {
+			return c.others, err
+		}
+		if err := durable.Remove(mark); err != nil {
 			return c.others, err
 		}
 	}
 	if len(c.others) == 0 {
-		if err := os.Remove(filepath.Join(dir, manifestName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := removeIfExists(filepath.Join(dir, manifestName)); err != nil {
 			return nil, err
 		}
 		_ = os.Remove(dir) // fails if a user has just put a file there
@@ -182,23 +186,24 @@ func Remove(dir string) (stays []string, err error) {
 	return c.others, nil
 }
 
-func removeFiles(dir string, paths []string) error {
+// removeFiles turns the copy in dir into an unfinished one, and durably removes all paths except those to keep.
+func removeFiles(dir string, paths []string, keep ...string) error {
 	if err := withdrawClaims(dir); err != nil {
 		return err
 	}
-	mark := filepath.Join(dir, replicaMark)
-	for _, path := range paths {
-		if path == mark {
-			continue
-		}
-		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	for _, path := range slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(keep, path) }) {
+		if err := removeIfExists(path); err != nil {
 			return err
 		}
 	}
-	if err := durable.SyncDir(dir); err != nil { // images without the mark would pass for a primary copy
+	return durable.SyncDir(dir)
+}
+
+func removeIfExists(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return durable.Remove(mark)
+	return nil
 }
 
 // RemoveEmpty removes a directory that contains nothing but the list.

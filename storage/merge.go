@@ -1,11 +1,14 @@
 package storage
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -22,7 +25,13 @@ const (
 	// The flush for which commits wait is preceded by up to flushRounds others, until one takes less than quickFlush.
 	flushRounds = 5
 	quickFlush  = 100 * time.Millisecond
+	// mergeRetry is how often a merge that has run out of space tries again.
+	mergeRetry = time.Second
 )
+
+// errMergePaused means that the file system has rejected a write of the merge. The data is still in the overlays, so
+// nothing is lost. ENOSPC from a flush is different, because the kernel drops the pages that it could not write.
+var errMergePaused = fmt.Errorf("the merge of a resync cannot continue: %w", unix.ENOSPC)
 
 // Merged reports whether all committed writes are in the disk files, so that Freeze need not wait.
 func (d *Disks) Merged() (bool, error) {
@@ -31,9 +40,24 @@ func (d *Disks) Merged() (bool, error) {
 	return d.staging == nil, d.broken
 }
 
-// merge returns when the staging overlays are merged, or the copy has failed or was closed.
-func (d *Disks) merge() {
-	for d.mergeBatch() {
+// merging reports whether the merge has begun and has neither finished nor failed.
+func (d *Disks) merging() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.staging != nil && d.staging.phase != collecting && d.broken == nil
+}
+
+// merge returns true when the staging overlays are merged, or the copy has failed or was closed. It returns false if it
+// has run out of space.
+func (d *Disks) merge() (over bool) {
+	for d.mergeBatch() || d.merging() && d.space.Load().free() {
+	}
+	return !d.merging()
+}
+
+func (d *Disks) mergeInBackground() {
+	for !d.merge() {
+		time.Sleep(mergeRetry)
 	}
 }
 
@@ -41,25 +65,19 @@ func (d *Disks) merge() {
 func (d *Disks) mergeBatch() (more bool) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
-	d.mu.Lock()
-	s, phase := d.staging, collecting
-	if s != nil && d.broken == nil {
-		phase = s.phase
-	}
-	d.mu.Unlock()
-
-	var err error
-	switch {
-	case phase == collecting:
+	if !d.merging() {
 		return false
-	case phase == committed:
+	}
+	var err error
+	switch s := d.staging; { // From now on, only a holder of d.syncing changes the phase or ends the merge.
+	case s.phase == committed:
 		err = d.recordStaging()
 	case s.disk == len(s.files):
 		err = d.endMerge()
 	default:
 		err = d.moveBatch(s)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errMergePaused) {
 		_ = d.Fail(fmt.Errorf("merge the resync: %w", err)) // Check reports it
 	}
 	return err == nil
@@ -88,7 +106,9 @@ func (d *Disks) recordStaging() error {
 	if err := d.mark.Sync(); err != nil {
 		return err
 	}
-	if err := d.recordFlush(d.noted.Session, d.until); err != nil {
+	if err := d.recordFlush(d.noted.Session, d.until); isFull(err) {
+		return errMergePaused
+	} else if err != nil {
 		return err
 	}
 	d.staging.phase, d.staging.base = merging, nil
@@ -112,15 +132,19 @@ func (d *Disks) moveBatch(s *staging) error {
 			break
 		}
 		d.mu.Lock()
-		next, n, err := from.overlay.copyTo(from, to, size, s.next, last)
+		next, n, err := from.copyTo(to, size, s.next)
 		d.mu.Unlock()
-		if err != nil {
-			return err
-		}
 		if n > 0 {
 			moved = append(moved, extent{s.next * cluster, (next - s.next) * cluster})
 		}
 		s.next, count = next, count+n
+		if isFull(err) && count == 0 {
+			return errMergePaused
+		} else if isFull(err) { // Freeing the clusters so far makes space for the next ones.
+			break
+		} else if err != nil {
+			return err
+		}
 	}
 	if s.next == last {
 		s.disk, s.next = s.disk+1, 0
@@ -135,9 +159,10 @@ func (d *Disks) moveBatch(s *staging) error {
 }
 
 func (d *Disks) free(staged *diskFile, moved []extent) error {
+	uncover := func(here, sectors uint64) uint64 { return here &^ sectors }
 	for _, e := range moved {
 		d.mu.Lock()
-		err := staged.overlay.uncover(staged.File, e.offset, e.length)
+		err := staged.overlay.change(staged.File, e.offset, e.length, uncover)
 		d.mu.Unlock()
 		if err != nil {
 			return err
@@ -179,32 +204,37 @@ func (d *Disks) endMerge() error {
 }
 
 // copyTo copies up to mergeStepSize clusters of an overlay, starting at cluster first, to another file of the same
-// disk. It returns the cluster to continue with and the number that it copied.
-func (l *layout) copyTo(from, to *diskFile, size, first, last uint64) (next uint64, copied int, err error) {
-	n := min(last-first, atOnce)
-	entries := make([]byte, n*tableEntry)
-	if _, err := from.ReadAt(entries, int64(l.l2*cluster+first*tableEntry)); err != nil {
+// disk. Adjacent discarded clusters count as one. It returns the cluster to continue with and the number that it
+// copied, even after an error.
+func (f *diskFile) copyTo(to *diskFile, size, first uint64) (next uint64, copied int, err error) {
+	const allSectors = 1<<(cluster/sector) - 1
+	end := min(first+atOnce, divideUp(size, cluster))
+	entries, buf := make([]byte, (end-first)*tableEntry), make([]byte, cluster)
+	if _, err := f.ReadAt(entries, int64(f.overlay.l2*cluster+first*tableEntry)); err != nil {
 		return first, 0, err
 	}
-	buf := make([]byte, cluster)
-	for i := range n {
-		here, start := be.Uint64(entries[i*tableEntry+8:]), (first+i)*cluster
-		if here == 0 {
+	covered := func(i uint64) uint64 { return be.Uint64(entries[(i-first)*tableEntry+8:]) }
+	for next = first; next < end && copied < mergeStepSize; next++ {
+		if covered(next) == 0 {
 			continue
 		}
-		if copied == mergeStepSize {
-			return first + i, copied, nil
+		from, holeEnd := next, min(end, sparse.InFile(f.File, uint64(f.place(0)), cluster, next))
+		for next < holeEnd && covered(next) == allSectors {
+			next++
 		}
-		data := buf[:min(cluster, size-start)]
-		if _, err := from.ReadAt(data, from.place(start)); err != nil {
-			return first + i, copied, err
+		start := from * cluster
+		if data := buf[:min(cluster, size-start)]; next > from {
+			err = to.write(wire.DiskWrite{Offset: start, Length: next*cluster - start})
+			next--
+		} else if _, err = f.ReadAt(data, f.place(start)); err == nil {
+			err = to.writeSectors(start, data, covered(from))
 		}
-		if err := to.writeSectors(start, data, here); err != nil {
-			return first + i, copied, err
+		if err != nil {
+			return from, copied, err
 		}
 		copied++
 	}
-	return first + n, copied, nil
+	return next, copied, nil
 }
 
 // writeSectors writes those sectors of a cluster whose bits are set in which.
@@ -216,7 +246,7 @@ func (f *diskFile) writeSectors(start uint64, data []byte, which uint64) error {
 			s++
 		}
 		w := wire.DiskWrite{Offset: start + begin*sector, Length: (s - begin) * sector}
-		if run := data[begin*sector : s*sector]; len(bytes.Trim(run, "\x00")) > 0 {
+		if run := data[begin*sector : s*sector]; !wire.IsZero(run) {
 			w.Data = run
 		}
 		if err := f.write(w); err != nil {
@@ -224,9 +254,4 @@ func (f *diskFile) writeSectors(start uint64, data []byte, which uint64) error {
 		}
 	}
 	return nil
-}
-
-// uncover removes whole sectors from an overlay.
-func (l *layout) uncover(f *os.File, offset, length uint64) error {
-	return l.change(f, offset, length, func(here, sectors uint64) uint64 { return here &^ sectors })
 }

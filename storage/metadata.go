@@ -160,7 +160,7 @@ func (d *Disks) syncMark(n note) error {
 // beforeChange durably withdraws those claims of the mark that a write to the images would make false.
 func (d *Disks) beforeChange() error {
 	n := d.noted
-	partial := n.Session != d.session
+	partial := !d.copied
 	stillTrue := !n.Sealed && n.Partial == partial
 	if !d.whole || d.baseUnchanged() || stillTrue {
 		return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -49,7 +50,11 @@ func Open(dir string, o OpenOptions) (*Disks, error) {
 	default:
 		err = info.bootable(o)
 	}
+	if err == nil && o.Resume != nil {
+		err = finishMerge(dir, &info, o.Disks)
+	}
 	if err == nil {
+		d.whole = true
 		err = d.open(info, o.Resume)
 	}
 	if err != nil {
@@ -57,9 +62,25 @@ func Open(dir string, o OpenOptions) (*Disks, error) {
 		return nil, fmt.Errorf("storage: open the copy in %s: %w", dir, err)
 	}
 	if d.staging != nil {
-		go d.merge()
+		go d.mergeInBackground()
 	}
 	return d, nil
+}
+
+// finishMerge completes the merge of an earlier resync, and updates info, if the guest's disks have changed since.
+// The staging overlays match only the disks of the session that wrote them.
+func finishMerge(dir string, info *Info, disks []wire.Disk) error {
+	same := func(a, b wire.Disk) bool { return a.Target == b.Target && a.Size == b.Size }
+	if info.note.Later == "" || info.Hello == nil || slices.EqualFunc(info.Hello.Disks, disks, same) {
+		return nil
+	}
+	d, err := Open(dir, OpenOptions{Session: info.Hello.Session, Disks: info.Hello.Disks})
+	if err != nil {
+		return err
+	}
+	err = errors.Join(d.Freeze(0), d.Close())
+	*info = Inspect(dir)
+	return errors.Join(err, info.Err)
 }
 
 // Since returns the commit that a resumed copy contains. The primary has to send all later writes. It returns nil for
@@ -99,7 +120,7 @@ func (i Info) bootable(o OpenOptions) error {
 }
 
 func (d *Disks) open(info Info, resume *Resume) error {
-	d.whole, d.noted, d.until = true, info.note, info.Until
+	d.noted, d.until = info.note, info.Until
 	d.kept = info.Role == RolePrimary
 	for i, disk := range d.disks { // this checks the sizes before anything is changed
 		f, err := openDiskFile(d.Path(i), storedDisk(d.Path(i), disk, info.Hello, resume != nil))
@@ -115,7 +136,11 @@ func (d *Disks) open(info Info, resume *Resume) error {
 	}
 	if resume == nil {
 		d.copied, d.committed = true, info.Commit.Epoch
+		d.space.Load().fulfil(PriorityReplica)
 		return nil
+	}
+	if d.baseUnchanged() { // The new session would overwrite the description of the previous one.
+		return errMergePaused
 	}
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
@@ -126,6 +151,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		return err
 	}
 	d.dir = resume.Dir
+	d.space.Store(unlistedClaim(d.dir, PriorityResync))
 	return nil
 }
 

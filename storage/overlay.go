@@ -58,9 +58,9 @@ func layoutOf(size uint64) (l layout) {
 func divideUp(a, b uint64) uint64 { return (a + b - 1) / b }
 
 // newOverlay makes a file into an empty overlay.
-func newOverlay(f *os.File, size uint64, backing wire.Image) (*layout, error) {
+func newOverlay(f *os.File, size uint64, backing wire.Image) error {
 	if n := len(backing.File); n == 0 || n > qcow2.MaxBackingName {
-		return nil, fmt.Errorf("the name of its backing image has %d bytes; it must have 1 to %d", n, qcow2.MaxBackingName)
+		return fmt.Errorf("the name of its backing image has %d bytes; it must have 1 to %d", n, qcow2.MaxBackingName)
 	}
 	l := layoutOf(size)
 	pieces := []struct {
@@ -74,10 +74,10 @@ func newOverlay(f *os.File, size uint64, backing wire.Image) (*layout, error) {
 	}
 	for _, p := range pieces {
 		if _, err := f.WriteAt(p.data, int64(p.at*cluster)); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return &l, f.Truncate(int64(l.fileSize(size)))
+	return f.Truncate(int64(l.fileSize(size)))
 }
 
 func (l layout) fileSize(size uint64) uint64 { return (l.data + divideUp(size, cluster)) * cluster }

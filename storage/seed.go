@@ -195,6 +195,7 @@ func (d *Disks) Reached(m wire.Moment) error {
 		return err
 	}
 	d.endComparison()
+	d.space.Load().fulfil(PrioritySeed)
 	return d.writeMark(note{Moment: m, Boot: BootID(), Partial: true})
 }
 
@@ -205,12 +206,4 @@ func (d *Disks) WriteBack() {
 	for _, f := range d.files {
 		f.writeBack()
 	}
-}
-
-// ForgetSeed turns a seed in dir into an unfinished copy, which ContinueDisks accepts. It leaves other copies alone.
-func ForgetSeed(dir string) error {
-	if info := Inspect(dir); info.State != Inconsistent || !info.note.Partial || info.Hello != nil {
-		return nil
-	}
-	return withdrawClaims(dir)
 }

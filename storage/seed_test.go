@@ -170,3 +170,46 @@ func TestChangedExtents(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+// The images lack the data that is still in the staging overlays.
+func TestUnmergedReplicaCannotBeFollowed(t *testing.T) {
+	f := newMerging(t)
+	if _, err := f.Follow(); !errors.Is(err, ErrIncomplete) {
+		t.Errorf("got %v, want ErrIncomplete", err)
+	}
+}
+
+func TestDamagedSeedReachesNothing(t *testing.T) {
+	f := newUnfinished(t)
+	check.Must(t, f.volume.FillPool())
+	f.writeBack(f.Path(0))
+	check.Must(t, f.volume.Heal())
+	if err := f.Reached(wire.Moment{Session: "a", Epoch: 7}); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+}
+
+// The seed's mark names the session that is writing to it, as that of a replica does.
+func TestSeedStaysUnbootableDuringAPass(t *testing.T) {
+	f := newUnfinished(t)
+	check.Must(t, errors.Join(f.Reached(wire.Moment{Session: "a", Epoch: 7}), f.Add(0, payload(t, data(0, 0, 1, 512)))))
+	f.wantState(Inconsistent)
+}
+
+func TestSeedIsContinuedWithOtherDisks(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "1")
+	d := makeDisks(t, dir)
+	check.Must(t, errors.Join(d.Add(0, payload(t, data(0, 0, 1, Block))), d.Reached(wire.HandoverOf("a")), d.Close()))
+	grown := []wire.Disk{{Target: twoDisks[0].Target, Size: twoDisks[0].Size + Block}}
+	d, err := ContinueDisks(dir, dir, "b", grown)
+	check.Must(t, err)
+	defer d.Close()
+	wantDiffer(t, d, sumsOf(filledBlocks(1)), false)
+	images, _ := filepath.Glob(dir + "/*.raw")
+	if size := len(content(t, d.Path(0))); len(images) != 1 || uint64(size) != grown[0].Size {
+		t.Errorf("got %v with %d bytes, want one image of %d", images, size, grown[0].Size)
+	}
+	if got := Inspect(dir).Commit; got.Epoch > 0 {
+		t.Errorf("got a copy at %v, which a bitmap resync would trust", got)
+	}
+}

@@ -39,6 +39,8 @@ type Snapshot struct {
 	of    *Disks
 	live  []*diskFile // the replica's files, opened again
 	saved []*os.File  // the saved blocks of each disk; unlinked, so that a crash leaves nothing behind
+	space *Claim
+	freed sync.Once
 
 	mu    sync.Mutex           // guards what follows
 	has   []map[uint64]sectors // for each disk, the blocks that were saved
@@ -66,7 +68,8 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 	if err := d.viewable(); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{of: d}
+	s := &Snapshot{of: d, space: NewClaim(d.dir, PrioritySeed, nil)}
+	s.space.onEviction(func() { s.end(errEvicted); s.closeFiles() })
 	for i, disk := range d.disks {
 		live, err := openDiskFile(d.Path(i), disk)
 		if err != nil {
@@ -147,9 +150,10 @@ func (s *Snapshot) saveBlock(disk int, block uint64) error {
 	data := buf[:s.length(disk, block)]
 	has, err := s.live[disk].readBlock(data, block)
 	if err == nil && !wire.IsZero(data) {
-		if Room(s.of.dir) < maxStaged { // the replica needs the remaining space
+		if available, _ := s.space.available(); available < Block {
 			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
 		}
+		s.space.used.Add(Block)
 		_, err = s.saved[disk].WriteAt(data, int64(block*Block))
 	}
 	if err != nil {
@@ -256,13 +260,17 @@ func (s *Snapshot) end(cause error) {
 	}
 }
 
+// closeFiles returns when the saved blocks are freed, even if another call has begun that.
 func (s *Snapshot) closeFiles() {
-	for _, f := range s.live {
-		f.Close()
-	}
-	for _, f := range s.saved {
-		f.Close()
-	}
+	s.freed.Do(func() {
+		for _, f := range s.live {
+			f.Close()
+		}
+		for _, f := range s.saved {
+			f.Close()
+		}
+		s.space.Release()
+	})
 }
 
 // Close ends the snapshot.

@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -113,7 +112,7 @@ func (d *Disks) closeStaging() {
 func (d *Disks) openStaging() error {
 	if d.noted.Later == "" {
 		for i := range d.disks {
-			if err := os.Remove(d.Path(i) + stagingSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := removeIfExists(d.Path(i) + stagingSuffix); err != nil {
 				return err
 			}
 		}
@@ -180,7 +179,7 @@ func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	b := make([]byte, end-start)
 	for _, at := range []uint64{start, end - sector} {
 		f := d.staging.files[w.Disk]
-		here, err := f.overlay.has(f.File, at)
+		here, err := f.overlay.coversAny(f.File, at, sector)
 		if !here {
 			f = d.files[w.Disk]
 		}
@@ -197,13 +196,6 @@ func (d *Disks) padToSectors(w wire.DiskWrite) (wire.DiskWrite, error) {
 	return wire.DiskWrite{Disk: w.Disk, Offset: start, Length: end - start, Data: b}, nil
 }
 
-// has reports whether the overlay holds the sector at an offset.
-func (l *layout) has(f *os.File, offset uint64) (bool, error) {
-	entry := make([]byte, tableEntry)
-	_, err := f.ReadAt(entry, int64(l.l2*cluster+offset/cluster*tableEntry))
-	return be.Uint64(entry[8:])&sectorsOf(offset/cluster*cluster, offset, sector) != 0, err
-}
-
 // coversAny reports whether the overlay holds any sector of a range.
 func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err error) {
 	err = l.change(f, offset, length, func(here, sectors uint64) uint64 {
@@ -213,30 +205,27 @@ func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err
 	return covered, err
 }
 
-// makeRoom gives up the old copy if the next writes do not fit beside it.
-func (d *Disks) makeRoom(need int) error {
-	if d.staging == nil || d.staging.phase != collecting {
-		return nil
-	}
-	if room, err := roomIn(d.dir); err != nil || room >= int64(need) {
-		return err
+// giveUpBase gives up the old copy before the first commit, so that the resync continues in place. It reports whether
+// there was one.
+func (d *Disks) giveUpBase() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.staging == nil || d.staging.phase != collecting || d.ended {
+		return false
 	}
 	d.staging.gone()
 	d.staging.phase, d.staging.base = merging, nil
-	if err := d.beforeChange(); err != nil {
-		return err
+	if err := errors.Join(d.beforeChange(), d.adoptHello()); err != nil {
+		_ = d.fail(err) // The next write returns it.
 	}
-	if err := d.adoptHello(); err != nil {
-		return d.fail(err)
-	}
-	go d.merge()
-	return nil
+	go d.mergeInBackground()
+	return true
 }
 
 // commitStaging starts the merge after the first commit of a resync.
 func (d *Disks) commitStaging() {
 	if d.staging != nil && d.staging.phase == collecting {
 		d.staging.phase = committed
-		go d.merge()
+		go d.mergeInBackground()
 	}
 }

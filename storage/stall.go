@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -32,19 +31,12 @@ func (d *Disks) awaitWritable(epoch uint64) error {
 	return d.catchUpMark()
 }
 
-// awaitPunch writes back the range of a write that will punch a hole. It consumes the error that writeBackError would
-// report.
+// awaitPunch writes back the range of a write that will punch a hole.
 func (f *diskFile) awaitPunch(w wire.DiskWrite) error {
 	if w.Data != nil || w.Length == 0 {
 		return nil
 	}
-	err := control(f.poll, "write back", func(fd int) error {
-		return unix.SyncFileRange(fd, f.place(w.Offset), int64(w.Length), unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
-	})
-	if errors.Is(err, errors.ErrUnsupported) || mutant.Is(mutant.IgnoreFlushError) {
-		return nil
-	}
-	return err
+	return f.awaitRange(f.place(w.Offset), int64(w.Length), unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
 }
 
 // commitTo runs the commit of an epoch between the steps that may wait for the device without delaying a failover.

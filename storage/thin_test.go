@@ -102,7 +102,7 @@ func TestThinOverlayIsFlushedAndRestoredCheaply(t *testing.T) {
 	check.Must(t, f.punch(int64(f.overlay.l2*cluster), cluster))
 	check.IOAtMost(t, "restoring the tables", thinBudget, func() { check.Must(t, f.restoreTable()) })
 	for offset, want := range map[uint64]bool{5 * Block: true, thinSize - Block: false} {
-		if got, err := f.overlay.has(f.File, offset); got != want || err != nil {
+		if got, err := f.overlay.coversAny(f.File, offset, sector); got != want || err != nil {
 			t.Errorf("the overlay holds offset %d: got %v and error %v, want %v", offset, got, err, want)
 		}
 	}

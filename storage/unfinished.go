@@ -10,8 +10,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// An interrupted initial copy is continued by a checksum resync in place. Every block is compared with the primary's,
-// so it does not matter what the interruption has left, even if it was a power cut.
+// A replica that is Inconsistent is unfinished, whether it is a seed, an initial copy or a resync in place. If the
+// primary has no bitmap for it, it is continued by a checksum resync in place. Every block is compared with the
+// primary's, so it does not matter what the interruption has left, even if it was a power cut.
 
 // minRoomToKeep is the free space below which an unfinished copy is removed. It has probably filled the file system.
 const minRoomToKeep = 16 << 20
@@ -32,8 +33,8 @@ func (d *Disks) worthContinuing() bool {
 	return d.keepUnfinished && d.hasData && d.broken == nil && !Short(d.dir, minRoomToKeep)
 }
 
-// ContinueDisks moves the unfinished copy in old to dir, and opens it for a checksum resync in a new session. If the
-// copy does not have the same disks, ContinueDisks fails and leaves it where it is.
+// ContinueDisks moves the unfinished copy in old to dir, and opens it for a checksum resync in a new session. Disks may
+// have grown or have been detached since. After any other change, ContinueDisks fails and leaves the copy where it is.
 func ContinueDisks(old, dir, session string, disks []wire.Disk) (*Disks, error) {
 	d := newDisks(old, session, disks)
 	if err := d.continueIn(dir); err != nil {
@@ -46,30 +47,25 @@ func ContinueDisks(old, dir, session string, disks []wire.Disk) (*Disks, error) 
 	return d, nil
 }
 
-func (d *Disks) continueIn(dir string) (err error) {
+func (d *Disks) continueIn(dir string) error {
 	info := Inspect(d.dir)
-	if info.Role != RoleReplica || info.State != Inconsistent || info.Commit.Epoch > 0 {
+	if info.State != Inconsistent {
 		return errors.Join(errors.New("it is not an unfinished replica"), info.Err)
 	}
+	keep := []string{filepath.Join(d.dir, replicaMark)}
+	for i := range d.disks {
+		if err := d.checkReusable(i, info.Files, true); err != nil {
+			return err
+		}
+		keep = append(keep, d.Path(i))
+	}
+	if err := removeFiles(d.dir, info.Files, keep...); err != nil {
+		return err
+	}
 	for i, disk := range d.disks {
-		if err := d.checkReusable(i, info.Files); err != nil {
+		if err := os.Truncate(d.Path(i), int64(disk.Size)); err != nil {
 			return err
 		}
-		f, err := openDiskFile(d.Path(i), disk)
-		if err != nil {
-			return err
-		}
-		d.files = append(d.files, f)
 	}
-	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
-		return err
-	}
-	if err := upgradeManifest(d.dir, info.Files); err != nil {
-		return err
-	}
-	if err := Move(d.dir, dir); err != nil {
-		return err
-	}
-	d.dir = dir
-	return nil
+	return d.open(Info{Files: keep}, &Resume{Dir: dir})
 }

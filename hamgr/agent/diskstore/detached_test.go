@@ -119,3 +119,13 @@ func TestNoSessionUntilDetachedDisksAreRecorded(t *testing.T) {
 		t.Error("got no error")
 	}
 }
+
+// Nobody knows whether the guest has run from such a copy, and so whether it has detached disks.
+func TestNoSessionBesideAnUnreadableCopy(t *testing.T) {
+	s := Store{Host: "h2", Dir: t.TempDir()}
+	s.put(t, 5, files{"replica": mark, "hello": hello})
+	check.Must(t, os.Symlink("6", s.CopyDir(guest, 6))) // Every access fails with ELOOP.
+	if _, err := s.PrepareSession(guest, nil, protectedOn("h2", "h1", 8)); err == nil {
+		t.Error("got no error")
+	}
+}

@@ -7,21 +7,22 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-func (r *replica) guestID() diskstore.Guest {
-	return diskstore.Guest{Name: r.hello.Domain, UUID: r.hello.UUID}
-}
+func guestIn(h wire.Hello) diskstore.Guest { return diskstore.Guest{Name: h.Domain, UUID: h.UUID} }
 
-func (r *replica) diskDir() string { return r.node.Disks().CopyDir(r.guestID(), r.hello.Generation) }
+func (r *replica) diskDir() string {
+	return r.node.Disks().CopyDir(guestIn(r.hello), r.hello.Generation)
+}
 
 func (h *Host) copiesOf(g diskstore.Guest) ([]diskstore.Copy, error) {
 	return h.node.Disks().Copies(g, h.node.Cluster.State())
@@ -34,40 +35,67 @@ func (h *Host) dirsOf(uuid string) *sync.Mutex {
 	return lock.(*sync.Mutex)
 }
 
-// openDisks opens or creates the replica's disks, and records that they belong to this cluster.
-func (r *replica) openDisks() error {
+// openDisks opens the disks for the cheapest resync that this host's copies allow.
+func (r *replica) openDisks() (err error) {
 	if err := r.node.Releases.CheckReplica(r.hello.UUID); err != nil {
 		return err
 	}
-	if len(r.hello.Disks) == 0 {
-		return r.chooseResync()
-	}
-	store := r.node.Disks()
-	if err := store.CheckFree(r.guestID(), r.hello.Generation, r.node.Cluster.State()); err != nil {
-		return err
-	}
-	if err := r.chooseResync(); err != nil {
-		return err
-	}
-	return store.Claim(r.guestID(), r.hello.Generation)
-}
-
-// chooseResync opens the disks for the cheapest resync that this host's copies allow.
-func (r *replica) chooseResync() error {
 	r.demotePrevious()
-	switch err := r.resumeDisks(); {
-	case err != nil:
+	if r.disks, r.resync, err = r.host.openCopy(r.hello); err != nil {
 		return err
-	case r.disks != nil && r.hello.Last:
-		r.resync = protocol.ResyncTail
-	case r.disks != nil:
-		r.resync = protocol.ResyncBitmap
-	case r.hello.Last:
-		return errors.New("the replica that the guest's last writes belong to is no longer usable")
-	default:
-		return r.createDisks()
+	}
+	shared := slices.ContainsFunc(r.hello.Disks, func(d wire.Disk) bool { return d.Backing != nil })
+	if r.disks.Since() == nil && len(r.hello.Disks) > 0 && !shared { // Otherwise there is little to copy.
+		r.takeFromOlder()
 	}
 	return nil
+}
+
+// openCopy opens the copy that a session or a seed writes to, and claims the space for it. A seed is refused unless it
+// fits. A session is not, because the sizes in its hello are only upper bounds. The caller must close disks that are
+// returned with an error.
+func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol.Resync, err error) {
+	store, guest := h.node.Disks(), guestIn(hello)
+	dir := store.CopyDir(guest, hello.Generation)
+	if err := store.CheckFree(guest, hello.Generation, h.node.Cluster.State()); err != nil {
+		return nil, "", err
+	}
+	if disks, resync, err = h.reuseCopy(hello, dir); err != nil {
+		return nil, "", err
+	}
+	priority, open := storage.PriorityResync, ""
+	if hello.Seed {
+		priority = storage.PrioritySeed
+	}
+	claim := storage.NewClaim(store.GuestDir(guest), priority, func(c *storage.Claim) bool {
+		return h.deleteUnbootable(c, guest, open)
+	})
+	if disks != nil {
+		open = dir
+		disks.Use(claim)
+	}
+	if disks == nil || disks.Since() == nil { // The size of a bitmap resync is not known.
+		err = h.makeSpace(hello, dir, claim)
+	}
+	dirs := h.dirsOf(hello.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	if disks == nil {
+		if err == nil {
+			disks, err = storage.CreateDisks(dir, hello.Session, hello.Disks)
+		}
+		if err != nil {
+			claim.Release()
+			return nil, "", err
+		}
+		open = dir
+		disks.Use(claim)
+		disks.KeepUnfinished()
+	}
+	if err == nil && len(hello.Disks) > 0 {
+		err = store.Claim(guest, hello.Generation)
+	}
+	return disks, resync, err
 }
 
 // prepareDisks makes the copy bootable. It stores the guest's definition with it, which is needed if this host loses the
@@ -88,15 +116,16 @@ func (r *replica) prepareDisks() error {
 // only second copy. If the primary gives up first, its next session continues the merge. The last writes of a guest that
 // has shut down do not wait, because they are few and are not offered again.
 func (r *replica) stageResync(keepOlder func(gone func()) error) error {
+	lost := func(why string) { r.host.reportStaleLost(guestIn(r.hello), why) }
 	merge, _ := node.DiskTime(r.hello.Disks)
 	deadline := time.Now().Add(node.MergeMost + merge)
 	for {
-		err := keepOlder(func() { r.noSpare("there is not enough space for its stale replica beside the resync") })
+		err := keepOlder(func() { lost("there is not enough space for its stale replica beside the resync") })
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, storage.ErrMerging) || r.hello.Last:
-			r.noSpare(err.Error())
+			lost(err.Error())
 			if errors.Is(err, storage.ErrBroken) {
 				return err
 			}
@@ -107,95 +136,44 @@ func (r *replica) stageResync(keepOlder func(gone func()) error) error {
 	}
 }
 
-// resumeDisks opens a copy that the primary can bring up to date from its dirty bitmap, if there is one.
-func (r *replica) resumeDisks() error {
-	h := r.hello
-	dirs := r.host.dirsOf(r.hello.UUID)
+// reuseCopy moves a copy to dir and opens it. It prefers one that the primary can bring up to date from a dirty bitmap,
+// and otherwise continues the latest unfinished one. It returns no disks if a new copy is needed.
+func (h *Host) reuseCopy(hello wire.Hello, dir string) (*storage.Disks, protocol.Resync, error) {
+	dirs := h.dirsOf(hello.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
-	r.host.endSnapshotsOf(h.Domain)
-	copies, err := r.host.copiesOf(r.guestID())
-	if err != nil || len(h.Known) == 0 {
-		return err
+	h.endSnapshotsOf(hello.Domain)
+	copies, err := h.copiesOf(guestIn(hello))
+	if err != nil {
+		return nil, "", err
 	}
-	resume := &storage.Resume{Known: h.Known, Dir: r.diskDir()}
+	resume := &storage.Resume{Known: hello.Known, Dir: dir}
 	for _, c := range slices.Backward(copies) {
-		if c.Role != core.RoleReplica || c.State == core.CopyFailed || c.State == core.CopyUnknown {
+		if len(hello.Known) == 0 || c.Role != core.RoleReplica || c.State == core.CopyFailed || c.State == core.CopyUnknown {
 			continue
 		}
-		r.disks, err = storage.Open(c.Dir, storage.OpenOptions{Session: h.Session, Disks: h.Disks, Resume: resume})
-		if err == nil {
-			return nil
-		}
-		r.log.Info("a bitmap resync is not possible", "cause", err)
-	}
-	return nil
-}
-
-// createDisks continues an interrupted copy or creates a new one, and finds the blocks that this host already has.
-func (r *replica) createDisks() (err error) {
-	r.resync = protocol.ResyncFull
-	if r.continueDisks() {
-		r.resync = protocol.ResyncResume
-	}
-	err = r.makeRoom()
-	if r.disks == nil && err == nil {
-		r.disks, err = storage.CreateDisks(r.diskDir(), r.hello.Session, r.hello.Disks)
-	}
-	if r.disks == nil {
-		return err
-	}
-	r.disks.KeepUnfinished()
-	shared := slices.ContainsFunc(r.hello.Disks, func(d wire.Disk) bool { return d.Backing != nil })
-	switch {
-	case len(r.hello.Disks) == 0 || shared: // there is little to copy
-	case r.takeFromPrevious():
-		r.resync = protocol.ResyncLocal
-	case r.takeFromOlder() && r.resync == protocol.ResyncFull:
-		r.resync = protocol.ResyncChecksum
-	}
-	return nil
-}
-
-// continueDisks opens the latest unfinished copy of the same disks, and reports whether there is one.
-func (r *replica) continueDisks() bool {
-	dirs := r.host.dirsOf(r.hello.UUID)
-	dirs.Lock()
-	defer dirs.Unlock()
-	copies, _ := r.host.copiesOf(r.guestID()) // makeRoom reports the error
-	for _, c := range slices.Backward(copies) {
-		if !c.Unfinished() || len(r.hello.Disks) == 0 {
-			continue
-		}
-		var err error
-		if r.disks, err = storage.ContinueDisks(c.Dir, r.diskDir(), r.hello.Session, r.hello.Disks); err == nil {
-			return true
-		}
-		r.log.Info("an interrupted copy cannot be resumed", "cause", err)
-	}
-	return false
-}
-
-// makeRoom deletes the guest's older copies if a new one does not fit beside them. It tells the cluster when a stale
-// replica is lost that way.
-func (r *replica) makeRoom() error {
-	var need uint64
-	for _, d := range r.hello.Disks {
-		need += d.Allocated
-	}
-	if r.disks != nil { // an interrupted copy is continued
-		need -= min(need, image.Usage(r.diskDir()))
-	}
-	copies, err := r.host.copiesOf(r.guestID())
-	for _, c := range copies {
+		disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume})
 		switch {
-		case c.Dir == r.diskDir() && c.Bootable() && c.Role == core.RoleReplica:
-			r.noSpare("its stale replica cannot be resumed, and is replaced by a new copy")
-		case c.Dir != r.diskDir() && storage.Short(c.Dir, need):
-			if r.host.deleteCopy(r.ctx, c, c.UUID) && c.Role == core.RoleReplica {
-				r.noSpare("there is not enough space for its stale replica beside a new copy")
-			}
+		case err == nil && hello.Last:
+			return disks, protocol.ResyncTail, nil
+		case err == nil || errors.Is(err, unix.ENOSPC): // A new copy would replace one that only waits for space.
+			return disks, protocol.ResyncBitmap, err
 		}
+		h.node.Log.Info("a bitmap resync is not possible", "domain", hello.Domain, "cause", err)
 	}
-	return err
+	if hello.Last {
+		return nil, "", errors.New("the replica that the guest's last writes belong to is no longer usable")
+	}
+	known := h.node.Cluster.State().DiskCopies(hello.Domain, hello.UUID)
+	for _, c := range slices.Backward(copies) {
+		if c.State != core.CopyInconsistent || !protocol.MayDelete(c.Copy, known) || len(hello.Disks) == 0 {
+			continue
+		}
+		disks, err := storage.ContinueDisks(c.Dir, dir, hello.Session, hello.Disks)
+		if err == nil {
+			return disks, protocol.ResyncResume, nil
+		}
+		h.node.Log.Info("an unfinished copy cannot be continued", "domain", hello.Domain, "cause", err)
+	}
+	return nil, protocol.ResyncFull, nil
 }

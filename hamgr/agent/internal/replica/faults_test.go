@@ -346,3 +346,88 @@ func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
 		})
 	}
 }
+
+// The guest is idle, so no commit notices that the file has gone.
+func TestReplicaWithADeletedImageIsReplaced(t *testing.T) {
+	c, s := newSite(t)
+	must(t, os.Remove(s.disks.Path(0)))
+	c.wantStates(core.CopyFailed)
+	s.flushDisks() // returns when the replica has failed
+	c.work.Wait()
+	c.wantEvent(core.GoSolo, "vda.raw was deleted")
+	if p := c.guest(); p.Phase != core.Solo || p.Spare.Node != "" {
+		t.Fatalf("got phase %s and stale replica %+v, want solo and none", p.Phase, p.Spare)
+	}
+	must(t, s.release(nil))
+	s = c.connect("b", 1<<20, wire.Moment{Session: "a", Epoch: 1})
+	c.commit(s)
+	c.flush(s)
+	c.wantStates(core.CopyUpToDate)
+}
+
+func TestLostStaleReplicaIsWithdrawn(t *testing.T) {
+	for cause, path := range map[string]func(*replica) string{
+		"vda.raw was deleted": func(s *replica) string { return s.disks.Path(0) },
+		"no longer exists":    func(s *replica) string { return filepath.Dir(s.diskDir()) },
+	} {
+		c, s := newSite(t)
+		c.apply(core.Command{Kind: core.GoSolo})
+		must(t, s.release(nil))
+		if c.round(); c.guest().Spare.Node != "h2" {
+			t.Fatal("an intact stale replica was withdrawn")
+		}
+		c.janitors.Clear() // as after a restart of the daemon
+		must(t, os.RemoveAll(path(s)))
+		c.round()
+		c.wantEvent(core.SpareGone, cause)
+	}
+}
+
+func TestUnreadableStaleReplicaIsNotWithdrawn(t *testing.T) {
+	c, s := newSite(t)
+	c.apply(core.Command{Kind: core.GoSolo})
+	must(t, errors.Join(s.release(nil), volume.Evict(filepath.Join(s.diskDir(), "replica")), c.volume.FailIO()))
+	if c.round(); c.guest().Spare.Node != "h2" {
+		t.Error("a failed read counts as the loss of the stale replica")
+	}
+}
+
+func TestFailedNewCopyKeepsTheStaleReplica(t *testing.T) {
+	c, s := newSite(t)
+	c.apply(core.Command{Kind: core.GoSolo})
+	must(t, s.release(nil))
+	s = c.connect("b", 1<<20)
+	must(t, errors.Join(os.Remove(s.disks.Path(0)), s.release(nil)))
+	c.work.Wait()
+	if p := c.guest(); p.Phase != core.Solo || p.Spare.Node != "h2" {
+		t.Errorf("got phase %s and stale replica %+v, want solo and the one on h2", p.Phase, p.Spare)
+	}
+}
+
+// The daemon has restarted, and cannot read the copy at first.
+func TestFailoverRetriesAnUnreadableCopy(t *testing.T) {
+	for name, heals := range map[string]bool{"the disk recovers": true, "it does not": false} {
+		t.Run(name, func(t *testing.T) {
+			c, r := newSite(t)
+			must(t, r.release(nil))
+			c.apply(core.Command{Kind: core.FailOver})
+			c.stop() // The retries then need not wait.
+			order, s := c.guest(), &slot{host: c.Host, name: "g1", cancelTrial: func() {}}
+			c.slots[s.name] = s
+			must(t, errors.Join(volume.Evict(filepath.Join(r.diskDir(), "replica")), c.volume.FailIO()))
+			for range maxRereads {
+				s.load(order)
+			}
+			if !c.TakeOver(order) {
+				t.Fatal("the failover has ended as if there were no replica")
+			}
+			if heals {
+				must(t, c.volume.Heal())
+			}
+			if s.load(order); (s.replica != nil) != heals || c.TakeOver(order) != heals {
+				t.Errorf("got the replica %v, and a failover that continues: %v", s.replica, c.TakeOver(order))
+			}
+			s.discard()
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -18,7 +19,7 @@ import (
 const (
 	// flushEvery bounds the age of the writes that a replica can lose in a power cut.
 	flushEvery = 30 * time.Second
-	// checkEvery is how often a replica is checked for write-back errors, apart from the check at each commit.
+	// checkEvery is how often a replica is checked for write-back errors and deleted files, apart from the check at each commit.
 	checkEvery = time.Second
 	// reportHeadStart is how long the stream of a failed replica stays open, so that the managers hear the real cause
 	// before the primary reports a closed connection.
@@ -107,16 +108,18 @@ func (r *replica) reportFailure(cause string) {
 	if wait.Until(ctx, node.Pause, applied) != nil {
 		return
 	}
-	r.withdrawSpare(ctx, cause)
+	if _, err := r.disks.Committed(); !errors.Is(err, storage.ErrEmpty) { // Otherwise an older copy may be intact.
+		r.host.withdrawStale(ctx, guestIn(h), cause)
+	}
 	if !alarmed { // the replica was given up for another reason first
-		r.tell(ctx, core.Command{Kind: core.Trouble, Cause: cause}, func(core.Protection) bool { return true })
+		r.host.tell(ctx, guestIn(r.hello), core.Command{Kind: core.Trouble, Cause: cause}, func(core.Protection) bool { return true })
 	}
 }
 
 // giveUp tells the managers that the guest cannot be restored from this replica. It reports whether they accepted that.
 func (r *replica) giveUp(ctx context.Context, cause string) bool {
 	r.log.Warn(cause, "generation", r.hello.Generation)
-	return r.tell(ctx, core.Command{Kind: core.GoSolo, Backup: r.node.Name, Cause: cause}, func(p core.Protection) bool {
+	return r.host.tell(ctx, guestIn(r.hello), core.Command{Kind: core.GoSolo, Backup: r.node.Name, Cause: cause}, func(p core.Protection) bool {
 		return p.Backup == r.node.Name && p.Generation == r.hello.Generation
 	})
 }
@@ -128,20 +131,20 @@ func (r *replica) reportAsPrimary(cause string, kinds ...core.Kind) {
 		defer cancel()
 		for _, kind := range kinds {
 			c := core.Command{Kind: kind, Cause: cause, LeavesNewer: kind == core.DisksNewest}
-			r.tell(ctx, c, func(p core.Protection) bool { return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind) })
+			r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool { return p.Primary == r.node.Name && r.node.Cluster.State().Knows(kind) })
 		}
 	})
 }
 
 // tell proposes a command in the guest's current generation while it is wanted. It reports whether it was accepted.
-func (r *replica) tell(ctx context.Context, c core.Command, wanted func(core.Protection) bool) bool {
+func (h *Host) tell(ctx context.Context, g diskstore.Guest, c core.Command, wanted func(core.Protection) bool) bool {
 	for {
-		p := r.node.Cluster.State().Protections[r.hello.Domain]
-		if p.UUID != r.hello.UUID || !wanted(p) {
+		p := h.node.Cluster.State().Protections[g.Name]
+		if p.UUID != g.UUID || !wanted(p) {
 			return false
 		}
 		c.Domain, c.Generation = p.Domain, p.Generation
-		err := r.node.Tell(ctx, c)
+		err := h.node.Tell(ctx, c)
 		if !errors.Is(err, core.ErrStaleGeneration) || wait.Sleep(ctx, node.Pause) != nil {
 			return err == nil
 		}

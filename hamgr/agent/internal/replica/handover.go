@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage"
@@ -64,7 +65,7 @@ func (r *replica) demotePrevious() {
 	if h == nil {
 		return
 	}
-	copies, _ := r.host.copiesOf(r.guestID()) // resumeDisks reports the error
+	copies, _ := r.host.copiesOf(guestIn(r.hello)) // openCopy reports the error
 	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return holdsAll(c.Dir, h) })
 	if i < 0 {
 		return
@@ -107,28 +108,21 @@ func (r *replica) demote(c diskstore.Copy, h *node.Handover) error {
 	})
 }
 
-// takeFromPrevious fills the new replica from the images that the guest ran from before a move. It reports whether that
-// is possible.
-func (r *replica) takeFromPrevious() bool {
-	h := r.usableHandover()
-	if h == nil {
-		return false
-	}
-	older, err := r.openImages(h.Images)
-	if err != nil {
-		r.log.Info("the disks from before the move cannot be read", "cause", err)
-		return false
-	}
-	r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
-	return true
-}
-
 // readLimit limits a read from an older image, because the guest's writes may wait for it.
 const readLimit = 2 * time.Second
 
-// takeFromOlder makes the newest older disks on this host the source of a checksum resync. It reports whether there are
-// any. They are only read.
-func (r *replica) takeFromOlder() bool {
+// takeFromOlder fills a new replica from disks on this host, which are only read. The images that the guest ran from
+// before a move need no comparison. Otherwise the newest older disks are the source of a checksum resync.
+func (r *replica) takeFromOlder() {
+	if h := r.usableHandover(); h != nil {
+		older, err := r.openImages(h.Images)
+		if err == nil {
+			r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
+			r.resync = protocol.ResyncLocal
+			return
+		}
+		r.log.Info("the disks from before the move cannot be read", "cause", err)
+	}
 	var older []storage.Older
 	images, err := r.olderImages()
 	if err == nil {
@@ -136,15 +130,17 @@ func (r *replica) takeFromOlder() bool {
 	}
 	if err != nil {
 		r.log.Info("no older copy can be used for a checksum resync", "cause", err)
-		return false
+		return
 	}
 	r.disks.TakeFrom(older)
-	return true
+	if r.resync == protocol.ResyncFull {
+		r.resync = protocol.ResyncChecksum
+	}
 }
 
 // olderImages returns the images of an older copy in disk_dir, or else those of the guest's definition on this host.
 func (r *replica) olderImages() (map[string]image.Image, error) {
-	copies, _ := r.host.copiesOf(r.guestID()) // without a source the resync is a full one
+	copies, _ := r.host.copiesOf(guestIn(r.hello)) // without a source the resync is a full one
 	if source, found := diskstore.ChecksumSource(copies, r.hello.Generation); found {
 		images := map[string]image.Image{}
 		for _, d := range r.hello.Disks {

@@ -19,7 +19,7 @@ func TestFailoverDoesNotBootTheCopyBeforeALostResync(t *testing.T) {
 	c.reboot(s)
 
 	c.wantStates(core.CopyOutdated)
-	if booted := c.reopen(c.guest()); booted != nil {
+	if booted, _ := c.loadCopy(c.guest()); booted != nil {
 		booted.disks.Close()
 		t.Errorf("got a boot from session %q, want none without an operator's order", booted.hello.Session)
 	}

@@ -88,7 +88,7 @@ func (x *restore) run() (reported bool) {
 
 func (x *restore) reportFailed(c core.Command) (reported bool) {
 	retriable := x.hello.Boot && !x.booted && x.disks.Check() == nil // The disks still have every acknowledged write.
-	if retriable && c.Kind == core.GiveBack && knowsSpares(x.node.Cluster.State()) {
+	if retriable && c.Kind == core.GiveBack && knowsStale(x.node.Cluster.State()) {
 		c.Spare = x.order.NotBooted(c.Cause)
 	}
 	x.node.Flushing.Delete(x.hello.Domain)

@@ -30,7 +30,7 @@ const (
 
 // removeOlderDisks deletes the guest's earlier copies on this host. Call it only after the replica was flushed.
 func (r *replica) removeOlderDisks() {
-	copies, _ := r.host.copiesOf(r.guestID()) // the next flush tries again
+	copies, _ := r.host.copiesOf(guestIn(r.hello)) // the next flush tries again
 	for _, c := range copies {
 		if c.DirGeneration < r.hello.Generation {
 			r.host.deleteCopy(r.host.ctx, c, c.UUID)
@@ -64,11 +64,11 @@ func (h *Host) runJanitors() {
 	})
 }
 
-// startRounds starts a round for each guest that is lost or has copies here, unless its last one is still running.
+// startRounds starts a round for each guest that is lost or should have copies here, unless its last one is running.
 func (h *Host) startRounds(known core.State) error {
 	guests, err := h.node.Disks().Guests(known)
 	for _, p := range known.Protections {
-		if p.Phase == core.Lost {
+		if p.Phase == core.Lost || p.Spare.Node == h.node.Name {
 			guests = append(guests, guestOf(p))
 		}
 	}
@@ -84,7 +84,7 @@ func (h *Host) startRounds(known core.State) error {
 			h.work.Go(func() {
 				defer j.busy.Store(false)
 				if p := known.Protections[j.guest.Name]; p.UUID == j.guest.UUID {
-					j.offerSpare(h.ctx, known, p)
+					j.offerStale(h.ctx, known, p)
 				}
 				j.tidy(h.ctx)
 			})
@@ -206,7 +206,7 @@ func (j *janitor) expire(ctx context.Context, c diskstore.Copy, stay time.Durati
 func (r *replica) superseded() bool {
 	n, name := r.node, r.hello.Domain
 	state := n.Cluster.State()
-	if _, protected := state.Protections[name]; protected || !n.Disks().MayDelete(r.guestID(), r.hello.Generation, state) {
+	if _, protected := state.Protections[name]; protected || !n.Disks().MayDelete(guestIn(r.hello), r.hello.Generation, state) {
 		return false
 	}
 	unfinished := n.Disks().Inspect(r.diskDir()).State == storage.Inconsistent

@@ -6,9 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // lastPassWait is how long a moving guest stays paused for the last pass of its seed.
@@ -50,32 +48,14 @@ func (c *receiver) writeSeed(peer string, in *incomingSeed) error {
 	if err != nil {
 		return err
 	}
-	disks, err := c.openSeed()
+	disks, _, err := host.openCopy(h)
+	if disks != nil {
+		defer disks.Close()
+	}
 	if err != nil {
 		return err
 	}
-	defer disks.Close()
 	return seed.Receive(c.conn, c.wire, h, disks)
-}
-
-func (c *receiver) openSeed() (*storage.Disks, error) {
-	n, h := c.host.node, c.hello
-	dirs := c.host.dirsOf(h.UUID)
-	dirs.Lock()
-	defer dirs.Unlock()
-	guest := diskstore.Guest{Name: h.Domain, UUID: h.UUID}
-	if err := n.Disks().CheckFree(guest, h.Generation, n.Cluster.State()); err != nil {
-		return nil, err
-	}
-	disks, err := seed.Open(n, h)
-	if err != nil {
-		return nil, err
-	}
-	if err := n.Disks().Claim(guest, h.Generation); err != nil {
-		_ = disks.Close() // The first error is the cause.
-		return nil, err
-	}
-	return disks, nil
 }
 
 // endSeed interrupts the slot's seed, if it has one, and returns when its disks are closed.

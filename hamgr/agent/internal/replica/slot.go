@@ -2,13 +2,16 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // state is the step of its life that a slot's replica is in. The package comment shows the transitions.
@@ -34,6 +37,7 @@ type slot struct {
 	finished atomic.Uint64 // the generation of the last order that was carried out, or found no replica
 	callers  atomic.Int32  // goroutines in Host.call; incremented under Host.mu
 	seed     *incomingSeed // nil unless the state is seeding; only the slot's goroutine uses it
+	rereads  int           // of a copy that load could not read; likewise
 
 	// Host.mu guards the rest. Only the slot's goroutine changes state and replica, so it reads them without the lock.
 	state       state
@@ -107,7 +111,7 @@ func (s *slot) followCluster() {
 		case s.state == waiting && r.hello.Last && r.conn != nil: // A guest that was shut down sends nothing more.
 			s.discard()
 		case r == nil && ordered && !closed:
-			s.reopen(*order)
+			s.load(*order)
 		default:
 			return
 		}
@@ -159,17 +163,31 @@ func (s *slot) open(c *receiver) error {
 	return nil
 }
 
-// reopen opens the copy in disk_dir from which the guest is to be booted.
-func (s *slot) reopen(o core.Protection) {
+// load opens the copy in disk_dir from which the guest is to be booted. After a failed read the order stays in force for
+// restoreTimeout, because the copy may have every acknowledged write.
+func (s *slot) load(o core.Protection) {
 	s.endSeed()
 	s.become(opening, nil)
-	if r := s.host.reopen(o); r != nil {
+	r, err := s.host.loadCopy(o)
+	if r != nil {
 		s.become(waiting, r)
 		return
 	}
-	s.finished.Store(o.Generation)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.host.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "err", err)
+	}
+	_, failedRead := errors.AsType[*fs.PathError](err)
+	if failedRead && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, storage.ErrBroken) && s.rereads < maxRereads {
+		s.rereads++
+		_ = wait.Sleep(s.host.ctx, restoreTimeout/maxRereads) // The caller notices that the host is closed.
+	} else {
+		s.rereads = 0
+		s.finished.Store(o.Generation)
+	}
 	s.become(empty, nil)
 }
+
+const maxRereads = 60
 
 // restore runs the guest from the replica. If that fails and the managers cannot be told, the order stays in force, and
 // a guest that boots is tried again.

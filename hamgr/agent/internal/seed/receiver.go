@@ -4,15 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -27,48 +23,6 @@ func Admit(n *node.Node, h wire.Hello, peer string) error {
 		return fmt.Errorf("%s does not expect a seed of %s from %s", n.Name, h.Domain, peer)
 	}
 	return n.Releases.CheckReplica(h.UUID)
-}
-
-// Open opens the copy that an earlier attempt has left, or creates an empty one. It first checks that the seed fits. The
-// caller must make sure that nothing else uses the guest's copies.
-func Open(n *node.Node, h wire.Hello) (*storage.Disks, error) {
-	guest := diskstore.Guest{Name: h.Domain, UUID: h.UUID}
-	copies, err := n.Disks().Copies(guest, n.Cluster.State())
-	if err != nil {
-		return nil, err
-	}
-	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
-		return c.State != core.CopyInconsistent || c.Role != core.RoleReplica || c.Diverged
-	})
-	var need uint64
-	for _, d := range h.Disks {
-		need += d.Allocated
-	}
-	earlier := ""
-	if len(copies) > 0 {
-		earlier = copies[len(copies)-1].Dir
-		need -= min(need, image.Usage(earlier))
-	}
-	if storage.Short(n.DiskDir, need) {
-		return nil, unix.ENOSPC
-	}
-	// The session's name differs from the one in the seed's mark, so that the copy always counts as partial.
-	dir, session := n.Disks().CopyDir(guest, h.Generation), h.Session+".seed"
-	if earlier != "" {
-		if err := storage.ForgetSeed(earlier); err != nil {
-			return nil, err
-		}
-		disks, err := storage.ContinueDisks(earlier, dir, session, h.Disks)
-		if err == nil {
-			return disks, nil
-		}
-		n.Log.Info("an interrupted seed cannot be resumed", "domain", h.Domain, "cause", err)
-	}
-	disks, err := storage.CreateDisks(dir, session, h.Disks)
-	if err == nil {
-		disks.KeepUnfinished()
-	}
-	return disks, err
 }
 
 // Receive accepts a seed and writes it to disks, until the connection ends or a write fails.

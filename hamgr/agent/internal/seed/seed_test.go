@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -154,7 +155,7 @@ func (s *site) serve(ln net.Listener) {
 		}
 		var disks *storage.Disks
 		if err == nil {
-			disks, err = Open(s.h3, h)
+			disks, err = s.open(h)
 		}
 		if err == nil {
 			err = Receive(conn, r, h, disks)
@@ -163,6 +164,22 @@ func (s *site) serve(ln net.Listener) {
 		Refuse(s.h3, conn, r, err)
 		conn.Close()
 	}
+}
+
+// open continues or creates the seed, as package replica does.
+func (s *site) open(h wire.Hello) (*storage.Disks, error) {
+	disks, err := storage.ContinueDisks(s.dir(), s.dir(), h.Session, h.Disks)
+	if err != nil {
+		if disks, err = storage.CreateDisks(s.dir(), h.Session, h.Disks); err != nil {
+			return nil, err
+		}
+	}
+	disks.KeepUnfinished()
+	claim := storage.NewClaim(s.dir(), storage.PrioritySeed, nil)
+	if disks.Use(claim); claim.Promise(h.Disks) > 0 {
+		return nil, errors.Join(syscall.ENOSPC, disks.Close())
+	}
+	return disks, nil
 }
 
 // after calls f once, when h3 has read that many more bytes.
@@ -205,6 +222,11 @@ func (s *site) wantHandover() {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
 	s.sender.Finish(ctx)
+	s.wantEqual()
+}
+
+func (s *site) wantEqual() {
+	s.t.Helper()
 	if info := storage.Inspect(s.dir()); info.Commit != wire.HandoverOf("a") || info.State != storage.Inconsistent {
 		s.t.Fatalf("got a seed that is %s at %v, want an unbootable one at the handover", info.State, info.Commit)
 	}
@@ -246,6 +268,21 @@ func TestInterruptedSeedIsResumed(t *testing.T) {
 	if got := s.received.Load(); got > 27*mib {
 		t.Errorf("%d MiB were sent for 24 MiB of data", got/mib)
 	}
+}
+
+// The first pass has sent the first block when the guest writes to it and is frozen. Only a later pass is the last one.
+func TestPassThatBeganBeforeTheFreezeIsNotTheLast(t *testing.T) {
+	s, frozen := newSite(t, t.TempDir()), make(chan *job, 1)
+	s.after(2*mib, func() bool {
+		s.commit(0, s.noise(512))
+		j := s.sender.job.Load()
+		close(j.finish)
+		frozen <- j
+		return true
+	})
+	s.request(core.Seed)
+	check.Receive(t, check.Receive(t, frozen, "the freeze").done, "the last pass")
+	s.wantEqual()
 }
 
 func TestFinishDoesNotWaitForAStalledHost(t *testing.T) {

@@ -4,7 +4,7 @@
 //
 // The backup host runs a Sender for each replica. Once the cluster names a host, the Sender sends the whole disks, and
 // then the changed blocks in passes (stream.go). After an error it connects again, and compares checksums to continue
-// with what the other host already has. That host calls Open and Receive (receiver.go).
+// with what the other host already has. That host calls Admit and Receive (receiver.go).
 package seed
 
 import (

@@ -24,13 +24,9 @@ import (
 func session(t *testing.T, b *Host, generation uint64, letter string, known ...wire.Moment) *replica {
 	t.Helper()
 	s := newReplica(b, wire.Hello{Domain: "g1", UUID: "u", Generation: generation, Session: letter, Known: known, Boot: true, Disks: []wire.Disk{{Target: "vda", Size: 1 << 20}}})
-	must(t, s.resumeDisks())
-	if s.disks == nil {
-		var err error
-		s.disks, err = storage.CreateDisks(s.diskDir(), letter, s.hello.Disks)
-		must(t, err)
-	}
-	must(t, s.prepareDisks())
+	var err error
+	s.disks, _, err = b.openCopy(s.hello)
+	must(t, errors.Join(err, s.prepareDisks()))
 	write(t, s)
 	return s
 }
@@ -67,13 +63,13 @@ func TestOlderCopyIsBooted(t *testing.T) {
 		s.disks.Close()
 		if !room { // the next session resyncs in place
 			s = newReplica(b, s.hello)
-			must(t, s.resumeDisks())
+			must(t, s.openDisks())
 			write(t, s)
 			s.disks.Close()
 		}
 
 		o := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: core.ModeRestart}, Owner: core.Owner{Primary: "h2", Phase: core.Recovering, Generation: 5}, Remarks: core.Remarks{Spare: core.Spare{Node: "h2"}, Former: "h1"}}
-		s = b.reopen(o)
+		s, _ = b.loadCopy(o)
 		if (s != nil) != room {
 			t.Fatalf("room for both: %v, and to be booted: %v", room, s)
 		}
@@ -106,16 +102,16 @@ func TestDisksAfterAPowerCut(t *testing.T) {
 	}
 	must(t, err)
 	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u"}, Owner: core.Owner{Primary: "h1", Phase: core.Lost, Generation: 2}}
-	found := b.spareOf(t.Context(), core.State{}, p)
+	found := b.findStale(t.Context(), core.State{}, p)
 	if found.Node != "h2" || found.Of.IsZero() || !p.LacksSpare(found) {
 		t.Fatalf("found: %+v", found)
 	}
 	p.Primary, p.Phase, p.Generation, p.Mode = "h2", core.Recovering, 2, core.ModeRestart
-	if b.reopen(p) != nil {
+	if s, _ := b.loadCopy(p); s != nil {
 		t.Error("nobody has ordered it, and the guest is booted from disks that may lack something")
 	}
 	p.Spare, p.Generation, p.Mode = found, 5, core.Buffer
-	if s = b.reopen(p); s == nil {
+	if s, _ = b.loadCopy(p); s == nil {
 		t.Fatal("ordered, and not booted")
 	}
 	s.disks.Close()

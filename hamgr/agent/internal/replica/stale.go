@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"os"
 	"slices"
 	"time"
@@ -30,19 +29,17 @@ func (h *Host) newestBootable(p core.Protection) (diskstore.Copy, error) {
 	return diskstore.NewestBootable(copies)
 }
 
-// noSpare tells the cluster that this host no longer has a stale replica, if the cluster counts on one.
-func (r *replica) noSpare(why string) {
-	n := r.node
-	if n.Cluster.State().Protections[r.hello.Domain].Spare.Node != n.Name {
-		return
-	}
-	r.log.Warn("the guest cannot be booted on this host until the resync has finished", "cause", why)
-	r.host.work.Go(func() { r.withdrawSpare(r.host.ctx, why) })
+// reportStaleLost calls withdrawStale in the background.
+func (h *Host) reportStaleLost(g diskstore.Guest, why string) {
+	h.work.Go(func() { h.withdrawStale(h.ctx, g, why) })
 }
 
-func (r *replica) withdrawSpare(ctx context.Context, why string) {
-	c := core.Command{Kind: core.SpareGone, Backup: r.node.Name, Cause: why}
-	r.tell(ctx, c, func(p core.Protection) bool { return p.Spare.Node == r.node.Name })
+// withdrawStale tells the cluster that this host no longer has a stale replica of a guest, if the cluster counts on one.
+func (h *Host) withdrawStale(ctx context.Context, g diskstore.Guest, why string) {
+	c := core.Command{Kind: core.SpareGone, Backup: h.node.Name, Cause: why}
+	if h.tell(ctx, g, c, func(p core.Protection) bool { return p.Spare.Node == h.node.Name }) {
+		h.node.Log.Warn("the guest can no longer be booted from a stale replica on this host", "domain", g.Name, "cause", why)
+	}
 }
 
 // bootsFromCopy reports whether a host is to boot a guest from a copy in disk_dir if it has no open replica.
@@ -51,52 +48,47 @@ func bootsFromCopy(o core.Protection, host string) bool {
 	return ordered && (o.Mode == core.ModeRestart || o.BootsSpare(host))
 }
 
-// reopen opens the copy from which a guest is to be booted, and returns nil if there is none. Unless it is a stale
+// loadCopy opens the copy from which a guest is to be booted, and returns nil if there is none. Unless it is a stale
 // replica, an earlier process has kept it. It then has every acknowledged write, because output waited for its commits.
-func (h *Host) reopen(o core.Protection) *replica {
+func (h *Host) loadCopy(o core.Protection) (*replica, error) {
 	if !bootsFromCopy(o, h.node.Name) {
-		return nil
+		return nil, nil
 	}
 	dir, stale := h.node.Disks().CopyDir(guestOf(o), o.Generation-1), o.BootsSpare(h.node.Name)
 	if _, err := os.Lstat(dir); err != nil && stale {
-		h.moveSpare(o, dir)
+		if err := h.moveStale(o, dir); err != nil {
+			return nil, err
+		}
 	}
 	info := h.node.Disks().Inspect(dir)
-	if info.Err == nil && info.Hello != nil {
-		hello := *info.Hello
-		if !stale && (!hello.Boot || hello.Generation != o.Generation-1) {
-			return nil // A power cut can leave the copy from before a resync here.
-		}
-		hello.Boot, hello.Generation = true, o.Generation-1
-		var disks *storage.Disks
-		disks, info.Err = storage.Open(dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Stale: stale})
-		if info.Err == nil {
-			r := newReplica(h, hello)
-			r.disks = disks
-			return r
-		}
+	if info.Err != nil || info.Hello == nil {
+		return nil, info.Err
 	}
-	if info.Err != nil && !errors.Is(info.Err, fs.ErrNotExist) {
-		h.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "dir", dir, "err", info.Err)
+	hello := *info.Hello
+	if !stale && (!hello.Boot || hello.Generation != o.Generation-1) {
+		return nil, nil // A power cut can leave the copy from before a resync here.
 	}
-	return nil
+	hello.Boot, hello.Generation = true, o.Generation-1
+	disks, err := storage.Open(dir, storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Stale: stale})
+	if err != nil {
+		return nil, err
+	}
+	r := newReplica(h, hello)
+	r.disks = disks
+	return r, nil
 }
 
-// moveSpare moves the newest bootable copy to the directory of the guest's previous generation.
-func (h *Host) moveSpare(o core.Protection, to string) {
+// moveStale moves the newest bootable copy to the directory of the guest's previous generation.
+func (h *Host) moveStale(o core.Protection, to string) error {
 	dirs := h.dirsOf(o.UUID)
 	dirs.Lock()
 	defer dirs.Unlock()
+	h.endSnapshotsOf(o.Domain)
 	c, err := h.newestBootable(o)
-	if o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // A primary copy is started from its definition.
-		return
+	if err != nil || o.Spare.Ran && !replacesPrimaryCopy(c, o.Spare) { // A primary copy is started from its definition.
+		return err
 	}
-	if err == nil {
-		err = storage.Move(c.Dir, to)
-	}
-	if err != nil {
-		h.node.Log.Warn("found no stale replica to boot the guest from", "domain", o.Domain, "err", err)
-	}
+	return storage.Move(c.Dir, to)
 }
 
 // replacesPrimaryCopy reports whether c is a replica that was made from the disks that the guest ran from on this host.
@@ -104,16 +96,16 @@ func replacesPrimaryCopy(c diskstore.Copy, ran core.Spare) bool {
 	return c.Role == core.RoleReplica && (c.Info.Commit.IsHandover() || c.Info.Until.After(ran.Of))
 }
 
-// knowsSpares reports whether all nodes understand the commands about stale replicas.
-func knowsSpares(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
+// knowsStale reports whether all nodes understand the commands about stale replicas.
+func knowsStale(s core.State) bool { return s.Level() >= core.Since["Kind="+string(core.SpareFound)] }
 
 // retryEvery is the interval between two attempts to boot a guest whose boot has failed on this host.
 const retryEvery = time.Minute
 
-// offerSpare tells the cluster if a lost guest could be booted from this host's disks. The cluster may have forgotten
+// offerStale tells the cluster if a lost guest could be booted from this host's disks. The cluster may have forgotten
 // that when the hosts lost power. It also retries a guest that failed to boot here after a failover.
-func (j *janitor) offerSpare(ctx context.Context, known core.State, p core.Protection) {
-	if !knowsSpares(known) || j.withdrawFailedSpare(ctx, p) {
+func (j *janitor) offerStale(ctx context.Context, known core.State, p core.Protection) {
+	if !knowsStale(known) || j.withdrawLostStale(ctx, p) {
 		return
 	}
 	if p.Phase != core.Lost || p.Primary == j.node.Name || !j.idle(p.Domain) {
@@ -121,8 +113,8 @@ func (j *janitor) offerSpare(ctx context.Context, known core.State, p core.Prote
 	}
 	var c core.Command
 	if p.Spare.Node == j.node.Name && p.Spare.NotBooted != "" {
-		c = j.retrySpare(ctx, p)
-	} else if found := j.spareOf(ctx, known, p); found.Node != "" {
+		c = j.retryStale(ctx, p)
+	} else if found := j.findStale(ctx, known, p); found.Node != "" {
 		c = core.Command{Kind: core.SpareFound, Spare: &found, Cause: found.Warning()}
 		if known.Level() < core.Since["Spare.unclean"] { // During an upgrade, only the event carries the warning.
 			found.Unclean = false
@@ -134,9 +126,9 @@ func (j *janitor) offerSpare(ctx context.Context, known core.State, p core.Prote
 	}
 }
 
-// retrySpare checks whether a guest that failed to boot here would boot now, and returns the command that reports the
+// retryStale checks whether a guest that failed to boot here would boot now, and returns the command that reports the
 // result. It returns no command if the last check was recent.
-func (j *janitor) retrySpare(ctx context.Context, p core.Protection) core.Command {
+func (j *janitor) retryStale(ctx context.Context, p core.Protection) core.Command {
 	if time.Since(j.retried) < retryEvery {
 		return core.Command{}
 	}
@@ -144,32 +136,37 @@ func (j *janitor) retrySpare(ctx context.Context, p core.Protection) core.Comman
 	c := core.Command{
 		Kind: core.BootSpare, Backup: j.node.Name, Cause: "what it lacked on " + j.node.Name + " is there",
 	}
-	if err := j.trySpare(ctx, p); err != nil {
+	if err := j.tryStale(ctx, p); err != nil {
 		c.Kind, c.Spare = core.SpareFound, &core.Spare{Node: j.node.Name, Of: p.Spare.Of, NotBooted: err.Error()}
 	}
 	return c
 }
 
-// withdrawFailedSpare tells the cluster if the stale replica that it counts on has failed. The process that noticed the
-// failure may have been stopped before it could report it.
-func (h *Host) withdrawFailedSpare(ctx context.Context, p core.Protection) (withdrawn bool) {
-	if p.Spare.Node != h.node.Name || p.Spare.Ran || p.Phase == core.Recovering {
+// withdrawLostStale tells the cluster if the stale replica that it counts on has failed or is gone. Somebody may have
+// deleted it, or the process that noticed its loss may have been stopped before it could report that.
+func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdrawn bool) {
+	if p.Spare.Node != h.node.Name || p.Spare.Ran || p.Phase == core.Recovering || !p.Disks {
 		return false
 	}
-	copies, _ := h.copiesOf(guestOf(p)) // an error proves nothing
-	failed := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed })
-	if _, err := diskstore.NewestBootable(copies); failed < 0 || !errors.Is(err, diskstore.ErrNoCopy) {
+	dirs := h.dirsOf(p.UUID)
+	dirs.Lock() // A listing can miss a copy that is being moved.
+	copies, err := h.copiesOf(guestOf(p))
+	dirs.Unlock()
+	if _, missing := diskstore.NewestBootable(copies); err != nil || !errors.Is(missing, diskstore.ErrNoCopy) {
 		return false
+	}
+	cause := "its stale replica on " + h.node.Name + " no longer exists"
+	if i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed }); i >= 0 {
+		cause = failureCause(h.node.Name, copies[i].Info.Err)
 	}
 	_ = h.node.Propose(ctx, core.Command{ // after an error, the next call tries again
-		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name,
-		Cause: failureCause(h.node.Name, copies[failed].Info.Err),
+		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name, Cause: cause,
 	})
 	return true
 }
 
-// spareOf returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
-func (h *Host) spareOf(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
+// findStale returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
+func (h *Host) findStale(ctx context.Context, known core.State, p core.Protection) (found core.Spare) {
 	if c, err := h.newestBootable(p); err == nil {
 		found = core.Spare{Node: h.node.Name, Of: c.Info.Until, Unclean: c.State == core.CopyUnclean}
 	}
@@ -199,8 +196,8 @@ func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) bool {
 	return err == nil
 }
 
-// trySpare does a trial start, and returns the reason if the guest still cannot be booted on this host.
-func (h *Host) trySpare(ctx context.Context, p core.Protection) error {
+// tryStale does a trial start, and returns the reason if the guest still cannot be booted on this host.
+func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
 	c, err := h.newestBootable(p)
 	if err != nil {
 		return err

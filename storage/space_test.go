@@ -1,0 +1,196 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// shared is a file system of 20 MiB, with a reserve of 1 MiB and one protected replica.
+type shared struct {
+	t       *testing.T
+	dir     string
+	replica *faulty
+}
+
+func newShared(t *testing.T) shared {
+	dir, d := smallDisk(t, "20m", 32*mib)
+	d.Use(NewClaim(d.dir, PriorityReplica, nil))
+	t.Cleanup(func() { d.Close() })
+	return shared{t, dir, &faulty{T: t, Disks: d, path: d.dir}}
+}
+
+// join creates an empty copy that is promised some bytes, and returns how many of them are missing.
+func (s shared) join(name string, p Priority, promised uint64) (f *faulty, missing uint64) {
+	f = &faulty{T: s.t, path: filepath.Join(s.dir, name, "1")}
+	f.layout = []wire.Disk{{Target: "vda", Size: 32 * mib, Allocated: promised}}
+	claim := NewClaim(f.path, p, nil)
+	missing = claim.Promise(f.layout)
+	var err error
+	f.Disks, err = CreateDisks(f.path, "a", f.layout)
+	check.Must(s.t, err)
+	f.Use(claim)
+	s.t.Cleanup(func() { f.Close() })
+	return f, missing
+}
+
+// filled returns a copy without a commit that has written some bytes.
+func (s shared) filled(name string, p Priority, bytes uint64) *faulty {
+	f, _ := s.join(name, p, 0)
+	check.Must(s.t, f.send(1, 0, bytes, 'x'))
+	return f
+}
+
+func (s shared) wantMissing(p Priority, promised, want uint64) {
+	s.t.Helper()
+	claim := NewClaim(s.dir, p, nil)
+	defer claim.Release()
+	got := claim.Promise([]wire.Disk{{Allocated: promised / 2}, {Allocated: promised / 2}})
+	if got < want || got > want+min(want, Block) { // The metadata takes a few pages.
+		s.t.Errorf("got %d KiB missing of %d with priority %d, want %d", got>>10, promised>>10, p, want>>10)
+	}
+}
+
+func wantEvicted(t *testing.T, want bool, copies ...*faulty) {
+	t.Helper()
+	for _, f := range copies {
+		if err := f.Check(); errors.Is(err, errEvicted) != want {
+			t.Errorf("%s: got %v, want an eviction: %v", f.path, err, want)
+		}
+	}
+}
+
+func TestPromisesCount(t *testing.T) {
+	s := newShared(t)
+	s.wantMissing(PriorityResync, 22*mib, 3*mib)
+	s.wantMissing(PrioritySeed, 22*mib, 4*mib) // Seeds leave a second reserve.
+
+	seed, _ := s.join("seed", PrioritySeed, 10*mib)
+	s.wantMissing(PrioritySeed, 10*mib, 2*mib)
+	s.wantMissing(PriorityResync, 18*mib, 0)
+	check.Must(t, seed.send(0, 0, 4*mib, 'x'))
+	s.wantMissing(PrioritySeed, 10*mib, 2*mib)
+	check.Must(t, seed.Reached(wire.Moment{Session: "a", Epoch: 1})) // It has needed less than it was promised.
+	s.wantMissing(PrioritySeed, 13*mib, 0)
+	check.Must(t, seed.Discard())
+
+	resync, _ := s.join("resync", PriorityResync, 10*mib)
+	s.wantMissing(PrioritySeed, 10*mib, 2*mib)
+	s.wantMissing(PriorityResync, 10*mib, mib)
+	newShared(t).wantMissing(PriorityResync, 18*mib, 0) // Another file system has its own account.
+	check.Must(t, resync.commit(1, 0, 0, 0))
+	s.wantMissing(PriorityResync, 18*mib, 0)
+}
+
+func TestFirstOfTwoResyncsFinishes(t *testing.T) {
+	s := newShared(t)
+	first, _ := s.join("first", PriorityResync, 12*mib)
+	second, _ := s.join("second", PriorityResync, 12*mib)
+	if err := second.send(1, 0, 12*mib, 'x'); !isFull(err) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	second.TakeFrom([]Older{})
+	if _, err := second.Differ(sumsOf(filledBlocks(1))); !isFull(err) {
+		t.Errorf("got %v from a comparison, want ENOSPC", err)
+	}
+	check.Must(t, first.commit(1, 0, 11*mib, 'x'))
+}
+
+func TestLowestPriorityIsEvictedFirst(t *testing.T) {
+	s := newShared(t)
+	older, newer := s.filled("older", PrioritySeed, 4*mib), s.filled("newer", PrioritySeed, 4*mib)
+	empty, resync := s.filled("empty", PrioritySeed, 0), s.filled("resync", PriorityResync, 4*mib)
+	check.Must(t, newer.Reached(wire.Moment{Session: "a", Epoch: 1}))
+	standby, err := os.Open(resync.Path(0))
+	check.Must(t, err)
+	defer standby.Close()
+
+	var size uint64
+	grow := func(mibs uint64) (err error) {
+		for end := size + mibs*mib; size < end && err == nil; size += mib / 2 {
+			err = s.replica.commit(2+size/(mib/2), size, mib/2, 'r')
+		}
+		return err
+	}
+	check.Must(t, grow(6))
+	wantEvicted(t, false, older, newer, resync)
+	for _, f := range []*faulty{newer, older, resync} {
+		check.Must(t, grow(4))
+		wantEvicted(t, true, f)
+		wantEvicted(t, f == resync, resync)
+		if _, err := os.Stat(f.path); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("got %v for %s, want it deleted", err, f.path)
+		}
+	}
+	if _, err := resync.Differ(wire.Sums{}); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v from an evicted copy, want ENOSPC", err)
+	}
+	if err := grow(2); !isFull(err) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	wantEvicted(t, false, empty)
+}
+
+func TestResyncEvictsOnlySeeds(t *testing.T) {
+	s := newShared(t)
+	seed, other := s.filled("seed", PrioritySeed, 6*mib), s.filled("other", PriorityResync, 6*mib)
+	committed := s.filled("committed", PriorityResync, 2*mib)
+	check.Must(t, committed.Commit(1))
+	committed.evict() // Its first commit has won the race.
+	s.wantMissing(PriorityResync, 14*mib, 3*mib)
+	wantEvicted(t, true, seed)
+	wantEvicted(t, false, other, committed)
+}
+
+func TestEvictedResyncKeepsTheStaleReplica(t *testing.T) {
+	s := newShared(t)
+	f := s.filled("stale", PriorityResync, 2*mib)
+	check.Must(t, errors.Join(f.WriteHello(wire.Hello{Session: "a"}), f.Commit(1), f.Close()))
+	var err error
+	f.Disks, err = resumeAfter(f.path, "a", "b", f.layout)
+	check.Must(t, err)
+	f.Use(NewClaim(f.path, PriorityResync, nil))
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, 14*mib, 'b'), s.replica.commit(2, 0, 4*mib, 'r')))
+	wantEvicted(t, true, f)
+	f.wantAll(f.boot()[:2*mib], 'x')
+}
+
+func TestSnapshotYieldsItsSpace(t *testing.T) {
+	for name, c := range map[string]struct{ first, written uint64 }{"it grows": {0, 10}, "the replica grows": {4, 14}} {
+		t.Run(name, func(t *testing.T) {
+			f := newShared(t).replica
+			check.Must(t, f.commit(2, 0, 8*mib, 'a'))
+			check.Must(t, f.commit(3, 8*mib, 2*mib, 'a'))
+			s, err := f.Snapshot()
+			check.Must(t, err)
+			defer s.Close()
+			for i := range c.written {
+				check.Must(t, f.commit(4+i, (c.first+i)*mib, mib, 'b'))
+			}
+			if _, err := s.Read(new([Block]byte), 0, 0, nil); !errors.Is(err, unix.ENOSPC) {
+				t.Errorf("got %v from the snapshot, want ENOSPC", err)
+			}
+		})
+	}
+}
+
+func TestMergeEvictsASeed(t *testing.T) {
+	s := newShared(t)
+	seed, f := s.filled("seed", PrioritySeed, 4*mib), s.replica
+	check.Must(t, f.Close())
+	var err error
+	f.Disks, err = resumeAfter(f.path, "s1", "s2", f.disks)
+	check.Must(t, err)
+	defer f.Close()
+	check.Must(t, errors.Join(f.KeepOlder(nil), f.send(1, 0, mib, 'b')))
+	f.commitWithoutMerge()
+	fillUp(t, s.dir)
+	check.Must(t, f.Freeze(2))
+	wantEvicted(t, true, seed)
+}
