@@ -33,7 +33,7 @@ func TestLibvirtFollow(t *testing.T) {
 		text, _ := d.Marshal()
 		t.Errorf("it is\n%s", text)
 	}
-	if lacks, err := s.Follow(b.ctx, was, is, b.changed(was, func(d *libvirtxml.Domain) { d.Devices.Disks = nil })); err != nil || strings.Join(lacks, ", ") != "its devices of type disk" {
+	if lacks, err := s.Follow(b.ctx, was, is, b.changed(was, func(d *libvirtxml.Domain) { d.Devices.Disks = nil })); err != nil || !strings.HasPrefix(strings.Join(lacks, ", "), "its devices of type disk (run hamgr solo") {
 		t.Errorf("without the drive: %q, %v", lacks, err)
 	}
 	if title := b.look(name).Domain.Title; title != "[hamgr replica, do not use]" {

@@ -3,10 +3,10 @@ package standby
 import (
 	"cmp"
 	"context"
-	"reflect"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirt"
@@ -14,47 +14,52 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // change is one difference between a standby and its guest.
 type change struct {
-	what  string                      // names the changed part in messages
-	apply func(*libvirt.Domain) error // updates the standby; nil if a waiting QEMU cannot be updated
+	what   string                      // names the changed part in messages, and is unique among the changes
+	apply  func(*libvirt.Domain) error // updates the standby; nil if a waiting QEMU cannot be updated
+	device *etree.Element              // the new version of a device that apply replaces, or nil
 }
 
 // Follow applies to the standby what the user has changed in the running guest, such as a CD-ROM, a bridge, an I/O
 // limit or a password. This works through libvirt, because a waiting QEMU still responds. It also works if the standby
 // has become the guest meanwhile.
 //
-// first, last and now are the guest's Info.XML at the standby's start, at the previous call and now. lacks names the
-// changes that could not be applied.
+// first, last and now are the guest's Info.XML at the standby's start, at the previous call and now. lacks describes
+// the changes that could not be applied, each with its cause and a remedy. The next call tries them again.
 func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []string, err error) {
+	taps := map[int]string{}
+	for i, n := range s.NICs {
+		taps[i] = n.Tap
+	}
 	var trees []guestxml.Tree
 	for _, text := range []string{first, last, now} {
 		t, err := guestxml.ReadTree(text)
 		if err != nil {
 			return nil, err
 		}
-		nameTaps(t)
+		nameTaps(t, taps)
 		trees = append(trees, t)
 	}
-	done := map[string]bool{}
-	sinceStart, sinceLast := changes(trees[0], trees[2]), changes(trees[1], trees[2])
 	// sinceLast finds the changes that the user has reverted. Those that could not be applied need no reverting.
-	sinceLast = slices.DeleteFunc(sinceLast, func(c change) bool { return c.apply == nil })
-	for _, c := range append(sinceStart, sinceLast...) {
+	sinceLast := slices.DeleteFunc(changes(trees[1], trees[2]), func(c change) bool { return c.apply == nil })
+	all := slices.Concat(changes(trees[0], trees[2]), sinceLast, s.failed)
+	s.failed = nil
+	done, rewired := map[string]bool{}, false
+	for _, c := range all {
 		if done[c.what] {
 			continue
 		}
 		done[c.what] = true
-		if c.apply == nil {
-			lacks = append(lacks, c.what)
-		} else if err := s.host.WithDomain(ctx, s.Name, "change "+c.what+" of the standby", c.apply); err != nil {
-			s.host.Log.Warn("the standby differs from its guest", "domain", s.Name, "what", c.what, "err", err)
-			lacks = append(lacks, c.what)
+		rewired = rewired || c.device.NotNil().Tag == "interface"
+		if remedy := s.apply(ctx, c); remedy != "" {
+			lacks = append(lacks, c.what+" ("+remedy+")")
 		}
 	}
-	if !done["its interface"] {
+	if !rewired {
 		return lacks, nil
 	}
 	nics, err := s.attachedNICs(ctx)
@@ -64,20 +69,47 @@ func (s *Standby) Follow(ctx context.Context, first, last, now string) (lacks []
 	return lacks, err
 }
 
+// apply applies one change. If that fails, it returns the cause and what the user can do.
+func (s *Standby) apply(ctx context.Context, c change) (remedy string) {
+	rebuild := "run hamgr solo " + shell.Arg(s.Name) + " -- true to rebuild the replica"
+	if c.apply == nil {
+		return rebuild
+	}
+	err := s.host.WithDomain(ctx, s.Name, "change "+c.what+" of the standby", c.apply)
+	if err == nil {
+		return ""
+	}
+	s.failed = append(s.failed, c)
+	if c.device.NotNil().Tag == "disk" {
+		if path, _ := image.Absent(ctx, s.host, c.device); path != "" {
+			return path + " is missing on that host; copy it there, or eject the medium"
+		}
+	}
+	cause := err.Error()
+	if e, ok := errors.AsType[libvirt.Error](err); ok {
+		cause = e.Message
+	}
+	return cause + "; fix that, undo the change, or " + rebuild
+}
+
 // CurrentNICs returns the standby's interfaces, with their bridges as of the last Follow.
 func (s *Standby) CurrentNICs() []virt.NIC { return slices.Clone(*cmp.Or(s.followed.Load(), &s.NICs)) }
 
 // ignoredElements are not compared as a whole. They either have their own comparison, differ without a change by the
-// user, or differ in every standby.
+// user, or differ in every standby. The guest itself changes its clock, and checkpoints contain that change.
 var ignoredElements = []string{
-	"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource", "title", "description",
+	"devices", "metadata", "seclabel", "currentMemory", "memoryBacking", "cpu", "resource", "title", "description", "clock",
 }
 
 // changes compares two definitions of a guest.
 func changes(was, is guestxml.Tree) (list []change) {
 	for _, tag := range childTags(was.Element, is.Element) {
-		if !slices.Contains(ignoredElements, tag) && !sameElements(was.SelectElements(tag), is.SelectElements(tag)) {
-			list = append(list, change{what: tag})
+		switch {
+		case slices.Contains(ignoredElements, tag), sameElements(was.SelectElements(tag), is.SelectElements(tag)):
+		case hostSettings[tag] != nil:
+			list = append(list, hostSettingChanges(tag, was.SelectElement(tag), is.SelectElement(tag))...)
+		default:
+			list = append(list, change{what: tag, apply: lifecycleSetter(is.SelectElement(tag).NotNil())})
 		}
 	}
 	list = append(list, metadataChanges(was, is)...)
@@ -88,7 +120,7 @@ func changes(was, is guestxml.Tree) (list []change) {
 			continue
 		}
 		for i := range now {
-			list = append(list, deviceChanges(tag, before[i], now[i])...)
+			list = append(list, deviceChanges(fmt.Sprintf("its %s %d", tag, i+1), before[i], now[i])...)
 		}
 	}
 	return list
@@ -111,39 +143,53 @@ func sameElements(a, b []*etree.Element) bool {
 }
 
 // deviceChanges compares two versions of a device. It ignores the source of a writable disk, which differs by host.
-func deviceChanges(tag string, was, is *etree.Element) (list []change) {
-	if tag == "channel" { // The state only shows whether a program in the guest has opened the channel.
-		was, is = was.Copy(), is.Copy()
+func deviceChanges(what string, was, is *etree.Element) (list []change) {
+	was, is = was.Copy(), is.Copy()
+	switch is.Tag {
+	case "channel": // The state only shows whether a program in the guest has opened the channel.
 		was.SelectElement("target").NotNil().RemoveAttr("state")
 		is.SelectElement("target").NotNil().RemoveAttr("state")
+	case "memballoon": // Cockpit and virt-manager set the period whenever they show a guest's memory.
+		if before, period := takeStatsPeriod(was), takeStatsPeriod(is); period != before {
+			list = append(list, change{what: "its memory statistics", apply: func(d *libvirt.Domain) error {
+				return d.SetMemoryStatsPeriod(period, libvirt.DOMAIN_MEM_LIVE)
+			}})
+		}
 	}
 	if guestxml.Text(was) == guestxml.Text(is) {
-		return nil
+		return list
 	}
 	update := func(d *libvirt.Domain) error {
 		return d.UpdateDeviceFlags(guestxml.Text(is),
 			libvirt.DOMAIN_DEVICE_MODIFY_LIVE|libvirt.DOMAIN_DEVICE_MODIFY_FORCE)
 	}
-	switch tag {
+	switch is.Tag {
 	case "interface", "graphics":
-		return []change{{"its " + tag, update}}
+		return []change{{what, update, is}}
 	case "disk":
 	default:
-		return []change{{what: "its " + tag}}
+		return append(list, change{what: what})
 	}
 	target := diskTarget(is)
 	if image.IsRemovable(is) {
-		return []change{{"the medium in " + target, update}}
+		return []change{{"the medium in " + target, update, is}}
 	}
 	if !sameElements(was.SelectElements("iotune"), is.SelectElements("iotune")) {
-		list = append(list, change{"the limits of disk " + target, func(d *libvirt.Domain) error {
-			return d.SetBlockIoTune(target, ioTuneParameters(is.SelectElement("iotune")), libvirt.DOMAIN_AFFECT_LIVE)
+		list = append(list, change{what: "the limits of disk " + target, apply: func(d *libvirt.Domain) error {
+			return d.SetBlockIoTune(target, ioTuneParameters(is.SelectElement("iotune")), live)
 		}})
 	}
 	if guestVisiblePart(was) != guestVisiblePart(is) {
 		list = append(list, change{what: "disk " + target})
 	}
 	return list
+}
+
+// takeStatsPeriod removes the <stats> of a balloon, and returns their period in seconds, or 0 if there were none.
+func takeStatsPeriod(balloon *etree.Element) int {
+	period, _ := strconv.Atoi(balloon.SelectElement("stats").NotNil().SelectAttrValue("period", ""))
+	guestxml.Put(balloon, "stats", nil)
+	return period
 }
 
 // guestVisiblePart returns a disk element without its limits and without what describes its storage on one host.
@@ -156,37 +202,10 @@ func guestVisiblePart(disk *etree.Element) string {
 	return guestxml.Text(disk)
 }
 
-// ioTuneParameters converts an <iotune> element, which may be nil. The basic limits are always set, because only an
-// explicit zero removes a limit.
-func ioTuneParameters(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
-	p := &libvirt.DomainBlockIoTuneParameters{
-		TotalBytesSecSet: true, ReadBytesSecSet: true, WriteBytesSecSet: true,
-		TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true,
-	}
-	v := reflect.ValueOf(p).Elem()
-	for _, e := range limits.NotNil().ChildElements() {
-		name := ""
-		for _, word := range strings.Split(e.Tag, "_") { // total_bytes_sec becomes TotalBytesSec.
-			name += strings.ToUpper(word[:1]) + word[1:]
-		}
-		f, set := v.FieldByName(name), v.FieldByName(name+"Set")
-		if !f.IsValid() || !set.IsValid() {
-			continue
-		}
-		set.SetBool(true)
-		if f.Kind() == reflect.String {
-			f.SetString(e.Text())
-		} else if n, err := strconv.ParseUint(strings.TrimSpace(e.Text()), 10, 64); err == nil {
-			f.SetUint(n)
-		}
-	}
-	return p
-}
-
 // metadataChanges compares the title, the description and the metadata of other tools.
 func metadataChanges(was, is guestxml.Tree) (list []change) {
 	set := func(what string, kind libvirt.DomainMetadataType, text, key, space string) {
-		list = append(list, change{what, func(d *libvirt.Domain) error {
+		list = append(list, change{what: what, apply: func(d *libvirt.Domain) error {
 			if m, _ := virt.LiveMark(d); kind == libvirt.DOMAIN_METADATA_TITLE && m != nil && m.State == virt.MarkWaiting {
 				text = virt.ReplicaTitle(text)
 			}

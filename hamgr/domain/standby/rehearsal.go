@@ -103,6 +103,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	t.SetOwn(virt.MarkNamespace, mark.Element())
 	useOnDemandMemory(t)
 	unbindMemory(t)
+	titleAsTest(t)
 	t.FindElement("name").NotNil().SetText(rehearsalName)
 	t.FindElement("uuid").NotNil().SetText(rehearsalUUID)
 	t.FindElement("on_crash").NotNil().SetText("destroy")
@@ -127,7 +128,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	if !spec.Boot {
 		t.AwaitState()
 	}
-	nameTaps(t)
+	nameTaps(t, nil)
 	return t, nil
 }
 

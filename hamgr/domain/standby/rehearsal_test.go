@@ -29,7 +29,7 @@ func TestRehearsalSharesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text := tree.String()
+		text := strings.Replace(tree.String(), "[hamgr test of web1, do not use]", "", 1)
 		for _, word := range []string{"own", "web1", "11111111", "5901", "openvswitch"} {
 			if strings.Contains(text, word) {
 				t.Errorf("%q is left in %s", word, text)

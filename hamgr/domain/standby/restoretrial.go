@@ -45,6 +45,7 @@ func restoreTrialTree(xml string, images map[string]string) (guestxml.Tree, erro
 	mark := temporaryMark(rand.Text())
 	mark.Rehearsal = true
 	t.SetOwn(virt.MarkNamespace, mark.Element())
+	titleAsTest(t)
 	// The same guest always gets the same name, because libvirt keeps a log for each name.
 	id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(t.FindElement("uuid").NotNil().Text())).String()
 	t.FindElement("name").NotNil().SetText("hamgr-rollback-" + id[:8])

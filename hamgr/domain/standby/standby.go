@@ -45,7 +45,8 @@ type Spec struct {
 	Beside   map[string]string // paths of the replicated files, by image.NVRAMTarget and image.TPMTarget
 	Firmware *wire.Firmware    // their contents, for a guest that was shut down
 
-	trial bool // the copy will never run
+	trial bool           // the copy will never run
+	taps  map[int]string // see freeTapNames
 }
 
 // Standby is a paused domain that waits for the migration stream that lets it run. The replica is written directly into
@@ -81,6 +82,7 @@ type Standby struct {
 
 	guestScore []byte                     // the oom_score_adj that MakeEssential restores; nil if there is none
 	followed   atomic.Pointer[[]virt.NIC] // the interfaces as of the last Follow
+	failed     []change                   // what the last Follow could not apply
 }
 
 // Timing is how long the steps of Activate took.
@@ -96,6 +98,12 @@ type Timing struct {
 //
 // Errors include virt.ErrBusy and those of libvirt. Nothing is left behind after an error.
 func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
+	var err error
+	if !spec.trial {
+		if spec.taps, err = freeTapNames(ctx, h, spec.XML); err != nil {
+			return nil, err
+		}
+	}
 	token := rand.Text()
 	def, xml, err := standbyXML(ctx, spec, token)
 	if err != nil {

@@ -70,10 +70,11 @@ func bootTrial(ctx context.Context, h *virt.Host, spec Spec, token string) (*lib
 	}
 	mark := temporaryMark(token)
 	mark.Original = virt.OriginalOf(t)
+	virt.SpareOutputFiles(t, mark.Original)
 	t.SetOwn(virt.MarkNamespace, mark.Element())
-	appendToLogs(t)
+	titleAsTest(t)
 	useOnDemandMemory(t)
-	nameTaps(t)
+	nameTaps(t, nil)
 	removeChildren(t.SelectElement("devices").NotNil(), "tpm")
 	for i, e := range t.Devices("hostdev") {
 		if dev := d.Devices.Hostdevs[i]; dev.SubsysPCI != nil || dev.SubsysUSB != nil || dev.SubsysMDev != nil {

@@ -53,6 +53,7 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 	if err != nil {
 		return nil, "", err
 	}
+	titleAsTest(t)
 	removeChildren(t.Element,
 		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
 	id := uuid.NewString()

@@ -3,14 +3,11 @@ package standby
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
-	"io"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
-	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -30,7 +27,7 @@ func render(t guestxml.Tree, err error) (*libvirtxml.Domain, string, error) {
 }
 
 // standbyTree turns a guest's definition into that of its standby, which has shared memory, the replica's disks, taps
-// with unique names, and a mark. The name, the UUID and the MAC addresses stay the same.
+// with known names, and a mark. The name, the UUID and the MAC addresses stay the same.
 //
 // The mark (virt.Mark) is an element in the domain's metadata. Its token identifies this standby. It also stores the
 // user's version of each changed element, so that it can be restored later. It does not store the disks, because after
@@ -45,6 +42,7 @@ func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, e
 		m.Original = old.Original
 	}
 	t.RecordPrivateDIMMs(m.Original)
+	virt.SpareOutputFiles(t, m.Original)
 	t.SetOwn(virt.MarkNamespace, m.Element())
 	t.RemoveAttr("id")
 	virt.Retitle(t, virt.ReplicaTitle)
@@ -53,11 +51,11 @@ func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, e
 		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))
 	case spec.trial:
 		useOnDemandMemory(t)
-		appendToLogs(t)
+		titleAsTest(t)
 	default:
 		useSharedMemory(t)
 	}
-	nameTaps(t)
+	nameTaps(t, spec.taps)
 	t.DoNotAwaitState() // A restored guest still has the arguments of its standby.
 	t.AwaitState()
 	return t, useReplicas(ctx, t, spec)
@@ -97,21 +95,8 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 	return nil
 }
 
-// nameTaps derives the names of the taps from the domain's UUID, so that they are known before libvirt creates them.
-// The UUID is hashed because the kernel limits a name to 15 characters.
-func nameTaps(t guestxml.Tree) {
-	h := fnv.New32a()
-	_, _ = io.WriteString(h, t.SelectElement("uuid").NotNil().Text())
-	for i, n := range t.Devices("interface") {
-		virt.SetTapName(n, fmt.Sprintf("%s%08x%d", hostnet.TapPrefix, h.Sum32(), i))
-	}
-}
-
-// appendToLogs keeps a trial from truncating the console logs that the guest wrote when it ran on this host.
-func appendToLogs(t guestxml.Tree) {
-	for _, kind := range []string{"serial", "parallel", "console", "channel"} {
-		for _, source := range t.FindElements("devices/" + kind + "[@type='file']/source") {
-			source.CreateAttr("append", "on")
-		}
-	}
+// titleAsTest makes libvirt's list say whose temporary copy a domain is. Call it before renaming the domain.
+func titleAsTest(t guestxml.Tree) {
+	guest := t.SelectElement("name").NotNil().Text()
+	virt.Retitle(t, func(string) string { return "[hamgr test of " + guest + ", do not use]" })
 }

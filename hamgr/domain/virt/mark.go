@@ -124,6 +124,7 @@ func restoreOriginal(t guestxml.Tree, m *Mark) {
 		guestxml.Put(t.Element, "cpu", cpu.Copy())
 	}
 	t.RestorePrivateDIMMs(m.Original)
+	restoreOutputFiles(t, m.Original)
 	nics := t.Devices("interface")
 	for _, nic := range nics {
 		SetTapName(nic, "")

@@ -1,0 +1,138 @@
+package standby
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// testDomain returns a definition for libvirt's test driver.
+func testDomain(name, elements, devices string) string {
+	return fmt.Sprintf("<domain type='test'><name>%s</name><memory>65536</memory><vcpu>2</vcpu><iothreads>1</iothreads>"+
+		"<os><type>hvm</type></os>%s<devices>%s</devices></domain>", name, elements, devices)
+}
+
+func testHost(t *testing.T) *virt.Host {
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	t.Cleanup(func() { h.Close() })
+	return h
+}
+
+// testStandby starts a domain of the test driver, which stores settings like a waiting QEMU.
+func testStandby(t *testing.T, xml string) *Standby {
+	h := testHost(t)
+	var d *libvirt.Domain
+	must(t, h.WithConnection(t.Context(), "start", func(c *libvirt.Connect) (err error) {
+		d, err = c.DomainCreateXML(xml, 0)
+		return err
+	}))
+	t.Cleanup(func() { d.Destroy(); d.Free() })
+	name, err := d.GetName()
+	must(t, err)
+	return &Standby{Name: name, host: h}
+}
+
+func (s *Standby) liveTree(t *testing.T) guestxml.Tree {
+	var text string
+	must(t, s.host.WithDomain(t.Context(), s.Name, "read", func(d *libvirt.Domain) (err error) {
+		text, err = d.GetXMLDesc(0)
+		return err
+	}))
+	tree, err := guestxml.ReadTree(text)
+	must(t, err)
+	return tree
+}
+
+func TestHostSettingsFollowAndRevert(t *testing.T) {
+	const balloon = "<memballoon model='virtio'>%s</memballoon>"
+	for _, c := range []struct{ before, after, path string }{
+		{"", "<memtune><soft_limit unit='KiB'>4096</soft_limit></memtune>", "memtune/soft_limit[text()='4096']"},
+		{"<on_crash>destroy</on_crash>", "<on_crash>restart</on_crash>", "on_crash[text()='restart']"},
+		{"<cputune><vcpupin vcpu='0' cpuset='0'/><vcpupin vcpu='1' cpuset='0'/></cputune>",
+			"<cputune><vcpupin vcpu='0' cpuset='0'/><vcpupin vcpu='1' cpuset='1,3'/></cputune>",
+			"cputune/vcpupin[@vcpu='1'][@cpuset='1,3']"},
+		{"<cputune><emulatorpin cpuset='0'/></cputune>", "<cputune><emulatorpin cpuset='2-3'/></cputune>",
+			"cputune/emulatorpin[@cpuset='2-3']"},
+		{"<cputune><iothreadpin iothread='1' cpuset='0'/></cputune>", "<cputune><iothreadpin iothread='1' cpuset='2'/></cputune>",
+			"cputune/iothreadpin[@cpuset='2']"},
+		{"<numatune><memory mode='strict' nodeset='0'/></numatune>", "<numatune><memory mode='strict' nodeset='1'/></numatune>",
+			"numatune/memory[@nodeset='1']"},
+		{"<perf><event name='cpu_cycles' enabled='no'/></perf>", "<perf><event name='cpu_cycles' enabled='yes'/></perf>",
+			"perf/event[@name='cpu_cycles'][@enabled='yes']"},
+		{fmt.Sprintf(balloon, ""), fmt.Sprintf(balloon, "<stats period='10'/>"), "devices/memballoon/stats[@period='10']"},
+	} {
+		t.Run(c.path, func(t *testing.T) {
+			xml := func(part string) string {
+				if strings.HasPrefix(part, "<memballoon") {
+					return testDomain("settings", "", part)
+				}
+				return testDomain("settings", part, "")
+			}
+			before, after := xml(c.before), xml(c.after)
+			s := testStandby(t, before)
+			for _, step := range []struct{ last, now string }{{before, after}, {after, before}} {
+				lacks, err := s.Follow(t.Context(), before, step.last, step.now)
+				if tree := s.liveTree(t); err != nil || len(lacks) > 0 || (tree.FindElement(c.path) != nil) != (step.now == after) {
+					t.Fatalf("after following %s, the standby lacks %q (%v) and is %s", step.now, lacks, err, tree)
+				}
+			}
+		})
+	}
+}
+
+func TestParametersOfHostSettings(t *testing.T) {
+	for setting, want := range map[string]libvirt.DomainSchedulerParameters{
+		"shares 500":        {CpuSharesSet: true, CpuShares: 500},
+		"quota -1":          {VcpuQuotaSet: true, VcpuQuota: -1},
+		"period 9000":       {VcpuPeriodSet: true, VcpuPeriod: 9000},
+		"global_quota 7000": {GlobalQuotaSet: true, GlobalQuota: 7000},
+		"shares many":       {},
+		"cachetune 1":       {},
+	} {
+		var got libvirt.DomainSchedulerParameters
+		tag, value, _ := strings.Cut(setting, " ")
+		err := setParameter(func(p *libvirt.DomainSchedulerParameters, _ libvirt.DomainModificationImpact) error {
+			got = *p
+			return nil
+		}, schedulerParameter(tag), value)
+		if got != want || (err != nil) != (want == libvirt.DomainSchedulerParameters{}) {
+			t.Errorf("%s: got %+v, %v", setting, got, err)
+		}
+	}
+	tree, err := guestxml.ReadTree("<device><path>/dev/sda</path><read_bytes_sec>900</read_bytes_sec></device>")
+	must(t, err)
+	if p := deviceLimits(tree.Element); p.DeviceReadBps != "/dev/sda,900" || p.DeviceWriteIops != "/dev/sda,0" || !p.DeviceWeightSet {
+		t.Errorf("got the limits %+v", p)
+	}
+	if p := deviceLimits(withoutLimit(tree.Element)); p.DeviceReadBps != "/dev/sda,0" {
+		t.Errorf("after their removal, got the limits %+v", p)
+	}
+}
+
+// The test driver cannot change media, so every attempt fails.
+func TestFollowNamesTheCause(t *testing.T) {
+	missing := filepath.Join(t.TempDir(), "drivers.iso")
+	withCD := func(source string) string {
+		return testDomain("cause", "", "<disk type='file' device='cdrom'>"+source+"<target dev='hda'/></disk>")
+	}
+	empty, inserted := withCD(""), withCD("<source file='"+missing+"'/>")
+	s := testStandby(t, empty)
+	for _, step := range []struct{ last, now, want, unwanted string }{
+		{empty, inserted, "the medium in hda (" + missing + " is missing on that host; copy it", "solo"},
+		{inserted, empty, "; fix that, undo the change, or run hamgr solo cause -- true", "virError"},
+		{empty, empty, "the medium in hda (", missing}, // The failed removal is tried again.
+		{empty, strings.Replace(empty, "<vcpu>2", "<vcpu>3", 1), "vcpu (run hamgr solo cause -- true", missing},
+	} {
+		lacks, err := s.Follow(t.Context(), empty, step.last, step.now)
+		if got := strings.Join(lacks, ", "); err != nil || !strings.Contains(got, step.want) || strings.Contains(got, step.unwanted) {
+			t.Errorf("got %q (%v), want %q without %q", got, err, step.want, step.unwanted)
+		}
+	}
+}
