@@ -87,7 +87,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	}
 	j.sessions = &sessions{lifetime: ctx, network: j.network, guest: replication.Guest{
 		Node: n, Log: log, Cluster: managers{j.orders, j.reporter}, Output: j.network, QEMU: process,
-		Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
+		Changes: replication.NewChanges(), Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
 		BackupNetwork: j.reach.BackupProblem,
 	}}
 	j.machine = &machine{

@@ -49,7 +49,7 @@ func (s *Session) Connect(notBefore time.Time) error {
 	if l.policy.Input && !hello.Boot {
 		hello.InputNICs = len(l.info.NICs)
 	}
-	if s.definitions, err = newDefinitionWatcher(l, &s.degraded.outdated, len(volumes) > 0); err != nil {
+	if s.definitions, err = newDefinitionWatcher(l, s.guest.Changes, &s.degraded.outdated, len(volumes) > 0); err != nil {
 		return l.rootCause(err)
 	}
 	hello.NextXML, hello.BootFirmware = s.definitions.sent.NextXML, wire.PackedFirmware(s.definitions.sent.Firmware)
@@ -115,7 +115,7 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	if l.policy.Mode == core.ModeRestart {
 		s.mode = &diskWrites{
 			link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
-			disks: s.disks, limit: s.limit, suspension: s.suspension, unbootable: &s.degraded.unbootable,
+			changes: g.Changes, disks: s.disks, limit: s.limit, suspension: s.suspension, unbootable: &s.degraded.unbootable,
 			seen: seen, checkpoint: wire.NewCheckpoint(),
 		}
 		return

@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -31,6 +30,7 @@ const (
 // of these changes.
 type definitionWatcher struct {
 	link     *link
+	changes  *Changes
 	problem  *cause
 	firmware firmwareFiles
 
@@ -40,8 +40,8 @@ type definitionWatcher struct {
 }
 
 // newDefinitionWatcher reads the definitions that the session starts with.
-func newDefinitionWatcher(l *link, problem *cause, hasDisks bool) (*definitionWatcher, error) {
-	w := &definitionWatcher{link: l, problem: problem}
+func newDefinitionWatcher(l *link, changes *Changes, problem *cause, hasDisks bool) (*definitionWatcher, error) {
+	w := &definitionWatcher{link: l, changes: changes, problem: problem}
 	if hasDisks && l.policy.Mode != core.ModeRestart {
 		w.firmware = firmwareFilesOf(l.info, l.log)
 	}
@@ -55,11 +55,15 @@ func newDefinitionWatcher(l *link, problem *cause, hasDisks bool) (*definitionWa
 func (w *definitionWatcher) run() {
 	l := w.link
 	for {
-		wait.Within(l.ctx, definitionInterval, editInterval, func() bool { return w.edited() || w.firmware.changed() })
+		idle, stop := wait.WithEvents(l.ctx, w.changes.wake)
+		wait.Within(idle, definitionInterval, editInterval, func() bool {
+			return w.changes.pending() || w.edited() || w.firmware.changed()
+		})
+		stop()
 		if l.ctx.Err() != nil {
 			return
 		}
-		if err := w.update(); err != nil && wait.Sleep(l.ctx, time.Second) == nil {
+		if err := w.changes.serve(w.update); err != nil && wait.Sleep(l.ctx, time.Second) == nil {
 			l.log.Info("could not send the guest's changes to the backup host; retrying", "err", err)
 		}
 	}
@@ -70,11 +74,13 @@ func (w *definitionWatcher) edited() bool {
 	return !virt.DefinitionModified(w.link.info.Name).Equal(*w.modified.Load())
 }
 
-// flush waits until the backup host has the last edit, for as long as a planned move can afford that.
-func (w *definitionWatcher) flush(limit time.Duration) {
-	if !wait.Within(w.link.ctx, limit, virt.PollInterval, func() bool { return !w.edited() }) {
-		w.link.log.Warn("the last edit of the guest's definition has not reached the backup host")
+// missing waits until the backup host has the last edit, for as long as a paused guest can afford that. It describes
+// the changes that a move loses, or returns "" if there are none.
+func (w *definitionWatcher) missing(limit time.Duration) string {
+	if !wait.Within(w.link.ctx, limit, virt.PollInterval, func() bool { return !w.edited() && !w.changes.pending() }) {
+		return "its last changes with virsh may not have reached " + w.link.policy.Backup
 	}
+	return w.problem.get()
 }
 
 func (w *definitionWatcher) update() error {
@@ -94,7 +100,7 @@ func (w *definitionWatcher) update() error {
 			return err
 		}
 	}
-	if change != w.sent {
+	if change != w.sent || w.problem.get() != "" { // The user may have fixed the problem on the backup host.
 		lacks, err := l.backupHost().Follow(ctx, l.info.Name, change)
 		if err != nil && apiv1.AsError(err).Code == apiv1.CodeNotFound {
 			lacks, err = []string{"its definition (hamgr on the backup host is too old to follow changes)"}, nil
@@ -102,7 +108,7 @@ func (w *definitionWatcher) update() error {
 		if err != nil {
 			return err
 		}
-		w.problem.set(outdated(l.info.Name, l.policy.Backup, lacks))
+		w.problem.set(outdated(l.policy.Backup, lacks))
 	}
 	w.sent = change
 	w.modified.Store(&modified)
@@ -115,13 +121,11 @@ func (w *definitionWatcher) update() error {
 }
 
 // outdated describes the changes that the backup host could not apply. It returns "" if there are none.
-func outdated(guest, backup string, what []string) string {
+func outdated(backup string, what []string) string {
 	if len(what) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the replica on %s lacks changes to %s; "+
-		"run hamgr solo %[3]s and then hamgr protect %[3]s to update it",
-		backup, strings.Join(what, ", "), shell.Arg(guest))
+	return fmt.Sprintf("the replica on %s lacks changes to %s", backup, strings.Join(what, ", "))
 }
 
 var errDevices = errors.New("a device or CPU was attached or detached; restarting the sync")

@@ -36,6 +36,7 @@ type diskWrites struct {
 	process    *QEMU
 	events     *guestwatch.EventLog
 	stats      *Stats
+	changes    *Changes
 	disks      *diskmirror.Mirror
 	limit      *delayLimit
 	suspension *suspension

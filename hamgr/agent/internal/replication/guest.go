@@ -21,6 +21,7 @@ type Guest struct {
 	Disks   *diskmirror.Tracker
 	Events  *guestwatch.EventLog
 	Stats   *Stats
+	Changes *Changes
 	// Unreachable returns why the guest is cut off from its network, or "".
 	Unreachable func() string
 	// BackupNetwork returns why the guest would be cut off on its backup host, or "".

@@ -55,6 +55,7 @@ func (e needsRebootError) Error() string { return e.why }
 // runMove moves the guest, by live migration if possible, or reports to the cluster why the move failed.
 func (w *diskWrites) runMove(m *move) {
 	defer close(m.over)
+	w.changes.Flush(w.ctx) // The destination starts from the definition that the backup host has.
 	err := w.migrate(m)
 	if err == nil || w.ctx.Err() != nil {
 		return

@@ -155,7 +155,9 @@ func (s *Session) Committed(e *protocol.Epoch) error {
 func (s *Session) HandOver(c core.Command) error {
 	s.limit.begin()
 	defer s.limit.end()
-	s.definitions.flush(min(time.Second, time.Until(s.limit.deadline)))
+	if missing := s.definitions.missing(min(time.Second, time.Until(s.limit.deadline))); missing != "" {
+		c.Cause += "; " + missing
+	}
 	timeout := min(handOverTimeout, time.Until(s.limit.deadline)+minHandOverTimeout)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.link.ctx), timeout)
 	defer cancel()
