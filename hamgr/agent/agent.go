@@ -60,6 +60,7 @@ type Agent struct {
 	defining atomic.Bool // a goroutine is in reconcileDefinitions, which uses what follows
 	noted    map[string]protectionVersion
 	askAgain map[string]time.Time // by UUID
+	labelled map[virt.Summary]bool
 
 	published atomic.Pointer[[]*primary.Job] // the values of guests, so that lease renewal needs no lock
 

@@ -46,7 +46,7 @@ func (a *Agent) reconcileDefinitions(s core.State, here map[string]virt.Summary)
 	}
 	a.work.Go(func() {
 		defer a.defining.Store(false)
-		var errs []error
+		errs := []error{a.labelDefinitions(s, here)}
 		for name, p := range s.Protections {
 			do, _ := protocol.DefinitionOf(a.node.Name, p.UUID, false, s)
 			if do == protocol.NoteIt && here[name].Active {
@@ -71,9 +71,30 @@ func (a *Agent) reconcileDefinitions(s core.State, here map[string]virt.Summary)
 			}
 		}
 		if err := errors.Join(errs...); err != nil && a.ctx.Err() == nil {
-			a.node.Log.Warn("could not remove the definitions of guests that have moved away; retrying", "err", err)
+			a.node.Log.Warn("could not update the definitions of guests that have moved away; retrying", "err", err)
 		}
 	})
+}
+
+// labelDefinitions puts a warning into the title of each definition whose guest is protected on another host, and
+// removes it from all others.
+func (a *Agent) labelDefinitions(s core.State, here map[string]virt.Summary) (err error) {
+	before := a.labelled
+	a.labelled = map[virt.Summary]bool{}
+	for name, d := range here {
+		p := s.Protections[name]
+		elsewhere := p.UUID == d.UUID && p.Primary != a.node.Name
+		if was, known := before[d]; !known || was != elsewhere {
+			if failure := a.node.Libvirt.LabelDefinition(a.ctx, name, elsewhere); failure != nil {
+				if !errors.Is(failure, virt.ErrNoDomain) {
+					err = failure
+				}
+				continue
+			}
+		}
+		a.labelled[d] = elsewhere
+	}
+	return err
 }
 
 // recordDefinition records the definition of a guest that runs here. It does so again for each generation and phase,

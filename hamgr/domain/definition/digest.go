@@ -60,7 +60,7 @@ var blankLines = regexp.MustCompile(`\n\s*\n`)
 
 // digestDomain removes from d whatever libvirt adds to only one of the two forms of XML, and hashes the rest.
 func digestDomain(d *libvirtxml.Domain) (string, error) {
-	d.ID, d.Resource = nil, nil
+	d.ID, d.Resource, d.Title = nil, nil, virt.GuestTitle(d.Title)
 	if d.Metadata != nil { // Removing hamgr's mark leaves a blank line.
 		d.Metadata.XML = blankLines.ReplaceAllString(d.Metadata.XML, "\n")
 	}

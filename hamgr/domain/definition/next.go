@@ -28,6 +28,10 @@ func InstallNext(ctx context.Context, h *virt.Host, hello wire.Hello) error {
 	if hello.NextXML == "" {
 		return nil
 	}
+	// The agent also removes the label, and could otherwise change the definition between reading and replacing it.
+	if err := h.LabelDefinition(ctx, hello.Domain, false); err != nil {
+		return err
+	}
 	text, local, err := h.ReadDefinition(ctx, hello.Domain)
 	if err != nil {
 		return err

@@ -1,28 +1,34 @@
 package virt
 
 import (
+	"context"
+	"regexp"
 	"strings"
 
 	"github.com/beevik/etree"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-// replicaLabel starts the title of a standby. virsh list --title and virt-manager show it.
-const replicaLabel = "[hamgr replica, do not use]"
+// A domain that the user must not start has a label at the start of its title. virsh list --title and virt-manager
+// show it.
+const (
+	replicaLabel = "[hamgr replica, do not use]"
+	formerLabel  = "[hamgr: moved to another host, do not start]"
+)
+
+var anyLabel = regexp.MustCompile(`^(` + regexp.QuoteMeta(replicaLabel) + `|` + regexp.QuoteMeta(formerLabel) + `) ?`)
 
 // ReplicaTitle returns the title of the standby of a guest with the given title, which may be empty.
-func ReplicaTitle(title string) string {
-	return strings.TrimSuffix(replicaLabel+" "+GuestTitle(title), " ")
+func ReplicaTitle(title string) string { return labelled(replicaLabel, title) }
+
+func labelled(label, title string) string {
+	return strings.TrimSuffix(label+" "+GuestTitle(title), " ")
 }
 
-// GuestTitle undoes ReplicaTitle.
-func GuestTitle(title string) string {
-	if rest, labelled := strings.CutPrefix(title, replicaLabel); labelled {
-		return strings.TrimPrefix(rest, " ")
-	}
-	return title
-}
+// GuestTitle removes the label of ReplicaTitle or LabelDefinition.
+func GuestTitle(title string) string { return anyLabel.ReplaceAllString(title, "") }
 
 // Retitle applies ReplicaTitle or GuestTitle to a definition.
 func Retitle(t guestxml.Tree, change func(string) string) {
@@ -31,4 +37,39 @@ func Retitle(t guestxml.Tree, change func(string) string) {
 		e = nil
 	}
 	guestxml.Put(t.Element, "title", e)
+}
+
+// LabelDefinition adds a warning to the title in a domain's persistent definition if the guest belongs to another host,
+// and otherwise removes that warning. Errors: ErrNoDomain.
+func (h *Host) LabelDefinition(ctx context.Context, name string, elsewhere bool) error {
+	return h.WithDomain(ctx, name, "set the title of", func(d *libvirt.Domain) error {
+		if persistent, err := d.IsPersistent(); err != nil || !persistent {
+			return err
+		}
+		if elsewhere {
+			return changeTitle(d, libvirt.DOMAIN_AFFECT_CONFIG, func(title string) string { return labelled(formerLabel, title) })
+		}
+		unlabel := func(title string) string {
+			if strings.HasPrefix(title, formerLabel) {
+				return GuestTitle(title)
+			}
+			return title
+		}
+		if err := changeTitle(d, libvirt.DOMAIN_AFFECT_CONFIG, unlabel); err != nil {
+			return err
+		}
+		return changeTitle(d, libvirt.DOMAIN_AFFECT_CURRENT, unlabel) // The guest may have been started with the label.
+	})
+}
+
+// changeTitle leaves the definition untouched if the title stays the same.
+func changeTitle(d *libvirt.Domain, which libvirt.DomainModificationImpact, change func(string) string) error {
+	title, err := d.GetMetadata(libvirt.DOMAIN_METADATA_TITLE, "", which)
+	if err != nil && !HasCode(err, libvirt.ERR_NO_DOMAIN_METADATA) {
+		return err
+	}
+	if change(title) == title {
+		return nil
+	}
+	return d.SetMetadata(libvirt.DOMAIN_METADATA_TITLE, change(title), "", "", which)
 }
