@@ -1952,6 +1952,11 @@ paths:
           required: true
           schema:
             type: string
+        - description: Refuse to suspend replication if the guest could not get a new replica. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: keep-protectable
+          schema:
+            type: string
       requestBody:
         content:
           application/json:
@@ -2957,6 +2962,8 @@ components:
           type: string
         name:
           type: string
+        note:
+          type: boolean
         ok:
           type: boolean
         overhead:
@@ -3026,6 +3033,23 @@ components:
             - string
             - "null"
         vnc:
+          type: boolean
+      type: object
+    Difference:
+      properties:
+        advice:
+          type: string
+        code:
+          type: string
+        effect:
+          type: string
+        modes:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        warning:
           type: boolean
       type: object
     Disk:
@@ -3143,6 +3167,12 @@ components:
           type:
             - array
             - "null"
+        differences:
+          items:
+            $ref: '#/components/schemas/Difference'
+          type:
+            - array
+            - "null"
         disks:
           type: boolean
         function:
@@ -3206,6 +3236,10 @@ components:
             - array
             - "null"
         when_off:
+          anyOf:
+            - $ref: '#/components/schemas/OffProblems'
+            - type: "null"
+        when_resynced:
           anyOf:
             - $ref: '#/components/schemas/OffProblems'
             - type: "null"
@@ -4224,6 +4258,12 @@ components:
           type: string
         destination:
           type: string
+        differences:
+          items:
+            $ref: '#/components/schemas/Difference'
+          type:
+            - array
+            - "null"
         disks:
           type: boolean
         disks_since:

@@ -69,9 +69,13 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 	}
 	d := apiv1.DomainInfo{Name: i.Name, UUID: i.UUID, Running: i.State == "running" || a.atCheckpoint(i), State: i.State, MemoryBytes: i.MemoryBytes,
 		Problems: preflight.ProtectionProblems(ctx, a.node.Libvirt, i), ForBoot: preflight.RestartProblems(ctx, a.node.Libvirt, i), SlowDevices: guestxml.SlowDevices(i.Domain), Cards: guestxml.Cards(i.Domain)}
+	d.WhenResynced = &apiv1.OffProblems{Problems: guestxml.Problems(i.Domain), ForBoot: guestxml.BootProblems(i.Domain)}
 	d.HugePages = preflight.HugePagesOf(i.Domain)
 	if d.Origins = image.Origins(a.node.Libvirt, i); i.IsOff() {
 		describeOff(i, &d)
+	}
+	if d.Differences, err = a.differences(ctx, i); err != nil {
+		return d, err
 	}
 	if d.Running {
 		disks, err := image.Disks(ctx, a.node.Libvirt, i)
@@ -212,7 +216,7 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 	if err == nil {
 		err = list.Err()
 	}
-	if err == nil && !g.Boot {
+	if err == nil && !g.Boot && !a.holdsMemoryOf(g) {
 		err = a.node.CheckGuestMemory(ctx, g.Needs, g.MemoryBytes)
 	}
 	if err == nil && !g.Boot {
@@ -222,6 +226,12 @@ func (a *Agent) misfit(ctx context.Context, g apiv1.GuestNeeds) error {
 		return err
 	}
 	return a.replicas.Try(ctx, g)
+}
+
+// holdsMemoryOf reports whether this host has a complete replica of a guest's memory, which a new one would replace.
+func (a *Agent) holdsMemoryOf(g apiv1.GuestNeeds) bool {
+	p := a.agreed().Protections[g.Domain]
+	return p.UUID == g.UUID && p.Backup == a.node.Name && p.Phase == core.Protected && p.Mode != core.ModeRestart
 }
 
 // checkBootCapacity checks that the guest could boot here now, together with all others from the same host.

@@ -197,6 +197,7 @@ func (s *Server) checkGuest(request context.Context, domain string, measure bool
 		what, do := halves(text)
 		add("protection", true, what, do)
 	}
+	rows = append(rows, differenceRows(p.Mode, info)...)
 	for _, d := range info.SlowDevices {
 		add(d.Name, true, d.Cost, d.Better)
 	}

@@ -192,6 +192,11 @@ func (s *Server) change(r *http.Request, q apiv1.ChangeRequest) (any, error) {
 	if err := s.mayChangeMode(ctx, p, q.Mode); err != nil {
 		return nil, err
 	}
+	if o.Alone != nil && !o.Alone.IsZero() && r.URL.Query().Has("keep-protectable") {
+		if err := s.mayGiveUpReplica(ctx, p); err != nil {
+			return nil, err
+		}
+	}
 	if o != (core.Options{}) {
 		if err := s.changeOptions(ctx, p, o, s.byUser(r)); err != nil {
 			return nil, err

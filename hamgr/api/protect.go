@@ -74,7 +74,9 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 	}
 	agreed := s.Cluster.State()
 	warnings := slices.Concat(s.limitsOnce(agreed, p.Domain), shortages, inputWarnings(p, slices.Concat(info.Warnings, differs)))
-	return apiv1.Protected{Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; ")}, nil
+	return apiv1.Protected{
+		Protection: agreed.Protections[p.Domain], Warning: strings.Join(warnings, "; "), Differences: differencesIn(p.Mode, info),
+	}, nil
 }
 
 func inWordsEach(shortages []core.Shortage) (list []string) {

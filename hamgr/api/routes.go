@@ -100,7 +100,7 @@ func (s *Server) routes() []route {
 				"Nothing is changed."},
 		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(taking(s.change)),
 			"ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the " +
-				"background."},
+				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new replica."},
 		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(s.unprotect),
 			"core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(taking(s.failover)),

@@ -96,6 +96,12 @@ type DomainInfo struct {
 
 	WhenOff *OffProblems `json:"when_off,omitempty"` // nil unless the guest is off, and from older hosts
 
+	// WhenResynced has the problems that would keep a guest that is already protected from getting a new replica. It is
+	// nil from older hosts.
+	WhenResynced *OffProblems `json:"when_resynced,omitempty"`
+
+	Differences []Difference `json:"differences,omitempty"` // in any mode; nil from older hosts
+
 	SlowDevices []core.SlowDevice `json:"slow_devices"` // nil from older hosts
 
 	Cards []core.NetworkCard `json:"cards,omitempty"`
@@ -152,6 +158,8 @@ type CheckResult struct {
 
 	// Unknown is true if a measurement has failed. That does not fail the check, so OK is true as well.
 	Unknown bool `json:"unknown,omitempty"`
+	// Note is true if the result only informs, even though it may have advice.
+	Note bool `json:"note,omitempty"`
 	// Overhead is set only in the result named "overhead".
 	Overhead *Overhead `json:"overhead,omitempty"`
 }

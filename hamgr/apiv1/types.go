@@ -59,6 +59,8 @@ func ProbeTimeout(epoch time.Duration) time.Duration { return max(time.Second, P
 type Protected struct {
 	core.Protection
 	Warning string `json:"warning,omitempty"` // why the protection may be less effective, and the remedy
+
+	Differences []Difference `json:"differences,omitempty"` // how the protection changes the guest's behaviour
 }
 
 // ProbeRequest configures a health probe of the guest's service. Fields that are zero get their defaults.

@@ -26,6 +26,7 @@ func (l *list) reference() (map[string]string, error) {
 		"alarms.md":        alarms,
 		"commands.md":      l.commandsPage(),
 		"configuration.md": configurationPage(settings),
+		"differences.md":   differencesPage(),
 		"hamgr.yaml.5":     configurationManPage(settings),
 		"metrics.md":       l.metricsPage(),
 		"openapi.yaml":     api,

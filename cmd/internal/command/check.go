@@ -25,8 +25,8 @@ func (a *App) check() *cobra.Command {
 		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
 a cluster, it also checks the managers and the network between the hosts.
 
-With a guest name, check whether that guest can be protected, and list the devices that slow down its checkpoints. The
-guest must be running, on any host of the cluster.
+With a guest name, check whether that guest can be protected. List how protection changes its behaviour, and the
+devices that slow down its checkpoints. The guest must be running, on any host of the cluster.
 
 If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
 predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail

@@ -27,6 +27,8 @@ func checkVerdict(r apiv1.CheckResult) string {
 		return "FAILED"
 	case r.Unknown:
 		return "unknown"
+	case r.Note:
+		return "note"
 	case r.Advice != "":
 		return "warning"
 	}

@@ -132,6 +132,7 @@ func (a *App) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	if err != nil {
 		return err
 	}
+	showDifferences(a.ErrOut, q.Domain, response.Differences)
 	if response.Warning != "" { // printed last, where the user will see it
 		defer fmt.Fprintln(a.ErrOut, "warning:", response.Warning)
 	}

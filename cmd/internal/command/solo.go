@@ -25,6 +25,7 @@ const soloTimeout = 30 * time.Second
 
 func (a *App) solo() *cobra.Command {
 	job := soloJob{App: a}
+	var force bool
 	c := &cobra.Command{
 		Use:     "solo <guest> [-- <command> ...]",
 		GroupID: "Guests",
@@ -42,7 +43,7 @@ func (a *App) solo() *cobra.Command {
 		},
 		Long: `Run a guest without its replica for a while. This allows operations that QEMU refuses while the guest is
 protected: backing up disks with virsh, taking snapshots, attaching and detaching devices, and resizing disks. If the
-host fails during that time, the guest is lost.
+host fails during that time, the guest is lost. hamgr first checks that the guest could get a new replica afterwards.
 
 If you pass a command, hamgr runs it once the checkpoints have stopped, and protects the guest again when it exits,
 however long it takes. The exit code is the command's, or 125 if hamgr did not run it. If the guest is off or
@@ -61,7 +62,7 @@ block device or leave an external snapshot in place, both hosts read all data to
 				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 30m or 1h",
 					"--for %s is too short", job.period)
 			}
-			job.guest = args[0]
+			job.guest, job.checkFirst = args[0], !force
 			if len(args) > 1 {
 				return job.run(cmd.Context(), args[1:])
 			}
@@ -83,6 +84,7 @@ block device or leave an external snapshot in place, both hosts read all data to
 		"how long to suspend replication (at most 24h); with a command, a fallback in case hamgr solo is killed")
 	f.DurationVar(&job.timeout, "timeout", 10*time.Minute,
 		"how long to wait for protection after the command; the default restarts while a copy runs")
+	f.BoolVar(&force, "force", false, "give up the replica even if no host could hold a new one")
 	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
 		"run the command even if it could see outdated disks")
 	return c

@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -25,6 +26,7 @@ type soloJob struct {
 	guest               string
 	period, timeout     time.Duration
 	ignoreOutdatedDisks bool
+	checkFirst          bool // keep the replica if the guest could not get a new one
 
 	previousEnd time.Time // the end of a period that somebody else had requested before
 	ownEnd      time.Time // the end of the period that this job requested last, by the cluster's clock
@@ -151,14 +153,23 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 	}
 	changed, err := j.request(ctx, j.period)
 	if err == nil {
-		j.ownEnd, j.renewedAt = changed.Alone, began
+		// A renewal must not be refused, because the command may be in the middle of its work.
+		j.ownEnd, j.renewedAt, j.checkFirst = changed.Alone, began, false
+	} else if j.checkFirst && apiv1.AsError(err).Code == apiv1.CodeRefused {
+		j.renewedAt = time.Time{} // There is no period to end.
 	}
 	return err
 }
 
 // request starts a solo period of the given length, which replaces any current one.
 func (j *soloJob) request(ctx context.Context, period time.Duration) (core.Protection, error) {
-	return j.changeProtection(ctx, j.guest, apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))})
+	path := protectionPath(j.guest)
+	if j.checkFirst {
+		path += "?keep-protectable"
+	}
+	var p core.Protection
+	err := j.Client().Do(ctx, http.MethodPatch, path, apiv1.ChangeRequest{SoloSeconds: new(int(period.Seconds()))}, &p)
+	return p, err
 }
 
 // finish ends the job's own period. A period that somebody else requested, before or since, continues.

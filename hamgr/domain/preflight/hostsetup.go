@@ -53,9 +53,7 @@ type fingerprints map[string]string
 // hostSetup returns the fingerprints of the parts of this host's setup that affect the guest.
 func hostSetup(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (fingerprints, error) {
 	return virt.Query(ctx, h, "read the network filters of "+d.Name, func(c *libvirt.Connect) (fingerprints, error) {
-		all := fingerprints{}
-		all.addHooks("/etc/libvirt/hooks/qemu")
-		all.addHooks("/etc/libvirt/hooks/qemu.d/*")
+		all := hookFingerprints()
 		for _, address := range guestxml.PCIDevices(d) {
 			all[virt.PCIKey(address)] = virt.PCIModel(virt.Sysfs, address)
 		}
@@ -73,6 +71,16 @@ func hostSetup(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (fingerp
 		}
 		return all, nil
 	})
+}
+
+// HasHooks reports whether libvirt on this host runs hooks for QEMU's domains.
+func HasHooks() bool { return len(hookFingerprints()) > 0 }
+
+func hookFingerprints() fingerprints {
+	all := fingerprints{}
+	all.addHooks("/etc/libvirt/hooks/qemu")
+	all.addHooks("/etc/libvirt/hooks/qemu.d/*")
+	return all
 }
 
 // addHooks adds the executable files that match a pattern. libvirt runs them when a guest starts and stops.

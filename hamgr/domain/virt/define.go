@@ -80,6 +80,18 @@ func (h *Host) SetAutostart(ctx context.Context, name string, on bool) error {
 	return h.WithDomain(ctx, name, "set autostart of", func(d *libvirt.Domain) error { return d.SetAutostart(on) })
 }
 
+// StartSettings reports whether a domain lacks a persistent definition, and whether libvirt starts it when the host
+// boots. Errors: ErrNoDomain.
+func (h *Host) StartSettings(ctx context.Context, name string) (transient, autostart bool, err error) {
+	op := "read the autostart setting of " + name
+	both, err := queryDomain(ctx, h, name, op, alwaysRetry, func(d *libvirt.Domain) ([2]bool, error) {
+		persistent, err := d.IsPersistent()
+		autostart, autostartErr := d.GetAutostart()
+		return [2]bool{!persistent, autostart}, errors.Join(err, autostartErr)
+	})
+	return both[0], both[1], err
+}
+
 // DefinitionModified returns when libvirt last stored a guest's definition, or the zero time if that is unknown. It is
 // much cheaper than a request to libvirt.
 func DefinitionModified(name string) time.Time {

@@ -1,0 +1,40 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"strings"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// mayGiveUpReplica refuses to suspend a guest's replication if the guest could not get a new replica afterwards. It
+// asks the hosts the same questions that the leader will ask then.
+func (s *Server) mayGiveUpReplica(ctx context.Context, p core.Protection) error {
+	if p.Phase != core.Protected || p.Function {
+		return nil
+	}
+	info, err := s.host(p.Primary).Domain(ctx, p.Domain, 0)
+	if err != nil {
+		return err
+	}
+	var why string
+	if problems := info.WhenResynced; problems != nil && p.Mode == core.ModeRestart {
+		why = strings.Join(problems.ForBoot, "; ")
+	} else if problems != nil {
+		why = strings.Join(problems.Problems, "; ")
+	}
+	if why == "" {
+		st := s.Cluster.State()
+		p.Phase, p.Backup = core.Solo, ""
+		st.Protections = maps.Clone(st.Protections)
+		st.Protections[p.Domain] = p
+		_, why = s.bestBackup(ctx, st, p)
+	}
+	if why != "" {
+		return apiv1.Failure(apiv1.CodeRefused, "fix that first, or pass --force to give up the replica anyway",
+			"%s keeps its replica, because it could not be protected again: %s", p.Domain, why)
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestSoloKeepsAReplicaThatCannotBeRebuilt(t *testing.T) {
+	for name, c := range map[string]struct {
+		breakIt func(w *world)
+		why     string
+	}{
+		"a file is missing": {func(w *world) { w.nodes["h2"].agent.backup = errors.New("a.iso is missing") }, "a.iso is missing"},
+		"the host is down":  {func(w *world) { w.nodes["h2"].http.Close() }, "h2"},
+		"the guest has changed": {func(w *world) {
+			info := running("web1")
+			info.WhenResynced = &apiv1.OffProblems{Problems: []string{"it has a floppy"}, ForBoot: []string{"other mode"}}
+			w.nodes["h1"].agent.domains["web1"] = info
+		}, "again: it has a floppy"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, "h1", "h1", "h2")
+			w.nodes["h1"].agent.domains["web1"] = running("web1")
+			protected(t, w)
+			solo := func(query string, seconds int) error {
+				q := apiv1.ChangeRequest{SoloSeconds: &seconds}
+				return w.client("h1").Do(t.Context(), http.MethodPatch, "/v1/protections/web1"+query, q, nil)
+			}
+			check.Must(t, solo("?keep-protectable", 60))
+			c.breakIt(w)
+			check.Must(t, solo("?keep-protectable", 0))
+			wantError(t, solo("?keep-protectable", 60), apiv1.CodeRefused, 1, "web1 keeps its replica", c.why)
+			if p := w.agreed.Protections["web1"]; !p.Alone.IsZero() || p.Backup != "h2" {
+				t.Errorf("the refused request has changed the protection: %+v", p)
+			}
+			check.Must(t, solo("", 60))
+			w.must(t, core.Command{Kind: core.GoSolo, Domain: "web1", Generation: 1})
+			check.Must(t, solo("?keep-protectable", 120)) // There is no replica to lose.
+		})
+	}
+}
+
+func TestDifferencesAreThoseOfTheMode(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.upgrade(t)
+	info := running("web1")
+	info.Disks, info.ForBoot = true, []string{}
+	info.Differences = []apiv1.Difference{
+		{Code: "clock", Modes: []string{"buffer"}, Effect: "it loses time", Advice: "install the agent", Warning: true},
+		{Code: "list", Modes: []string{"buffer", "restart"}, Effect: "it is listed twice"},
+	}
+	w.nodes["h1"].agent.domains["web1"] = info
+	rows, err := w.client("h2").CheckGuest(t.Context(), "web1")
+	check.Must(t, err)
+	for _, want := range []apiv1.CheckResult{
+		{Name: "differs: clock", OK: true, Detail: "it loses time", Advice: "install the agent"},
+		{Name: "differs: list", OK: true, Detail: "it is listed twice", Note: true},
+	} {
+		if !slices.Contains(rows, want) {
+			t.Errorf("hamgr check lacks %+v: %+v", want, rows)
+		}
+	}
+	var p apiv1.Protected
+	check.Must(t, post(t, w.client("h2"), "/v1/protections", apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart}, &p))
+	if len(p.Differences) != 1 || p.Differences[0].Code != "list" {
+		t.Errorf("got %+v in restart mode", p.Differences)
+	}
+}
