@@ -12,10 +12,6 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A primary copy is a set of disk images that a guest has run from, and a replica is one that only replication writes
-// to. The name of a metadata file, the mark, tells them apart (see metadata.go). A replica is sealed if it is
-// completely flushed, so that it is still valid after a reboot.
-
 // Demote turns the primary copy in dir into a sealed replica, so that a bitmap resync can update it in place. The
 // caller guarantees that the images are flushed, that they are exactly epoch 1 of h.Session, and that nothing uses
 // them. They contain every write that was acknowledged before until.
@@ -41,7 +37,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 			return err
 		}
 	}
-	if err := upgradeManifest(d.dir, info.Files); err != nil {
+	if err := upgradeManifest(d.dir); err != nil {
 		return err
 	}
 	if err := d.WriteHello(h); err != nil {

@@ -28,7 +28,7 @@ type diskFile struct {
 
 // newDiskFile makes an empty file. One that is there is removed, not emptied: a QEMU may have it open.
 func newDiskFile(path string, disk wire.Disk) (*diskFile, error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := removeIfExists(path); err != nil {
 		return nil, err
 	}
 	if err := Record(filepath.Split(path)); err != nil {

@@ -383,7 +383,7 @@ func (d *Disks) closeFiles() {
 	d.follower = nil
 	d.end()
 	d.endComparison()
-	d.closeStaging()
+	closeAll(d.endStaging())
 	for i, f := range d.files {
 		f.Close()
 		if d.kept && f.table != nil {

@@ -9,5 +9,8 @@
 //
 // The guest's disks are a part of the replica (Disk, Disks). They are files of their own, on a real
 // disk: what the guest writes in an epoch is staged and applied as its pages are. The only goroutines
-// are those in which changed files are written back to their disk.
+// are those in which changed files are written back to their disk, and a resync is merged.
+//
+// A copy is one set of a guest's disk images in a directory. A session is one replication connection from the primary,
+// and a commit is a checkpoint that was applied to the images. The mark is the metadata file that names the last commit.
 package storage

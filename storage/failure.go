@@ -14,9 +14,6 @@ import (
 // This file handles I/O errors of a replica. The first failed write or flush is final, because the kernel may have
 // dropped the data. The error is kept in Disks.broken, and all later operations return it. It is also recorded on disk,
 // so that nobody boots the guest from these files.
-//
-// Two metadata files matter here (see metadata.go). The mark says which commit the images contain, and the flush record
-// says up to which time they are durable.
 
 // FailedError is the first failed write or flush of a copy. It matches ErrBroken.
 type FailedError struct {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -43,12 +44,8 @@ func (v FileVersion) SameWrites(other FileVersion) bool {
 // CheckVersions returns an error unless all files still have these versions.
 func CheckVersions(versions []FileVersion) error {
 	for _, v := range versions {
-		now, err := VersionsOf([]string{v.Path})
-		if err != nil {
-			return err
-		}
-		if !slices.Contains(now, v) {
-			return fmt.Errorf("%s has changed", v.Path)
+		if now, err := VersionsOf([]string{v.Path}); !slices.Contains(now, v) {
+			return cmp.Or(err, fmt.Errorf("%s has changed", v.Path))
 		}
 	}
 	return nil

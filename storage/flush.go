@@ -12,42 +12,35 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 )
 
-// This file makes a copy durable, and promotes it when a guest is to run from it. A copy is one set of a guest's disk
-// images in a directory. A session is one replication connection from the primary, and a commit is a checkpoint that
-// was applied to the images. The mark is the metadata file that names the last commit (see metadata.go).
+// This file makes a copy durable, and promotes it when a guest is to run from it.
 
 // Flush makes all commits so far durable and records that, while further commits continue. It does nothing, and returns
 // false, before the session's first commit. If the data cannot be flushed, the copy has failed and the error is
 // ErrBroken. After any other error Flush can be called again.
 func (d *Disks) Flush() (done bool, err error) {
+	return d.flushWith(func() error { return d.mark.Sync() })
+}
+
+// flushWith flushes the images, lets syncMark flush the mark, and records the time of the last commit. A later time would
+// claim too much, because the primary may have given this replica up without it knowing.
+func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	d.syncing.Lock()
 	defer d.syncing.Unlock()
-	until, ready, err := d.beginFlush()
-	if !ready {
+	d.mu.Lock()
+	until, err := d.until, d.check()
+	ready := d.copied && d.mark != nil && !d.kept && !d.baseUnchanged()
+	d.mu.Unlock()
+	if !ready || err != nil {
 		return false, err
 	}
 	if err := d.syncFiles(); err != nil {
 		return false, err
 	}
-	if err := d.mark.Sync(); err != nil {
+	if err := syncMark(); err != nil {
 		return false, d.Fail(err)
 	}
 	err = d.recordFlush(d.session, until)
 	return err == nil, err
-}
-
-// beginFlush returns the time of the last commit. A later time would claim too much, because the primary may have given
-// this replica up without it knowing.
-func (d *Disks) beginFlush() (until time.Time, ready bool, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if err := d.check(); err != nil {
-		return until, false, err
-	}
-	if !d.copied || d.mark == nil || d.kept || d.baseUnchanged() {
-		return until, false, nil
-	}
-	return d.until, true, nil
 }
 
 func (d *Disks) recordFlush(session string, until time.Time) error {
@@ -60,19 +53,10 @@ func (d *Disks) Seal() error {
 	if err := d.Freeze(0); err != nil {
 		return err
 	}
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
-	until, ready, err := d.beginFlush()
-	if !ready {
-		return errors.Join(ErrIncomplete, err)
-	}
-	if err := d.syncFiles(); err != nil {
+	if done, err := d.flushWith(d.seal); done || err != nil {
 		return err
 	}
-	if err := d.seal(); err != nil {
-		return d.Fail(err)
-	}
-	return d.recordFlush(d.session, until)
+	return ErrIncomplete
 }
 
 // seal records that the images were flushed completely. An Unclean copy stays Unclean.

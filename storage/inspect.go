@@ -15,9 +15,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file derives the state of a copy from its metadata files (see metadata.go). A copy is one set of a guest's disk
-// images in a directory. A session is one replication connection from the primary, and a commit is a checkpoint that
-// was applied to the images. The mark is the file that names the last commit, and a note is its content.
+// This file derives the state of a copy from its metadata files (see metadata.go).
 
 // Role says whether a guest has run from a copy.
 type Role string

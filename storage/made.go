@@ -34,12 +34,12 @@ func Record(dir string, names ...string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		if !slices.Contains(listed, name) {
-			listed = append(listed, name)
-		}
-	}
-	return writeManifest(dir, listed)
+	return writeManifest(dir, withNames(listed, names))
+}
+
+func withNames(entries, names []string) []string {
+	listed := func(name string) bool { return slices.Contains(entries, name) }
+	return append(entries, slices.DeleteFunc(slices.Clone(names), listed)...)
 }
 
 func writeManifest(dir string, entries []string) error {
@@ -54,20 +54,9 @@ func readManifest(dir string) (names []string, found bool, err error) {
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, err
 }
 
-// upgradeManifest completes the list of a directory that an older version created. files are hamgr's files in it.
-func upgradeManifest(dir string, files []string) error {
-	listed, _, err := readManifest(dir)
-	if err != nil || slices.Contains(listed, failedName) {
-		return err
-	}
-	return Record(dir, append(baseNames(files), newerMetadata...)...)
-}
-
-func baseNames(paths []string) (names []string) {
-	for _, path := range paths {
-		names = append(names, filepath.Base(path))
-	}
-	return names
+// upgradeManifest completes the list of a directory that an older version created.
+func upgradeManifest(dir string) error {
+	return editManifest(dir, func(entries []string) []string { return withNames(entries, newerMetadata) })
 }
 
 // contents are the paths in a directory, except for the list itself.
@@ -86,15 +75,12 @@ func readContents(dir string) (c contents, err error) {
 	if err != nil {
 		return c, err
 	}
-	listed, found, err := readManifest(dir)
-	if err != nil {
-		return c, err
+	if c.entries, c.listed, err = readManifest(dir); err != nil {
+		return contents{}, err
 	}
-	c.listed = found
-	if !found {
-		listed = legacyImages(entries)
+	if !c.listed {
+		c.entries = legacyImages(entries)
 	}
-	c.entries = listed
 	for _, entry := range entries {
 		if entry.Name() == manifestName {
 			continue
@@ -105,7 +91,7 @@ func readContents(dir string) (c contents, err error) {
 		}
 		name = strings.TrimSuffix(name, stagingSuffix)
 		path := filepath.Join(dir, entry.Name())
-		if name == manifestName || slices.Contains(metadataNames, name) || slices.Contains(listed, name) {
+		if name == manifestName || slices.Contains(metadataNames, name) || slices.Contains(c.entries, name) {
 			c.made = append(c.made, path)
 		} else {
 			c.others = append(c.others, path)
@@ -164,7 +150,7 @@ func Remove(dir string) (stays []string, err error) {
 		return nil, err
 	}
 	if !c.listed && len(c.others) > 0 && len(c.made) > 0 { // without a list, the other files could pass for hamgr's
-		if err := Record(dir, baseNames(c.made)...); err != nil {
+		if err := writeManifest(dir, c.entries); err != nil {
 			return c.others, err
 		}
 	}

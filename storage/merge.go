@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -13,8 +12,7 @@ import (
 )
 
 // This file merges the staging overlays of a resync into the replica's images, while commits continue. staging.go
-// describes the phases. The mark is the metadata file that says which commit the images contain, and whether a part of
-// it is still in the overlays.
+// describes the phases.
 
 const (
 	// mergeStepSize is the number of clusters that a commit may have to wait for.
@@ -100,10 +98,7 @@ func (d *Disks) recordStaging() error {
 	if d.broken != nil {
 		return d.broken
 	}
-	if err := syncAll(d.allFiles()); err != nil {
-		return err
-	}
-	if err := d.mark.Sync(); err != nil {
+	if err := errors.Join(syncAll(d.allFiles()), d.mark.Sync()); err != nil {
 		return err
 	}
 	if err := d.recordFlush(d.noted.Session, d.until); isFull(err) {
@@ -181,25 +176,19 @@ func (d *Disks) free(staged *diskFile, moved []extent) error {
 
 // endMerge removes the overlays once the mark no longer refers to them.
 func (d *Disks) endMerge() error {
+	var overlays []*diskFile
+	defer func() { closeAll(overlays) }() // Commits need not wait for this.
 	d.mu.Lock()
-	s, n := d.staging, d.noted
-	n.Boot, n.Later = n.Boot+n.Later, ""
-	err := d.check()
-	if err == nil {
-		err = d.syncMark(n)
-	}
-	if err != nil {
-		d.mu.Unlock()
+	defer d.mu.Unlock()
+	if err := d.check(); err != nil {
 		return err
 	}
-	for i := range s.files { // The files are still open, so this frees no blocks yet.
-		_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
+	n := d.noted
+	n.Boot, n.Later = n.Boot+n.Later, ""
+	if err := d.syncMark(n); err != nil {
+		return err
 	}
-	d.staging = nil
-	d.mu.Unlock()
-	for _, f := range s.files {
-		f.Close()
-	}
+	overlays = d.endStaging()
 	return nil
 }
 

@@ -17,10 +17,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file reads and writes the metadata of a copy. A copy is one set of a guest's disk images in a directory. A
-// session is one replication connection from the primary, and a commit is a checkpoint that was applied to the images.
-// The mark is the file that names the last commit. It is rewritten at every commit without a flush, so it is trusted
-// after a reboot only if it was sealed.
+// This file reads and writes the metadata of a copy. The mark is rewritten at every commit without a flush, so it is
+// trusted after a reboot only if it was sealed.
 
 // The metadata files of a copy. Two rules keep them true: flush data before recording a claim about it, and durably
 // withdraw a claim before changing the data.

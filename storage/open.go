@@ -10,10 +10,7 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// This file opens an existing copy, either to boot the guest from it or to continue replicating into it. A copy is one
-// set of a guest's disk images in a directory. A session is one replication connection from the primary, and a commit
-// is a checkpoint that was applied to the images. A wire.Moment identifies a commit by its session and its epoch
-// number.
+// This file opens an existing copy, either to boot the guest from it or to continue replicating into it.
 
 // OpenOptions say which copy the caller expects, and what it wants to do with it.
 type OpenOptions struct {
@@ -159,7 +156,7 @@ func (d *Disks) openReplica(info Info) (err error) {
 	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err
 	}
-	if err := upgradeManifest(d.dir, info.Files); err != nil {
+	if err := upgradeManifest(d.dir); err != nil {
 		return err
 	}
 	for _, f := range d.files {

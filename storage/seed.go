@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	mathbits "math/bits"
@@ -140,10 +141,7 @@ func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite)
 			length = uint64(len(data))
 			_, err = file.ReadAt(data, int64(at))
 		}
-		if err := f.check(); err != nil {
-			return err
-		}
-		if err != nil {
+		if err := cmp.Or(f.check(), err); err != nil {
 			return err
 		}
 		for _, w := range splitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {

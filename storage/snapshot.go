@@ -106,16 +106,8 @@ func (s *Snapshot) Begin() error {
 func (d *Disks) saveForSnapshots(frames [][]byte) {
 	deadline := time.Now().Add(saveLimit)
 	d.snapshots = slices.DeleteFunc(d.snapshots, func(s *Snapshot) bool {
-		save := func(w wire.DiskWrite) error {
-			for part := range effective(w, s.live[w.Disk]) {
-				if err := s.save(part, deadline); err != nil {
-					return err
-				}
-			}
-			return nil
-		}
 		for _, payload := range frames {
-			if err := wire.ParseDisk(payload, save); err != nil {
+			if err := wire.ParseDisk(payload, func(w wire.DiskWrite) error { return s.save(w, deadline) }); err != nil {
 				s.end(err)
 				return true
 			}
@@ -124,19 +116,16 @@ func (d *Disks) saveForSnapshots(frames [][]byte) {
 	})
 }
 
-func (s *Snapshot) save(w wire.DiskWrite, deadline time.Time) error {
-	for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
-		switch _, saved, err := s.lookUp(w.Disk, block); {
-		case err != nil:
-			return err
-		case saved:
-			continue
-		case time.Now().After(deadline):
-			return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v",
-				saveLimit)
-		}
-		if err := s.saveBlock(w.Disk, block); err != nil {
-			return err
+func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
+	for w := range effective(write, s.live[write.Disk]) {
+		for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
+			_, saved, err := s.lookUp(w.Disk, block)
+			if err == nil && !saved {
+				err = s.saveBlock(w.Disk, block, deadline)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -144,11 +133,13 @@ func (s *Snapshot) save(w wire.DiskWrite, deadline time.Time) error {
 
 var blockPool = sync.Pool{New: func() any { return new([Block]byte) }}
 
-func (s *Snapshot) saveBlock(disk int, block uint64) error {
+func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
+	if time.Now().After(deadline) {
+		return fmt.Errorf("the guest overwrites its disks faster than the backup host can save them within %v", saveLimit)
+	}
 	buf := blockPool.Get().(*[Block]byte)
 	defer blockPool.Put(buf)
-	data := buf[:s.length(disk, block)]
-	has, err := s.live[disk].readBlock(data, block)
+	data, has, err := s.readLive(buf, disk, block)
 	if err == nil && !wire.IsZero(data) {
 		if available, _ := s.space.available(); available < Block {
 			return fmt.Errorf("%s has no space for the blocks that the guest overwrites: %w", s.of.dir, unix.ENOSPC)
@@ -165,10 +156,6 @@ func (s *Snapshot) saveBlock(disk int, block uint64) error {
 	return nil
 }
 
-func (s *Snapshot) length(disk int, block uint64) uint64 {
-	return min(Block, s.of.disks[disk].Size-block*Block)
-}
-
 // lookUp reports whether a block was saved. It returns an error if the snapshot has ended.
 func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err error) {
 	s.mu.Lock()
@@ -180,11 +167,10 @@ func (s *Snapshot) lookUp(disk int, block uint64) (has sectors, saved bool, err 
 // Read returns a block, stored in buf. The last block of a disk may be shorter. under is the backing image if the disk
 // is an overlay, and nil otherwise.
 func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.ReaderAt) ([]byte, error) {
-	if disk < 0 || disk >= len(s.live) || block >= divideUp(s.of.disks[disk].Size, Block) {
-		return nil, fmt.Errorf("storage: there is no block %d of disk %d", block, disk)
+	if err := s.of.checkRange(disk, block, 1); err != nil {
+		return nil, err
 	}
-	data := buf[:s.length(disk, block)]
-	has, readErr := s.live[disk].readBlock(data, block)
+	data, has, readErr := s.readLive(buf, disk, block)
 	before, saved, err := s.lookUp(disk, block) // if it is still not saved, the read saw its old content
 	if err == nil && saved {
 		has, readErr = before, readSparse(s.saved[disk], data, int64(block*Block))
@@ -216,24 +202,27 @@ func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
 	return nil
 }
 
-// readBlock reads a block from the file. For an overlay, it also returns which sectors the overlay holds.
-func (f *diskFile) readBlock(data []byte, block uint64) (has sectors, err error) {
-	if l := f.overlay; l != nil {
-		entries := make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
-		if _, err := f.ReadAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
-			return has, err
-		}
-		has = sectorsIn(entries)
+// readBlock reads a block of a disk's file with readAt. For an overlay, it also returns which sectors the overlay holds.
+func readBlock(readAt func([]byte, int64) error, disk wire.Disk, block uint64, data []byte) (has sectors, err error) {
+	if disk.Backing == nil {
+		return has, readAt(data, int64(block*Block))
 	}
-	return has, readSparse(f.File, data, f.place(block*Block))
-}
-
-// sectorsIn decodes the entries that an overlay's table has for one block.
-func sectorsIn(entries []byte) (has sectors) {
-	for i := 0; i*tableEntry < len(entries); i++ {
+	l, entries := layoutOf(disk.Size), make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
+	if err := readAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
+		return has, err
+	}
+	for i := range len(entries) / tableEntry {
 		has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
 	}
-	return has
+	return has, readAt(data, int64(l.data*cluster+block*Block))
+}
+
+// readLive reads a block of the replica into buf. The last block of a disk may be shorter.
+func (s *Snapshot) readLive(buf *[Block]byte, disk int, block uint64) (data []byte, has sectors, err error) {
+	data = buf[:min(Block, s.of.disks[disk].Size-block*Block)]
+	readAt := func(p []byte, at int64) error { return readSparse(s.live[disk].File, p, at) }
+	has, err = readBlock(readAt, s.of.disks[disk], block, data)
+	return data, has, err
 }
 
 // readSparse is like ReadAt, but skips holes, because reading them would fill the page cache with zeroes.
@@ -263,9 +252,7 @@ func (s *Snapshot) end(cause error) {
 // closeFiles returns when the saved blocks are freed, even if another call has begun that.
 func (s *Snapshot) closeFiles() {
 	s.freed.Do(func() {
-		for _, f := range s.live {
-			f.Close()
-		}
+		closeAll(s.live)
 		for _, f := range s.saved {
 			f.Close()
 		}

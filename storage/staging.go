@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/storage/wire"
@@ -62,74 +63,55 @@ func (d *Disks) KeepOlder(gone func()) error {
 	if err := d.syncMark(d.noted); err != nil { // pads the mark of an older version
 		return d.fail(err)
 	}
-	base := d.noted
-	s := &staging{gone: gone, base: &base}
+	if i := slices.IndexFunc(d.disks, func(disk wire.Disk) bool { return disk.Size%sector != 0 }); i >= 0 {
+		return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", d.disks[i].Target, sector)
+	}
+	return d.beginStaging(&staging{gone: gone, base: new(d.noted)}, newDiskFile)
+}
+
+// beginStaging creates or opens an overlay for each disk.
+func (d *Disks) beginStaging(s *staging, open func(path string, disk wire.Disk) (*diskFile, error)) error {
+	d.staging = s
 	for i, disk := range d.disks {
-		if disk.Size%sector != 0 {
-			d.dropStaging(s)
-			return fmt.Errorf("storage: the size of disk %s is not a multiple of %d bytes", disk.Target, sector)
-		}
-		f, err := newDiskFile(d.Path(i)+stagingSuffix, d.stagingDisk(i))
+		disk.Backing = &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
+		f, err := open(d.Path(i)+stagingSuffix, disk)
 		if err != nil {
-			d.dropStaging(s)
+			closeAll(d.endStaging())
 			return err
 		}
 		s.files = append(s.files, f)
 	}
-	d.staging = s
 	return nil
 }
 
-// stagingDisk describes the staging overlay of a disk.
-func (d *Disks) stagingDisk(i int) wire.Disk {
-	backing := &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
-	return wire.Disk{Target: d.disks[i].Target, Size: d.disks[i].Size, Backing: backing}
-}
-
-// dropStaging closes and removes overlays that the mark does not refer to.
-func (d *Disks) dropStaging(s *staging) {
-	for i, f := range s.files {
-		f.Close()
+// endStaging removes the overlays unless they hold committed writes. It returns their files, which the caller must
+// close. Only that frees their blocks, so it can take long.
+func (d *Disks) endStaging() (files []*diskFile) {
+	files, d.staging = d.allFiles()[len(d.files):], nil
+	for i := 0; i < len(files) && d.noted.Later == ""; i++ {
 		_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
 	}
+	return files
 }
 
-// closeStaging keeps the overlays only if they hold committed writes.
-func (d *Disks) closeStaging() {
-	switch s := d.staging; {
-	case s == nil:
-	case d.noted.Later != "":
-		for _, f := range s.files {
-			f.Close()
-		}
-	default:
-		d.dropStaging(s)
+func closeAll(files []*diskFile) {
+	for _, f := range files {
+		f.Close()
 	}
-	d.staging = nil
 }
 
 // openStaging opens the overlays that the mark refers to, or removes those of a resync that did not finish.
-func (d *Disks) openStaging() error {
-	if d.noted.Later == "" {
-		for i := range d.disks {
-			if err := removeIfExists(d.Path(i) + stagingSuffix); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	d.staging = &staging{phase: merging, base: d.noted.Base}
-	if d.noted.Base != nil {
-		d.staging.phase = committed
+func (d *Disks) openStaging() (err error) {
+	switch {
+	case d.noted.Base != nil && d.noted.Later != "":
+		return d.beginStaging(&staging{phase: committed, base: d.noted.Base}, openDiskFile)
+	case d.noted.Later != "":
+		return d.beginStaging(&staging{phase: merging}, openDiskFile)
 	}
 	for i := range d.disks {
-		f, err := openDiskFile(d.Path(i)+stagingSuffix, d.stagingDisk(i))
-		if err != nil {
-			return err
-		}
-		d.staging.files = append(d.staging.files, f)
+		err = errors.Join(err, removeIfExists(d.Path(i)+stagingSuffix))
 	}
-	return nil
+	return err
 }
 
 // baseUnchanged reports whether writes go to the staging overlays only.

@@ -67,5 +67,5 @@ func (d *Disks) continueIn(dir string) error {
 			return err
 		}
 	}
-	return d.open(Info{Files: keep}, &Resume{Dir: dir})
+	return d.open(Info{}, &Resume{Dir: dir})
 }

@@ -56,18 +56,15 @@ func (d *Disks) View() (*View, error) {
 
 // viewable returns an error unless the files contain the last commit.
 func (d *Disks) viewable() error {
-	if _, err := d.Committed(); err != nil {
-		return err
-	}
-	if merged, _ := d.Merged(); !merged { // Committed has returned the same error.
-		return ErrMerging
-	}
+	_, err := d.Committed()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ended {
+	if err == nil && d.staging != nil {
+		return ErrMerging
+	} else if err == nil && d.ended {
 		return ErrReplicaEnded
 	}
-	return nil
+	return err
 }
 
 // Sums returns the checksums of consecutive blocks of a disk. For an overlay, backing is its backing image.
@@ -99,7 +96,8 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 		return os.ErrClosed
 	}
 	for block := first; block < first+count; block++ {
-		data, has, err := v.readBlock(disk, block)
+		data := v.buffer[:min(Block, d.Size-block*Block)]
+		has, err := readBlock(func(p []byte, at int64) error { return v.readAt(disk, p, at) }, d, block, data)
 		if errors.Is(err, unix.EIO) {
 			data, err = nil, nil
 		} else if err == nil && d.Backing != nil {
@@ -122,40 +120,17 @@ func (v *View) check(disk int, first, count uint64) error {
 	return v.replica.viewable()
 }
 
-// readBlock returns a block in v.buffer. For an overlay it also reports which sectors the overlay contains.
-func (v *View) readBlock(disk int, block uint64) (data []byte, has sectors, err error) {
-	d, at := v.replica.disks[disk], block*Block
-	length := min(Block, d.Size-at)
-	if d.Backing != nil {
-		l := layoutOf(d.Size)
-		entriesAt := l.l2*cluster + block*uint64(len(has))*tableEntry
-		entries, err := v.read(disk, entriesAt, divideUp(length, cluster)*tableEntry)
-		if err != nil {
-			return nil, has, err
-		}
-		has = sectorsIn(entries)
-		at += l.data * cluster
-	}
-	data, err = v.read(disk, at, length)
-	return data, has, err
-}
-
-// read returns a part of a file in v.buffer. What lies beyond the end of the file reads as zeroes.
-func (v *View) read(disk int, at, length uint64) ([]byte, error) {
-	skip := at % directAlignment
-	aligned := v.buffer[:divideUp(skip+length, directAlignment)*directAlignment]
-	for {
+// readAt reads a part of a file through v.buffer. What lies beyond the end of the file reads as zeroes.
+func (v *View) readAt(disk int, p []byte, at int64) error {
+	skip := uint64(at) % directAlignment
+	aligned := v.buffer[:divideUp(skip+uint64(len(p)), directAlignment)*directAlignment]
+	return control(v.files[disk], "read", func(fd int) error {
 		// ReadAt would follow a short read at the end of the file with a second one, which is not aligned.
-		n, err := unix.Pread(int(v.files[disk].Fd()), aligned, int64(at-skip))
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		clear(aligned[n:])
-		return aligned[skip:][:length], nil
-	}
+		n, err := unix.Pread(fd, aligned, at-int64(skip))
+		clear(aligned[max(n, 0):])
+		copy(p, aligned[skip:])
+		return err
+	})
 }
 
 // Close releases the view. It waits for a read that is in progress.

@@ -22,13 +22,12 @@ import (
 // PrepareSession must succeed before this host replicates a guest. replicated lists the images of the session. A
 // detached image that is among them becomes part of its copy again. The result lists the newly detached images.
 func (s Store) PrepareSession(g Guest, replicated []string, state core.State) (detached []string, err error) {
-	generations, err := s.history(g, state)
+	copies, err := s.history(g, state)
 	if err != nil {
 		return nil, err
 	}
 	thisStay := true // The earlier copies were dealt with before the guest last left this host.
-	for _, generation := range slices.Backward(generations) {
-		c := s.inspect(g, generation, state)
+	for _, c := range slices.Backward(copies) {
 		if thisStay && c.Role != core.RoleReplica && !c.Diverged { // A diverged copy is kept as a whole.
 			found, err := s.sortDisks(c, replicated)
 			if detached = append(detached, found...); err != nil {

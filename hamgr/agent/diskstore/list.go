@@ -20,6 +20,9 @@ import (
 type Copy struct {
 	protocol.Copy
 	Info storage.Info
+
+	foreign   bool  // see isForeign
+	originErr error // why that is not known
 }
 
 // Bootable reports whether the copy has everything that is needed to boot the guest without a definition in libvirt.
@@ -30,24 +33,32 @@ func (c Copy) Bootable() bool {
 // Copies lists this host's copies of a guest from old to new. A copy that cannot be read is listed with the state
 // unknown. Images that the guest's user created outside the store are not listed.
 func (s Store) Copies(g Guest, state core.State) ([]Copy, error) {
-	generations, err := s.history(g, state)
-	if err != nil {
-		return nil, err
-	}
-	var copies []Copy
-	for _, generation := range generations {
-		c := s.inspect(g, generation, state)
-		if c.State == core.CopyUnknown && isGone(c.Dir) { // moved or deleted since the listing
-			continue
+	copies, err := s.history(g, state)
+	copies = slices.DeleteFunc(copies, func(c Copy) bool {
+		if c.State == core.CopyUnknown {
+			return isGone(c.Dir) // moved or deleted since the listing
 		}
-		if len(c.Info.Files) > 0 || c.State == core.CopyUnknown {
-			copies = append(copies, c)
-		}
-	}
+		return len(c.Info.Files) == 0
+	})
 	if len(copies) > 0 {
 		s.applyClusterView(&copies[len(copies)-1], state)
 	}
-	return copies, nil
+	return copies, err
+}
+
+// history inspects all of a guest's directories, from old to new. Foreign copies come first, because their numbers were
+// counted by another cluster.
+func (s Store) history(g Guest, state core.State) ([]Copy, error) {
+	var foreign, own []Copy
+	generations, err := s.generations(g)
+	for _, generation := range generations {
+		if c := s.inspect(g, generation, state); c.foreign {
+			foreign = append(foreign, c)
+		} else {
+			own = append(own, c)
+		}
+	}
+	return slices.Concat(foreign, own), err
 }
 
 func isGone(dir string) bool {
@@ -132,7 +143,7 @@ func (s Store) inspect(g Guest, generation uint64, state core.State) Copy {
 	if info.Err != nil {
 		c.Problem = info.Err.Error()
 	}
-	return Copy{Copy: c, Info: info}
+	return Copy{Copy: c, Info: info, foreign: foreign, originErr: err}
 }
 
 // applyClusterView adds to the host's latest copy what only the cluster knows: whether it is up to date, and until
@@ -165,27 +176,20 @@ func leftByEarlierProtection(c protocol.Copy, state core.State) bool {
 // Restored returns the directory that a protected guest has run from since a failover to this host. It returns "" if
 // there is none, or if a later replica shows that the guest has run elsewhere since.
 func (s Store) Restored(p core.Protection, state core.State) (string, error) {
-	g := Guest{Name: p.Domain, UUID: p.UUID}
-	generations, err := s.history(g, state)
-	if err != nil || len(generations) == 0 {
+	copies, err := s.history(Guest{Name: p.Domain, UUID: p.UUID}, state)
+	if err != nil || len(copies) == 0 {
 		return "", err
 	}
-	latest := generations[len(generations)-1]
-	if ended := state.Ended[p.Domain]; ended.UUID == p.UUID && latest <= ended.Generation || latest < p.DisksSince {
+	c, ended := copies[len(copies)-1], state.Ended[p.Domain]
+	switch {
+	case ended.UUID == p.UUID && c.DirGeneration <= ended.Generation || c.DirGeneration < p.DisksSince:
 		return "", nil
+	case c.foreign || c.originErr != nil || c.Role == core.RoleReplica:
+		return "", c.originErr
+	case c.Role == core.RolePrimary:
+		return c.Dir, nil
 	}
-	if foreign, err := s.isForeign(g, latest, state); foreign || err != nil {
-		return "", err
-	}
-	dir := s.CopyDir(g, latest)
-	switch info := s.Inspect(dir); info.Role {
-	case storage.RolePrimary:
-		return dir, nil
-	case storage.RoleReplica:
-		return "", nil
-	default:
-		return "", fmt.Errorf("check whether %s has run from %s: %w", p.Domain, dir, info.Err)
-	}
+	return "", fmt.Errorf("check whether %s has run from %s: %w", p.Domain, c.Dir, c.Info.Err)
 }
 
 // ErrNoCopy means that a host has no copy that a guest could be booted from.

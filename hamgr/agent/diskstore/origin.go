@@ -3,7 +3,6 @@ package diskstore
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -65,21 +64,6 @@ func (s Store) recordOrigins(g Guest, state core.State) error {
 		}
 	}
 	return err
-}
-
-// history returns the generations of a guest's directories from old to new. Foreign copies come first, because their
-// numbers were counted by another cluster.
-func (s Store) history(g Guest, state core.State) ([]uint64, error) {
-	var foreign, own []uint64
-	generations, err := s.generations(g)
-	for _, generation := range generations {
-		if is, _ := s.isForeign(g, generation, state); is { // inspect reports an unreadable copy as unknown
-			foreign = append(foreign, generation)
-		} else {
-			own = append(own, generation)
-		}
-	}
-	return slices.Concat(foreign, own), err
 }
 
 // HighestGeneration returns the highest generation of any copy. A new cluster starts counting above it. After an error,

@@ -42,7 +42,7 @@ type replica struct {
 	conn     net.Conn // of the session; nil if the replica was opened from disk_dir
 	disks    *storage.Disks
 	resync   protocol.Resync
-	seeder   *seed.Sender     // copies the disks to the next backup host on request; may be nil
+	seeder   *seed.Sender     // copies the disks to the next backup host on request
 	standby  *standby.Standby // nil in restart mode
 	qemu     qemu             // controls standby
 	recorder *input.Recorder  // holds the copies of the guest's incoming packets; nil if there are none
@@ -78,7 +78,7 @@ type qemu interface {
 
 func newReplica(h *Host, hello wire.Hello) *replica {
 	r := &replica{
-		host: h, node: h.node, hello: hello, givenUp: make(chan struct{}),
+		host: h, node: h.node, hello: hello, givenUp: make(chan struct{}), seeder: new(seed.Sender),
 		log: h.node.Log.With("domain", hello.Domain, "side", "backup"),
 	}
 	r.ctx, r.cancel = context.WithCancelCause(h.ctx)

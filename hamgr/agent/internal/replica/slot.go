@@ -163,8 +163,11 @@ func (s *slot) open(c *receiver) error {
 	return nil
 }
 
-// load opens the copy in disk_dir from which the guest is to be booted. After a failed read the order stays in force for
-// restoreTimeout, because the copy may have every acknowledged write.
+// maxRereads limits how often a failover tries again to read its copy, once a second.
+const maxRereads = 60
+
+// load opens the copy in disk_dir from which the guest is to be booted. After a failed read the order stays in force,
+// because the copy may have every acknowledged write.
 func (s *slot) load(o core.Protection) {
 	s.endSeed()
 	s.become(opening, nil)
@@ -173,21 +176,18 @@ func (s *slot) load(o core.Protection) {
 		s.become(waiting, r)
 		return
 	}
+	defer s.become(empty, nil)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.host.node.Log.Warn("the guest cannot be booted from this host's copy", "domain", o.Domain, "err", err)
+		_, failedRead := errors.AsType[*fs.PathError](err)
+		if s.rereads++; failedRead && !errors.Is(err, storage.ErrBroken) && s.rereads <= maxRereads {
+			_ = wait.Sleep(s.host.ctx, time.Second) // The caller notices that the host is closed.
+			return
+		}
 	}
-	_, failedRead := errors.AsType[*fs.PathError](err)
-	if failedRead && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, storage.ErrBroken) && s.rereads < maxRereads {
-		s.rereads++
-		_ = wait.Sleep(s.host.ctx, restoreTimeout/maxRereads) // The caller notices that the host is closed.
-	} else {
-		s.rereads = 0
-		s.finished.Store(o.Generation)
-	}
-	s.become(empty, nil)
+	s.rereads = 0
+	s.finished.Store(o.Generation)
 }
-
-const maxRereads = 60
 
 // restore runs the guest from the replica. If that fails and the managers cannot be told, the order stays in force, and
 // a guest that boots is tried again.

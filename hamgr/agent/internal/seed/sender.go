@@ -24,16 +24,17 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// Sender seeds one replica. Progress, Committed and Finish do nothing on a nil Sender.
+// Sender seeds one replica. The zero value has no seed, and must not be run.
 type Sender struct {
 	node  *node.Node
 	hello wire.Hello // of the replica's session
 	disks *storage.Disks
 	log   *slog.Logger
 
-	job      atomic.Pointer[job] // nil while there is no seed
-	changed  chan struct{}       // pulses when the job has a new state
-	baseline syncbudget.Baseline // of Committed
+	job      atomic.Pointer[job]                // nil while there is no seed
+	progress atomic.Pointer[apiv1.SeedProgress] // nil while nothing is being sent
+	changed  chan struct{}                      // pulses when the job has a new state
+	baseline syncbudget.Baseline                // of Committed
 }
 
 // job is the seed on one host, over any number of connections.
@@ -45,8 +46,7 @@ type job struct {
 	done   chan struct{}
 
 	state    atomic.Pointer[core.SeedState] // what the cluster should know; nil before the first connection has a result
-	progress atomic.Pointer[apiv1.SeedProgress]
-	setbacks setbacks // only run uses it
+	setbacks setbacks                       // only run uses it
 }
 
 // setbacks recognizes a fault that every connection meets at the same place, such as an unreadable block. The time that
@@ -111,11 +111,11 @@ func (s *Sender) switchTo(ctx context.Context, host string) {
 // report tells the managers about the seed if they know something else.
 func (s *Sender) report(ctx context.Context, known core.SeedState) {
 	j := s.job.Load()
-	if j == nil {
+	if j == nil || j.state.Load() == nil {
 		return
 	}
 	now := j.state.Load()
-	if now == nil || now.Ready == known.Ready && now.Problem == known.Problem {
+	if now.Ready == known.Ready && now.Problem == known.Problem {
 		return
 	}
 	c := core.Command{
@@ -130,24 +130,12 @@ func (s *Sender) report(ctx context.Context, known core.SeedState) {
 }
 
 // Progress returns the progress of the seed, or nil if nothing is being sent.
-func (s *Sender) Progress() *apiv1.SeedProgress {
-	if j := s.running(); j != nil {
-		return j.progress.Load()
-	}
-	return nil
-}
-
-func (s *Sender) running() *job {
-	if s == nil {
-		return nil
-	}
-	return s.job.Load()
-}
+func (s *Sender) Progress() *apiv1.SeedProgress { return s.progress.Load() }
 
 // Committed reports how long the replica took for a commit, so that the seed yields if it delays them. Only one
 // goroutine may call it.
 func (s *Sender) Committed(took time.Duration, bytes uint64) {
-	if s.running() != nil {
+	if s.job.Load() != nil {
 		s.node.SyncBudget.Committed(&s.baseline, took, bytes)
 	}
 }
@@ -156,11 +144,8 @@ func (s *Sender) Committed(took time.Duration, bytes uint64) {
 // disks from which a moving guest continues here. Otherwise the next resync compares checksums. The disks must be frozen,
 // and Finish must only be called once.
 func (s *Sender) Finish(ctx context.Context) {
-	j := s.running()
-	if j == nil {
-		return
-	}
-	if state := j.state.Load(); state == nil || !state.Ready {
+	j := s.job.Load()
+	if j == nil || j.state.Load() == nil || !j.state.Load().Ready {
 		return
 	}
 	close(j.finish)
