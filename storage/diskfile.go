@@ -56,13 +56,12 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, size := &diskFile{File: f}, disk.Size
+	d := &diskFile{File: f}
 	if disk.Backing != nil {
-		l := layoutOf(disk.Size)
-		d.overlay, size = &l, l.fileSize(disk.Size)
+		d.overlay = new(layoutOf(disk.Size))
 	}
 	d.opened, err = f.Stat()
-	if err == nil && d.opened.Size() != int64(size) {
+	if err == nil && d.opened.Size() != int64(fileSize(disk)) {
 		err = fmt.Errorf("storage: the size of disk %s has changed", disk.Target)
 	}
 	if err == nil {
@@ -73,6 +72,13 @@ func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
 		return nil, err
 	}
 	return d, nil
+}
+
+func fileSize(disk wire.Disk) uint64 {
+	if disk.Backing != nil {
+		return layoutOf(disk.Size).fileSize(disk.Size)
+	}
+	return disk.Size
 }
 
 // place is where a part of the disk is in the file.

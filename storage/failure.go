@@ -50,20 +50,25 @@ func (d *Disks) check() error {
 		if i >= len(d.disks) {
 			path, fail = path+stagingSuffix, d.failWrite
 		}
-		if err := errors.Join(f.writeBackError(), f.checkAt(path)); err != nil {
+		if err := errors.Join(f.writeBackError(), checkPath(path, f.opened)); err != nil {
 			return fail(err)
+		}
+	}
+	if mark, err := d.mark.Stat(); err == nil && !d.kept { // Without the mark, a replica would pass for a primary copy.
+		if err := checkPath(filepath.Join(d.dir, replicaMark), mark); err != nil {
+			return d.fail(err)
 		}
 	}
 	return nil
 }
 
-// checkAt returns an error if path no longer leads to the whole file. Writes to a deleted file succeed, but are lost
+// checkPath returns an error if path no longer leads to the whole file. Writes to a deleted file succeed, but are lost
 // when it is closed. A path that cannot be examined proves nothing.
-func (f *diskFile) checkAt(path string) error {
+func checkPath(path string, opened os.FileInfo) error {
 	switch now, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s was deleted", path)
-	case err == nil && (!os.SameFile(now, f.opened) || now.Size() < f.opened.Size()):
+	case err == nil && (!os.SameFile(now, opened) || now.Size() < opened.Size()):
 		return fmt.Errorf("%s was replaced or truncated", path)
 	}
 	return nil

@@ -409,6 +409,15 @@ func TestLostImageFailsTheCopy(t *testing.T) {
 	}
 }
 
+func TestDeletedMarkFailsTheReplica(t *testing.T) {
+	f := newFaulty(t, rawDisk, 4096)
+	check.Must(t, os.Remove(filepath.Join(f.path, replicaMark)))
+	if err := f.Check(); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want ErrBroken", err)
+	}
+	f.wantState(Failed)
+}
+
 func TestImageThatCannotBeExaminedIsNotLost(t *testing.T) {
 	f := newFaulty(t, rawDisk, 4096)
 	check.Must(t, f.WriteHello(wire.Hello{Session: "a", Disks: f.layout}))

@@ -100,14 +100,14 @@ func Inspect(dir string) Info {
 func (i *Info) checkImages(dir string) {
 	d := &Disks{dir: dir, disks: i.Hello.Disks}
 	for n, disk := range d.disks {
-		paths := []string{d.Path(n)}
+		sizes := map[string]uint64{d.Path(n): fileSize(disk)}
 		if i.note.Later != "" {
-			paths = append(paths, d.Path(n)+stagingSuffix)
+			sizes[d.Path(n)+stagingSuffix] = layoutOf(disk.Size).fileSize(disk.Size)
 		}
-		for _, path := range paths {
+		for path, size := range sizes {
 			switch stat, err := os.Stat(path); {
 			case errors.Is(err, fs.ErrNotExist) && slices.Contains(i.Files, path): // A move or a merge has intervened.
-			case errors.Is(err, fs.ErrNotExist), err == nil && uint64(stat.Size()) < disk.Size:
+			case errors.Is(err, fs.ErrNotExist), err == nil && uint64(stat.Size()) < size:
 				i.State, i.Err, i.Until = Failed, fmt.Errorf("%s was deleted or truncated", path), time.Time{}
 			case err != nil:
 				i.State, i.Err, i.Until = Unknown, err, time.Time{}

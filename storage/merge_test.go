@@ -190,9 +190,9 @@ func TestDisksChangeDuringAMerge(t *testing.T) {
 	}
 }
 
-func TestCopyWithoutItsStagingOverlayHasFailed(t *testing.T) {
+func TestCopyWithATruncatedStagingOverlayHasFailed(t *testing.T) {
 	dir, _ := newUnmerged(t)
-	check.Must(t, os.Remove(filepath.Join(dir, "vdb.raw"+stagingSuffix)))
+	check.Must(t, os.Truncate(filepath.Join(dir, "vdb.raw"+stagingSuffix), mib))
 	if got := Inspect(dir).State; got != Failed {
 		t.Errorf("got a copy that is %s, want it failed", got)
 	}

@@ -153,6 +153,7 @@ func (s *slot) open(c *receiver) error {
 	r := newReplica(s.host, c.hello)
 	r.conn, r.admitted = c.conn, c.admitted
 	if err := r.open(); err != nil {
+		r.conn = nil       // The connection still has to send the refusal.
 		_ = r.release(nil) // It logs its error, and the primary needs the first one.
 		s.become(empty, nil)
 		return err

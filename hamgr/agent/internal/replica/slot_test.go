@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -150,5 +152,14 @@ func TestDisksArePromotedBeforeTheGuestResumes(t *testing.T) {
 	c.awaitState(empty)
 	if _, err := os.Stat(filepath.Join(dir, "vda.raw")); err != nil {
 		t.Errorf("got %v, want the guest's disk kept", err)
+	}
+}
+
+func TestPrimaryLearnsWhyItsReplicaCannotBeOpened(t *testing.T) {
+	c := newCluster(t, true)
+	c.hello.Last = true // There is no replica that these last writes could belong to.
+	c.dial()
+	if refused, ok := errors.AsType[*wire.RefusedError](c.sendHello()); !ok || !strings.Contains(refused.Text, "last writes") {
+		t.Errorf("got the refusal %v, want one that names the cause", refused)
 	}
 }
