@@ -40,7 +40,7 @@ func (d *Disks) evict() {
 	defer d.syncing.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.copied { // The first commit has won the race.
+	if d.copied || d.mark == nil { // The first commit or Close came first. The directory may have a new owner.
 		return
 	}
 	if d.broken == nil {

@@ -52,9 +52,9 @@ type Claim struct {
 	evict          func()       // ends the owner, frees its space and releases the claim; guarded by accounts
 }
 
-// NewClaim joins the account of the file system that contains dir, or will contain it. When space is short, the claim calls
-// reclaim, which deletes one copy that is not open and reports whether it has found one. The caller must release
-// the claim, or pass it to Disks.Use.
+// NewClaim joins the account of the file system that contains dir, or will contain it. When space is short, the claim
+// calls reclaim, which deletes one copy that is not open and reports whether it has found one. reclaim may be nil. The
+// caller must release the claim, or pass it to Disks.Use.
 func NewClaim(dir string, p Priority, reclaim func(*Claim) bool) *Claim {
 	c := unlistedClaim(dir, p)
 	c.reclaim = reclaim

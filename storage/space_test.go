@@ -194,3 +194,14 @@ func TestMergeEvictsASeed(t *testing.T) {
 	check.Must(t, f.Freeze(2))
 	wantEvicted(t, true, seed)
 }
+
+// Another writer has chosen the seed just before its connection ended, and the next connection has continued it.
+func TestLateEvictionKeepsTheContinuedCopy(t *testing.T) {
+	first := newShared(t).filled("seed", PrioritySeed, mib)
+	check.Must(t, errors.Join(first.Reached(wire.Moment{Session: "a", Epoch: 1}), first.Close()))
+	next, err := ContinueDisks(first.path, first.path, "a", first.layout)
+	check.Must(t, err)
+	defer next.Close()
+	first.evict()
+	check.Must(t, next.Check())
+}

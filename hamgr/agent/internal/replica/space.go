@@ -16,7 +16,8 @@ import (
 // A claim that is short of space frees the least useful data first: unbootable copies that are not open, then the open
 // seeds, snapshots and resyncs with a lower priority (storage.Claim), and last the bootable copies of its own guest.
 
-// deleteUnbootable deletes one unfinished or failed copy for a claim of the guest own, whose copy in open stays.
+// deleteUnbootable deletes one unfinished or failed copy that a claim outranks. own is the claim's guest, and open is
+// the directory of the copy that it writes to, if there is one yet.
 func (h *Host) deleteUnbootable(claim *storage.Claim, own diskstore.Guest, open string) (deleted bool) {
 	state := h.node.Cluster.State()
 	guests, _ := h.node.Disks().Guests(state) // What cannot be listed stays.
