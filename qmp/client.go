@@ -10,6 +10,7 @@ package qmp
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 
@@ -36,6 +37,23 @@ type CommandError struct {
 }
 
 func (e *CommandError) Error() string { return fmt.Sprintf("QEMU refused %s: %s", e.Command, e.Desc) }
+
+// ErrUnknownCommand matches the CommandError for a command that QEMU lacks, or rejects because it is deprecated.
+var ErrUnknownCommand = errors.New("QEMU does not know the command")
+
+// Is reports whether target is ErrUnknownCommand, and describes e.
+func (e *CommandError) Is(target error) bool {
+	return target == ErrUnknownCommand && e.Class == "CommandNotFound"
+}
+
+// UnlessRefused returns err, unless QEMU knows the command and has refused it. It is for commands that may have nothing
+// left to do.
+func UnlessRefused(err error) error {
+	if _, refused := errors.AsType[*CommandError](err); refused && !errors.Is(err, ErrUnknownCommand) {
+		return nil
+	}
+	return err
+}
 
 // Client runs commands on a monitor, with deadlines. It is as safe for concurrent use as
 // its monitor; both monitors of this package are.

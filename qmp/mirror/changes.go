@@ -218,8 +218,7 @@ func stopReading(ctx context.Context, c *qmp.Client) error {
 		own = own && strings.HasPrefix(e.ID, jobs)
 	}
 	if own {
-		var refused *qmp.CommandError // it does not run
-		if err := c.Execute(ctx, "nbd-server-stop", nil, nil); err != nil && !errors.As(err, &refused) {
+		if err := qmp.UnlessRefused(c.Execute(ctx, "nbd-server-stop", nil, nil)); err != nil { // It may not be running.
 			return err
 		}
 	}

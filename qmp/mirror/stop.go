@@ -33,23 +33,33 @@ const (
 // clear the mark. So Park lets the jobs run until their bitmaps are empty. It waits for the guest's writes, like Drain.
 func Park(ctx context.Context, c *qmp.Client) error {
 	for {
-		if err := tryAll(ctx, c, "block-job-pause"); err != nil {
+		if err := tryAll(ctx, c, "job-pause"); err != nil {
 			return err
 		}
 		if err := Drain(ctx, c); err != nil {
 			return err
 		}
-		list, err := nodes(ctx, c)
-		if err != nil || !slices.ContainsFunc(list, node.awaitsJob) {
+		if done, err := caughtUp(ctx, c); err != nil || done {
 			return err
 		}
-		if err := tryAll(ctx, c, "block-job-resume"); err != nil {
+		if err := tryAll(ctx, c, "job-resume"); err != nil {
 			return err
 		}
 		if err := wait.Sleep(ctx, pollEvery); err != nil {
 			return fmt.Errorf("QEMU's mirror jobs did not catch up: %w", err)
 		}
 	}
+}
+
+// caughtUp reports whether all jobs have empty bitmaps and are in sync. A job can pause after it has copied its last
+// block, but before it has noticed that it is in sync.
+func caughtUp(ctx context.Context, c *qmp.Client) (bool, error) {
+	list, err := nodes(ctx, c)
+	if err != nil {
+		return false, err
+	}
+	progress, err := Query(ctx, c)
+	return progress.Synced && !slices.ContainsFunc(list, node.awaitsJob), err
 }
 
 // awaitsJob reports whether a job has blocks of the node left to copy. A job's bitmap has no name.
@@ -78,9 +88,9 @@ func Stop(ctx context.Context, c *qmp.Client) error { return StopServed(ctx, c, 
 func StopServed(ctx context.Context, c *qmp.Client, hangUp func()) error {
 	remain, err := repeat(ctx, c, job.isPausedOutOfSync, func(j job) error {
 		if !j.inSync() {
-			return j.try(ctx, c, "block-job-pause")
+			return j.try(ctx, c, "job-pause")
 		}
-		return errors.Join(j.try(ctx, c, "block-job-resume"), j.try(ctx, c, "block-job-cancel"))
+		return errors.Join(j.try(ctx, c, "job-resume"), j.cancel(ctx, c, false))
 	})
 	if err == nil && remain {
 		hangUp()
@@ -100,9 +110,7 @@ func cancelPaused(ctx context.Context, c *qmp.Client) error {
 	if err := Drain(ctx, c); err != nil {
 		return err
 	}
-	_, err := repeat(ctx, c, func(job) bool { return false }, func(j job) error {
-		return unlessRefused(c.Execute(ctx, "block-job-cancel", map[string]any{"device": j.ID, "force": true}, nil))
-	})
+	_, err := repeat(ctx, c, func(job) bool { return false }, func(j job) error { return j.cancel(ctx, c, true) })
 	return err
 }
 
@@ -134,12 +142,10 @@ func (j job) isPausedOutOfSync() bool {
 
 // try sends the job a command, which QEMU refuses if the job is already in that state or is ending.
 func (j job) try(ctx context.Context, c *qmp.Client, command string) error {
-	return unlessRefused(c.Execute(ctx, command, map[string]any{"device": j.ID}, nil))
+	return qmp.UnlessRefused(c.Execute(ctx, command, map[string]any{"id": j.ID}, nil))
 }
 
-func unlessRefused(err error) error {
-	if _, refused := errors.AsType[*qmp.CommandError](err); refused {
-		return nil
-	}
-	return err
+// cancel does not use job-cancel, which always cancels by force.
+func (j job) cancel(ctx context.Context, c *qmp.Client, force bool) error {
+	return qmp.UnlessRefused(c.Execute(ctx, "block-job-cancel", map[string]any{"device": j.ID, "force": force}, nil))
 }

@@ -137,6 +137,7 @@ func startQEMU(t *testing.T, source string) (ctx context.Context, q *qmp.Client)
 	defer monitor.Close()
 	var said bytes.Buffer
 	c := exec.CommandContext(ctx, "/usr/bin/qemu-system-x86_64", "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none",
+		"-compat", "deprecated-input=reject", // A mirror must work without anything that QEMU is going to remove.
 		"-chardev", "socket,id=qmp,fd=3", "-mon", "chardev=qmp,mode=control",
 		"-add-fd", "fd=4,set=1", "-drive", "if=none,id=guest,driver=raw,node-name=vda,discard=unmap,"+
 			"file.driver=file,file.filename=/dev/fdset/1,file.locking=off,file.auto-read-only=off,file.discard=unmap")

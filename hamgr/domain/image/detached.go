@@ -2,7 +2,6 @@ package image
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -29,7 +28,7 @@ func CloseDetached(ctx context.Context, h *virt.Host, before virt.Info, mirrored
 func deleteNodes(ctx context.Context, c *qmp.Client, nodes []string) error {
 	for _, node := range nodes {
 		err := c.Execute(ctx, "blockdev-del", map[string]any{"node-name": node}, nil)
-		if _, refused := errors.AsType[*qmp.CommandError](err); err != nil && !refused {
+		if qmp.UnlessRefused(err) != nil {
 			return fmt.Errorf("close block node %s: %w", node, err)
 		}
 	}

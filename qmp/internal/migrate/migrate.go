@@ -82,8 +82,7 @@ func HasKVM(ctx context.Context, c *qmp.Client) (bool, error) {
 		Enabled string `json:"enabled"`
 	}
 	err := c.Execute(ctx, "query-accelerators", nil, &accelerators)
-	var refused *qmp.CommandError
-	if !errors.As(err, &refused) {
+	if !errors.Is(err, qmp.ErrUnknownCommand) {
 		return accelerators.Enabled == "kvm", err
 	}
 	kvm, err := c.Typed(ctx).QueryKVM() // QEMU before 10.2 has only this command, and later versions deprecate it.

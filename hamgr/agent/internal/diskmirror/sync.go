@@ -149,7 +149,11 @@ func (m *Mirror) awaitCopy() error {
 			return fmt.Errorf("the initial disk sync has stalled at %d of %d MiB; "+
 				"check that the backup host is reachable and that its disk is fast enough", p.Done>>20, p.Total>>20)
 		}
-		pacer.update(m, c)
+		if err := pacer.update(m, c); errors.Is(err, qmp.ErrUnknownCommand) {
+			return err
+		} else if err != nil {
+			m.log.Debug("could not adjust the speed of the disk sync", "err", err)
+		}
 		m.session.Progress(p.Done, p.Total)
 		if err := wait.Sleep(ctx, progressInterval); err != nil {
 			return err
@@ -192,10 +196,10 @@ func (p *mirrorPacer) copied(sent, share, burst uint64) uint64 {
 }
 
 // update must be called repeatedly during the copy.
-func (p *mirrorPacer) update(m *Mirror, c *qmp.Client) {
+func (p *mirrorPacer) update(m *Mirror, c *qmp.Client) error {
 	elapsed := time.Since(p.updated)
 	if elapsed < mirrorSpeedInterval || m.budget.total == nil {
-		return
+		return nil
 	}
 	share := m.budget.total.Rate() / uint64(max(len(m.budget.syncs), 1))
 	sent := m.session.Sender.Sent()
@@ -204,7 +208,5 @@ func (p *mirrorPacer) update(m *Mirror, c *qmp.Client) {
 		m.budget.total.Charge(int(p.copied(sent-p.sent, uint64(float64(share)*elapsed.Seconds()), burst)))
 	}
 	p.updated, p.sent = time.Now(), sent
-	if err := mirror.SetSpeed(m.ctx, c, share); err != nil {
-		m.log.Debug("could not adjust the speed of the disk sync", "err", err)
-	}
+	return mirror.SetSpeed(m.ctx, c, share)
 }

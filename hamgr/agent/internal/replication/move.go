@@ -106,7 +106,8 @@ func (w *diskWrites) migrate(m *move) error {
 	source, ours, err := migration.Start(w.ctx, client, options)
 	if err != nil {
 		conn.Close()
-		if refused, ok := errors.AsType[*qmp.CommandError](err); ok && refused.Command == "migrate" {
+		refused, ok := errors.AsType[*qmp.CommandError](err)
+		if ok && refused.Command == "migrate" && !errors.Is(err, qmp.ErrUnknownCommand) {
 			return needsRebootError{refused.Error()}
 		}
 		return err
