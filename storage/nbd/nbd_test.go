@@ -155,7 +155,6 @@ func TestServe(t *testing.T) {
 		{"zeroes", command(cmdZeroes, 6, 6, 1), 0},
 		{"discard", command(cmdTrim, 7, 1<<20, 1<<20), 0},
 		{"refused zeroes", command(cmdZeroes, 8, 4<<20, 1), unix.EIO},
-		{"read", command(0, 9, 0, 512), unix.EINVAL},
 	}
 	go func() {
 		for _, r := range requests { // without waiting for answers

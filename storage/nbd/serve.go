@@ -1,5 +1,5 @@
 // Package nbd is the end of a QEMU mirror job: a server of the Network Block Device protocol for one
-// client, which only writes. It implements the fixed newstyle handshake with the options INFO, GO and
+// client, which cannot read the disk. It implements the fixed newstyle handshake with the options INFO, GO and
 // ABORT, and the requests WRITE, FLUSH, TRIM, WRITE_ZEROES and DISC of
 // https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md. It also has a client, and a read-only server for backup
 // programs (export.go). It starts no goroutine.
@@ -7,6 +7,7 @@ package nbd
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -83,11 +84,14 @@ func Serve(conn net.Conn, size uint64, to Target) error {
 		if err != nil {
 			return err
 		}
+		if !s.expects(r) { // An error reply could go unnoticed, because a paused job keeps its socket when it fails.
+			return fmt.Errorf("nbd: unexpected request %d for %d bytes at %d", r.command, r.length, r.offset)
+		}
 		failed, err := s.do(r)
 		if err != nil {
 			return fmt.Errorf("nbd: a write of %d bytes at %d broke off: %w", r.length, r.offset, err)
 		}
-		if err := s.respond(r.cookie, failed); err != nil {
+		if err := s.respond(r, failed); err != nil {
 			return fmt.Errorf("nbd: %w", err)
 		}
 	}
@@ -115,6 +119,14 @@ func (s *server) next() (r request, err error) {
 	return r, nil
 }
 
+// expects reports whether a mirror job sends such a request. A read of a part of the disk would need its real contents.
+func (s *server) expects(r request) bool {
+	if r.command == cmdRead {
+		return r.offset == 0 && r.length == s.size && r.length <= MaxWrite
+	}
+	return r.command == cmdWrite || r.command == cmdFlush || r.command == cmdTrim || r.command == cmdZeroes
+}
+
 // do carries out a request. failed is the client's to know; err ends the connection.
 func (s *server) do(r request) (failed syscall.Errno, err error) {
 	switch r.command {
@@ -125,8 +137,6 @@ func (s *server) do(r request) (failed syscall.Errno, err error) {
 			failed = syscall.EIO
 		}
 	case cmdFlush: // what was acknowledged is the target's
-	default: // a mirror does not read
-		failed = syscall.EINVAL
 	}
 	return failed, nil
 }
@@ -146,10 +156,16 @@ func (s *server) write(offset, length uint64) (failed syscall.Errno, err error) 
 	return failed, nil
 }
 
-func (s *server) respond(cookie uint64, failed syscall.Errno) error {
+// respond answers a request. QEMU reads a small target as a whole, and skips the zeroes of the source if it finds only
+// zeroes (bdrv_co_is_all_zeroes in block/io.c). The contents are unknown here, so the reply has none.
+func (s *server) respond(r request, failed syscall.Errno) error {
 	b := be.AppendUint32(s.out.AvailableBuffer(), responseMagic)
 	b = be.AppendUint32(b, uint32(failed))
-	_, err := s.out.Write(be.AppendUint64(b, cookie))
+	b = be.AppendUint64(b, r.cookie)
+	if r.command == cmdRead {
+		b = append(b, bytes.Repeat([]byte{0xff}, int(r.length))...)
+	}
+	_, err := s.out.Write(b)
 	return err
 }
 
