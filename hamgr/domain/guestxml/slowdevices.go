@@ -86,14 +86,16 @@ func findSlowParts(d *libvirtxml.Domain) (list []slowPart) {
 		}
 	}
 	for i, card := range d.Devices.Videos {
-		if card.Model.Type != "virtio" {
-			continue
-		}
 		advice := "<model type='vga'/> in <video>"
 		if i > 0 { // libvirt allows VGA only for the first card.
 			advice = "remove the second <video>"
 		}
-		add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint", advice, plainVideo(d)...)
+		switch card.Model.Type {
+		case "virtio":
+			add("graphics card", videoPercent, 0, "its framebuffer is part of every checkpoint", advice, plainVideo(d)...)
+		case "qxl": // The guest's driver may depend on the card, so hamgr tune keeps it.
+			add("graphics card", 0, 0, "QXL adds its whole screen to every checkpoint, 8 MB at 1920x1080", advice)
+		}
 	}
 	if b := d.Devices.MemBalloon; b != nil && isVirtio(b.Model) {
 		add("memory balloon", balloonPercent, 3, allQueues,
