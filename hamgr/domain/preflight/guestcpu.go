@@ -92,6 +92,28 @@ func disableMentioned(features []libvirtxml.DomainCPUFeature, message string) (c
 	return changed
 }
 
+// disablePhysical disables every feature that the physical CPU has, so that a comparison requires only the others.
+func disablePhysical(
+	c *libvirt.Connect, features []libvirtxml.DomainCPUFeature, physical *libvirtxml.CapsHostCPU,
+) ([]libvirtxml.DomainCPUFeature, error) {
+	if physical == nil || physical.Model == "" {
+		return features, nil
+	}
+	var expanded libvirtxml.DomainCPU
+	host := guestxml.Text(guestxml.Build("cpu", physical))
+	text, err := c.BaselineCPU([]string{host}, libvirt.CONNECT_BASELINE_CPU_EXPAND_FEATURES)
+	if err == nil {
+		err = xml.Unmarshal([]byte(text), &expanded)
+	}
+	for _, f := range expanded.Features {
+		if f.Policy == "require" {
+			features = slices.DeleteFunc(features, func(own libvirtxml.DomainCPUFeature) bool { return own.Name == f.Name })
+			features = append(features, libvirtxml.DomainCPUFeature{Policy: "disable", Name: f.Name})
+		}
+	}
+	return features, err
+}
+
 // checkRunningCPU is CheckCPU, but compares the result of requiredCPU if the guest's host has sent one.
 func checkRunningCPU(c *libvirt.Connect, d *libvirtxml.Domain, hostCPU, required string) (finding.List, error) {
 	if required == "" || usesHostCPU(d) {

@@ -104,7 +104,7 @@ func CheckCPU(c *libvirt.Connect, d *libvirtxml.Domain, sourceCPU string) (findi
 }
 
 // compareCPU returns libvirt's reason why this host cannot give the guest a CPU, or "" if it can. Like libvirt's own
-// check before a start, it skips a CPU with check='none', and accepts the physical CPU's features for check='partial'.
+// check before a start, it skips a CPU with check='none', and adds the physical CPU's features for check='partial'.
 func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainCPU) (problem string, err error) {
 	if cpu.Check == "none" {
 		return "", nil
@@ -113,7 +113,12 @@ func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainC
 	if err != nil {
 		return "", err
 	}
-	text, err := xml.Marshal(comparableCPU(cpu, caps.Host.CPU))
+	if cpu = comparableCPU(cpu, caps.Host.CPU); cpu.Check == "partial" {
+		if cpu.Features, err = disablePhysical(c, cpu.Features, caps.Host.CPU); err != nil {
+			return "", err
+		}
+	}
+	text, err := xml.Marshal(cpu)
 	if err != nil {
 		return "", err
 	}
@@ -121,9 +126,6 @@ func compareCPU(c *libvirt.Connect, d *libvirtxml.Domain, cpu libvirtxml.DomainC
 	machine := guestxml.Machine(d)
 	_, err = c.CompareHypervisorCPU(guestxml.Devices(d).Emulator, machine.Arch, machine.Machine, d.Type, string(text),
 		explain)
-	if virt.HasCode(err, libvirt.ERR_CPU_INCOMPATIBLE) && cpu.Check == "partial" {
-		_, err = c.CompareCPU(string(text), explain)
-	}
 	if cause, ok := errors.AsType[libvirt.Error](err); ok && cause.Code == libvirt.ERR_CPU_INCOMPATIBLE {
 		return cause.Message, nil
 	}
