@@ -19,6 +19,10 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 	if text, _ := out.(json.RawMessage); !own {
 		err = json.Unmarshal(text, &st)
 	}
+	upgrading := slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Version != st.Nodes[0].Version })
+	if upgrading && r.Header.Get(apiv1.Forwarded) != "" { // An older node would fail its health check for any problem.
+		st.Problems = slices.DeleteFunc(st.Problems, func(p apiv1.Problem) bool { return p.Advisory })
+	}
 	st.Node = s.Node // who was asked, also when the leader has answered for it
 	return st, err
 }

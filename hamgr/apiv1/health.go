@@ -16,7 +16,7 @@ type Health struct {
 	OK       bool     `json:"ok"`
 	Text     string   `json:"text"`     // a one-line summary
 	Problems []string `json:"problems"` // everything that needs an operator's attention
-	// Items has the same problems in structured form. Older nodes omit it.
+	// Items has the same problems in structured form, and also the advisory ones. Older nodes omit it.
 	Items []Problem `json:"items"`
 	// Missing lists the guests that would not survive a host failure, and the hosts that are down.
 	Missing []string `json:"missing,omitempty"`
@@ -46,7 +46,8 @@ func (s Status) Health(domain string) (Health, error) {
 			h.Missing = []string{strings.TrimSuffix(domain+" is off: "+p.Reason, ": ")}
 		}
 	}
-	h.Problems = append(DescribeProblems(h.Items), h.Missing...)
+	faults := slices.DeleteFunc(slices.Clone(h.Items), func(p Problem) bool { return p.Advisory })
+	h.Problems = append(DescribeProblems(faults), h.Missing...)
 	for _, p := range h.Items {
 		if p.Missing {
 			h.Missing = append(h.Missing, p.Message)
@@ -60,6 +61,11 @@ func (s Status) Health(domain string) (Health, error) {
 		h.Text = fmt.Sprintf("healthy; protected guests: %d", len(on))
 		if off := len(s.Protections) - len(on); off > 0 {
 			h.Text += fmt.Sprintf("; off: %d", off)
+		}
+	}
+	for _, p := range h.Items {
+		if p.Advisory {
+			h.Text += "; " + p.String()
 		}
 	}
 	return h, nil

@@ -27,6 +27,8 @@ type Stats struct {
 	ClockKept    bool    `json:"clock_kept"`
 	ClockBehind  float64 `json:"clock_behind_ms,omitempty"`
 	ClockProblem string  `json:"clock_problem,omitempty"`
+	// ClockLoss is the most that an uncorrected clock has recently lost, in seconds per minute.
+	ClockLoss float64 `json:"clock_loss_s_per_min,omitempty"`
 
 	Pages       uint64 `json:"pages"`
 	ZeroPages   uint64 `json:"zero_pages"`

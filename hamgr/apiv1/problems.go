@@ -56,6 +56,7 @@ func (p ProtectionStatus) facts() problem.GuestFacts {
 		return f
 	}
 	f.Asleep, f.Panicked, f.Copied = p.Stats.Asleep, p.Stats.Panicked, min(p.Stats.SyncPercent, 99)/SyncStep*SyncStep
+	f.ClockLoss = p.Stats.ClockLoss
 	if p.Stats.Function != nil {
 		f.Unreachable = p.Stats.Function.Problem
 	} else if p.Phase != core.Protected { // otherwise the cluster state already records it
@@ -125,7 +126,7 @@ func (s Status) NodeProblems() (list []string) {
 // Remarks lists what needs attention, even if the guest is protected.
 func (p ProtectionStatus) Remarks() (list []string) {
 	for _, found := range problem.OfGuest(p.Protection, p.facts(), time.Now()) {
-		if !found.Missing {
+		if !found.Missing && !found.Advisory {
 			list = append(list, found.String())
 		}
 	}

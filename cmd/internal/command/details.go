@@ -188,15 +188,9 @@ func describeClock(stats apiv1.Stats) string {
 	case stats.ClockProblem == "":
 		return "not measured yet"
 	}
-	return fmt.Sprintf("loses up to %.1f s per minute: %s", clockLoss(stats), stats.ClockProblem)
+	loss := cmp.Or(stats.ClockLoss, 60*stats.Stood/100) // The average of all pauses is known sooner.
+	return fmt.Sprintf("loses up to %.1f s per minute: %s", loss, stats.ClockProblem)
 }
-
-// clockLoss returns the seconds per minute that the guest's clock loses if nothing corrects it. Stood is the percentage
-// of time that the guest is paused.
-func clockLoss(stats apiv1.Stats) float64 { return 60 * stats.Stood / 100 }
-
-// clockLossWarning is the loss, in seconds per minute, from which the overview of hamgr status shows a note.
-const clockLossWarning = 0.5
 
 // describeOutput says what happens to the guest's outgoing packets. Either a backend holds them until the next
 // checkpoint, or they are sent immediately, as long as the host has a lease (its permission to run guests).
@@ -232,26 +226,4 @@ func describeInput(stats apiv1.Stats) string {
 		text += fmt.Sprintf("; %d replayed after the last failover", replayed)
 	}
 	return text
-}
-
-const (
-	// chronyLimit is the highest loss that chrony can correct, in seconds per minute.
-	chronyLimit = 5
-	// clockSettles is how long after its sync a guest may still be booting, with many pauses and without its agent.
-	clockSettles = 2 * time.Minute
-)
-
-// clockNote returns the advice for a guest whose clock falls behind, or "".
-func clockNote(p apiv1.ProtectionStatus) string {
-	if p.Stats == nil || p.Stats.ClockProblem == "" || time.Since(p.Since) < clockSettles {
-		return ""
-	}
-	loss, remedy := clockLoss(*p.Stats), "qemu-guest-agent"
-	if loss < clockLossWarning {
-		return ""
-	}
-	if loss <= chronyLimit {
-		remedy += " or chrony"
-	}
-	return fmt.Sprintf("%s: the guest's clock loses up to %.1f s per minute; install %s in the guest", p.Domain, loss, remedy)
 }

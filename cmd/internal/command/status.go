@@ -36,7 +36,7 @@ changed memory pages of a checkpoint. HELD is the number of outgoing packets tha
 
 With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
 has a leader and N+1 capacity, all of its hosts are up or drained, all of its guests are protected without warnings, and
-its alarms can be delivered.
+its alarms can be delivered. A guest's clock that loses time is listed, but does not change the exit code.
 
 With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
 host. If you name a guest, --check and --wait consider only that guest.`,
@@ -234,9 +234,6 @@ func guestRow(p apiv1.ProtectionStatus, s apiv1.Status, wide bool) []string {
 func guestNotes(p apiv1.ProtectionStatus) (notes []string) {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
-	}
-	if note := clockNote(p); note != "" {
-		notes = append(notes, note)
 	}
 	if p.Phase == core.Off && p.Waiting == "" {
 		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",

@@ -78,9 +78,10 @@ func TestStatusClock(t *testing.T) {
 		x         apiv1.Stats
 		list, one string
 	}{
-		{apiv1.Stats{Stood: 4.1, ClockProblem: "no agent"}, "web1: the guest's clock loses up to 2.5 s per minute; install qemu-guest-agent", "clock        loses up to 2.5 s per minute: no agent\n"},
+		{apiv1.Stats{Stood: 9, ClockLoss: 2.5, ClockProblem: "no agent"}, "web1: its clock loses up to 2.5 s per minute; install and start qemu-guest-agent", "clock        loses up to 2.5 s per minute: no agent\n"},
 		{apiv1.Stats{Stood: 4.1, ClockKept: true, ClockBehind: 120}, "", "clock        corrected through the guest agent, 120 ms behind\n"},
 		{apiv1.Stats{Stood: 0.3, ClockProblem: "no agent"}, "", "clock        loses up to 0.2 s per minute: no agent\n"},
+		{apiv1.Stats{Stood: 9, ClockLoss: 0.4, ClockProblem: "no agent"}, "", "clock        loses up to 0.4 s per minute: no agent\n"},
 	} {
 		n.Answers["GET /v1/status"] = []any{protection(core.Protected, 5, func(p *apiv1.ProtectionStatus) { p.Stats, p.Since = &c.x, time.Now().Add(-time.Hour) })}
 		n.Want(t, 0, c.list, "", "status")

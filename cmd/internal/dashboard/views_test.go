@@ -40,6 +40,8 @@ type kindCase struct {
 
 	alarm   string // the ID of the alarm
 	noAlarm string // why there is none
+
+	advisory bool // the cluster still counts as healthy
 }
 
 var kindCases = map[string]kindCase{
@@ -125,6 +127,9 @@ var kindCases = map[string]kindCase{
 		cause: func(_ *fixture, p *core.Protection) { p.Backups.Failed = "no space" }},
 	"together": {text: "web2 runs on h1 too", guest: "web1", alarm: "hamgr.protection.together/web1",
 		cause: func(_ *fixture, p *core.Protection) { p.Together = "web2 runs on h1 too" }},
+	"clock-drift": {text: "web1: its clock loses up to 2.5 s per minute", guest: "web1", advisory: true,
+		noAlarm: "the guest may keep its time without an agent",
+		cause:   func(s *fixture, _ *core.Protection) { s.stats.ClockLoss = 2.5 }},
 	"seed-failed": {text: "cannot be seeded on h3", guest: "web1", noAlarm: "the guest stays protected",
 		cause: func(_ *fixture, p *core.Protection) { p.Seed = core.SeedState{Host: "h3", Problem: "no space"} }},
 	"unreachable": {text: "vnet0 is in no bridge", guest: "web1", alarm: "hamgr.protection.solo/web1",
@@ -152,7 +157,8 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 			}
 			for _, args := range views {
 				code, out := hamgr(args...)
-				if !strings.Contains(out, c.text) || slices.Contains(args, "--check") && code != 1 {
+				fails := slices.Contains(args, "--check") && !c.advisory
+				if !strings.Contains(out, c.text) || (code == 1) != fails {
 					t.Errorf("hamgr %v: got exit code %d and\n%s\nwant %q", args, code, out, c.text)
 				}
 			}
@@ -174,7 +180,11 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 			}
 			c.do(func() { c.real = newFixture(kindCases[kind].cause).api() })
 			x.do(chromedp.Reload())
-			x.untilText(".verdict:not(.good)", want)
+			if kindCases[kind].advisory {
+				x.untilText(".verdict.good", want)
+			} else {
+				x.untilText(".verdict:not(.good)", want)
+			}
 		}
 	})
 }
@@ -190,6 +200,27 @@ func TestNoViewReportsAHealthyCluster(t *testing.T) {
 	}
 	if got := fetch(handler, "/metrics"); strings.Contains(got, "hamgr_problems") || !strings.Contains(got, "hamgr_leader 1") {
 		t.Errorf("got the metrics\n%s\nwant no problems", got)
+	}
+}
+
+func TestOlderNodesGetNoAdvisoryProblems(t *testing.T) {
+	for _, c := range []struct {
+		version, forwarded string
+		listed             bool
+	}{{"1", "", true}, {"2", "1", true}, {"1", "1", false}} {
+		s := newFixture(kindCases["clock-drift"].cause)
+		for _, n := range s.state.Nodes {
+			if n.Version = "2"; n.Name == "h4" {
+				n.Version = c.version
+			}
+			s.setNode(n)
+		}
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/status", nil)
+		r.Header.Set(apiv1.Forwarded, c.forwarded)
+		s.api().ServeHTTP(w, r)
+		if w.Code != http.StatusOK || strings.Contains(w.Body.String(), "clock-drift") != c.listed {
+			t.Errorf("%+v: got %s", c, w.Body)
+		}
 	}
 }
 

@@ -33,7 +33,12 @@ type GuestFacts struct {
 	Copied           int    // the percentage of its sync that is complete, rounded down
 	Asleep, Panicked bool
 	Unreachable      string // why clients cannot reach it, unless the cluster state records that
+
+	ClockLoss float64 // the most that its clock loses, in seconds per minute
 }
+
+// minClockLoss is the smallest ClockLoss that is a problem.
+const minClockLoss = 0.5
 
 // OfCluster returns all problems, in an order that does not change between calls.
 func OfCluster(s core.State, f Facts) []Problem {
@@ -83,6 +88,9 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	}
 	if f.Unreachable != "" {
 		add(Unreachable, p.Primary, f.Unreachable)
+	}
+	if f.ClockLoss >= minClockLoss {
+		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))
 	}
 	return list
 }

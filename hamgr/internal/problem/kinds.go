@@ -48,6 +48,7 @@ const (
 	Together     Kind = "together"      // it violates its anti-affinity rule
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
+	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
 )
 
 // The severities are those of ITU-T X.733, which alarms use too.
@@ -101,6 +102,7 @@ var kinds = map[Kind]traits{
 	Together:     {minor, false, true, "add a host, or move one of the guests"},
 	SeedFailed:   {warning, false, false, "fix the cause, or repeat the drain or the move with --no-seed"},
 	Unreachable:  {major, false, true, ""},
+	ClockDrift:   {warning, false, false, "install and start qemu-guest-agent in the guest"},
 }
 
 // ofFault and ofPhase translate the terms of package core.

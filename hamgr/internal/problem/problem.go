@@ -26,6 +26,8 @@ type Problem struct {
 	Missing bool `json:"missing,omitempty"`
 	// Degrades is set for a fault of a guest that its phase does not show.
 	Degrades bool `json:"degrades,omitempty"`
+	// Advisory is set for a problem that does not fail the health check.
+	Advisory bool `json:"advisory,omitempty"`
 }
 
 // String returns the message and the advice on one line.
@@ -45,7 +47,7 @@ func (k Kind) about(guest, host, headline, cause string) Problem {
 	return Problem{
 		Kind: k, Severity: t.severity, Guest: guest, Host: host, Message: headline + cause, Cause: cause,
 		Advice:  strings.NewReplacer("GUEST", shell.Arg(guest), "HOST", shell.Arg(host)).Replace(t.advice),
-		Missing: t.missing, Degrades: t.degrades,
+		Missing: t.missing, Degrades: t.degrades, Advisory: k == ClockDrift,
 	}
 }
 

@@ -139,10 +139,10 @@ function why(p) {
       h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`),
     ]),
     ...problems(known)
-      .filter((item) => item.guest === p.domain && (item.degrades || item.kind === 'paused'))
+      .filter((item) => item.guest === p.domain && (item.degrades || item.advisory || item.kind === 'paused'))
       .map((item) => [
-        item.degrades ? 'Warning' : 'Paused',
-        [h('bdi', null, ours(item.degrades ? item.cause : item.message)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
+        item.kind === 'paused' ? 'Paused' : 'Warning',
+        [h('bdi', null, ours(item.kind === 'paused' ? item.message : item.cause)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
       ]),
     ['Reason', (p.waiting || (p.phase !== 'protected' && p.reason)) && h('bdi', null, ours(p.waiting || p.reason))],
     ['Next step', (p.phase !== 'protected' || p.moving) && next],

@@ -4,7 +4,7 @@ import {h, say} from './dom.js';
 import {at, many, ours, problems, sentence, shape} from './words.js';
 import {toGuest, toHost} from './routes.js';
 
-const tones = ['bad', 'warn', 'busy'];
+const tones = ['bad', 'warn', 'busy', 'quiet'];
 const shown = 4; // findings; the others are folded away
 const noLeader = 'The cluster has no leader, so failover is not possible.';
 
@@ -66,6 +66,7 @@ function finding(item, status) {
     return ['bad', noLeader, status.stale ? h('bdi', null, `${ours(item.message)}. Showing the last known state.`) : advice];
   if (item.kind === 'starting' && status.stale)
     return ['bad', linked(item), h('bdi', null, `${ours(status.stale.reason)}. Showing the last known state.`)];
+  if (item.advisory) return ['quiet', linked(item), advice];
   const passing = item.kind === 'starting' || item.kind === 'host-stopping';
   return [passing ? 'busy' : item.severity === 'CRITICAL' ? 'bad' : 'warn', linked(item), advice];
 }
@@ -107,9 +108,9 @@ function well(status, guests) {
 
 export function verdict({status, health, guests: all, lost, asOf}) {
   const list = findings(status, health);
-  let [first, ...others] = list.length
-    ? list
-    : [{tone: status.protections.length ? 'good' : 'quiet', what: well(status, all)[0], todo: well(status, all)[1]}];
+  const [what, todo] = well(status, all);
+  const healthy = problems({status, health}).every((item) => item.advisory);
+  let [first, ...others] = healthy ? [{tone: status.protections.length ? 'good' : 'quiet', what, todo}, ...list] : list;
   if (lost)
     [first, others] = [
       {tone: 'quiet', what: 'Cluster unreachable', todo: ['Last known state, at ', at(asOf), ': ', first.what]},

@@ -38,6 +38,8 @@ const (
 	// failoverCorrectionWindow is how soon after a failover the agent must respond for the downtime to be corrected.
 	// After that, something else may have corrected it already.
 	failoverCorrectionWindow = 20 * time.Second
+	// lossWindow is the time over which the loss of an uncorrected clock is measured. It lets a guest boot.
+	lossWindow = 30 * time.Second
 )
 
 // Clock corrects the clock of a guest that runs on this host.
@@ -64,6 +66,11 @@ type Clock struct {
 	slack    time.Duration // additional tolerance for the next comparison
 	compared time.Time
 	problem  string // why the last correction failed, if it did
+
+	keepsTime    bool          // the guest was last seen to make up for its pauses without hamgr
+	window       time.Time     // the start of the current lossWindow; zero while the clock is corrected
+	windowPaused time.Duration // counted at that time
+	loss         float64       // in seconds per minute, during the previous window
 }
 
 // NewClock returns the Clock of a guest. paused returns the total time for which replication has paused the guest, and
@@ -116,7 +123,7 @@ func (c *Clock) round(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		c.pause, c.problem = 0, ""
+		c.pause, c.problem, c.window, c.loss = 0, "", time.Time{}, 0
 		return
 	}
 	if c.problem == "" && ctx.Err() == nil {
@@ -139,10 +146,23 @@ func (c *Clock) due(now time.Time) bool {
 		c.slack = startSlack
 	}
 	c.counted, c.sessions = paused, sessions
+	c.measureLoss(now)
 	elapsed := now.Sub(c.compared)
 	lagsSoon := c.pending.Seconds()*(1+stepDelay.Seconds()/elapsed.Seconds()) >= 1 // by a second, at the current rate
 	worthAStep := c.pending >= minClockStep && (lagsSoon || elapsed >= minStepInterval)
 	return !c.known || c.pending >= urgentLag || worthAStep
+}
+
+// measureLoss updates the rate at which an uncorrected clock falls behind. The caller must hold the lock.
+func (c *Clock) measureLoss(now time.Time) {
+	elapsed := now.Sub(c.window)
+	if c.problem == "" || c.keepsTime || elapsed < lossWindow {
+		return
+	}
+	if !c.window.IsZero() {
+		c.loss = (c.counted - c.windowPaused).Seconds() / elapsed.Minutes()
+	}
+	c.window, c.windowPaused = now, c.counted
 }
 
 // compare returns how far the guest's clock lags because of pauses, and the offset that it should have. Reading the
@@ -156,6 +176,7 @@ func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration)
 	behind = max(0, c.ahead-measured.To)
 	pending, maxExplained := c.pending, c.pending+c.pending/4+c.slack+clockSlack
 	c.pending, c.slack, c.compared = 0, 0, time.Now()
+	c.keepsTime = (c.ahead - measured.From).Abs() < pending/20
 	switch {
 	case measured.From > c.ahead, behind > maxExplained: // Something else has set the clock.
 		c.ahead = measured.From
@@ -171,7 +192,7 @@ func (c *Clock) compare(measured virt.ClockOffset) (behind, ahead time.Duration)
 func (c *Clock) Describe(x *apiv1.Stats) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	x.ClockKept, x.ClockProblem = c.known && c.problem == "", c.problem
+	x.ClockKept, x.ClockProblem, x.ClockLoss = c.known && c.problem == "", c.problem, c.loss
 	if x.ClockKept {
 		x.ClockBehind = float64(c.pending.Microseconds()) / 1000
 	}

@@ -1,0 +1,25 @@
+package apiv1
+
+import (
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestClockDriftBlocksNothing(t *testing.T) {
+	p := ProtectionStatus{Stats: &Stats{ClockLoss: 3}}
+	p.Domain, p.Phase = "web1", core.Protected
+	s := Status{Index: 1, Leader: "h1", Protections: []ProtectionStatus{p}}
+	for _, guest := range []string{"", "web1"} {
+		h, err := WatchHealth(guest, 0)(s)
+		if err != nil || len(h.Items) != 1 {
+			t.Fatalf("got %+v and error %v, want one item", h, err)
+		}
+		if !h.OK || !h.Settled || len(h.Problems) > 0 {
+			t.Errorf("got %+v, want a healthy and settled cluster", h)
+		}
+	}
+	if remarks, faults := p.Remarks(), p.Problems(); len(remarks)+len(faults) > 0 {
+		t.Errorf("got the remarks %q and the faults %q, want none", remarks, faults)
+	}
+}
