@@ -2727,7 +2727,7 @@ components:
         - 400: bad-command, bad-request
         - 403: forbidden
         - 404: not-found, unknown-domain, unknown-group, unknown-node
-        - 409: already-protected, conflict, leads, name-taken, no-room, node-busy, older-disks, older-host, replica-lost, stale-generation, unfenced, wrong-phase
+        - 409: already-protected, conflict, leads, moving, name-taken, no-room, node-busy, older-disks, older-host, replica-lost, stale-generation, unfenced, wrong-phase
         - 422: refused
         - 500: failed
         - 503: not-leader, unreachable
@@ -5008,6 +5008,8 @@ components:
           type: number
         clock_kept:
           type: boolean
+        clock_loss_s_per_min:
+          type: number
         clock_problem:
           type: string
         commit_ms_p50:
@@ -6180,6 +6182,8 @@ components:
       properties:
         advice:
           type: string
+        advisory:
+          type: boolean
         cause:
           type: string
         degrades:
@@ -6189,7 +6193,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
-	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/replica"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -51,7 +50,6 @@ type Agent struct {
 
 	rehearsals jobs.Registry[apiv1.Rehearsal]
 	moves      jobs.Registry[move]
-	consoles   console.Sessions
 	growing    sync.Mutex // held by Grow
 
 	lookingAtDisks atomic.Bool // a goroutine is in checkNewestDisks

@@ -132,7 +132,7 @@ func (a *Agent) canStartAgain(ctx context.Context, name string) error {
 func (a *Agent) Console(ctx context.Context, name, user string, q apiv1.ConsoleRequest) (c apiv1.Console, err error) {
 	c = apiv1.Console{ID: q.ID, Node: a.node.Name}
 	if q.ID != "" {
-		c.Output, err = a.consoles.Exchange(ctx, name, q)
+		c.Output, err = a.node.Consoles.Exchange(ctx, name, q)
 		return c, err
 	}
 	if err := a.up(ctx); err != nil {
@@ -142,7 +142,7 @@ func (a *Agent) Console(ctx context.Context, name, user string, q apiv1.ConsoleR
 	if err != nil {
 		return c, err
 	}
-	if c.ID, err = a.consoles.Start(a.ctx, name, user, device, !q.VNC); err != nil {
+	if c.ID, err = a.node.Consoles.Start(a.ctx, name, user, device, !q.VNC); err != nil {
 		return c, err
 	}
 	which := "serial console"
@@ -150,7 +150,7 @@ func (a *Agent) Console(ctx context.Context, name, user string, q apiv1.ConsoleR
 		which = "display"
 	}
 	if err := a.logAction(ctx, name, core.ConsoleOpened, which+", asked by "+user); err != nil {
-		_, _ = a.consoles.Exchange(ctx, name, apiv1.ConsoleRequest{ID: c.ID, Close: true})
+		_, _ = a.node.Consoles.Exchange(ctx, name, apiv1.ConsoleRequest{ID: c.ID, Close: true})
 		return apiv1.Console{}, err
 	}
 	return c, nil

@@ -1,5 +1,10 @@
 package apiv1
 
+import "time"
+
+// MaxInputDelay is how long the input of a display can wait for a paused guest, before its request fails.
+const MaxInputDelay = 6 * time.Second
+
 // PowerRequest stops or reboots a guest.
 type PowerRequest struct {
 	Force bool `json:"force,omitempty"` // cut the power or press reset, instead of asking the operating system

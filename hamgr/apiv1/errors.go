@@ -33,6 +33,7 @@ const (
 	CodeNotLeader   = "not-leader"      // a forwarded request reached a node that is not the leader
 	CodeLeads       = "leads"           // the node must transfer its leadership first
 	CodeNoRoom      = "no-room"         // a host failure would leave guests without a replica
+	CodeMoving      = "moving"          // a display was closed for a move, and has not received the request's input
 )
 
 // codes maps each error code to its HTTP status and its exit code. The statuses are numbers because this package
@@ -49,6 +50,7 @@ var codes = map[string]struct{ HTTP, Exit int }{
 	CodeNotLeader:   {503, 5},
 	CodeLeads:       {409, 4},
 	CodeNoRoom:      {409, 4},
+	CodeMoving:      {409, 4},
 
 	"bad-command":       {400, 2},
 	"unknown-domain":    {404, 3},

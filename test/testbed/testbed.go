@@ -27,6 +27,7 @@ type Options struct {
 	Hosts    int
 	Kind     lab.Kind // of the hosts; a container by default
 	Debian   bool     // they have virt-install, and the disk of a Debian guest
+	SPICE    bool     // their QEMU has a SPICE server
 	Outside  bool     // guests have a second network, with a server on it
 	Empty    bool     // they have what Ansible needs, and no hamgr
 	Out      string   // directory for binaries, logs and results
@@ -165,6 +166,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = o.Distribution.Prepare
 	case o.Debian: // without what Ansible needs
 		prepare = lab.PrepareDebian
+	case o.SPICE:
+		prepare = lab.PrepareSPICE
 	case o.Empty:
 		prepare = lab.PrepareManaged
 	}

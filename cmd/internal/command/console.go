@@ -38,8 +38,9 @@ func (a *App) console() *cobra.Command {
 reconnects after a move or a failover. Its output does not wait for checkpoints, so a failover can undo its last lines.
 Do not use virsh console at the same time, because each would receive only a part of the output.
 
-With --vnc, offer the guest's display to a VNC viewer on this machine until you press Ctrl-C. After a failover, connect
-the viewer again to the same address. On Linux, other local users cannot connect.`,
+With --vnc, offer the guest's display to a VNC viewer on this machine until you press Ctrl-C. After a move or a
+failover, connect the viewer again to the same address. On Linux, other local users cannot connect. Keys wait while the
+guest is paused for a checkpoint. Viewers that connect directly to QEMU, such as virt-manager and Cockpit, lose them.`,
 		Example: "  hamgr console web1\n  hamgr console web1 --vnc --listen 127.0.0.1:5901",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			remote := remoteConsole{client: a.Client(), guest: args[0], vnc: vnc}
@@ -136,9 +137,18 @@ func (a *App) serveViewer(ctx context.Context, remote remoteConsole, viewer net.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer viewer.Close()
+	remote.unsent = &unsentInput{}
+	input := readChunks(ctx, viewer, nil)
 	session, err := remote.open(ctx)
 	if err == nil {
-		err = remote.relay(ctx, session.ID, readChunks(ctx, viewer, nil), viewer)
+		err = remote.relay(ctx, session.ID, input, viewer)
+	}
+	for hasCode(err, apiv1.CodeMoving) && !remote.unsent.unknown && !remote.unsent.split {
+		a.warnf("%v", err)
+		if half, ok := viewer.(interface{ CloseWrite() error }); ok {
+			_ = half.CloseWrite()
+		}
+		err = remote.follow(ctx, input)
 	}
 	if err != nil && ctx.Err() == nil {
 		a.warnf("a viewer was disconnected: %v", err)

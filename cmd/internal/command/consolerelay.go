@@ -13,16 +13,24 @@ import (
 	"github.com/hamgr/hamgr/hamgr/client"
 )
 
+// chunkSize is the most input that one request carries, in bytes.
+const chunkSize = 1024
+
 // remoteConsole turns the API's console requests into a stream.
 type remoteConsole struct {
 	client *client.Client
 	guest  string
 	vnc    bool
+	unsent *unsentInput // nil unless the console serves a viewer
 }
 
 // request has a short time limit, because a host that loses power does not close its connections.
 func (r remoteConsole) request(ctx context.Context, q apiv1.ConsoleRequest) (c apiv1.Console, err error) {
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	limit := responseTimeout
+	if r.vnc && len(q.Input) > 0 {
+		limit += apiv1.MaxInputDelay
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err = r.client.Do(ctx, http.MethodPost, protectionPath(r.guest)+"/console", q, &c)
 	return c, err
@@ -30,6 +38,16 @@ func (r remoteConsole) request(ctx context.Context, q apiv1.ConsoleRequest) (c a
 
 func (r remoteConsole) open(ctx context.Context) (apiv1.Console, error) {
 	return r.request(ctx, apiv1.ConsoleRequest{VNC: r.vnc})
+}
+
+// send does not abandon a viewer's input when ctx ends, because follow must know whether it has arrived.
+func (r remoteConsole) send(ctx context.Context, id string, data []byte) (err error) {
+	if r.unsent != nil {
+		ctx = context.WithoutCancel(ctx)
+		defer func() { r.unsent.record(data, err) }()
+	}
+	_, err = r.request(ctx, apiv1.ConsoleRequest{ID: id, Input: data})
+	return err
 }
 
 // close frees the console. If that fails, the host does so after a few seconds.
@@ -53,7 +71,7 @@ func (r remoteConsole) relay(ctx context.Context, id string, in <-chan []byte, o
 			case data, more := <-in:
 				if !more {
 					ended.Store(true)
-				} else if _, err := r.request(ctx, apiv1.ConsoleRequest{ID: id, Input: data}); err != nil {
+				} else if err := r.send(ctx, id, data); err != nil {
 					fail(err)
 				}
 			}
@@ -80,7 +98,7 @@ func readChunks(ctx context.Context, in io.Reader, onEscape func()) <-chan []byt
 	}
 	go func() {
 		defer close(chunks)
-		for buf := make([]byte, 1024); ctx.Err() == nil; {
+		for buf := make([]byte, chunkSize); ctx.Err() == nil; {
 			n, err := in.Read(buf)
 			if onEscape != nil && bytes.IndexByte(buf[:n], consoleEscape) >= 0 {
 				onEscape()

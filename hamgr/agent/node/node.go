@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -85,6 +86,9 @@ type Node struct {
 
 	// Flushing has the names of the guests that were restored here, and whose disks have not been flushed since.
 	Flushing sync.Map
+
+	// Consoles has the open consoles, whose input must wait while their guest is paused.
+	Consoles console.Sessions
 
 	// Reached has the URLs of probes that have answered this host.
 	Reached sync.Map

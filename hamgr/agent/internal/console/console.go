@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
@@ -32,14 +33,21 @@ type Device interface {
 }
 
 // Sessions holds the open consoles of a host. The zero value is ready to use.
-type Sessions struct{ open jobs.Registry[session] }
+type Sessions struct {
+	open jobs.Registry[session]
+	held sync.Map // for each guest that is paused, the time until which its input waits
+}
 
 type session struct {
 	device           Device
 	user             string
 	output           []byte        // not fetched yet
 	arrived, fetched chan struct{} // signal changes of output
+	writers          int           // the requests that are writing input
+	detached         bool          // see Detach
 }
+
+func isSerial(job *jobs.Job[session]) bool { return job.Key != "" }
 
 // Start serves a device until ctx ends or the console is closed, and returns its ID. It takes ownership of the device.
 // A serial port has only one user at a time.
@@ -67,12 +75,16 @@ func (s *Sessions) Start(ctx context.Context, guest, user string, device Device,
 // collect reads the device. If the client falls behind, it discards the oldest output of a serial port, because a port
 // that is not read can stall the guest's kernel. A display simply waits.
 func collect(ctx context.Context, job *jobs.Job[session]) error {
-	now, serial := job.State(), job.Key != ""
+	now, serial := job.State(), isSerial(job)
 	device := now.device
 	context.AfterFunc(ctx, func() { device.Close() })
 	for buf := make([]byte, 64<<10); ; {
 		n, err := device.Read(buf)
 		if err != nil {
+			if job.State().detached { // The client must learn why, so the console stays until it is closed.
+				wait.Notify(now.arrived)
+				<-ctx.Done()
+			}
 			return err
 		}
 		now = job.Update(func(s *session) {
@@ -102,12 +114,17 @@ func (s *Sessions) Exchange(ctx context.Context, guest string, q apiv1.ConsoleRe
 	case q.Close:
 		job.Stop()
 		return nil, nil
-	case len(q.Input) > 0:
+	case len(q.Input) > 0 && s.admit(ctx, job):
+		defer job.Update(func(s *session) { s.writers-- })
 		_ = now.device.SetWriteDeadline(time.Now().Add(pollTime))
 		if _, err := now.device.Write(q.Input); err != nil {
 			return nil, fmt.Errorf("%s did not accept the input: %w", guest, err)
 		}
 		return nil, nil
+	case job.State().detached:
+		return nil, apiv1.Failure(apiv1.CodeMoving, "", "%s is moving to another host; connect the viewer again", guest)
+	case len(q.Input) > 0:
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is paused, and has not received the input", guest)
 	}
 	select {
 	case <-now.arrived:

@@ -8,10 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -93,11 +96,21 @@ func (c *checkpoints) Copy() error {
 		// A failover would revive a large guest that has shut down, and whose QEMU is still exiting.
 		hangs := c.watchdog.Hangs(c.ctx.Done(), time.Tick(watchdogTick), watchdogTicks)
 		if hangs && !guestwatch.ExitsWithin(c.ctx, c.qemu, 0) {
-			const silence = watchdogTick * watchdogTicks
-			c.abort(fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, silence))
+			c.abort(explainHang(guestxml.TPMFile(guestxml.TPMDir, c.info.Domain)))
 		}
 	})
 	return nil
+}
+
+// explainHang describes a QEMU that has stopped its checkpoints. swtpm writes a file next to the TPM's state in each
+// pause, and QEMU stays paused if that fails. tpmFile is "" for a guest without a TPM.
+func explainHang(tpmFile string) error {
+	const spaceForTPM = 128 << 10
+	err := fmt.Errorf("%w: it has not completed a checkpoint for %v", protocol.ErrHung, watchdogTick*watchdogTicks)
+	if fs := (unix.Statfs_t{}); unix.Statfs(tpmFile, &fs) == nil && fs.Bavail*uint64(fs.Bsize) < spaceForTPM {
+		return fmt.Errorf("%w, probably because the file system of its TPM state %s is full", err, tpmFile)
+	}
+	return err
 }
 
 // expectResumption waits in the background for the proof that QEMU has resumed the guest. Incoming packets wait for

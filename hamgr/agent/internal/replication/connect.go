@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/console"
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -76,6 +77,8 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	}
 	l.qemu = g.QEMU.Process()
 	l.workers.Go(func() { watchProcess(l, g.Events) })
+	pid, displays := l.info.PID, guestxml.Devices(l.info.Domain).Graphics
+	l.workers.Go(func() { console.WatchSPICE(l.ctx, l.log, pid, displays) })
 	l.workers.Go(func() { watchFullDisk(l, &s.degraded.diskFull) })
 	if err := l.awaitTurn(); err != nil {
 		return nil, err

@@ -9,7 +9,7 @@
 //	Copy       copies the memory while the guest runs
 //
 //	Run        lets the guest run until the epoch ends; the calls from here to Committed repeat
-//	Stopping   holds back incoming packets
+//	Stopping   holds back incoming packets and keys
 //	Capture    pauses the guest, calls Stopped to close the epoch of the disks, reads the changes and resumes it
 //	Resumed    lets a full disk queue slow the guest down again
 //	Commit     waits until the backup host has acknowledged the epoch

@@ -145,9 +145,12 @@ func (i *inputCopies) updateCounters() {
 	}
 }
 
-// pause holds incoming packets for at most the given time, because QEMU drops those that it reads while the guest is
-// paused. It reports whether a packet may be lost nevertheless. The first call also starts the copying.
+// pause holds incoming packets and keys for at most the given time, because QEMU drops those that it reads while the
+// guest is paused. It reports whether a packet may be lost nevertheless. The first call also starts the copying.
 func (i *inputCopies) pause(limit time.Duration) (queued bool) {
+	if l := i.link; l.policy.Mode != core.ModeRestart {
+		l.node.Consoles.HoldInput(l.policy.Domain, limit)
+	}
 	i.expiry.stopping()
 	if i.copies && !i.begun {
 		if err := i.mirror.Start(); err != nil {
@@ -170,14 +173,17 @@ func (i *inputCopies) pause(limit time.Duration) (queued bool) {
 	return queued
 }
 
-// resumer returns a function, for any goroutine, that lets incoming packets pass again. The guest must really be
+// resumer returns a function, for any goroutine, that lets packets and keys pass again. The guest must really be
 // running by then. Until it is, QEMU reads one packet for each queue, and with vhost-net drops it (tap_send in
 // net/tap.c, virtio_net_vhost_status in hw/net/virtio-net.c).
 func (i *inputCopies) resumer() func() {
-	if i.mirror == nil {
-		return func() {}
+	mirror := i.mirror
+	return func() {
+		if mirror != nil {
+			mirror.Resume()
+		}
+		i.link.node.Consoles.ResumeInput(i.link.policy.Domain)
 	}
-	return i.mirror.Resume
 }
 
 // committed updates the counters, and lets the backup host drop the copies that it no longer needs.
@@ -212,6 +218,9 @@ func (i *inputCopies) forget(taken []uint64) error {
 // close implements Session.Over.
 func (i *inputCopies) close(failingOver bool) {
 	i.expiry.cancel()
+	if !failingOver {
+		i.link.node.Consoles.ResumeInput(i.link.policy.Domain)
+	}
 	if !failingOver || !i.copies {
 		i.removeMirror()
 		return

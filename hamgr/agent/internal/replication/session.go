@@ -77,6 +77,9 @@ func (s *Session) Ready(core.Protection) error {
 
 // Stopping prepares for the end of an epoch.
 func (s *Session) Stopping(e *protocol.Epoch) {
+	if e.Order.Moving && e.Order.Mode != core.ModeRestart {
+		s.guest.Node.Consoles.Detach(e.Order.Domain, captureTimeout)
+	}
 	s.limit.begin()
 	if e.Number == 1 {
 		s.link.setClass(qos.Default)

@@ -40,6 +40,8 @@ type State struct {
 //	/disk/records                   how many records there are, without a gap, read from the disks again
 //	/disk/labels?serial=&text=      the labels of the disks that have a serial number, after writing one if it is given
 //	/linger                         have the next shutdown wait for the test, like ledger.linger
+//	/typed                          what was typed at the keyboard since the first such request
+//	/clock                          the time, and the kernel's clock source
 //
 // Answers are JSON; an error is a line of text and a status.
 func (s *Server) routes() http.Handler {
@@ -75,6 +77,8 @@ func (s *Server) routes() http.Handler {
 		return nil, nil
 	}))
 	mux.HandleFunc("/variable", s.handle(variable))
+	mux.HandleFunc("/typed", s.handle(new(keyboard).typed))
+	mux.HandleFunc("/clock", s.handle(readClock))
 	mux.HandleFunc("/tpm", s.handle(askTPM))
 	return mux
 }

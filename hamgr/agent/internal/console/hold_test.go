@@ -1,0 +1,138 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// press sends one byte to an open console, and returns how long that took.
+func press(ctx context.Context, s *Sessions, q apiv1.ConsoleRequest) (time.Duration, error) {
+	began := time.Now()
+	q.Input = []byte("k")
+	_, err := s.Exchange(ctx, "g1", q)
+	return time.Since(began), err
+}
+
+func startReading(t *testing.T, s *Sessions, serial bool) apiv1.ConsoleRequest {
+	guest, q, err := start(t, s, serial)
+	check.Must(t, err)
+	go io.Copy(io.Discard, guest)
+	return q
+}
+
+func TestInputWaitsDuringAPause(t *testing.T) {
+	for name, c := range map[string]struct {
+		serial              bool
+		guest               string
+		limit, resume, want time.Duration
+		refused             bool
+	}{
+		"until the guest runs": {guest: "g1", limit: time.Minute, resume: 3 * time.Second, want: 3 * time.Second},
+		"until the limit":      {guest: "g1", limit: time.Second, resume: time.Hour, want: time.Second},
+		"not forever":          {guest: "g1", limit: time.Minute, resume: time.Hour, want: apiv1.MaxInputDelay, refused: true},
+		"not at a serial port": {guest: "g1", limit: time.Minute, resume: time.Hour, serial: true},
+		"not at another guest": {guest: "g2", limit: time.Minute, resume: time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var s Sessions
+			s.HoldInput(c.guest, c.limit)
+			defer time.AfterFunc(c.resume, func() { s.ResumeInput(c.guest) }).Stop()
+			took, err := press(t.Context(), &s, startReading(t, &s, c.serial))
+			if (took-c.want).Abs() > time.Millisecond || (err != nil) != c.refused {
+				t.Errorf("%s: got error %v after %v, want a wait of %v", name, err, took, c.want)
+			}
+		})
+	}
+}
+
+func TestPauseWaitsUntilQEMUHasReadTheInput(t *testing.T) {
+	device, qemu, err := qmp.SocketPair()
+	check.Must(t, err)
+	defer qemu.Close()
+	var s Sessions
+	id, err := s.Start(t.Context(), "g1", "root", device, false)
+	check.Must(t, err)
+	_, err = press(t.Context(), &s, apiv1.ConsoleRequest{ID: id})
+	check.Must(t, err)
+	began := time.Now()
+	if s.HoldInput("g1", time.Minute); time.Since(began) < readTimeout {
+		t.Error("the pause began although QEMU had not read a key")
+	}
+	_, err = qemu.Read(make([]byte, 1))
+	check.Must(t, err)
+	if s.displays("g1")[0].State().hasUnreadInput() {
+		t.Error("the pause would wait although QEMU has read everything")
+	}
+}
+
+func TestWriteInProgressIsUnreadInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sessions
+		_, q, err := start(t, &s, false)
+		check.Must(t, err)
+		go press(t.Context(), &s, q)
+		if synctest.Wait(); !s.displays("g1")[0].State().hasUnreadInput() {
+			t.Error("a pause would not wait for the write")
+		}
+	})
+}
+
+func TestStalledViewerDoesNotDelayAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sessions
+		guest, _, err := start(t, &s, false)
+		check.Must(t, err)
+		go guest.Write(make([]byte, 3*maxBuffered))
+		synctest.Wait()
+		began := time.Now()
+		if s.HoldInput("g1", time.Minute); time.Since(began) > 0 {
+			t.Errorf("the pause was delayed by %v", time.Since(began))
+		}
+	})
+}
+
+func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sessions
+		serial := startReading(t, &s, true)
+		guest, q, err := start(t, &s, false)
+		check.Must(t, err)
+		began := time.Now()
+		if s.Detach("g2", time.Minute); time.Since(began) > 0 {
+			t.Error("the move of a guest without a viewer was delayed")
+		}
+		polled := make(chan time.Duration, 1)
+		go func() {
+			_, _ = s.Exchange(t.Context(), "g1", q)
+			polled <- time.Since(began)
+		}()
+		synctest.Wait()
+		if s.Detach("g1", time.Minute); time.Since(began) < keyQueueTime {
+			t.Error("QEMU had no time to release the keys")
+		}
+		if took := check.Receive(t, polled, "the request for output ends"); took > 0 {
+			t.Errorf("the client was woken after %v", took)
+		}
+		if _, err := guest.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("QEMU got %v, want the end of the connection", err)
+		}
+		s.ResumeInput("g1")
+		_, outputErr := s.Exchange(t.Context(), "g1", q)
+		took, inputErr := press(t.Context(), &s, q)
+		for _, err := range []error{outputErr, inputErr} {
+			if err == nil || apiv1.AsError(err).Code != apiv1.CodeMoving || took > 0 {
+				t.Errorf("got %v after %v, want to hear of the move immediately", err, took)
+			}
+		}
+		_, err = press(t.Context(), &s, serial)
+		check.Must(t, err)
+	})
+}

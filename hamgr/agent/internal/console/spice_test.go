@@ -1,0 +1,123 @@
+package console
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// connect returns the address of a new listener, and the client's end of a connection that it has accepted.
+func connect(t *testing.T, network, address string) (net.Addr, net.Conn) {
+	listener, err := net.Listen(network, address)
+	check.Must(t, err)
+	t.Cleanup(func() { listener.Close() })
+	client, err := net.Dial(network, listener.Addr().String())
+	check.Must(t, err)
+	t.Cleanup(func() { client.Close() })
+	server, err := listener.Accept()
+	check.Must(t, err)
+	t.Cleanup(func() { server.Close() })
+	go io.Copy(server, server)
+	return listener.Addr(), client
+}
+
+func isConnected(client net.Conn) bool {
+	_, _ = client.Write([]byte("x")) // The read reports a failure too.
+	_, err := client.Read(make([]byte, 1))
+	return err == nil
+}
+
+func port(a net.Addr) int { return a.(*net.TCPAddr).Port }
+
+// In these tests, the test process stands in for QEMU.
+func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
+	plain, plainViewer := connect(t, "tcp", "127.0.0.1:0")
+	secure, secureViewer := connect(t, "tcp", ":0")
+	socket, localViewer := connect(t, "unix", filepath.Join(t.TempDir(), "spice"))
+	vnc, vncViewer := connect(t, "tcp", "127.0.0.1:0")
+	_, serialPort := connect(t, "tcp", ":0")
+	_, monitor := connect(t, "unix", filepath.Join(t.TempDir(), "qmp"))
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+	check.Must(t, err)
+	defer unix.Close(pair[0])
+	defer unix.Close(pair[1])
+	n, _ := disconnectViewers(os.Getpid(), []libvirtxml.DomainGraphic{ // Closing sockets may cause errors.
+		{VNC: &libvirtxml.DomainGraphicVNC{Port: port(vnc)}},
+		{Spice: &libvirtxml.DomainGraphicSpice{
+			Port: port(plain), TLSPort: port(secure),
+			Listeners: []libvirtxml.DomainGraphicListener{
+				{}, {Socket: &libvirtxml.DomainGraphicListenerSocket{Socket: socket.String()}},
+			},
+		}},
+	})
+	if n != 3 {
+		t.Errorf("got %d disconnections, want 3", n)
+	}
+	for i, viewer := range []net.Conn{plainViewer, secureViewer, localViewer} {
+		if isConnected(viewer) {
+			t.Errorf("viewer %d is still connected", i)
+		}
+	}
+	for i, other := range []net.Conn{vncViewer, serialPort, monitor} {
+		if !isConnected(other) {
+			t.Errorf("connection %d was shut down", i)
+		}
+	}
+}
+
+func TestSocketPairOfLibvirtIsAViewer(t *testing.T) {
+	for kind, want := range map[int]bool{unix.SOCK_STREAM: true, unix.SOCK_DGRAM: false} {
+		pair, err := unix.Socketpair(unix.AF_UNIX, kind, 0)
+		check.Must(t, err)
+		if got := isViewer(pair[0], nil, os.Getppid()); got != want {
+			t.Errorf("got %v for a socket of type %d, want %v", got, kind, want)
+		}
+		unix.Close(pair[0])
+		unix.Close(pair[1])
+	}
+}
+
+func TestOnlyAnUninterruptedWaitCounts(t *testing.T) {
+	sleep, poll := strconv.Itoa(unix.SYS_CLOCK_NANOSLEEP)+" 0x0", strconv.Itoa(unix.SYS_PPOLL)+" 0x0"
+	checks := 0
+	for i, step := range []struct {
+		syscall string
+		want    int
+	}{{"running", 0}, {sleep, 1}, {"running", 2}, {sleep, 3}, {poll, 0}, {sleep, 1}, {"", 0}} {
+		if checks = countWait(checks, step.syscall); checks != step.want {
+			t.Errorf("step %d: got %d checks, want %d", i, checks, step.want)
+		}
+	}
+}
+
+func TestWaitingSPICEServerLosesItsViewer(t *testing.T) {
+	address, viewer := connect(t, "tcp", "127.0.0.1:0")
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	named := make(chan error, 1)
+	running.Go(func() {
+		runtime.LockOSThread() // The thread exits with the goroutine.
+		named <- os.WriteFile("/proc/thread-self/comm", []byte(spiceThread), 0)
+		for ctx.Err() == nil {
+			_ = unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &unix.Timespec{Nsec: int64(spiceInterval * 3)}, nil)
+		}
+	})
+	check.Must(t, check.Receive(t, named, "the thread has its name"))
+	displays := []libvirtxml.DomainGraphic{{Spice: &libvirtxml.DomainGraphicSpice{Port: port(address)}}}
+	running.Go(func() { WatchSPICE(ctx, slog.New(slog.DiscardHandler), os.Getpid(), displays) })
+	check.Until(t, "the viewer is disconnected", func() bool { return !isConnected(viewer) })
+}
