@@ -725,6 +725,44 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/replica/ports:
+    post:
+      description: 'It describes a bridge port of the replica that does not forward yet, if there is one. Required role: root.'
+      operationId: post-v1-agent-domains-name-replica-ports
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: generation
+          schema:
+            minimum: 0
+            type: integer
+      requestBody:
+        content:
+          application/json:
+            schema:
+              items:
+                $ref: '#/components/schemas/SourceAddress'
+              type:
+                - array
+                - "null"
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: string
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Stores the addresses to announce if this host takes a guest over, and reattaches the taps of its replica
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/replica/snapshots:
     post:
       description: 'Required role: root.'
@@ -4972,6 +5010,15 @@ components:
         freeze_timeout_s:
           type: integer
       type: object
+    SourceAddress:
+      properties:
+        mac:
+          type: string
+        nic:
+          type: string
+        vlan:
+          type: integer
+      type: object
     Stale:
       properties:
         down:
@@ -4998,6 +5045,8 @@ components:
       properties:
         asleep:
           type: boolean
+        blocked_port:
+          type: string
         buffer_backend:
           type: string
         bytes_per_s:
@@ -6193,7 +6242,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, diverged, duplicate, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, solo, stale-replica, starting, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string

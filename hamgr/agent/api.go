@@ -109,6 +109,10 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (apiv1.Do
 		d.Warnings = append(d.Warnings, a.encryptionWarnings()...)
 		settings, _ := preflight.UnsuitableSettings() // hamgr check has the error
 		d.Warnings = append(d.Warnings, settings.Texts()...)
+		spanning, _ := hostnet.SpanningTrees(ctx, i.NICs...) // The guest's status reports a port that cannot be read.
+		for _, f := range spanning {
+			d.Warnings = append(d.Warnings, a.node.Name+" "+f.String())
+		}
 	}
 	g := apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: a.node.Libvirt.CountSnapshots(ctx, name)}
 	if g.Snapshots > 0 {
@@ -409,6 +413,10 @@ func checkBridges(ctx context.Context) (list []apiv1.CheckResult) {
 			what, advice, _ := strings.Cut(why, "; ")
 			list = append(list, apiv1.CheckResult{Name: "bridge " + b, OK: true, Detail: what, Advice: advice})
 		}
+		spanning, _ := hostnet.SpanningTrees(ctx, hostnet.NIC{Bridge: b}) // The bridge has just been removed.
+		for _, f := range spanning {
+			list = append(list, apiv1.CheckResult{Name: "bridge " + b, OK: true, Detail: "this host " + f.Message, Advice: f.Advice})
+		}
 	}
 	return list
 }
@@ -493,4 +501,9 @@ func (a *Agent) NoteConnections(_ context.Context, name string, list []apiv1.Con
 		a.node.PutConnections(p.UUID, list)
 	}
 	return nil
+}
+
+// PreparePorts prepares the network for a takeover of a guest, and describes a port of its replica that is blocked.
+func (a *Agent) PreparePorts(ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress) (string, error) {
+	return a.replicas.PreparePorts(ctx, name, generation, used)
 }

@@ -106,7 +106,8 @@ type Guest struct {
 
 // GuestOf adds the AsOf stamp to a guest's status.
 func GuestOf(p ProtectionStatus) Guest {
-	return Guest{p, digest(p.Protection, p.Stats != nil, p.Stats != nil && p.Stats.Session, p.seedStep())}
+	stats := cmp.Or(p.Stats, &Stats{})
+	return Guest{p, digest(p.Protection, p.Stats != nil, stats.Session, stats.BlockedPort != "", p.seedStep())}
 }
 
 // Known returns an error if the responding node has not loaded the cluster state yet. The absence of a guest from such

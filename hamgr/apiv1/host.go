@@ -69,7 +69,8 @@ type Stats struct {
 	// guest's restore.
 	InputLapse string `json:"input_lapse,omitempty"`
 
-	Unreachable string `json:"unreachable,omitempty"` // why other hosts cannot reach the guest, and the remedy
+	Unreachable string `json:"unreachable,omitempty"`  // why other hosts cannot reach the guest, and the remedy
+	BlockedPort string `json:"blocked_port,omitempty"` // a bridge port of the guest or its replica that does not forward yet
 
 	QEMUVersion  string `json:"qemu_version,omitempty"`  // the version that the guest is running on
 	QEMUReplaced bool   `json:"qemu_replaced,omitempty"` // its host's QEMU was updated after that process started

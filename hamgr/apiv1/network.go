@@ -29,3 +29,10 @@ type Connection struct {
 	MAC   string         `json:"mac"` // the Ethernet address of the guest's interface
 	Via   string         `json:"via"` // the Ethernet address of the peer, or of the router
 }
+
+// SourceAddress is a MAC address from which a guest has sent frames, such as that of a container.
+type SourceAddress struct {
+	NIC  string `json:"nic"` // the MAC address of the guest's interface
+	MAC  string `json:"mac"`
+	VLAN int    `json:"vlan,omitempty"` // the tag that the guest gave the frames
+}

@@ -56,7 +56,7 @@ func (p ProtectionStatus) facts() problem.GuestFacts {
 		return f
 	}
 	f.Asleep, f.Panicked, f.Copied = p.Stats.Asleep, p.Stats.Panicked, min(p.Stats.SyncPercent, 99)/SyncStep*SyncStep
-	f.ClockLoss = p.Stats.ClockLoss
+	f.ClockLoss, f.BlockedPort = p.Stats.ClockLoss, p.Stats.BlockedPort
 	if p.Stats.Function != nil {
 		f.Unreachable = p.Stats.Function.Problem
 	} else if p.Phase != core.Protected { // otherwise the cluster state already records it

@@ -35,10 +35,11 @@ const (
 
 // The network, and other domains.
 const (
-	NetworkMissing    Code = "network-missing" // a bridge, network, port group or network filter is absent or inactive
-	BridgeUnreachable Code = "bridge-unreachable"
-	BridgeFilters     Code = "bridge-filters"
-	BridgeMTU         Code = "bridge-mtu"
-	UUIDInUse         Code = "uuid-in-use"
-	MACInUse          Code = "mac-in-use"
+	NetworkMissing     Code = "network-missing" // a bridge, network, port group or network filter is absent or inactive
+	BridgeUnreachable  Code = "bridge-unreachable"
+	BridgeFilters      Code = "bridge-filters"
+	BridgeMTU          Code = "bridge-mtu"
+	BridgeSpanningTree Code = "bridge-spanning-tree"
+	UUIDInUse          Code = "uuid-in-use"
+	MACInUse           Code = "mac-in-use"
 )

@@ -76,6 +76,12 @@ type Host struct {
 		ctx context.Context, name string, list []apiv1.Connection,
 	) error `route:"PUT /v1/agent/domains/{name}/connections"`
 
+	// PreparePorts stores the addresses to announce if this host takes a guest over, and reattaches the taps of its
+	// replica. It describes a bridge port of the replica that does not forward yet, if there is one.
+	PreparePorts func(ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress) (
+		string, error,
+	) `route:"POST /v1/agent/domains/{name}/replica/ports?generation"`
+
 	// Power stops or reboots a protected guest on this host. The event log attributes that to the given user.
 	Power func(
 		ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest,

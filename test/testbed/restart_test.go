@@ -22,10 +22,12 @@ func TestRestart(t *testing.T) {
 	for range 20 {
 		r.tell(t)
 	}
-	p := protectedNow(t, b)
+	p, turnOff := protectedNow(t, b), spanningTree(t, b, 200)
 	if text, err := b.Hamgr(t.Context(), b.awake(t), "failover", "g1"); err != nil {
 		t.Error(text, err)
 	}
+	wantForwarding(t, b, p.Backup)
+	turnOff()
 	r.tell(t)
 	if text, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1"); err != nil || !strings.Contains(text, "moved with its memory") {
 		t.Error(text, err)

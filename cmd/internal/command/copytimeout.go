@@ -42,7 +42,7 @@ func (a *App) usesDefaultTimeout() bool {
 func runningCopies(s apiv1.Status, guest string) map[string]uint64 {
 	copies := map[string]uint64{}
 	for _, p := range s.Protections {
-		migrating := p.Moving && p.Mode == core.ModeRestart
+		migrating := p.Moving && p.Mode == core.ModeRestart && blockedPort(p) == ""
 		seeding := p.Seed.Host != "" && p.Seed.Problem == ""
 		if (guest == "" || p.Domain == guest) && (p.Phase == core.Syncing || migrating || seeding) {
 			copies[p.Domain] = p.Generation

@@ -174,6 +174,9 @@ func (a *App) confirmLoss(cmd *cobra.Command, guest string, q apiv1.FailoverRequ
 	return nil
 }
 
+// portTimeout is how long a host waits for the bridge port of a move's destination.
+const portTimeout = 70 * time.Second
+
 // withFailoverRequest adds the action and the flags that the commands failover, move and start share. All three send q,
 // which their flags and PreRunE fill in, and then wait until the guest is running.
 func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *cobra.Command {
@@ -190,6 +193,9 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		}
 		if p.Destination != "" && !cmd.Flags().Changed("timeout") { // the guest must be copied there first
 			limit += syncTimeout
+		}
+		if p.Moving && !cmd.Flags().Changed("timeout") {
+			limit += portTimeout
 		}
 		ctx, cancel := a.withCopyTimeout(cmd.Context(), p.Domain, limit, nil)
 		defer cancel()
@@ -252,12 +258,20 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 }
 
 // whyMoveFailed explains a failed move: either a host rejected the guest, or the primary could not hand it over.
-func whyMoveFailed(p core.Protection) string {
+func (a *App) whyMoveFailed(ctx context.Context, p core.Protection) string {
+	events, _ := a.Client().Events(ctx, 0, 0) // Without them, the explanation is less precise.
+	for _, e := range events {
+		if e.Kind == core.MoveFailed && e.Domain == p.Domain && e.Time.Equal(p.MoveFailedAt) {
+			return e.Cause
+		}
+	}
 	for node, why := range p.Refused { // any one of the rejections will do
 		return fmt.Sprintf("%s rejected it: %s", node, why)
 	}
 	return "the handover failed; use hamgr failover --now to fail over without a handover"
 }
+
+func blockedPort(p apiv1.ProtectionStatus) string { return cmp.Or(p.Stats, &apiv1.Stats{}).BlockedPort }
 
 // waitUntilMoved waits until the guest runs on another host, or has been started again.
 func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Protection, error) {
@@ -268,7 +282,7 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 	if p.ColdStart { // the guest may start on the host where it last ran
 		from = ""
 	}
-	for w := a.watchGuest(p.Domain); ; {
+	for w, told := a.watchGuest(p.Domain), false; ; {
 		switch {
 		case p.Phase == core.Lost:
 			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s was lost: %s", p.Domain, p.Reason)
@@ -278,12 +292,20 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 			return p, nil
 		case p.Primary == from && !p.Moving:
 			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
-				"%s stays on %s: %s", p.Domain, from, whyMoveFailed(p))
+				"%s stays on %s: %s", p.Domain, from, a.whyMoveFailed(ctx, p))
 		}
-		onTimeout := apiv1.Failure(apiv1.CodeFailed, seeEvents,
-			"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
-		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
+		now, err := w.next(ctx)
+		if ctx.Err() != nil {
+			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
+				"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
+		}
+		if err != nil {
 			return p, err
+		}
+		p = now.Protection
+		if why := blockedPort(now.ProtectionStatus); why != "" && p.Moving && !told {
+			fmt.Fprintf(a.ErrOut, "%s: waiting, because %s\n", p.Domain, why)
+			told = true
 		}
 	}
 }

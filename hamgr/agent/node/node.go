@@ -90,6 +90,9 @@ type Node struct {
 	// Consoles has the open consoles, whose input must wait while their guest is paused.
 	Consoles console.Sessions
 
+	// Addresses passes the []apiv1.SourceAddress of a restored guest from its replica to its job, by name.
+	Addresses sync.Map
+
 	// Reached has the URLs of probes that have answered this host.
 	Reached sync.Map
 

@@ -46,6 +46,7 @@ type Job struct {
 	power       *guestwatch.Power
 	connections *guestwatch.Connections
 	reach       *guestwatch.Reachability
+	ports       *guestwatch.Ports
 
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
@@ -67,6 +68,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 		orders: &orders{node: n, known: known, order: &o, changed: make(chan struct{})},
 		stats:  replication.NewStats(), disks: diskmirror.NewTracker(n, name, log), events: guestwatch.NewEventLog(),
 		connections: guestwatch.NewConnections(n, name, o.UUID, log), reach: guestwatch.NewReachability(n, name, log),
+		ports: guestwatch.NewPorts(n, name, log),
 	}
 	j.verifier = j.disks.NewVerifier(ctx, j.orders.Policy)
 	j.clock = guestwatch.NewClock(n, name, log, j.stats.Paused)
@@ -77,7 +79,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	}
 	j.power = guestwatch.NewPower(n, name, j.events, j.stats.Epochs, inherited)
 	j.prober = guestwatch.NewProber(n, name, o.UUID, log,
-		guestwatch.Excuses{Events: j.events, Unreachable: j.reach.Doubt, Delays: j.stats.Delays})
+		guestwatch.Excuses{Events: j.events, Unreachable: j.mayBeUnreachable, Delays: j.stats.Delays})
 
 	process := replication.NewQEMU(n.Libvirt, name, log, adopt)
 	j.network = &network{lifetime: ctx, node: n, domain: name, log: log, orders: j.orders}
@@ -88,7 +90,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	j.sessions = &sessions{lifetime: ctx, network: j.network, guest: replication.Guest{
 		Node: n, Log: log, Cluster: managers{j.orders, j.reporter}, Output: j.network, QEMU: process,
 		Changes: replication.NewChanges(), Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
-		BackupNetwork: j.reach.BackupProblem,
+		BackupNetwork: j.backupNetworkProblem, AwaitPorts: j.ports.Await,
 	}}
 	j.machine = &machine{
 		lifetime: ctx, node: n, domain: name, log: log, orders: j.orders, events: j.events, process: process,
@@ -138,6 +140,7 @@ func (j *Job) Start(ctx context.Context) {
 		var observers sync.WaitGroup
 		for _, run := range []func(context.Context){
 			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
+			j.ports.Run, j.approveMoves,
 		} {
 			observers.Go(func() { run(j.lifetime) })
 		}

@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -28,9 +29,10 @@ type orders struct {
 	orderMu  sync.Mutex // guards what follows
 	known    core.State // the cluster state that order came from
 	order    *core.Protection
-	gone     protocol.Duty // what to do once order is nil
-	silenced uint64        // the generation for which this host has given up the lease
-	changed  chan struct{} // closed at each change of order
+	pending  *core.Protection // a request to move that order hides until approveMove; nil if there is none
+	gone     protocol.Duty    // what to do once order is nil
+	silenced uint64           // the generation for which this host has given up the lease
+	changed  chan struct{}    // closed at each change of order
 }
 
 func (r *orders) Order() *core.Protection {
@@ -68,12 +70,39 @@ func (r *orders) setOrder(known core.State, o *core.Protection) {
 		return
 	}
 	r.known = known
-	if sameOrder(r.order, o) {
+	if sameOrder(cmp.Or(r.pending, r.order), o) {
 		return
 	}
+	r.pending = nil
+	if o != nil && o.Moving && o.Primary == r.node.Name && o.Mode != core.ModeRestart {
+		r.pending, o = o, new(*o)
+		o.Moving = false
+	}
+	r.publish(o)
+}
+
+// publish replaces the order. The caller holds orderMu.
+func (r *orders) publish(o *core.Protection) {
 	r.order = o
 	close(r.changed)
 	r.changed = make(chan struct{})
+}
+
+// pendingMove returns the request to move that the order hides, or nil, and a channel that is closed at the next change.
+func (r *orders) pendingMove() (request *core.Protection, changed <-chan struct{}) {
+	r.orderMu.Lock()
+	defer r.orderMu.Unlock()
+	return r.pending, r.changed
+}
+
+// approveMove makes a request the order, unless it has been withdrawn or replaced.
+func (r *orders) approveMove(request *core.Protection) {
+	r.orderMu.Lock()
+	defer r.orderMu.Unlock()
+	if r.pending == request {
+		r.pending = nil
+		r.publish(request)
+	}
 }
 
 // sameOrder reports whether two orders are equivalent for a primary.
@@ -81,7 +110,8 @@ func sameOrder(a, b *core.Protection) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	sameTask := a.Generation == b.Generation && a.Phase == b.Phase && a.Moving == b.Moving
+	sameTask := a.Generation == b.Generation && a.Phase == b.Phase && a.Moving == b.Moving &&
+		a.MoveFailedAt.Equal(b.MoveFailedAt)
 	sameMode := a.Mode == b.Mode && a.WantedMode == b.WantedMode
 	sameOptions := a.Epoch == b.Epoch && a.MaxPause == b.MaxPause && a.OnLoss == b.OnLoss && a.Probe == b.Probe
 	return sameTask && sameMode && sameOptions

@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -50,6 +51,7 @@ func (j *Job) Stats() apiv1.Stats {
 	s.Panicked = why == virt.PausedByPanic || why == virt.PausedByUser && j.events.History().Panicked()
 	j.clock.Describe(&s)
 	s.Unreachable = j.reach.Problem()
+	s.BlockedPort = cmp.Or(j.ports.OwnProblem(), j.ports.ReplicaProblem(0))
 	buffer, gate := j.network.both()
 	if buffer != nil {
 		c := buffer.Stats()

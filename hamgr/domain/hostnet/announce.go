@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -56,6 +57,40 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 		return fmt.Errorf("announce %s on %s: %w", n.MAC, n.Tap, err)
 	}
 	return nil
+}
+
+// AnnounceAddresses complements AnnounceAll. It announces the other addresses that the guest has used, as soon as its
+// bridge port forwards. If that takes time, it also repeats the interface's own address.
+//
+// The frames enter at the tap. Frames from the bridge would reach the guest too, whose own bridge would then look for
+// its containers outside. They pass the guest's output buffer and gate, so they are safe to send at any time.
+func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) error {
+	ctx, cancel := context.WithTimeout(ctx, MaxBlocked)
+	defer cancel()
+	var frames [][]byte
+	err := wait.Until(ctx, PortInterval, func() bool {
+		blocked, _ := BlockedPort(ctx, []NIC{n}) // When in doubt, an announcement does no harm.
+		if own, err := net.ParseMAC(n.MAC); blocked != "" && err == nil {
+			frames = n.Port.inEachVLAN(rarpFrame(own))
+		}
+		return blocked == ""
+	})
+	for mac, vlan := range sourcesOf(n, used) {
+		frame := rarpFrame(mac)
+		if vlan != 0 {
+			frame = withTag(frame, vlan)
+		}
+		frames = append(frames, frame)
+	}
+	if err != nil || len(frames) == 0 {
+		return err
+	}
+	asGuest, err := input.Inject(n.Tap)
+	if err != nil {
+		return err
+	}
+	defer asGuest.Close()
+	return repeatAnnouncement(ctx, time.Now(), func() error { return writeFrames(asGuest, frames) })
 }
 
 // Announce tells the switches that a guest is now on this host. It broadcasts four RARP requests (RFC 903) from the

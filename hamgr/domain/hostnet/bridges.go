@@ -179,7 +179,8 @@ func (links linkList) connectionProblem(
 	return listenForProbes(ctx, local, remote, host)
 }
 
-// compareSettings warns if the local bridge drops other packets than the one on the guest's host, or has a smaller MTU.
+// compareSettings warns if the local bridge drops other packets than the one on the guest's host, has a smaller MTU, or
+// has a spanning tree.
 func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridge,
 	host string,
 ) (found finding.List, err error) {
@@ -193,7 +194,8 @@ func compareSettings(ctx context.Context, local netlink.Link, remote apiv1.Bridg
 			"has an MTU of %d on %s, but %s has %d: larger packets would be lost", mtu, name, host, remote.MTU).
 			Advise("set the same MTU on the ports of %s", name))
 	}
-	return found, err
+	spanning, _ := SpanningTrees(ctx, NIC{Bridge: name}) // A failure must not hide the other findings.
+	return append(found, spanning...), err
 }
 
 // listenForProbes returns why the probes from another host's bridge do not reach the local one, or "" if they do.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -102,9 +101,9 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 	if err != nil {
 		return nil, err
 	}
-	delay := forwardDelay(bridge)
-	if delay > maxForwardDelay {
-		return nil, nil
+	delay, err := rtnl.ForwardDelay(link)
+	if err != nil || delay > maxForwardDelay {
+		return nil, err
 	}
 	sender, _, err := addTestPort(link)
 	if err != nil {
@@ -120,7 +119,11 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 	// where the destination is, so it does not flood the frames, and nothing leaves the host.
 	source, destination := net.HardwareAddr{2, 'h', 'a', 'm', 'g', 1}, net.HardwareAddr{2, 'h', 'a', 'm', 'g', 2}
 	addresses := slices.Concat(destination, source)
-	if err := addForwardingEntry(receiverPort, destination); err != nil {
+	static := &netlink.Neigh{ // A port that a spanning tree blocks accepts no other kind of entry.
+		LinkIndex: receiverPort.Attrs().Index, HardwareAddr: destination,
+		Family: unix.AF_BRIDGE, State: netlink.NUD_NOARP, Flags: netlink.NTF_MASTER,
+	}
+	if err := netlink.NeighSet(static); err != nil {
 		return nil, err
 	}
 	testCtx, cancel := context.WithTimeout(ctx, 2*delay+testTimeout)
@@ -155,16 +158,6 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 		}
 	}
 	return dropped, context.Cause(ctx)
-}
-
-// forwardDelay returns the spanning tree forward delay of a bridge, or 0 without spanning tree. A new port is blocked
-// for twice this time.
-func forwardDelay(bridge string) time.Duration {
-	dir := filepath.Join("/sys/class/net", bridge, "bridge")
-	if sysfile.Number(dir, "stp_state") == 0 {
-		return 0
-	}
-	return time.Duration(sysfile.Number(dir, "forward_delay")) * 10 * time.Millisecond // in ticks of USER_HZ
 }
 
 // addTestPort adds a tap to a bridge. The tap disappears when the returned file is closed. A bridge adopts the smallest

@@ -126,14 +126,15 @@ func TestBackupHostNeedsAnUplinkOnlyIfTheGuestHasOne(t *testing.T) {
 	wantBackupProblem(host, apiv1.Bridge{Name: "br0", Routed: true}, "")
 }
 
-func TestOpenVSwitch(t *testing.T) {
+// startOpenVSwitch returns a new host on which Open vSwitch runs.
+func startOpenVSwitch(t *testing.T) (host bridge.Host, stopDatabase func()) {
 	ovs, err := lab.PrepareOpenVSwitch(t.Context(), os.Stderr)
 	check.Must(t, err)
 	dir := t.TempDir()
 	for name, value := range ovs.Env(os.Getenv("PATH"), dir) {
 		t.Setenv(name, value)
 	}
-	host := bridge.NewHost(t)
+	host = bridge.NewHost(t)
 	start := func(name string, args ...string) (stop func()) {
 		c := exec.Command(name, args...)
 		host.Must(c.Start())
@@ -142,12 +143,17 @@ func TestOpenVSwitch(t *testing.T) {
 		return stop
 	}
 	runScript(host, "ovsdb-tool create")
-	stopDatabase := start("ovsdb-server", "--remote=punix:"+filepath.Join(dir, "db.sock"))
+	stopDatabase = start("ovsdb-server", "--remote=punix:"+filepath.Join(dir, "db.sock"))
 	check.Until(t, "the database runs", func() bool {
 		_, err := vsctl(t.Context(), "--no-wait", "init")
 		return err == nil
 	})
 	start("ovs-vswitchd")
+	return host, stopDatabase
+}
+
+func TestOpenVSwitch(t *testing.T) {
+	host, stopDatabase := startOpenVSwitch(t)
 	kind := bridgeKind{
 		create:   "ovs-vsctl -t 60 add-br br0 -- set bridge br0 datapath_type=netdev -- add-port br0 eth1 tag=20",
 		dropVLAN: "ovs-vsctl -t 60 set port eth1 tag=40",

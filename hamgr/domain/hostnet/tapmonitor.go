@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/internal/rtnl"
-	"github.com/hamgr/hamgr/internal/sysfile"
 )
 
 // Frames from other hosts enter a bridge through an uplink, and leave it through the guest's tap. This file counts them
@@ -81,7 +79,7 @@ func (m *tapMonitor) check(ctx context.Context) (string, error) {
 			p.dropped = 0
 		}
 	default:
-		problem = m.diagnose(strings.Join(dropped, " and "))
+		problem = m.diagnose(ctx, strings.Join(dropped, " and "))
 	}
 	m.testedAt, m.problem = time.Now(), problem
 	return problem, nil
@@ -114,13 +112,10 @@ func (m *tapMonitor) droppedProtocols() (names []string, err error) {
 }
 
 // diagnose explains the loss of frames in a bridge that has no packet filter.
-func (m *tapMonitor) diagnose(protocols string) string {
+func (m *tapMonitor) diagnose(ctx context.Context, protocols string) string {
 	tap, bridge := m.tap.Attrs().Name, m.bridge.Attrs().Name
-	const listening, learning = 1, 2 // the states of a spanning tree port before it forwards
-	state := sysfile.Number(filepath.Join("/sys/class/net", tap, "brport"), "state")
-	if state == listening || state == learning {
-		return fmt.Sprintf("%s has spanning tree enabled, which blocks a new port for %v",
-			bridge, 2*forwardDelay(bridge))
+	if blocked, _ := BlockedPort(ctx, []NIC{{Tap: tap, Bridge: bridge, OpenVSwitch: !isBridge(m.bridge)}}); blocked != "" {
+		return blocked + "; run hamgr check on that host for advice"
 	}
 	isolated := func(l netlink.Link) bool {
 		port, err := rtnl.LinkGetProtinfo(l)

@@ -33,6 +33,7 @@ type GuestFacts struct {
 	Copied           int    // the percentage of its sync that is complete, rounded down
 	Asleep, Panicked bool
 	Unreachable      string // why clients cannot reach it, unless the cluster state records that
+	BlockedPort      string // why a bridge port of it or of its replica does not forward
 
 	ClockLoss float64 // the most that its clock loses, in seconds per minute
 }
@@ -88,6 +89,9 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 	}
 	if f.Unreachable != "" {
 		add(Unreachable, p.Primary, f.Unreachable)
+	}
+	if f.BlockedPort != "" {
+		add(PortBlocked, p.Primary, f.BlockedPort)
 	}
 	if f.ClockLoss >= minClockLoss {
 		add(ClockDrift, p.Primary, fmt.Sprintf("its clock loses up to %.1f s per minute", f.ClockLoss))

@@ -48,6 +48,7 @@ const (
 	Together     Kind = "together"      // it violates its anti-affinity rule
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
+	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
 )
 
@@ -102,6 +103,7 @@ var kinds = map[Kind]traits{
 	Together:     {minor, false, true, "add a host, or move one of the guests"},
 	SeedFailed:   {warning, false, false, "fix the cause, or repeat the drain or the move with --no-seed"},
 	Unreachable:  {major, false, true, ""},
+	PortBlocked:  {warning, false, false, "wait for the port, or see hamgr check on that host"},
 	ClockDrift:   {warning, false, false, "install and start qemu-guest-agent in the guest"},
 }
 

@@ -47,10 +47,12 @@ type replica struct {
 	qemu     qemu             // controls standby
 	recorder *input.Recorder  // holds the copies of the guest's incoming packets; nil if there are none
 
-	memory    atomic.Pointer[storage.Replica] // nil until the primary has sent the memory layout
-	reserving atomic.Bool                     // that memory is still being allocated
-	arrival   arrival                         // of a live migration
-	committed atomic.Pointer[time.Time]       // when the memory was last committed
+	memory    atomic.Pointer[storage.Replica]       // nil until the primary has sent the memory layout
+	reserving atomic.Bool                           // that memory is still being allocated
+	arrival   arrival                               // of a live migration
+	waiting   atomic.Pointer[standby.Standby]       // standby, for readers that may come while the replica is opening
+	addresses atomic.Pointer[[]apiv1.SourceAddress] // those that the guest has used; see PreparePorts
+	committed atomic.Pointer[time.Time]             // when the memory was last committed
 	trialLoad trialLoad
 
 	following sync.Mutex                        // held by Follow
@@ -212,6 +214,7 @@ func (r *replica) prepareStandby(ctx context.Context) error {
 		return err
 	}
 	r.standby, r.qemu = description, process
+	r.waiting.Store(description)
 	if err := r.planTrialLoad(); err != nil {
 		return err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -77,6 +76,7 @@ func (x *restore) run() (reported bool) {
 	x.watchReplies()
 	close(x.running)
 	defer time.AfterFunc(restoreTimeout, x.stopReplay).Stop()
+	x.node.Addresses.Store(x.hello.Domain, x.usedAddresses())
 	x.host.owner.Restored(o, x.gate, c)
 	x.log.Info(c.Cause, "generation", o.Generation)
 	x.host.work.Go(func() { x.announce(c.Time) })
@@ -271,13 +271,6 @@ func (x *restore) resumeMigrated(d *standby.Standby) error {
 		x.log.Warn("failed to keep the guest suspended; it is running", "err", err)
 	}
 	return nil
-}
-
-func (x *restore) announce(since time.Time) {
-	if err := hostnet.AnnounceAll(context.WithoutCancel(x.ctx), x.nics, since); err != nil {
-		x.log.Warn("failed to announce the restored guest on the network; "+
-			"switches will learn its location from its first packet", "err", err)
-	}
 }
 
 // settle makes a guest that has been running since the given time an ordinary domain.

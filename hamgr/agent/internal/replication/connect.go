@@ -119,7 +119,7 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 		s.mode = &diskWrites{
 			link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,
 			changes: g.Changes, disks: s.disks, limit: s.limit, suspension: s.suspension, unbootable: &s.degraded.unbootable,
-			seen: seen, checkpoint: wire.NewCheckpoint(),
+			seen: seen, checkpoint: wire.NewCheckpoint(), awaitPorts: g.AwaitPorts,
 		}
 		return
 	}

@@ -41,6 +41,7 @@ type diskWrites struct {
 	limit      *delayLimit
 	suspension *suspension
 	unbootable *cause // receives why the backup host could not boot the guest
+	awaitPorts func(context.Context, core.Protection) error
 
 	seen          *core.Protection // the policy at the end of the previous epoch
 	epoch         uint64           // the latest closed epoch, or 0

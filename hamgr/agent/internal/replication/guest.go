@@ -26,6 +26,8 @@ type Guest struct {
 	Unreachable func() string
 	// BackupNetwork returns why the guest would be cut off on its backup host, or "".
 	BackupNetwork func(backup string) string
+	// AwaitPorts returns nil once the destination of a move is connected to the network. It has a time limit.
+	AwaitPorts func(context.Context, core.Protection) error
 }
 
 // Cluster connects a session to the managers. It is safe for concurrent use.

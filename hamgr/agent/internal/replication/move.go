@@ -101,6 +101,10 @@ func (w *diskWrites) migrate(m *move) error {
 	if err != nil {
 		return err
 	}
+	if err := w.awaitPorts(w.ctx, w.policy); err != nil {
+		conn.Close()
+		return err
+	}
 	m.begun = true
 	options := migration.Options{Bandwidth: w.node.Rates().SyncBandwidth, Downtime: downtime}
 	source, ours, err := migration.Start(w.ctx, client, options)

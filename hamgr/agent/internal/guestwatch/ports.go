@@ -1,0 +1,188 @@
+package guestwatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+const (
+	// portsInterval is how often ports that forward are checked again, and portsTimeout limits one request.
+	portsInterval, portsTimeout = 10 * time.Second, 3 * time.Second
+	// leavingWait is how long a host that is shutting down waits for a port. It covers the default forward delay.
+	leavingWait = 35 * time.Second
+)
+
+// Ports follows the bridge ports of a guest and of its replica, which a spanning tree blocks while they are new. It also
+// tells the backup host which MAC addresses to announce after a takeover.
+type Ports struct {
+	node    *node.Node
+	domain  string
+	log     *slog.Logger
+	inspect func(ctx context.Context, guest string) (virt.Info, error)
+
+	nics       []virt.NIC // only Run uses these two
+	generation uint64     // in which nics were listed
+
+	mu        sync.Mutex // guards what follows
+	addresses *hostnet.Addresses
+	used      []apiv1.SourceAddress // the last complete list
+	own       string                // why the guest's port is blocked
+	replica   blockedPort
+}
+
+// blockedPort is the backup host's last answer in a generation. why is empty if the replica's ports forward.
+type blockedPort struct {
+	generation uint64
+	why        string
+	since      time.Time
+}
+
+// NewPorts returns the port watcher of a guest.
+func NewPorts(n *node.Node, guest string, log *slog.Logger) *Ports {
+	inherited, _ := n.Addresses.LoadAndDelete(guest)
+	used, _ := inherited.([]apiv1.SourceAddress)
+	return &Ports{node: n, domain: guest, log: log, inspect: n.Libvirt.Inspect, used: used}
+}
+
+// Run checks the ports until ctx ends: often while one is blocked or unknown, and whenever the addresses change.
+func (p *Ports) Run(ctx context.Context) {
+	defer p.setAddresses(nil)
+	var shared []apiv1.SourceAddress
+	for due := (time.Time{}); wait.Sleep(ctx, hostnet.PortInterval) == nil; {
+		o := p.node.Cluster.State().Protections[p.domain]
+		if o.Suspended = false; !runsOn(p.node.Name, o) { // A suspended guest keeps its ports.
+			continue
+		}
+		if o.Generation != p.generation {
+			p.watch(ctx, o)
+		} else if time.Now().Before(due) && slices.Equal(shared, p.list()) {
+			continue
+		}
+		shared, due = p.list(), time.Time{}
+		if p.check(ctx, o) {
+			due = time.Now().Add(portsInterval)
+		}
+	}
+}
+
+// watch starts recording addresses on the guest's current taps. If libvirt does not respond, Run calls it again.
+func (p *Ports) watch(ctx context.Context, o core.Protection) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	info, err := p.inspect(ctx, p.domain)
+	if err != nil {
+		return
+	}
+	addresses, err := hostnet.WatchAddresses(info.NICs, p.list())
+	if err != nil {
+		p.log.Warn("the guest's additional MAC addresses may not be announced after a move or a failover", "err", err)
+	}
+	p.setAddresses(addresses)
+	p.nics, p.generation = info.NICs, o.Generation
+}
+
+func (p *Ports) setAddresses(a *hostnet.Addresses) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.addresses.Close()
+	p.addresses = a
+}
+
+// list returns the addresses that the guest has recently used, here or on its previous host.
+func (p *Ports) list() []apiv1.SourceAddress {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.addresses != nil {
+		if list, err := p.addresses.List(); err == nil {
+			p.used = list
+		}
+	}
+	return p.used
+}
+
+// check reports whether all ports are known to forward.
+func (p *Ports) check(ctx context.Context, o core.Protection) bool {
+	own, err := hostnet.BlockedPort(ctx, p.nics)
+	if err == nil {
+		p.mu.Lock()
+		p.own = own
+		p.mu.Unlock()
+	}
+	replica, askErr := p.ask(ctx, o)
+	return cmp.Or(err, askErr) == nil && own+replica == ""
+}
+
+// ask sends the addresses to the backup host, and returns why the replica's port is blocked, or "".
+func (p *Ports) ask(ctx context.Context, o core.Protection) (why string, err error) {
+	if o.Backup == "" {
+		return "", nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
+	defer cancel()
+	why, err = p.node.Host(p.node.Cluster.State().Nodes[o.Backup]).PreparePorts(ctx, p.domain, o.Generation, p.list())
+	if err != nil && !errors.Is(err, apiv1.ErrNoDomain) { // An older host does not know the request, and never will.
+		return "", fmt.Errorf("%s did not report the state of its bridge ports: %w", o.Backup, err)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.replica.generation != o.Generation || p.replica.why == "" {
+		p.replica.since = time.Now()
+	}
+	p.replica.generation, p.replica.why = o.Generation, why
+	return why, nil
+}
+
+// Await returns nil when the guest may move, because the destination's ports forward. A host that is failing does not
+// wait, and one that is shutting down does not wait long: for their guests, a blocked port is the lesser risk.
+func (p *Ports) Await(ctx context.Context, o core.Protection) error {
+	for began := time.Now(); ; {
+		why, err := p.ask(ctx, o)
+		self, waited := p.node.Cluster.State().Nodes[p.node.Name], time.Since(began)
+		mustLeave := self.Reported || self.Leaving && (err != nil || waited >= leavingWait)
+		switch {
+		case err == nil && why == "", mustLeave:
+			return nil
+		case waited >= hostnet.MaxBlocked:
+			return cmp.Or(err, fmt.Errorf("it would be unreachable on %s, where %s even after %v; "+
+				"run hamgr check on that host for advice", o.Backup, why, hostnet.MaxBlocked))
+		}
+		if err := wait.Sleep(ctx, hostnet.PortInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// OwnProblem says that the guest's port is blocked, or returns "".
+func (p *Ports) OwnProblem() string {
+	_, runs := runsHere(p.node, p.domain)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.own == "" || !runs {
+		return ""
+	}
+	return "it is unreachable on " + p.node.Name + " while " + p.own
+}
+
+// ReplicaProblem says that the replica's port has been blocked for at least the given time, or returns "".
+func (p *Ports) ReplicaProblem(atLeast time.Duration) string {
+	o := p.node.Cluster.State().Protections[p.domain]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.replica; r.why == "" || r.generation != o.Generation || time.Since(r.since) < atLeast {
+		return ""
+	}
+	return "it would be unreachable on " + o.Backup + " while " + p.replica.why
+}

@@ -1,0 +1,171 @@
+package hostnet
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/link"
+	"github.com/mdlayher/packet"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/rtnl"
+)
+
+const (
+	// MaxAddresses is how many source addresses are remembered for a guest. The most recently used ones are kept.
+	MaxAddresses = 256
+	// addressLifetime is how long an unused address is remembered. Switches forget it within this time.
+	addressLifetime = 30 * time.Minute
+)
+
+// Addresses records the source addresses of a guest's frames, such as those of its containers. The forwarding table of
+// the bridge is not enough: it usually lacks the VLAN, and a spanning tree shortens its ageing time to seconds.
+type Addresses struct {
+	lastUsed *ebpf.Map         // the time of each source's last frame; 0 if it has left the guest
+	nics     map[uint32]string // the MAC address of each interface, by the index of its tap
+	open     []io.Closer
+}
+
+// source is the key of lastUsed.
+type source struct {
+	MAC  [6]byte
+	VLAN uint16
+	Tap  uint32
+}
+
+// WatchAddresses starts recording. It begins with the known addresses, and with those that the bridges have learned.
+func WatchAddresses(nics []NIC, known []apiv1.SourceAddress) (*Addresses, error) {
+	lastUsed, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 12, ValueSize: 8, MaxEntries: 4 * MaxAddresses})
+	a := &Addresses{lastUsed: lastUsed, nics: map[uint32]string{}, open: []io.Closer{lastUsed}}
+	for i := 0; i < len(nics) && err == nil; i++ {
+		err = a.watch(nics[i], known)
+	}
+	if err != nil {
+		a.Close()
+		return nil, fmt.Errorf("record the guest's MAC addresses: %w", err)
+	}
+	return a, nil
+}
+
+func (a *Addresses) watch(n NIC, known []apiv1.SourceAddress) error {
+	tap, err := netlink.LinkByName(n.Tap)
+	if err != nil {
+		return err
+	}
+	index := uint32(tap.Attrs().Index)
+	a.nics[index] = n.MAC
+	learned, err := rtnl.ForwardingEntries(tap)
+	for _, e := range learned {
+		if !slices.Contains(parseVLANs(n.Port.Trunk), e.Vlan) {
+			e.Vlan = 0 // The bridge has added the tag.
+		}
+		if e.State&netlink.NUD_PERMANENT == 0 {
+			known = append(slices.Clip(known), apiv1.SourceAddress{NIC: n.MAC, MAC: e.HardwareAddr.String(), VLAN: e.Vlan})
+		}
+	}
+	for mac, vlan := range sourcesOf(n, known) {
+		_ = a.lastUsed.Put(source{[6]byte(mac), uint16(vlan), index}, monotonicNow()) // This fails if the map is full.
+	}
+	program, loadErr := ebpf.NewProgram(recordSources(a.lastUsed))
+	if err := errors.Join(err, loadErr); err != nil {
+		return err
+	}
+	defer program.Close()
+	dropAll := &packet.Config{Filter: []bpf.RawInstruction{{Op: unix.BPF_RET | unix.BPF_K}}}
+	socket, err := packet.Listen(&net.Interface{Index: int(index)}, packet.Raw, unix.ETH_P_ALL, dropAll)
+	if err != nil {
+		return err
+	}
+	a.open = append(a.open, socket)
+	return link.AttachSocketFilter(socket, program)
+}
+
+// recordSources returns a socket filter that updates lastUsed, and passes no frame to the socket. An address that is the
+// source of a frame for the guest is now in use elsewhere, so announcing it would divert another machine's traffic.
+func recordSources(lastUsed *ebpf.Map) *ebpf.ProgramSpec {
+	const packetType, hasVLAN, vlanTag, device = 4, 20, 24, 40 // offsets in struct __sk_buff
+	const key, value = -24, -8                                 // offsets on the stack
+	const frame, tmp, stack = asm.R6, asm.R0, asm.RFP
+	return &ebpf.ProgramSpec{Type: ebpf.SocketFilter, License: "Apache-2.0", Instructions: asm.Instructions{
+		asm.Mov.Reg(frame, asm.R1), // key.MAC
+		asm.Mov.Imm(asm.R2, sourceOffset), asm.Mov.Reg(asm.R3, stack), asm.Add.Imm(asm.R3, key), asm.Mov.Imm(asm.R4, 6),
+		asm.FnSkbLoadBytes.Call(),
+		asm.LoadMem(tmp, frame, vlanTag, asm.Word), asm.And.Imm(tmp, 0xfff), // key.VLAN
+		asm.LoadMem(asm.R1, frame, hasVLAN, asm.Word), asm.Mul.Reg(tmp, asm.R1), asm.StoreMem(stack, key+6, tmp, asm.Half),
+		asm.LoadMem(tmp, frame, device, asm.Word), asm.StoreMem(stack, key+8, tmp, asm.Word), // key.Tap
+
+		asm.Mov.Imm(asm.R7, 0), // the value
+		asm.LoadMem(tmp, frame, packetType, asm.Word), asm.JEq.Imm(tmp, unix.PACKET_OUTGOING, "lookup"),
+		asm.FnKtimeGetNs.Call(), asm.Mov.Reg(asm.R7, tmp),
+
+		asm.LoadMapPtr(asm.R1, lastUsed.FD()).WithSymbol("lookup"), asm.Mov.Reg(asm.R2, stack), asm.Add.Imm(asm.R2, key),
+		asm.FnMapLookupElem.Call(), asm.JEq.Imm(tmp, 0, "add"),
+		asm.StoreMem(tmp, 0, asm.R7, asm.DWord), asm.Ja.Label("done"),
+
+		asm.JEq.Imm(asm.R7, 0, "done").WithSymbol("add"), asm.StoreMem(stack, value, asm.R7, asm.DWord),
+		asm.LoadMapPtr(asm.R1, lastUsed.FD()), asm.Mov.Reg(asm.R2, stack), asm.Add.Imm(asm.R2, key),
+		asm.Mov.Reg(asm.R3, stack), asm.Add.Imm(asm.R3, value), asm.Mov.Imm(asm.R4, unix.BPF_ANY),
+		asm.FnMapUpdateElem.Call(),
+		asm.Mov.Imm(tmp, 0).WithSymbol("done"), asm.Return(),
+	}}
+}
+
+func monotonicNow() time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // This clock always exists.
+	return time.Duration(now.Nano())
+}
+
+// List returns the recent addresses in a fixed order, and forgets the others. It omits the untagged address of each
+// interface, which is always announced.
+func (a *Addresses) List() ([]apiv1.SourceAddress, error) { return a.listAt(monotonicNow()) }
+
+func (a *Addresses) listAt(now time.Duration) (list []apiv1.SourceAddress, err error) {
+	used, entries := map[source]time.Duration{}, a.lastUsed.Iterate()
+	for key, at := (source{}), time.Duration(0); entries.Next(&key, &at); {
+		used[key] = at
+	}
+	for _, s := range slices.SortedFunc(maps.Keys(used), func(a, b source) int { return cmp.Compare(used[b], used[a]) }) {
+		address := apiv1.SourceAddress{NIC: a.nics[s.Tap], MAC: net.HardwareAddr(s.MAC[:]).String(), VLAN: int(s.VLAN)}
+		switch {
+		case used[s] == 0, now-used[s] > addressLifetime, len(list) == MaxAddresses:
+			_ = a.lastUsed.Delete(s) // The next call tries again.
+		case address.MAC != address.NIC || s.VLAN != 0:
+			list = append(list, address)
+		}
+	}
+	slices.SortFunc(list, func(a, b apiv1.SourceAddress) int {
+		return cmp.Or(cmp.Compare(a.NIC, b.NIC), cmp.Compare(a.MAC, b.MAC), a.VLAN-b.VLAN)
+	})
+	return list, entries.Err()
+}
+
+// Close stops recording. a may be nil.
+func (a *Addresses) Close() {
+	for i := 0; a != nil && i < len(a.open); i++ {
+		a.open[i].Close()
+	}
+}
+
+// sourcesOf yields the valid addresses of a list that belong to an interface, with their VLANs.
+func sourcesOf(n NIC, list []apiv1.SourceAddress) iter.Seq2[net.HardwareAddr, int] {
+	return func(yield func(net.HardwareAddr, int) bool) {
+		for _, s := range list {
+			if mac, _ := net.ParseMAC(s.MAC); s.NIC == n.MAC && len(mac) == 6 && !yield(mac, s.VLAN) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package hostnet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/rtnl"
+)
+
+// A spanning tree blocks each new port for twice its forward delay, and the kernel offers no way to exempt a port.
+
+const (
+	// MaxBlocked is how long a port may take to forward. The longest forward delay that IEEE 802.1D allows is 30 s.
+	MaxBlocked = 70 * time.Second
+	// PortInterval is how often a blocked port is checked.
+	PortInterval = 500 * time.Millisecond
+	// minForwardDelay is the kernel's minimum, which libvirt's own networks use.
+	minForwardDelay = 2 * time.Second
+)
+
+// BlockedPort describes the first tap whose bridge port does not forward, or returns "" if there is none. It ignores
+// taps that are down or detached, because waiting would not help them.
+func BlockedPort(ctx context.Context, nics []NIC) (string, error) {
+	for _, n := range nics {
+		state, err := portState(ctx, n)
+		if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) {
+			return "", fmt.Errorf("read the state of port %s: %w", n.Tap, err)
+		}
+		if state != "" && state != "forwarding" {
+			return fmt.Sprintf("the spanning tree of %s blocks port %s (%s)", cmp.Or(n.Bridge, BridgeOf(n.Tap)), n.Tap, state), nil
+		}
+	}
+	return "", nil
+}
+
+func portState(ctx context.Context, n NIC) (string, error) {
+	tap, err := netlink.LinkByName(n.Tap)
+	switch {
+	case err != nil || tap.Attrs().Flags&net.FlagUp == 0:
+		return "", err
+	case n.OpenVSwitch:
+		out, err := vsctl(ctx, "--if-exists", "get", "Port", n.Tap, "status:stp_state", "rstp_status:rstp_port_state")
+		return ovsBlocked.FindString(strings.ToLower(string(out))), err
+	case tap.Attrs().MasterIndex == 0:
+		return "", nil
+	}
+	bridge, err := netlink.LinkByIndex(tap.Attrs().MasterIndex)
+	if !isBridge(bridge) || bridge.Attrs().Flags&net.FlagUp == 0 {
+		return "", err
+	}
+	return rtnl.PortState(tap)
+}
+
+// ovsBlocked omits "disabled", with which Open vSwitch also describes the ports that are exempt from the protocol.
+var ovsBlocked = regexp.MustCompile("listening|learning|blocking|discarding")
+
+// SpanningTrees warns about the bridges of these interfaces that block a new port for more than a few seconds.
+func SpanningTrees(ctx context.Context, nics ...NIC) (found finding.List, err error) {
+	var links linkList
+	if links, err = rtnl.LinkList(); err != nil {
+		return nil, err
+	}
+	for _, n := range nics {
+		s, err := links.segmentOf(ctx, n)
+		if err != nil || s == nil {
+			continue // The other checks report a bridge that is missing or cannot be read.
+		}
+		delay, command, err := s.spanningTree(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if len(s.uplinks) > 1 {
+			command += fmt.Sprintf(", but only if %s cannot form a loop", s.uplinks)
+		}
+		if delay > minForwardDelay {
+			found = append(found, finding.Warn(finding.BridgeSpanningTree, "has a spanning tree on %s, so a guest is "+
+				"unreachable for up to %v after a boot or an early failover, and a move may wait as long", s.name(), 2*delay).
+				Advise("to turn it off, run %s", command))
+		}
+	}
+	return found.Sorted(), nil
+}
+
+// spanningTree returns the forward delay of the bridge, or 0, and a command that disables it without detaching any tap.
+func (s *segment) spanningTree(ctx context.Context) (delay time.Duration, command string, err error) {
+	if !isBridge(s.bridge) { // RSTP is not reported, because it recognizes the port of a guest within 3 s.
+		out, err := vsctl(ctx, "--if-exists", "get", "Bridge", s.name(), "stp_enable", "other_config:stp-forward-delay")
+		if enabled, seconds, _ := strings.Cut(string(out), "\n"); enabled == "true" {
+			delay, _ = time.ParseDuration(cmp.Or(strings.Trim(seconds, "\"\n"), "15") + "s")
+		}
+		return delay, "ovs-vsctl set Bridge " + s.name() + " stp_enable=false", err
+	}
+	command = "ip link set " + s.name() + " type bridge stp_state 0"
+	state, _ := os.ReadFile(fmt.Sprint(networkManagerDevices, s.bridge.Attrs().Index)) // It may not be installed.
+	if m := networkManagerProfile.FindSubmatch(state); m != nil {
+		command = fmt.Sprintf("nmcli connection modify %s bridge.stp no && %s", m[1], command)
+	} else {
+		command += " (and save that in the host's network configuration)"
+	}
+	delay, err = rtnl.ForwardDelay(s.bridge)
+	return delay, command, err
+}
+
+// NetworkManager has a state file for each interface index, with the profile of a device that it has created itself.
+var (
+	networkManagerDevices = "/run/NetworkManager/devices/"
+	networkManagerProfile = regexp.MustCompile(`(?s)connection-uuid=([0-9a-f-]+)\n.*nm-owned=true`)
+)

@@ -1,0 +1,130 @@
+package testbed
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/alarm"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/netspace"
+)
+
+// portStates prints the state of each tap's bridge port.
+const portStates = `bridge link | grep -E ": (hs|vnet)" | grep -o "state [a-z]*"`
+
+// spanningTree turns the protocol on. A new port is blocked for twice the delay, in centiseconds.
+func spanningTree(t *testing.T, b *Bed, delay int) (turnOff func()) {
+	set := func(state int) {
+		for _, host := range b.Nodes() {
+			onHost(t, b, host, fmt.Sprint("ip link set br0 type bridge forward_delay ", delay, " stp_state ", state))
+		}
+	}
+	set(1)
+	return func() { set(0) }
+}
+
+func wantForwarding(t *testing.T, b *Bed, to string) {
+	t.Helper()
+	if got := strings.TrimSpace(saidOn(t, b, to, portStates)); got != "state forwarding" {
+		t.Fatalf("g1 has moved to %s, where its port is in %s", to, got)
+	}
+}
+
+func wantNoDegradedAlarm(t *testing.T, b *Bed, except int) {
+	t.Helper()
+	alarms, err := b.Alarms()
+	must(t, err)
+	for _, a := range alarms[except:] {
+		if a.Event.Type == alarm.Degraded {
+			t.Errorf("got the alarm %+v", a)
+		}
+	}
+}
+
+// setReplicaPort is followed by a port state. The kernel accepts it only while it runs no spanning tree itself.
+const setReplicaPort = "bridge link set dev $(ls /sys/class/net/br0/brif | grep ^hs) state "
+
+// TestMoveWaitsForThePort blocks the replica's port as a spanning tree does. TestRestart covers live migration.
+func TestMoveWaitsForThePort(t *testing.T) {
+	b, c := protectedGuest(t)
+	earlier, _ := b.Alarms() // There may be no file yet.
+	p := protectedNow(t, b)
+	onHost(t, b, p.Backup, setReplicaPort+"0")
+	if said, err := b.Hamgr(t.Context(), "h1", "move", "g1", "--timeout", "2s"); err == nil {
+		t.Fatalf("g1 has moved to a blocked port: %s", said)
+	}
+	await(t, b, "the move waits", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g.Moving && g.Stats != nil && strings.Contains(g.Stats.BlockedPort, "unreachable on "+p.Backup)
+	})
+	waitAnswers(t, c, 20)
+	onHost(t, b, p.Backup, setReplicaPort+"3")
+	runsOn(t, b, p.Backup)
+	waitAnswers(t, c, 20)
+	verdict(t, c)
+	wantNoDegradedAlarm(t, b, len(earlier))
+
+	turnOff := spanningTree(t, b, 1500)
+	for _, args := range [][]string{{"check"}, {"check", "g1"}} {
+		if said, _ := b.Hamgr(t.Context(), "h1", args...); !strings.Contains(said, "ip link set br0 type bridge stp_state 0") {
+			t.Errorf("hamgr %s does not warn:\n%s", args, said)
+		}
+	}
+	turnOff()
+	tell(t, b, "h1", "unprotect", "g1")
+}
+
+// containerMAC is an address that g1 uses once, like an idle container.
+var containerMAC = net.HardwareAddr{2, 0x42, 0, 0, 0, 1}
+
+// awaitContainerAt waits until the switch has containerMAC at a host's port.
+func awaitContainerAt(t *testing.T, b *Bed, host string) {
+	t.Helper()
+	until(t, b, func() error {
+		return netspace.Of(b.Switch().Pid(), func() error {
+			port, err := netlink.LinkByName(b.Host(host).Port("guest"))
+			if err != nil {
+				return err
+			}
+			known, err := netlink.NeighList(port.Attrs().Index, unix.AF_BRIDGE)
+			if !slices.ContainsFunc(known, func(n netlink.Neigh) bool { return slices.Equal(n.HardwareAddr, containerMAC) }) {
+				return fmt.Errorf("the switch does not have %s at the port of %s (%w)", containerMAC, host, err)
+			}
+			return nil
+		})
+	})
+}
+
+func sendAsContainer(t *testing.T, b *Bed, host string) {
+	t.Helper()
+	tap := strings.Fields(saidOn(t, b, host, "virsh -q domiflist g1"))[0]
+	must(t, netspace.Of(b.Host(host).Pid(), func() error {
+		asGuest, err := input.Inject(tap)
+		if err != nil {
+			return err
+		}
+		defer asGuest.Close()
+		_, err = asGuest.Write(slices.Concat([]byte("\xff\xff\xff\xff\xff\xff"), containerMAC, []byte{0x88, 0xb5}, make([]byte, 46)))
+		return err
+	}))
+	awaitContainerAt(t, b, host)
+}
+
+// TestIdleContainerFollowsTheGuest checks the switch after two moves and a failover.
+func TestIdleContainerFollowsTheGuest(t *testing.T) {
+	b := running(t)
+	sendAsContainer(t, b, b.copies(t)[0])
+	tell(t, b, "h1", "protect", "g1")
+	p := protectedNow(t, b)
+	for _, args := range [][]string{{"move", "g1"}, {"move", "g1"}, {"failover", "g1", "--now", "--yes"}} {
+		order(t, b, "h1", args...)
+		p = protectedAfter(t, b, p.Generation)
+		awaitContainerAt(t, b, p.Primary)
+	}
+}
