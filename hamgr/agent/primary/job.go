@@ -47,6 +47,7 @@ type Job struct {
 	connections *guestwatch.Connections
 	reach       *guestwatch.Reachability
 	ports       *guestwatch.Ports
+	changes     *replication.Changes
 
 	adopt    bool          // an earlier process may have had the guest
 	restored *core.Command // see Restored
@@ -68,7 +69,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 		orders: &orders{node: n, known: known, order: &o, changed: make(chan struct{})},
 		stats:  replication.NewStats(), disks: diskmirror.NewTracker(n, name, log), events: guestwatch.NewEventLog(),
 		connections: guestwatch.NewConnections(n, name, o.UUID, log), reach: guestwatch.NewReachability(n, name, log),
-		ports: guestwatch.NewPorts(n, name, log),
+		ports: guestwatch.NewPorts(n, name, log), changes: replication.NewChanges(),
 	}
 	j.verifier = j.disks.NewVerifier(ctx, j.orders.Policy)
 	j.clock = guestwatch.NewClock(n, name, log, j.stats.Paused)
@@ -89,7 +90,7 @@ func New(n *node.Node, known core.State, o core.Protection, adopt bool) *Job {
 	}
 	j.sessions = &sessions{lifetime: ctx, network: j.network, guest: replication.Guest{
 		Node: n, Log: log, Cluster: managers{j.orders, j.reporter}, Output: j.network, QEMU: process,
-		Changes: replication.NewChanges(), Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
+		Changes: j.changes, Disks: j.disks, Events: j.events, Stats: j.stats, Unreachable: j.reach.Problem,
 		BackupNetwork: j.backupNetworkProblem, AwaitPorts: j.ports.Await,
 	}}
 	j.machine = &machine{

@@ -57,7 +57,10 @@ func TestMoveIsHiddenUntilThePortForwards(t *testing.T) {
 		if status, alarm := j.Stats().BlockedPort, j.backupNetworkProblem("h2"); !strings.Contains(status, "h2") || alarm != "" {
 			t.Errorf("got the status %q and the alarm %q, want only a status", status, alarm)
 		}
-		simulate(time.Second)
+		if simulate(2 * time.Second); j.Order().Moving {
+			t.Error("the move does not wait for the guest's last changes")
+		}
+		simulate(10 * time.Second) // No session sends them, so that wait expires.
 		if request, _ := j.orders.pendingMove(); !j.Order().Moving || request != nil || len(c.proposed) > 0 {
 			t.Errorf("got %+v and the commands %v, want the move to proceed", j.Order(), c.proposed)
 		}
