@@ -152,14 +152,18 @@ func stallSPICEViewer(t *testing.T, b *Bed) {
 	converse(t, spiceChannel(t, b, displayChannel, greeting[headerSize:]), start, 1)
 }
 
-// TestStalledSPICEViewer stalls a viewer during the checkpoints. The guest's blinking cursor causes the updates.
+// TestStalledSPICEViewer stalls one viewer before the initial sync, and another during the checkpoints. The guest's
+// blinking cursor causes the updates.
 func TestStalledSPICEViewer(t *testing.T) {
 	b := own(t, Options{Hosts: 3, SPICE: true, Config: slowHosts}, 3)
 	startEdited(t, b, withDisplay("spice"))
+	stallSPICEViewer(t, b)
 	traffic := protect(t, b)
 	before := protectedNow(t, b)
 	for round := 1; round <= 2; round++ {
-		stallSPICEViewer(t, b)
+		if round > 1 {
+			stallSPICEViewer(t, b)
+		}
 		awaitOn(t, b, "h1", fmt.Sprintf("test $(grep -c 'SPICE viewer\\|QEMU hangs' /var/log/lab/hamgr.log) -ge %d", round))
 		waitAnswers(t, traffic, 20)
 		if now := protectedNow(t, b); now.Generation != before.Generation || now.Phase != core.Protected {

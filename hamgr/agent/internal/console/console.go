@@ -121,17 +121,20 @@ func (s *Sessions) Exchange(ctx context.Context, guest string, q apiv1.ConsoleRe
 			return nil, fmt.Errorf("%s did not accept the input: %w", guest, err)
 		}
 		return nil, nil
-	case job.State().detached:
-		return nil, apiv1.Failure(apiv1.CodeMoving, "", "%s is moving to another host; connect the viewer again", guest)
-	case len(q.Input) > 0:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is paused, and has not received the input", guest)
+	case len(q.Input) == 0 && !now.detached:
+		select {
+		case <-now.arrived:
+		case <-job.Done():
+		case <-time.After(pollTime):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
-	select {
-	case <-now.arrived:
-	case <-job.Done():
-	case <-time.After(pollTime):
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if job.State().detached {
+		return nil, apiv1.Failure(apiv1.CodeMoving, "", "%s is moving to another host; connect the viewer again", guest)
+	}
+	if len(q.Input) > 0 {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is paused, and has not received the input", guest)
 	}
 	job.Update(func(s *session) { output, s.output = s.output, nil })
 	wait.Notify(now.fetched)

@@ -111,7 +111,9 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 		}
 		polled := make(chan time.Duration, 1)
 		go func() {
-			_, _ = s.Exchange(t.Context(), "g1", q)
+			if _, err := s.Exchange(t.Context(), "g1", q); err == nil {
+				t.Error("the waiting request has not reported the move")
+			}
 			polled <- time.Since(began)
 		}()
 		synctest.Wait()
@@ -125,8 +127,10 @@ func TestMoveDisconnectsOnlyTheGuestsDisplays(t *testing.T) {
 			t.Errorf("QEMU got %v, want the end of the connection", err)
 		}
 		s.ResumeInput("g1")
+		began = time.Now()
 		_, outputErr := s.Exchange(t.Context(), "g1", q)
-		took, inputErr := press(t.Context(), &s, q)
+		_, inputErr := press(t.Context(), &s, q)
+		took := time.Since(began)
 		for _, err := range []error{outputErr, inputErr} {
 			if err == nil || apiv1.AsError(err).Code != apiv1.CodeMoving || took > 0 {
 				t.Errorf("got %v after %v, want to hear of the move immediately", err, took)
