@@ -14,9 +14,10 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// fakeJob is a QEMU with one mirror job that has nothing left to copy.
+// fakeJob is a QEMU with one mirror job.
 type fakeJob struct {
 	paused, cancelled bool
+	dirty             bool             // its bitmap has marks until it is resumed
 	resumesNeeded     int              // until the job reports that it is in sync
 	refusals          map[string]error // by command
 }
@@ -31,10 +32,13 @@ func (q *fakeJob) answer(command string, _ json.RawMessage, _ []*os.File) (any, 
 	case "job-pause":
 		q.paused = true
 	case "job-resume":
-		q.paused, q.resumesNeeded = false, max(0, q.resumesNeeded-1)
+		q.paused, q.dirty, q.resumesNeeded = false, false, max(0, q.resumesNeeded-1)
 	case "block-job-cancel":
 		q.cancelled = true
 	case "query-named-block-nodes":
+		if q.dirty {
+			return json.RawMessage(`[{"dirty-bitmaps": [{"count": 65536}]}]`), nil
+		}
 		return json.RawMessage(`[{"node-name": "vda", "dirty-bitmaps": [{"name": "` + Changes + `"}]}]`), nil
 	case "query-block-exports":
 		return []any{}, nil
@@ -52,13 +56,16 @@ func (q *fakeJob) answer(command string, _ json.RawMessage, _ []*os.File) (any, 
 }
 
 func TestParkWaitsUntilTheJobIsInSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		q := &fakeJob{resumesNeeded: 2}
-		check.Must(t, Park(t.Context(), q.client()))
-		if !q.paused || q.resumesNeeded > 0 {
-			t.Errorf("got %+v, want a job that is paused and in sync", q)
-		}
-	})
+	for _, q := range []*fakeJob{{resumesNeeded: 2}, {dirty: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			check.Must(t, Park(ctx, q.client()))
+			if !q.paused || q.dirty || q.resumesNeeded > 0 {
+				t.Errorf("got %+v, want a job that is paused and in sync", q)
+			}
+		})
+	}
 }
 
 func TestUnknownCommandIsAnError(t *testing.T) {
@@ -68,6 +75,8 @@ func TestUnknownCommandIsAnError(t *testing.T) {
 		resumesNeeded int
 	}{
 		{"job-pause", Park, 0},
+		{"query-named-block-nodes", Park, 0},
+		{"job-resume", Park, 1},
 		{"job-resume", Stop, 0},
 		{"block-job-cancel", Stop, 0},
 		{"block-job-cancel", Stop, 1},

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net"
@@ -71,11 +72,16 @@ func listenUnix(t *testing.T) net.Listener {
 	return listener
 }
 
-// viewAcrossAMove sends first, "!" and, once it has been disconnected, "c". It returns the warnings.
-func viewAcrossAMove(t *testing.T, d *movingDisplay, first string) string {
+func serveDisplayAPI(t *testing.T, d *movingDisplay) *client.Client {
 	server := &httptest.Server{Listener: listenUnix(t), Config: &http.Server{Handler: d}}
 	server.Start()
-	defer server.Close()
+	t.Cleanup(server.Close)
+	return client.NewSocketClient(server.Listener.Addr().String())
+}
+
+// viewAcrossAMove sends first, "!" and, once it has been disconnected, "c". It returns the warnings.
+func viewAcrossAMove(t *testing.T, d *movingDisplay, first string) string {
+	remote := remoteConsole{client: serveDisplayAPI(t, d), guest: "web1", vnc: true}
 	listener := listenUnix(t)
 	viewer, err := net.Dial("unix", listener.Addr().String())
 	check.Must(t, err)
@@ -89,7 +95,6 @@ func viewAcrossAMove(t *testing.T, d *movingDisplay, first string) string {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		remote := remoteConsole{client: client.NewSocketClient(server.Listener.Addr().String()), guest: "web1", vnc: true}
 		(&App{ErrOut: &warnings}).serveViewer(t.Context(), remote, accepted)
 	}()
 	check.Until(t, "the first input arrives", func() bool { return d.received() == first })
@@ -125,5 +130,22 @@ func TestViewerInputIsNotContinuedIfThatIsUnsafe(t *testing.T) {
 		if got := d.received(); got != c.first || !strings.Contains(warnings, "was disconnected") {
 			t.Errorf("%s: got the input %q and the warnings %q, want a disconnection", name, got, warnings)
 		}
+	}
+}
+
+func TestViewerInputOutlastsItsRelayAndAPause(t *testing.T) {
+	d := &movingDisplay{consoles: []string{""}}
+	remote := remoteConsole{client: serveDisplayAPI(t, d), guest: "web1", vnc: true, unsent: &unsentInput{}}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := remote.send(ended, "0", []byte("a")); err != nil || d.received() != "a" {
+		t.Errorf("got the input %q and error %v, want the request to be completed", d.received(), err)
+	}
+	key := apiv1.ConsoleRequest{Input: []byte("a")}
+	if got := remote.timeout(key); got <= apiv1.MaxInputDelay {
+		t.Errorf("got a timeout of %v, which is shorter than the host may hold a key", got)
+	}
+	if remote.timeout(apiv1.ConsoleRequest{}) != responseTimeout || (remoteConsole{}).timeout(key) != responseTimeout {
+		t.Error("a dead host would be noticed late")
 	}
 }

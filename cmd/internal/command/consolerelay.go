@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
@@ -24,13 +25,16 @@ type remoteConsole struct {
 	unsent *unsentInput // nil unless the console serves a viewer
 }
 
-// request has a short time limit, because a host that loses power does not close its connections.
-func (r remoteConsole) request(ctx context.Context, q apiv1.ConsoleRequest) (c apiv1.Console, err error) {
-	limit := responseTimeout
+// timeout is short, because a host that loses power does not close its connections.
+func (r remoteConsole) timeout(q apiv1.ConsoleRequest) time.Duration {
 	if r.vnc && len(q.Input) > 0 {
-		limit += apiv1.MaxInputDelay
+		return responseTimeout + apiv1.MaxInputDelay
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	return responseTimeout
+}
+
+func (r remoteConsole) request(ctx context.Context, q apiv1.ConsoleRequest) (c apiv1.Console, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout(q))
 	defer cancel()
 	err = r.client.Do(ctx, http.MethodPost, protectionPath(r.guest)+"/console", q, &c)
 	return c, err

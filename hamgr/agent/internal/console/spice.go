@@ -61,12 +61,10 @@ func disconnectViewers(pid int, displays []libvirtxml.DomainGraphic) (n int, err
 	defer unix.Close(process)
 	for _, theirs := range procEntries(pid, "fd", isSocket) {
 		fd, failed := unix.PidfdGetfd(process, theirs, 0)
-		if failed == nil {
-			if isViewer(fd, displays, pid, os.Getpid()) {
-				n, failed = n+1, unix.Shutdown(fd, unix.SHUT_RDWR)
-			}
-			unix.Close(fd)
+		if isViewer(fd, displays, pid, os.Getpid()) { // fd is -1 after a failure.
+			n, failed = n+1, unix.Shutdown(fd, unix.SHUT_RDWR)
 		}
+		unix.Close(fd)
 		err = errors.Join(err, failed)
 	}
 	return n, err

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
@@ -77,6 +78,39 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	}
 }
 
+func TestIdleSPICEServerKeepsItsViewer(t *testing.T) {
+	address, viewer := connect(t, "tcp", "127.0.0.1:0")
+	displays := []libvirtxml.DomainGraphic{{Spice: &libvirtxml.DomainGraphicSpice{Port: port(address)}}}
+	log := slog.New(slog.DiscardHandler)
+	WatchSPICE(t.Context(), log, os.Getpid(), displays) // It returns, because no thread is a SPICE server.
+	startSPICEThread(t, func() { _, _ = unix.Poll(nil, 100) })
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*stalledChecks*spiceInterval)
+		defer cancel()
+		WatchSPICE(ctx, log, os.Getpid(), displays)
+	})
+	if !isConnected(viewer) {
+		t.Error("the viewer was disconnected")
+	}
+}
+
+// startSPICEThread repeats a system call in a thread with the name of SPICE's, until the test ends.
+func startSPICEThread(t *testing.T, block func()) {
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	named := make(chan error, 1)
+	running.Go(func() {
+		const name = "/proc/thread-self/comm"
+		runtime.LockOSThread()
+		defer os.WriteFile(name, []byte("test"), 0)
+		named <- os.WriteFile(name, []byte(spiceThread), 0)
+		for t.Context().Err() == nil {
+			block()
+		}
+	})
+	check.Must(t, check.Receive(t, named, "the thread has its name"))
+}
+
 func TestSocketPairOfLibvirtIsAViewer(t *testing.T) {
 	for kind, want := range map[int]bool{unix.SOCK_STREAM: true, unix.SOCK_DGRAM: false} {
 		pair, err := unix.Socketpair(unix.AF_UNIX, kind, 0)
@@ -108,15 +142,9 @@ func TestWaitingSPICEServerLosesItsViewer(t *testing.T) {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	named := make(chan error, 1)
-	running.Go(func() {
-		runtime.LockOSThread() // The thread exits with the goroutine.
-		named <- os.WriteFile("/proc/thread-self/comm", []byte(spiceThread), 0)
-		for ctx.Err() == nil {
-			_ = unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &unix.Timespec{Nsec: int64(spiceInterval * 3)}, nil)
-		}
+	startSPICEThread(t, func() {
+		_ = unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &unix.Timespec{Nsec: int64(spiceInterval)}, nil)
 	})
-	check.Must(t, check.Receive(t, named, "the thread has its name"))
 	displays := []libvirtxml.DomainGraphic{{Spice: &libvirtxml.DomainGraphicSpice{Port: port(address)}}}
 	running.Go(func() { WatchSPICE(ctx, slog.New(slog.DiscardHandler), os.Getpid(), displays) })
 	check.Until(t, "the viewer is disconnected", func() bool { return !isConnected(viewer) })
