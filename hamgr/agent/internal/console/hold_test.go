@@ -49,6 +49,9 @@ func TestInputWaitsDuringAPause(t *testing.T) {
 			if (took-c.want).Abs() > time.Millisecond || (err != nil) != c.refused {
 				t.Errorf("%s: got error %v after %v, want a wait of %v", name, err, took, c.want)
 			}
+			if state := s.open.Running()[0].State(); state.hasUnreadInput() {
+				t.Errorf("%s: the next pause would wait for %d writers", name, state.writers)
+			}
 		})
 	}
 }

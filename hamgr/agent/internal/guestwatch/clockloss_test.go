@@ -13,7 +13,7 @@ import (
 func wantLoss(t *testing.T, c *Clock, when string, want float64) {
 	t.Helper()
 	var stats apiv1.Stats
-	if c.Describe(&stats); math.Abs(stats.ClockLoss-want) > 0.1 {
+	if c.Describe(&stats); math.Abs(stats.ClockLoss-want) > want/10 {
 		t.Errorf("%s: got a loss of %.1f s per minute, want %.1f", when, stats.ClockLoss, want)
 	}
 }
