@@ -46,6 +46,8 @@ func port(a net.Addr) int { return a.(*net.TCPAddr).Port }
 func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	plain, plainViewer := connect(t, "tcp", "127.0.0.1:0")
 	secure, secureViewer := connect(t, "tcp", ":0")
+	plain6, plainViewer6 := connect(t, "tcp", ":0")
+	secure4, secureViewer4 := connect(t, "tcp", "127.0.0.1:0")
 	socket, localViewer := connect(t, "unix", filepath.Join(t.TempDir(), "spice"))
 	vnc, vncViewer := connect(t, "tcp", "127.0.0.1:0")
 	_, serialPort := connect(t, "tcp", ":0")
@@ -56,6 +58,7 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 	defer unix.Close(pair[1])
 	n, _ := disconnectViewers(os.Getpid(), []libvirtxml.DomainGraphic{ // Closing sockets may cause errors.
 		{VNC: &libvirtxml.DomainGraphicVNC{Port: port(vnc)}},
+		{Spice: &libvirtxml.DomainGraphicSpice{Port: port(plain6), TLSPort: port(secure4)}},
 		{Spice: &libvirtxml.DomainGraphicSpice{
 			Port: port(plain), TLSPort: port(secure),
 			Listeners: []libvirtxml.DomainGraphicListener{
@@ -63,10 +66,10 @@ func TestOnlySPICEViewersAreDisconnected(t *testing.T) {
 			},
 		}},
 	})
-	if n != 3 {
-		t.Errorf("got %d disconnections, want 3", n)
+	if n != 5 {
+		t.Errorf("got %d disconnections, want 5", n)
 	}
-	for i, viewer := range []net.Conn{plainViewer, secureViewer, localViewer} {
+	for i, viewer := range []net.Conn{plainViewer, secureViewer, plainViewer6, secureViewer4, localViewer} {
 		if isConnected(viewer) {
 			t.Errorf("viewer %d is still connected", i)
 		}
