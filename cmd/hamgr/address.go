@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"os/exec"
@@ -71,9 +70,8 @@ A host that is not a manager needs --token. To get a token, run hamgr token crea
 				return apiv1.Failure(apiv1.CodeFailed, "restart hamgr to start using the new address",
 					"the address of %s was changed, but hamgr could not be restarted: %s", cfg.Node, text)
 			}
-			return a.Print(map[string]string{"node": cfg.Node, "addr": addr.String()}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s now uses the address %s\n", cfg.Node, addr)
-			})
+			return a.Printf(map[string]string{"node": cfg.Node, "addr": addr.String()},
+				"%s now uses the address %s\n", cfg.Node, addr)
 		},
 	}
 	c.Flags().StringVar(&l.Path, "config", config.DefaultPath, "configuration file")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"net/url"
 	"strings"
 
@@ -38,7 +37,7 @@ URLs are shown without their credentials, path and query, because these often co
 			if err != nil {
 				return fmt.Errorf("format the configuration: %w", err)
 			}
-			return a.Print(settings, func(w io.Writer) { fmt.Fprint(w, text) })
+			return a.Printf(settings, "%s", text)
 		},
 	}
 	show.Flags().StringVar(&path, "config", config.DefaultPath, "configuration file")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"strconv"
@@ -94,9 +93,7 @@ func (a *app) begun(cmd *cobra.Command, l member.Local, cfg config.Config, hosts
 		next = "  start it:       " + todo + "\n" + next
 	}
 	l.WarnOfFailedChecks(a.ErrOut)
-	return a.Print(result, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is the first node of cluster %s, at %s.\n%s", cfg.Node, cfg.Cluster, cfg.Addr, next)
-	})
+	return a.Printf(result, "%s is the first node of cluster %s, at %s.\n%s", cfg.Node, cfg.Cluster, cfg.Addr, next)
 }
 
 func (a *app) recoverCluster() *cobra.Command {

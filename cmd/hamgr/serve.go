@@ -2,8 +2,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -72,9 +70,7 @@ func (a *app) confirmSettings(path, identityDir string) error {
 	if err := checkSettings(path, identityDir); err != nil {
 		return err
 	}
-	return a.Print(map[string]any{"file": path, "valid": true}, func(w io.Writer) {
-		fmt.Fprintf(w, "The configuration in %s is valid.\n", path)
-	})
+	return a.Printf(map[string]any{"file": path, "valid": true}, "The configuration in %s is valid.\n", path)
 }
 
 // checkSettings looks at a file before it is used. A host that is no node yet will hear of its address and of the managers when it joins.

@@ -55,10 +55,8 @@ state from its data directory. If hosts are permanently lost, keep hamgr running
 				return err
 			}
 			said := map[string]any{"file": args[0], "cluster": s.Cluster, "index": s.Index, "protections": len(s.State.Protections)}
-			return a.Print(said, func(w io.Writer) {
-				fmt.Fprintf(w, "Saved the state of cluster %s to %s (index %d, protected guests: %d)\n",
-					s.Cluster, args[0], s.Index, len(s.State.Protections))
-			})
+			return a.Printf(said, "Saved the state of cluster %s to %s (index %d, protected guests: %d)\n",
+				s.Cluster, args[0], s.Index, len(s.State.Protections))
 		},
 	}
 	c.Flags().StringVar(&dir, "data", "", "read the state from the data directory of a stopped daemon")

@@ -81,9 +81,7 @@ func (a *app) createToken() *cobra.Command {
 				return noAuthority(cfg, err)
 			}
 			result := map[string]string{"id": t.PublicID(), "node": t.Node, "token": t.String()}
-			return a.Print(result, func(w io.Writer) {
-				fmt.Fprintf(w, "Run this on %s within %v:\n  hamgr join %s\n", invitee, ttl, t)
-			})
+			return a.Printf(result, "Run this on %s within %v:\n  hamgr join %s\n", invitee, ttl, t)
 		},
 	}
 	l.Add(c)

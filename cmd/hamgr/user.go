@@ -68,9 +68,7 @@ func (a *app) removeUser() *cobra.Command {
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, "/v1/users/"+url.PathEscape(args[0]), nil, nil); err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"user": args[0], "state": "removed"}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s: access revoked\n", args[0])
-			})
+			return a.Printf(map[string]string{"user": args[0], "state": "removed"}, "%s: access revoked\n", args[0])
 		},
 	}
 }

@@ -2,8 +2,6 @@ package command
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,7 +63,7 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 		if err != nil {
 			return err
 		}
-		return a.Print(p, func(w io.Writer) { fmt.Fprint(w, describeReplica(p)) })
+		return a.Printf(p, "%s", describeReplica(p))
 	}
 	p, err := a.changeProtection(cmd.Context(), q.Domain, change)
 	if exitCode(err) == exitNotFound {
@@ -77,7 +75,7 @@ func (a *App) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 	if err != nil {
 		return err
 	}
-	return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s: options updated\n", p.Domain) })
+	return a.Printf(p, "%s: options updated\n", p.Domain)
 }
 
 const aboutModes = `Change the protection mode of a guest. The guest keeps running.
@@ -116,7 +114,7 @@ func (a *App) mode() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s is now in %s mode\n", p.Domain, p.Mode) })
+			return a.Printf(p, "%s is now in %s mode\n", p.Domain, p.Mode)
 		},
 	}
 	c.Flags().DurationVar(&limit, "timeout", modeTimeout, "how long to wait for the new mode to take effect")

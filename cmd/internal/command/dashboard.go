@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -59,8 +58,7 @@ The printed URL contains an access key. Anyone who has the key can act with your
 				hint = "From another machine, replace 127.0.0.1 with the name or address of this one.\n"
 			}
 			url := fmt.Sprintf("http://%s/?key=%s", &addr, key)
-			show := func(w io.Writer) { fmt.Fprintf(w, "%s\n%sPress Ctrl-C to stop.\n", url, hint) }
-			if err := a.Print(map[string]string{"url": url}, show); err != nil {
+			if err := a.Printf(map[string]string{"url": url}, "%s\n%sPress Ctrl-C to stop.\n", url, hint); err != nil {
 				return err
 			}
 			if !noBrowser {

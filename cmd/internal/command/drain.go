@@ -131,9 +131,7 @@ func (a *App) undrain() *cobra.Command {
 			if err := a.setDrained(cmd.Context(), args[0], "undrain", nil); err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"node": args[0], "state": "in use"}, func(w io.Writer) {
-				fmt.Fprintln(w, args[0], "is back in service")
-			})
+			return a.Printf(map[string]string{"node": args[0], "state": "in use"}, "%s is back in service\n", args[0])
 		},
 	}
 }

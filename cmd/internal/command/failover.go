@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -203,9 +202,7 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 		if err != nil {
 			return err
 		}
-		return a.Print(p, func(w io.Writer) {
-			fmt.Fprintf(w, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
-		})
+		return a.Printf(p, "%s runs on %s (generation %d)\n", p.Domain, p.Primary, p.Generation)
 	}
 	c.Flags().DurationVar(&limit, "timeout", 30*time.Second,
 		"how long to wait for the guest to run; the default restarts while a copy runs")

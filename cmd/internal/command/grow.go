@@ -2,8 +2,6 @@ package command
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"regexp"
@@ -38,10 +36,9 @@ again, unless it has overlays on shared storage. Afterwards, grow the partition 
 			if err != nil {
 				return err
 			}
-			return a.Print(g, func(w io.Writer) {
-				fmt.Fprintf(w, "%s of %s has %d MiB (before: %d); now grow its partition and file system in the guest\n",
-					g.Disk, g.Domain, g.NewBytes>>20, g.OldBytes>>20)
-			})
+			return a.Printf(g,
+				"%s of %s has %d MiB (before: %d); now grow its partition and file system in the guest\n",
+				g.Disk, g.Domain, g.NewBytes>>20, g.OldBytes>>20)
 		},
 	}
 	c.Flags().DurationVar(&job.timeout, "timeout", syncTimeout,

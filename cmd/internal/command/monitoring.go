@@ -200,8 +200,7 @@ this command. Press Ctrl-C to stop.`,
 				return err
 			}
 			url := "http://" + ln.Addr().String()
-			show := func(w io.Writer) { fmt.Fprintf(w, "%s\nPress Ctrl-C to stop.\n", url) }
-			if err := a.Print(map[string]string{"url": url}, show); err != nil {
+			if err := a.Printf(map[string]string{"url": url}, "%s\nPress Ctrl-C to stop.\n", url); err != nil {
 				return err
 			}
 			relay, m := a.relay(), http.NewServeMux()

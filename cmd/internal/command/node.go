@@ -44,9 +44,8 @@ hamgr manager remove.`,
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, nil); err != nil {
 				return err
 			}
-			return a.Print(map[string]string{"node": args[0], "state": "removed"}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s removed from the cluster\n", args[0])
-			})
+			return a.Printf(map[string]string{"node": args[0], "state": "removed"},
+				"%s removed from the cluster\n", args[0])
 		},
 	}, a.reportNode())
 }

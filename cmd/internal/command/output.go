@@ -53,6 +53,11 @@ func (a *App) Print(v any, table func(io.Writer)) error {
 	return err
 }
 
+// Printf is Print for a result whose text is a single message.
+func (a *App) Printf(v any, format string, args ...any) error {
+	return a.Print(v, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
+}
+
 // printText is Print for intermediate output. It prints nothing with -o json.
 func (a *App) printText(table func(io.Writer)) {
 	if !a.JSON() {

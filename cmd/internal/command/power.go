@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
@@ -85,7 +84,7 @@ func (a *App) powerCommand(o *powerOptions, c *cobra.Command) *cobra.Command {
 		case o.action == "stop":
 			state = "was asked to shut down"
 		}
-		return a.Print(p, func(w io.Writer) { fmt.Fprintf(w, "%s %s on %s\n", p.Domain, state, p.Primary) })
+		return a.Printf(p, "%s %s on %s\n", p.Domain, state, p.Primary)
 	}
 	return WithYesFlag(c)
 }
@@ -95,10 +94,8 @@ func (a *App) cancelPower(ctx context.Context, guest string) error {
 	if err := a.Client().Do(ctx, http.MethodDelete, protectionPath(guest)+"/power", nil, &p); err != nil {
 		return err
 	}
-	return a.Print(p, func(w io.Writer) {
-		fmt.Fprintf(w, "The %s of %s is no longer pending. A shutdown that has already begun continues.\n",
-			p.Power.Action(), p.Domain)
-	})
+	return a.Printf(p, "The %s of %s is no longer pending. A shutdown that has already begun continues.\n",
+		p.Power.Action(), p.Domain)
 }
 
 // done reports whether the request has had its effect on p.

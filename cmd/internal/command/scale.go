@@ -204,7 +204,7 @@ func (a *App) scaleRemove() *cobra.Command {
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, client.ScalePath(args[0]), nil, &g); err != nil {
 				return err
 			}
-			return a.Print(g, func(w io.Writer) { fmt.Fprintf(w, "%s: scale group removed\n", g.Name) })
+			return a.Printf(g, "%s: scale group removed\n", g.Name)
 		},
 	}
 }
@@ -369,9 +369,8 @@ func (a *App) reportGroupEnd(ctx context.Context, g apiv1.ScaleGroup, q apiv1.Sc
 		if len(q.Serve) > 0 && !slices.Contains(q.Serve, e.Target) {
 			return apiv1.Failure(apiv1.CodeFailed, seeEvents, "%s is the only active guest: %s", e.Target, e.Cause)
 		}
-		return a.Print(map[string]string{"group": g.Name, "serves": e.Target}, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is the only active guest now\n", e.Target)
-		})
+		return a.Printf(map[string]string{"group": g.Name, "serves": e.Target},
+			"%s is the only active guest now\n", e.Target)
 	}
 	return apiv1.Failure(apiv1.CodeFailed, seeEvents,
 		"scale group %s no longer exists, and no event explains why", g.Name)

@@ -151,9 +151,7 @@ A witness is a machine without guests. It provides the third vote in a cluster o
 			default:
 				message += "  start it:  " + manualStep + "\n"
 			}
-			return a.Print(map[string]string{"node": settings.Node, "cluster": settings.Cluster}, func(w io.Writer) {
-				fmt.Fprint(w, message)
-			})
+			return a.Printf(map[string]string{"node": settings.Node, "cluster": settings.Cluster}, "%s", message)
 		},
 	}
 	l.Add(c)
