@@ -33,11 +33,7 @@ func (a *app) listUsers() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the users", Args: cobra.NoArgs, Example: "  hamgr user list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			users, err := client.Get[[]apiv1.User](cmd.Context(), a.Client(), "/v1/users")
-			if err != nil {
-				return err
-			}
-			return a.Print(users, func(w io.Writer) {
+			return command.Show(cmd.Context(), a.App, "/v1/users", func(w io.Writer, users []apiv1.User) {
 				var rows [][]string
 				for _, u := range users {
 					rows = append(rows, []string{u.Name, string(u.Role), expiryCell(u.Expires)})

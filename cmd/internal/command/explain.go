@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -28,11 +27,7 @@ Without a guest name, list the cluster's problems, and the effect of each host's
 			if len(args) == 0 {
 				return a.explainCluster(cmd.Context())
 			}
-			e, err := client.Get[core.Explanation](cmd.Context(), a.Client(), protectionPath(args[0])+"/explain")
-			if err != nil {
-				return err
-			}
-			return a.Print(e, func(w io.Writer) { showExplanation(w, e) })
+			return Show(cmd.Context(), a, protectionPath(args[0])+"/explain", showExplanation)
 		},
 	}
 }
@@ -45,11 +40,7 @@ func (a *App) explainCluster(ctx context.Context) error {
 	} else {
 		a.warnf("cannot list the problems: %v", err)
 	}
-	hosts, err := client.Get[[]core.HostDeath](ctx, a.Client(), "/v1/if-dead")
-	if err != nil {
-		return err
-	}
-	return a.Print(hosts, func(w io.Writer) { showHostFailures(w, hosts) })
+	return Show(ctx, a, "/v1/if-dead", showHostFailures)
 }
 
 // showProblems prints a paragraph that lists problems, or nothing if there are none.

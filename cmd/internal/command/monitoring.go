@@ -14,7 +14,6 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/dashboard"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/config"
 )
 
@@ -25,11 +24,7 @@ func (a *App) alarm() *cobra.Command {
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs,
 		Example: "  hamgr alarm list\n  hamgr alarm list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			list, err := client.Get[[]apiv1.Alarm](cmd.Context(), a.Client(), "/v1/alarms")
-			if err != nil {
-				return err
-			}
-			return a.Print(list, func(w io.Writer) { alarmTable(w, list) })
+			return Show(cmd.Context(), a, "/v1/alarms", alarmTable)
 		},
 	}, &cobra.Command{
 		Use: "test", Short: "Send a test alarm to every receiver", Args: cobra.NoArgs,

@@ -18,11 +18,7 @@ func (a *App) node() *cobra.Command {
 	return Group(&cobra.Command{Use: "node", GroupID: "Hosts", Short: "List and manage nodes"}, &cobra.Command{
 		Use: "list", Short: "List the hosts and witnesses", Args: cobra.NoArgs, Example: "  hamgr node list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			nodes, err := a.Client().Nodes(cmd.Context())
-			if err != nil {
-				return err
-			}
-			return a.Print(nodes, func(w io.Writer) {
+			return Show(cmd.Context(), a, "/v1/nodes", func(w io.Writer, nodes []apiv1.NodeStatus) {
 				var rows [][]string
 				for _, n := range nodes {
 					rows = append(rows,

@@ -3,6 +3,7 @@ package command
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
@@ -56,6 +58,15 @@ func (a *App) Print(v any, table func(io.Writer)) error {
 // Printf is Print for a result whose text is a single message.
 func (a *App) Printf(v any, format string, args ...any) error {
 	return a.Print(v, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
+}
+
+// Show gets a resource from the API and prints it. table writes its text form.
+func Show[T any](ctx context.Context, a *App, path string, table func(io.Writer, T)) error {
+	v, err := client.Get[T](ctx, a.Client(), path)
+	if err != nil {
+		return err
+	}
+	return a.Print(v, func(w io.Writer) { table(w, v) })
 }
 
 // printText is Print for intermediate output. It prints nothing with -o json.
