@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"time"
 
@@ -143,12 +142,7 @@ func showMoves(w io.Writer, moves []core.PlannedMove) {
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
 func (a *App) moveToPreferred(ctx context.Context, move core.PlannedMove, noSeed bool) error {
-	var p core.Protection
-	q := apiv1.FailoverRequest{To: move.To, NoSeed: noSeed}
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(move.Domain)+"/failover", q, &p); err != nil {
-		return err
-	}
-	if _, err := a.waitUntilRunning(ctx, p); err != nil {
+	if err := a.runFailover(ctx, move.Domain, apiv1.FailoverRequest{To: move.To, NoSeed: noSeed}); err != nil {
 		return err
 	}
 	err := a.awaitProtected(ctx, move.Domain)

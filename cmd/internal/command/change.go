@@ -130,7 +130,7 @@ func (a *App) waitForMode(
 	for w := a.watchGuest(p.Domain); p.Mode != want || p.WantedMode != ""; {
 		onTimeout := apiv1.Failure(apiv1.CodeFailed, "check hamgr events, and journalctl -u hamgr on "+p.Primary,
 			"%s is still in %s mode: %s has not applied the change yet", p.Domain, p.Mode, p.Primary)
-		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
+		if _, err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
 		if p.WantedMode == "" && p.Mode != want {

@@ -73,11 +73,7 @@ func showDetached(w io.Writer, disks []apiv1.DiskCopy) {
 // keepCopy carries out hamgr disks --keep.
 func (a *App) keepCopy(cmd *cobra.Command, guest, host string) error {
 	ctx := cmd.Context()
-	status, err := a.Client().Status(ctx)
-	if err != nil {
-		return err
-	}
-	before, err := status.Guest(guest)
+	before, err := a.guestStatus(ctx, guest)
 	if err != nil {
 		return err
 	}
@@ -132,7 +128,7 @@ func (a *App) waitForSwitch(ctx context.Context, p core.Protection, host string)
 	for w := a.watchGuest(p.Domain); p.Chosen == host; {
 		onTimeout := apiv1.Failure(apiv1.CodeFailed, explain,
 			"%s does not run on %s yet; the switch continues in the background", p.Domain, host)
-		if err := nextProtection(ctx, w, &p, onTimeout); err != nil {
+		if _, err := nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
 		if p.Primary == host && (p.Phase == core.Off || p.Phase == core.Lost) {

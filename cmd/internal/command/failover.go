@@ -209,6 +209,16 @@ func (a *App) withFailoverRequest(q *apiv1.FailoverRequest, c *cobra.Command) *c
 	return WithYesFlag(c)
 }
 
+// runFailover sends a failover request, and waits until the guest is running. It keeps the guest's preferred host.
+func (a *App) runFailover(ctx context.Context, guest string, q apiv1.FailoverRequest) error {
+	var p core.Protection
+	err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/failover", q, &p)
+	if err == nil {
+		_, err = a.waitUntilRunning(ctx, p)
+	}
+	return err
+}
+
 // waitUntilRunning waits for a failover request to complete. p is the response to that request.
 func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Protection, error) {
 	from := p.Primary
@@ -221,13 +231,16 @@ func (a *App) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 }
 
 // waitForDestination waits until the target host of a move has a replica, and the handover has started.
-func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.Protection, error) {
+func (a *App) waitForDestination(ctx context.Context, p core.Protection) (_ core.Protection, err error) {
 	from, to := p.Primary, p.Destination
 	if to == "" {
 		return p, nil
 	}
+	onTimeout := apiv1.Failure(apiv1.CodeFailed,
+		"the guest will move when the copy completes; run hamgr status to follow it",
+		"%s is still being copied to %s", p.Domain, to)
 	now, shown, rejected := apiv1.ProtectionStatus{Protection: p}, "", to+" rejected it"
-	for w := a.watchGuest(p.Domain); p.Destination != ""; p = now.Protection {
+	for w := a.watchGuest(p.Domain); p.Destination != ""; {
 		text := cmp.Or(now.Seeding(), fmt.Sprintf("copying %s from %s to %s", p.Mode.Copies(), from, to))
 		if text != shown {
 			shown = text
@@ -236,16 +249,9 @@ func (a *App) waitForDestination(ctx context.Context, p core.Protection) (core.P
 		if p.Seed.Host != "" {
 			rejected = cmp.Or(p.Seed.Failure(), "the move was cancelled")
 		}
-		next, err := w.next(ctx)
-		if ctx.Err() != nil {
-			return p, apiv1.Failure(apiv1.CodeFailed,
-				"the guest will move when the copy completes; run hamgr status to follow it",
-				"%s is still being copied to %s", p.Domain, to)
-		}
-		if err != nil {
+		if now, err = nextProtection(ctx, w, &p, onTimeout); err != nil {
 			return p, err
 		}
-		now = next.ProtectionStatus
 	}
 	if p.Primary != to && p.Backup != to {
 		return p, apiv1.Failure(apiv1.CodeRefused, seeEvents, "%s was not moved and is %s on %s: %s",
@@ -291,16 +297,12 @@ func (a *App) waitUntilMoved(ctx context.Context, p core.Protection) (core.Prote
 			return p, apiv1.Failure(apiv1.CodeRefused, seeEvents,
 				"%s stays on %s: %s", p.Domain, from, a.whyMoveFailed(ctx, p))
 		}
-		now, err := w.next(ctx)
-		if ctx.Err() != nil {
-			return p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
-				"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary)
-		}
+		now, err := nextProtection(ctx, w, &p, apiv1.Failure(apiv1.CodeFailed, seeEvents,
+			"%s has not moved yet: it is %s on %s", p.Domain, p.Phase, p.Primary))
 		if err != nil {
 			return p, err
 		}
-		p = now.Protection
-		if why := blockedPort(now.ProtectionStatus); why != "" && p.Moving && !told {
+		if why := blockedPort(now); why != "" && p.Moving && !told {
 			fmt.Fprintf(a.ErrOut, "%s: waiting, because %s\n", p.Domain, why)
 			told = true
 		}

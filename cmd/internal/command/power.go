@@ -137,7 +137,7 @@ func (a *App) requestPower(ctx context.Context, guest string, o powerOptions) (p
 		case p.Power.Done: // It has been started again since.
 			return p, nil
 		}
-		if err := nextProtection(limited, w, &p, timeout); err != nil {
+		if _, err := nextProtection(limited, w, &p, timeout); err != nil {
 			return p, cmp.Or(ctx.Err(), err)
 		}
 	}

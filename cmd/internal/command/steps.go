@@ -51,11 +51,7 @@ func (a *App) StartGuest(ctx context.Context, guest string, limit time.Duration)
 }
 
 func (a *App) runAndProtect(ctx context.Context, guest string, q apiv1.FailoverRequest, limit time.Duration) error {
-	var p core.Protection
-	if err := a.Client().Do(ctx, http.MethodPost, protectionPath(guest)+"/failover", q, &p); err != nil {
-		return err
-	}
-	if _, err := a.waitUntilRunning(ctx, p); err != nil {
+	if err := a.runFailover(ctx, guest, q); err != nil {
 		return err
 	}
 	return a.waitProtected(ctx, guest, limit)

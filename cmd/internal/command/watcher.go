@@ -105,17 +105,19 @@ func (a *App) watchGuest(domain string) *watcher[apiv1.Guest] {
 	return &watcher[apiv1.Guest]{app: a, path: protectionPath(domain), fromStatus: fromStatus}
 }
 
-// nextProtection waits for the next state of a watched guest, and stores it in p. If ctx ends first, it returns
-// onTimeout, and p keeps the last known state.
-func nextProtection(ctx context.Context, w *watcher[apiv1.Guest], p *core.Protection, onTimeout error) error {
+// nextProtection waits for the next state of a watched guest, stores it in p, and returns the guest's whole status. If
+// ctx ends first, the error is onTimeout. After any error, p keeps the last known state.
+func nextProtection(
+	ctx context.Context, w *watcher[apiv1.Guest], p *core.Protection, onTimeout error,
+) (apiv1.ProtectionStatus, error) {
 	now, err := w.next(ctx)
 	if ctx.Err() != nil {
-		return onTimeout
+		err = onTimeout
 	}
 	if err == nil {
 		*p = now.Protection
 	}
-	return err
+	return now.ProtectionStatus, err
 }
 
 // settledAfter is how long the cluster must stay healthy before a wait for it ends. Tests shorten it.
