@@ -26,7 +26,7 @@ func (a *app) serve() *cobra.Command {
 				flags.Socket = a.Socket
 			}
 			if check {
-				return a.confirmSettings(path, flags.Identity)
+				return a.checkSettings(path, flags.Identity)
 			}
 			var last config.Config // for rescueGuests, which must not use a file that a reload has rejected
 			load := func(path string) (config.Config, error) {
@@ -65,17 +65,10 @@ func (a *app) serve() *cobra.Command {
 	return c
 }
 
-// confirmSettings implements hamgr serve --check.
-func (a *app) confirmSettings(path, identityDir string) error {
-	if err := checkSettings(path, identityDir); err != nil {
-		return err
-	}
-	return a.Printf(map[string]any{"file": path, "valid": true}, "The configuration in %s is valid.\n", path)
-}
-
-// checkSettings looks at a file before it is used. A host that is no node yet will hear of its address and of the managers when it joins.
-func checkSettings(path, dir string) error {
-	cfg, err := config.Load(path, dir)
+// checkSettings implements hamgr serve --check. A host that is not a node yet learns its address and the managers when
+// it joins, so its file need not contain them.
+func (a *app) checkSettings(path, identityDir string) error {
+	cfg, err := config.Load(path, identityDir)
 	if err != nil {
 		return err
 	}
@@ -83,7 +76,10 @@ func checkSettings(path, dir string) error {
 		cfg.Addr = "192.0.2.1"
 		cfg.Managers = map[string]string{cfg.Node: cfg.Addr}
 	}
-	return cfg.Validate()
+	if err := cfg.Validate(); err != nil {
+		return err
+	}
+	return a.Printf(map[string]any{"file": path, "valid": true}, "The configuration in %s is valid.\n", path)
 }
 
 // configuration is the file with what was given on the command line over it.

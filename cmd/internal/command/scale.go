@@ -65,14 +65,16 @@ func (o *scaleOptions) addFlags(c *cobra.Command) {
 		"client-side bridge, for guests that perform NAT; specify each guest's external address with --own")
 }
 
-func (o *scaleOptions) request(group string, members []string) (apiv1.ScaleCreateRequest, error) {
+func (a *App) createGroup(
+	ctx context.Context, o scaleOptions, group string, members []string,
+) (g apiv1.ScaleGroup, err error) {
 	q := o.q
 	q.Group, q.Members, q.Own = group, members, map[string][]string{}
 	q.WatchSeconds = new(int(o.observe / time.Second))
 	for _, text := range o.own {
 		guest, address, ok := strings.Cut(text, "=")
 		if !ok {
-			return q, apiv1.Failure(apiv1.CodeBadRequest, "",
+			return g, apiv1.Failure(apiv1.CodeBadRequest, "",
 				"invalid --own %q: must be GUEST=ADDRESS, such as fw2=192.0.2.7", text)
 		}
 		q.Own[guest] = append(q.Own[guest], address)
@@ -80,11 +82,12 @@ func (o *scaleOptions) request(group string, members []string) (apiv1.ScaleCreat
 	if o.auto != "" {
 		n, err := fmt.Sscanf(o.auto, "%d..%d", &q.Least, &q.Most)
 		if n != 2 || err != nil || q.Least < 1 || q.Most < q.Least {
-			return q, apiv1.Failure(apiv1.CodeBadRequest, "",
+			return g, apiv1.Failure(apiv1.CodeBadRequest, "",
 				"invalid --auto %q: must be MIN..MAX, such as 1..3", o.auto)
 		}
 	}
-	return q, nil
+	err = a.Client().Do(ctx, http.MethodPost, "/v1/scale-groups", q, &g)
+	return g, err
 }
 
 func (a *App) scaleCreate() *cobra.Command {
@@ -112,17 +115,6 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 	o.addFlags(c)
 	c.Flags().StringVar(&o.auto, "auto", "", "scale automatically between MIN..MAX active guests, such as 1..3")
 	return c
-}
-
-func (a *App) createGroup(
-	ctx context.Context, o scaleOptions, group string, members []string,
-) (g apiv1.ScaleGroup, err error) {
-	q, err := o.request(group, members)
-	if err != nil {
-		return g, err
-	}
-	err = a.Client().Do(ctx, http.MethodPost, "/v1/scale-groups", q, &g)
-	return g, err
 }
 
 func (a *App) scaleReplace() *cobra.Command {
