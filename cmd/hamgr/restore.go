@@ -54,7 +54,11 @@ can read, require --trust-definition.`,
 
 func (a *app) restore() *cobra.Command {
 	j := &backupJob{app: a}
-	c := restoreCommand("hamgr restore")
+	return j.withRestore(restoreCommand("hamgr restore"))
+}
+
+// withRestore adds the arguments, the flags and the action that hamgr restore and hamgr rollback share.
+func (j *backupJob) withRestore(c *cobra.Command) *cobra.Command {
 	c.GroupID, c.ValidArgsFunction = "Guests", j.complete
 	c.Args = func(_ *cobra.Command, args []string) error { return checkGuestAndDirectory(args) }
 	c.RunE = func(_ *cobra.Command, args []string) error {

@@ -38,9 +38,8 @@ type rollback struct {
 func (a *app) rollback() *cobra.Command {
 	j := &backupJob{app: a}
 	j.rollback = &rollback{backupJob: j}
-	c := &cobra.Command{
-		Use: "rollback <guest> <directory>", GroupID: "Guests", ValidArgsFunction: j.complete,
-		Short: "Return a protected guest to a backup",
+	c := j.withRestore(&cobra.Command{
+		Use: "rollback <guest> <directory>", Short: "Return a protected guest to a backup",
 		Long: `Return a protected guest to a backup. Name one backup, or the directory that contains the backups to use the
 newest one. Run the command on a host that has the directory.
 
@@ -52,13 +51,7 @@ If the start fails, the guest returns to its previous definition and disks. Othe
 you delete them. If the command is interrupted, run it again.`,
 		Example: "  hamgr rollback web1 /srv/backups\n" +
 			"  hamgr rollback web1 /srv/backups/web1-20261226T013045Z --force --yes",
-		Args: func(_ *cobra.Command, args []string) error { return checkGuestAndDirectory(args) },
-		RunE: func(cmd *cobra.Command, args []string) error {
-			j.guest, j.dir = args[0], args[1]
-			return j.runRestore(cmd)
-		},
-	}
-	j.addRestoreFlags(c)
+	})
 	c.Flags().BoolVar(&j.rollback.force, "force", false, "cut the guest's power instead of shutting it down")
 	c.Flags().DurationVar(&j.rollback.timeout, "timeout", 10*time.Minute,
 		"how long to wait for each of the move, the shutdown and the protection")
