@@ -73,34 +73,22 @@ func (s *Server) awaitPowerRequest(ctx context.Context, before core.Protection) 
 }
 
 // cancelPower withdraws a pending stop or reboot.
-func (s *Server) cancelPower(r *http.Request, _ json.RawMessage) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) cancelPower(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
 	if !p.Power.Pending() {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s has no pending stop or reboot", p.Domain)
 	}
 	p.Power.Cancelled = true
 	c := core.Command{Kind: core.PowerAbandoned, Domain: p.Domain, Generation: p.Generation, Power: &p.Power}
 	c.Cause = "cancelled by " + s.user(r)
-	err = s.agree(r.Context(), c)
+	err := s.agree(r.Context(), c)
 	return s.Cluster.State().Protections[p.Domain], err
 }
 
-func (s *Server) runningDefinition(r *http.Request, _ json.RawMessage) (any, error) {
-	p, err := s.runningGuest(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) runningDefinition(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
 	return s.host(p.Primary).Definition(r.Context(), p.Domain)
 }
 
-func (s *Server) console(r *http.Request, q apiv1.ConsoleRequest) (any, error) {
-	p, err := s.runningGuest(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) console(r *http.Request, p core.Protection, q apiv1.ConsoleRequest) (any, error) {
 	return s.host(p.Primary).Console(r.Context(), p.Domain, s.user(r), q)
 }
 

@@ -14,11 +14,7 @@ import (
 
 // explain runs on the leader, and uses the same view as the leader's decisions. It asks the candidates again, because
 // the operator may just have repaired one. The hosts that would receive the next replica also start a test standby.
-func (s *Server) explain(r *http.Request, _ json.RawMessage) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, error) {
 	asked := s.View().Unfit // Taken first, because answers expire while slower hosts are asked.
 	if p.Phase != core.Solo && p.Phase != core.Syncing && p.Phase != core.Protected {
 		e, err := core.Explain(s.Cluster.State(), s.View(), p.Domain)

@@ -22,11 +22,7 @@ import (
 const askDisksTimeout = 5 * time.Second
 
 // keepCopy chooses the copy that a guest with diverged disks continues from. It deletes nothing.
-func (s *Server) keepCopy(r *http.Request, q apiv1.KeepRequest) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) keepCopy(r *http.Request, p core.Protection, q apiv1.KeepRequest) (any, error) {
 	list := "run hamgr disks " + shell.Arg(p.Domain) + " to list its copies"
 	// In this command, the field Backup names the chosen host, which may also be the primary.
 	choice := core.Command{Kind: core.CopyChosen, Domain: p.Domain, Generation: p.Generation, Backup: q.Host}

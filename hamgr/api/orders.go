@@ -17,17 +17,13 @@ import (
 )
 
 // unprotect ends a protection whatever it has come to: generation 0. Without ?force, mayUnprotect has to agree.
-func (s *Server) unprotect(r *http.Request, _ json.RawMessage) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) unprotect(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
 	if !r.URL.Query().Has("force") {
 		if err := s.mayUnprotect(r.Context(), p); err != nil {
 			return nil, err
 		}
 	}
-	err = s.agree(r.Context(), core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: s.byUser(r)})
+	err := s.agree(r.Context(), core.Command{Kind: core.Unprotect, Domain: p.Domain, Cause: s.byUser(r)})
 	if err == nil && !p.Function && s.stateOf(p.Primary) == alive {
 		// Wait until the host has released the guest's output, because the caller may stop its daemon next. The
 		// protection has ended even if the host is too slow.
@@ -42,11 +38,7 @@ const releaseTimeout = 10 * time.Second
 
 // failover moves a domain to its backup: handed over by its primary at a checkpoint, so
 // that nothing is lost, or at once, from the last one.
-func (s *Server) failover(r *http.Request, q apiv1.FailoverRequest) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
 	if p.Phase == core.Off {
 		return s.start(r, p, q)
 	}
@@ -76,7 +68,7 @@ func (s *Server) failover(r *http.Request, q apiv1.FailoverRequest) (any, error)
 	if q.Now {
 		c.Kind = core.FailOver
 	}
-	p, err = s.ordered(r, c)
+	p, err := s.ordered(r, c)
 	if errors.Is(err, core.ErrUnfenced) {
 		return nil, apiv1.Failure("unfenced", "omit --now, so that the primary host hands the guest over", "cannot force %s off %s: output is not buffered in checkpoint mode, so both copies would be on the network", p.Domain, p.Primary)
 	}
@@ -168,6 +160,19 @@ func (s *Server) protection(r *http.Request) (core.Protection, error) {
 		return p, apiv1.Failure(apiv1.CodeNotFound, "run hamgr protect "+shell.Arg(name)+" to protect it, or hamgr status to list the protected guests", "%s is not protected", name)
 	}
 	return p, nil
+}
+
+// onGuest returns a handler that decodes the request, and calls h with the protection that find returns for it.
+func onGuest[T any](
+	find func(*http.Request) (core.Protection, error), h func(*http.Request, core.Protection, T) (any, error),
+) handler {
+	return taking(func(r *http.Request, q T) (any, error) {
+		p, err := find(r)
+		if err != nil {
+			return nil, err
+		}
+		return h(r, p, q)
+	})
 }
 
 // change gives a protection other options while it is in force. All are checked before the first is changed. Another mode is only asked

@@ -60,7 +60,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/protections/{domain}/copy", apiv1.Viewer, answer(s.longPoll(s.firstCopy)),
 			"FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST " +
 				"/v1/protections. ?backup=NODE: The backup host returned by that request."},
-		{"GET /v1/protections/{domain}/explain", apiv1.Viewer, s.orStale(s.explainWithWait, s.explainStale),
+		{"GET /v1/protections/{domain}/explain", apiv1.Viewer,
+			s.orStale(onGuest(s.protection, s.explainWithWait), s.explainStale),
 			"core.Explanation: Explain a guest's state and what hamgr will do next."},
 		{"GET /v1/protections/{domain}/failovers", apiv1.Viewer, answer(s.failovers),
 			"[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not " +
@@ -101,22 +102,22 @@ func (s *Server) routes() []route {
 		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(taking(s.change)),
 			"ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the " +
 				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new replica."},
-		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(s.unprotect),
+		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(onGuest(s.protection, s.unprotect)),
 			"core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
-		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(taking(s.failover)),
+		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.failover)),
 			"FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the " +
 				"destination the guest's preferred host."},
 		{"POST /v1/protections/{domain}/stop", apiv1.Operator, s.afterCatchUp(s.power(false)),
 			"PowerRequest -> core.Protection: Shut a guest down. The shutdown continues in the background."},
 		{"POST /v1/protections/{domain}/reboot", apiv1.Operator, s.afterCatchUp(s.power(true)),
 			"PowerRequest -> core.Protection: Reboot a guest. The reboot continues in the background."},
-		{"DELETE /v1/protections/{domain}/power", apiv1.Operator, s.onLeader(s.cancelPower),
+		{"DELETE /v1/protections/{domain}/power", apiv1.Operator, s.onLeader(onGuest(s.protection, s.cancelPower)),
 			"core.Protection: Cancel a pending stop or reboot. A shutdown that the guest has begun continues."},
 		{"POST /v1/protections/{domain}/grow", apiv1.Operator, s.afterCatchUp(taking(s.grow)),
 			"GrowRequest -> Growth: Enlarge a disk of a guest that is solo."},
-		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(taking(s.console)),
+		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(onGuest(s.runningGuest, s.console)),
 			"ConsoleRequest -> Console: Open or use a guest's serial console or display. Witnesses are refused."},
-		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(taking(s.keepCopy)),
+		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(onGuest(s.protection, s.keepCopy)),
 			"KeepRequest -> core.Protection: Choose between a guest's diverged copies. The switch continues in " +
 				"the background."},
 		{"POST /v1/protections/{domain}/rehearsal", apiv1.Operator, s.afterCatchUp(taking(s.rehearse)),
@@ -154,7 +155,8 @@ func (s *Server) routes() []route {
 			s.decided(maxState, s.sealingState(s.lead(false, taking(s.restoreState)))),
 			"RestoreRequest -> RestoreResult: Restore an exported cluster state."},
 
-		{"GET /v1/protections/{domain}/definition", onlyHosts, s.afterCatchUp(s.runningDefinition),
+		{"GET /v1/protections/{domain}/definition", onlyHosts,
+			s.afterCatchUp(onGuest(s.runningGuest, s.runningDefinition)),
 			"string: Get the domain XML of a running guest from its host. The response contains secrets."},
 		{"POST /v1/guests/{domain}/disk-move", onlyHosts, s.afterCatchUp(taking(s.moveDisks)),
 			"DiskMoveRequest -> DiskMove: Move a guest's disks out of disk_dir. Repeat the request with the ID of " +
@@ -162,7 +164,7 @@ func (s *Server) routes() []route {
 		{"POST /v1/guests/{domain}/snapshots", onlyHosts, s.afterCatchUp(taking(s.snapshot)),
 			"SnapshotRequest -> Snapshot: Take a snapshot of a guest's replica. It contains secrets, and expires " +
 				"when it is no longer read. ?here: Look only on this host."},
-		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(taking(s.reportBackup)),
+		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(onGuest(s.protection, s.reportBackup)),
 			"BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
 		{"POST /v1/protections/{domain}/backup-claim", onlyHosts, s.onAnyLeader(taking(s.claimBackup)),
 			"BackupClaimRequest -> BackupTurn: Ask whether a host should make the guest's scheduled backup."},

@@ -71,11 +71,7 @@ func (s *Server) snapshotWhileOff(ctx context.Context, p core.Protection) (apiv1
 }
 
 // reportBackup records the result of a backup in the cluster state.
-func (s *Server) reportBackup(r *http.Request, q apiv1.BackupReport) (any, error) {
-	p, err := s.protection(r)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) reportBackup(r *http.Request, p core.Protection, q apiv1.BackupReport) (any, error) {
 	overdueAfter := p.Backups.OverdueAfter
 	if seconds := q.OverdueAfterS; seconds != nil {
 		if *seconds < 0 || *seconds > int64(core.MaxOverdueAfter.Seconds()) {

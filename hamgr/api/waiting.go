@@ -38,11 +38,10 @@ func (s *Server) markWaiting(st core.State, list []apiv1.ProtectionStatus) {
 }
 
 // explainWithWait is explain, with the guest's problems, and the phase that status shows for a guest that waits.
-func (s *Server) explainWithWait(r *http.Request, in json.RawMessage) (any, error) {
-	out, err := s.explain(r, in)
-	e, ok := out.(core.Explanation)
-	if err != nil || !ok {
-		return out, err
+func (s *Server) explainWithWait(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {
+	e, err := s.explain(r, p)
+	if err != nil {
+		return nil, err
 	}
 	if w := s.waits(s.Cluster.State())[e.Domain]; shownPhase(e.Phase, w) != e.Phase {
 		e.Phase, e.Because = shownPhase(e.Phase, w), w.Why
