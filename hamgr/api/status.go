@@ -38,7 +38,10 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	out := apiv1.Status{
 		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(),
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
-		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(), Limits: s.limits(st), Shortages: s.shortages(st),
+		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(),
+	}
+	if s.seesAll() { // Only a manager knows which hosts are alive, and so which failures would be too much.
+		out.Limits, out.Shortages = core.Limits(st, s.View()), core.Shortages(st, s.View())
 	}
 	var stats map[string]map[string]apiv1.Stats
 	if askHosts {
@@ -66,22 +69,6 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	markOutdated(out.Nodes, out.Protections)
 	out.Problems = out.Evaluate(st, time.Now())
 	return out
-}
-
-// limits are the failures that would be too much, as this node sees the cluster. Only a manager knows which hosts are alive.
-func (s *Server) limits(st core.State) []core.Limit {
-	if !s.seesAll() {
-		return nil
-	}
-	return core.Limits(st, s.View())
-}
-
-// shortages are likewise known to managers only.
-func (s *Server) shortages(st core.State) []core.Shortage {
-	if !s.seesAll() {
-		return nil
-	}
-	return core.Shortages(st, s.View())
 }
 
 // unprotected are the guests that run without the protection which they had when they were shut down.
