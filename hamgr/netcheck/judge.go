@@ -191,14 +191,3 @@ func joinNames(names []string) string {
 	last := len(names) - 1
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
-
-// comparePaths orders paths by their destination, and the first path before the second.
-func comparePaths(a, b apiv1.Path) int {
-	switch {
-	case a.To != b.To || a.Second == b.Second:
-		return cmp.Compare(a.To, b.To)
-	case a.Second:
-		return 1
-	}
-	return -1
-}

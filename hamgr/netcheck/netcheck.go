@@ -68,6 +68,7 @@ func (n *Network) Answers(from netip.Addr) bool {
 }
 
 // Paths probes the paths to the given nodes, or to all other nodes if none are given. It implements hosts.Network.
+// The result is ordered by destination, with the first path before the second.
 func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -78,27 +79,24 @@ func (n *Network) Paths(ctx context.Context, to []string) (apiv1.Paths, error) {
 			p.Address = err.Error()
 		}
 	}
-	var mu sync.Mutex // guards p.To
-	var all sync.WaitGroup
-	start := func(path apiv1.Path, from, at string) {
-		all.Go(func() {
-			n.probe(ctx, &path, from, at)
-			mu.Lock()
-			defer mu.Unlock()
-			p.To = append(p.To, path)
-		})
-	}
-	for name, other := range nodes {
+	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		if name == n.Node || len(to) > 0 && !slices.Contains(to, name) {
 			continue
 		}
-		start(apiv1.Path{To: name}, n.Endpoint.Addr, other.Addr)
-		if second := nodes[n.Node].Second; second != "" && other.Second != "" {
-			start(apiv1.Path{To: name, Second: true}, second, other.Second)
+		p.To = append(p.To, apiv1.Path{To: name})
+		if nodes[n.Node].Second != "" && nodes[name].Second != "" {
+			p.To = append(p.To, apiv1.Path{To: name, Second: true})
 		}
 	}
+	var all sync.WaitGroup
+	for i, path := range p.To {
+		from, at := n.Endpoint.Addr, nodes[path.To].Addr
+		if path.Second {
+			from, at = nodes[n.Node].Second, nodes[path.To].Second
+		}
+		all.Go(func() { n.probe(ctx, &p.To[i], from, at) })
+	}
 	all.Wait()
-	slices.SortFunc(p.To, comparePaths)
 	return p, nil
 }
 
