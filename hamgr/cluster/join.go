@@ -173,10 +173,8 @@ func summary(answers map[string]reply) string {
 
 // waiting says why this node does not take part yet; nil: it does.
 func (c *Cluster) waiting() error {
-	select {
-	case <-c.joined:
+	if wait.IsClosed(c.joined) {
 		return nil
-	default:
 	}
 	if why := c.waitsFor.Load(); why != nil {
 		return *why

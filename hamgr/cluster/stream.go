@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // stream is the raft.StreamLayer. Unlike Raft's own it closes all its connections when it is
@@ -57,12 +58,10 @@ func (s *stream) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		select {
-		case <-s.joined:
+		if wait.IsClosed(s.joined) {
 			return s.keep(c), nil
-		default:
-			c.Close()
 		}
+		c.Close()
 	}
 }
 

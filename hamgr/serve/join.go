@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -33,7 +35,8 @@ func (n *Node) welcome(ctx context.Context) error {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
-	turns := make(chan struct{}, welcomesMost)
+	var joins errgroup.Group
+	joins.SetLimit(welcomesMost)
 	for {
 		conn, err := ln.Accept()
 		if err != nil {
@@ -43,16 +46,10 @@ func (n *Node) welcome(ctx context.Context) error {
 			go n.shareCAKey(conn)
 			continue
 		}
-		select {
-		case turns <- struct{}{}:
-		default:
+		answer := func() error { n.answerJoin(ctx, conn); return nil } // it ends within a few seconds
+		if !joins.TryGo(answer) {
 			conn.Close()
-			continue
 		}
-		go func() { // it ends within a few seconds
-			defer func() { <-turns }()
-			n.answerJoin(ctx, conn)
-		}()
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -81,9 +80,7 @@ func (b Bundle) sources() []source {
 
 func (b Bundle) get(path string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
-		var data apiv1.Octets // receives the raw response body
-		err := b.Client.Do(ctx, http.MethodGet, path, nil, &data)
-		return data, err
+		return client.Get[apiv1.Octets](ctx, b.Client, path) // Octets receives the raw response body.
 	}
 }
 
