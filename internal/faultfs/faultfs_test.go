@@ -1,0 +1,92 @@
+package faultfs
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var shared = sync.OnceValues(New)
+
+// withFile returns the file system with one durable file, whose two pages consist of 'a'.
+func withFile(t *testing.T) (*FS, *os.File) {
+	check.NeedRoot(t)
+	f, err := shared()
+	check.Must(t, err)
+	t.Cleanup(func() { check.Must(t, errors.Join(f.Reset(), f.Resize(unlimited))) })
+	path := filepath.Join(f.Dir(), "file")
+	check.Must(t, durable.Replace(path, pages('a')))
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	check.Must(t, err)
+	t.Cleanup(func() { file.Close() })
+	return f, file
+}
+
+func pages(value byte) []byte { return bytes.Repeat([]byte{value}, 2*pageSize) }
+
+func write(file *os.File, value byte) error {
+	_, err := file.WriteAt(pages(value), 0)
+	return err
+}
+
+func wantContent(t *testing.T, path string, value byte) {
+	t.Helper()
+	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, pages(value)) {
+		t.Errorf("got %.1q and %v, want %q", got, err, value)
+	}
+}
+
+func TestPowerCutKeepsWhatWasFlushed(t *testing.T) {
+	f, file := withFile(t)
+	renamed := file.Name() + ".renamed"
+	check.Must(t, errors.Join(write(file, 'b'), file.Sync(), write(file, 'c'), os.Rename(file.Name(), renamed)))
+	check.Must(t, f.CutPower(0, 1))
+	wantContent(t, file.Name(), 'b')
+	if _, err := os.Stat(renamed); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v for a name that was never flushed", err)
+	}
+}
+
+func TestWhatSurvivesAPowerCutIsDurable(t *testing.T) {
+	f, file := withFile(t)
+	check.Must(t, errors.Join(write(file, 'b'), f.CutPower(1, 1), f.CutPower(0, 1)))
+	wantContent(t, file.Name(), 'b')
+}
+
+func TestFailedFlushLosesData(t *testing.T) {
+	f, file := withFile(t)
+	f.Inject(Fault{Calls: Flushes, After: 1, Error: unix.EIO})
+	check.Must(t, errors.Join(write(file, 'b'), file.Sync(), write(file, 'c')))
+	if err := file.Sync(); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v from the second flush, want EIO", err)
+	}
+	check.Must(t, file.Sync())
+	wantContent(t, file.Name(), 'b')
+}
+
+func TestKilledProcessChangesNothing(t *testing.T) {
+	f, file := withFile(t)
+	f.Inject(Fault{Calls: Writes, After: 1, Kill: true})
+	check.Must(t, write(file, 'b'))
+	if write(file, 'c') == nil || os.Remove(file.Name()) == nil || !f.Killed() {
+		t.Error("a change succeeded after the kill")
+	}
+	wantContent(t, file.Name(), 'b')
+}
+
+func TestDiskFillsUpBeforeACall(t *testing.T) {
+	f, file := withFile(t)
+	f.Inject(Fault{Calls: Writes, Fill: true})
+	if _, err := file.WriteAt(pages('b'), 2*pageSize); !errors.Is(err, unix.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+}

@@ -1,0 +1,30 @@
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <time.h>
+
+enum { READS = 1, WRITES = 2, FLUSHES = 4, WRITE_BACKS = 8 };
+
+// See Fault in faultfs.go.
+struct fault {
+	int calls, after, error;
+	bool lasting, kill, fill;
+	bool fired;
+};
+
+// The content of a file at its last flush. That of a directory is the output of getdents64.
+struct flushed {
+	uint64_t inode;
+	char *data;
+	size_t length;
+	struct timespec modified;
+	struct flushed *next;
+};
+
+int faultfs_start(int mount, const char *dir);
+void faultfs_inject(struct fault fault);
+struct fault faultfs_fault(void);
+struct flushed *faultfs_flushed(uint64_t inode);
+void faultfs_set_clock(struct timespec now);
+void faultfs_forget(void);
+int faultfs_resize(int mount, int64_t size);
