@@ -72,12 +72,14 @@ func (h *Host) call(ctx context.Context, name string, limit time.Duration, f fun
 
 func (s *slot) run() {
 	for s.followCluster(); !s.retire(); s.followCluster() {
-		var disconnected, died, seeded <-chan struct{}
+		var disconnected, failed, died, seeded <-chan struct{}
 		if s.seed != nil {
 			seeded = s.seed.done
 		}
 		if s.state == receiving {
 			disconnected = s.replica.stream.Done()
+		} else if s.state == waiting { // A merge continues without a connection.
+			failed = s.replica.disks.Failed()
 		}
 		if s.replica != nil && s.replica.qemu != nil {
 			died = s.replica.qemu.Ended()
@@ -88,6 +90,8 @@ func (s *slot) run() {
 			request()
 		case <-disconnected:
 			s.become(waiting, s.replica)
+		case <-failed:
+			s.discard() // This reports the failure.
 		case <-died:
 			s.standbyDied()
 		case <-seeded:
