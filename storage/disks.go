@@ -54,6 +54,7 @@ type Disks struct {
 	follower  *Follower
 	late      [][]byte // of the mistake LoseCommittedWrites
 
+	described      bool // WriteHello has succeeded
 	markBehind     bool // see catchUpMark
 	hasData        bool // a part of the initial copy is in the files
 	keepUnfinished bool // see KeepUnfinished

@@ -58,6 +58,9 @@ func (d *Disks) check() error {
 		if err := checkPath(filepath.Join(d.dir, replicaMark), mark); err != nil {
 			return d.fail(err)
 		}
+		if _, err := os.Stat(string(helloIn(d.dir, ""))); d.described && !d.baseUnchanged() && errors.Is(err, fs.ErrNotExist) {
+			return d.fail(err)
+		}
 	}
 	return nil
 }

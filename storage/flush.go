@@ -39,6 +39,7 @@ func (d *Disks) flushWith(syncMark func() error) (done bool, err error) {
 	if err := syncMark(); err != nil {
 		return false, d.Fail(err)
 	}
+	d.removeDetached()
 	err = d.recordFlush(d.session, until)
 	return err == nil, err
 }
@@ -168,6 +169,7 @@ func (d *Disks) Sync() error {
 	}
 	// Without the seal the copy merely counts as Unclean after a reboot, which is no reason not to run the guest.
 	_ = d.seal()
+	d.removeDetached()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.check(); err != nil {

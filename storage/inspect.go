@@ -119,13 +119,14 @@ func (i *Info) checkImages(dir string) {
 
 // metadata is the content of all metadata files of a copy.
 type metadata struct {
-	files    []string
-	role     Role
-	mark     *note // nil if it is missing or empty
-	markTime time.Time
-	flushed  flushRecord
-	failure  error
-	hellos   []wire.Hello
+	files     []string
+	role      Role
+	mark      *note // nil if it is missing or empty
+	markTime  time.Time
+	keepsMark bool // a promotion would have renamed the mark instead of removing it
+	flushed   flushRecord
+	failure   error
+	hellos    []wire.Hello
 }
 
 func (m *metadata) read(dir string) error {
@@ -139,10 +140,11 @@ func (m *metadata) read(dir string) error {
 		return err
 	}
 	m.role = role
-	var err error
-	if m.files, err = Files(dir); err != nil {
+	c, err := readContents(dir)
+	if m.files = c.made; err != nil {
 		return err
 	}
+	m.keepsMark = slices.Contains(c.entries, promotedMark)
 	if role == RoleReplica {
 		err = m.readMark(filepath.Join(dir, replicaMark))
 	} else if err = m.readMark(filepath.Join(dir, promotedMark)); errors.Is(err, fs.ErrNotExist) {
@@ -228,6 +230,8 @@ func (m *metadata) describePrimary(info *Info) {
 	n := note{Moment: wire.Moment{Session: m.flushed.Session}}
 	if m.mark != nil {
 		n = *m.mark
+	} else if m.keepsMark { // Somebody has deleted the mark of a replica, so nothing is known about its images.
+		m.hellos = nil
 	}
 	m.describe(info, n)
 	switch {

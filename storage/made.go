@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // Users keep their own files beside a guest's disks: a backup, the disk of a clone, a snapshot's overlay. Their names
@@ -192,9 +193,9 @@ func removeIfExists(path string) error {
 	return nil
 }
 
-// RemoveEmpty removes a directory that contains nothing but the list.
+// RemoveEmpty removes a directory that contains nothing, or only the list.
 func RemoveEmpty(dir string) {
-	if c, err := readContents(dir); err == nil && c.listed && len(c.made)+len(c.others) == 0 {
+	if c, err := readContents(dir); err == nil && len(c.made)+len(c.others) == 0 {
 		_ = os.Remove(filepath.Join(dir, manifestName)) // the next call tries again
 		_ = os.Remove(dir)
 	}
@@ -220,4 +221,19 @@ func Move(dir, to string) error {
 		err = errors.Join(err, durable.SyncDir(dir))
 	}
 	return errors.Join(err, durable.SyncDir(filepath.Dir(to)))
+}
+
+// removeDetached removes the files of the disks that a replica has had in earlier sessions. The caller holds d.syncing,
+// and the hello on the device must be that of the current session.
+func (d *Disks) removeDetached() {
+	d.mu.Lock()
+	kept := d.kept
+	d.mu.Unlock()
+	for _, path := range Made(d.dir) {
+		name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), stagingSuffix), tableSuffix)
+		attached := func(disk wire.Disk) bool { return strings.HasPrefix(name, disk.Target+".") }
+		if !kept && legacyImageName.MatchString(name) && !slices.ContainsFunc(d.disks, attached) {
+			_ = os.Remove(path) // The next flush tries again.
+		}
+	}
 }

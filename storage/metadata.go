@@ -192,17 +192,20 @@ func withdrawClaims(dir string) error {
 
 // WriteHello stores the description of the guest, so that another process can boot it from this copy. While a resync is
 // staged, the description of the old copy stays as well.
-func (d *Disks) WriteHello(h wire.Hello) error {
+func (d *Disks) WriteHello(h wire.Hello) (err error) {
 	d.mu.Lock()
+	defer d.mu.Unlock()
 	if d.baseUnchanged() {
-		defer d.mu.Unlock()
-		return helloIn(d.dir, stagingSuffix).Store(h)
+		err = helloIn(d.dir, stagingSuffix).Store(h)
+	} else {
+		d.mu.Unlock() // A failover must not wait for these flushes.
+		if err = helloIn(d.dir, "").Store(h); err == nil {
+			err = helloIn(d.dir, stagingSuffix).Remove()
+		}
+		d.mu.Lock()
 	}
-	d.mu.Unlock() // A failover must not wait for the flushes below.
-	if err := helloIn(d.dir, "").Store(h); err != nil {
-		return err
-	}
-	return helloIn(d.dir, stagingSuffix).Remove()
+	d.described = d.described || err == nil
+	return err
 }
 
 // RemoveHello removes the description of a guest that libvirt now has a definition of.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -158,6 +159,11 @@ func (d *Disks) openReplica(info Info) (err error) {
 	}
 	if err := upgradeManifest(d.dir); err != nil {
 		return err
+	}
+	for _, path := range Made(d.dir) {
+		if _, temporary := durable.Replaces(path); temporary {
+			_ = os.Remove(path) // It was left by a process that was killed, and is never read.
+		}
 	}
 	for _, f := range d.files {
 		if err := f.trackTable(0); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -77,7 +78,7 @@ func (d *Disks) PrepareSnapshot() (*Snapshot, error) {
 			return nil, err
 		}
 		s.live, s.has = append(s.live, live), append(s.has, map[uint64]sectors{})
-		saved, err := os.CreateTemp(d.dir, ".snapshot")
+		saved, err := durable.CreateTemp(d.Path(i))
 		if err == nil {
 			s.saved, err = append(s.saved, saved), os.Remove(saved.Name())
 		}

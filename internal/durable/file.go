@@ -11,7 +11,7 @@ import (
 // Replace puts a whole file in the place of path, or leaves what was there. Nobody but the owner may read it.
 func Replace(path string, data []byte) (err error) {
 	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".new*") // mode 0600
+	f, err := CreateTemp(path)
 	if err != nil {
 		return err
 	}

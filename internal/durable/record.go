@@ -77,3 +77,8 @@ func Replaces(path string) (name string, ok bool) {
 	}
 	return name[:end], true
 }
+
+// CreateTemp creates a file with mode 0600 beside path, with a name that Replaces recognizes.
+func CreateTemp(path string) (*os.File, error) {
+	return os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".new*")
+}

@@ -101,10 +101,16 @@ func (s Store) MayDelete(g Guest, generation uint64, state core.State) bool {
 	return mayDelete(s.inspect(g, generation, state), state)
 }
 
-// RemoveEmpty removes the directories of deleted copies from which the user has since removed their own files.
+// RemoveEmpty removes the directories that contain neither a copy nor a user's files. They are left by a process that
+// was killed, or by a user who has removed their files since. Nobody may be creating a copy meanwhile.
 func (s Store) RemoveEmpty(g Guest) {
 	generations, _ := s.generations(g) // the next call tries again
 	for _, generation := range generations {
-		storage.RemoveEmpty(s.CopyDir(g, generation))
+		dir := s.CopyDir(g, generation)
+		if files, err := storage.Files(dir); err == nil && len(files) == 0 {
+			_, _ = storage.Remove(filepath.Join(dir, TrialDir))
+			storage.RemoveEmpty(dir)
+		}
 	}
+	_ = unix.Rmdir(s.GuestDir(g))
 }

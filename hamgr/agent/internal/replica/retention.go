@@ -100,11 +100,14 @@ func (j *janitor) tidy(ctx context.Context) {
 	if time.Now().Before(j.pauseEnd) || !idle && !renew {
 		return
 	}
-	if idle {
-		j.node.Disks().RemoveEmpty(j.guest)
-	}
 	var kept []apiv1.KeptDisks
 	state := j.node.Cluster.State()
+	// A primary creates the directory for its overlays without the lock.
+	if p, dirs := state.Protections[j.guest.Name], j.dirsOf(j.guest.UUID); p.Primary != j.node.Name || p.Phase == core.Protected {
+		dirs.Lock()
+		j.node.Disks().RemoveEmpty(j.guest)
+		dirs.Unlock()
+	}
 	copies, err := j.node.Disks().Copies(j.guest, state)
 	for _, c := range copies {
 		if idle && !j.expire(ctx, c, retention(c, copies, state), state) {
