@@ -40,6 +40,10 @@ type Owner interface {
 
 // Host holds the replicas of this host. It is safe for concurrent use.
 type Host struct {
+	// Boot and TryBoot are those of package standby. A test without QEMU replaces them before it calls Serve.
+	Boot    func(context.Context, *virt.Host, standby.Spec) ([]virt.NIC, error)
+	TryBoot func(context.Context, *virt.Host, standby.Spec) error
+
 	node         *node.Node
 	owner        Owner
 	startStandby func(context.Context, *virt.Host, standby.Spec) (*standby.Standby, qemu, error)
@@ -70,6 +74,7 @@ type Host struct {
 // New returns a host without replicas.
 func New(n *node.Node, o Owner) *Host {
 	h := &Host{
+		Boot: standby.Boot, TryBoot: standby.TryBoot,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
 		trying:  make(semaphore, 1), rehearsing: make(semaphore, 1),

@@ -234,7 +234,7 @@ func (x *restore) boot() (err error) {
 	defer cancel()
 	spec := specOf(x.current(), x.disks)
 	spec.RollsBack = rollsBack(x.order, x.node.Name)
-	x.nics, err = standby.Boot(ctx, x.node.Libvirt, spec)
+	x.nics, err = x.host.Boot(ctx, x.node.Libvirt, spec)
 	x.tried, x.booted = !errors.Is(err, virt.ErrBusy), err == nil
 	if err != nil {
 		return err

@@ -97,5 +97,5 @@ func (r *replica) tryBoot(ctx context.Context) error {
 
 // startBoot starts a paused guest from empty disks below dir, and terminates it.
 func (h *Host) startBoot(ctx context.Context, hello wire.Hello, dir string) error {
-	return try(dir, hello, func(spec standby.Spec) error { return standby.TryBoot(ctx, h.node.Libvirt, spec) })
+	return try(dir, hello, func(spec standby.Spec) error { return h.TryBoot(ctx, h.node.Libvirt, spec) })
 }

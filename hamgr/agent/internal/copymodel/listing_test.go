@@ -1,0 +1,115 @@
+package copymodel
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing/synctest"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/faultfs"
+)
+
+// listing is the copies on the host under test.
+type listing map[*guest][]listedCopy
+
+func (w *world) list() listing {
+	w.settle()
+	all := listing{}
+	for _, g := range w.guests {
+		all[g] = w.daemon.copies(g)
+		for i, c := range all[g] {
+			for _, path := range c.Info.Files {
+				var stat unix.Stat_t
+				must(unix.Stat(path, &stat))
+				all[g][i].bytes += stat.Blocks * 512
+				all[g][i].changed = max(all[g][i].changed, stat.Ctim.Nano())
+			}
+		}
+	}
+	return all
+}
+
+// bootable returns the guest's latest copy that is listed as bootable.
+func (l listing) bootable(g *guest) (listedCopy, bool) {
+	for _, c := range slices.Backward(l[g]) {
+		if c.Bootable() {
+			return c, true
+		}
+	}
+	return listedCopy{}, false
+}
+
+func (c listedCopy) String() string {
+	text := fmt.Sprintf("%s/%d (%s %s at %v, %d KiB", c.Domain, c.DirGeneration, c.State, c.Role, c.Info.Commit, c.bytes>>10)
+	return strings.TrimSpace(text+" "+c.Problem) + ")"
+}
+
+// walk visits each file and directory in disk_dir.
+func (w *world) walk(visit func(path string, stat unix.Stat_t)) error {
+	return filepath.WalkDir(w.disk.Dir()+"/", func(path string, _ fs.DirEntry, err error) error {
+		var stat unix.Stat_t
+		if err = errors.Join(err, unix.Stat(path, &stat)); err == nil && path != w.disk.Dir()+"/" {
+			visit(path, stat)
+		}
+		return err
+	})
+}
+
+// read returns what a guest would see if it were booted from a copy. It does not change the copy.
+func (w *world) read(c listedCopy) (content, error) {
+	var targets []string
+	for _, disk := range c.Info.Hello.Disks {
+		targets = append(targets, disk.Target)
+	}
+	if !c.isStaged() {
+		return readImages(c.Dir, targets)
+	}
+	dir := filepath.Join(w.scratch.Dir(), "duplicate")
+	must(os.Mkdir(dir, 0o700))
+	defer os.RemoveAll(dir)
+	entries, err := os.ReadDir(c.Dir)
+	must(err)
+	for _, entry := range entries {
+		if !entry.IsDir() {
+			data, err := os.ReadFile(filepath.Join(c.Dir, entry.Name()))
+			must(errors.Join(err, faultfs.WriteSparse(filepath.Join(dir, entry.Name()), data)))
+		}
+	}
+	if err := c.prepareBoot(dir); err != nil {
+		return nil, err
+	}
+	synctest.Wait()
+	return readImages(dir, targets)
+}
+
+func readImages(dir string, targets []string) (got content, err error) {
+	got = content{}
+	for _, target := range targets {
+		if got[target], err = readImage(filepath.Join(dir, target+".raw")); err != nil {
+			return nil, err
+		}
+	}
+	return got, nil
+}
+
+// imageBuffer is larger than any image. Allocating one for each read would take much of the test's time.
+var imageBuffer = make([]byte, 4<<20)
+
+func readImage(path string) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	n, err := unix.Read(int(file.Fd()), imageBuffer)
+	if err != nil {
+		return nil, err
+	}
+	return condense(imageBuffer[:n])
+}

@@ -1,0 +1,32 @@
+package copymodel
+
+import (
+	"flag"
+	"log/slog"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestModel(t *testing.T) { checkPlans(t, "300", "1") }
+
+// checkPlans runs random plans. The flags of rapid override the arguments, and the seed 0 is a fresh one.
+func checkPlans(t *testing.T, count, seed string) {
+	m := machineFor(t)
+	defaults := map[string]string{"rapid.checks": count, "rapid.seed": seed, "rapid.nofailfile": "true"}
+	for name, value := range defaults {
+		if f := flag.Lookup(name); f.Value.String() == f.DefValue {
+			check.Must(t, f.Value.Set(value))
+			defer f.Value.Set(f.DefValue)
+		}
+	}
+	plans := rapid.Custom(drawPlan)
+	rapid.Check(t, func(r *rapid.T) {
+		p := plans.Draw(r, "plan")
+		if err := m.run(t, p, slog.DiscardHandler); err != nil {
+			r.Fatalf("%v\n%v", err, p)
+		}
+	})
+}

@@ -1,0 +1,112 @@
+package copymodel
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgregory.net/rapid"
+)
+
+// plan is one sequence of the model test.
+type plan struct {
+	capacity int   // of disk_dir, in KiB
+	guests   []int // the number of each guest's disks
+	steps    []step
+}
+
+// step is an action of one guest, and the fault that accompanies it.
+type step struct {
+	action string
+	guest  int
+	n, m   int // parameters of the action
+	fault  fault
+}
+
+// fault is the zero value if a step has none.
+type fault struct {
+	kind  string
+	after int  // the number of system calls that precede it
+	late  bool // the calls are counted from the step's commit on
+	n     int  // a parameter of the kind
+}
+
+// roomy is a capacity at which space never runs short, in KiB.
+const roomy = 1 << 20
+
+// Names that are repeated are drawn more often.
+var (
+	actionNames = strings.Fields(`commit commit write discard sync resync seed seed seed disconnect failover failover
+		move move grow attach detach snapshot wait bootStale shutDown`)
+	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace`)
+	// longActions make many system calls, and so get most of the faults.
+	longActions = strings.Fields(`commit sync resync seed failover bootStale shutDown`)
+)
+
+// uniform returns numbers below n with equal probability. The generators of rapid prefer small ones.
+func uniform(n int) *rapid.Generator[int] {
+	return rapid.Custom(func(t *rapid.T) (value int) {
+		for range 10 {
+			if value *= 2; rapid.Bool().Draw(t, "bit") {
+				value++
+			}
+		}
+		return value * n >> 10
+	})
+}
+
+func drawPlan(t *rapid.T) plan {
+	p := plan{capacity: roomy, guests: rapid.SliceOfN(rapid.IntRange(1, 2), 2, 3).Draw(t, "guests")}
+	if uniform(4).Draw(t, "tight") > 0 {
+		p.capacity = 384 + 32*uniform(48).Draw(t, "capacity")
+	}
+	actions, faults := append(drawSubset(t, actionNames), "sync", "resync"), append(drawSubset(t, faultNames), "kill")
+	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, len(p.guests), actions, faults) }), 0, 7)
+	for range 3 { // Several short lists make a long plan that can still shrink to nothing.
+		p.steps = append(p.steps, steps.Draw(t, "steps")...)
+	}
+	return p
+}
+
+// drawSubset returns about half of the names. A plan with few kinds of steps reaches situations that the others would undo.
+func drawSubset(t *rapid.T, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !rapid.Bool().Draw(t, name) })
+}
+
+func drawStep(t *rapid.T, guests int, actions, faults []string) step {
+	s := step{
+		action: actions[uniform(len(actions)).Draw(t, "action")],
+		guest:  max(0, uniform(guests+1).Draw(t, "guest")-1), // The first guest gets a longer history.
+		n:      uniform(64).Draw(t, "n"), m: uniform(64).Draw(t, "m"),
+	}
+	odds := 8
+	if slices.Contains(longActions, s.action) {
+		odds = 2
+	}
+	if uniform(odds).Draw(t, "faulty") == odds-1 {
+		s.fault = fault{
+			kind:  faults[uniform(len(faults)).Draw(t, "fault")],
+			after: uniform(16<<uniform(3).Draw(t, "scale")).Draw(t, "after"),
+			late:  rapid.Bool().Draw(t, "late"),
+			n:     uniform(64).Draw(t, "variant"),
+		}
+	}
+	return s
+}
+
+// String returns the plan as Go code.
+func (p plan) String() string {
+	text := fmt.Sprintf("{%d, %#v, []step{\n", p.capacity, p.guests)
+	for _, s := range p.steps {
+		text += fmt.Sprintf("\t%v,\n", s)
+	}
+	return text + "}}"
+}
+
+func (s step) String() string {
+	f := ""
+	if s.fault.kind != "" {
+		f = fmt.Sprintf("%q, %d, %t, %d", s.fault.kind, s.fault.after, s.fault.late, s.fault.n)
+	}
+	return fmt.Sprintf("{%q, %d, %d, %d, fault{%s}}", s.action, s.guest, s.n, s.m, f)
+}

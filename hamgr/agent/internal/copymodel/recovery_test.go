@@ -1,0 +1,80 @@
+package copymodel
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// cleanupTime is how long the host may keep files that it does not need.
+const cleanupTime = 2 * time.Minute
+
+// checkRecovery ends all faults. Each guest must then get a replica on the host under test, which must keep nothing else.
+// Once the guests are protected elsewhere, disk_dir must become empty.
+func (w *world) checkRecovery() {
+	w.full, w.capacity = false, roomy<<10
+	must(w.disk.Resize(w.capacity))
+	w.log.Info("RECOVERY")
+	w.fault, w.struck, w.failures = fault{}, false, nil
+	for _, g := range w.guests {
+		if !g.has(protecting) || g.link.disturbed {
+			g.hangUp()
+			w.sync(g, 0, 0)
+		}
+	}
+	w.pass(time.Second)
+	w.check()
+	for _, g := range w.guests {
+		if c, _ := w.before.bootable(g); !g.has(protecting) || c.State != core.CopyUpToDate {
+			failf("%s is not protected again; the host has %v", g.name, w.before[g])
+		}
+		g.hangUp()
+	}
+	w.pass(cleanupTime)
+	w.checkLeftovers()
+
+	for _, g := range w.guests {
+		w.managers.protectElsewhere(g)
+	}
+	w.pass(cleanupTime)
+	w.checkLeftovers()
+}
+
+// checkLeftovers checks that disk_dir contains only the replicas, and what only an operator may delete.
+func (w *world) checkLeftovers() {
+	var replicas, kept []string
+	for g, copies := range w.list() {
+		for _, c := range copies {
+			switch {
+			case c.Diverged, g.damaged && c.State == core.CopyUnknown:
+				kept = append(kept, c.Dir)
+			case c.State == core.CopyUpToDate:
+				replicas = append(replicas, c.expectedFiles(g)...)
+			}
+		}
+		for path := range g.detached {
+			replicas = append(replicas, path, manifestIn(filepath.Dir(path)))
+		}
+	}
+	var visible int64
+	var leftovers []string
+	must(w.walk(func(path string, stat unix.Stat_t) {
+		visible += stat.Blocks * 512
+		leadsTo := func(other string) bool { return strings.HasPrefix(other+"/", path+"/") }
+		isIn := func(dir string) bool { return strings.HasPrefix(path, dir+"/") }
+		if !slices.ContainsFunc(slices.Concat(replicas, kept), leadsTo) && !slices.ContainsFunc(kept, isIn) {
+			leftovers = append(leftovers, strings.TrimPrefix(path, w.disk.Dir()))
+		}
+	}))
+	if len(leftovers) > 0 {
+		failf("files are left over: %v", leftovers)
+	}
+	if _, used, err := w.disk.Space(); err != nil || used != visible {
+		failf("the files take %d bytes, but %d are used: %v", visible, used, err)
+	}
+}

@@ -1,0 +1,63 @@
+package copymodel
+
+import (
+	"log/slog"
+	"slices"
+	"testing"
+)
+
+// regressions are plans that have failed. Each is named after the behaviour that it requires.
+var regressions = map[string]plan{
+	"a refusal reaches the primary": {608, []int{1, 1}, []step{
+		{"seed", 0, 36, 34, fault{"full", 10, true, 7}},
+		{"sync", 0, 47, 27, fault{}},
+	}},
+	"the image of a detached disk is removed": {roomy, []int{2}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"detach", 0, 0, 0, fault{}},
+	}},
+	"the image of a detached disk is removed before a boot": {roomy, []int{2}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"detach", 0, 0, 1, fault{}},
+		{"failover", 0, 0, 0, fault{}},
+	}},
+	"a replica without its hello is reported": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{"delete", 0, false, 0}},
+	}},
+	"a stale replica without its hello can be resynced": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{"delete", 0, false, 1}},
+	}},
+	"a stale replica without its mark is not bootable": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{"delete", 0, false, 2}},
+	}},
+	"a kill in a first sync leaves no directory": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
+	}},
+	"a kill in a resync leaves no temporary files and no trial disks": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"resync", 0, 0, 0, fault{"kill", 32, false, 0}},
+	}},
+	"a kill in a snapshot leaves no file": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"snapshot", 0, 0, 0, fault{"kill", 2, false, 0}},
+	}},
+}
+
+// TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan
+// stays effective when the number of calls changes.
+func TestRegressions(t *testing.T) {
+	m := machineFor(t)
+	for name, p := range regressions {
+		t.Run(name, func(t *testing.T) {
+			p.steps = slices.Clone(p.steps)
+			for f := &p.steps[len(p.steps)-1].fault; f.after >= 0; f.after-- {
+				if err := m.run(t, p, slog.DiscardHandler); err != nil {
+					_ = m.run(t, p, slog.NewTextHandler(t.Output(), nil)) // This run is only for the log.
+					t.Fatalf("%v\n%v", err, p)
+				}
+			}
+		})
+	}
+}

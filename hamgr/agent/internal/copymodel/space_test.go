@@ -1,0 +1,105 @@
+package copymodel
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// This file checks how the host uses its space. The estimates favour the host, so they allow for many policies.
+
+// overhead is the most that a copy takes apart from the guest's data, in bytes.
+const overhead = 48 << 10
+
+// isUseless reports whether a copy can at most shorten a sync.
+func (c listedCopy) isUseless() bool {
+	return c.State == core.CopyInconsistent && c.Role == core.RoleReplica
+}
+
+// need returns the most that a link may add to the host's files.
+func (l *link) need() int64 {
+	if l.purpose == protecting {
+		return l.written + overhead
+	}
+	var allocated int64
+	for _, disk := range l.hello.Disks {
+		allocated += int64(disk.Allocated)
+	}
+	return allocated + l.written + overhead
+}
+
+// available returns the space that a link is entitled to. That excludes the host's reserve, the copies that are of use,
+// and what other links with the same or a better claim have or need.
+func (w *world) available(l *link) int64 {
+	space := w.capacity - w.capacity/20
+	for _, g := range w.guests {
+		other := g.lastLink
+		rival := other != nil && other != l && other.purpose >= l.purpose
+		if rival {
+			space -= other.need()
+		}
+		for _, c := range w.before[g] {
+			yields := c.isUseless() && !rival && (g == l.guest || l.purpose > seeding)
+			if !yields {
+				space -= c.bytes
+			}
+		}
+		for _, sectors := range g.detached {
+			space -= int64(len(sectors)) * sectorSize
+		}
+	}
+	return space
+}
+
+// checkFailure checks that a link has ended for a reason: a fault, its timeout, or a lack of space.
+func (w *world) checkFailure(f failure) {
+	faulty := w.struck || w.full || f.disturbed
+	hopeless := f.silent >= time.Minute || f.purpose == lastWrites && f.guest.damaged
+	if !faulty && !hopeless && w.available(f.link) >= f.need() {
+		failf("the %v of %s needs at most %d of the %d KiB that it is entitled to, but failed: %w",
+			f.purpose, f.guest.name, f.need()>>10, w.available(f.link)>>10, f.err)
+	}
+}
+
+// checkLoss checks that the last bootable copy of a guest without another replica is given up only as a last resort.
+func (w *world) checkLoss(g *guest, now listing) {
+	lost, had := w.before.bootable(g)
+	_, has := now.bootable(g)
+	destroyed := w.struck && w.fault.destroysData()
+	if !had || has || destroyed || g.redundant {
+		return
+	}
+	needed := w.full || w.fault.kind == "full"
+	for _, other := range w.guests {
+		l := other.lastLink
+		needed = needed || l != nil && l.purpose > seeding && w.available(l) < l.need()
+	}
+	if !needed {
+		failf("there was enough space, but %v is gone; the host has %v", lost, now[g])
+	}
+	for _, c := range now[g] {
+		kept := slices.ContainsFunc(w.before[g], func(old listedCopy) bool { return old.Dir == c.Dir && old.isUseless() })
+		if kept && c.DirGeneration < w.managers.of(g).Generation && c.bytes > overhead {
+			failf("%v was given up, while %v was kept", lost, c)
+		}
+	}
+}
+
+// checkReuse checks that a link does not start from nothing if an earlier one has left most of the same disks.
+func (w *world) checkReuse(l *link) {
+	g := l.guest
+	dropped := g.wasSyncing && w.capacity < roomy<<10 // An unfinished copy is not kept on a file system that is almost full.
+	if reused := l.accepted.Since != nil || l.accepted.Older; reused || dropped || w.fault.kind != "" || w.harmed {
+		return
+	}
+	for _, c := range w.before[g] {
+		sameDisks := slices.EqualFunc(g.offered[c.DirGeneration], l.hello.Disks, func(a, b wire.Disk) bool {
+			return a.Target == b.Target && a.Size == b.Size
+		})
+		if c.isUseless() && sameDisks && c.bytes > g.disks.allocated()/2 && !g.redundant {
+			failf("the %v of %s starts from nothing, although the host had %v", l.purpose, g.name, c)
+		}
+	}
+}

@@ -1,0 +1,174 @@
+package copymodel
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"runtime/debug"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/faultfs"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// here is the name of the host under test.
+const here = "here"
+
+// machine is what all plans share, because it is slow to set up.
+type machine struct {
+	disk    *faultfs.FS    // disk_dir
+	scratch *faultfs.Tmpfs // all other directories
+	libvirt *virt.Host
+	tls     certificates
+}
+
+var sharedMachine = sync.OnceValues(func() (m machine, err error) {
+	// One processor makes the goroutines' order more repeatable, and saves the time for waking up threads.
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	var errs [4]error
+	m.libvirt, errs[0] = virt.Open(context.Background(), "test:///default")
+	m.scratch, errs[1] = faultfs.NewTmpfs()
+	m.disk, errs[2] = faultfs.New()
+	m.tls, errs[3] = newCertificates()
+	return m, errors.Join(errs[:]...)
+})
+
+func machineFor(t *testing.T) machine {
+	check.NeedRoot(t)
+	m, err := sharedMachine()
+	check.Must(t, err)
+	return m
+}
+
+// world is the state of one plan. Only the test's goroutine uses it.
+type world struct {
+	machine
+	log      *slog.Logger
+	managers *managers
+	daemon   *daemon
+	guests   []*guest
+	capacity int64 // bytes
+	boots    int
+	verified map[string]bool // the copies whose content was right, by their description and the versions of their files
+
+	full   bool // another program has taken all free space
+	harmed bool // a fault may have destroyed data in this or an earlier step
+
+	// These describe the current step.
+	fault    fault
+	armed    bool
+	struck   bool // the fault has happened
+	before   listing
+	failures []failure
+}
+
+// violation is the value of the panic that ends a plan.
+type violation struct{ error }
+
+func failf(format string, args ...any) { panic(violation{fmt.Errorf(format, args...)}) }
+
+func must(err error) {
+	if err != nil {
+		failf("unexpected error: %w", err)
+	}
+}
+
+// run returns the first violation of a plan.
+func (m machine) run(t *testing.T, p plan, log slog.Handler) (err error) {
+	synctest.Test(t, func(*testing.T) {
+		w := &world{machine: m, log: slog.New(log), managers: newManagers(), capacity: int64(p.capacity) << 10}
+		w.verified = map[string]bool{}
+		position := "the start"
+		defer func() {
+			switch cause := recover().(type) {
+			case nil:
+			case violation:
+				err = fmt.Errorf("at %s: %w", position, cause)
+			default:
+				err = fmt.Errorf("at %s: panic: %v\n%s", position, cause, debug.Stack())
+			}
+			err = errors.Join(err, w.close())
+		}()
+		w.start(p)
+		for i, s := range p.steps {
+			position = fmt.Sprintf("step %d, %v", i+1, s)
+			w.take(s)
+		}
+		position = "the recovery"
+		w.checkRecovery()
+	})
+	return err
+}
+
+func (w *world) start(p plan) {
+	must(w.disk.Resize(w.capacity))
+	w.stopDomains()
+	for i, disks := range p.guests {
+		g := newGuest(i, disks)
+		w.guests = append(w.guests, g)
+		w.managers.protect(g)
+	}
+	w.boot()
+}
+
+func (w *world) close() error {
+	w.disk.Kill()
+	w.stopDaemon()
+	return errors.Join(w.disk.Reset(), w.scratch.Clear())
+}
+
+// take runs a step and its fault, and checks the result.
+func (w *world) take(s step) {
+	w.log.Info("STEP " + s.String())
+	g := w.guests[s.guest]
+	w.fault, w.armed, w.struck, w.failures = s.fault, false, false, nil
+	for _, g := range w.guests {
+		p := w.managers.of(g)
+		g.lastLink, g.wasSyncing = g.link, g.has(syncing, seeding)
+		g.redundant = p.Primary == here || p.Phase == core.Protected && p.Backup != here
+	}
+	w.sleep(time.Millisecond)
+	synctest.Wait()
+	if !s.fault.late {
+		w.arm(g)
+	}
+	actions[s.action](w, g, s.n, s.m)
+	w.settle()
+	w.endFault(g)
+	w.finishFailover(g)
+	w.check()
+}
+
+// settle returns when the host has done everything that it can do without time passing.
+func (w *world) settle() {
+	synctest.Wait()
+	w.managers.announce()
+	synctest.Wait()
+}
+
+func (w *world) sleep(d time.Duration) {
+	time.Sleep(d)
+	w.disk.SetClock(time.Now())
+}
+
+// pass lets time pass. Whatever reads the cluster's state sleeps until the end, which saves the janitors' rounds.
+func (w *world) pass(d time.Duration) {
+	w.settle()
+	resume := w.managers.pause()
+	w.sleep(d)
+	resume()
+	synctest.Wait()
+	for _, g := range w.guests {
+		if l := g.link; g.has(seeding) {
+			l.silent += d
+		}
+	}
+}
