@@ -94,8 +94,9 @@ func (s *slot) run() {
 			s.discard() // This reports the failure.
 		case <-died:
 			s.standbyDied()
-		case <-seeded:
-			s.endSeed()
+		case <-seeded: // The connection stays open, because it still has to send the refusal.
+			s.seed = nil
+			s.become(empty, nil)
 		}
 	}
 }
