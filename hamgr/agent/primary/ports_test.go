@@ -94,6 +94,9 @@ func TestWithdrawnMoveIsNotApproved(t *testing.T) {
 		request, _ := j.orders.pendingMove()
 		o.Moving = false
 		j.Update(core.State{}, o)
+		if pending, _ := j.orders.pendingMove(); pending != nil {
+			t.Errorf("got the request %+v after its withdrawal", pending)
+		}
 		j.orders.approveMove(request)
 		simulate(time.Hour)
 		if j.Order().Moving || len(c.proposed) > 0 {
