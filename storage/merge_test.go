@@ -5,10 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -231,4 +234,25 @@ func TestResyncContinuesInPlace(t *testing.T) {
 	if givenUp != 1 {
 		t.Errorf("the loss of the old copy was reported %d times, want once", givenUp)
 	}
+}
+
+func TestPausedMergeRetriesOnceASecond(t *testing.T) {
+	dir, d := smallDisk(t, "8m", mib)
+	check.Must(t, d.Close())
+	synctest.Test(t, func(t *testing.T) {
+		d, err := resumeAfter(d.dir, "s1", "s2", d.disks)
+		check.Must(t, err)
+		defer d.Close()
+		check.Must(t, d.KeepOlder(nil))
+		filler := fillUp(t, dir)
+		d.Expect(1, 0)
+		check.Must(t, d.Commit(1))
+		synctest.Wait()
+		check.Must(t, os.Remove(filler))
+		began := time.Now()
+		check.Must(t, wait.Poll(t.Context(), mergeRetry*3/4, d.Merged))
+		if took := time.Since(began); took < mergeRetry || took > 2*mergeRetry {
+			t.Errorf("the merge ended after %v, want it to end with the next attempt", took)
+		}
+	})
 }

@@ -205,3 +205,47 @@ func TestLateEvictionKeepsTheContinuedCopy(t *testing.T) {
 	first.evict()
 	check.Must(t, next.Check())
 }
+
+// An allocation takes longer than the write, so it is made only if the commit could otherwise find no space.
+func TestWritesAreAllocatedOnlyIfSpaceIsScarce(t *testing.T) {
+	for size, want := range map[string]bool{"8g": false, "1g": true} {
+		dir, d := smallDisk(t, size, mib)
+		before := Room(dir)
+		check.Must(t, d.Add(2, payload(t, data(0, 0, 1, Block))))
+		if got := Room(dir) < before; got != want {
+			t.Errorf("got an allocation on a file system of %s: %v, want %v", size, got, want)
+		}
+		check.Must(t, d.Close())
+	}
+}
+
+func TestUnknownFreeSpaceIsNoShortage(t *testing.T) {
+	s := newShared(t)
+	seed, gone := s.filled("seed", PrioritySeed, Block), filepath.Join(s.dir, "gone")
+	check.Must(t, os.Mkdir(gone, 0o700))
+	claim := NewClaim(gone, PriorityResync, nil)
+	defer claim.Release()
+	check.Must(t, os.Remove(gone))
+	if Short(gone, 1) || claim.Promise([]wire.Disk{{Allocated: 1 << 40}}) > 0 {
+		t.Error("a failed statfs counts as a lack of space")
+	}
+	wantEvicted(t, false, seed)
+}
+
+func TestClaimOutranksLowerPrioritiesOnItsFileSystem(t *testing.T) {
+	here, there := newShared(t).dir, newShared(t).dir
+	claim := NewClaim(here+"/new/1", PriorityResync, nil)
+	defer claim.Release()
+	if !claim.Outranks(here, PrioritySeed) || claim.Outranks(here, PriorityResync) || claim.Outranks(there, PrioritySeed) {
+		t.Error("got another result than true for a seed here, and false for a resync here and for a seed there")
+	}
+}
+
+func TestClosedCopiesAreDeletedBeforeAnEviction(t *testing.T) {
+	s := newShared(t)
+	seed, filler := s.filled("seed", PrioritySeed, Block), fillUp(t, s.dir)
+	s.replica.space.Load().Release()
+	s.replica.Use(NewClaim(s.dir, PriorityReplica, func(*Claim) bool { return os.Remove(filler) == nil }))
+	check.Must(t, s.replica.commit(2, 0, Block, 'r'))
+	wantEvicted(t, false, seed)
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -194,6 +195,18 @@ func TestClosedCopiesOfOtherGuestsGoByRank(t *testing.T) {
 	c.commit(r)
 	must(t, fillUnits(t, r.disks, 2, 40, 45))
 	wantExists(t, false, awaited)
+}
+
+// The cluster has forgotten both guests. Only a copy that never had a commit is known to hold nothing unique.
+func TestCopiesOfUnknownGuestsAreDeletedOnlyWithoutACommit(t *testing.T) {
+	c := smallSite(t)
+	committed, unfinished := c.leaveSeed("g2", 14), c.leaveSeed("g3", 14)
+	must(t, os.Truncate(filepath.Join(filepath.Dir(unfinished), "replica"), 0))
+	delete(c.state.Protections, "g2")
+	delete(c.state.Protections, "g3")
+	c.openSession("a", vda(64, 50))
+	wantExists(t, false, unfinished)
+	wantExists(t, true, committed)
 }
 
 func TestStaleReplicaOfAnotherGuestStays(t *testing.T) {
