@@ -249,3 +249,12 @@ func TestClosedCopiesAreDeletedBeforeAnEviction(t *testing.T) {
 	check.Must(t, s.replica.commit(2, 0, Block, 'r'))
 	wantEvicted(t, false, seed)
 }
+
+func TestFirstCommitRaisesThePriority(t *testing.T) {
+	s := newShared(t)
+	f, other := s.filled("first", PriorityResync, 0), s.filled("other", PriorityResync, 2*mib)
+	check.Must(t, f.Commit(1))
+	fillUp(t, s.dir)
+	check.Must(t, f.send(2, 0, Block, 'r'))
+	wantEvicted(t, true, other)
+}
