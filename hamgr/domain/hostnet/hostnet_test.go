@@ -221,6 +221,8 @@ func TestUnreachable(t *testing.T) {
 	for _, other := range []string{"vnet7", TapPrefix + "000000000"} { // of other guests
 		host.Tap(other, "br0")
 	}
+	host.Tap("named-by-owner", "br0")
+	must(netlink.LinkSetHardwareAddr(link("named-by-owner"), []byte{0xfe, 0x54, 0, 1, 2, 3}))
 	address, err := netlink.ParseAddr("192.0.2.1/24")
 	must(err)
 	n := NIC{Tap: "vnet0", Bridge: "br0"}

@@ -70,12 +70,16 @@ func (s *segment) readLinuxBridge(links linkList) (err error) {
 	return nil
 }
 
-// addPort classifies a port. A tap that neither libvirt nor hamgr has named is an uplink, as it may belong to a VPN.
+// libvirtTapMAC starts the address of a tap whose guest has an address that libvirt has generated.
+const libvirtTapMAC = "fe:54:00:"
+
+// addPort classifies a port. A tap that is not known to be a guest's is an uplink, as it may belong to a VPN.
 func (s *segment) addPort(port netlink.Link, carriesVLAN bool) {
 	switch name := port.Attrs().Name; {
 	case name == s.tap:
 		s.attached, s.inVLAN = true, carriesVLAN
 	case strings.HasPrefix(name, "vnet"), strings.HasPrefix(name, TapPrefix):
+	case strings.HasPrefix(port.Attrs().HardwareAddr.String(), libvirtTapMAC):
 	case carriesVLAN:
 		s.uplinks = append(s.uplinks, port)
 	default:

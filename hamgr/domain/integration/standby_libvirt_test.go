@@ -131,8 +131,8 @@ func (b *bench) quietWhileWaiting(s *standby.Standby) {
 	if ram, err := os.ReadFile(s.RAMPath); err != nil || len(bytes.Trim(ram, "\x00")) > 0 {
 		b.Errorf("the standby has written to its memory (%v)", err)
 	}
-	for _, n := range s.NICs {
-		if n.Bridge != "br0" || !strings.HasPrefix(n.Tap, hostnet.TapPrefix) {
+	for i, n := range s.NICs { // The owner has named the second tap.
+		if n.Bridge != "br0" || !strings.HasPrefix(n.Tap, []string{hostnet.TapPrefix, "uplink7"}[i]) {
 			b.Errorf("interface %+v", n)
 		}
 	}
