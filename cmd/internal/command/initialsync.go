@@ -24,7 +24,6 @@ type syncFollower struct {
 	*App
 	guest core.Protection // the protection at the start of the current sync
 	limit time.Duration
-	shown int // the last percentage that was printed as a line
 }
 
 // run waits until the guest is protected, and returns its protection.
@@ -33,12 +32,15 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 		"the copy continues in the background; run hamgr status to follow it",
 		"%s was not protected within %s", f.guest.Domain, f.limit))
 	defer cancel()
-	f.showProgress(0)
-	for w := f.watch(); ; {
+	for w, bar := f.watch(), f.progress(); ; {
 		progress, err := w.next(ctx)
+		if ctx.Err() == nil && err == nil && progress.State == apiv1.Copying {
+			bar.Set(uint64(progress.Percent), 100)
+			continue
+		}
+		bar.End()
 		switch {
 		case ctx.Err() != nil:
-			f.endLine()
 			cause := context.Cause(ctx)
 			if errors.Is(cause, context.Canceled) {
 				cause = apiv1.Failure(apiv1.CodeFailed, "to cancel it, run hamgr unprotect "+shell.Arg(f.guest.Domain),
@@ -46,20 +48,14 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 			}
 			return f.guest, cause
 		case err != nil:
-			f.endLine()
 			return f.guest, f.explainRemoval(ctx, err)
-		case progress.State == apiv1.Copying:
-			f.showProgress(progress.Percent)
-			continue
 		}
-		f.endLine()
 		switch progress.State {
 		case apiv1.CopyNext: // the sync has failed, and one to another backup host has started
 			fmt.Fprintf(f.ErrOut, "%s: the copy to %s failed: %s\n",
 				f.guest.Domain, f.guest.Backup, localizeTimes(progress.Cause))
-			f.guest, f.shown = progress.Guest.Protection, 0
-			f.showProgress(0)
-			w = f.watch()
+			f.guest = progress.Guest.Protection
+			w, bar = f.watch(), f.progress()
 		case apiv1.CopyLost:
 			return f.guest, apiv1.Failure(apiv1.CodeFailed, seeEvents,
 				"%s was lost before it was protected: %s", f.guest.Domain, progress.Cause)
@@ -112,24 +108,8 @@ func (f *syncFollower) explainRemoval(ctx context.Context, err error) error {
 	return err
 }
 
-// showProgress overwrites the current line on a terminal, and otherwise prints a line for each apiv1.SyncStep percent.
-func (f *syncFollower) showProgress(percent int) {
-	text := fmt.Sprintf("%s: copying %s from %s to %s", f.guest.Domain, f.guest.Mode.Copies(), f.guest.Primary,
-		f.guest.Backup)
-	switch {
-	case canRedraw(f.ErrOut):
-		overwriteLine(f.ErrOut, fmt.Sprintf("%s, %d%%  ", text, percent))
-	case percent == 0 && f.shown == 0:
-		fmt.Fprintln(f.ErrOut, text)
-		f.shown = 1 // not 0, so that the first line is printed only once
-	case percent >= f.shown+apiv1.SyncStep-1: // -1 makes up for that initial 1
-		f.shown = percent
-		fmt.Fprintf(f.ErrOut, "%s, %d%%\n", text, percent)
-	}
-}
-
-func (f *syncFollower) endLine() {
-	if canRedraw(f.ErrOut) {
-		fmt.Fprintln(f.ErrOut)
-	}
+// progress starts the progress bar for the sync of f.guest.
+func (f *syncFollower) progress() *Progress {
+	p := f.guest
+	return f.Progress(fmt.Sprintf("%s: copying %s from %s to %s", p.Domain, p.Mode.Copies(), p.Primary, p.Backup))
 }
