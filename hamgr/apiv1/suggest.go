@@ -1,6 +1,10 @@
 package apiv1
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/hamgr/hamgr/internal/typo"
+)
 
 // maxNameLength bounds the work that a very long argument can cause in DidYouMean.
 const maxNameLength = 256
@@ -16,8 +20,7 @@ func DidYouMean(typed string, known []string) string {
 		bound = 3
 	}
 	for _, name := range known {
-		d := editDistance([]rune(strings.ToLower(typed)), []rune(strings.ToLower(name)))
-		if name != typed && d < bound {
+		if d := typo.Distance(typed, name); name != typed && d < bound {
 			best, bound = name, d
 		}
 	}
@@ -28,31 +31,6 @@ func DidYouMean(typed string, known []string) string {
 		return "did you mean " + best + "? Names are case-sensitive."
 	}
 	return "did you mean " + best + "?"
-}
-
-// editDistance counts the insertions, deletions, substitutions and swaps of adjacent characters that turn a into b.
-func editDistance(a, b []rune) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		d[i][0] = i
-	}
-	for j := range d[0] {
-		d[0][j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, d[i-1][j-1]+cost)
-			if min(i, j) > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }
 
 // NoSuchHost returns the error for a host name that is not in the cluster.

@@ -4,9 +4,10 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/hamgr/hamgr/internal/typo"
 )
 
 // maxKeyLength exceeds the length of every valid key. Longer text gets no suggestion.
@@ -27,32 +28,11 @@ func suggestion(typed string, fields map[string]reflect.Type) string {
 func nearest(typed string, keys []string) (best string) {
 	least := len(typed)/3 + 1
 	for _, key := range keys {
-		if d := distance(strings.ToLower(typed), key); d < least {
+		if d := typo.Distance(typed, key); d < least {
 			best, least = key, d
 		}
 	}
 	return best
-}
-
-// distance returns the Levenshtein distance: the number of insertions, deletions and replacements that turn a into b.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 // Lines returns the line number of each key in a YAML text. Nested keys are joined with dots, as in "outer.inner".
