@@ -141,7 +141,8 @@ func (w *world) awaitReports() listing {
 		}
 		if g := w.guests[i]; waited >= reportTime {
 			p := w.managers.of(g)
-			failf("the cluster counts on a copy of %s (%s, stale replica %+v), but the host has %v", g.name, p.Phase, p.Spare, now[g])
+			failf("the cluster counts on a copy of %s (%s, stale replica %+v), but the host has %v",
+				g.name, p.Phase, p.Spare, now[g])
 		}
 		w.noticeFailures()
 		if g := w.guests[i]; g.link == nil && w.managers.countsOnReplica(g) { // Its primary gives the replica up.

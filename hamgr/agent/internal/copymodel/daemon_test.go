@@ -55,7 +55,8 @@ func (w *world) startDaemon() {
 	d := &daemon{managers: w.managers, disk: w.disk, listener: make(listener)}
 	d.node = node.New(node.Config{
 		ClusterID: "model", Name: here, Log: w.log, DiskDir: w.disk.Dir(),
-		RunDir: filepath.Join(dir, storage.BootID()), DataDir: filepath.Join(dir, "data"), MemoryDir: filepath.Join(dir, "memory"),
+		RunDir: filepath.Join(dir, storage.BootID()), DataDir: filepath.Join(dir, "data"),
+		MemoryDir: filepath.Join(dir, "memory"),
 	}, d)
 	must(errors.Join(os.MkdirAll(d.node.RunDir, 0o700), os.MkdirAll(d.node.DataDir, 0o700)))
 	d.node.Libvirt = w.libvirt

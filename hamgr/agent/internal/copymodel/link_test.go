@@ -152,7 +152,8 @@ func (l *link) differs(block extent) (bool, error) {
 	if at := l.accepted.Unchanged; at == nil || slices.Contains(g.writtenSince(*at), block) {
 		sum = wire.SumOf(expand(sectors))
 	}
-	q := wire.Sums{Disk: slices.Index(g.disks.targets(), block.target), Offset: uint64(block.from) * sectorSize, Sums: []wire.Sum{sum}}
+	disk := slices.Index(g.disks.targets(), block.target)
+	q := wire.Sums{Disk: disk, Offset: uint64(block.from) * sectorSize, Sums: []wire.Sum{sum}}
 	if err := l.sender.Sums(context.Background(), q); err != nil {
 		return false, err
 	}

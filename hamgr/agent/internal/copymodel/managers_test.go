@@ -33,7 +33,8 @@ func newManagers() *managers {
 
 func (m *managers) register(host, boot string) {
 	run := core.NewRunID(fmt.Sprint(host, m.State().Index))
-	must(m.apply(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: host, ID: host, Addr: host, RunID: run, Boot: boot}}))
+	node := &core.Node{Name: host, ID: host, Addr: host, RunID: run, Boot: boot}
+	must(m.apply(core.Command{Kind: core.RegisterNode, Node: node}))
 }
 
 // protect adds a guest that runs alone on another host. Call it before the daemon starts.

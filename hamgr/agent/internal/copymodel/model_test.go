@@ -16,11 +16,9 @@ func TestModel(t *testing.T) { checkPlans(t, "300", "1") }
 func checkPlans(t *testing.T, count, seed string) {
 	m := machineFor(t)
 	defaults := map[string]string{"rapid.checks": count, "rapid.seed": seed, "rapid.nofailfile": "true"}
+	flag.Visit(func(given *flag.Flag) { delete(defaults, given.Name) })
 	for name, value := range defaults {
-		if f := flag.Lookup(name); f.Value.String() == f.DefValue {
-			check.Must(t, f.Value.Set(value))
-			defer f.Value.Set(f.DefValue)
-		}
+		check.Must(t, flag.Lookup(name).Value.Set(value))
 	}
 	plans := rapid.Custom(drawPlan)
 	rapid.Check(t, func(r *rapid.T) {

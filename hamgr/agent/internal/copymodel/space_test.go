@@ -40,8 +40,12 @@ func (w *world) available(l *link) int64 {
 		if rival {
 			space -= other.need()
 		}
+		outranked := !rival && l.purpose > seeding
+		if p := w.managers.of(g); p.Backup == here || p.Keeper == here { // Its interrupted sync is about to continue.
+			outranked = !rival && l.purpose > syncing
+		}
 		for _, c := range w.before[g] {
-			yields := c.isUseless() && !rival && (g == l.guest || l.purpose > seeding)
+			yields := c.isUseless() && (g == l.guest || outranked)
 			if !yields {
 				space -= c.bytes
 			}
