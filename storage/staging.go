@@ -76,7 +76,9 @@ func (d *Disks) beginStaging(s *staging, open func(path string, disk wire.Disk) 
 		disk.Backing = &wire.Image{File: filepath.Base(d.Path(i)), Format: d.Format(i)}
 		f, err := open(d.Path(i)+stagingSuffix, disk)
 		if err != nil {
-			closeAll(d.endStaging())
+			if closeAll(d.endStaging()); d.noted.Later == "" { // A new overlay may be half created.
+				_ = os.Remove(d.Path(i) + stagingSuffix) // the next Open removes a leftover
+			}
 			return err
 		}
 		s.files = append(s.files, f)

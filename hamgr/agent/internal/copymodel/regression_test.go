@@ -21,6 +21,12 @@ var regressions = map[string]plan{
 		{"detach", 0, 0, 1, fault{}},
 		{"failover", 0, 0, 0, fault{}},
 	}},
+	"an overlay that does not fit is removed": {384, []int{2}, []step{
+		{"resync", 0, 48, 9, fault{}},
+		{"write", 0, 44, 50, fault{}},
+		{"sync", 0, 33, 32, fault{"restart", 0, false, 0}},
+		{"sync", 0, 4, 9, fault{}},
+	}},
 	"a replica without its hello is reported": {roomy, []int{1}, []step{
 		{"sync", 0, 0, 0, fault{"delete", 0, false, 0}},
 	}},
