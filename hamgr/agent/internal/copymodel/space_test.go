@@ -60,7 +60,11 @@ func (w *world) available(l *link) int64 {
 // checkFailure checks that a link has ended for a reason: a fault, its timeout, or a lack of space.
 func (w *world) checkFailure(f failure) {
 	faulty := w.struck || w.full || f.disturbed
-	hopeless := f.silent >= time.Minute || f.purpose == lastWrites && f.guest.damaged
+	// Images whose mark was deleted cannot be told from those that a guest has run from, and must not be overwritten.
+	occupied := slices.ContainsFunc(w.before[f.guest], func(c listedCopy) bool {
+		return c.Role == core.RolePrimary && c.DirGeneration == f.hello.Generation
+	})
+	hopeless := f.silent >= time.Minute || f.guest.damaged && (f.purpose == lastWrites || occupied)
 	if !faulty && !hopeless && w.available(f.link) >= f.need() {
 		failf("the %v of %s needs at most %d of the %d KiB that it is entitled to, but failed: %w",
 			f.purpose, f.guest.name, f.need()>>10, w.available(f.link)>>10, f.err)
