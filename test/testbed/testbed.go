@@ -28,6 +28,7 @@ type Options struct {
 	Kind     lab.Kind // of the hosts; a container by default
 	Debian   bool     // they have virt-install, and the disk of a Debian guest
 	SPICE    bool     // their QEMU has a SPICE server
+	Cockpit  bool     // they have NetworkManager and Cockpit
 	Outside  bool     // guests have a second network, with a server on it
 	Empty    bool     // they have what Ansible needs, and no hamgr
 	Out      string   // directory for binaries, logs and results
@@ -168,6 +169,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = lab.PrepareDebian
 	case o.SPICE:
 		prepare = lab.PrepareSPICE
+	case o.Cockpit:
+		prepare = lab.PrepareCockpit
 	case o.Empty:
 		prepare = lab.PrepareManaged
 	}

@@ -1,0 +1,195 @@
+//go:build soak
+
+package testbed
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/netspace"
+)
+
+// networkManagerConfig leaves the management network to the lab.
+const networkManagerConfig = "[main]\nno-auto-default=*\n[keyfile]\nunmanaged-devices=interface-name:eth0\n"
+
+// recreateBridge replaces the lab's bridge with one that has NetworkManager's defaults, apart from its address.
+const recreateBridge = `set -e
+addr=$(ip -4 -o addr show br0 | awk '{print $4}')
+ip link del br0
+nmcli connection add type bridge ifname br0 con-name br0 ipv4.method manual ipv4.addresses $addr
+nmcli connection add type ethernet ifname eth1 con-name uplink master br0
+nmcli connection up uplink`
+
+// cockpitHosts starts three hosts whose bridges NetworkManager has made, and g1 with a memory balloon on h1.
+func cockpitHosts(t *testing.T) *Bed {
+	conf := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(conf, "lab.conf"), []byte(networkManagerConfig), 0o644))
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Cockpit: true, Binds: []lab.Bind{{From: conf, To: "/etc/NetworkManager/conf.d"}}}, 3)
+	for _, host := range b.Nodes() {
+		awaitOn(t, b, host, "nmcli general status")
+		onHost(t, b, host, recreateBridge)
+		awaitOn(t, b, host, `ip -d link show br0 | grep "forward_delay 1500 .* stp_state 1"`)
+	}
+	t.Log(saidOn(t, b, "h1", "dpkg-query -W network-manager cockpit-ws cockpit-machines"))
+	g := b.g1(128)
+	g.Disks = []image.Disk{{Format: "qcow2", Idle: true}}
+	must(t, errors.Join(b.WriteDomain(g), b.makeDisks(t.Context(), "h1", g)))
+	onHost(t, b, "h1", `sed '/memballoon/s/none/virtio/' /opt/hamgr/guest/g1.xml > /tmp/g1.xml && virsh define /tmp/g1.xml && virsh start g1`)
+	must(t, b.WaitPing(t.Context(), guestAddr))
+	return b
+}
+
+// cockpitPage is a browser that shows g1's page in the Cockpit of one host.
+type cockpitPage struct {
+	*testing.T
+	bed *Bed
+	tab context.Context
+}
+
+func startBrowser(t *testing.T) context.Context {
+	headless, _ := exec.LookPath("chromium-headless-shell")
+	full, _ := exec.LookPath("chromium")
+	if cmp.Or(headless, full) == "" {
+		t.Skip("there is no Chromium; make test installs it")
+	}
+	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.ExecPath(cmp.Or(headless, full)), chromedp.Flag("no-sandbox", true), chromedp.WindowSize(1280, 1000),
+		chromedp.Flag("disable-component-update", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
+	t.Cleanup(stop)
+	ctx, stop = chromedp.NewContext(ctx)
+	t.Cleanup(stop)
+	must(t, chromedp.Do(ctx))
+	return ctx
+}
+
+// openCockpit logs in to a host's Cockpit as root, and waits until it shows that g1 is running.
+func openCockpit(browser context.Context, t *testing.T, b *Bed, host string) cockpitPage {
+	password, pid := rand.Text(), b.Host(host).Pid()
+	onHost(t, b, host, ": > /etc/cockpit/disallowed-users && echo root:"+password+" | chpasswd")
+	proxy := httptest.NewServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "127.0.0.1:9090" },
+		Transport: &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return netspace.Dial(ctx, pid, network, addr)
+		}},
+	})
+	t.Cleanup(proxy.Close)
+	tab, stop := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
+	t.Cleanup(stop)
+	must(t, chromedp.Do(tab, chromedp.Navigate(proxy.URL)))
+	p := cockpitPage{t, b, tab}
+	p.awaitText("User name")
+	_, err := p.evaluate(fmt.Sprintf(`document.getElementById('login-user-input').value = 'root';
+		document.getElementById('login-password-input').value = %q;
+		document.getElementById('login-button').click(); ''`, password))
+	must(t, err)
+	p.awaitText("Virtual machines")
+	must(t, chromedp.Do(tab, chromedp.Navigate(proxy.URL+"/cockpit/@localhost/machines/index.html#/vm?name=g1&connection=system")))
+	p.awaitText("Running|Hardware virtualization is disabled")
+	_, err = p.evaluate(`[...document.querySelectorAll('button')].find((b) => b.innerText === 'Ignore')?.click(); ''`)
+	must(t, err)
+	p.awaitText(`(?s)Running.*Memory.*MiB`)
+	return p
+}
+
+func (p cockpitPage) evaluate(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(p.tab, time.Minute)
+	defer cancel()
+	return chromedp.Run(ctx, chromedp.Evaluate[string](script))
+}
+
+// awaitText waits until the text of the page or its frames matches a regular expression.
+func (p cockpitPage) awaitText(pattern string) {
+	p.Helper()
+	var text string
+	until(p.T, p.bed, func() (err error) {
+		text, err = p.evaluate(`[window, ...Array.from(window.frames)].map((w) => w.document.body?.innerText).join('\n')`)
+		if err == nil && !regexp.MustCompile(pattern).MatchString(text) {
+			err = fmt.Errorf("the page does not match %s:\n%s", pattern, text)
+		}
+		return err
+	})
+	p.Logf("Cockpit shows: %.600s", strings.Join(strings.Fields(text), " "))
+}
+
+// TestCockpit watches a guest in Cockpit through a move and a failover, on bridges with a spanning tree.
+func TestCockpit(t *testing.T) {
+	browser, b := startBrowser(t), cockpitHosts(t)
+	tell(t, b, "h1", "protect", "g1")
+	if said := tell(t, b, "h1", "status"); !strings.Contains(said, "while the spanning tree of br0 blocks") {
+		t.Errorf("the status does not mention the replica's port:\n%s", said)
+	}
+	page := openCockpit(browser, t, b, "h1")
+	awaitOn(t, b, "h1", "virsh dommemstat g1 --period 5 --live") // Not every version of Cockpit makes this call.
+	c := startClient(t, b)
+	waitAnswers(t, c, 20)
+
+	began, to := time.Now(), thirdHost(protectedNow(t, b))
+	t.Log(order(t, b, to, "move", "g1", to))
+	wantForwarding(t, b, to)
+	t.Logf("the move took %v", time.Since(began))
+	page.awaitText("(?i)shut off|paused|does not exist")
+	openCockpit(browser, t, b, to)
+	p := protectedNow(t, b)
+	awaitOn(t, b, p.Backup, portStates+" | grep forwarding")
+	await(t, b, "the replica's port forwards", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
+		return g.Stats != nil && g.Stats.BlockedPort == "" && len(s.Problems) == 0
+	})
+	failed := time.Now()
+	powerOff(t, b, to)
+	runsOn(t, b, p.Backup)
+	waitAnswers(t, c, 20)
+	protectedAfter(t, b, p.Generation)
+	if p.Backup != "h1" {
+		page = openCockpit(browser, t, b, p.Backup)
+	}
+	page.awaitText("Running")
+	waitAnswers(t, c, 200)
+	verdict(t, c)
+
+	move, failover := LongestGap(c.Samples(), began, failed), LongestGap(c.Samples(), failed, time.Now())
+	t.Logf("the client waited at most %v during the move, and %v during the failover", move, failover)
+	if max(move, failover) >= 3*time.Second {
+		t.Error("the client must wait for less than 3 s")
+	}
+	wantNoDegradedAlarm(t, b, 0)
+	alarms, err := b.Alarms()
+	must(t, err)
+	for _, a := range alarms {
+		t.Log("alarm:", a.Event.Type, a.Event.Details)
+	}
+	followSpanningTreeAdvice(t, b, p.Backup)
+}
+
+// followSpanningTreeAdvice runs the command that hamgr check recommends on g1's host. It must not disconnect g1.
+func followSpanningTreeAdvice(t *testing.T, b *Bed, host string) {
+	said, _ := b.Hamgr(t.Context(), host, "check")
+	command := regexp.MustCompile(`nmcli .* stp_state 0`).FindString(said)
+	if command == "" {
+		t.Fatalf("hamgr check recommends no nmcli command:\n%s", said)
+	}
+	t.Log(command)
+	onHost(t, b, host, command+" && nmcli -g bridge.stp connection show br0 | grep -x no")
+	onHost(t, b, "client", "ping -c1 -w10 "+guestAddr)
+	if said, _ := b.Hamgr(t.Context(), host, "check"); strings.Contains(said, "spanning tree") {
+		t.Errorf("hamgr check still warns:\n%s", said)
+	}
+}
