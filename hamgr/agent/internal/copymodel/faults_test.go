@@ -14,7 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/durable"
-	"github.com/hamgr/hamgr/internal/faultfs"
+	"github.com/hamgr/hamgr/test/faultfs"
 )
 
 const (

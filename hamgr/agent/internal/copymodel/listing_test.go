@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/faultfs"
+	"github.com/hamgr/hamgr/test/faultfs"
 )
 
 // listing is the copies on the host under test.

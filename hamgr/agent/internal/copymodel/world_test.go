@@ -14,8 +14,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/faultfs"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/faultfs"
 )
 
 // here is the name of the host under test.
