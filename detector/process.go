@@ -100,12 +100,7 @@ func (p *Process) Ended() <-chan struct{} { return p.ended }
 
 // HasEnded says that Ended is closed.
 func (p *Process) HasEnded() bool {
-	select {
-	case <-p.ended:
-		return true
-	default:
-		return false
-	}
+	return wait.IsClosed(p.ended)
 }
 
 // Killed says that the process has ended by a signal that none can turn into an orderly

@@ -167,22 +167,12 @@ const leaseEvery = 10 * time.Millisecond
 // extendLeases opens the gates for as long as this host's lease lasts, which is renewed with each
 // answer of the managers. When this loop stands still, the gates close.
 func (a *Agent) extendLeases(ctx context.Context) {
-	tick := time.NewTicker(leaseEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		leased := false
+	for pause := leaseEvery; wait.Sleep(ctx, pause) == nil; {
+		pause = 5 * leaseEvery
 		for _, job := range a.jobs() {
-			leased = job.ExtendLease() || leased
-		}
-		if leased {
-			tick.Reset(leaseEvery)
-		} else {
-			tick.Reset(5 * leaseEvery)
+			if job.ExtendLease() {
+				pause = leaseEvery
+			}
 		}
 	}
 }

@@ -49,9 +49,8 @@ func (a *Agent) proposeAsPrimary(ctx context.Context, c core.Command) error {
 func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest) error {
 	r := core.Power{Time: time.Now().UTC(), Reboot: reboot, Force: q.Force}
 	c := core.Command{Kind: core.StopRequested, Domain: name, Cause: "asked by " + user}
-	canComeBack := a.canStartAgain
 	if reboot {
-		c.Kind, canComeBack = core.RebootRequested, a.canReboot
+		c.Kind = core.RebootRequested
 	}
 	if q.Force {
 		c.Cause = "forced, " + c.Cause
@@ -59,7 +58,7 @@ func (a *Agent) Power(ctx context.Context, name string, reboot bool, user string
 	if a.node.Cluster.State().Knows(core.Rebooted) {
 		c.Power = &r
 	}
-	if err := canComeBack(ctx, name); err != nil {
+	if err := a.canComeBack(ctx, name, reboot); err != nil {
 		return err
 	}
 	if err := a.proposeAsPrimary(ctx, c); err != nil {
@@ -97,27 +96,18 @@ func (a *Agent) awaitPress(ctx context.Context, name string, r core.Power) (err 
 	return err
 }
 
-// canReboot refuses a guest that libvirt would stop instead of rebooting it.
-func (a *Agent) canReboot(ctx context.Context, name string) error {
+// canComeBack refuses a guest that libvirt would stop instead of rebooting it, or forget when it stops.
+func (a *Agent) canComeBack(ctx context.Context, name string, reboot bool) error {
 	host, err := a.connection(ctx)
 	if err != nil {
 		return err
 	}
-	info, err := host.Inspect(ctx, name)
-	if err != nil {
-		return err
-	}
-	if action := info.Domain.OnReboot; action == "destroy" || action == "preserve" {
-		return apiv1.Failure(apiv1.CodeRefused, "use hamgr stop and hamgr start",
-			"%s would stop instead of rebooting, because its on_reboot setting is %s", name, action)
-	}
-	return nil
-}
-
-// canStartAgain refuses a guest that libvirt would forget when it stops.
-func (a *Agent) canStartAgain(ctx context.Context, name string) error {
-	host, err := a.connection(ctx)
-	if err != nil {
+	if reboot {
+		info, err := host.Inspect(ctx, name)
+		if err == nil && (info.Domain.OnReboot == "destroy" || info.Domain.OnReboot == "preserve") {
+			return apiv1.Failure(apiv1.CodeRefused, "use hamgr stop and hamgr start",
+				"%s would stop instead of rebooting, because its on_reboot setting is %s", name, info.Domain.OnReboot)
+		}
 		return err
 	}
 	text, err := host.PersistentDefinition(ctx, name)

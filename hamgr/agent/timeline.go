@@ -40,16 +40,8 @@ type timelines struct {
 // WatchTimelines runs until ctx ends. Start it before the host joins the cluster, which may take indefinitely.
 func WatchTimelines(ctx context.Context, n *node.Node, libvirt *virt.Host) {
 	t := &timelines{node: n, libvirt: libvirt, leasedAt: time.Now()}
-	changed, stop := n.Cluster.Watch()
-	defer stop()
-	for {
+	for range wait.Changes(ctx, n.Cluster.Watch, timelineEvery) {
 		t.logOnce(t.pass(ctx, n.Cluster.State()))
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		case <-time.After(timelineEvery):
-		}
 	}
 }
 

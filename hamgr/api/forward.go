@@ -208,13 +208,9 @@ func (s *Server) watchLeader(ctx context.Context, name string, deposed context.C
 func (s *Server) catchUp(ctx context.Context, index uint64, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	changed, stop := s.Cluster.Watch()
-	defer stop()
-	for s.Cluster.State().Index < index {
-		select {
-		case <-ctx.Done():
+	for range wait.Changes(ctx, s.Cluster.Watch, 0) {
+		if s.Cluster.State().Index >= index {
 			return
-		case <-changed:
 		}
 	}
 }

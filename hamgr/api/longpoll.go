@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // This file implements long polling. With the parameter wait, a request is held until its result is final. With since
@@ -63,34 +64,26 @@ func (s *Server) acquireWaitSlot() (release func(), err error) {
 // pollUntil calls check until it reports done, fails, or the request's wait has expired. Without the parameter wait, it
 // calls check once. An expired wait is not an error.
 func (s *Server) pollUntil(r *http.Request, check func() (done bool, err error)) error {
-	wait, err := waitQuery(r)
+	limit, err := waitQuery(r)
 	if err != nil {
 		return err
 	}
-	if wait > 0 {
+	if limit > 0 {
 		release, err := s.acquireWaitSlot()
 		if err != nil {
 			return err
 		}
 		defer release()
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), wait)
+	ctx, cancel := context.WithTimeout(r.Context(), limit)
 	defer cancel()
-	changed, stop := s.Cluster.Watch()
-	defer stop()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		done, err := check()
-		if done || err != nil || ctx.Err() != nil {
+	for range wait.Changes(ctx, s.Cluster.Watch, pollInterval) {
+		if done, err := check(); done || err != nil || ctx.Err() != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-tick.C:
-		}
 	}
+	_, err = check() // The response describes the end of the wait.
+	return err
 }
 
 // evaluator derives a response from the cluster's status, and reports whether that response is final. Each request has

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -363,31 +362,11 @@ func (c Config) raft(log hclog.Logger) *raft.Config {
 	return r
 }
 
-// quietFor is for how long Raft does not say the same again. While a node is away it would write some lines a second, for days, to the
-// journal of the one that leads. That may be a small machine with a flash disk.
-const quietFor = time.Minute
-
-// quiet is the log of Raft's own.
+// quiet returns Raft's own log, which repeats a message at most once a minute. While a node is away, Raft would write
+// several lines a second to the journal of the leader, which may be a small machine with a flash disk.
 func quiet(log *slog.Logger) hclog.Logger {
-	r := repeats{said: map[string]time.Time{}}
-	return logs.HCLog(log, "raft", r.again)
-}
-
-// repeats knows what Raft has said lately.
-type repeats struct {
-	mu   sync.Mutex
-	said map[string]time.Time
-}
-
-// again is for hclog.LoggerOptions.Exclude. The first pair of args says which node it is about; those behind it change each time.
-func (r *repeats) again(_ hclog.Level, msg string, args ...any) bool {
-	what, now := msg+fmt.Sprint(args[:min(len(args), 2)]...), time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now.Sub(r.said[what]) < quietFor {
-		return true
-	}
-	maps.DeleteFunc(r.said, func(_ string, at time.Time) bool { return now.Sub(at) >= quietFor })
-	r.said[what] = now
-	return false
+	var throttle logs.Throttle
+	return logs.HCLog(log, "raft", func(_ hclog.Level, msg string, args ...any) bool {
+		return !throttle.Allow(msg + fmt.Sprint(args[:min(len(args), 2)]...)) // The first pair of args names the node.
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -101,8 +102,15 @@ func TestRaftIsQuiet(t *testing.T) {
 	if lines := strings.Split(strings.TrimSpace(out.String()), "\n"); len(lines) != 3 || !strings.Contains(lines[0], "10.0.0.2") || !strings.Contains(lines[1], "10.0.0.3") {
 		t.Errorf("%d lines:\n%s", len(lines), out.String())
 	}
-	r := repeats{said: map[string]time.Time{"disk full": time.Now().Add(-quietFor)}}
-	if r.again(0, "disk full") || !r.again(0, "disk full") {
-		t.Error("what goes on is said once a minute")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		log := quiet(slog.New(slog.NewTextHandler(&out, nil)))
+		for range 2 {
+			log.Error("disk full")
+			log.Error("disk full")
+			time.Sleep(time.Minute)
+		}
+		if n := strings.Count(out.String(), "disk full"); n != 2 {
+			t.Errorf("a lasting error was logged %d times in two minutes, want 2", n)
+		}
+	})
 }

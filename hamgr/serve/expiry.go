@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -20,22 +21,14 @@ const (
 
 // watchExpiry reports certificates that expire soon as a problem of this node, which raises an alarm.
 func (n *Node) watchExpiry(ctx context.Context) error {
-	changed, stop := n.cluster.Watch()
-	defer stop()
-	tick := time.NewTicker(expiryInterval)
-	defer tick.Stop()
-	for reported := ""; ; {
+	reported := ""
+	for range wait.Changes(ctx, n.cluster.Watch, expiryInterval) {
 		if problem := expiryProblem(n.Endpoint.Identity, n.State(), time.Now()); problem != reported {
 			reported = problem
 			n.report("certificates", problem)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-tick.C:
-		}
 	}
+	return nil
 }
 
 // expiryProblem describes the certificates that a node warns about. Each node watches its own certificate. Only the

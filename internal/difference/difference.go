@@ -16,19 +16,16 @@ type Guest struct {
 	Transient bool
 }
 
-// Modes is a set of protection modes, by their names.
-type Modes []string
-
 var (
-	allModes     = Modes{"buffer", "checkpoint", "restart"}
-	checkpointed = Modes{"buffer", "checkpoint"}
+	allModes     = []string{"buffer", "checkpoint", "restart"}
+	checkpointed = []string{"buffer", "checkpoint"}
 )
 
 // Difference is one row of Table. Its texts start in lower case and have no final period, like other messages.
 type Difference struct {
-	Code   string // identifies the row in the API and in the manual
-	Modes  Modes
-	Guests string // describes the guests that it applies to; empty if it applies to all
+	Code   string   // identifies the row in the API and in the manual
+	Modes  []string // the protection modes that it applies to
+	Guests string   // describes the guests that it applies to; empty if it applies to all
 	Effect string
 	Advice string // may be empty
 	// Warning means that the owner should act on the advice. Other differences only need to be known.

@@ -21,7 +21,7 @@ var Table = []Difference{
 		Effect:  "other hosts run their libvirt hooks for replicas and test starts, and not again when a replica takes over",
 		Advice:  `a hook can recognize these copies by state="waiting" in the XML on its standard input`,
 	}, {
-		Code: "latency", Modes: Modes{"buffer", "restart"},
+		Code: "latency", Modes: []string{"buffer", "restart"},
 		Effect: "outgoing packets wait for replication, which adds latency and reduces throughput",
 	}, {
 		Code: "pauses", Modes: checkpointed,

@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"time"
 )
 
 // WithEvents returns a context that is also cancelled when one of the channels is ready. It ignores nil channels.
@@ -29,5 +30,21 @@ func IsClosed(c <-chan struct{}) bool {
 		return true
 	default:
 		return false
+	}
+}
+
+// Changes yields at once, after each signal of a subscription, and at the given interval unless that is 0. It ends with ctx.
+func Changes(ctx context.Context, subscribe func() (<-chan struct{}, func()), interval time.Duration) func(func() bool) {
+	return func(yield func() bool) {
+		changed, stop := subscribe()
+		defer stop()
+		for tick := time.Tick(interval); yield(); {
+			select {
+			case <-ctx.Done():
+				return
+			case <-changed:
+			case <-tick:
+			}
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
@@ -51,13 +52,7 @@ func (t *requestTimer) prompt(ctx context.Context) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
 	go func() {
 		defer t.mu.Unlock()
-		for t.set(ctx, quiet) && quiet {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(promptAgain):
-			}
-		}
+		_ = wait.Until(ctx, promptAgain, func() bool { return !t.set(ctx, quiet) || !quiet }) // ctx ends the requests.
 	}()
 	return stop
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // shipment writes a checkpoint's frames while later ones are still being filled: between a
@@ -50,10 +52,7 @@ func (h *shipment) change(f func()) {
 	h.mu.Lock()
 	f()
 	h.mu.Unlock()
-	select {
-	case h.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(h.wake)
 }
 
 // run encodes the slabs, too, so that this work does not add to the guest's pause.

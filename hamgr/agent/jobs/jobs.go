@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // KeepResult is how long a finished job can still be found. A job with a lease has no result, and is not kept.
@@ -69,12 +71,7 @@ func (j *Job[S]) Result() (state S, finished bool, err error) {
 }
 
 func (j *Job[S]) finished() bool {
-	select {
-	case <-j.done:
-		return true
-	default:
-		return false
-	}
+	return wait.IsClosed(j.done)
 }
 
 // Done returns a channel that is closed when the job has finished.

@@ -220,13 +220,9 @@ func (m *machine) awaitRestore() {
 	defer m.sessions.StopLateCopies()
 	ctx, cancel := context.WithTimeout(m.lifetime, replication.LateLimit)
 	defer cancel()
-	changed, stop := m.node.Cluster.Watch()
-	defer stop()
-	for m.node.Cluster.State().Protections[m.domain].Phase == core.Recovering {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
+	for range wait.Changes(ctx, m.node.Cluster.Watch, 0) {
+		if m.node.Cluster.State().Protections[m.domain].Phase != core.Recovering {
+			break
 		}
 	}
 	_ = wait.Sleep(ctx, announced)

@@ -128,25 +128,17 @@ func deviceLimits(e *etree.Element) *libvirt.DomainBlkioParameters {
 	return p
 }
 
+// These lists are in the order of libvirt's enumerations virDomainLifecycle and virDomainLifecycleAction.
 var (
-	lifecycleEvents = map[string]libvirt.DomainLifecycle{
-		"on_poweroff": libvirt.DOMAIN_LIFECYCLE_POWEROFF, "on_reboot": libvirt.DOMAIN_LIFECYCLE_REBOOT,
-		"on_crash": libvirt.DOMAIN_LIFECYCLE_CRASH,
-	}
-	lifecycleActions = map[string]libvirt.DomainLifecycleAction{
-		"destroy": libvirt.DOMAIN_LIFECYCLE_ACTION_DESTROY, "restart": libvirt.DOMAIN_LIFECYCLE_ACTION_RESTART,
-		"preserve":         libvirt.DOMAIN_LIFECYCLE_ACTION_PRESERVE,
-		"rename-restart":   libvirt.DOMAIN_LIFECYCLE_ACTION_RESTART_RENAME,
-		"coredump-destroy": libvirt.DOMAIN_LIFECYCLE_ACTION_COREDUMP_DESTROY,
-		"coredump-restart": libvirt.DOMAIN_LIFECYCLE_ACTION_COREDUMP_RESTART,
-	}
+	lifecycleEvents  = []string{"on_poweroff", "on_reboot", "on_crash"}
+	lifecycleActions = []string{"destroy", "restart", "rename-restart", "preserve", "coredump-destroy", "coredump-restart"}
 )
 
 // lifecycleSetter returns the function that applies an element such as <on_crash>, or nil for any other element.
 func lifecycleSetter(e *etree.Element) func(*libvirt.Domain) error {
-	event, isEvent := lifecycleEvents[e.Tag]
-	action, isAction := lifecycleActions[e.Text()]
-	if !isEvent || !isAction {
+	event := libvirt.DomainLifecycle(slices.Index(lifecycleEvents, e.Tag))
+	action := libvirt.DomainLifecycleAction(slices.Index(lifecycleActions, e.Text()))
+	if event < 0 || action < 0 {
 		return nil
 	}
 	return func(d *libvirt.Domain) error { return d.SetLifecycleAction(event, action, uint32(live)) }

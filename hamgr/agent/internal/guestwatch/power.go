@@ -112,16 +112,9 @@ func (p *Power) Pressed(r core.Power) (bool, error) {
 
 // Run carries out each pending request, until ctx ends.
 func (p *Power) Run(ctx context.Context) {
-	changed, stop := p.cluster.Watch()
-	defer stop()
-	for ctx.Err() == nil {
-		if o, here := p.state(); here && o.Power.Pending() {
+	for range wait.Changes(ctx, p.cluster.Watch, 0) {
+		for o, here := p.state(); ctx.Err() == nil && here && o.Power.Pending(); o, here = p.state() {
 			p.follow(ctx, o.Power)
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
 		}
 	}
 }

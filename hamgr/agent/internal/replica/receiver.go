@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/trace"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -103,20 +104,13 @@ func (c *receiver) CatchUp() (core.State, error) {
 	n := c.host.node
 	ctx, cancel := context.WithTimeout(c.host.ctx, catchUpTimeout)
 	defer cancel()
-	changed, stop := n.Cluster.Watch()
-	defer stop()
-	for {
+	for range wait.Changes(ctx, n.Cluster.Watch, 0) {
 		if known := n.Cluster.State(); known.Index >= c.hello.RaftIndex {
 			c.admitted = known.Index
 			return known, nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			text := n.Name + " is out of contact with the managers"
-			return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: text}
-		}
 	}
+	return core.State{}, &wire.RefusedError{Code: wire.CodeNotMine, Text: n.Name + " is out of contact with the managers"}
 }
 
 // Prepare has the guest's slot open a replica, and accepts the session.
