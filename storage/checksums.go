@@ -87,6 +87,21 @@ func (d *Disks) endComparison() {
 	d.compare = nil
 }
 
+// closeOlder continues a resync without its older disks, and reports whether it had any. If they were deleted for their
+// space, only closing them frees it.
+func (d *Disks) closeOlder() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.compare == nil || d.compare.older == nil {
+		return false
+	}
+	for _, disk := range d.compare.older {
+		disk.Close()
+	}
+	d.compare.older = nil
+	return true
+}
+
 // touch records a write that has arrived from the primary. It is newer than any block that this host could supply.
 func (c *comparison) touch(w wire.DiskWrite) {
 	for b := w.Offset / wire.SumBlock; w.Length > 0 && b <= (w.Offset+w.Length-1)/wire.SumBlock; b++ {

@@ -63,7 +63,7 @@ func (d *Disks) withSpace(write func() error) error {
 		switch err := write(); {
 		case !isFull(err):
 			return err
-		case d.space.Load().free() || d.giveUpBase():
+		case d.space.Load().free() || d.giveUpBase() || d.closeOlder():
 		case merging && time.Now().Before(deadline):
 			time.Sleep(mergeWait / 100)
 		default:

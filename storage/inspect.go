@@ -230,8 +230,8 @@ func (m *metadata) describePrimary(info *Info) {
 	n := note{Moment: wire.Moment{Session: m.flushed.Session}}
 	if m.mark != nil {
 		n = *m.mark
-	} else if m.keepsMark { // Somebody has deleted the mark of a replica, so nothing is known about its images.
-		m.hellos = nil
+	} else if m.keepsMark && m.hellos != nil { // The mark of a replica was deleted, so nothing is known about its images.
+		n, m.hellos = note{}, nil
 	}
 	m.describe(info, n)
 	switch {

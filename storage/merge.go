@@ -135,7 +135,8 @@ func (d *Disks) moveBatch(s *staging) error {
 		s.next, count = next, count+n
 		if isFull(err) && count == 0 {
 			return errMergePaused
-		} else if isFull(err) { // Freeing the clusters so far makes space for the next ones.
+		}
+		if isFull(err) { // Freeing the clusters so far makes space for the next ones.
 			break
 		} else if err != nil {
 			return err

@@ -30,7 +30,7 @@ func (f fault) destroysData() bool {
 }
 
 // arm starts to count the system calls that precede the step's fault, unless that has been done.
-func (w *world) arm(g *guest) {
+func (w *world) arm() {
 	if w.armed {
 		return
 	}

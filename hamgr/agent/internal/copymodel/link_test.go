@@ -177,7 +177,7 @@ func (l *link) end(epoch uint64) error {
 func (w *world) commit(l *link) bool {
 	g, session := l.guest, l.hello.Session
 	g.commits[session] = append(g.commits[session], commit{states: append(l.states, g.disks), sent: time.Now()})
-	w.arm(g)
+	w.arm()
 	if !w.succeeded(l, l.end(l.epoch)) {
 		return false
 	}

@@ -27,6 +27,15 @@ var regressions = map[string]plan{
 		{"sync", 0, 33, 32, fault{"restart", 0, false, 0}},
 		{"sync", 0, 4, 9, fault{}},
 	}},
+	"a source of checksums that is deleted frees its space": {480, []int{1}, []step{
+		{"seed", 0, 0, 0, fault{}},
+		{"attach", 0, 0, 0, fault{}},
+		{"sync", 0, 0, 0, fault{}},
+	}},
+	"a copy without its mark is superseded by the next session": {roomy, []int{1}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"shutDown", 0, 0, 0, fault{"delete", 0, false, 2}},
+	}},
 	"a replica without its hello is reported": {roomy, []int{1}, []step{
 		{"sync", 0, 0, 0, fault{"delete", 0, false, 0}},
 	}},

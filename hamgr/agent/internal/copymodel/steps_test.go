@@ -170,7 +170,7 @@ func (w *world) sendPass(l *link, limit int, epoch uint64) {
 	}
 	g, reached := l.guest, wire.Moment{Session: l.hello.Session, Epoch: epoch}
 	g.track(reached)
-	if w.arm(g); w.succeeded(l, l.end(epoch)) {
+	if w.arm(); w.succeeded(l, l.end(epoch)) {
 		l.seeded = true
 		_ = w.managers.try(g, core.Command{Kind: core.Seeded, Backup: here}) // The host may have cancelled the seed.
 	}
@@ -241,7 +241,7 @@ func (w *world) bootStale(g *guest, _, _ int) {
 
 // orderBoot reports whether the managers have accepted a command. The host may just have withdrawn its copy.
 func (w *world) orderBoot(g *guest, c core.Command) bool {
-	w.arm(g)
+	w.arm()
 	if w.managers.try(g, c) != nil {
 		return false
 	}

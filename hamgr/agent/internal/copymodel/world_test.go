@@ -138,7 +138,7 @@ func (w *world) take(s step) {
 	w.sleep(time.Millisecond)
 	synctest.Wait()
 	if !s.fault.late {
-		w.arm(g)
+		w.arm()
 	}
 	actions[s.action](w, g, s.n, s.m)
 	w.settle()
