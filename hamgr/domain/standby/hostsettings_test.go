@@ -55,6 +55,10 @@ func TestHostSettingsFollowAndRevert(t *testing.T) {
 	for _, c := range []struct{ before, after, path string }{
 		{"", "<memtune><soft_limit unit='KiB'>4096</soft_limit></memtune>", "memtune/soft_limit[text()='4096']"},
 		{"<on_crash>destroy</on_crash>", "<on_crash>restart</on_crash>", "on_crash[text()='restart']"},
+		{"<on_crash>preserve</on_crash>", "<on_crash>coredump-restart</on_crash>", "on_crash[text()='coredump-restart']"},
+		{"<on_reboot>destroy</on_reboot>", "<on_reboot>preserve</on_reboot>", "on_reboot[text()='preserve']"},
+		{"<blkiotune><weight>500</weight></blkiotune>", "<blkiotune><weight>600</weight></blkiotune>",
+			"blkiotune/weight[text()='600']"},
 		{"<cputune><vcpupin vcpu='0' cpuset='0'/><vcpupin vcpu='1' cpuset='0'/></cputune>",
 			"<cputune><vcpupin vcpu='0' cpuset='0'/><vcpupin vcpu='1' cpuset='1,3'/></cputune>",
 			"cputune/vcpupin[@vcpu='1'][@cpuset='1,3']"},
@@ -113,6 +117,33 @@ func TestParametersOfHostSettings(t *testing.T) {
 	}
 	if p := deviceLimits(withoutLimit(tree.Element)); p.DeviceReadBps != "/dev/sda,0" {
 		t.Errorf("after their removal, got the limits %+v", p)
+	}
+}
+
+func TestParametersOfDiskLimits(t *testing.T) {
+	tree, err := guestxml.ReadTree("<iotune><read_iops_sec>90</read_iops_sec><group_name>slow</group_name></iotune>")
+	must(t, err)
+	if p := ioTuneParameters(tree.Element); p.ReadIopsSec != 90 || p.GroupName != "slow" || !p.GroupNameSet || !p.WriteIopsSecSet {
+		t.Errorf("got the limits %+v", p)
+	}
+}
+
+func TestRejectedHostSettingsAreReported(t *testing.T) {
+	before := testDomain("rejected", "", "")
+	s := testStandby(t, before)
+	for _, setting := range []string{
+		"<cputune><cachetune vcpus='0'/></cputune>",
+		"<cputune><vcpupin vcpu='7' cpuset='0'/></cputune>",
+		"<memtune><hard_limit>much</hard_limit></memtune>",
+		"<blkiotune><device><path>/dev/sda</path><weight>much</weight></device></blkiotune>",
+		"<on_crash>dance</on_crash>",
+		"<on_lockfailure>restart</on_lockfailure>",
+	} {
+		s.failed = nil
+		lacks, err := s.Follow(t.Context(), before, before, testDomain("rejected", setting, ""))
+		if tag, _, _ := strings.Cut(setting[1:], ">"); err != nil || len(lacks) != 1 || !strings.HasPrefix(lacks[0], tag) {
+			t.Errorf("%s: the standby lacks %q (%v)", setting, lacks, err)
+		}
 	}
 }
 

@@ -99,10 +99,8 @@ type Timing struct {
 // Errors include virt.ErrBusy and those of libvirt. Nothing is left behind after an error.
 func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 	var err error
-	if !spec.trial {
-		if spec.taps, err = freeTapNames(ctx, h, spec.XML); err != nil {
-			return nil, err
-		}
+	if spec.taps, err = freeTapNames(ctx, h, spec); err != nil {
+		return nil, err
 	}
 	token := rand.Text()
 	def, xml, err := standbyXML(ctx, spec, token)

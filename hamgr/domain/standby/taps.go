@@ -34,10 +34,10 @@ func nameTaps(t guestxml.Tree, keep map[int]string) {
 
 // freeTapNames returns the names that a guest's owner has chosen for its taps, by the index of the interface. Firewall
 // rules and monitoring may depend on them. It omits a name that a device on this host has, or that another domain here
-// needs in order to start.
-func freeTapNames(ctx context.Context, h *virt.Host, xml string) (map[int]string, error) {
-	guest, err := virt.ParseUserXML(xml)
-	if err != nil {
+// needs in order to start. A trial takes no names.
+func freeTapNames(ctx context.Context, h *virt.Host, spec Spec) (map[int]string, error) {
+	guest, err := virt.ParseUserXML(spec.XML)
+	if err != nil || spec.trial {
 		return nil, err
 	}
 	chosen := map[int]string{}
