@@ -99,9 +99,7 @@ func (p *Process) Close() { p.stop() }
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
 // HasEnded says that Ended is closed.
-func (p *Process) HasEnded() bool {
-	return wait.IsClosed(p.ended)
-}
+func (p *Process) HasEnded() bool { return wait.IsClosed(p.ended) }
 
 // Killed says that the process has ended by a signal that none can turn into an orderly
 // end of its own. false: it lives, ended otherwise, or the kernel does not tell. It waits

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/alarm"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Log returns the logger of a node's process.
@@ -90,17 +91,10 @@ func watchdog(ctx context.Context, log *slog.Logger, check func()) {
 	if limit == 0 {
 		return
 	}
-	tick := time.NewTicker(limit / 4)
-	defer tick.Stop()
-	for {
+	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil; pause = limit / 4 {
 		check()
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyWatchdog); err != nil {
 			log.Warn("cannot notify systemd's watchdog, which may restart hamgr", "err", err)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

@@ -70,9 +70,7 @@ func (j *Job[S]) Result() (state S, finished bool, err error) {
 	return j.State(), false, nil
 }
 
-func (j *Job[S]) finished() bool {
-	return wait.IsClosed(j.done)
-}
+func (j *Job[S]) finished() bool { return wait.IsClosed(j.done) }
 
 // Done returns a channel that is closed when the job has finished.
 func (j *Job[S]) Done() <-chan struct{} { return j.done }
