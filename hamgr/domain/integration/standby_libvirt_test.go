@@ -33,6 +33,7 @@ import (
 // domain in the user's words, of which no page exists twice, and which can be checkpointed again.
 func TestLibvirtActivate(t *testing.T) {
 	b := newBench(t)
+	b.undefineAll() // A definition of an earlier test would reserve the name of the second tap.
 	before := b.guest("dom-activate")
 	c := b.copyOf(before.Name)
 	b.must(b.h.Destroy(b.ctx, before.Name))
@@ -65,6 +66,16 @@ func TestLibvirtActivate(t *testing.T) {
 	}
 	b.must(b.h.Destroy(b.ctx, s.Name))
 	b.persists(s)
+}
+
+func (b *bench) undefineAll() {
+	b.Helper()
+	b.must(b.h.WithConnectionUnbounded(func(c *libvirt.Connect) error {
+		return virt.ForEachDomain(c, libvirt.CONNECT_LIST_DOMAINS_PERSISTENT, func(d *libvirt.Domain) error {
+			b.Log(d.GetName())
+			return d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_NVRAM)
+		})
+	}))
 }
 
 // fill gives a standby the guest's memory.
