@@ -1,14 +1,18 @@
 package lab
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Pause stops all of the host's processes, as in a host that hangs. The kernel that a
@@ -21,6 +25,10 @@ func (h *Host) Pause() error {
 	}
 	if err := h.stop(); err != nil {
 		return fmt.Errorf("pause %s: %w", h.Name, err)
+	}
+	// A process stops only when it is scheduled again.
+	if !wait.Within(context.Background(), time.Minute, time.Millisecond, func() bool { return h.State() != StateRunning }) {
+		return fmt.Errorf("pause %s: its init process has not stopped within a minute", h.Name)
 	}
 	h.say("paused")
 	return nil
