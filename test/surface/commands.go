@@ -154,6 +154,8 @@ func (l *list) output(path, position string) {
 					l.reach(s, n, ofCommands, func(s *source, n ast.Node) {
 						if call, ok := n.(*ast.CallExpr); ok && prints(s, call) {
 							l.written("output "+path+" -o json", s, call.Args[0])
+						} else if shown := lastParameter(s, n, "Show"); shown != nil {
+							l.json("output "+path+" -o json", "", shown)
 						}
 					})
 				}
@@ -170,9 +172,23 @@ func prints(s *source, call *ast.CallExpr) bool {
 		return false
 	}
 	m, ok := call.Fun.(*ast.SelectorExpr)
-	if ok && m.Sel.Name == "finish" { // App.finish passes its argument to App.Print.
+	if ok && (m.Sel.Name == "finish" || m.Sel.Name == "Printf") { // These pass their argument to App.Print.
 		return true
 	}
 	return f.Params().Len() == 2 && f.Params().At(1).Type().String() == "func(io.Writer)" ||
 		ok && s.Uses[m.Sel].String() == "func (*encoding/json.Encoder).Encode(v any) error"
+}
+
+// lastParameter returns nil unless n calls the named function, whose last argument is a function. It returns the type
+// of that argument's last parameter.
+func lastParameter(s *source, n ast.Node, name string) types.Type {
+	call, ok := n.(*ast.CallExpr)
+	if !ok || len(call.Args) == 0 || !strings.HasSuffix("."+types.ExprString(call.Fun), "."+name) {
+		return nil
+	}
+	f, ok := s.TypeOf(call.Args[len(call.Args)-1]).Underlying().(*types.Signature)
+	if !ok || f.Params().Len() == 0 {
+		return nil
+	}
+	return f.Params().At(f.Params().Len() - 1).Type()
 }

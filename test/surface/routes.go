@@ -53,6 +53,9 @@ func (l *list) route(s *source, pattern string, entry ast.Node) {
 			if ok && f.Params().Len() == 2 && f.Params().At(0).Type().String() == "encoding/json.RawMessage" && types.IsInterface(f.Params().At(1).Type()) {
 				l.written("request "+pattern, s, n.Args[1].(*ast.UnaryExpr).X)
 			}
+			if q := lastParameter(s, n, "onGuest"); q != nil && q.String() != "encoding/json.RawMessage" {
+				l.json("request "+pattern, "", q)
+			}
 			if len(n.Args) != 1 { // else it may be a handler of requests of one type
 				return
 			}
