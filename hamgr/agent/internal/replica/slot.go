@@ -76,9 +76,10 @@ func (s *slot) run() {
 		if s.seed != nil {
 			seeded = s.seed.done
 		}
-		if s.state == receiving {
+		switch s.state {
+		case receiving:
 			disconnected = s.replica.stream.Done()
-		} else if s.state == waiting { // A merge continues without a connection.
+		case waiting: // A merge continues without a connection.
 			failed = s.replica.disks.Failed()
 		}
 		if s.replica != nil && s.replica.qemu != nil {
