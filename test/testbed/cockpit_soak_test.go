@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -151,7 +152,9 @@ func TestCockpit(t *testing.T) {
 	p := protectedNow(t, b)
 	awaitOn(t, b, p.Backup, portStates+" | grep forwarding")
 	await(t, b, "the replica's port forwards", func(s apiv1.Status, g *apiv1.ProtectionStatus) bool {
-		return g.Stats != nil && g.Stats.BlockedPort == "" && len(s.Problems) == 0
+		// The guest has no agent, so its clock does drift.
+		others := slices.DeleteFunc(s.Problems, func(p apiv1.Problem) bool { return p.Kind == "clock-drift" })
+		return g.Stats != nil && g.Stats.BlockedPort == "" && len(others) == 0
 	})
 	failed := time.Now()
 	powerOff(t, b, to)
