@@ -58,6 +58,7 @@ func TestMoveIncludesTheLastLiveChange(t *testing.T) {
 	h, err := virt.Open(ctx, "test:///default")
 	check.Must(t, err)
 	defer h.Close()
+	h.Images.Own = t.TempDir()
 	l := f.link
 	l.node.Libvirt, l.node.Host = h, func(core.Node) hosts.Host { return hosts.Local(backup) }
 	l.info, err = h.Inspect(ctx, "test")
