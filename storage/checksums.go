@@ -8,6 +8,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -77,29 +78,22 @@ func (d *Disks) Offer() wire.Accepted {
 	return wire.Accepted{Older: true, Unchanged: d.compare.unchanged}
 }
 
-func (d *Disks) endComparison() {
-	if d.compare == nil {
-		return
-	}
-	for _, disk := range d.compare.older {
-		disk.Close()
-	}
-	d.compare = nil
-}
-
 // closeOlder continues a resync without its older disks, and reports whether it had any. If they were deleted for their
-// space, only closing them frees it.
-func (d *Disks) closeOlder() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.compare == nil || d.compare.older == nil {
+// space, only closing them frees it. c may be nil.
+func (c *comparison) closeOlder() bool {
+	if c == nil || c.older == nil {
 		return false
 	}
-	for _, disk := range d.compare.older {
+	for _, disk := range c.older {
 		disk.Close()
 	}
-	d.compare.older = nil
+	c.older = nil
 	return true
+}
+
+func (d *Disks) endComparison() {
+	d.compare.closeOlder()
+	d.compare = nil
 }
 
 // touch records a write that has arrived from the primary. It is newer than any block that this host could supply.
@@ -152,10 +146,7 @@ type sumRequest struct {
 }
 
 func (r *sumRequest) answer() error {
-	r.missing = make([]bool, len(r.q.Sums))
-	for i := range r.missing {
-		r.missing[i] = true
-	}
+	r.missing = slices.Repeat([]bool{true}, len(r.q.Sums))
 	if err := r.supplyZeroes(); err != nil {
 		return err
 	}

@@ -36,10 +36,7 @@ func (d *Disks) noteUsage() {
 
 // evict ends a seed or a resync, and frees its space. A stale replica under a staged resync stays intact.
 func (d *Disks) evict() {
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.lockBoth()()
 	if d.copied || d.mark == nil { // The first commit or Close came first. The directory may have a new owner.
 		return
 	}
@@ -63,7 +60,7 @@ func (d *Disks) withSpace(write func() error) error {
 		switch err := write(); {
 		case !isFull(err):
 			return err
-		case d.space.Load().free() || d.giveUpBase() || d.closeOlder():
+		case d.space.Load().free() || d.giveUpOlder():
 		case merging && time.Now().Before(deadline):
 			time.Sleep(mergeWait / 100)
 		default:

@@ -19,7 +19,7 @@ import (
 // Demote does not change the images. If it is interrupted, the copy is either still a primary copy or a replica.
 func Demote(dir string, h wire.Hello, until time.Time) error {
 	d := newDisks(dir, h.Session, h.Disks)
-	d.until = until
+	d.until, d.kept = until, true
 	defer d.closeFiles()
 	if err := d.demote(h); err != nil {
 		return fmt.Errorf("storage: demote the copy in %s: %w", dir, err)
@@ -52,7 +52,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 	if err := d.syncMark(note{Moment: wire.Moment{Session: d.session, Epoch: 1}, Sealed: true}); err != nil {
 		return err
 	}
-	return d.renameMark(promotedMark, replicaMark)
+	return d.setKept(false)
 }
 
 // checkReusable returns an error unless a disk is a raw image that hamgr has created and may overwrite.

@@ -352,22 +352,22 @@ func (d *Disks) end() {
 
 // Close closes the files. It removes a replica that never had a commit, unless KeepUnfinished applies.
 func (d *Disks) Close() error {
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.lockBoth()()
 	_ = d.check() // the last chance to record a write-back error; Check reports it
 	return d.close()
 }
 
 // Discard closes the files and removes them, unless they were promoted.
 func (d *Disks) Discard() error {
-	d.syncing.Lock()
-	defer d.syncing.Unlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.lockBoth()()
 	d.whole, d.keepUnfinished = false, false
 	return d.close()
+}
+
+func (d *Disks) lockBoth() (unlock func()) {
+	d.syncing.Lock()
+	d.mu.Lock()
+	return func() { d.mu.Unlock(); d.syncing.Unlock() }
 }
 
 func (d *Disks) close() error {

@@ -312,7 +312,7 @@ func TestPowerCutInResyncInPlace(t *testing.T) {
 	check.Must(t, f.Seal())
 	f.resync(mib)
 	f.staging.gone = func() {}
-	f.giveUpBase()
+	f.giveUpOlder()
 	f.merge()
 	f.cutPower()
 	if info := f.wantState(Inconsistent); !info.Until.IsZero() {

@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -136,29 +135,13 @@ func (d *Disks) Keep() error {
 }
 
 // promote durably renames the mark. The caller holds d.mu.
-func (d *Disks) promote() (err error) {
+func (d *Disks) promote() error {
 	d.follower = nil // see Follower.check
-	switch {
-	case len(d.disks) == 0:
-	case d.kept: // An earlier call may have failed after the rename.
-		err = durable.SyncDir(d.dir)
-	default:
-		err = d.renameMark(replicaMark, promotedMark)
-	}
-	if err != nil {
-		return fmt.Errorf("storage: promote the replica: %w", err)
-	}
-	return nil
+	return d.setKept(true)
 }
 
 // Promote completes an interrupted Keep for the copy in dir, which must not be open. It leaves the images as they are.
-func Promote(dir string) error {
-	err := os.Rename(filepath.Join(dir, replicaMark), filepath.Join(dir, promotedMark))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return durable.SyncDir(dir)
-}
+func Promote(dir string) error { return renameIfExists(dir, replicaMark, promotedMark) }
 
 // Sync flushes the images and durably promotes the replica. After Keep, the guest may already be running.
 func (d *Disks) Sync() error {
@@ -186,16 +169,20 @@ func (d *Disks) Return() error {
 	if !d.kept || d.mark == nil {
 		return nil
 	}
-	if err := d.renameMark(promotedMark, replicaMark); err != nil {
-		return fmt.Errorf("storage: demote the copy: %w", err)
-	}
-	return nil
+	return d.setKept(false)
 }
 
-func (d *Disks) renameMark(from, to string) error {
-	if err := os.Rename(filepath.Join(d.dir, from), filepath.Join(d.dir, to)); err != nil {
-		return err
+// setKept durably gives the mark the name of a primary copy, or that of a replica. It can be repeated after an error.
+func (d *Disks) setKept(kept bool) error {
+	if len(d.disks) == 0 {
+		return nil
 	}
-	d.kept = to == promotedMark
+	names := map[bool]string{false: filepath.Join(d.dir, replicaMark), true: filepath.Join(d.dir, promotedMark)}
+	if d.kept != kept {
+		if err := os.Rename(names[d.kept], names[kept]); err != nil {
+			return fmt.Errorf("storage: change the role of the copy: %w", err)
+		}
+	}
+	d.kept = kept
 	return durable.SyncDir(d.dir)
 }

@@ -214,13 +214,11 @@ func (d *Disks) RemoveHello() error {
 }
 
 // adoptHello replaces the description of the old copy by that of the resync.
-func (d *Disks) adoptHello() error {
-	path := filepath.Join(d.dir, helloName)
-	switch err := os.Rename(path+stagingSuffix, path); {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
+func (d *Disks) adoptHello() error { return renameIfExists(d.dir, helloName+stagingSuffix, helloName) }
+
+func renameIfExists(dir, from, to string) error {
+	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return durable.SyncDir(d.dir)
+	return durable.SyncDir(dir)
 }

@@ -189,13 +189,13 @@ func (l *layout) coversAny(f *os.File, offset, length uint64) (covered bool, err
 	return covered, err
 }
 
-// giveUpBase gives up the old copy before the first commit, so that the resync continues in place. It reports whether
-// there was one.
-func (d *Disks) giveUpBase() bool {
+// giveUpOlder gives up the old copy before the first commit, so that a staged resync continues in place, and a checksum
+// resync without its source. It reports whether there was one.
+func (d *Disks) giveUpOlder() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.staging == nil || d.staging.phase != collecting || d.ended {
-		return false
+		return d.compare.closeOlder()
 	}
 	d.staging.gone()
 	d.staging.phase, d.staging.base = merging, nil

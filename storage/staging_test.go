@@ -124,7 +124,7 @@ func TestNoRoomForOlderCopy(t *testing.T) {
 	said := 0
 	r.must(r.KeepOlder(func() { said++; r.is(dir, old, "when it is said that there is no room") }))
 	r.write(0, 30)
-	r.giveUpBase()
+	r.giveUpOlder()
 	r.write(0, 30)
 	r.Expect(1, 0)
 	r.must(r.Commit(1), r.Freeze(4), r.Sync(), r.Close())

@@ -198,31 +198,21 @@ var ErrNoCopy = errors.New("this host has no bootable copy of the guest's disks"
 // NewestBootable returns the copy that a guest would be booted from on an operator's order. If the current timeline has
 // none, it falls back to the latest diverged copy. It fails if a copy that could be newer cannot be read.
 func NewestBootable(copies []Copy) (Copy, error) {
-	bootable := slices.DeleteFunc(slices.Clone(copies), func(c Copy) bool { return !c.Bootable() })
-	best, found := newest(bootable)
-	if !found && len(bootable) > 0 {
-		best, found = bootable[len(bootable)-1], true
+	var best Copy
+	for _, c := range copies {
+		if c.Bootable() && (best.Dir == "" || best.Diverged || !c.Diverged && c.Compare(best.DiskCopy) > 0) {
+			best = c
+		}
 	}
 	for _, c := range copies {
 		if c.State == core.CopyUnknown && c.DirGeneration > best.DirGeneration {
 			return Copy{}, fmt.Errorf("read the copy in %s: %w", c.Dir, c.Info.Err)
 		}
 	}
-	if !found {
+	if best.Dir == "" {
 		return Copy{}, ErrNoCopy
 	}
 	return best, nil
-}
-
-func newest(copies []Copy) (Copy, bool) {
-	plain := make([]protocol.Copy, len(copies))
-	for i, c := range copies {
-		plain[i] = c.Copy
-	}
-	if best, found := protocol.Newest(plain); found {
-		return copies[slices.Index(plain, best)], true
-	}
-	return Copy{}, false
 }
 
 // ChecksumSource returns the copy before a generation that a checksum resync should compare with. Every block is

@@ -69,11 +69,12 @@ func (s Store) recordOrigins(g Guest, state core.State) error {
 // HighestGeneration returns the highest generation of any copy. A new cluster starts counting above it. After an error,
 // the result covers the guests whose directories could be read.
 func (s Store) HighestGeneration() (highest uint64, err error) {
-	_, highest, err = s.inventory()
+	_, highest, err = s.Inventory()
 	return highest, err
 }
 
-func (s Store) inventory() (copies core.Inventory, highest uint64, err error) {
+// Inventory is like HighestGeneration, but also lists the generations of all copies.
+func (s Store) Inventory() (copies core.Inventory, highest uint64, err error) {
 	copies = core.Inventory{}
 	guests, err := s.Guests(core.State{})
 	for _, g := range guests {

@@ -212,3 +212,20 @@ func (n *Node) Follow(ctx context.Context, more <-chan struct{}, look func(core.
 
 // Leased says that the managers answer this host, and so that what it knows of them is new.
 func (n *Node) Leased(s core.State) bool { return n.Lease != nil && n.Lease(s).After(time.Now()) }
+
+// ServeEach serves the connections of a listener until it is closed, and returns when all of them have ended.
+func ServeEach(ctx context.Context, ln net.Listener, serve func(net.Conn)) {
+	var connections sync.WaitGroup
+	defer connections.Wait()
+	for {
+		conn, err := ln.Accept()
+		if err != nil {
+			return
+		}
+		connections.Go(func() {
+			defer conn.Close()
+			defer context.AfterFunc(ctx, func() { conn.Close() })()
+			serve(conn)
+		})
+	}
+}

@@ -40,7 +40,9 @@ func (r *replica) openDisks() (err error) {
 	if err := r.node.Releases.CheckReplica(r.hello.UUID); err != nil {
 		return err
 	}
-	r.demotePrevious()
+	if err := r.demotePrevious(r.usableHandover()); err != nil {
+		r.log.Info("the disks from before the move cannot be updated in place", "cause", err)
+	}
 	if r.disks, r.resync, err = r.host.openCopy(r.hello); err != nil {
 		return err
 	}

@@ -30,10 +30,7 @@ const (
 
 // flushDisks flushes the replica regularly while its stream lasts, and ends the stream when the replica fails.
 func (r *replica) flushDisks() {
-	ticker := time.NewTicker(checkEvery)
-	defer ticker.Stop()
-	var due time.Time
-	for {
+	for due, tick := time.Now(), time.Tick(checkEvery); ; {
 		select {
 		case <-r.stream.Done():
 			return
@@ -41,10 +38,10 @@ func (r *replica) flushDisks() {
 			r.announceFailure()
 			r.disconnect()
 			return
-		case <-ticker.C:
-		}
-		if r.disks.Check() == nil && time.Now().After(due) && r.flushOnce() {
-			due = time.Now().Add(flushEvery)
+		case <-tick:
+			if r.disks.Check() == nil && time.Now().After(due) && r.flushOnce() {
+				due = time.Now().Add(flushEvery)
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,22 +60,6 @@ func (r *replica) usableHandover() *node.Handover {
 	return &h
 }
 
-// demotePrevious turns the copy that the guest ran from before a move into a replica, if that is possible.
-func (r *replica) demotePrevious() {
-	h := r.usableHandover()
-	if h == nil {
-		return
-	}
-	copies, _ := r.host.copiesOf(guestIn(r.hello)) // openCopy reports the error
-	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return holdsAll(c.Dir, h) })
-	if i < 0 {
-		return
-	}
-	if err := r.demote(copies[i], h); err != nil {
-		r.log.Info("the disks from before the move cannot be updated in place", "cause", err)
-	}
-}
-
 // holdsAll reports whether all images of a handover are at the paths that a replica in dir would use.
 func holdsAll(dir string, h *node.Handover) bool {
 	for target, image := range h.Images {
@@ -85,26 +70,22 @@ func holdsAll(dir string, h *node.Handover) bool {
 	return true
 }
 
-// demote turns c into a replica. The resync will overwrite it, so the conditions of a deletion apply: a newer copy must
-// exist, and no guest or image may use this one. The record of the move is removed first. If storage.Demote fails after
-// that, the resync compares checksums.
-func (r *replica) demote(c diskstore.Copy, h *node.Handover) error {
+// demotePrevious turns the copy that the guest ran from before a move into a replica, if there is one. The resync will
+// overwrite it, so the conditions of a deletion apply: a newer copy must exist, and no guest or image may use this one.
+// The record of the move is removed first. If storage.Demote fails after that, the resync compares checksums.
+func (r *replica) demotePrevious(h *node.Handover) error {
+	copies, err := r.host.copiesOf(guestIn(r.hello))
+	i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return h != nil && holdsAll(c.Dir, h) })
 	// A disk with a backing image is an overlay on shared storage now, which a raw image cannot replicate.
 	sameDisk := func(a, b wire.Disk) bool { return a.Target == b.Target && a.Size == b.Size && b.Backing == nil }
-	if !slices.EqualFunc(h.Hello.Disks, r.hello.Disks, sameDisk) {
-		return errors.New("the guest's disks have changed")
+	if i < 0 || !slices.EqualFunc(h.Hello.Disks, r.hello.Disks, sameDisk) {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, askTimeout) // limits asking libvirt whether the files are in use
-	defer cancel()
-	n := r.node
-	return n.Disks().Release(c, r.host.deletion(ctx, c, c.UUID), func() error {
-		if err := storage.CheckVersions(h.Files); err != nil {
+	return r.node.Disks().Release(copies[i], r.host.deletion(r.ctx, copies[i], r.hello.UUID), func() error {
+		if err := cmp.Or(storage.CheckVersions(h.Files), r.node.HandoverOf(r.hello.UUID).Remove()); err != nil {
 			return err
 		}
-		if err := n.HandoverOf(c.UUID).Remove(); err != nil { // the resync changes the files
-			return fmt.Errorf("remove the record of the move: %w", err)
-		}
-		return storage.Demote(c.Dir, h.Hello, h.Time)
+		return storage.Demote(copies[i].Dir, h.Hello, h.Time)
 	})
 }
 
@@ -114,34 +95,25 @@ const readLimit = 2 * time.Second
 // takeFromOlder fills a new replica from disks on this host, which are only read. The images that the guest ran from
 // before a move need no comparison. Otherwise the newest older disks are the source of a checksum resync.
 func (r *replica) takeFromOlder() {
-	if h := r.usableHandover(); h != nil {
-		older, err := r.openImages(h.Images)
-		if err == nil {
-			r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
-			r.resync = protocol.ResyncLocal
-			return
+	h := r.usableHandover()
+	images, unlisted := r.olderImages(h)
+	switch older, err := r.openImages(images); {
+	case err != nil:
+		r.log.Info("no older copy can be used for a checksum resync", "cause", cmp.Or(unlisted, err))
+	case h != nil:
+		r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
+		r.resync = protocol.ResyncLocal
+	default:
+		if r.disks.TakeFrom(older); r.resync == protocol.ResyncFull {
+			r.resync = protocol.ResyncChecksum
 		}
-		r.log.Info("the disks from before the move cannot be read", "cause", err)
-	}
-	var older []storage.Older
-	images, err := r.olderImages()
-	if err == nil {
-		older, err = r.openImages(images)
-	}
-	if err != nil {
-		r.log.Info("no older copy can be used for a checksum resync", "cause", err)
-		return
-	}
-	r.disks.TakeFrom(older)
-	if r.resync == protocol.ResyncFull {
-		r.resync = protocol.ResyncChecksum
 	}
 }
 
-// olderImages returns the images of an older copy in disk_dir, or else those of the guest's definition on this host.
-func (r *replica) olderImages() (map[string]image.Image, error) {
+// olderImages returns the images of a usable handover, of an older copy in disk_dir, or of the guest's definition here.
+func (r *replica) olderImages(usable *node.Handover) (map[string]image.Image, error) {
 	copies, _ := r.host.copiesOf(guestIn(r.hello)) // without a source the resync is a full one
-	if source, found := diskstore.ChecksumSource(copies, r.hello.Generation); found {
+	if source, found := diskstore.ChecksumSource(copies, r.hello.Generation); found && usable == nil {
 		images := map[string]image.Image{}
 		for _, d := range r.hello.Disks {
 			images[d.Target] = image.Image{Path: filepath.Join(source.Dir, d.Target+".raw"), Format: "raw"}

@@ -10,8 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -61,14 +64,14 @@ type Host struct {
 
 	janitors  sync.Map // the *janitor of each diskstore.Guest
 	dirs      sync.Map // see dirsOf
-	snapshots jobs.Registry[*snapshot]
-	views     jobs.Registry[*snapshot] // of verifications
+	snapshots jobs.Registry[*diskread.Reader]
+	views     jobs.Registry[*diskread.Reader] // of verifications
 
-	trying      semaphore    // for the trial directory that all guests share
-	rehearsing  semaphore    // for the domain name and the directories that all rehearsals share
-	trialLoads  sync.Map     // the trialResult of each guest's last trial load, by UUID
-	trialDelays sync.Map     // see trialDelay
-	hurried     atomic.Int32 // see hurry
+	trying      *semaphore.Weighted // for the trial directory that all guests share
+	rehearsing  *semaphore.Weighted // for the domain name and the directories that all rehearsals share
+	trialLoads  sync.Map            // the trialResult of each guest's last trial load, by UUID
+	trialDelays sync.Map            // see trialDelay
+	hurried     atomic.Int32        // see hurry
 }
 
 // New returns a host without replicas.
@@ -77,7 +80,7 @@ func New(n *node.Node, o Owner) *Host {
 		Boot: standby.Boot, TryBoot: standby.TryBoot,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
-		trying:  make(semaphore, 1), rehearsing: make(semaphore, 1),
+		trying:  semaphore.NewWeighted(1), rehearsing: semaphore.NewWeighted(1),
 	}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
@@ -88,9 +91,9 @@ func New(n *node.Node, o Owner) *Host {
 func (h *Host) Serve(ctx context.Context, ln net.Listener) {
 	defer context.AfterFunc(ctx, h.stop)()
 	defer h.close()
-	removeRehearsal(h.node)
+	diskread.RemoveRehearsal(h.node)
 	h.work.Go(h.runJanitors)
-	serveEach(ctx, ln, h.serveSession)
+	node.ServeEach(ctx, ln, h.serveSession)
 }
 
 func (h *Host) close() {
@@ -104,23 +107,6 @@ func (h *Host) close() {
 	h.work.Wait()
 	h.snapshots.Close()
 	h.views.Close()
-}
-
-// serveEach serves the connections of a listener until it is closed, and returns when all of them have ended.
-func serveEach(ctx context.Context, ln net.Listener, serve func(net.Conn)) {
-	var connections sync.WaitGroup
-	defer connections.Wait()
-	for {
-		conn, err := ln.Accept()
-		if err != nil {
-			return
-		}
-		connections.Go(func() {
-			defer conn.Close()
-			defer context.AfterFunc(ctx, func() { conn.Close() })()
-			serve(conn)
-		})
-	}
 }
 
 // Update gives the slots a newer state of the cluster, so that they release obsolete replicas. It never blocks.
@@ -237,17 +223,3 @@ func (h *Host) Stats() map[string]apiv1.Stats {
 	}
 	return stats
 }
-
-// semaphore is a lock for which a caller can stop waiting.
-type semaphore chan struct{}
-
-func (s semaphore) acquire(ctx context.Context) error {
-	select {
-	case s <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func (s semaphore) release() { <-s }

@@ -31,7 +31,7 @@ type arrival struct {
 }
 
 // ServeMoves accepts incoming live migrations until the listener is closed.
-func (h *Host) ServeMoves(ctx context.Context, ln net.Listener) { serveEach(ctx, ln, h.serveMove) }
+func (h *Host) ServeMoves(ctx context.Context, ln net.Listener) { node.ServeEach(ctx, ln, h.serveMove) }
 
 func (h *Host) serveMove(conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(helloTimeout))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/seed"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -153,7 +154,7 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 		case wire.TypeDisk:
 			err = c.replica.disks.Add(f.Epoch, f.Payload)
 		case wire.TypeSums:
-			err = c.answerSums(f.Sums)
+			err = seed.AnswerSums(c.wire, c.replica.disks, f.Sums)
 		case wire.TypeEnd:
 			c.staging, c.records = true, f.Count
 			c.replica.disks.Expect(f.Epoch, f.DiskWrites)
@@ -168,22 +169,6 @@ func (c *receiver) Receive() (epoch uint64, err error) {
 			return 0, err
 		}
 	}
-}
-
-// answerSums answers a request of a checksum resync.
-func (c *receiver) answerSums(q wire.Sums) error {
-	if len(q.Sums) == 0 {
-		next, err := c.replica.disks.NextLeftover(q)
-		if err != nil {
-			return err
-		}
-		return c.wire.NextLeftover(next)
-	}
-	differ, err := c.replica.disks.Differ(q)
-	if err != nil {
-		return err
-	}
-	return c.wire.Differ(differ)
 }
 
 // reportFullDisk tells the managers before the first commit, because the primary reads no answers until then. Later it

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
@@ -32,7 +33,7 @@ const (
 // replica, and checks the copy with the guest's health probe.
 type rehearsal struct {
 	*replica
-	overlays *overlays
+	overlays *diskread.Overlays
 	instance *standby.Rehearsal
 }
 
@@ -61,10 +62,10 @@ func (h *Host) rehearse(
 	defer source.users.Done()
 	ctx, cancel := until(ctx, source.stream) // A failover needs the memory and the CPUs.
 	defer cancel()
-	if err := h.rehearsing.acquire(ctx); err != nil {
+	if err := h.rehearsing.Acquire(ctx, 1); err != nil {
 		return nil, fmt.Errorf("wait for another rehearsal to end: %w", err)
 	}
-	defer h.rehearsing.release()
+	defer h.rehearsing.Release(1)
 	if err := h.node.CheckMemory(p.Memory); err != nil {
 		return nil, fmt.Errorf("not enough free space for a second copy: %w", err)
 	}
@@ -76,7 +77,7 @@ func (h *Host) rehearse(
 		failure = x.awaitProbe(ctx, p.Probe, timeout)
 		r.AnsweredMS = float64(time.Since(began).Milliseconds())
 	}
-	return failure, cmp.Or(context.Cause(ctx), err, x.overlays.failure())
+	return failure, cmp.Or(context.Cause(ctx), err, x.overlays.Failure())
 }
 
 // start boots or restores the copy. failure is an error that a real failover would have too, and err is one that only
@@ -85,23 +86,23 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	starting, cancel := context.WithTimeout(ctx, qemuTimeout)
 	defer cancel()
 	hello := x.current()
-	x.overlays, err = newOverlays(ctx, x.node, hello)
+	x.overlays, err = diskread.NewOverlays(ctx, x.node, hello)
 	if err != nil {
 		return nil, err
 	}
 	if hello.Boot {
-		snapshot, err := x.overlays.over(x.disks)
+		snapshot, err := x.overlays.Over(x.disks)
 		if err == nil {
 			r.Of, err = time.Now(), snapshot()
 		}
 		if err != nil {
 			return nil, err
 		}
-		if err := x.overlays.copyBeside(); err != nil {
+		if err := x.overlays.CopyFirmware(); err != nil {
 			return nil, err
 		}
 	}
-	x.instance, err = standby.Rehearse(starting, x.node.Libvirt, x.overlays.spec())
+	x.instance, err = standby.Rehearse(starting, x.node.Libvirt, x.overlays.Spec())
 	switch {
 	case errors.Is(err, standby.ErrNotIsolated), errors.Is(err, virt.ErrBusy):
 		return nil, err
@@ -110,7 +111,7 @@ func (x *rehearsal) start(ctx context.Context, r *apiv1.Rehearsal) (failure, err
 	case hello.Boot:
 		return x.instance.Run(starting), nil
 	}
-	snapshot, err := x.overlays.over(x.disks)
+	snapshot, err := x.overlays.Over(x.disks)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +126,7 @@ func (x *rehearsal) restore(ctx context.Context, snapshot func() error) (failure
 	if from == nil {
 		return nil, storage.ErrEmpty
 	}
-	dir := filepath.Join(x.node.MemoryDir, rehearsalDir)
+	dir := filepath.Join(x.node.MemoryDir, diskread.RehearsalDir)
 	fork, err := storage.OpenReplica(dir, from.Identity(), from.Layout(), x.instance.RAMFiles)
 	if err != nil {
 		return nil, err
@@ -203,5 +204,5 @@ func (x *rehearsal) end() {
 			x.log.Warn("failed to clean up after a rehearsal", "err", err)
 		}
 	}
-	x.overlays.close()
+	x.overlays.Close()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/trace"
@@ -43,7 +44,7 @@ type restore struct {
 
 	nics    []virt.NIC
 	gate    *bufferqdisc.Gate // nil if the guest's output needs no lease
-	replies replies
+	replies hostnet.Replies
 	guest   qemu      // the QEMU that has resumed the guest; nil if the guest was booted
 	loaded  time.Time // when that QEMU had loaded the guest's state
 
@@ -93,7 +94,7 @@ func (x *restore) reportFailed(c core.Command) (reported bool) {
 	}
 	x.node.Flushing.Delete(x.hello.Domain)
 	x.log.Error("the guest could not be restored", "err", c.Cause)
-	x.replies.close()
+	x.replies.Close()
 	if x.gate != nil {
 		x.gate.Abandon()
 	}

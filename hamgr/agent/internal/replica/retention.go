@@ -109,19 +109,18 @@ func (j *janitor) tidy(ctx context.Context) {
 		dirs.Unlock()
 	}
 	copies, err := j.node.Disks().Copies(j.guest, state)
+	if renew && err != nil {
+		j.node.Log.Warn("failed to list the guest's copies; they are kept", "domain", j.guest.Name, "err", err)
+	}
 	for _, c := range copies {
 		if idle && !j.expire(ctx, c, retention(c, copies, state), state) {
 			j.pauseEnd = time.Now().Add(time.Minute)
 		}
-		if c.State == core.CopyUnknown {
-			err = errors.Join(err, c.Info.Err)
+		if renew && mayBeUnique(c, state) {
+			if used, err := j.deletion(ctx, c, "").InUse(c.Info.Files); !used && err == nil {
+				kept = append(kept, keptIn(c))
+			}
 		}
-		if renew && mayBeUnique(c, state) && j.unused(ctx, c) {
-			kept = append(kept, keptIn(c))
-		}
-	}
-	if renew && err != nil {
-		j.node.Log.Warn("failed to read disk_dir; copies that cannot be read are kept", "domain", j.guest.Name, "err", err)
 	}
 	if renew {
 		j.kept.Store(&kept)
@@ -136,13 +135,6 @@ func mayBeUnique(c diskstore.Copy, s core.State) bool {
 		return false
 	}
 	return !protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID))
-}
-
-func (h *Host) unused(ctx context.Context, c diskstore.Copy) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	used, err := image.InUse(ctx, h.node.Libvirt, c.Info.Files, "")
-	return !used && err == nil
 }
 
 func keptIn(c diskstore.Copy) apiv1.KeptDisks {
@@ -195,13 +187,8 @@ func (j *janitor) expire(ctx context.Context, c diskstore.Copy, stay time.Durati
 	if stay == 0 || protected { // the guest runs elsewhere
 		former = c.UUID
 	}
-	confirmed := protected || c.Unfinished() || j.ownerHas(ctx, s.Nodes[s.Ended[c.Domain].Primary], c.Domain)
-	if !confirmed || !j.deleteCopy(ctx, c, former) {
-		j.unwanted[c.Dir] = time.Now() // the retention starts again
-		return false
-	}
-	delete(j.unwanted, c.Dir)
-	return true
+	delete(j.unwanted, c.Dir) // After a failure, the retention starts again.
+	return (protected || c.Unfinished() || j.ownerHas(ctx, s, c.Domain)) && j.deleteCopy(ctx, c, former)
 }
 
 // superseded reports whether the replica of an ended session can be deleted immediately. The cluster's state is not
@@ -213,11 +200,12 @@ func (r *replica) superseded() bool {
 		return false
 	}
 	unfinished := n.Disks().Inspect(r.diskDir()).State == storage.Inconsistent
-	return unfinished || r.host.ownerHas(r.host.ctx, state.Nodes[state.Ended[name].Primary], name)
+	return unfinished || r.host.ownerHas(r.host.ctx, state, name)
 }
 
 // ownerHas reports whether the host that ran a guest when its protection ended still has its newest disks.
-func (h *Host) ownerHas(ctx context.Context, owner core.Node, name string) bool {
+func (h *Host) ownerHas(ctx context.Context, s core.State, name string) bool {
+	owner := s.Nodes[s.Ended[name].Primary]
 	if owner.Name == "" || h.node.Host == nil {
 		return false
 	}
@@ -233,8 +221,6 @@ func (h *Host) deleteCopy(ctx context.Context, c diskstore.Copy, former string) 
 	if h.node.Releases.Pending(c.UUID) { // the guest has run here, and the cluster does not know yet
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
 	foreign, err := h.node.Disks().Delete(c, h.deletion(ctx, c, former))
 	switch log := h.node.Log.With("domain", c.Domain, "dir", c.Dir); {
 	case errors.Is(err, diskstore.ErrNeeded):
@@ -251,9 +237,9 @@ func (h *Host) deleteCopy(ctx context.Context, c diskstore.Copy, former string) 
 }
 
 func (h *Host) deletion(ctx context.Context, c diskstore.Copy, former string) diskstore.Deletion {
-	return diskstore.Deletion{
-		State: h.node.Cluster.State,
-		InUse: func(files []string) (bool, error) { return image.InUse(ctx, h.node.Libvirt, files, former) },
-		Lock:  h.dirsOf(c.UUID),
-	}
+	return diskstore.Deletion{State: h.node.Cluster.State, Lock: h.dirsOf(c.UUID), InUse: func(files []string) (bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		defer cancel()
+		return image.InUse(ctx, h.node.Libvirt, files, former)
+	}}
 }

@@ -30,10 +30,10 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 		case r != nil:
 			return r.tryBoot(ctx)
 		}
-		if err := h.trying.acquire(ctx); err != nil {
+		if err := h.trying.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer h.trying.release()
+		defer h.trying.Release(1)
 		hello := wire.Hello{Domain: g.Domain, DomainXML: g.XML, QEMUVersion: g.QEMUVersion, Disks: node.WireDisks(g.Disks)}
 		if g.Boot {
 			return h.startBoot(ctx, hello, h.node.DiskDir)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskread"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -57,7 +58,7 @@ func TestBlocksAreSavedBeforeTheirRepair(t *testing.T) {
 	dir, err := save(0, 2)
 	must(t, err)
 	for want, blocks := range map[string][]uint64{
-		"beyond the end": {16}, "free space": make([]uint64, 2000), "limit": make([]uint64, maxSaved/storage.Block-1),
+		"beyond the end": {16}, "free space": make([]uint64, 2000), "limit": make([]uint64, diskread.MaxSaved/storage.Block-1),
 	} {
 		if _, err := save(blocks...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)

@@ -43,11 +43,7 @@ func handle(r *wire.Receiver, h wire.Hello, disks *storage.Disks, f wire.Frame) 
 	case f.Type == wire.TypeDisk:
 		return disks.Add(0, f.Payload)
 	case f.Type == wire.TypeSums:
-		differ, err := disks.Differ(f.Sums)
-		if err != nil {
-			return err
-		}
-		return r.Differ(differ)
+		return AnswerSums(r, disks, f.Sums)
 	case f.Type != wire.TypeEnd:
 		return fmt.Errorf("%w: frame type %d in a seed", wire.ErrCorrupt, f.Type)
 	case f.Epoch == noEpoch:
@@ -62,6 +58,22 @@ func handle(r *wire.Receiver, h wire.Hello, disks *storage.Disks, f wire.Frame) 
 	}
 	disks.WriteBack()
 	return r.Commit(wire.Committed{Epoch: f.Epoch})
+}
+
+// AnswerSums answers a checksum request of a seed or a resync.
+func AnswerSums(r *wire.Receiver, disks *storage.Disks, q wire.Sums) error {
+	if len(q.Sums) == 0 {
+		next, err := disks.NextLeftover(q)
+		if err != nil {
+			return err
+		}
+		return r.NextLeftover(next)
+	}
+	differ, err := disks.Differ(q)
+	if err != nil {
+		return err
+	}
+	return r.Differ(differ)
 }
 
 // Refuse tells the sender why its seed has ended, if it is still connected. It returns when the sender has hung up.

@@ -1,4 +1,4 @@
-package replica
+package diskread
 
 import (
 	"cmp"
@@ -18,28 +18,26 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// rehearsalDir is the subdirectory of DiskDir and of MemoryDir that holds the files of a rehearsal.
-const rehearsalDir = "rehearsal"
+// RehearsalDir is the subdirectory of DiskDir and of MemoryDir that holds the files of a rehearsal.
+const RehearsalDir = "rehearsal"
 
-// overlays are the disks of a rehearsal: empty qcow2 images, backed by a snapshot of the replica that QEMU reads over
+// Overlays are the disks of a rehearsal: empty qcow2 images, backed by a snapshot of the replica that QEMU reads over
 // NBD.
-type overlays struct {
-	ctx      context.Context // ends with close
+type Overlays struct {
+	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
-	node     *node.Node
 	dir      string
 	socket   string
 	listener net.Listener
-
-	snapshot *snapshot // snapshot.reading also guards err
-	err      error     // the first failed read
+	reader   Reader
+	err      error // the first failed read; guarded by reader.mu
 }
 
-// newOverlays creates the images and starts the NBD server. The disks read as zeroes until over is called. That is
+// NewOverlays creates the images and starts the NBD server. The disks read as zeroes until Over is called. That is
 // safe, because a QEMU that waits for its state only reads them to guess their geometry. The caller must close the
 // result even after an error.
-func newOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *overlays, err error) {
-	o = &overlays{node: n, dir: filepath.Join(n.DiskDir, rehearsalDir), snapshot: newSnapshot(h)}
+func NewOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *Overlays, err error) {
+	o = &Overlays{dir: filepath.Join(n.DiskDir, RehearsalDir), reader: Reader{Node: n, Hello: h}}
 	o.ctx, o.stop = context.WithCancel(context.WithoutCancel(ctx))
 	// Only root can enter the directory until serve has set the mode of its socket.
 	if err := errors.Join(os.RemoveAll(o.dir), os.MkdirAll(n.DiskDir, 0o711), os.Mkdir(o.dir, 0o700)); err != nil {
@@ -68,7 +66,7 @@ func emptyImage(f *os.File, size uint64) error {
 	return w.Close()
 }
 
-func (o *overlays) write(name string, fill func(*os.File) error) error {
+func (o *Overlays) write(name string, fill func(*os.File) error) error {
 	f, err := os.OpenFile(filepath.Join(o.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -77,7 +75,7 @@ func (o *overlays) write(name string, fill func(*os.File) error) error {
 }
 
 // serve starts the NBD server. Its socket is beside the images, where SELinux and AppArmor let QEMU connect.
-func (o *overlays) serve(exports []nbd.Export) (err error) {
+func (o *Overlays) serve(exports []nbd.Export) (err error) {
 	o.socket = filepath.Join(o.dir, "nbd")
 	if o.listener, err = net.Listen("unix", o.socket); err != nil {
 		return err
@@ -85,26 +83,26 @@ func (o *overlays) serve(exports []nbd.Export) (err error) {
 	if err := os.Chmod(o.socket, 0o600); err != nil {
 		return err
 	}
-	go serveEach(o.ctx, o.listener, func(conn net.Conn) { _ = nbd.ServeExports(conn, exports) }) // o.err has read errors.
-	return os.Chmod(o.dir, 0o711)                                                                // QEMU's user must be able to traverse it.
+	go node.ServeEach(o.ctx, o.listener, func(conn net.Conn) { _ = nbd.ServeExports(conn, exports) }) // o.err has read errors.
+	return os.Chmod(o.dir, 0o711)                                                                     // QEMU's user must be able to traverse it.
 }
 
-// over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
+// Over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called. Commits
 // and failovers may wait for begin, which therefore does no I/O.
-func (o *overlays) over(disks *storage.Disks) (begin func() error, err error) {
-	if len(o.snapshot.hello.Disks) == 0 {
+func (o *Overlays) Over(disks *storage.Disks) (begin func() error, err error) {
+	if len(o.reader.Hello.Disks) == 0 {
 		return func() error { return nil }, nil
 	}
 	s, err := disks.PrepareSnapshot()
-	o.snapshot.reading.Lock()
-	defer o.snapshot.reading.Unlock()
-	o.snapshot.Snapshot = s
+	o.reader.mu.Lock()
+	defer o.reader.mu.Unlock()
+	o.reader.Snapshot = s
 	return s.Begin, err
 }
 
-// copyBeside copies the UEFI variables and the TPM state from the snapshot, for a rehearsal that boots the guest.
-func (o *overlays) copyBeside() error {
-	for i, d := range o.snapshot.hello.Disks {
+// CopyFirmware copies the UEFI variables and the TPM state from the snapshot, for a rehearsal that boots the guest.
+func (o *Overlays) CopyFirmware() error {
+	for i, d := range o.reader.Hello.Disks {
 		if !image.IsFirmwareTarget(d.Target) {
 			continue
 		}
@@ -119,8 +117,9 @@ func (o *overlays) copyBeside() error {
 	return nil
 }
 
-func (o *overlays) spec() standby.RehearsalSpec {
-	h := o.snapshot.hello
+// Spec describes the domain that runs from the overlays.
+func (o *Overlays) Spec() standby.RehearsalSpec {
+	h := o.reader.Hello
 	spec := standby.Spec{
 		XML: h.DomainXML, QEMUVersion: h.QEMUVersion, Disks: map[string]image.Image{}, Beside: map[string]string{},
 	}
@@ -134,52 +133,53 @@ func (o *overlays) spec() standby.RehearsalSpec {
 	return standby.RehearsalSpec{Spec: spec, Boot: h.Boot, Socket: o.socket, Dir: o.dir}
 }
 
-// failure returns the first error in reading the snapshot. A rehearsal that fails for this reason does not show that
+// Failure returns the first error in reading the snapshot. A rehearsal that fails for this reason does not show that
 // the replica is bad.
-func (o *overlays) failure() error {
-	o.snapshot.reading.Lock()
-	defer o.snapshot.reading.Unlock()
+func (o *Overlays) Failure() error {
+	o.reader.mu.Lock()
+	defer o.reader.mu.Unlock()
 	return o.err
 }
 
-func (o *overlays) close() {
+// Close removes the overlays.
+func (o *Overlays) Close() {
 	if o.listener != nil {
 		o.listener.Close()
 	}
 	o.stop()
-	o.snapshot.close()
-	removeRehearsal(o.node)
+	o.reader.Close()
+	RemoveRehearsal(o.reader.Node)
 }
 
-// removeRehearsal removes the files of a rehearsal, including one during which an earlier process was killed.
-func removeRehearsal(n *node.Node) {
+// RemoveRehearsal removes the files of a rehearsal, including one during which an earlier process was killed.
+func RemoveRehearsal(n *node.Node) {
 	for _, dir := range []string{n.DiskDir, n.MemoryDir} {
 		if dir != "" {
-			_ = os.RemoveAll(filepath.Join(dir, rehearsalDir))
+			_ = os.RemoveAll(filepath.Join(dir, RehearsalDir))
 		}
 	}
 }
 
 // snapshotDisk is one disk of the snapshot.
 type snapshotDisk struct {
-	*overlays
+	*Overlays
 	disk int
 }
 
 func (d snapshotDisk) ReadAt(p []byte, at int64) (n int, err error) {
-	s := d.snapshot
-	s.reading.Lock()
-	defer s.reading.Unlock()
+	s := &d.reader
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.Snapshot == nil {
 		clear(p)
 		return len(p), nil
 	}
-	under, err := s.backing(d.ctx, d.node.Libvirt, d.disk)
+	under, err := s.backing(d.ctx, d.disk, 0, 0)
 	var buf [storage.Block]byte
 	for n < len(p) && err == nil {
 		var block []byte
 		next := uint64(at) + uint64(n)
-		block, err = s.Read(&buf, d.disk, next/storage.Block, under)
+		block, err = s.Snapshot.Read(&buf, d.disk, next/storage.Block, under)
 		if err != nil {
 			break
 		}
