@@ -47,6 +47,11 @@ var regressions = map[string]plan{
 		{"sync", 0, 0, 0, fault{}},
 		{"disconnect", 0, 0, 0, fault{"delete", 0, false, 2}},
 	}},
+	"the failure of a demoted primary copy is reported": {roomy, []int{2}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"bootStale", 0, 0, 0, fault{}},
+		{"sync", 0, 28, 33, fault{"flushError", 8, true, 16}},
+	}},
 	"a kill in a first sync leaves no directory": {roomy, []int{1}, []step{
 		{"sync", 0, 0, 0, fault{"kill", 6, false, 0}},
 	}},

@@ -4,15 +4,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -145,7 +148,7 @@ func (j *janitor) retryStale(ctx context.Context, p core.Protection) core.Comman
 // withdrawLostStale tells the cluster if the stale replica that it counts on has failed or is gone. Somebody may have
 // deleted it, or the process that noticed its loss may have been stopped before it could report that.
 func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdrawn bool) {
-	if p.Spare.Node != h.node.Name || p.Spare.Ran || p.Phase == core.Recovering || !p.Disks {
+	if p.Spare.Node != h.node.Name || p.Phase == core.Recovering || !p.Disks {
 		return false
 	}
 	dirs := h.dirsOf(p.UUID)
@@ -159,10 +162,25 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	if i := slices.IndexFunc(copies, func(c diskstore.Copy) bool { return c.State == core.CopyFailed }); i >= 0 {
 		cause = failureCause(h.node.Name, copies[i].Info.Err)
 	}
+	if p.Spare.Ran && !h.hasLostOwnDisks(ctx, p, copies) {
+		return false
+	}
 	_ = h.node.Propose(ctx, core.Command{ // after an error, the next call tries again
 		Kind: core.SpareGone, Domain: p.Domain, Generation: p.Generation, Backup: h.node.Name, Cause: cause,
 	})
 	return true
+}
+
+// hasLostOwnDisks reports whether the disks that a guest ran from on this host are known to have been overwritten or to
+// have failed. They may also be the user's own images, which are not among the copies.
+func (h *Host) hasLostOwnDisks(ctx context.Context, p core.Protection, copies []diskstore.Copy) bool {
+	written := slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return c.Unfinished() })
+	if len(written) == 0 || slices.ContainsFunc(written, func(c diskstore.Copy) bool { return protocol.Usable(c.State) }) {
+		return false
+	}
+	_, recorded, recordErr := h.node.HandoverOf(p.UUID).Load()
+	defined, err := h.hasDefinedDisks(ctx, p)
+	return !recorded && !defined && errors.Join(recordErr, err) == nil
 }
 
 // findStale returns the best disks on this host for a lost guest: those that it last ran from here, or a replica.
@@ -174,7 +192,7 @@ func (h *Host) findStale(ctx context.Context, known core.State, p core.Protectio
 	if !p.Disks || !left.After(found.Of) || p.Spare.Node == h.node.Name && p.Spare.Ran {
 		return found
 	}
-	if h.hasDefinedDisks(ctx, p) {
+	if defined, _ := h.hasDefinedDisks(ctx, p); defined { // After an error, the next round tries again.
 		found = core.Spare{Node: h.node.Name, Of: left, Ran: true}
 	}
 	return found
@@ -182,18 +200,21 @@ func (h *Host) findStale(ctx context.Context, known core.State, p core.Protectio
 
 // hasDefinedDisks reports whether a guest is defined and stopped on this host, and whether its images still exist. A
 // definition can outlive the copy that it refers to.
-func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) bool {
+func (h *Host) hasDefinedDisks(ctx context.Context, p core.Protection) (bool, error) {
 	i, err := h.node.Libvirt.Inspect(ctx, p.Domain)
-	if err != nil || i.UUID != p.UUID || i.Running() || i.Sleeps() {
-		return false
-	}
-	images, err := image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
-	for _, disk := range images {
-		if _, err := os.Stat(disk.Path); err != nil {
-			return false
+	exist := err == nil && i.UUID == p.UUID && !i.Running() && !i.Sleeps()
+	if exist {
+		var images map[string]image.Image
+		images, err = image.Defined(ctx, h.node.Libvirt, p.Domain, p.UUID)
+		for _, disk := range images {
+			_, statErr := os.Stat(disk.Path)
+			err = errors.Join(err, statErr)
 		}
 	}
-	return err == nil
+	if errors.Is(err, virt.ErrNoDomain) || errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return exist && err == nil, err
 }
 
 // tryStale does a trial start, and returns the reason if the guest still cannot be booted on this host.
@@ -203,12 +224,9 @@ func (h *Host) tryStale(ctx context.Context, p core.Protection) error {
 		return err
 	}
 	hello := *c.Info.Hello
-	free, err := node.FreeMemory()
-	if err != nil {
-		return err
-	}
+	free, memoryErr := node.FreeMemory()
 	list, err := preflight.CheckBootCapacity(ctx, h.node.Libvirt, preflight.Needs{XML: hello.DomainXML}, nil, free)
-	if err := cmp.Or(err, list.Err()); err != nil {
+	if err := cmp.Or(memoryErr, err, list.Err()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
