@@ -8,32 +8,17 @@ import (
 // BootProblems calls guestxml.BootProblems.
 //
 // Deprecated: Use guestxml.BootProblems.
-func (i Info) BootProblems() []string {
-	if i.Domain == nil {
-		return nil
-	}
-	return guestxml.BootProblems(i.Domain)
-}
+func (i Info) BootProblems() []string { return guestxml.BootProblems(i.Domain) }
 
 // Problems calls guestxml.Problems.
 //
 // Deprecated: Use guestxml.Problems.
-func (i Info) Problems() []string {
-	if i.Domain == nil {
-		return nil
-	}
-	return guestxml.Problems(i.Domain)
-}
+func (i Info) Problems() []string { return guestxml.Problems(i.Domain) }
 
 // Unheld calls guestxml.Unheld.
 //
 // Deprecated: Use guestxml.Unheld.
-func (i Info) Unheld() []string {
-	if i.Domain == nil {
-		return nil
-	}
-	return guestxml.Unheld(i.Domain)
-}
+func (i Info) Unheld() []string { return guestxml.Unheld(i.Domain) }
 
 // CPUs calls guestxml.CPUs.
 //
