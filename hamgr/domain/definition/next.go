@@ -108,12 +108,12 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 	unreplicated, unmatched := next.Devices("disk"), slices.Clone(hello.Disks)
 	for _, same := range []func(a, b *etree.Element) bool{sameImage, sameTarget} {
 		unmatched = slices.DeleteFunc(unmatched, func(d wire.Disk) bool {
-			was, is := diskAt(previous, d.Target), diskAt(local, d.Target)
+			was, is := disksAt(previous, d.Target), disksAt(local, d.Target)
 			i := slices.IndexFunc(unreplicated, func(e *etree.Element) bool {
-				return was != nil && is != nil && same(was, e)
+				return len(was) > 0 && len(is) > 0 && same(was[0], e)
 			})
 			if i >= 0 {
-				copyStorage(unreplicated[i], is)
+				copyStorage(unreplicated[i], is[0])
 				unreplicated = slices.Delete(unreplicated, i, i+1)
 			}
 			return i >= 0
@@ -122,13 +122,9 @@ func mergeNext(hello wire.Hello, local guestxml.Tree) (next guestxml.Tree, unrep
 	return next, unreplicated, nil
 }
 
-func diskAt(t guestxml.Tree, target string) *etree.Element {
-	for _, disk := range t.Devices("disk") {
-		if virt.TargetDev(disk) == target {
-			return disk
-		}
-	}
-	return nil
+// disksAt returns the disks with a target. A valid definition has at most one.
+func disksAt(t guestxml.Tree, target string) []*etree.Element {
+	return slices.DeleteFunc(t.Devices("disk"), func(disk *etree.Element) bool { return virt.TargetDev(disk) != target })
 }
 
 func sameImage(a, b *etree.Element) bool {

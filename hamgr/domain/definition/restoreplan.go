@@ -140,13 +140,7 @@ func readRestored(from FromBackup) (guestxml.Tree, error) {
 		return t, errors.New("it describes a replica")
 	}
 	for _, target := range from.Targets {
-		count := 0
-		for _, disk := range t.Devices("disk") {
-			if virt.TargetDev(disk) == target {
-				count++
-			}
-		}
-		if count != 1 {
+		if count := len(disksAt(t, target)); count != 1 {
 			return t, fmt.Errorf("it contains disk %s %d times", target, count)
 		}
 	}

@@ -108,11 +108,8 @@ func Build(name string, part any) *etree.Element {
 
 // parseElement returns nil if text is empty or malformed.
 func parseElement(text string) *etree.Element {
-	doc := etree.NewDocument()
-	if err := doc.ReadFromString(text); err != nil {
-		return nil
-	}
-	return doc.Root()
+	t, _ := ReadTree(text)
+	return t.Element
 }
 
 // Text returns an element as XML, or "" if e is nil.

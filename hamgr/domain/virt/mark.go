@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/beevik/etree"
@@ -45,12 +46,9 @@ func MarkOf(t guestxml.Tree) *Mark {
 		Token:     e.SelectAttrValue("token", ""),
 		State:     e.SelectAttrValue("state", ""),
 		Rehearsal: e.SelectAttr("rehearsal") != nil,
-		Original:  e.SelectElement("original"),
+		Original:  cmp.Or(e.SelectElement("original"), etree.NewElement("original")),
 	}
 	m.Moves, _ = strconv.ParseBool(e.SelectAttrValue("moves", "false"))
-	if m.Original == nil {
-		m.Original = etree.NewElement("original")
-	}
 	return m
 }
 

@@ -3,12 +3,13 @@ package virt
 import (
 	"bytes"
 	"context"
-	"encoding/xml"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
 // libvirt rewrites a status file for each active domain whenever its state changes. Reading that file is cheap enough
@@ -104,20 +105,10 @@ func DisabledLinks(name string) map[string]bool {
 }
 
 func parseDisabledLinks(status []byte) map[string]bool {
-	var parsed struct {
-		Interfaces []struct {
-			Target struct {
-				Dev string `xml:"dev,attr"`
-			} `xml:"target"`
-			Link struct {
-				State string `xml:"state,attr"`
-			} `xml:"link"`
-		} `xml:"domain>devices>interface"`
-	}
 	down := map[string]bool{}
-	if xml.Unmarshal(status, &parsed) == nil {
-		for _, i := range parsed.Interfaces {
-			down[i.Target.Dev] = i.Link.State == "down"
+	if t, err := guestxml.ReadTree(string(status)); err == nil {
+		for _, nic := range t.FindElements("domain/devices/interface") {
+			down[TargetDev(nic)] = nic.FindElement("link[@state='down']") != nil
 		}
 	}
 	return down
