@@ -11,20 +11,14 @@ import (
 // configuration. QEMU does not start without them, even if the guest only reads them at its first boot.
 func FirmwareConfigFiles(d *libvirtxml.Domain) (paths []string) {
 	for _, info := range d.SysInfo {
-		if info.FWCfg == nil {
-			continue
-		}
-		for _, entry := range info.FWCfg.Entry {
+		for _, entry := range valueOrZero(info.FWCfg).Entry {
 			if filepath.IsAbs(entry.File) {
 				paths = append(paths, entry.File)
 			}
 		}
 	}
-	if d.QEMUCommandline == nil {
-		return paths
-	}
 	previous := ""
-	for _, arg := range d.QEMUCommandline.Args {
+	for _, arg := range valueOrZero(d.QEMUCommandline).Args {
 		if path := fileOption(arg.Value); strings.TrimLeft(previous, "-") == "fw_cfg" && filepath.IsAbs(path) {
 			paths = append(paths, path)
 		}

@@ -101,14 +101,9 @@ func hugeOrZero(pageSize uint64) uint64 {
 
 // cellNodes returns the host's NUMA nodes to which a cell is strictly bound.
 func cellNodes(d *libvirtxml.Domain, cell uint) string {
-	if d.NUMATune == nil {
-		return ""
-	}
-	var mode, nodes string
-	if m := d.NUMATune.Memory; m != nil {
-		mode, nodes = m.Mode, m.Nodeset
-	}
-	for _, n := range d.NUMATune.MemNodes {
+	tune := valueOrZero(d.NUMATune)
+	mode, nodes := valueOrZero(tune.Memory).Mode, valueOrZero(tune.Memory).Nodeset
+	for _, n := range tune.MemNodes {
 		if n.CellID == cell {
 			mode, nodes = n.Mode, n.Nodeset
 		}
@@ -121,14 +116,10 @@ func cellNodes(d *libvirtxml.Domain, cell uint) string {
 
 // PinnedNodes returns the host's NUMA nodes that the definition names, in any mode.
 func PinnedNodes(d *libvirtxml.Domain) []uint {
-	var sets []string
-	if tune := d.NUMATune; tune != nil {
-		if tune.Memory != nil {
-			sets = append(sets, tune.Memory.Nodeset)
-		}
-		for _, n := range tune.MemNodes {
-			sets = append(sets, n.Nodeset)
-		}
+	tune := valueOrZero(d.NUMATune)
+	sets := []string{valueOrZero(tune.Memory).Nodeset}
+	for _, n := range tune.MemNodes {
+		sets = append(sets, n.Nodeset)
 	}
 	for kind := range MemoryByKind(d, 0) {
 		sets = append(sets, kind.Nodes)
@@ -138,20 +129,13 @@ func PinnedNodes(d *libvirtxml.Domain) []uint {
 
 // PinnedCPUs returns the host's CPUs to which the guest's vCPUs, emulator or I/O threads are pinned.
 func PinnedCPUs(d *libvirtxml.Domain) []uint {
-	var sets []string
-	if d.VCPU != nil {
-		sets = append(sets, d.VCPU.CPUSet)
+	tune := valueOrZero(d.CPUTune)
+	sets := []string{valueOrZero(d.VCPU).CPUSet, valueOrZero(tune.EmulatorPin).CPUSet}
+	for _, pin := range tune.VCPUPin {
+		sets = append(sets, pin.CPUSet)
 	}
-	if tune := d.CPUTune; tune != nil {
-		for _, pin := range tune.VCPUPin {
-			sets = append(sets, pin.CPUSet)
-		}
-		for _, pin := range tune.IOThreadPin {
-			sets = append(sets, pin.CPUSet)
-		}
-		if tune.EmulatorPin != nil {
-			sets = append(sets, tune.EmulatorPin.CPUSet)
-		}
+	for _, pin := range tune.IOThreadPin {
+		sets = append(sets, pin.CPUSet)
 	}
 	return union(sets)
 }

@@ -142,11 +142,9 @@ func hasDefaultPorts(c libvirtxml.DomainController) bool {
 func portsNeeded(d *libvirtxml.Domain, c libvirtxml.DomainController) uint {
 	highest := uint(1)
 	use := func(a *libvirtxml.DomainAddress) {
-		if a == nil || a.VirtioSerial == nil || a.VirtioSerial.Port == nil {
-			return
-		}
-		if valueOrZero(a.VirtioSerial.Controller) == valueOrZero(c.Index) {
-			highest = max(highest, *a.VirtioSerial.Port)
+		serial := valueOrZero(valueOrZero(a).VirtioSerial)
+		if valueOrZero(serial.Controller) == valueOrZero(c.Index) {
+			highest = max(highest, valueOrZero(serial.Port))
 		}
 	}
 	for _, x := range d.Devices.Channels {
