@@ -21,7 +21,7 @@ import (
 //
 // After any error except virt.ErrBusy, the caller must call EndBooted.
 func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
-	d, text, err := bootXML(ctx, h, spec)
+	d, text, err := render(bootTree(ctx, h, spec))
 	if err != nil {
 		return nil, err
 	}
@@ -75,11 +75,6 @@ func installFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, sp
 		return definition.InstallFirmwareFiles(ctx, h, d, spec.Beside)
 	}
 	return nil
-}
-
-// bootXML returns the result of bootTree, both parsed and as text.
-func bootXML(ctx context.Context, h *virt.Host, spec Spec) (*libvirtxml.Domain, string, error) {
-	return render(bootTree(ctx, h, spec))
 }
 
 // bootTree returns the user's definition of a guest, with the replica's disks and without the media that this host

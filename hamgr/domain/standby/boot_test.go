@@ -46,7 +46,7 @@ func TestUseReplicas(t *testing.T) {
 // TestBootXML: the guest is what its user has defined, but for its disks.
 func TestBootXML(t *testing.T) {
 	text := "<domain type='kvm' id='7'><name>g1</name><cpu><numa><cell id='0' cpus='0' memory='65536'/></numa></cpu><devices>" + bootedDisk + "</devices></domain>"
-	_, got, err := bootXML(t.Context(), nil, Spec{XML: text, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}})
+	_, got, err := render(bootTree(t.Context(), nil, Spec{XML: text, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}))
 	must(t, err)
 	for _, part := range []string{`file="/copies/vda.raw"`, `type="raw"`, `cache="none"`, "<numa>"} {
 		if !strings.Contains(got, part) {
@@ -56,7 +56,7 @@ func TestBootXML(t *testing.T) {
 	if strings.Contains(got, "/x/vda.qcow2") || strings.Contains(got, `id="7"`) {
 		t.Errorf("it is the running guest's:\n%s", got)
 	}
-	if _, _, err := bootXML(t.Context(), nil, Spec{XML: text}); err == nil {
+	if _, _, err := render(bootTree(t.Context(), nil, Spec{XML: text})); err == nil {
 		t.Error("a guest without a copy of its disk is booted")
 	}
 }
@@ -92,7 +92,7 @@ func TestPlainReason(t *testing.T) {
 // TestTrialKeepsLogs: QEMU would empty the file that a guest's console was written to when it ran here.
 func TestTrialKeepsLogs(t *testing.T) {
 	spec := Spec{XML: "<domain><name>g1</name><devices><serial type='file'><source path='/srv/g1.log'/></serial></devices></domain>", trial: true}
-	if _, text, err := standbyXML(t.Context(), spec, "token"); err != nil || !strings.Contains(text, `append="on"`) {
+	if _, text, err := render(standbyTree(t.Context(), spec, "token")); err != nil || !strings.Contains(text, `append="on"`) {
 		t.Errorf("%s, %v", text, err)
 	}
 }

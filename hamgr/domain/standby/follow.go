@@ -170,7 +170,7 @@ func deviceChanges(what string, was, is *etree.Element) (list []change) {
 	default:
 		return append(list, change{what: what})
 	}
-	target := diskTarget(is)
+	target := virt.TargetDev(is)
 	if image.IsRemovable(is) {
 		return []change{{"the medium in " + target, update, is}}
 	}

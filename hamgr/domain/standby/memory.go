@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
-	"github.com/beevik/etree"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
@@ -24,7 +24,7 @@ func useSharedMemory(t guestxml.Tree) {
 		MemorySource: &libvirtxml.DomainMemorySource{Type: "memfd"},
 		MemoryAccess: &libvirtxml.DomainMemoryAccess{Mode: "shared"},
 	})
-	for _, e := range findAll(t, "memoryBacking/hugepages", "memoryBacking/locked") {
+	for _, e := range slices.Concat(t.FindElements("memoryBacking/hugepages"), t.FindElements("memoryBacking/locked")) {
 		backing.AddChild(e.Copy())
 	}
 	if backing.SelectElement("hugepages") == nil { // libvirt rejects this mode for huge pages.
@@ -42,25 +42,20 @@ func useSharedMemory(t guestxml.Tree) {
 // useOnDemandMemory is useSharedMemory for a temporary copy. It allocates a page only when it is used, and takes no
 // huge pages away from replicas.
 func useOnDemandMemory(t guestxml.Tree) {
-	for _, e := range findAll(t, "memoryBacking", "devices/memory/source/pagesize") {
-		e.Remove()
-	}
+	removeAll(t, "memoryBacking", "devices/memory/source/pagesize")
 	useSharedMemory(t)
 }
 
 // unbindMemory lets a temporary copy allocate memory on any NUMA node. The free memory that hamgr checks is that of the
 // whole host, and a copy that exhausts one node could make the kernel kill another guest there.
-func unbindMemory(t guestxml.Tree) {
-	for _, e := range findAll(t, "numatune", "devices/memory/source/nodemask") {
-		e.Remove()
-	}
-}
+func unbindMemory(t guestxml.Tree) { removeAll(t, "numatune", "devices/memory/source/nodemask") }
 
-func findAll(t guestxml.Tree, paths ...string) (found []*etree.Element) {
+func removeAll(t guestxml.Tree, paths ...string) {
 	for _, path := range paths {
-		found = append(found, t.FindElements(path)...)
+		for _, e := range t.FindElements(path) {
+			e.Remove()
+		}
 	}
-	return found
 }
 
 // memfdPrefix starts the name that /proc shows for the file of a memory backend (backends/hostmem-memfd.c in QEMU).

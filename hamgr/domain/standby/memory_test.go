@@ -25,7 +25,7 @@ const numaGuest = `<domain type="kvm"><name>g1</name>` +
 func TestStandbyMemory(t *testing.T) {
 	text := numaGuest
 	for range 2 {
-		d, next, err := standbyXML(t.Context(), Spec{XML: text}, "token")
+		d, next, err := render(standbyTree(t.Context(), Spec{XML: text}, "token"))
 		must(t, err)
 		text = next
 		b := d.MemoryBacking
@@ -46,7 +46,7 @@ func TestStandbyMemory(t *testing.T) {
 }
 
 func TestTrialTakesNoHugePages(t *testing.T) {
-	d, text, err := standbyXML(t.Context(), Spec{XML: numaGuest, trial: true}, "token")
+	d, text, err := render(standbyTree(t.Context(), Spec{XML: numaGuest, trial: true}, "token"))
 	must(t, err)
 	b := d.MemoryBacking
 	if b.MemoryHugePages != nil || b.MemoryLocked != nil || d.Devices.Memorydevs[1].Source.PageSize != nil {
@@ -61,7 +61,7 @@ func TestRehearsalIsNotBoundToNodes(t *testing.T) {
 	).Replace(numaGuest)
 	tree, err := rehearsalTree(t.Context(), nil, RehearsalSpec{Spec: Spec{XML: bound}}, "token")
 	must(t, err)
-	for _, e := range findAll(tree, "//numatune", "//nodemask") {
+	for _, e := range append(tree.FindElements("//numatune"), tree.FindElements("//nodemask")...) {
 		t.Errorf("got <%s> in the rehearsal, want none", e.Tag)
 	}
 }

@@ -28,9 +28,9 @@ func copiesOf(t *testing.T, xml string) map[string]guestxml.Tree {
 			must(t, err)
 		}
 	}
-	add("standby")(standbyXML(ctx, Spec{XML: xml}, "token"))
-	add("destination")(standbyXML(ctx, Spec{XML: xml, Moves: true}, "token"))
-	add("trial")(standbyXML(ctx, Spec{XML: xml, trial: true}, "token"))
+	add("standby")(render(standbyTree(ctx, Spec{XML: xml}, "token")))
+	add("destination")(render(standbyTree(ctx, Spec{XML: xml, Moves: true}, "token")))
+	add("trial")(render(standbyTree(ctx, Spec{XML: xml, trial: true}, "token")))
 	add("trial boot")(bootTrial(ctx, nil, Spec{XML: xml}, "token"))
 	add("trial of tuning")(tuneTrial(xml, "/empty.raw", "token"))
 	add("trial of a rollback")(render(restoreTrialTree(xml, nil)))
@@ -87,7 +87,7 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 		must(t, h.Define(t.Context(), xml))
 		defer h.WithDomain(t.Context(), name, "undefine", (*libvirt.Domain).Undefine)
 	}
-	_, moved, err := standbyXML(t.Context(), Spec{XML: guest}, "token") // It has had generated names before.
+	_, moved, err := render(standbyTree(t.Context(), Spec{XML: guest}, "token")) // It has had generated names before.
 	must(t, err)
 	if names, err := freeTapNames(t.Context(), h, Spec{XML: moved, trial: true}); err != nil || len(names) > 0 {
 		t.Errorf("a trial got the names %v (%v)", names, err)
@@ -99,7 +99,7 @@ func TestTapsKeepTheirNamesIfThoseAreFree(t *testing.T) {
 	if want := map[int]string{2: "router-wan"}; err != nil || !maps.Equal(names, want) {
 		t.Fatalf("got the names %v (%v), want %v", names, err, want)
 	}
-	d, _, err := standbyXML(t.Context(), Spec{XML: moved, taps: names}, "token")
+	d, _, err := render(standbyTree(t.Context(), Spec{XML: moved, taps: names}, "token"))
 	must(t, err)
 	for i, nic := range d.Devices.Interfaces {
 		if generated := strings.HasPrefix(nic.Target.Dev, "hs"); generated == (i == 2) {

@@ -88,6 +88,18 @@ func (r *Rehearsal) End() error {
 // removeRehearsalTPM removes the copy of the guest's secrets, which some versions of libvirt leave behind.
 func removeRehearsalTPM() error { return os.RemoveAll(filepath.Join(guestxml.TPMDir, rehearsalUUID)) }
 
+// makeRehearsal marks a definition as a rehearsal, gives it another name and UUID, and makes its memory temporary.
+func makeRehearsal(t guestxml.Tree, token, name, uuid string) {
+	mark := temporaryMark(token)
+	mark.Rehearsal = true
+	t.SetOwn(virt.MarkNamespace, mark.Element())
+	useOnDemandMemory(t)
+	unbindMemory(t)
+	titleAsTest(t)
+	t.FindElement("name").NotNil().SetText(name)
+	t.FindElement("uuid").NotNil().SetText(uuid)
+}
+
 // rehearsalTree returns the definition of a rehearsal.
 func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token string) (t guestxml.Tree, err error) {
 	if spec.Boot {
@@ -98,14 +110,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	if err != nil {
 		return t, err
 	}
-	mark := temporaryMark(token)
-	mark.Rehearsal = true
-	t.SetOwn(virt.MarkNamespace, mark.Element())
-	useOnDemandMemory(t)
-	unbindMemory(t)
-	titleAsTest(t)
-	t.FindElement("name").NotNil().SetText(rehearsalName)
-	t.FindElement("uuid").NotNil().SetText(rehearsalUUID)
+	makeRehearsal(t, token, rehearsalName, rehearsalUUID)
 	t.FindElement("on_crash").NotNil().SetText("destroy")
 	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
 		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
@@ -117,7 +122,7 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	}
 	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))
 	for _, disk := range t.Devices("disk") {
-		if target := diskTarget(disk); spec.Disks[target].Path != "" {
+		if target := virt.TargetDev(disk); spec.Disks[target].Path != "" {
 			guestxml.Put(disk, "backingStore", nbdBackingStore(spec.Socket, target))
 		}
 	}
@@ -130,10 +135,6 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 	}
 	nameTaps(t, nil)
 	return t, nil
-}
-
-func diskTarget(disk *etree.Element) string {
-	return disk.SelectElement("target").NotNil().SelectAttrValue("dev", "")
 }
 
 // nbdBackingStore returns a <backingStore> element for a raw export of the NBD server at socket.

@@ -42,23 +42,14 @@ func restoreTrialTree(xml string, images map[string]string) (guestxml.Tree, erro
 	if err != nil {
 		return t, err
 	}
-	mark := temporaryMark(rand.Text())
-	mark.Rehearsal = true
-	t.SetOwn(virt.MarkNamespace, mark.Element())
-	titleAsTest(t)
 	// The same guest always gets the same name, because libvirt keeps a log for each name.
 	id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(t.FindElement("uuid").NotNil().Text())).String()
-	t.FindElement("name").NotNil().SetText("hamgr-rollback-" + id[:8])
-	t.FindElement("uuid").NotNil().SetText(id)
-	useOnDemandMemory(t)
-	unbindMemory(t)
+	makeRehearsal(t, rand.Text(), "hamgr-rollback-"+id[:8], id)
 	t.SelectElement("os").NotNil().RemoveAttr("firmware")
-	for _, e := range findAll(t, "os/firmware", "os/loader", "os/nvram", "os/varstore", "sysinfo/system/entry[@name='uuid']",
-		"devices/tpm", "devices/interface") {
-		e.Remove()
-	}
+	removeAll(t, "os/firmware", "os/loader", "os/nvram", "os/varstore", "sysinfo/system/entry[@name='uuid']",
+		"devices/tpm", "devices/interface")
 	for _, disk := range t.Devices("disk") {
-		if images[diskTarget(disk)] == "" && disk.SelectElement("readonly") == nil { // The guest may be using it.
+		if images[virt.TargetDev(disk)] == "" && disk.SelectElement("readonly") == nil { // The guest may be using it.
 			disk.Remove()
 		}
 	}

@@ -103,7 +103,7 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 		return nil, err
 	}
 	token := rand.Text()
-	def, xml, err := standbyXML(ctx, spec, token)
+	def, xml, err := render(standbyTree(ctx, spec, token))
 	if err != nil {
 		return nil, err
 	}

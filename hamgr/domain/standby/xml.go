@@ -12,11 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// standbyXML returns the result of standbyTree, both parsed and as text.
-func standbyXML(ctx context.Context, spec Spec, token string) (*libvirtxml.Domain, string, error) {
-	return render(standbyTree(ctx, spec, token))
-}
-
 // render returns a definition both parsed and as text, unless err is set.
 func render(t guestxml.Tree, err error) (*libvirtxml.Domain, string, error) {
 	if err != nil {

@@ -39,7 +39,7 @@ func TestWithLiveCPU(t *testing.T) {
 		if strings.Contains(c.live, shown) != strings.Contains(got, shown) || strings.Contains(c.text, note) != strings.Contains(got, note) {
 			t.Errorf("%s: %s", name, got)
 		}
-		_, standby, err := standbyXML(t.Context(), Spec{XML: got}, "next")
+		_, standby, err := render(standbyTree(t.Context(), Spec{XML: got}, "next"))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -64,7 +64,7 @@ func TestWithLiveCPU(t *testing.T) {
 // TestMoveXML: a guest that moves with its memory has that as its user wants it, and its QEMU waits. Afterwards nothing of hamgr's is left.
 func TestMoveXML(t *testing.T) {
 	text := "<domain type='kvm' id='7'><name>g1</name><memoryBacking><hugepages/><locked/></memoryBacking><devices>" + bootedDisk + "</devices></domain>"
-	_, got, err := standbyXML(t.Context(), Spec{XML: text, Moves: true, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}, "token")
+	_, got, err := render(standbyTree(t.Context(), Spec{XML: text, Moves: true, Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}, "token"))
 	must(t, err)
 	for _, part := range []string{`file="/copies/vda.raw"`, "<hugepages/>", "<locked/>", `value="-incoming"`, `moves="true"`} {
 		if !strings.Contains(got, part) {
@@ -104,10 +104,13 @@ func TestUnknownTravels(t *testing.T) {
 		at := forOthersOf(t, before.String())
 		for _, way := range []func() (string, error){
 			func() (string, error) {
-				_, out, err := standbyXML(t.Context(), withXML(spec, at), "token")
+				_, out, err := render(standbyTree(t.Context(), withXML(spec, at), "token"))
 				return out, err
 			},
-			func() (string, error) { _, out, err := bootXML(t.Context(), nil, withXML(spec, at)); return out, err },
+			func() (string, error) {
+				_, out, err := render(bootTree(t.Context(), nil, withXML(spec, at)))
+				return out, err
+			},
 			func() (string, error) {
 				tuned, _, err := guestxml.TunedXML(at, func(string) bool { return true })
 				must(t, err)
