@@ -40,9 +40,9 @@ type Segment struct {
 	Closes bool // FIN or RST is set
 }
 
-// filter returns a socket filter that captures the headers of TCP segments with any of the given flags. It misses
+// Filter returns a socket filter that captures the headers of TCP segments with any of the given flags. It misses
 // segments that follow an IPv6 extension header.
-func filter(flags uint32) []bpf.Instruction {
+func Filter(flags uint32) []bpf.Instruction {
 	return []bpf.Instruction{
 		bpf.LoadAbsolute{Off: etherTypeOffset, Size: 2},
 		bpf.JumpIf{Val: unix.ETH_P_IPV6, SkipTrue: 5},

@@ -61,18 +61,17 @@ func listen(tap *net.Interface, flags uint32, bufferSize int) (*packet.Conn, err
 	if err != nil {
 		return nil, err
 	}
-	program, err := bpf.Assemble(filter(flags))
+	program, err := bpf.Assemble(Filter(flags))
 	err = errors.Join(err, withFD(conn, func(fd int) error {
 		return errors.Join(
 			unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, bufferSize),
 		)
 	}))
-	if err != nil {
-		conn.Close()
-		return nil, err
+	if err == nil {
+		err = conn.SetBPF(program)
 	}
-	if err := conn.SetBPF(program); err != nil {
+	if err != nil {
 		conn.Close()
 		return nil, err
 	}

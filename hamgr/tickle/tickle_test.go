@@ -37,7 +37,7 @@ func TestFrame(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		for flags, want := range map[uint32]bool{ack: true, syn | fin | rst: false} {
-			vm, err := bpf.NewVM(filter(flags))
+			vm, err := bpf.NewVM(Filter(flags))
 			check.Must(t, err)
 			if n, err := vm.Run(frame); err != nil || n > 0 != want {
 				t.Errorf("the filter for flags %#x takes %d bytes: %v", flags, n, err)

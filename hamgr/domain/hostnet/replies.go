@@ -10,6 +10,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/tickle"
 )
 
 // Replies has a packet socket on each tap of a guest, which receives the guest's replies to clients.
@@ -57,19 +59,6 @@ var fromGuest = []bpf.Instruction{
 
 // isReply is a BPF filter that accepts TCP segments with the ACK flag. A restored guest also sends announcements and
 // requests, but no client is waiting for those.
-var isReply = []bpf.Instruction{
-	bpf.LoadAbsolute{Off: 12, Size: 2},
-	bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.ETH_P_IPV6, SkipTrue: 5},
-	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.ETH_P_IP, SkipTrue: 9},
-	bpf.LoadAbsolute{Off: 14 + 9, Size: 1}, // the IP protocol
-	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_TCP, SkipTrue: 7},
-	bpf.LoadMemShift{Off: 14}, // the length of IPv4's header
-	bpf.Jump{Skip: 3},
-	bpf.LoadAbsolute{Off: 14 + 6, Size: 1},
-	bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_TCP, SkipTrue: 3},
-	bpf.LoadConstant{Dst: bpf.RegX, Val: 40},
-	bpf.LoadIndirect{Off: 14 + 13, Size: 1}, // TCP's flags
-	bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: 0x10, SkipTrue: 1},
-	bpf.RetConstant{Val: 0},
-	bpf.RetConstant{Val: 1},
-}
+var isReply = tickle.Filter(tcpACK)
+
+const tcpACK = 0x10
