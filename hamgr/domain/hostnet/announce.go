@@ -113,7 +113,7 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 		return err
 	}
 	attached, sender := bridge.Attrs().Name != n.Tap, bridge.Attrs().Name
-	if attached {
+	if attached && isBridge(bridge) {
 		if err := updateBridge(n.Tap, guest); err != nil {
 			return err
 		}
@@ -177,10 +177,6 @@ func repeatAnnouncement(ctx context.Context, arrived time.Time, send func() erro
 func updateBridge(tap string, guest net.HardwareAddr) error {
 	link, err := netlink.LinkByName(tap)
 	if err != nil {
-		return err
-	}
-	bridge, err := netlink.LinkByIndex(link.Attrs().MasterIndex)
-	if err != nil || !isBridge(bridge) {
 		return err
 	}
 	if port, err := rtnl.LinkGetProtinfo(link); err != nil || !port.Learning {
