@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 const (
@@ -31,14 +32,7 @@ type deadline struct {
 	ended <-chan struct{} // closed when its process has ended
 }
 
-func (d deadline) over() bool {
-	select {
-	case <-d.ended:
-		return true
-	default:
-		return time.Now().After(d.at)
-	}
-}
+func (d deadline) over() bool { return wait.IsClosed(d.ended) || time.Now().After(d.at) }
 
 // Pause holds what comes for the guest until Resume, but not longer than limit. It is copied to the
 // backup as before.

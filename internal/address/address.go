@@ -131,9 +131,9 @@ func (p Location) RouteToPeer(ctx context.Context, addr, peer netip.Addr) (onLin
 
 // addPointToPoint adds or renews addr on a link, with a route to peer only. If peer is addr, it adds no route.
 func addPointToPoint(link netlink.Link, addr, peer netip.Addr) error {
-	a := &netlink.Addr{IPNet: hostNet(addr), ValidLft: lifetime, PreferedLft: lifetime}
+	a := &netlink.Addr{IPNet: netlink.NewIPNet(addr.AsSlice()), ValidLft: lifetime, PreferedLft: lifetime}
 	if peer != addr {
-		a.Peer = hostNet(peer)
+		a.Peer = netlink.NewIPNet(peer.AsSlice())
 	}
 	if err := netlink.AddrReplace(link, a); err != nil {
 		return fmt.Errorf("%s on %s, to %s: %w", addr, link.Attrs().Name, peer, err)
@@ -154,11 +154,6 @@ func (p Location) Drop(addr netip.Addr) error {
 		}
 	}
 	return err
-}
-
-// hostNet returns the network that contains only a.
-func hostNet(a netip.Addr) *net.IPNet {
-	return &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
 }
 
 // probeOwner sends ARP probes for addr on a device, and returns the MAC of the other machine that answers. It returns

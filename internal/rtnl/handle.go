@@ -131,9 +131,6 @@ func (h *Handle) LinkSetIP6AddrGenMode(l netlink.Link, mode int) error {
 func (h *Handle) AddrReplace(l netlink.Link, a *netlink.Addr) error {
 	return h.Do(func() error { return h.Handle.AddrReplace(l, a) })
 }
-func (h *Handle) AddrDel(l netlink.Link, a *netlink.Addr) error {
-	return h.Do(func() error { return h.Handle.AddrDel(l, a) })
-}
 func (h *Handle) NeighSet(n *netlink.Neigh) error         { return change(h, n, h.Handle.NeighSet) }
 func (h *Handle) QdiscAdd(q netlink.Qdisc) error          { return change(h, q, h.Handle.QdiscAdd) }
 func (h *Handle) QdiscReplace(q netlink.Qdisc) error      { return change(h, q, h.Handle.QdiscReplace) }

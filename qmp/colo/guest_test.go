@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
@@ -146,8 +147,8 @@ func (g *guest) count(t *testing.T) uint32 {
 // waitCount waits until the guest counts on from a number.
 func (g *guest) waitCount(t *testing.T, above uint32) {
 	t.Helper()
-	for p := (poll{}); g.count(t) <= above; {
-		if err := p.wait(g.Ctx); err != nil {
+	for backoff := pollBackoff(); g.count(t) <= above; {
+		if err := wait.Sleep(g.Ctx, backoff.Next()); err != nil {
 			s, _ := queryStatus(context.WithoutCancel(g.Ctx), g.client)
 			t.Fatalf("the guest stays at %d (%v): %v", above, s, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	guestimage "github.com/hamgr/hamgr/test/guest/image"
 )
 
@@ -294,11 +295,11 @@ func TestRealAfterSnapshot(t *testing.T) {
 	g.waitCount(t, 10)
 	for _, before := range []string{"savevm one", "loadvm one", "savevm one", "migrate exec:cat>/dev/null"} {
 		hmp(before)
-		for p := (poll{}); ; { // "migrate" returns at once
+		for backoff := pollBackoff(); ; { // "migrate" returns at once
 			if s, err := queryStatus(g.Ctx, g.client); err != nil || s.Over() {
 				break
 			}
-			if err := p.wait(g.Ctx); err != nil {
+			if err := wait.Sleep(g.Ctx, backoff.Next()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -358,13 +359,13 @@ func (g *guest) await(t *testing.T, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(g.Ctx, time.Minute)
 	defer cancel()
-	for p := (poll{}); ; {
+	for backoff := pollBackoff(); ; {
 		s, err := queryStatus(ctx, g.client)
 		if err == nil && s.run == want {
 			return
 		}
 		if err == nil {
-			err = p.wait(ctx)
+			err = wait.Sleep(ctx, backoff.Next())
 		}
 		if err != nil {
 			t.Fatalf("%v, not %q: %v", s, want, err)

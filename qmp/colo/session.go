@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
 )
 
@@ -163,7 +164,7 @@ func Recover(ctx context.Context, c *qmp.Client) error {
 // be on its way out already.
 func leave(ctx context.Context, c *qmp.Client) error {
 	var refused error
-	for p := (poll{}); ; {
+	for backoff := pollBackoff(); ; {
 		s, err := queryStatus(ctx, c)
 		ours := s.leftByUs()
 		if err == nil && s.run == "paused" {
@@ -184,7 +185,7 @@ func leave(ctx context.Context, c *qmp.Client) error {
 		default:
 			return nil
 		}
-		if err := p.wait(ctx); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return joinCleanup(fmt.Errorf("colo: QEMU did not leave its session (%v): %w", s, err), refused)
 		}
 	}

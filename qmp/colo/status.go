@@ -59,11 +59,11 @@ func (s status) leftByUs() bool {
 
 // waitCOLO waits until QEMU is in its session: after the first copy it takes a moment.
 func (s *Session) waitCOLO(ctx context.Context) error {
-	for p := (poll{}); ; {
+	for backoff := pollBackoff(); ; {
 		if in, err := s.inSession(ctx); err != nil || in {
 			return err
 		}
-		if err := p.wait(ctx); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return fmt.Errorf("colo: QEMU did not enter its session after the initial sync: %w", err)
 		}
 	}
@@ -82,13 +82,9 @@ func (s status) notInSession() error {
 	return fmt.Errorf("%w: after the initial sync it went to %v", ErrUnsupported, s)
 }
 
-// poll spaces out questions for a state that has no event on a passthrough: 2 ms, then
-// longer, up to 32 ms.
-type poll struct{ next time.Duration }
-
-func (p *poll) wait(ctx context.Context) error {
-	p.next = min(max(p.next*2, 2*time.Millisecond), 32*time.Millisecond)
-	return wait.Sleep(ctx, p.next)
+// pollBackoff spaces out the queries for a state that has no event on a passthrough.
+func pollBackoff() *wait.Backoff {
+	return &wait.Backoff{Min: 2 * time.Millisecond, Max: 32 * time.Millisecond}
 }
 
 // QEMU ends when a checkpoint meets a guest in a state without a way to or from "colo" (system/runstate.c, read in 10.0): to there from

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -29,11 +30,11 @@ const (
 
 // WatchSPICE disconnects the SPICE viewers of a QEMU whenever they block it, until ctx ends.
 func WatchSPICE(ctx context.Context, log *slog.Logger, pid int, displays []libvirtxml.DomainGraphic) {
-	threads := procEntries(pid, "task", func(path string) bool { return readText(path+"/comm") == spiceThread })
+	threads := procEntries(pid, "task", func(path string) bool { return virt.ReadSysFile(path, "comm") == spiceThread })
 	waited := make([]int, len(threads))
 	for len(threads) > 0 && wait.Sleep(ctx, spiceInterval) == nil {
 		for i, id := range threads {
-			waited[i] = countWait(waited[i], readText(fmt.Sprintf("/proc/%d/task/%d/syscall", pid, id)))
+			waited[i] = countWait(waited[i], virt.ReadSysFile(fmt.Sprintf("/proc/%d/task/%d/syscall", pid, id)))
 		}
 		if slices.Max(waited) >= stalledChecks {
 			clear(waited)
@@ -122,10 +123,4 @@ func procEntries(pid int, dir string, match func(path string) bool) (list []int)
 		}
 	}
 	return list
-}
-
-// readText returns "" if the thread has exited.
-func readText(path string) string {
-	text, _ := os.ReadFile(path)
-	return strings.TrimSpace(string(text))
 }
