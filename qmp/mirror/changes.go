@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -82,19 +83,25 @@ func transaction(ctx context.Context, c *qmp.Client, actions []action) error {
 
 // node is one of QEMU's block graph.
 type node struct {
-	Name    string `json:"node-name"`
-	Bitmaps []struct {
-		Name         string `json:"name"`
-		DirtyBytes   uint64 `json:"count"`
-		Recording    bool   `json:"recording"`
-		Persistent   bool   `json:"persistent"`
-		Inconsistent bool   `json:"inconsistent"`
-	} `json:"dirty-bitmaps"`
+	Name    string   `json:"node-name"`
+	Bitmaps []bitmap `json:"dirty-bitmaps"`
+}
+
+type bitmap struct {
+	Name         string `json:"name"`
+	DirtyBytes   uint64 `json:"count"`
+	Recording    bool   `json:"recording"`
+	Persistent   bool   `json:"persistent"`
+	Inconsistent bool   `json:"inconsistent"`
 }
 
 func nodes(ctx context.Context, c *qmp.Client) (list []node, err error) {
 	err = c.Execute(ctx, "query-named-block-nodes", map[string]any{"flat": true}, &list)
 	return list, err
+}
+
+func hasBitmap(list []node, matches func(bitmap) bool) bool {
+	return slices.ContainsFunc(list, func(n node) bool { return slices.ContainsFunc(n.Bitmaps, matches) })
 }
 
 // Marks are the names of those that all of these disks have.
@@ -197,13 +204,8 @@ func serve(ctx context.Context, c *qmp.Client, disks []Disk, bitmaps []string) (
 // stopReading ends what ReadChanges has begun, also in an earlier process. A server with exports of somebody else
 // goes on.
 func stopReading(ctx context.Context, c *qmp.Client) error {
-	begun := false
 	list, err := nodes(ctx, c)
-	for _, n := range list {
-		for _, b := range n.Bitmaps {
-			begun = begun || b.Name == Changes
-		}
-	}
+	begun := hasBitmap(list, func(b bitmap) bool { return b.Name == Changes })
 	if err != nil || !begun { // the bitmaps come first, and go last
 		return err
 	}

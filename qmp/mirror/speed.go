@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hamgr/hamgr/qmp"
 )
@@ -13,15 +14,10 @@ func SetSpeed(ctx context.Context, c *qmp.Client, bandwidth uint64) error {
 	if err != nil {
 		return err
 	}
-	var copying []string
-	for _, j := range list {
-		if !j.Ready {
-			copying = append(copying, j.ID)
-		}
-	}
-	for _, id := range copying {
+	copying := slices.DeleteFunc(list, func(j job) bool { return j.Ready })
+	for _, j := range copying {
 		speed := max(bandwidth/uint64(len(copying)), 1) // To QEMU, 0 means unlimited.
-		if err := c.Execute(ctx, "block-job-set-speed", map[string]any{"device": id, "speed": speed}, nil); err != nil {
+		if err := c.Execute(ctx, "block-job-set-speed", map[string]any{"device": j.ID, "speed": speed}, nil); err != nil {
 			return err
 		}
 	}

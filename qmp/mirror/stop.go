@@ -59,18 +59,11 @@ func caughtUp(ctx context.Context, c *qmp.Client) (bool, error) {
 		return false, err
 	}
 	progress, err := Query(ctx, c)
-	return progress.Synced && !slices.ContainsFunc(list, node.awaitsJob), err
+	return progress.Synced && !hasBitmap(list, bitmap.awaitsJob), err
 }
 
-// awaitsJob reports whether a job has blocks of the node left to copy. A job's bitmap has no name.
-func (n node) awaitsJob() bool {
-	for _, b := range n.Bitmaps {
-		if b.Name == "" && b.DirtyBytes > 0 {
-			return true
-		}
-	}
-	return false
-}
+// awaitsJob reports whether a job has blocks of the bitmap left to copy. A job's bitmap has no name.
+func (b bitmap) awaitsJob() bool { return b.Name == "" && b.DirtyBytes > 0 }
 
 func tryAll(ctx context.Context, c *qmp.Client, command string) error {
 	list, err := query(ctx, c)
