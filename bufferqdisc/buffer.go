@@ -105,15 +105,22 @@ func newBuffer(h *rtnl.Handle, backend string, taps []string, newPort func(tap s
 	return b, nil
 }
 
+// lockAll takes both locks, in the required order.
+func (b *buffer) lockAll() (unlock func()) {
+	b.sending.Lock()
+	b.mu.Lock()
+	return func() {
+		b.mu.Unlock()
+		b.sending.Unlock()
+	}
+}
+
 func (b *buffer) AwaitOutput(ctx context.Context, until time.Time) (bool, error) {
 	return b.output.await(ctx, until)
 }
 
 func (b *buffer) Hold() error {
-	b.sending.Lock()
-	defer b.sending.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.lockAll()()
 	if err := b.usableLocked(); err != nil || b.state == holding {
 		return err
 	}
@@ -187,10 +194,7 @@ func (b *buffer) mayRelease(e Epoch) (held bool, err error) {
 }
 
 func (b *buffer) Open() error {
-	b.sending.Lock()
-	defer b.sending.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.lockAll()()
 	return b.openLocked()
 }
 
@@ -211,10 +215,7 @@ func (b *buffer) openLocked() error {
 }
 
 func (b *buffer) Teardown() error {
-	b.sending.Lock()
-	defer b.sending.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.lockAll()()
 	return b.teardownLocked()
 }
 
@@ -237,10 +238,7 @@ func (b *buffer) Abandon() error {
 	for _, p := range b.ports {
 		p.Stop()
 	}
-	b.sending.Lock()
-	defer b.sending.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.lockAll()()
 	if b.state == cut || b.state == closed {
 		return nil
 	}
@@ -255,10 +253,7 @@ func (b *buffer) Abandon() error {
 }
 
 func (b *buffer) Leave() error {
-	b.sending.Lock()
-	defer b.sending.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	defer b.lockAll()()
 	switch b.state {
 	case open:
 		return b.teardownLocked()

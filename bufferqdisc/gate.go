@@ -44,7 +44,7 @@ type Gate struct {
 	mu     sync.Mutex // guards the rest; never held during a netlink call, so that Extend is quick
 	shared *bpf.Memory[gateMemory]
 	last   GateStats // when shared was closed
-	end    error     // ErrClosed or ErrCut, or nil while the gate is in force
+	end    error     // ErrClosed or ErrCut, or nil while the gate is in force; changed only under both locks
 }
 
 // GateStats says whether a gate is open now, and what it has dropped. A large (GSO) packet
@@ -163,7 +163,7 @@ func (g *Gate) statsLocked() GateStats {
 func (g *Gate) Close() error {
 	g.removing.Lock()
 	defer g.removing.Unlock()
-	if g.ended() {
+	if g.end != nil {
 		return nil
 	}
 	if err := hook.Each(g.taps, func(t *hook.Tap) error { return t.Detach(hook.Gate) }); err != nil {
@@ -179,15 +179,9 @@ func (g *Gate) Abandon() {
 	g.Extend(time.Time{}) // at once, even if a Close is under way
 	g.removing.Lock()
 	defer g.removing.Unlock()
-	if !g.ended() {
+	if g.end == nil {
 		g.finish(ErrCut)
 	}
-}
-
-func (g *Gate) ended() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.end != nil
 }
 
 func (g *Gate) finish(end error) {
