@@ -28,7 +28,7 @@ func (n *recording) replay(ctx context.Context, running <-chan struct{}) (s Reco
 	if n.send < 0 {
 		return n.giveUp()
 	}
-	errs := []error{n.awaitUp(ctx), n.stopListening(&s)}
+	errs := []error{wait.Poll(ctx, retryInterval, n.tap.IsUp), n.stopListening(&s)}
 	select {
 	case <-running:
 	case <-ctx.Done():
@@ -174,11 +174,6 @@ const (
 func sendSocket(ifindex, where int) (int, error) {
 	return tapdev.Socket(ifindex, nil,
 		tapdev.Option{unix.SOL_PACKET, unix.PACKET_QDISC_BYPASS, where}, tapdev.Option{unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1})
-}
-
-// awaitUp returns when the tap takes packets, or ctx has ended.
-func (s *standbyTap) awaitUp(ctx context.Context) error {
-	return wait.Poll(ctx, retryInterval, s.tap.IsUp)
 }
 
 // putAll waits for a slow guest, and returns how many packets it got.

@@ -118,15 +118,9 @@ func noOffloads(name string) error {
 		_    [16]byte
 	}{data: unsafe.Pointer(&value)}
 	copy(request.name[:unix.IFNAMSIZ-1], name)
-	if err := ioctl(uintptr(fd), unix.SIOCETHTOOL, unsafe.Pointer(&request)); err != nil {
-		return fmt.Errorf("checksums of %s (ethtool -K tx off): %w", name, err)
-	}
-	return nil
-}
-
-func ioctl(fd uintptr, request uint, arg unsafe.Pointer) error {
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, uintptr(request), uintptr(arg)); errno != 0 {
-		return errno
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SIOCETHTOOL, uintptr(unsafe.Pointer(&request)))
+	if errno != 0 {
+		return fmt.Errorf("checksums of %s (ethtool -K tx off): %w", name, errno)
 	}
 	return nil
 }

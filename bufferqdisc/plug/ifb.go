@@ -3,6 +3,7 @@ package plug
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -98,12 +99,8 @@ func (d *ifb) plugged() (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("qdiscs of %s: %w", d.name, err)
 	}
-	for _, q := range qs {
-		if q.Attrs().Handle == handle && q.Type() == "plug" {
-			return true, nil
-		}
-	}
-	return false, nil
+	isPlug := func(q netlink.Qdisc) bool { return q.Attrs().Handle == handle && q.Type() == "plug" }
+	return slices.ContainsFunc(qs, isPlug), nil
 }
 
 // repair sets the ifb up, and gives it a plug if it has none.

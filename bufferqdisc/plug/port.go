@@ -140,10 +140,7 @@ func (p *Port) Check() error {
 
 // intact finds out whether our filter is on the tap, and no other, and the plug on the ifb.
 func (p *Port) intact() error {
-	if err := p.tap.There(); err != nil {
-		return err
-	}
-	if err := p.tap.Inspect(); err != nil {
+	if err := p.tap.Intact(); err != nil {
 		return err
 	}
 	to, err := p.tap.RedirectedTo()

@@ -177,10 +177,7 @@ func (p *Port) Check() error {
 
 // intact finds out whether our filters are where they belong, and no other filter on the tap.
 func (p *Port) intact() error {
-	if err := p.tap.There(); err != nil {
-		return err
-	}
-	if err := p.tap.Inspect(); err != nil {
+	if err := p.tap.Intact(); err != nil {
 		return err
 	}
 	if err := errors.Join(p.hold.Intact(p.kernel), p.release.Intact(p.kernel)); err != nil {

@@ -51,16 +51,12 @@ func attach(h *rtnl.Handle, g Guest, s Split, flows uint32) (err error) {
 	}
 	defer m.close()
 	var pairs []programs
-	defer func() {
-		for _, p := range pairs {
-			p.Close()
-		}
-	}()
 	for i, t := range taps {
 		p, err := load(attachment{Guest: g, NIC: g.NICs[i], maps: m, tap: t.Index, bridge: bridges[i]})
 		if err != nil {
 			return err
 		}
+		defer p.Close()
 		pairs = append(pairs, p)
 	}
 	if err := m.set(g.Member, g.groupID(), s); err != nil {
@@ -138,12 +134,9 @@ func checkBridge(master netlink.Link, tap string) error {
 	return nil
 }
 
-// findMaps returns the maps that the programs at the taps share, or ErrNone. It skips nil taps.
+// findMaps returns the maps that the programs at the taps share, or ErrNone.
 func findMaps(taps []*hook.Tap) (*bpfMaps, error) {
 	for _, t := range taps {
-		if t == nil {
-			continue
-		}
 		id, there, err := t.Steering()
 		if err != nil {
 			return nil, err

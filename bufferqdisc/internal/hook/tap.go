@@ -109,13 +109,15 @@ func (t *Tap) HasQueues() (bool, error) {
 	return l.Attrs().NumTxQueues > 1, nil
 }
 
-// There returns ErrLost when the tap is gone.
-func (t *Tap) There() error {
-	_, err := t.IsUp()
-	if IsGone(err) {
+// Intact returns ErrLost when the tap is gone, and otherwise the result of Inspect.
+func (t *Tap) Intact() error {
+	switch _, err := t.IsUp(); {
+	case IsGone(err):
 		return fmt.Errorf("%w: tap %s no longer exists", ErrLost, t.Name)
+	case err != nil:
+		return err
 	}
-	return err
+	return t.Inspect()
 }
 
 // On returns a device of ours as a Tap, so that it can get filters.
