@@ -74,10 +74,10 @@ func (m *Mirror) monitor() *qmp.Client { return m.libvirt.Monitor(m.session.Poli
 
 // LiftLimit lets writes into a full queue until RestoreLimit is called. It must precede a checkpoint, because QEMU
 // pauses a guest only when all of its writes are complete.
-func (m *Mirror) LiftLimit() { m.queue.liftLimit() }
+func (m *Mirror) LiftLimit() { m.queue.update(func() { m.queue.lifted++ }) }
 
 // RestoreLimit makes a guest that writes faster than the link can carry wait again.
-func (m *Mirror) RestoreLimit() { m.queue.restoreLimit() }
+func (m *Mirror) RestoreLimit() { m.queue.update(func() { m.queue.lifted-- }) }
 
 // Epoch returns the number of the open epoch.
 func (m *Mirror) Epoch() uint64 { return m.queue.open().epoch }

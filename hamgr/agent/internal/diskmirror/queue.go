@@ -1,6 +1,7 @@
 package diskmirror
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -27,7 +28,7 @@ type queue struct {
 	queued  int           // bytes that are in batches or being sent
 	window  window        // writes wait while queued has reached it, unless lifted is positive
 	epochs  epochSize     // the same for the writes of the open epoch
-	lifted  int           // the number of liftLimit calls that are in force
+	lifted  int           // the number of Mirror.LiftLimit calls that are in force
 	widened int           // the number of widen calls that are in force
 	sending uint64        // the epoch of the writes that are being sent, or 0
 	failed  error         // once set, all writes are refused
@@ -55,6 +56,14 @@ func newQueue(ctx context.Context, abort func(error)) *queue {
 func (q *queue) broadcast() {
 	close(q.changed)
 	q.changed = make(chan struct{})
+}
+
+// update calls change with mu held, and wakes all goroutines in await.
+func (q *queue) update(change func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	change()
+	q.broadcast()
 }
 
 // await waits until done returns true, the queue fails or the session ends. It calls done with mu held.
@@ -144,31 +153,11 @@ func (q *queue) open() batch {
 	return q.batches[len(q.batches)-1]
 }
 
-// liftLimit keeps put from waiting until restoreLimit is called.
-func (q *queue) liftLimit() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.lifted++
-	q.broadcast()
-}
-
-func (q *queue) restoreLimit() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.lifted--
-}
-
-// widen makes space for the writes in flight, for which each transaction in QEMU waits. Unlike liftLimit, it keeps a
+// widen makes space for the writes in flight, for which each transaction in QEMU waits. Unlike LiftLimit, it keeps a
 // limit, because the guest goes on writing.
 func (q *queue) widen() (undo func()) {
-	change := func(by int) {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.widened += by
-		q.broadcast()
-	}
-	change(1)
-	return func() { change(-1) }
+	q.update(func() { q.widened++ })
+	return func() { q.update(func() { q.widened-- }) }
 }
 
 // capacity returns the number of bytes at which writes have to wait. The caller holds mu.
@@ -203,14 +192,7 @@ func (q *queue) sent(epoch uint64) error {
 }
 
 // fail makes the queue refuse all further writes. The guest sees no error.
-func (q *queue) fail(err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.failed == nil {
-		q.failed = err
-	}
-	q.broadcast()
-}
+func (q *queue) fail(err error) { q.update(func() { q.failed = cmp.Or(q.failed, err) }) }
 
 // run sends the writes in order, until the session ends or the queue fails.
 func (q *queue) run(send func(ctx context.Context, epoch uint64, w []wire.DiskWrite) error) {

@@ -54,11 +54,7 @@ func (q *queue) committed(epoch uint64) {
 // flush implements Mirror.Flush.
 func (q *queue) flush(ctx context.Context) error {
 	epoch := q.open().epoch
-	defer context.AfterFunc(ctx, func() {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.broadcast()
-	})()
+	defer context.AfterFunc(ctx, func() { q.update(func() {}) })() // This wakes the call of await below.
 	committed := false
 	err := q.await(func() bool {
 		committed = len(q.tail.batches) == 0 || q.tail.batches[0].epoch > epoch
