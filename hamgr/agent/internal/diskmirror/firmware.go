@@ -42,11 +42,7 @@ func findTPM(volumes []image.Disk) tpm {
 	return tpm{}
 }
 
-func (t *tpm) close() {
-	if t.sent != nil {
-		t.sent.Close()
-	}
-}
+func (t *tpm) close() { t.sent.Close() } // This is safe for a nil file.
 
 // send passes the state to put, unless the file is still the one that was sent last.
 func (t *tpm) send(put func(wire.DiskWrite) error) error {

@@ -307,13 +307,9 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 	stall := time.AfterFunc(stallTimeout, func() { s.Abort(errCopyStall) })
 	defer stall.Stop()
 	return mirror.ReadChanges(m.ctx, m.monitor(), m.mirrored(), bitmap, func(conns []net.Conn) error {
-		defer context.AfterFunc(m.ctx, func() {
-			for _, conn := range conns {
-				conn.Close()
-			}
-		})()
 		var disks []*reader
 		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
+			defer context.AfterFunc(m.ctx, func() { conn.Close() })()
 			client, err := open(conn, s.Volumes[i].Target, mirror.Changes)
 			if err != nil {
 				return err

@@ -171,13 +171,9 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 	}
 	volumes := run.mirror.session.Volumes
 	return mirror.ReadChanges(ctx, run.mirror.monitor(), mirrored(volumes, 0), "", func(conns []net.Conn) error {
-		defer context.AfterFunc(ctx, func() {
-			for _, conn := range conns {
-				conn.Close()
-			}
-		})()
 		var disks []verifiedDisk
 		for i, conn := range conns { // QEMU closes a connection whose handshake does not start within 10 s.
+			defer context.AfterFunc(ctx, func() { conn.Close() })()
 			read, err := run.mirror.drains.open(conn, volumes[i].Target)
 			if err != nil {
 				return err
@@ -222,13 +218,19 @@ func (v *Verifier) observer(ctx context.Context, run *verification, disk int) ve
 	}
 }
 
+// ask sends a request about a run's replica to the backup host.
+func (v *Verifier) ask(
+	ctx context.Context, run *verification, limit time.Duration, q apiv1.ChecksumRequest,
+) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	q.Generation = run.policy.Generation
+	return v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup]).ReplicaChecksums(ctx, v.domain, q)
+}
+
 // saveBlocks has the backup host save the blocks that a repair is about to overwrite.
 func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, blocks []uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, verifyStepTimeout)
-	defer cancel()
-	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
-	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Disk: disk, Save: &blocks}
-	dir, err := backup.ReplicaChecksums(ctx, v.domain, q)
+	dir, err := v.ask(ctx, run, verifyStepTimeout, apiv1.ChecksumRequest{Disk: disk, Save: &blocks})
 	if err != nil {
 		return fmt.Errorf("save the replica's blocks on %s before the repair: %w", run.policy.Backup, err)
 	}
@@ -241,21 +243,14 @@ func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, 
 
 // closeReplica lets the backup host close its files now. Otherwise it does so when their lease expires.
 func (v *Verifier) closeReplica(run *verification) {
-	ctx, cancel := context.WithTimeout(v.lifetime, verifyAnswerAfter)
-	defer cancel()
-	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
-	_, _ = backup.ReplicaChecksums(ctx, v.domain, apiv1.ChecksumRequest{Generation: run.policy.Generation, End: true})
+	_, _ = v.ask(v.lifetime, run, verifyAnswerAfter, apiv1.ChecksumRequest{End: true})
 }
 
 // failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
 // as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
 // again.
 func (v *Verifier) failReplica(run *verification) {
-	ctx, cancel := context.WithTimeout(v.lifetime, verifyReportTimeout)
-	defer cancel()
-	backup := v.node.Host(v.node.Cluster.State().Nodes[run.policy.Backup])
-	q := apiv1.ChecksumRequest{Generation: run.policy.Generation, Damaged: true}
-	if _, err := backup.ReplicaChecksums(ctx, v.domain, q); err != nil {
+	if _, err := v.ask(v.lifetime, run, verifyReportTimeout, apiv1.ChecksumRequest{Damaged: true}); err != nil {
 		v.log.Warn("could not mark the damaged replica as failed", "backup", run.policy.Backup, "err", err)
 	}
 }

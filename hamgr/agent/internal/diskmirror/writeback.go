@@ -41,6 +41,7 @@ func (w *writeback) run(ctx context.Context, disks []image.Disk, start func(*os.
 	for i, d := range disks {
 		if filepath.IsAbs(d.Image.Path) {
 			files[i], _ = os.Open(d.Image.Path) // an error only makes the pauses longer
+			defer files[i].Close()              // this is safe for a nil file
 		}
 	}
 	for ctx.Err() == nil {
@@ -54,9 +55,6 @@ func (w *writeback) run(ctx context.Context, disks []image.Disk, start func(*os.
 			}
 			_ = wait.Sleep(ctx, writebackEvery)
 		}
-	}
-	for _, f := range files {
-		f.Close() // this is safe for a nil file
 	}
 }
 
