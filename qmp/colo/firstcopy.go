@@ -181,7 +181,7 @@ const (
 func stop(ctx context.Context, c *qmp.Client) (stopped bool, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	if setBandwidth(ctx, c, lastPassBandwidth) != nil {
+	if c.Execute(ctx, "migrate-set-parameters", map[string]any{"max-bandwidth": uint64(lastPassBandwidth)}, nil) != nil {
 		return false, nil
 	}
 	return true, c.Typed(ctx).Stop()
@@ -194,8 +194,4 @@ func stoppedForLastPass(ctx context.Context, c *qmp.Client) (bool, error) {
 	}
 	err := c.Execute(ctx, "query-migrate-parameters", nil, &now)
 	return now.Bandwidth == lastPassBandwidth, err
-}
-
-func setBandwidth(ctx context.Context, c *qmp.Client, bytes uint64) error {
-	return c.Execute(ctx, "migrate-set-parameters", map[string]any{"max-bandwidth": bytes}, nil)
 }

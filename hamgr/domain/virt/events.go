@@ -94,7 +94,8 @@ func (h *Host) publishFor(d *libvirt.Domain, e Event) {
 
 func (h *Host) onLifecycle(_ *libvirt.Connect, d *libvirt.Domain, raw *libvirt.DomainEventLifecycle) {
 	if raw.Event == libvirt.DOMAIN_EVENT_STOPPED {
-		h.publishFor(d, stopEvent(libvirt.DomainEventStoppedDetailType(raw.Detail)))
+		reason := libvirt.DomainEventStoppedDetailType(raw.Detail)
+		h.publishFor(d, cmp.Or(stopEvents[reason], Event{Kind: EventCrashed, End: EndCrash}))
 	} else if e, ok := lifecycleEvents[raw.Event]; ok {
 		h.publishFor(d, e)
 	}
@@ -118,6 +119,7 @@ var lifecycleEvents = map[libvirt.DomainEventType]Event{
 	libvirt.DOMAIN_EVENT_RESUMED:   {Kind: EventResumed},
 }
 
+// stopEvents has the events for a stopped domain. Any other reason counts as a crash.
 var stopEvents = map[libvirt.DomainEventStoppedDetailType]Event{
 	libvirt.DOMAIN_EVENT_STOPPED_SHUTDOWN:      {Kind: EventShutDown, End: EndByRequest},
 	libvirt.DOMAIN_EVENT_STOPPED_DESTROYED:     {Kind: EventDestroyed, End: EndByRequest},
@@ -126,11 +128,6 @@ var stopEvents = map[libvirt.DomainEventStoppedDetailType]Event{
 	libvirt.DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT: {Kind: EventReverted, End: EndByRequest},
 	libvirt.DOMAIN_EVENT_STOPPED_RECREATED:     {Kind: EventReverted, End: EndByRequest},
 	libvirt.DOMAIN_EVENT_STOPPED_FAILED:        {Kind: EventCrashed, End: EndCrash, Detail: "QEMU exited unexpectedly"},
-}
-
-// stopEvent returns the event for a stopped domain. Any reason that is not in stopEvents counts as a crash.
-func stopEvent(reason libvirt.DomainEventStoppedDetailType) Event {
-	return cmp.Or(stopEvents[reason], Event{Kind: EventCrashed, End: EndCrash})
 }
 
 var watchdogActions = map[libvirt.DomainEventWatchdogAction]string{
